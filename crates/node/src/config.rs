@@ -1,6 +1,5 @@
 //! Node configuration.
 
-use crate::persist::archive::RetentionPolicy;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
@@ -37,6 +36,15 @@ pub struct Config {
     /// The retention policy applied while the node runs. If `None`, all blocks stay in the data
     /// directory.
     pub archiving: Option<RetentionPolicy>,
+}
+
+/// The retention policy: which blocks leave the data directory, and where they go.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RetentionPolicy {
+    /// The minimum age of a block, in milliseconds.
+    pub older_than_ms: u64,
+    /// The absolute path of the archive directory. If `None`, the blocks are deleted.
+    pub to: Option<PathBuf>,
 }
 
 impl Config {

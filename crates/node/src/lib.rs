@@ -10,6 +10,25 @@
 //! next is sealed and the one after it is executed. When a later stage is slow, backpressure makes
 //! the earlier ones build larger blocks.
 //!
+//! # Modules
+//! A module may import only those listed before it; `cargo xtask lint` checks the sources against
+//! this table. Each thread is given its channels and the handles that it uses, and only `node`
+//! knows all of them.
+//!
+//! | module | contents | handle |
+//! |---|---|---|
+//! | `binary_hash`, `narrow`, `parallel`, `priority` | small helpers | |
+//! | `config`, `clock`, `metrics`, `planner` | settings, time, counters | `Metrics` |
+//! | `health` | failure, rollback and the stop signal | `HealthMonitor` |
+//! | `persist` | data directory, recovery, indexer, checkpointer | `BlockStore`, `Pacing` |
+//! | `audit` | offline re-execution of a stopped node's log | |
+//! | `query` | rows, history and proofs | `Reader` |
+//! | `pipeline` | admission, sequencer, sealer, writer, publisher | `PipelineHandle` |
+//! | `cluster` | Raft adapters, votes, failover, membership changes | `ClusterState` |
+//! | `http` | the API | |
+//! | `node` | wiring, startup and shutdown | [`RunningNode`] |
+//! | `member` | a member's directory, discovery, restart after a rollback | `Supervisor` |
+//!
 //! # Invariants
 //! - Nothing is acknowledged, returned or streamed before its block is certified and on disk.
 //!   Readers read the current tables and then wait until the newest version they saw is final.
@@ -17,6 +36,7 @@
 //!   while the block is in flight. Blocks become final in order.
 //! - After a failed write the node accepts no more transactions and reports why; crash recovery
 //!   determines what is on disk.
+//! - A stopped node frees its ledger and closes its files, so that a rollback can reopen them.
 //! - All ledger writes of this process go through `kanjo-store`.
 #![forbid(unsafe_code)]
 
@@ -25,9 +45,11 @@ mod binary_hash;
 pub mod clock;
 mod cluster;
 mod config;
+mod health;
 mod http;
 pub mod member;
 mod metrics;
+mod narrow;
 mod node;
 mod parallel;
 pub mod persist;
@@ -35,11 +57,11 @@ mod pipeline;
 mod planner;
 mod priority;
 mod query;
-mod shared;
 
-pub use cluster::MemberOptions;
-pub use config::Config;
+pub use cluster::{LeaveError, MemberOptions, SignError};
+pub use config::{Config, RetentionPolicy};
 pub use kanjo_consensus::raft::RaftConfig;
 pub use node::{RunningNode, StartError, StopError, StopReason, start, start_with};
+pub use persist::recovery::OpenLedgerError;
 pub use persist::spill::wait_for_cleanup;
 pub use planner::{PlanFuture, PlanningError, SqlPlanner};

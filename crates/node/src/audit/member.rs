@@ -3,65 +3,16 @@
 //! only be recomputed from a Raft log.
 
 use crate::audit::{Auditor, Finding, Progress, Report, check_all, compare, finding_for};
-use crate::persist::blocks::{BlockReader, ClusterLogs};
-use crate::persist::data;
+use crate::persist::blocks::MemberLogs;
 use kanjo_consensus::entry::Entry;
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_store::disk::Disk;
-use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError};
 use kanjo_types::block::{challenge, integrity_answer};
 use kanjo_types::membership::Membership;
 use kanjo_types::signature::verify;
 use kanjo_types::stored::Block;
 use kanjo_types::{ChainId, Hash, PublicKey};
-use std::path::Path;
-use std::sync::Arc;
-
-/// Returns whether `dir` is the data directory of a cluster member.
-pub(crate) fn is_member(dir: &Path) -> bool {
-    data::certificates_path(dir).exists()
-}
-
-/// A member's certificate and genesis logs, held open while they are read.
-pub(crate) struct MemberLogs {
-    blocks: BlockReader,
-    chain: ChainId,
-    _held: [BlockLog; 2],
-}
 
 impl MemberLogs {
-    /// Opens the certificate and genesis logs of the member in `dir`. `log` is the Raft log.
-    pub(crate) fn open(
-        dir: &Path,
-        disk: &Arc<dyn Disk>,
-        chain: ChainId,
-        log: LogReader,
-    ) -> Result<Self, OpenError> {
-        let options = LogOptions { first_height: 0, ..LogOptions::default() };
-        let open = |path: &Path| {
-            BlockLog::open(disk.clone(), path, chain.0.0, options).map(|(log, _)| log)
-        };
-        let certificates = open(&data::certificates_path(dir))?;
-        let genesis = open(&data::genesis_log_path(dir))?;
-        let logs = ClusterLogs {
-            certificates: certificates.reader(),
-            unpersisted: Arc::default(),
-            genesis: genesis.reader(),
-        };
-        let blocks = BlockReader::new(chain, log, Some(logs));
-        Ok(Self { blocks, chain, _held: [certificates, genesis] })
-    }
-
-    /// Returns the reader of certified blocks.
-    pub(crate) fn blocks(&self) -> &BlockReader {
-        &self.blocks
-    }
-
-    /// Returns the height after the last certified block.
-    pub(crate) fn next_height(&self) -> u64 {
-        self.blocks.next_height()
-    }
-
     /// Checks every certified height.
     pub(crate) fn check_blocks(
         &self,
@@ -79,8 +30,8 @@ impl MemberLogs {
 
     fn read(&self, height: u64) -> Result<(Block, Entry), Finding> {
         let block =
-            self.blocks.read(height).map_err(|error| finding_for("block", error.to_string()))?;
-        let entry = self.blocks.entry(height);
+            self.blocks().read(height).map_err(|error| finding_for("block", error.to_string()))?;
+        let entry = self.blocks().entry(height);
         Ok((block, entry.map_err(|error| finding_for("log entry", error.to_string()))?))
     }
 
@@ -97,9 +48,9 @@ impl MemberLogs {
         if height > 0 {
             self.check_proposal(&membership, entry)?;
         }
-        check_answers(self.chain, &membership, parent, entry, &signed)?;
+        check_answers(self.blocks().chain(), &membership, parent, entry, &signed)?;
         let transactions = auditor.check_block(height, block)?;
-        let stored = self.blocks.header_hashes(height..height + 1);
+        let stored = self.blocks().header_hashes(height..height + 1);
         let stored = stored
             .map_err(|error| finding_for("header hash in the log's sidecar", error.to_string()))?;
         compare("header hash in the log's sidecar", &stored, &vec![auditor.last_hash().0])?;
@@ -114,7 +65,7 @@ impl MemberLogs {
         let member = membership.member(head.proposer);
         let member = member.ok_or_else(|| finding_for("proposer", "is not a member"))?;
         let key = PublicKey::Ed25519(member.certificate.vote_key);
-        if verify(&key, &head.proposal(self.chain), &head.signature) {
+        if verify(&key, &head.proposal(self.blocks().chain()), &head.signature) {
             return Ok(());
         }
         let name = &member.certificate.name;

@@ -11,10 +11,10 @@
 //!   them independently: it executes one transaction at a time, verifies each signature with the
 //!   reference library and hashes with `sha2`.
 
-pub(crate) mod member;
+mod member;
 
-use crate::audit::member::{MemberLogs, is_member};
 use crate::parallel::read_ahead;
+use crate::persist::blocks::MemberLogs;
 use crate::persist::data::{self, DataError};
 use crate::persist::recovery::check_nothing_lost;
 use kanjo_ledger::block::{genesis_block, is_empty, roots_of};
@@ -169,7 +169,7 @@ fn audit(
         }
     };
     let mut auditor = Auditor::new(&genesis, light_client);
-    let next_height = if is_member(dir) {
+    let next_height = if data::has_certificate_log(dir) {
         let logs = match MemberLogs::open(dir, &disk, chain, reader) {
             Ok(logs) => logs,
             Err(error @ OpenError::Corrupt { .. }) => {

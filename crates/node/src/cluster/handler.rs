@@ -6,7 +6,8 @@ use crate::cluster::commit::finality::Event;
 use crate::cluster::commit::signing::ToSign;
 use crate::cluster::control::attestation;
 use crate::cluster::control::manager::ToManager;
-use crate::shared::Shared;
+use crate::cluster::error::RequestError;
+use crate::persist::store::BlockStore;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use futures_util::TryFutureExt as _;
@@ -30,7 +31,8 @@ pub(crate) struct Router {
 
 /// The destinations of incoming messages.
 pub(crate) struct Routes {
-    pub shared: Weak<Shared>,
+    /// Weak, so that a connection that outlives the node does not keep its log open.
+    pub store: Weak<BlockStore>,
     pub cluster: Arc<ClusterState>,
     pub raft: RaftNode<TokioRuntime>,
     pub finality: Sender<Event>,
@@ -41,37 +43,36 @@ pub(crate) struct Routes {
 
 impl Routes {
     pub(crate) fn new(
-        shared: &Arc<Shared>,
+        store: &Arc<BlockStore>,
         cluster: Arc<ClusterState>,
         raft: RaftNode<TokioRuntime>,
         finality: Sender<Event>,
         manager: mpsc::UnboundedSender<ToManager>,
         signer: Sender<ToSign>,
     ) -> Self {
-        let (shared, readers) = (Arc::downgrade(shared), Arc::new(Semaphore::new(READERS_MAX)));
-        Self { shared, cluster, raft, finality, manager, signer, readers }
+        let (store, readers) = (Arc::downgrade(store), Arc::new(Semaphore::new(READERS_MAX)));
+        Self { store, cluster, raft, finality, manager, signer, readers }
     }
 
     /// Runs a disk read on a blocking thread, within the concurrency limit.
-    fn read(
-        &self,
-        work: impl FnOnce() -> Result<Bytes, String> + Send + 'static,
-    ) -> BoxFuture<'static, Result<Bytes, Rejection>> {
+    fn read<W>(&self, work: W) -> impl Future<Output = Result<Bytes, RequestError>> + use<W>
+    where
+        W: FnOnce() -> Result<Bytes, RequestError> + Send + 'static,
+    {
         let readers = self.readers.clone();
-        Box::pin(async move {
-            let _permit = readers.acquire_owned().await.map_err(Rejection::new)?;
-            let done = tokio::task::spawn_blocking(work).await;
-            done.map_err(Rejection::new)?.map_err(Rejection::new)
-        })
+        async move {
+            let _permit = readers.acquire_owned().await.map_err(|_| RequestError::Stopping)?;
+            tokio::task::spawn_blocking(work).await?
+        }
     }
 
     /// Handles a member's announcement that a height is final.
     fn on_announcement(&self, from: u16, body: &[u8]) {
         let announcement = match self.cluster.announcements.receive(from, body) {
             Ok(announcement) => announcement,
-            Err(why) => return self.cluster.record_suspicion(from, why),
+            Err(why) => return self.cluster.record_suspicion(from, why.to_string()),
         };
-        let tip = self.shared.upgrade().map(|shared| shared.tip());
+        let tip = self.store.upgrade().map(|store| store.tip());
         if let Some(tip) = tip.filter(|tip| tip.height == announcement.height)
             && tip.header_hash != announcement.header
         {
@@ -84,8 +85,11 @@ impl Routes {
     }
 }
 
-fn starting() -> String {
-    "this node is starting; retry later".to_owned()
+/// Converts a response to the form in which the transport sends it.
+fn respond(
+    response: impl Future<Output = Result<Bytes, RequestError>> + Send + 'static,
+) -> BoxFuture<'static, Result<Bytes, Rejection>> {
+    Box::pin(response.map_err(Rejection::new))
 }
 
 impl Router {
@@ -111,7 +115,7 @@ impl Handler for Router {
     ) -> BoxFuture<'static, Result<Bytes, Rejection>> {
         let parts = self.parts.read();
         let Some(routes) = parts.as_ref() else {
-            return Box::pin(async { Err(Rejection::new(starting())) });
+            return respond(async { Err(RequestError::Starting) });
         };
         // Counts as a sign of life. Candidates are recorded too, but only the member that Raft
         // names as leader is ever looked up.
@@ -123,30 +127,27 @@ impl Handler for Router {
                 Box::pin(routes.raft.handle(from, topic, body).map_err(Rejection::new))
             }
             Topic::Fetch => {
-                let shared = routes.shared.clone();
-                routes.read(move || match shared.upgrade() {
-                    Some(shared) => fetch::answer(&shared, &body),
-                    None => Err(starting()),
-                })
+                let store = routes.store.clone();
+                respond(routes.read(move || match store.upgrade() {
+                    Some(store) => fetch::answer(&store.log, &body),
+                    None => Err(RequestError::Starting),
+                }))
             }
             Topic::Ping => Box::pin(async { Ok(Bytes::new()) }),
             Topic::Notices => {
                 let (reply, answer) = oneshot::channel();
                 let sent = routes.manager.send(ToManager::Request { from, body, reply });
-                Box::pin(async move {
-                    let stopping = || Rejection::new("this node is stopping");
-                    sent.map_err(|_| stopping())?;
-                    answer.await.map_err(|_| stopping())?.map_err(Rejection::new)
+                respond(async move {
+                    sent.map_err(|_| RequestError::Stopping)?;
+                    answer.await.map_err(|_| RequestError::Stopping)?
                 })
             }
             Topic::Attestation => {
                 let (cluster, signer) = (routes.cluster.clone(), routes.signer.clone());
-                Box::pin(attestation::answer(cluster, signer, from, body).map_err(Rejection::new))
+                respond(attestation::answer(cluster, signer, from, body))
             }
             Topic::Votes | Topic::Final | Topic::Telemetry | Topic::Netting | Topic::Ring => {
-                Box::pin(async move {
-                    Err(Rejection::new(format!("topic {topic} does not accept requests")))
-                })
+                respond(async move { Err(RequestError::WrongTopic(topic)) })
             }
         }
     }

@@ -10,15 +10,18 @@
 //! Leader and followers run the same threads; leadership only determines where blocks come from. A
 //! witness uses only Raft and finality.
 
+pub(crate) mod catch_up;
 pub(crate) mod commit;
 pub(crate) mod control;
-mod handler;
-mod member;
-mod state;
+mod error;
+pub(crate) mod handler;
+mod options;
+pub(crate) mod raft;
+pub(crate) mod state;
 pub(crate) mod status;
 #[cfg(test)]
 mod testing;
 
-pub use member::MemberOptions;
-pub(crate) use member::{MemberThreads, start_member};
+pub use error::{LeaveError, SignError};
+pub use options::MemberOptions;
 pub(crate) use state::{ClusterState, SentinelState};

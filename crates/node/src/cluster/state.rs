@@ -4,6 +4,7 @@ use crate::cluster::commit::finality_gossip::Announcements;
 use crate::cluster::control::attestation::Attestations;
 use crate::cluster::control::manager::ToManager;
 use crate::cluster::control::telemetry::Telemetry;
+use crate::cluster::error::LeaveError;
 use crate::persist::blocks::UnpersistedCertificates;
 use kanjo_consensus::raft::RaftNode;
 use kanjo_consensus::vote::{SignedVote, encode_votes};
@@ -97,7 +98,7 @@ fn is_inactive_executor(member: &Member) -> bool {
 }
 
 /// Returns the members whose connections are all up.
-pub(super) fn reachable(mesh: &Mesh) -> BTreeSet<u16> {
+pub(crate) fn reachable(mesh: &Mesh) -> BTreeSet<u16> {
     let up = mesh.peers().into_iter().filter(|peer| peer.connected.iter().all(|up| *up));
     up.map(|peer| peer.peer.number).collect()
 }
@@ -292,12 +293,11 @@ impl ClusterState {
     }
 
     /// Leaves the quorum, if the other members can continue without this node.
-    pub(crate) async fn leave(&self) -> Result<(), String> {
-        let gone = || "the cluster manager has stopped".to_owned();
+    pub(crate) async fn leave(&self) -> Result<(), LeaveError> {
         let (reply, left) = oneshot::channel();
-        let manager = self.manager.get().ok_or_else(gone)?;
-        manager.send(ToManager::Leave(reply)).map_err(|_| gone())?;
-        left.await.map_err(|_| gone())?
+        let manager = self.manager.get().ok_or(LeaveError::ManagerStopped)?;
+        manager.send(ToManager::Leave(reply)).map_err(|_| LeaveError::ManagerStopped)?;
+        left.await.map_err(|_| LeaveError::ManagerStopped)?
     }
 
     /// Records that a Raft message arrived from `member`.

@@ -4,7 +4,7 @@
 use crate::cluster::control::attestation::AttestationOutcome;
 use crate::cluster::state::age_ms;
 use crate::cluster::{ClusterState, SentinelState};
-use crate::shared::Shared;
+use crate::query::reader::Reader;
 use kanjo_api::cluster::{
     AttestationView, ClusterStatus, Heights, NodeRole, NodeView, RaftRole, RoleView, SentinelView,
     SuspicionView,
@@ -15,10 +15,10 @@ use kanjo_types::membership::{Member, MemberStatus, Membership};
 
 /// Returns the cluster status as this node sees it. A single-node ledger is reported as a cluster
 /// of one.
-pub(crate) fn status(shared: &Shared) -> ClusterStatus {
-    match &shared.cluster {
-        Some(cluster) => member_status(shared, cluster),
-        None => single_node_status(shared),
+pub(crate) fn status(reader: &Reader, cluster: Option<&ClusterState>) -> ClusterStatus {
+    match cluster {
+        Some(cluster) => member_status(reader, cluster),
+        None => single_node_status(reader),
     }
 }
 
@@ -65,9 +65,9 @@ fn evidence(cluster: &ClusterState, number: u16) -> Option<AttestationView> {
     })
 }
 
-fn single_node_status(shared: &Shared) -> ClusterStatus {
-    let membership = shared.ledger.read().membership().clone();
-    let height = shared.tip().height;
+fn single_node_status(reader: &Reader) -> ClusterStatus {
+    let membership = reader.ledger.read().membership().clone();
+    let height = reader.tip().height;
     let name = name_of(&membership, 0);
     let views = membership
         .numbered()
@@ -79,8 +79,8 @@ fn single_node_status(shared: &Shared) -> ClusterStatus {
         reason: "the only node".to_owned(),
     });
     ClusterStatus {
-        ledger: shared.genesis.name.clone(),
-        chain: shared.chain,
+        ledger: reader.genesis.name.clone(),
+        chain: reader.chain(),
         member: 0,
         name,
         role: RaftRole::Standalone,
@@ -112,10 +112,10 @@ fn single_node_status(shared: &Shared) -> ClusterStatus {
     }
 }
 
-fn member_status(shared: &Shared, cluster: &ClusterState) -> ClusterStatus {
+fn member_status(reader: &Reader, cluster: &ClusterState) -> ClusterStatus {
     let membership = cluster.membership();
     let raft = cluster.raft().map(kanjo_consensus::raft::RaftNode::status);
-    let certified = shared.tip().height;
+    let certified = reader.tip().height;
     let doubts = cluster.suspicions().into_iter().map(|(member, age_ms, reason)| SuspicionView {
         member,
         name: name_of(&membership, member),
@@ -134,8 +134,8 @@ fn member_status(shared: &Shared, cluster: &ClusterState) -> ClusterStatus {
     let stopped =
         stopped.or_else(|| is_blocked.then(|| "Raft is waiting for the sentinel".to_owned()));
     ClusterStatus {
-        ledger: shared.genesis.name.clone(),
-        chain: shared.chain,
+        ledger: reader.genesis.name.clone(),
+        chain: reader.chain(),
         member: cluster.me,
         name: name_of(&membership, cluster.me),
         role: raft

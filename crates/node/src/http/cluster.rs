@@ -5,9 +5,8 @@ use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::{Api, ApiResult};
 use crate::cluster::status;
-use crate::query::memberships;
+use crate::pipeline::sequencer::ToSequencer;
 use crate::query::tables::TableQuery;
-use crate::shared::{Shared, ToSequencer};
 use axum::Json;
 use axum::extract::rejection::JsonRejection;
 use axum::extract::{ConnectInfo, Request, State};
@@ -36,7 +35,7 @@ const MEMBERSHIPS_MAX: usize = 256;
 #[utoipa::path(get, path = "/v1/cluster", tag = "cluster",
     responses((status = 200, body = ClusterStatus)))]
 pub(super) async fn cluster(State(api): State<Arc<Api>>) -> Json<ClusterStatus> {
-    Json(status::status(&api.shared))
+    Json(status::status(&api.reader, api.cluster.as_deref()))
 }
 
 #[derive(Debug, Deserialize)]
@@ -53,13 +52,12 @@ pub(super) async fn tables(
     State(api): State<Arc<Api>>,
     Query(query): Query<TablesQuery>,
 ) -> ApiResult<TablesResponse> {
-    let shared = &api.shared;
-    if shared.is_witness() {
+    if api.is_witness() {
         return Ok(Json(TablesResponse::NoTables));
     }
-    let height = query.height.unwrap_or_else(|| shared.tip().height);
+    let height = query.height.unwrap_or_else(|| api.reader.tip().height);
     let (reply, answer) = oneshot::channel();
-    match api.sequencer.try_send(ToSequencer::Tables(TableQuery { height, reply })) {
+    match api.pipeline.sequencer.try_send(ToSequencer::Tables(TableQuery { height, reply })) {
         Ok(()) => {}
         Err(TrySendError::Full(_)) => {
             return Err(RefusalError::new(Refusal::Overloaded, "node").into());
@@ -69,7 +67,7 @@ pub(super) async fn tables(
     match tokio::time::timeout(TABLES_WAIT, answer).await {
         Ok(Ok(answer)) => Ok(Json(answer)),
         Ok(Err(_)) => Err(ApiError::stopped()),
-        Err(_) => Ok(Json(TablesResponse::NotReached { height: shared.tip().height })),
+        Err(_) => Ok(Json(TablesResponse::NotReached { height: api.reader.tip().height })),
     }
 }
 
@@ -92,7 +90,7 @@ pub(super) async fn leave(
             format!("This request is accepted only from the node's own machine, not from {from}.");
         return refuse(StatusCode::FORBIDDEN, "not_local", message);
     }
-    let Some(cluster) = &api.shared.cluster else {
+    let Some(cluster) = &api.cluster else {
         let message = "This is a single-node ledger; there is no quorum to leave.".to_owned();
         return refuse(StatusCode::CONFLICT, "standalone", message);
     };
@@ -102,12 +100,12 @@ pub(super) async fn leave(
         return Err(ApiError::bad_request(message, "node"));
     }
     if let Err(why) = cluster.leave().await {
-        if api.shared.is_rolling_back() {
+        if api.health.is_rolling_back() {
             let message =
                 "This node is rolling back to the last final block and restarting; try again.";
             return refuse(StatusCode::SERVICE_UNAVAILABLE, "starting", message.to_owned());
         }
-        return refuse(StatusCode::CONFLICT, "leave_failed", why);
+        return refuse(StatusCode::CONFLICT, "leave_failed", why.to_string());
     }
     Ok(Json(LeaveResponse { node: name, epoch: cluster.membership().epoch }))
 }
@@ -128,7 +126,7 @@ pub(super) async fn memberships(
 ) -> ApiResult<Vec<MembershipProof>> {
     let after = query.after.unwrap_or(0);
     let work = move || {
-        let all = memberships::proofs(&api.shared, u64::MAX)?;
+        let all = api.reader.membership_proofs(u64::MAX)?;
         Ok(all
             .into_iter()
             .filter(|proof| proof.membership.epoch > after)
@@ -146,15 +144,14 @@ pub(super) async fn membership(
     State(api): State<Arc<Api>>,
     Path(epoch): Path<u64>,
 ) -> ApiResult<kanjo_types::membership::Membership> {
-    let now = match &api.shared.cluster {
+    let now = match &api.cluster {
         Some(cluster) => cluster.membership(),
-        None => api.shared.ledger.read().membership().clone(),
+        None => api.reader.ledger.read().membership().clone(),
     };
     if epoch == now.epoch {
         return Ok(Json((*now).clone()));
     }
-    let all =
-        super::lookup::blocking(move || Ok(memberships::proofs(&api.shared, u64::MAX)?)).await?;
+    let all = super::lookup::blocking(move || Ok(api.reader.membership_proofs(u64::MAX)?)).await?;
     let found = all.into_iter().find(|proof| proof.membership.epoch == epoch);
     let none = || ApiError::not_found("unknown_epoch", "There is no such epoch.", "epoch");
     found.map(|proof| Json(proof.membership)).ok_or_else(none)
@@ -172,18 +169,18 @@ pub(super) async fn restrict_witness(
     request: Request,
     next: Next,
 ) -> Response {
-    let is_witness = api.shared.is_witness();
+    let is_witness = api.is_witness();
     let path = request.uri().path();
     // The path may or may not have the prefix, depending on how the router is nested.
     let path = path.strip_prefix("/v1").unwrap_or(path);
     if !is_witness || is_served_by_witness(path) {
         return next.run(request).await;
     }
-    witness_error(&api.shared).into_response()
+    witness_error(&api).into_response()
 }
 
-fn witness_error(shared: &Shared) -> ApiError {
-    let membership = shared.cluster.as_ref().map(|cluster| cluster.membership());
+fn witness_error(api: &Api) -> ApiError {
+    let membership = api.cluster.as_ref().map(|cluster| cluster.membership());
     let others = membership
         .iter()
         .flat_map(|membership| membership.voters().filter(|(_, member)| member.executes()));

@@ -1,6 +1,6 @@
 //! API errors: an HTTP status, a stable code, a message and the offending field.
 
-use crate::query::history::HistoryError;
+use crate::persist::blocks::HistoryError;
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};

@@ -5,7 +5,6 @@ use super::Api;
 use super::error::ApiError;
 use super::lookup::wait_final;
 use crate::cluster::ClusterState;
-use crate::shared::Shared;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
@@ -40,16 +39,16 @@ impl Directory for RaftDirectory {
     fn suspect(&self, _node: &str) {}
 }
 
-/// Returns the forwarder, or `None` on a single-node ledger.
-pub(super) fn forwarder(shared: &Shared) -> Option<Forwarder> {
-    let directory = Arc::new(RaftDirectory(shared.cluster.clone()?));
+/// Returns a forwarder to the leader that `cluster` names.
+pub(super) fn forwarder(cluster: Arc<ClusterState>) -> Forwarder {
+    let directory = Arc::new(RaftDirectory(cluster));
     let options = ForwardOptions { deadline: DEADLINE, is_node: true };
-    Some(Forwarder::new(directory, options))
+    Forwarder::new(directory, options)
 }
 
 /// Returns whether this node is not the leader and the request has not been forwarded already.
 pub(super) fn should_forward(api: &Api, headers: &HeaderMap) -> bool {
-    let cluster = api.shared.cluster.as_ref();
+    let cluster = api.cluster.as_ref();
     let follows = |cluster: &Arc<ClusterState>| cluster.leading_term.load(Ordering::Acquire) == 0;
     cluster.is_some_and(follows) && !headers.contains_key(FORWARDED_HEADER)
 }
@@ -64,12 +63,12 @@ pub(super) async fn forward(
 ) -> Result<Response, ApiError> {
     let no_leader = || ApiError::from(RefusalError::new(Refusal::NoLeader, "node"));
     let forwarder = api.forwarder.as_ref().ok_or_else(no_leader)?;
-    let cluster = api.shared.cluster.as_ref().ok_or_else(no_leader)?;
+    let cluster = api.cluster.as_ref().ok_or_else(no_leader)?;
     if cluster.leader_api().is_none() {
         return Err(no_leader());
     }
     let SubmitResponse { response, height } = forwarder.submit(headers, body).await;
-    let locally_final = wait_final(&api.shared, height);
+    let locally_final = wait_final(api, height);
     // The outcome is final whether or not this node has caught up.
     let _ = tokio::time::timeout(LOCAL_FINALITY_WAIT, locally_final).await;
     Ok(response)

@@ -5,9 +5,11 @@ use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::responses::TrackedReader;
 use super::{Api, ApiResult};
-use crate::query::history::{self, HistoryError, VersionScan};
+use crate::cluster::status::name_of;
+use crate::health::Health;
+use crate::persist::blocks::HistoryError;
+use crate::query::history::{self, VersionScan};
 use crate::query::rows;
-use crate::shared::{Health, Shared};
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -52,12 +54,12 @@ where
 }
 
 /// Waits until block `height` is final.
-pub(super) async fn wait_final(shared: &Shared, height: u64) -> Result<(), ApiError> {
-    if shared.tip().height >= height {
+pub(super) async fn wait_final(api: &Api, height: u64) -> Result<(), ApiError> {
+    if api.reader.tip().height >= height {
         return Ok(());
     }
-    let mut tip = shared.tip.subscribe();
-    let mut health = shared.health.subscribe();
+    let mut tip = api.reader.store.watch_tip();
+    let mut health = api.health.subscribe();
     let is_stalled = |health: &Health| {
         matches!(health, Health::Stopped(_) | Health::StorageFull | Health::RollingBack { .. })
     };
@@ -75,12 +77,12 @@ pub(super) async fn wait_final(shared: &Shared, height: u64) -> Result<(), ApiEr
 const AT_LEAST_WAIT: Duration = Duration::from_secs(1);
 
 /// Waits briefly until the height in the `kanjo-at-least` header is final on this node.
-pub(super) async fn wait_at_least(shared: &Shared, headers: &HeaderMap) -> Result<(), ApiError> {
+pub(super) async fn wait_at_least(api: &Api, headers: &HeaderMap) -> Result<(), ApiError> {
     let Some(header_value) = headers.get(AT_LEAST_HEADER) else { return Ok(()) };
     let height = header_value.to_str().ok().and_then(|text| text.parse().ok());
     let height: u64 = height
         .ok_or_else(|| ApiError::bad_request("The height must be a number.", AT_LEAST_HEADER))?;
-    match tokio::time::timeout(AT_LEAST_WAIT, wait_final(shared, height)).await {
+    match tokio::time::timeout(AT_LEAST_WAIT, wait_final(api, height)).await {
         Ok(reached) => reached,
         Err(_) => {
             let message = "This node is behind the requested height; try another node.";
@@ -114,9 +116,8 @@ pub(super) fn unknown_state() -> ApiError {
 /// Returns the status of the node and its ledger.
 #[utoipa::path(get, path = "/v1/status", tag = "ledger", responses((status = 200, body = Status)))]
 pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
-    let shared = &api.shared;
     let rows = {
-        let ledger = shared.ledger.read();
+        let ledger = api.reader.ledger.read();
         RowCounts {
             users: ledger.users().len() as u64,
             wallets: ledger.wallets().len() as u64,
@@ -128,18 +129,18 @@ pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
                 .collect(),
         }
     };
-    let tip = shared.tip();
+    let tip = api.reader.tip();
     Ok(Json(Status {
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        ledger: shared.genesis.name.clone(),
-        chain: shared.chain,
+        ledger: api.reader.genesis.name.clone(),
+        chain: api.reader.chain(),
         height: tip.height,
         header_hash: tip.header_hash,
         time_ms: tip.time_ms,
         transactions: tip.transactions,
         rows,
-        replay_window_ms: shared.genesis.rules.replay_window_ms,
-        state: shared.health().name().to_owned(),
+        replay_window_ms: api.reader.genesis.rules.replay_window_ms,
+        state: api.health.current().name().to_owned(),
     }))
 }
 
@@ -147,7 +148,7 @@ pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
 #[utoipa::path(get, path = "/v1/genesis", tag = "ledger",
     responses((status = 200, body = serde_json::Value)))]
 pub(super) async fn genesis(State(api): State<Arc<Api>>) -> ApiResult<Genesis> {
-    Ok(Json(api.shared.genesis.clone()))
+    Ok(Json(api.reader.genesis.clone()))
 }
 
 /// Returns a 503 rather than a 404, because the item may well exist.
@@ -158,10 +159,10 @@ fn index_behind() -> ApiError {
 }
 
 /// Waits briefly until the index covers every block that is final now.
-pub(super) async fn wait_indexed(shared: &Shared) -> Result<(), ApiError> {
-    let wanted = shared.tip().height;
+pub(super) async fn wait_indexed(api: &Api) -> Result<(), ApiError> {
+    let wanted = api.reader.tip().height;
     let deadline = tokio::time::Instant::now() + INDEX_WAIT;
-    while shared.index.next_height().is_none_or(|next| next <= wanted) {
+    while api.reader.store.index.next_height().is_none_or(|next| next <= wanted) {
         if tokio::time::Instant::now() >= deadline {
             return Err(index_behind());
         }
@@ -184,10 +185,10 @@ pub(super) async fn wallet(
 ) -> ApiResult<WalletView> {
     let id: WalletId = parse(&id, "wallet")?;
     let (view, newest) = {
-        let ledger = api.shared.ledger.read();
-        let tip = api.shared.tip();
+        let ledger = api.reader.ledger.read();
+        let tip = api.reader.tip();
         let row = ledger.wallets().get(&id).ok_or_else(unknown_wallet)?;
-        let mut reader = TrackedReader::new(&ledger, api.shared.time_ms());
+        let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
         reader.track(row.location());
         let mut balances = Vec::new();
         let partition = RowKey::wallet(id).partition();
@@ -205,7 +206,7 @@ pub(super) async fn wallet(
         let height = tip.height;
         (WalletView { id, owner: row.owner, record: row.hash, balances, height }, reader.newest)
     };
-    wait_final(&api.shared, newest).await?;
+    wait_final(&api, newest).await?;
     Ok(Json(view))
 }
 
@@ -237,11 +238,11 @@ pub(super) async fn newest_state(
     token: TokenId,
 ) -> Result<Location, ApiError> {
     let at = {
-        let ledger = api.shared.ledger.read();
+        let ledger = api.reader.ledger.read();
         ledger.wallets().get(&wallet).ok_or_else(unknown_wallet)?;
         ledger.states().get(&(wallet, token)).ok_or_else(unknown_state)?.location()
     };
-    wait_final(&api.shared, at.height).await?;
+    wait_final(api, at.height).await?;
     Ok(at)
 }
 
@@ -282,7 +283,7 @@ pub(super) async fn history_page(
     }
     let scan = VersionScan { at, before: query.before, limit, blocks_max: PAGE_BLOCKS_MAX };
     blocking(move || {
-        let found = history::versions(&api.shared, table, key, scan);
+        let found = history::versions(&api.reader.store.log, table, key, scan);
         let (versions, next) = match found {
             Err(HistoryError::NoSuchVersion { .. }) if query.cursor.is_some() => {
                 return Err(unknown_cursor());
@@ -332,7 +333,7 @@ pub(super) async fn find_version(
     blocking(move || {
         let before = version.map(|version| version.saturating_add(1));
         let scan = VersionScan { at, before, limit: 1, blocks_max: VERSION_BLOCKS_MAX };
-        let (found, next) = history::versions(&api.shared, Table::WalletStates, key, scan)?;
+        let (found, next) = history::versions(&api.reader.store.log, Table::WalletStates, key, scan)?;
         let wanted = |view: &RecordView| {
             version.is_none_or(|version| view.record.version() == version)
         };
@@ -359,15 +360,15 @@ pub(super) async fn user(
     let id: UserId = parse(&id, "user")?;
     let unknown =
         || ApiError::not_found("unknown_user", "There is no such user in the ledger.", "user");
-    let at = api.shared.ledger.read().users().get(&id).map(|row| row.location());
+    let at = api.reader.ledger.read().users().get(&id).map(|row| row.location());
     let at = at.ok_or_else(unknown)?;
-    wait_final(&api.shared, at.height).await?;
-    wait_indexed(&api.shared).await?;
+    wait_final(&api, at.height).await?;
+    wait_indexed(&api).await?;
     let view = blocking(move || {
-        let mut block_cursor = history::BlockCursor::new(&api.shared);
+        let mut block_cursor = api.reader.cursor();
         let (current, _) =
             history::version_at(&mut block_cursor, Table::Users, RowKey::user(id), at)?;
-        let wallets = api.shared.index.wallets_of(&id.0, PAGE_MAX, None);
+        let wallets = api.reader.store.index.wallets_of(&id.0, PAGE_MAX, None);
         let wallets = wallets.map_err(|error| index_error(&error))?;
         Ok(UserView { id, current, wallets: wallets.into_iter().map(WalletId).collect() })
     });
@@ -379,13 +380,13 @@ pub(super) async fn user(
     responses((status = 200, body = Vec<TokenView>)))]
 pub(super) async fn tokens(State(api): State<Arc<Api>>) -> ApiResult<Vec<TokenView>> {
     let (tokens, newest) = {
-        let ledger = api.shared.ledger.read();
+        let ledger = api.reader.ledger.read();
         let rows = (1u32..).take(PAGE_MAX).map_while(|id| ledger.tokens().get(&TokenId(id)));
-        let mut reader = TrackedReader::new(&ledger, api.shared.time_ms());
+        let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
         let tokens = rows.map(|row| reader.token(row)).collect();
         (tokens, reader.newest)
     };
-    wait_final(&api.shared, newest).await?;
+    wait_final(&api, newest).await?;
     Ok(Json(tokens))
 }
 
@@ -398,14 +399,14 @@ pub(super) async fn token(
 ) -> ApiResult<TokenView> {
     let id = TokenId(parse(&id, "token")?);
     let found = {
-        let ledger = api.shared.ledger.read();
-        let mut reader = TrackedReader::new(&ledger, api.shared.time_ms());
+        let ledger = api.reader.ledger.read();
+        let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
         ledger.tokens().get(&id).map(|row| (reader.token(row), reader.newest))
     };
     let (view, height) = found.ok_or_else(|| {
         ApiError::not_found("unknown_token", "There is no such token in the ledger.", "token")
     })?;
-    wait_final(&api.shared, height).await?;
+    wait_final(&api, height).await?;
     Ok(Json(view))
 }
 
@@ -415,12 +416,20 @@ pub(super) struct PageQuery {
     limit: Option<usize>,
 }
 
-pub(super) fn summary(shared: &Shared, header: &Header) -> BlockSummary {
+fn producer_name(api: &Api, producer: u16) -> String {
+    if let Some(cluster) = &api.cluster {
+        return name_of(&cluster.membership(), producer);
+    }
+    let voter = api.reader.genesis.voters.get(usize::from(producer));
+    voter.map_or_else(|| producer.to_string(), |voter| voter.name.clone())
+}
+
+pub(super) fn summary(api: &Api, header: &Header) -> BlockSummary {
     BlockSummary {
         height: header.height,
         time_ms: header.time_ms,
         producer: header.producer,
-        producer_name: shared.producer_name(header.producer),
+        producer_name: producer_name(api, header.producer),
         transactions: header.transactions,
         fees: header.fees.clone(),
         hash: header.hash(),
@@ -437,12 +446,12 @@ pub(super) async fn blocks(
 ) -> ApiResult<BlockPage> {
     let limit = page_limit(query.limit);
     let page = blocking(move || {
-        let end = (api.shared.tip().height + 1).min(query.before.unwrap_or(u64::MAX));
+        let end = (api.reader.tip().height + 1).min(query.before.unwrap_or(u64::MAX));
         let start = end.saturating_sub(limit as u64);
         let mut blocks = Vec::with_capacity(limit);
         for height in (start..end).rev() {
-            let at = history::read_header(&api.shared, height)?;
-            blocks.push(summary(&api.shared, &at.header));
+            let at = api.reader.store.log.signed_header(height)?;
+            blocks.push(summary(&api, &at.header));
         }
         Ok(BlockPage { blocks, next_before: (start > 0).then_some(start) })
     });
@@ -462,12 +471,12 @@ pub(super) async fn block(
     Path(height): Path<String>,
 ) -> ApiResult<BlockView> {
     let height: u64 = parse(&height, "height")?;
-    let tip = api.shared.tip().height;
+    let tip = api.reader.tip().height;
     if height > tip {
         return Err(unknown_block(height, tip));
     }
     let view = blocking(move || {
-        let block = history::read_block(&api.shared, height)?;
+        let block = api.reader.store.log.read(height)?;
         let transactions = block.entries.iter().map(|entry| entry.record.id).collect();
         let hash = block.header.hash();
         Ok(BlockView { hash, header: block.header, certificate: block.certificate, transactions })

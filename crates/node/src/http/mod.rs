@@ -15,16 +15,18 @@ mod stream;
 mod submit;
 mod transaction;
 
-use crate::metrics::Gauges;
-use crate::pipeline::admission::Admission;
-use crate::shared::{Health, Shared, ToSequencer};
+use crate::cluster::ClusterState;
+use crate::health::{Health, HealthMonitor};
+use crate::metrics::{Gauges, Metrics};
+use crate::pipeline::PipelineHandle;
+use crate::planner::PlannerSlot;
+use crate::query::reader::Reader;
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use crossbeam_channel::Sender;
 use error::ApiError;
 use kanjo_gateway::{
     CONNECTIONS_MAX, ConnectionLimits, ConnectionObserver, Forwarder, serve_connections,
@@ -45,15 +47,39 @@ const FLUSH_GRACE: Duration = Duration::from_millis(100);
 /// Number of HTTP worker threads.
 const HTTP_THREADS: usize = 2;
 
-/// The state shared by all handlers.
+/// The state of the HTTP handlers.
 pub(crate) struct Api {
-    pub shared: Arc<Shared>,
-    pub admission: Arc<Admission>,
-    pub sequencer: Sender<ToSequencer>,
+    reader: Arc<Reader>,
+    pipeline: PipelineHandle,
+    /// `None` on a single-node ledger.
+    cluster: Option<Arc<ClusterState>>,
+    health: HealthMonitor,
+    metrics: Arc<Metrics>,
+    planner: Arc<PlannerSlot>,
     /// Memory budget for the bodies of submit requests, in KiB.
-    pub body_budget: Arc<Semaphore>,
+    body_budget: Arc<Semaphore>,
     /// Forwards submissions to the leader; `None` on a single-node ledger.
-    pub forwarder: Option<Forwarder>,
+    forwarder: Option<Forwarder>,
+}
+
+impl Api {
+    pub(crate) fn new(
+        reader: Arc<Reader>,
+        pipeline: PipelineHandle,
+        cluster: Option<Arc<ClusterState>>,
+        health: HealthMonitor,
+        metrics: Arc<Metrics>,
+        planner: Arc<PlannerSlot>,
+    ) -> Self {
+        let forwarder = cluster.clone().map(forward::forwarder);
+        let body_budget = Arc::new(Semaphore::new(submit::BODY_BUDGET_KIB));
+        Self { reader, pipeline, cluster, health, metrics, planner, body_budget, forwarder }
+    }
+
+    /// Returns whether this node is a witness, which holds the log but no state.
+    fn is_witness(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.is_witness)
+    }
 }
 
 /// The running server.
@@ -81,12 +107,7 @@ impl Server {
 }
 
 /// Starts serving on `listener`, on dedicated threads.
-pub(crate) fn serve(
-    listener: std::net::TcpListener,
-    shared: Arc<Shared>,
-    admission: Arc<Admission>,
-    sequencer: Sender<ToSequencer>,
-) -> io::Result<Server> {
+pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Server> {
     listener.set_nonblocking(true)?;
     let (stop, stopped) = watch::channel(false);
     let (abort, mut aborted) = watch::channel(false);
@@ -95,13 +116,7 @@ pub(crate) fn serve(
         .thread_name("kanjo-http")
         .enable_all()
         .build()?;
-    let router = router(Arc::new(Api {
-        forwarder: forward::forwarder(&shared),
-        shared,
-        admission,
-        sequencer,
-        body_budget: Arc::new(Semaphore::new(submit::BODY_BUDGET_KIB)),
-    }));
+    let router = router(Arc::new(api));
     let work = move || {
         runtime.block_on(async move {
             let listener = match tokio::net::TcpListener::from_std(listener) {
@@ -173,8 +188,8 @@ fn router(api: Arc<Api>) -> Router {
 }
 
 async fn count_and_limit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    api.shared.metrics.requests.fetch_add(1, Ordering::Relaxed);
-    if let Err(behind) = lookup::wait_at_least(&api.shared, request.headers()).await {
+    api.metrics.requests.fetch_add(1, Ordering::Relaxed);
+    if let Err(behind) = lookup::wait_at_least(&api, request.headers()).await {
         return behind.into_response();
     }
     // Submissions have their own limits and may wait long for their outcome.
@@ -209,7 +224,7 @@ async fn live() -> &'static str {
 #[utoipa::path(get, path = "/health/ready", tag = "operation",
     responses((status = 200), (status = 503)))]
 async fn ready(State(api): State<Arc<Api>>) -> Response {
-    match api.shared.health() {
+    match api.health.current() {
         Health::Running => (StatusCode::OK, "ready\n").into_response(),
         Health::Stopped(reason) => {
             (StatusCode::SERVICE_UNAVAILABLE, format!("stopped: {reason}\n")).into_response()
@@ -221,16 +236,15 @@ async fn ready(State(api): State<Arc<Api>>) -> Response {
 /// Returns metrics in the Prometheus text format.
 #[utoipa::path(get, path = "/metrics", tag = "operation", responses((status = 200)))]
 async fn metrics(State(api): State<Arc<Api>>) -> Response {
-    let shared = &api.shared;
-    let height = shared.tip().height;
+    let height = api.reader.tip().height;
     let gauges = Gauges {
         height,
-        in_flight: shared.in_flight.load(Ordering::Relaxed) as u64,
-        index_lag: (height + 1).saturating_sub(shared.index.next_height().unwrap_or(0)),
-        running: shared.health() == Health::Running,
+        in_flight: api.pipeline.admission.in_flight() as u64,
+        index_lag: (height + 1).saturating_sub(api.reader.store.index.next_height().unwrap_or(0)),
+        running: api.health.current() == Health::Running,
     };
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    ([(header::CONTENT_TYPE, kind)], shared.metrics.render(&gauges)).into_response()
+    ([(header::CONTENT_TYPE, kind)], api.metrics.render(&gauges)).into_response()
 }
 
 /// A JSON response or an API error.

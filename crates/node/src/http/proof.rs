@@ -8,10 +8,11 @@ use super::lookup::{
 use super::record::{parse_key, parse_table};
 use super::transaction::locate;
 use super::{Api, ApiResult};
-use crate::query::history::{self, BlockCursor, read_block, read_header, rows_at};
-use crate::query::memberships;
+use crate::persist::blocks::HistoryError;
+use crate::pipeline::sequencer::ToSequencer;
+use crate::query::history::{self, BlockCursor, rows_at};
 use crate::query::proofs::{LeafWithPath, ProofAnswer, ProofQuery, ProofTarget, STATES_MAX};
-use crate::shared::{Shared, ToSequencer};
+use crate::query::reader::Reader;
 use axum::Json;
 use axum::extract::State;
 use crossbeam_channel::TrySendError;
@@ -36,17 +37,17 @@ use tokio::sync::oneshot;
 
 /// Wraps a proof in a file, with the chain of memberships from the genesis to the voters that
 /// signed it.
-fn file(shared: &Shared, proof: Proof) -> Result<Json<ProofFile>, ApiError> {
-    let memberships = memberships::proofs(shared, proof.epoch())?;
-    Ok(Json(ProofFile::new(shared.chain, proof).with_memberships(memberships)))
+fn file(reader: &Reader, proof: Proof) -> Result<Json<ProofFile>, ApiError> {
+    let memberships = reader.membership_proofs(proof.epoch())?;
+    Ok(Json(ProofFile::new(reader.chain(), proof).with_memberships(memberships)))
 }
 
 /// Builds a proof file on a blocking thread, for proofs that read blocks.
 pub(super) async fn blocking_file(
     api: Arc<Api>,
-    make: impl FnOnce(&Shared) -> Result<Proof, ApiError> + Send + 'static,
+    make: impl FnOnce(&Reader) -> Result<Proof, ApiError> + Send + 'static,
 ) -> ApiResult<ProofFile> {
-    blocking(move || file(&api.shared, make(&api.shared)?)).await
+    blocking(move || file(&api.reader, make(&api.reader)?)).await
 }
 
 pub(super) async fn query_state(api: &Api, target: ProofTarget) -> Result<ProofAnswer, ApiError> {
@@ -56,7 +57,7 @@ pub(super) async fn query_state(api: &Api, target: ProofTarget) -> Result<ProofA
         return Err(ApiError::bad_request(message, "id"));
     }
     let (reply, answer) = oneshot::channel();
-    match api.sequencer.try_send(ToSequencer::Proof(ProofQuery { target, reply })) {
+    match api.pipeline.sequencer.try_send(ToSequencer::Proof(ProofQuery { target, reply })) {
         Ok(()) => answer.await.map_err(|_| ApiError::stopped()),
         Err(TrySendError::Full(_)) => Err(RefusalError::new(Refusal::Overloaded, "node").into()),
         Err(TrySendError::Disconnected(_)) => Err(ApiError::stopped()),
@@ -64,7 +65,7 @@ pub(super) async fn query_state(api: &Api, target: ProofTarget) -> Result<ProofA
 }
 
 fn damaged(height: u64) -> ApiError {
-    history::HistoryError::NoSuchVersion { height }.into()
+    HistoryError::NoSuchVersion { height }.into()
 }
 
 /// Returns the proven row of a leaf, reading its record from the block that wrote it.
@@ -86,19 +87,19 @@ pub(super) fn leaf(proven: LeafWithPath) -> ProvenLeaf {
 }
 
 /// Returns a proof that the requested row exists, or that it is absent.
-fn state_proof(shared: &Shared, answer: ProofAnswer) -> Result<Proof, ApiError> {
+fn state_proof(reader: &Reader, answer: ProofAnswer) -> Result<Proof, ApiError> {
     if answer.floor.leaf.key != answer.key {
         let ProofAnswer { at, table, key, floor, .. } = answer;
         return Ok(Proof::Absence(AbsenceProof { at, table, key, low: leaf(floor) }));
     }
-    let mut cursor = BlockCursor::new(shared);
+    let mut cursor = reader.cursor();
     let row = row(&mut cursor, answer.table, answer.floor)?;
     Ok(Proof::State(StateProof { at: answer.at, row }))
 }
 
 async fn row_proof(api: Arc<Api>, target: ProofTarget) -> ApiResult<ProofFile> {
     let answer = query_state(&api, target).await?;
-    blocking(move || file(&api.shared, state_proof(&api.shared, answer)?)).await
+    blocking(move || file(&api.reader, state_proof(&api.reader, answer)?)).await
 }
 
 /// Returns a proof of a user's current record, or of its absence.
@@ -150,23 +151,23 @@ pub(super) async fn wallet(
     let id: WalletId = parse(&id, "wallet")?;
     let answer = query_state(&api, ProofTarget::Wallet(id)).await?;
     blocking(move || {
-        let shared = &api.shared;
+        let reader = &api.reader;
         if answer.floor.leaf.key != answer.key {
-            return file(shared, state_proof(shared, answer)?);
+            return file(reader, state_proof(reader, answer)?);
         }
         if answer.states.len() >= STATES_MAX {
             let message =
                 "The wallet holds too many tokens for one proof; prove its states one by one.";
             return Err(ApiError::bad_request(message, "wallet"));
         }
-        let mut cursor = BlockCursor::new(shared);
+        let mut cursor = reader.cursor();
         let wallet = row(&mut cursor, Table::Wallets, answer.floor)?;
         let states = answer.states.into_iter();
         let states = states
             .map(|state| row(&mut cursor, Table::WalletStates, state))
             .collect::<Result<Vec<_>, _>>()?;
         let low = leaf(answer.low.ok_or_else(|| damaged(0))?);
-        file(shared, Proof::Wallet(WalletProof { at: answer.at, wallet, low, states }))
+        file(reader, Proof::Wallet(WalletProof { at: answer.at, wallet, low, states }))
     })
     .await
 }
@@ -194,10 +195,10 @@ pub(super) async fn state(
     let at = Location { height: view.height, position: view.position };
     let key = RowKey::wallet_state(id, token);
     blocking(move || {
-        let block = read_block(&api.shared, at.height)?;
+        let block = api.reader.store.log.read(at.height)?;
         let proof =
             version_proof(&block, Table::WalletStates, key, at).ok_or_else(unknown_state)?;
-        file(&api.shared, Proof::Version(proof))
+        file(&api.reader, Proof::Version(proof))
     })
     .await
 }
@@ -250,14 +251,14 @@ pub(super) async fn transaction(
     let id: TransactionId = parse(&id, "id")?;
     let at = locate(&api, id).await?;
     blocking(move || {
-        let proof = transaction_proof(&api.shared, at)?;
-        file(&api.shared, Proof::Transaction(proof))
+        let proof = transaction_proof(&api.reader, at)?;
+        file(&api.reader, Proof::Transaction(proof))
     })
     .await
 }
 
-fn transaction_proof(shared: &Shared, at: Location) -> Result<TransactionProof, ApiError> {
-    let block = read_block(shared, at.height)?;
+fn transaction_proof(reader: &Reader, at: Location) -> Result<TransactionProof, ApiError> {
+    let block = reader.store.log.read(at.height)?;
     let build = || {
         Some(TransactionProof {
             at: signed_header(&block),
@@ -289,34 +290,34 @@ pub(super) async fn reversal(
     let answer =
         query_state(&api, ProofTarget::Reversal(id, TokenId(query.token.unwrap_or(1)))).await?;
     blocking(move || {
-        let shared = &api.shared;
+        let reader = &api.reader;
         let ProofAnswer { at: header, table, floor, action: Some(action), .. } = answer else {
-            return file(shared, state_proof(shared, answer)?);
+            return file(reader, state_proof(reader, answer)?);
         };
-        let mut cursor = BlockCursor::new(shared);
+        let mut cursor = reader.cursor();
         let proof = ReversalProof {
-            original: transaction_proof(shared, at)?,
+            original: transaction_proof(reader, at)?,
             reversal: StateProof { at: header.clone(), row: row(&mut cursor, table, floor)? },
             action: StateProof { at: header, row: row(&mut cursor, Table::Actions, action)? },
         };
-        file(shared, Proof::Reversal(Box::new(proof)))
+        file(reader, Proof::Reversal(Box::new(proof)))
     })
     .await
 }
 
 /// Returns the final header at `height`.
-fn header_at(shared: &Shared, height: u64) -> Result<SignedHeader, ApiError> {
-    let tip = shared.tip().height;
+fn header_at(reader: &Reader, height: u64) -> Result<SignedHeader, ApiError> {
+    let tip = reader.tip().height;
     if height > tip {
         return Err(unknown_block(height, tip));
     }
-    Ok(read_header(shared, height)?)
+    Ok(reader.store.log.signed_header(height)?)
 }
 
 /// Returns `later` with the inclusion path of block `height` in its history tree.
-fn later(shared: &Shared, height: u64, later: SignedHeader) -> Result<LaterHeader, ApiError> {
+fn later(reader: &Reader, height: u64, later: SignedHeader) -> Result<LaterHeader, ApiError> {
     let size = later.header.height;
-    let path = shared.history.read().inclusion(height, size);
+    let path = reader.history.read().inclusion(height, size);
     Ok(LaterHeader { at: later, path: path.ok_or_else(|| damaged(height))? })
 }
 
@@ -329,12 +330,12 @@ pub(super) async fn block(
 ) -> ApiResult<ProofFile> {
     let height: u64 = parse(&height, "height")?;
     blocking(move || {
-        let shared = &api.shared;
-        let at = header_at(shared, height)?;
-        let tip = shared.tip().height;
+        let reader = &api.reader;
+        let at = header_at(reader, height)?;
+        let tip = reader.tip().height;
         let within =
-            if tip > height { Some(later(shared, height, header_at(shared, tip)?)?) } else { None };
-        file(shared, Proof::Block(BlockProof { at, within }))
+            if tip > height { Some(later(reader, height, header_at(reader, tip)?)?) } else { None };
+        file(reader, Proof::Block(BlockProof { at, within }))
     })
     .await
 }
@@ -355,17 +356,17 @@ pub(super) async fn extends(
     Query(query): Query<ExtendsQuery>,
 ) -> ApiResult<ProofFile> {
     blocking(move || {
-        let shared = &api.shared;
-        let (from, to) = (query.from, query.to.unwrap_or_else(|| shared.tip().height));
+        let reader = &api.reader;
+        let (from, to) = (query.from, query.to.unwrap_or_else(|| reader.tip().height));
         if from >= to {
             let message = format!("from ({from}) must be below to ({to}).");
             return Err(ApiError::bad_request(message, "from"));
         }
-        let earlier = header_at(shared, from)?;
-        let later = later(shared, from, header_at(shared, to)?)?;
-        let consistency = shared.history.read().consistency(from, to);
+        let earlier = header_at(reader, from)?;
+        let later = later(reader, from, header_at(reader, to)?)?;
+        let consistency = reader.history.read().consistency(from, to);
         let consistency = consistency.ok_or_else(|| damaged(from))?;
-        file(shared, Proof::Extends(ExtendsProof { earlier, later, consistency }))
+        file(reader, Proof::Extends(ExtendsProof { earlier, later, consistency }))
     })
     .await
 }

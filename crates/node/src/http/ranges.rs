@@ -5,11 +5,11 @@ use super::extract::Query;
 use super::proof::{blocking_file, leaf, query_state, row};
 use super::record::parse_table;
 use super::{Api, ApiResult};
-use crate::query::history::BlockCursor;
+use crate::narrow::narrow;
 use crate::query::proofs::{
     KeyRange, LeafWithPath, ProofTarget, RangeLeaves, STATES_MAX, previous_key,
 };
-use crate::shared::Shared;
+use crate::query::reader::Reader;
 use axum::extract::State;
 use kanjo_api::ErrorBody;
 use kanjo_proof::file::ProofFile;
@@ -40,12 +40,12 @@ pub(super) async fn ranges(
     Query(query): Query<RangesQuery>,
 ) -> ApiResult<ProofFile> {
     let answer = query_state(&api, ProofTarget::Ranges(parse(&query.of)?)).await?;
-    blocking_file(api, move |shared| {
+    blocking_file(api, move |reader| {
         let rows: usize = answer.lists.iter().map(|list| list.rows.len()).sum();
         if rows > STATES_MAX {
             return Err(too_large_error(&format!("more than {STATES_MAX} rows")));
         }
-        let ranges = proven(shared, answer.lists)?;
+        let ranges = proven(reader, answer.lists)?;
         Ok(Proof::Ranges(RangesProof { at: answer.at, ranges }))
     })
     .await
@@ -93,7 +93,7 @@ fn by_partition(table: Table, from: RowKey, to: RowKey) -> impl Iterator<Item = 
     let edge = |partition: u16, fill: u8| {
         let mut key = [fill; 32];
         if let Some(first) = key.first_mut() {
-            *first = u8::try_from(partition << 2).unwrap_or(0) | (fill & 3);
+            *first = narrow::<u8>(usize::from(partition) << 2) | (fill & 3);
         }
         RowKey(Hash(key))
     };
@@ -119,7 +119,7 @@ fn next_key(key: RowKey) -> RowKey {
 }
 
 /// Reads the records of the proven ranges, in log order so that each block is read once.
-fn proven(shared: &Shared, lists: Vec<RangeLeaves>) -> Result<Vec<ProvenRange>, ApiError> {
+fn proven(reader: &Reader, lists: Vec<RangeLeaves>) -> Result<Vec<ProvenRange>, ApiError> {
     let mut ranges = Vec::with_capacity(lists.len());
     let mut to_read: Vec<(usize, usize, Table, LeafWithPath)> = Vec::new();
     for (number, list) in lists.into_iter().enumerate() {
@@ -131,7 +131,7 @@ fn proven(shared: &Shared, lists: Vec<RangeLeaves>) -> Result<Vec<ProvenRange>, 
     }
     to_read.sort_by_key(|(.., proven)| proven.location);
     let mut bytes = 0;
-    let mut cursor = BlockCursor::new(shared);
+    let mut cursor = reader.cursor();
     let mut read: Vec<(usize, usize, ProvenRow)> = Vec::with_capacity(to_read.len());
     for (number, row_index, table, proven) in to_read {
         let row = row(&mut cursor, table, proven)?;

@@ -10,7 +10,7 @@ use super::lookup::{
 use super::{Api, ApiResult};
 use crate::persist::index_keys;
 use crate::query::history;
-use crate::query::reversal_proof;
+use crate::query::reversal_proof::{PROOF_BLOCKS_MAX, ReversalProofError, reversal_proof};
 use crate::query::rows;
 use axum::Json;
 use axum::extract::State;
@@ -101,9 +101,9 @@ fn unknown_row(table: Table) -> ApiError {
 async fn find(api: &Api, table: &str, key: &str) -> Result<(Table, RowKey, Location), ApiError> {
     let table = parse_table(table)?;
     let key = parse_key(table, key)?;
-    let at = rows::newest_location(&api.shared.ledger.read(), table, key);
+    let at = rows::newest_location(&api.reader.ledger.read(), table, key);
     let at = at.ok_or_else(|| unknown_row(table))?;
-    wait_final(&api.shared, at.height).await?;
+    wait_final(api, at.height).await?;
     Ok((table, key, at))
 }
 
@@ -120,7 +120,7 @@ pub(super) async fn record(
 ) -> ApiResult<RecordView> {
     let (table, key, at) = find(&api, &table, &key).await?;
     let view = blocking(move || {
-        let mut block_cursor = history::BlockCursor::new(&api.shared);
+        let mut block_cursor = api.reader.cursor();
         Ok(history::version_at(&mut block_cursor, table, key, at)?.0)
     });
     Ok(Json(view.await?))
@@ -200,10 +200,10 @@ pub(super) async fn records(
     let after = query.cursor.as_deref().map(parse_row_cursor).transpose()?;
     // Each row costs at most one block read.
     let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
-    wait_indexed(&api.shared).await?;
+    wait_indexed(&api).await?;
     let (api_, number) = (api.clone(), table as u8);
     let found = blocking(move || {
-        let found = api_.shared.index.rows_of(&subject, number, limit + 1, after);
+        let found = api_.reader.store.index.rows_of(&subject, number, limit + 1, after);
         found.map_err(|error| index_error(&error))
     });
     let mut found = found.await?;
@@ -223,14 +223,14 @@ async fn newest_versions(
     keys: Vec<RowKey>,
 ) -> Result<Vec<RecordView>, ApiError> {
     let locations: Vec<(RowKey, Location)> = {
-        let ledger = api.shared.ledger.read();
+        let ledger = api.reader.ledger.read();
         let rows = ledger.auxiliary(table);
         keys.into_iter().filter_map(|key| Some((key, rows.get(&key)?.location()))).collect()
     };
     let newest = locations.iter().map(|(_, at)| at.height).max().unwrap_or(0);
-    wait_final(&api.shared, newest).await?;
+    wait_final(&api, newest).await?;
     blocking(move || {
-        let mut block_cursor = history::BlockCursor::new(&api.shared);
+        let mut block_cursor = api.reader.cursor();
         let view = |(key, at)| Ok(history::version_at(&mut block_cursor, table, key, at)?.0);
         locations.into_iter().map(view).collect()
     })
@@ -250,11 +250,13 @@ pub(super) async fn evidence_of(
     let id: TransactionId = parse(&id, "id")?;
     let at = super::transaction::locate(&api, id).await?;
     let built = blocking(move || {
-        reversal_proof::reversal_proof(&api.shared, at).map_err(|error| match error {
-            reversal_proof::ReversalProofError::History(error) => error.into(),
-            reversal_proof::ReversalProofError::TooManyBlocks => {
-                let message = "The wallets that this transaction changed were last changed in more than \
-                    8,192 different blocks; a reversal proof cannot be that large.";
+        reversal_proof(&api.reader.store.log, at).map_err(|error| match error {
+            ReversalProofError::History(error) => error.into(),
+            ReversalProofError::TooManyBlocks => {
+                let message = format!(
+                    "The wallets that this transaction changed were last changed in more than \
+                    {PROOF_BLOCKS_MAX} different blocks; a reversal proof cannot be that large."
+                );
                 ApiError::bad_request(message, "id")
             }
         })

@@ -22,7 +22,7 @@ pub(super) async fn plan(
 ) -> ApiResult<SqlPlan> {
     let Json(request) =
         request.map_err(|rejection| ApiError::bad_request(rejection.body_text(), "body"))?;
-    let planner = api.shared.planner.read().clone();
+    let planner = api.planner.read().clone();
     let Some(planner) = planner else {
         let message = "This node does not serve SQL: start it with --sql.";
         return Err(ApiError::not_found("no_sql", message, "path"));

@@ -4,8 +4,8 @@ use super::Api;
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{parse, summary, unknown_wallet};
-use crate::query::history;
-use crate::shared::{FinalBlock, Health, Shared};
+use crate::health::Health;
+use crate::pipeline::publish::FinalBlock;
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::Stream;
@@ -48,10 +48,10 @@ async fn deliver(events: &Events, event: Result<Event, Infallible>) -> Option<()
 
 /// Waits for the next final block. Returns `Closed` when the node stops.
 async fn next_block(
-    shared: &Shared,
+    api: &Api,
     live: &mut broadcast::Receiver<Arc<FinalBlock>>,
 ) -> Result<Arc<FinalBlock>, broadcast::error::RecvError> {
-    let mut health = shared.health.subscribe();
+    let mut health = api.health.subscribe();
     let is_stopping = |health: &Health| {
         matches!(health, Health::Stopping | Health::Stopped(_) | Health::RollingBack { .. })
     };
@@ -62,12 +62,12 @@ async fn next_block(
 }
 
 /// Sends the past blocks from `next` up to the tip. Returns the height after the last one sent.
-async fn catch_up(shared: &Arc<Shared>, events: &Events, mut next: u64) -> Option<u64> {
-    while next <= shared.tip().height {
-        let (shared_, height) = (shared.clone(), next);
+async fn catch_up(api: &Arc<Api>, events: &Events, mut next: u64) -> Option<u64> {
+    while next <= api.reader.tip().height {
+        let (api, height) = (api.clone(), next);
         let read = move || {
-            let at = history::read_header(&shared_, height).ok()?;
-            Some(summary(&shared_, &at.header))
+            let at = api.reader.store.log.signed_header(height).ok()?;
+            Some(summary(&api, &at.header))
         };
         let block = tokio::task::spawn_blocking(read).await.ok()??;
         deliver(events, event("block", next, &block)?).await?;
@@ -85,17 +85,18 @@ pub(super) async fn blocks(
     Query(query): Query<FromQuery>,
 ) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
     let (sender, events) = mpsc::channel(EVENT_BUFFER);
-    let shared = api.shared.clone();
     tokio::spawn(async move {
-        let mut live = shared.blocks.subscribe();
-        let from = query.from.unwrap_or_else(|| shared.tip().height + 1);
-        let Some(mut next) = catch_up(&shared, &sender, from).await else { return };
+        let mut live = api.pipeline.streams.subscribe();
+        let from = query.from.unwrap_or_else(|| api.reader.tip().height + 1);
+        let Some(mut next) = catch_up(&api, &sender, from).await else { return };
         loop {
-            match next_block(&shared, &mut live).await {
-                Ok(block) if block.summary.height < next => {}
+            match next_block(&api, &mut live).await {
+                Ok(block) if block.header.height < next => {}
                 Ok(block) => {
-                    next = block.summary.height + 1;
-                    let Some(event) = event("block", block.summary.height, &block.summary) else {
+                    next = block.header.height + 1;
+                    let Some(event) =
+                        event("block", block.header.height, &summary(&api, &block.header))
+                    else {
                         return;
                     };
                     if deliver(&sender, event).await.is_none() {
@@ -103,7 +104,7 @@ pub(super) async fn blocks(
                     }
                 }
                 Err(broadcast::error::RecvError::Lagged(_)) => {
-                    match catch_up(&shared, &sender, next).await {
+                    match catch_up(&api, &sender, next).await {
                         Some(height) => next = height,
                         None => return,
                     }
@@ -115,8 +116,8 @@ pub(super) async fn blocks(
     sse(events)
 }
 
-async fn changes(shared: &Shared, block: Arc<FinalBlock>, wallet: WalletId) -> Vec<RecordView> {
-    let chain = shared.chain;
+async fn changes(api: &Api, block: Arc<FinalBlock>, wallet: WalletId) -> Vec<RecordView> {
+    let chain = api.reader.chain();
     // The block was sealed before this stream started. Decoding it on this thread would delay other
     // requests.
     if block.content.decoded().is_none() {
@@ -130,9 +131,9 @@ async fn changes(shared: &Shared, block: Arc<FinalBlock>, wallet: WalletId) -> V
                 found.push(RecordView {
                     hash: row.hash,
                     record: row.record.clone(),
-                    height: block.summary.height,
+                    height: block.header.height,
                     position: entry.record.position,
-                    time_ms: block.summary.time_ms,
+                    time_ms: block.header.time_ms,
                     transaction_id: entry.record.id,
                 });
             }
@@ -151,16 +152,15 @@ pub(super) async fn wallet(
     Path(id): Path<String>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
     let id: WalletId = parse(&id, "wallet")?;
-    if api.shared.ledger.read().wallets().find(&id).is_none() {
+    if api.reader.ledger.read().wallets().find(&id).is_none() {
         return Err(unknown_wallet());
     }
-    let shared = api.shared.clone();
-    let mut live = shared.blocks.subscribe();
+    let mut live = api.pipeline.streams.subscribe();
     let (sender, events) = mpsc::channel(EVENT_BUFFER);
     tokio::spawn(async move {
         loop {
-            let batch = match next_block(&shared, &mut live).await {
-                Ok(block) => changes(&shared, block, id)
+            let batch = match next_block(&api, &mut live).await {
+                Ok(block) => changes(&api, block, id)
                     .await
                     .into_iter()
                     .filter_map(|version| event("change", version.height, &WalletEvent { version }))

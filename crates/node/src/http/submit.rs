@@ -3,7 +3,8 @@
 use super::Api;
 use super::error::ApiError;
 use super::forward;
-use crate::shared::{Health, Submission};
+use crate::health::Health;
+use crate::pipeline::submission::Submission;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -42,7 +43,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
     request_body(content(
         (serde_json::Value = "application/json"), (Vec<u8> = "application/octet-stream"))),
     responses(
-        (status = 200, body = SubmitOutcome, description = "The transaction was recorded; for binary requests, one outcome per transaction"),
+        (status = 200, body = SubmitOutcome,
+            description = "The transaction was recorded; for binary requests, one outcome per transaction"),
         (status = 400, body = ErrorBody), (status = 403, body = ErrorBody),
         (status = 408, body = ErrorBody), (status = 409, body = ErrorBody),
         (status = 413, body = ErrorBody), (status = 415, body = ErrorBody),
@@ -130,7 +132,7 @@ async fn read_body(
 }
 
 fn check_health(api: &Api, headers: &HeaderMap) -> Result<(), ApiError> {
-    let refusal = match api.shared.health() {
+    let refusal = match api.health.current() {
         Health::Running => return Ok(()),
         // A forwarded request needs no local disk space.
         Health::StorageFull if forward::should_forward(api, headers) => return Ok(()),
@@ -170,11 +172,12 @@ async fn run(
     permit: Option<OwnedSemaphorePermit>,
 ) -> Result<Vec<SubmitOutcome>, ApiError> {
     let (submission, outcomes) = Submission::new(&raws, permit);
-    api.admission
+    api.pipeline
+        .admission
         .submit(&submission, raws)
         .map_err(|refusal| ApiError::from(RefusalError::new(refusal, "node")))?;
     drop(submission);
-    let mut health = api.shared.health.subscribe();
+    let mut health = api.health.subscribe();
     let failed =
         health.wait_for(|health| matches!(health, Health::Stopped(_) | Health::RollingBack { .. }));
     tokio::select! {
@@ -194,7 +197,7 @@ const LEADERSHIP_MISSES_MAX: u32 = 10;
 /// accepted transactions while this node is partitioned and never learns of it, so the client must
 /// not keep waiting here.
 async fn leadership_lost(api: &Api) {
-    let Some(cluster) = &api.shared.cluster else { return std::future::pending().await };
+    let Some(cluster) = &api.cluster else { return std::future::pending().await };
     let mut misses = 0;
     while misses < LEADERSHIP_MISSES_MAX {
         tokio::time::sleep(LEADERSHIP_POLL).await;

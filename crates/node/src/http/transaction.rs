@@ -4,8 +4,7 @@ use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{blocking, index_error, parse, wait_indexed};
 use super::{Api, ApiResult};
-use crate::query::history::{self, BlockCursor};
-use crate::shared::recorded;
+use crate::pipeline::submission::recorded;
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::{BatchSubmitResponse, ErrorBody, OUTCOMES_MAX, TransactionView};
@@ -19,7 +18,7 @@ use std::sync::Arc;
 async fn locations(api: &Api, ids: Vec<TransactionId>) -> Result<Vec<Option<Location>>, ApiError> {
     let ids: Arc<[TransactionId]> = ids.into();
     let find = || {
-        let (index, ids) = (api.shared.index.clone(), ids.clone());
+        let (index, ids) = (api.reader.store.index.clone(), ids.clone());
         blocking(move || {
             let find = |id: &TransactionId| {
                 let found = index.find_transaction(&id.0.0).map_err(|error| index_error(&error))?;
@@ -32,7 +31,7 @@ async fn locations(api: &Api, ids: Vec<TransactionId>) -> Result<Vec<Option<Loca
     if found.iter().all(Option::is_some) {
         return Ok(found);
     }
-    let covered = wait_indexed(&api.shared).await;
+    let covered = wait_indexed(api).await;
     let found = find().await?;
     if found.contains(&None) {
         covered?;
@@ -59,7 +58,7 @@ pub(super) async fn transaction(
     let id: TransactionId = parse(&id, "id")?;
     let at = locate(&api, id).await?;
     let view = blocking(move || {
-        let block = history::read_block(&api.shared, at.height)?;
+        let block = api.reader.store.log.read(at.height)?;
         view(&block, at).ok_or_else(|| {
             ApiError::not_found("unknown_transaction", "The index points to another block.", "id")
         })
@@ -108,7 +107,7 @@ pub(super) async fn outcomes(
     locations.sort_unstable();
     locations.dedup();
     let outcomes = blocking(move || {
-        let mut cursor = BlockCursor::new(&api.shared);
+        let mut cursor = api.reader.cursor();
         let mut outcomes = Vec::with_capacity(locations.len());
         for at in locations {
             let entry = cursor.block(at.height)?.entries.get(at.position as usize);

@@ -10,11 +10,11 @@
 //! - The API's address stays bound during a restart, so clients wait instead of being refused.
 
 use crate::clock::{Clock, SystemClock};
-use crate::cluster::{MemberOptions, start_member};
+use crate::cluster::MemberOptions;
 use crate::config::Config;
 use crate::member::discovery::MembershipDiscovery;
 use crate::member::{MemberError, directory};
-use crate::node::{RetainedState, RunningNode, StopReason};
+use crate::node::{Carryover, RunningNode, StopReason, start_member};
 use crate::persist::data;
 use kanjo_sentinel::client::Signer;
 use kanjo_store::disk::{Disk, RealDisk};
@@ -93,7 +93,7 @@ impl Supervisor {
     /// # Errors
     /// Returns [`MemberError`]; nothing is left running.
     pub fn start(&mut self) -> Result<RunningNode, MemberError> {
-        self.start_from(&mut None)
+        self.start_from(&mut Carryover::default())
     }
 
     /// Keeps the node running until `should_stop` returns `true`, then returns it still running.
@@ -129,9 +129,9 @@ impl Supervisor {
                 return Err(error);
             }
         };
-        let mut retained = node.stop_for_rollback().unwrap_or_else(|error| {
+        let mut carryover = node.stop_for_rollback().unwrap_or_else(|error| {
             tracing::warn!(%error, "the node did not stop cleanly for the rollback");
-            None
+            Carryover::default()
         });
         if !self.rollbacks.admit(Instant::now()) {
             return Err(MemberError::TooManyRollbacks(reason));
@@ -139,17 +139,14 @@ impl Supervisor {
         self.void.extend(block);
         let deadline = Instant::now() + RESTART_TIMEOUT;
         loop {
-            match self.start_from(&mut retained) {
+            match self.start_from(&mut carryover) {
                 Err(_) if Instant::now() < deadline => std::thread::sleep(RESTART_RETRY),
                 started => return started,
             }
         }
     }
 
-    fn start_from(
-        &mut self,
-        retained: &mut Option<RetainedState>,
-    ) -> Result<RunningNode, MemberError> {
+    fn start_from(&mut self, carryover: &mut Carryover) -> Result<RunningNode, MemberError> {
         let Environment { signer, disk, clock, contact } = &mut self.environment;
         let (signer, dir) = (signer()?, &self.config.data);
         let vote_key = signer.vote_key();
@@ -161,10 +158,9 @@ impl Supervisor {
             disk.clone(),
             clock.clone(),
             void,
-            retained,
+            std::mem::take(carryover),
         )
         .map_err(|source| MemberError::Start { dir: dir.clone(), source: Box::new(source) })?;
-        assert!(retained.is_none(), "a successful start consumes the retained state");
         let proofs = directory::stored_proofs(dir).unwrap_or_default();
         let discovery =
             MembershipDiscovery::new(node.genesis(), &proofs, vote_key, contact.clone());

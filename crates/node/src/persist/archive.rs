@@ -5,29 +5,21 @@
 //! checkpoints of all partitions and the index cover them. Balances, proofs of the current state
 //! and the header history do not depend on them.
 
-use crate::audit::member::{MemberLogs, is_member};
-use crate::persist::blocks::BlockReader;
+use crate::clock::Clock;
+use crate::config::RetentionPolicy;
+use crate::health::HealthMonitor;
+use crate::persist::blocks::{BlockReader, HistoryError, MemberLogs};
 use crate::persist::data::{self, DataError};
-use crate::query::history::HistoryError;
-use crate::shared::Shared;
+use crate::persist::store::BlockStore;
 use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_store::index::{Index, IndexError};
 use kanjo_store::log::{ArchiveError, ArchiveReport, BlockLog, LogOptions, OpenError, Preparer};
 use kanjo_types::record::PARTITIONS;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-/// The retention policy: which blocks leave the data directory, and where they go.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetentionPolicy {
-    /// The minimum age of a block, in milliseconds.
-    pub older_than_ms: u64,
-    /// The absolute path of the archive directory. If `None`, the blocks are deleted.
-    pub to: Option<PathBuf>,
-}
 
 /// Old blocks could not be archived.
 #[derive(Debug, thiserror::Error)]
@@ -48,20 +40,14 @@ pub enum ArchiveLedgerError {
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     /// A block's timestamp could not be read.
-    #[error("{0}")]
-    History(String),
+    #[error(transparent)]
+    History(#[from] HistoryError),
     /// A cluster member must not delete blocks: Raft reads the first entries at every start, and
     /// peers may request any entry.
     #[error(
         "a member of a cluster needs its whole log: move old blocks to an archive instead of dropping them"
     )]
     MemberNeedsAll,
-}
-
-impl From<HistoryError> for ArchiveLedgerError {
-    fn from(error: HistoryError) -> Self {
-        Self::History(error.to_string())
-    }
 }
 
 /// Archives the old blocks of the stopped node in `dir`. Their age is measured at `now_ms`.
@@ -77,7 +63,7 @@ pub fn archive(
     let chain = data::load_genesis(dir)?.chain_id();
     let options = LogOptions { first_height: 0, ..LogOptions::default() };
     let (log, _) = BlockLog::open(disk.clone(), &data::log_path(dir), chain.0.0, options)?;
-    let member = match is_member(dir) {
+    let member = match data::has_certificate_log(dir) {
         true if archiving.to.is_none() => return Err(ArchiveLedgerError::MemberNeedsAll),
         true => Some(MemberLogs::open(dir, &disk, chain, log.reader())?),
         false => None,
@@ -130,38 +116,43 @@ fn archivable_below(
 /// Interval at which a running node checks for blocks to archive.
 const POLL_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Archives old blocks periodically until the node stops.
-pub(crate) fn run_archiver(
-    shared: &Shared,
-    log: &Preparer,
-    checkpoints: &CheckpointStore,
-    archiving: &RetentionPolicy,
-) {
-    if let Some(to) = &archiving.to
-        && let Err(error) = log.relocate_archive(to)
-    {
-        tracing::warn!(%error, "the archive can't be used");
-    }
-    let is_running = || !shared.stopping();
-    while is_running() {
-        let before_ms = shared.time_ms().saturating_sub(archiving.older_than_ms);
-        let indexed = shared.index.indexed_height();
-        let archivable_below = archivable_below(&shared.log, checkpoints, indexed, before_ms);
-        let done =
-            archivable_below.map_err(|error| error.to_string()).and_then(|archivable_below| {
-                log.archive(archivable_below, archiving.to.as_deref(), &is_running)
-                    .map_err(|e| e.to_string())
-            });
-        match done {
-            Ok(done) if done.segments > 0 => {
-                tracing::info!(done.segments, done.bytes, done.below, "old blocks archived");
+/// The thread that applies the retention policy while the node runs.
+pub(crate) struct Archiver {
+    pub policy: RetentionPolicy,
+    pub log: Preparer,
+    pub checkpoints: Arc<CheckpointStore>,
+    pub store: Arc<BlockStore>,
+    pub clock: Arc<dyn Clock>,
+    pub health: HealthMonitor,
+}
+
+impl Archiver {
+    /// Archives old blocks periodically until the node stops.
+    pub(crate) fn run(self) {
+        if let Some(to) = &self.policy.to
+            && let Err(error) = self.log.relocate_archive(to)
+        {
+            tracing::warn!(%error, "the archive can't be used");
+        }
+        while !self.health.stopping() {
+            match self.archive_once() {
+                Ok(done) if done.segments > 0 => {
+                    tracing::info!(done.segments, done.bytes, done.below, "old blocks archived");
+                }
+                Ok(_) => {}
+                Err(error) => tracing::warn!(%error, "old blocks could not be archived"),
             }
-            Ok(_) => {}
-            Err(error) => tracing::warn!(error, "old blocks could not be archived"),
+            let next = Instant::now() + POLL_INTERVAL;
+            while Instant::now() < next && !self.health.stopping() {
+                std::thread::sleep(Duration::from_millis(50));
+            }
         }
-        let next = Instant::now() + POLL_INTERVAL;
-        while Instant::now() < next && !shared.stopping() {
-            std::thread::sleep(Duration::from_millis(50));
-        }
+    }
+
+    fn archive_once(&self) -> Result<ArchiveReport, ArchiveLedgerError> {
+        let before_ms = self.store.time_ms(&*self.clock).saturating_sub(self.policy.older_than_ms);
+        let indexed = self.store.index.indexed_height();
+        let below = archivable_below(&self.store.log, &self.checkpoints, indexed, before_ms)?;
+        Ok(self.log.archive(below, self.policy.to.as_deref(), &|| !self.health.stopping())?)
     }
 }

@@ -5,18 +5,57 @@
 //! void one. The certificate log then determines the header at each height, and the genesis block
 //! has a log of its own.
 
-use crate::query::history::HistoryError;
+use crate::persist::data;
 use kanjo_consensus::entry::{Content, Entry};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_store::HeaderHash;
-use kanjo_store::log::{LogReader, ReadError};
+use kanjo_store::disk::Disk;
+use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError, ReadError};
+use kanjo_types::codec::DecodeError;
 use kanjo_types::stored::{Block, decode_block, decode_head};
 use kanjo_types::{ChainId, codec};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+/// A block cannot be read from the log.
+#[derive(Debug, thiserror::Error)]
+pub enum HistoryError {
+    /// The log has no block at this height.
+    #[error("block {0} is not in the log")]
+    Missing(u64),
+    /// The log cannot be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// A block or its certificate does not decode.
+    #[error("block {height} in the log: {source}")]
+    Decode {
+        /// The block's height.
+        height: u64,
+        /// The cause.
+        source: DecodeError,
+    },
+    /// The Raft entry at this height holds another block than the certified one.
+    #[error("block {0} in the log is not the one that was certified")]
+    NotCertified(u64),
+    /// A Raft entry does not decode.
+    #[error("log entry {height}: {source}")]
+    Entry {
+        /// The entry's height.
+        height: u64,
+        /// The cause.
+        source: kanjo_consensus::DecodeError,
+    },
+    /// A pointer to a row version leads to a block that does not hold it.
+    #[error("block {height} does not hold the row version that is referenced there")]
+    NoSuchVersion {
+        /// The block's height.
+        height: u64,
+    },
+}
 
 /// A reader of final blocks. Cheap to clone.
 #[derive(Clone)]
@@ -47,6 +86,10 @@ const ENTRY_WAIT: Duration = Duration::from_secs(2);
 impl BlockReader {
     pub(crate) fn new(chain: ChainId, log: LogReader, cluster: Option<ClusterLogs>) -> Self {
         Self { chain, log, cluster }
+    }
+
+    pub(crate) fn chain(&self) -> ChainId {
+        self.chain
     }
 
     /// Reads a block with its certificate.
@@ -128,12 +171,51 @@ impl BlockReader {
             std::thread::sleep(Duration::from_millis(1));
         }
         let bytes = bytes(&self.log, height)?;
-        Entry::decode(height, bytes.into())
-            .map_err(|error| HistoryError::Entry { height, why: error.to_string() })
+        Entry::decode(height, bytes.into()).map_err(|source| HistoryError::Entry { height, source })
     }
 
     fn decode(&self, height: u64, bytes: &[u8]) -> Result<Block, HistoryError> {
         decode_block(bytes, self.chain).map_err(|source| HistoryError::Decode { height, source })
+    }
+}
+
+/// A stopped member's certificate and genesis logs, held open while they are read.
+pub(crate) struct MemberLogs {
+    blocks: BlockReader,
+    _held: [BlockLog; 2],
+}
+
+impl MemberLogs {
+    /// Opens the certificate and genesis logs of the member in `dir`. `log` is the Raft log.
+    pub(crate) fn open(
+        dir: &Path,
+        disk: &Arc<dyn Disk>,
+        chain: ChainId,
+        log: LogReader,
+    ) -> Result<Self, OpenError> {
+        let options = LogOptions { first_height: 0, ..LogOptions::default() };
+        let open = |path: &Path| {
+            BlockLog::open(disk.clone(), path, chain.0.0, options).map(|(log, _)| log)
+        };
+        let certificates = open(&data::certificates_path(dir))?;
+        let genesis = open(&data::genesis_log_path(dir))?;
+        let logs = ClusterLogs {
+            certificates: certificates.reader(),
+            unpersisted: Arc::default(),
+            genesis: genesis.reader(),
+        };
+        let blocks = BlockReader::new(chain, log, Some(logs));
+        Ok(Self { blocks, _held: [certificates, genesis] })
+    }
+
+    /// Returns the reader of certified blocks.
+    pub(crate) fn blocks(&self) -> &BlockReader {
+        &self.blocks
+    }
+
+    /// Returns the height after the last certified block.
+    pub(crate) fn next_height(&self) -> u64 {
+        self.blocks.next_height()
     }
 }
 

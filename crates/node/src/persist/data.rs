@@ -9,9 +9,10 @@
 //! ```
 
 use kanjo_transport::keys::TransportKey;
-use kanjo_types::Genesis;
+use kanjo_types::block::{Certificate, Header, Vote, challenge, integrity_answer, vote_digest};
 use kanjo_types::genesis::GenesisError;
 use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::{Genesis, Hash};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -83,6 +84,11 @@ pub(crate) fn log_path(dir: &Path) -> PathBuf {
 /// Returns the path of a cluster member's certificate log.
 pub(crate) fn certificates_path(dir: &Path) -> PathBuf {
     dir.join("certificates")
+}
+
+/// Returns whether the logs in `dir` have the layout of a cluster member.
+pub(crate) fn has_certificate_log(dir: &Path) -> bool {
+    certificates_path(dir).exists()
 }
 
 /// Returns the path of the log that holds a cluster member's block 0.
@@ -222,7 +228,20 @@ pub(crate) struct Voter {
     pub key: SecretKey,
     pub position: u16,
     /// The hash of the node's certificate.
-    pub certificate: kanjo_types::Hash,
+    pub certificate: Hash,
+}
+
+impl Voter {
+    /// Returns the certificate of a ledger's only voter for `header`. There is no proposal
+    /// signature, and the integrity answer is computed in-process for the running binary.
+    pub(crate) fn certify(&self, measurement: &Hash, epoch: u64, header: &Header) -> Certificate {
+        let hash = header.hash();
+        let parent = header.parents.first().copied().unwrap_or_default();
+        let seed = challenge(&parent, &[]);
+        let answer = integrity_answer(measurement, &self.certificate, &seed, &hash);
+        let signature = self.key.sign(&vote_digest(epoch, header.height, &hash, &answer));
+        Certificate { epoch, votes: vec![Vote { voter: self.position, answer, signature }] }
+    }
 }
 
 pub(crate) fn load_voter(dir: &Path, genesis: &Genesis) -> Result<Voter, DataError> {

@@ -3,10 +3,15 @@
 //! The block log is the source of truth; everything else can be rebuilt from it.
 
 pub mod archive;
-pub(crate) mod background;
 pub(crate) mod blocks;
+pub(crate) mod checkpointer;
 pub mod data;
 pub(crate) mod index_keys;
-pub(crate) mod mvcc_feed;
+pub(crate) mod indexer;
+pub(crate) mod pacing;
 pub(crate) mod recovery;
 pub(crate) mod spill;
+pub(crate) mod store;
+pub(crate) mod witness;
+
+pub use blocks::HistoryError;

@@ -2,18 +2,15 @@
 //! verifies them against the last header.
 
 use crate::binary_hash::measurement;
-use crate::cluster::commit::witness::{self, WitnessState};
 use crate::config::Config;
-use crate::node::RetainedState;
 use crate::parallel::{map_unordered, read_ahead};
-use crate::persist::background::CheckpointBases;
-use crate::persist::blocks::{BlockReader, ClusterLogs, UnpersistedCertificates};
+use crate::persist::blocks::{BlockReader, ClusterLogs, HistoryError, UnpersistedCertificates};
+use crate::persist::checkpointer::CheckpointBases;
 use crate::persist::data::{self, DataError, Voter};
 use crate::persist::spill::SpillFile;
-use crate::pipeline::sealer::certify;
+use crate::persist::store::Tip;
+use crate::persist::witness::{self, WitnessState};
 use crate::priority::run_at_low_priority;
-use crate::query::history::HistoryError;
-use crate::shared::Tip;
 use borsh::BorshDeserialize;
 use kanjo_ledger::block::genesis_block;
 use kanjo_ledger::state::spill::Spill;
@@ -23,6 +20,7 @@ use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
 use kanjo_proof::{BaseLevel, BuiltTree};
+use kanjo_replica::witness::RowsMismatch;
 use kanjo_store::BlockRef;
 use kanjo_store::checkpoint::{
     Checkpoint, CheckpointError, CheckpointStore, Payload, PayloadKind, PayloadLocation,
@@ -56,8 +54,11 @@ pub enum OpenLedgerError {
     #[error("block log: {0}")]
     Read(#[from] ReadError),
     /// A block could not be decoded.
-    #[error("{0}")]
-    History(String),
+    #[error(transparent)]
+    History(#[from] HistoryError),
+    /// A witness found a block whose membership row does not match its header.
+    #[error(transparent)]
+    Membership(#[from] RowsMismatch),
     /// Checkpoints could not be listed or read.
     #[error("checkpoints: {0}")]
     Checkpoint(#[from] CheckpointError),
@@ -112,12 +113,6 @@ pub enum OpenLedgerError {
     NeedsCluster(usize),
 }
 
-impl From<HistoryError> for OpenLedgerError {
-    fn from(error: HistoryError) -> Self {
-        Self::History(error.to_string())
-    }
-}
-
 /// A recovered ledger.
 pub(crate) struct RecoveredLedger {
     pub genesis: Genesis,
@@ -133,16 +128,22 @@ pub(crate) struct RecoveredLedger {
     pub membership: Arc<Membership>,
     /// The newest final header. It has no votes if not even the genesis is certified yet.
     pub last: SignedHeader,
-    /// Taken by the code that starts the node.
-    pub kind: Option<WriteLogs>,
 }
 
-/// The logs that the node writes to.
-pub(crate) enum WriteLogs {
-    /// A single-node ledger.
-    SingleNode { log: BlockLog, voter: Voter },
-    /// A cluster member, whose `log` is handed to Raft.
-    Member { log: BlockLog, certificates: BlockLog },
+/// The logs that a cluster member writes to.
+pub(crate) struct MemberWriteLogs {
+    /// The block log, which is handed to Raft.
+    pub log: BlockLog,
+    pub certificates: BlockLog,
+}
+
+/// The in-memory state that a member retains across a rollback. Blocks that are not final still
+/// have to be undone.
+pub(crate) struct RetainedState {
+    pub ledger: Ledger,
+    pub trees: StateTree,
+    pub tip: Tip,
+    pub index: Arc<Index>,
 }
 
 fn log_options(config: &Config) -> LogOptions {
@@ -177,7 +178,7 @@ fn open_spill(config: &Config, disk: &Arc<dyn Disk>) -> Option<Arc<dyn Spill>> {
 pub(crate) fn open(
     config: &Config,
     disk: Arc<dyn Disk>,
-) -> Result<RecoveredLedger, OpenLedgerError> {
+) -> Result<(RecoveredLedger, BlockLog, Voter), OpenLedgerError> {
     let dir = &config.data;
     let genesis = data::load_genesis(dir)?;
     if genesis.voters.len() != 1 {
@@ -192,12 +193,11 @@ pub(crate) fn open(
     check_nothing_lost(log.next_height(), &checkpoints, index.indexed_height())?;
     if log.next_height() == 0 {
         let (mut block, _, _) = genesis_block(&genesis);
-        block.certificate = certify(&voter, &measurement(), 0, &block.header);
+        block.certificate = voter.certify(&measurement(), 0, &block.header);
         append_block(&mut log, &block)?;
     }
     let blocks = BlockReader::new(chain, log.reader(), None);
-    let kind = WriteLogs::SingleNode { log, voter };
-    restored(genesis, blocks, index, checkpoints, kind, spill.as_ref())
+    Ok((restored(genesis, blocks, index, checkpoints, spill.as_ref())?, log, voter))
 }
 
 /// Opens a cluster member's ledger and recovers the state up to the last certified height. Later
@@ -208,9 +208,8 @@ pub(crate) fn open_member(
     disk: Arc<dyn Disk>,
     unpersisted: UnpersistedCertificates,
     is_witness: impl FnOnce(&Genesis) -> bool,
-    retained: &mut Option<RetainedState>,
-) -> Result<RecoveredLedger, OpenLedgerError> {
-    let retained = retained.take();
+    retained: Option<RetainedState>,
+) -> Result<(RecoveredLedger, MemberWriteLogs), OpenLedgerError> {
     let dir = &config.data;
     let genesis = data::load_genesis(dir)?;
     let chain = genesis.chain_id();
@@ -241,12 +240,13 @@ pub(crate) fn open_member(
         genesis: genesis_log.reader(),
     };
     let blocks = BlockReader::new(chain, log.reader(), Some(logs));
-    let kind = WriteLogs::Member { log, certificates };
+    let write_logs = MemberWriteLogs { log, certificates };
     if !is_witness(&genesis) {
-        return match retained.and_then(|retained| roll_back_retained(retained, &blocks)) {
-            Some(restored) => opened(genesis, restored, blocks, index, checkpoints, kind),
-            None => restored(genesis, blocks, index, checkpoints, kind, spill.as_ref()),
-        };
+        let recovered = match retained.and_then(|retained| roll_back_retained(retained, &blocks)) {
+            Some(restored) => opened(genesis, restored, blocks, index, checkpoints),
+            None => restored(genesis, blocks, index, checkpoints, spill.as_ref()),
+        }?;
+        return Ok((recovered, write_logs));
     }
     let (block, ledger, trees) = genesis_block(&genesis);
     let known =
@@ -258,7 +258,7 @@ pub(crate) fn open_member(
     let WitnessState { membership, transactions, last } = known;
     let bases = CheckpointBases::default();
     let restored = RecoveredState { ledger, trees, membership, transactions, last, bases };
-    opened(genesis, restored, blocks, index, checkpoints, kind)
+    Ok((opened(genesis, restored, blocks, index, checkpoints)?, write_logs))
 }
 
 fn append_block(log: &mut BlockLog, block: &Block) -> Result<(), OpenLedgerError> {
@@ -273,7 +273,6 @@ fn restored(
     blocks: BlockReader,
     index: Arc<Index>,
     checkpoints: CheckpointStore,
-    kind: WriteLogs,
     spill: Option<&Arc<dyn Spill>>,
 ) -> Result<RecoveredLedger, OpenLedgerError> {
     let restored =
@@ -286,7 +285,7 @@ fn restored(
             }
             restored => restored,
         })?;
-    opened(genesis, restored, blocks, index, checkpoints, kind)
+    opened(genesis, restored, blocks, index, checkpoints)
 }
 
 fn opened(
@@ -295,7 +294,6 @@ fn opened(
     blocks: BlockReader,
     index: Arc<Index>,
     checkpoints: CheckpointStore,
-    kind: WriteLogs,
 ) -> Result<RecoveredLedger, OpenLedgerError> {
     let RecoveredState { ledger, trees, membership, transactions, last, bases } = restored;
     let history = restore_history(&blocks, &last)?;
@@ -305,7 +303,6 @@ fn opened(
         time_ms: last.header.time_ms,
         transactions,
     };
-    let kind = Some(kind);
     Ok(RecoveredLedger {
         genesis,
         ledger,
@@ -318,7 +315,6 @@ fn opened(
         tip,
         membership,
         last,
-        kind,
     })
 }
 
@@ -597,7 +593,7 @@ fn restore(
             Ok::<(), OpenLedgerError>(())
         },
     )?;
-    let last = last.ok_or_else(|| OpenLedgerError::History("the log holds no block".to_owned()))?;
+    let last = last.ok_or(HistoryError::Missing(tip_height))?;
     let trees = build_trees(&ledger, built);
     let found = trees.root();
     let expected = last.header.state_root;

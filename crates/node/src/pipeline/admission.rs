@@ -8,19 +8,22 @@
 //! Some signatures are a hundred times as expensive as others, and anyone can send invalid ones.
 //! Jobs with many of them go to the slow lane (`slow_lane.rs`), where they delay no other request.
 
-use crate::metrics::Stage;
+use crate::clock::Clock;
+use crate::metrics::{Metrics, Stage};
+use crate::pipeline::in_flight::InFlightCount;
+use crate::pipeline::sequencer::ToSequencer;
 use crate::pipeline::slow_lane::{self, SlowLane, SlowLaneWorker};
-use crate::shared::{Shared, Submission, ToSequencer};
+use crate::pipeline::submission::Submission;
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use kanjo_ledger::admission::{AuthorKeys, VerificationBatch, verify_lists};
 use kanjo_ledger::{
     DecodedTransaction, Ledger, PreparedTransaction, VerifiedTransaction, decode_all, verify_one,
 };
-use kanjo_types::Hash;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
-use parking_lot::Mutex;
+use kanjo_types::{ChainId, Hash};
+use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -148,18 +151,26 @@ fn split(raws: Vec<Bytes>) -> Vec<Vec<Bytes>> {
 
 /// The entry point of the pipeline: assigns tickets and queues jobs.
 pub(crate) struct Admission {
-    shared: Arc<Shared>,
+    in_flight: InFlightCount,
+    in_flight_max: usize,
     jobs: Mutex<(u64, Option<Sender<Job>>)>,
 }
 
 impl Admission {
     /// Creates the entry point and its two queues, to be served by [`Workers::work`] and
     /// [`SlowLaneWorker::work`].
-    pub(crate) fn new(shared: Arc<Shared>) -> (Self, Workers, SlowLaneWorker) {
+    pub(crate) fn new(
+        in_flight: InFlightCount,
+        in_flight_max: usize,
+    ) -> (Self, Workers, SlowLaneWorker) {
         let (sender, jobs) = bounded(QUEUE_CAPACITY);
-        let (slow_lane, slow_lane_worker) = slow_lane::queue();
+        let (slow_lane, slow_lane_worker) = slow_lane::queue(in_flight.clone());
         let workers = Workers { jobs, slow_lane };
-        (Self { shared, jobs: Mutex::new((0, Some(sender))) }, workers, slow_lane_worker)
+        (
+            Self { in_flight, in_flight_max, jobs: Mutex::new((0, Some(sender))) },
+            workers,
+            slow_lane_worker,
+        )
     }
 
     /// Queues the transactions of one request, all or none.
@@ -172,9 +183,9 @@ impl Admission {
         raws: Vec<Bytes>,
     ) -> Result<(), Refusal> {
         let count = raws.len();
-        let before = self.shared.in_flight.fetch_add(count, Ordering::AcqRel);
-        if before > 0 && before + count > self.shared.config.in_flight_max {
-            self.shared.in_flight.fetch_sub(count, Ordering::AcqRel);
+        let before = self.in_flight.fetch_add(count, Ordering::AcqRel);
+        if before > 0 && before + count > self.in_flight_max {
+            self.in_flight.fetch_sub(count, Ordering::AcqRel);
             return Err(Refusal::Overloaded);
         }
         let jobs = split(raws);
@@ -186,7 +197,7 @@ impl Admission {
             Some(_) => None,
         };
         if let Some(refusal) = refusal {
-            self.shared.in_flight.fetch_sub(count, Ordering::AcqRel);
+            self.in_flight.fetch_sub(count, Ordering::AcqRel);
             return Err(refusal);
         }
         let mut first = 0;
@@ -203,10 +214,25 @@ impl Admission {
         Ok(())
     }
 
+    /// Returns the number of transactions between admission and finality.
+    pub(crate) fn in_flight(&self) -> usize {
+        self.in_flight.load(Ordering::Relaxed)
+    }
+
     /// Stops accepting requests. The workers end once the queue is empty.
     pub(crate) fn close(&self) {
         self.jobs.lock().1 = None;
     }
+}
+
+/// The inputs of a signature check other than the job itself.
+#[derive(Clone)]
+pub(crate) struct AdmissionContext {
+    pub chain: ChainId,
+    pub clock: Arc<dyn Clock>,
+    /// The source of the authors' keys and of the deduplication window.
+    pub ledger: Arc<RwLock<Ledger>>,
+    pub metrics: Arc<Metrics>,
 }
 
 /// The workers' end of the job queue.
@@ -218,8 +244,8 @@ pub(crate) struct Workers {
 
 impl Workers {
     /// Processes jobs until admission is closed and the queue is empty.
-    pub(crate) fn work(&self, shared: &Shared, sequencer: &Sender<ToSequencer>) {
-        let clock = shared.metrics.thread(Stage::Signature);
+    pub(crate) fn work(&self, context: &AdmissionContext, sequencer: &Sender<ToSequencer>) {
+        let clock = context.metrics.thread(Stage::Signature);
         while let Ok(job) = self.jobs.recv() {
             let mut jobs = vec![job];
             let size = |job: &Job| job.raws.iter().map(Bytes::len).sum::<usize>();
@@ -235,7 +261,7 @@ impl Workers {
                 bytes += size(&job);
                 jobs.push(job);
             }
-            for checked in check(shared, jobs, Some(&self.slow_lane)) {
+            for checked in check(context, jobs, Some(&self.slow_lane)) {
                 if sequencer.send(ToSequencer::Checked(checked)).is_err() {
                     return;
                 }
@@ -320,11 +346,11 @@ impl LookupGroup {
 /// Decodes a job and runs the stateless checks. Returns `None` if `is_bounded` and the job carries
 /// too many keys.
 fn prepare_all(
-    shared: &Shared,
+    context: &AdmissionContext,
     job: &Job,
     is_bounded: bool,
 ) -> Option<Vec<Result<PreparedTransaction, RefusalError>>> {
-    let decoded = decode_all(job.raws.clone(), shared.chain);
+    let decoded = decode_all(job.raws.clone(), context.chain);
     let keys: usize = decoded.iter().flatten().map(DecodedTransaction::keys).sum();
     if is_bounded && keys > KEYS_MAX {
         return None;
@@ -334,7 +360,7 @@ fn prepare_all(
 
 /// Verifies several jobs as one batch. Expensive jobs are diverted to `slow_lane`, if given.
 pub(crate) fn check(
-    shared: &Shared,
+    context: &AdmissionContext,
     jobs: Vec<Job>,
     slow_lane: Option<&SlowLane>,
 ) -> Vec<CheckedJob> {
@@ -349,13 +375,13 @@ pub(crate) fn check(
             && let Some(job) = jobs.next()
         {
             count += job.raws.len();
-            prepared.push((prepare_all(shared, &job, is_bounded), job));
+            prepared.push((prepare_all(context, &job, is_bounded), job));
         }
         let mut group = LookupGroup {
             to_verify: Vec::with_capacity(count),
             records: Vec::with_capacity(count),
         };
-        let (now_ms, ledger) = (shared.clock.now_ms(), shared.ledger.read());
+        let (now_ms, ledger) = (context.clock.now_ms(), context.ledger.read());
         for (items, job) in prepared {
             let early_refusals =
                 items.and_then(|items| group.add(&ledger, now_ms, items, is_bounded));
@@ -389,7 +415,7 @@ pub(crate) fn check(
                 }));
                 CheckedJob { ticket, submission, first, items: Some(items) }
             }
-            (None, Some(slow_lane)) => slow_lane.defer(shared, job),
+            (None, Some(slow_lane)) => slow_lane.defer(job),
             (None, None) => unreachable!("jobs are diverted only if there is a slow lane"),
         };
     looked_up.into_iter().map(finish).collect()

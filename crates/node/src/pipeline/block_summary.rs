@@ -4,7 +4,7 @@
 //! block is final. Everything that later stages need is therefore extracted in one pass, and the
 //! entries are kept only for the MVCC store and for streams.
 
-use crate::persist::background::add_index_entries;
+use crate::persist::indexer::add_index_entries;
 use crate::pipeline::entry_pool::Entries;
 use bytes::Bytes;
 use kanjo_ledger::block::{Roots, roots_with_visitor};
@@ -111,7 +111,7 @@ impl BlockContent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::persist::background::index_entries;
+    use crate::persist::indexer::index_entries;
     use crate::pipeline::entry_pool::tests::entry;
     use kanjo_types::codec;
     use kanjo_types::stored::{Block, encode_block};

@@ -2,29 +2,30 @@
 //! encodes it. On a single-node ledger it also signs the vote. For a block from another leader, it
 //! checks that header and encoding are identical instead.
 
-use crate::cluster::commit::finality::Event;
-use crate::metrics::Stage;
-use crate::persist::background::PartitionCheckpoint;
+use crate::metrics::{Metrics, Stage};
+use crate::narrow::narrow;
+use crate::persist::checkpointer::PartitionCheckpoint;
 use crate::persist::data::Voter;
 use crate::pipeline::block_summary::{self, BlockContent, EncodedBody, SealedSummary};
 use crate::pipeline::in_flight::InFlightLimiter;
+use crate::pipeline::publish::BlockStreams;
 use crate::pipeline::sequencer::{Batch, Origin, UnsealedBlock};
+use crate::pipeline::submission::Reply;
 use crate::query::proofs::PendingProof;
 use crate::query::tables::{PendingTables, TableQueryQueue};
-use crate::shared::{Reply, Shared};
 use bytes::Bytes;
-use crossbeam_channel::{Receiver, Sender};
+use crossbeam_channel::Receiver;
 use kanjo_ledger::block::Roots;
 use kanjo_ledger::block::validate::BlockMismatch;
 use kanjo_ledger::{BlockContext, BlockEffects};
 use kanjo_proof::light_client::SignedHeader;
+use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::{LeafUpdate, StateTree};
-use kanjo_types::Hash;
-use kanjo_types::block::{
-    Certificate, HEADER_VERSION, Header, Vote, challenge, integrity_answer, vote_digest,
-};
+use kanjo_types::block::{Certificate, HEADER_VERSION, Header};
 use kanjo_types::membership::Membership;
 use kanjo_types::stored::Entry;
+use kanjo_types::{ChainId, Hash};
+use parking_lot::RwLock;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -68,26 +69,19 @@ pub(crate) enum CertifyMode {
     Cluster { me: u16, limiter: Arc<InFlightLimiter> },
 }
 
-/// The stage that receives sealed batches.
-pub(crate) enum NextStage {
-    /// The writer, on a single-node ledger.
-    Writer(Sender<SealedBatch>),
-    /// The finality thread, in a cluster.
-    Finality(Sender<Event>),
-}
+/// Passes a batch to the writer or, in a cluster, to the finality thread. Returns `false` if that
+/// stage has stopped.
+pub(crate) type NextStage = Box<dyn Fn(SealedBatch) -> bool + Send>;
 
-impl NextStage {
-    /// Sends a batch. Returns `false` if the receiver has stopped.
-    fn send(&self, sealed: SealedBatch) -> bool {
-        match self {
-            Self::Writer(writer) => writer.send(sealed).is_ok(),
-            Self::Finality(events) => events.send(Event::Sealed(Box::new(sealed))).is_ok(),
-        }
-    }
-}
-
+/// The sealer thread.
 pub(crate) struct Sealer {
-    pub shared: Arc<Shared>,
+    pub chain: ChainId,
+    /// The tree over all header hashes, which only this stage extends.
+    pub history: Arc<RwLock<AppendTree>>,
+    /// Checked for subscribers, which need a block's decoded entries.
+    pub streams: BlockStreams,
+    pub feeds_mvcc: bool,
+    pub metrics: Arc<Metrics>,
     pub batches: Receiver<Batch>,
     pub next: NextStage,
     pub trees: StateTree,
@@ -100,34 +94,16 @@ pub(crate) struct Sealer {
     pub table_queries: TableQueryQueue,
 }
 
-/// Returns the certificate of a ledger's only voter for `header`. There is no proposal signature,
-/// and the integrity answer is computed in-process for the running binary.
-pub(crate) fn certify(
-    voter: &Voter,
-    measurement: &Hash,
-    epoch: u64,
-    header: &Header,
-) -> Certificate {
-    let hash = header.hash();
-    let parent = header.parents.first().copied().unwrap_or_default();
-    let seed = challenge(&parent, &[]);
-    let answer = integrity_answer(measurement, &voter.certificate, &seed, &hash);
-    let signature = voter.key.sign(&vote_digest(epoch, header.height, &hash, &answer));
-    Certificate { epoch, votes: vec![Vote { voter: voter.position, answer, signature }] }
-}
-
 impl Sealer {
-    /// Runs until the input or output channel is closed. During a rollback it then hands over the
-    /// state trees, so that they can be rolled back in memory.
-    pub(crate) fn run(mut self) {
+    /// Runs until the input or output channel is closed. Returns the state trees, so that a
+    /// rollback can undo them in memory.
+    pub(crate) fn run(mut self) -> StateTree {
         self.work();
-        if self.shared.is_rolling_back() {
-            *self.shared.retained_trees.lock() = Some(self.trees);
-        }
+        self.trees
     }
 
     fn work(&mut self) {
-        let cpu = self.shared.metrics.thread(Stage::Tree);
+        let cpu = self.metrics.thread(Stage::Tree);
         while let Ok(batch) = self.batches.recv() {
             let block = batch.block.map(|block| self.seal(block));
             let proofs = batch.proofs.into_iter();
@@ -145,7 +121,7 @@ impl Sealer {
             {
                 return;
             }
-            if !self.next.send(sealed) {
+            if !(self.next)(sealed) {
                 return;
             }
             cpu.lap();
@@ -178,7 +154,7 @@ impl Sealer {
                 (header, Certificate::no_votes(), Bytes::new(), summary, difference)
             }
         };
-        let has_consumers = self.shared.mvcc.is_some() || self.shared.blocks.receiver_count() > 0;
+        let has_consumers = self.feeds_mvcc || self.streams.receiver_count() > 0;
         let content = match &origin {
             Origin::Local if !has_consumers => BlockContent::from_bytes(bytes.clone()),
             Origin::Remote(_, bytes) if !has_consumers => BlockContent::from_bytes(bytes.clone()),
@@ -186,7 +162,7 @@ impl Sealer {
         };
         let hash = header.hash();
         {
-            let mut history = self.shared.history.write();
+            let mut history = self.history.write();
             assert_eq!(history.len(), context.height, "the history holds every earlier header");
             history.push(hash);
         }
@@ -215,13 +191,13 @@ impl Sealer {
         let CertifyMode::SingleNode { voter, measurement } = &self.certify_mode else {
             return Certificate::no_votes();
         };
-        certify(voter, measurement, self.epoch, header)
+        voter.certify(measurement, self.epoch, header)
     }
 
     /// Updates the state trees. A large block's partitions are spread over half of the cores; the
     /// others are left to verify and execute the next blocks.
     fn update_trees(&mut self, leaves: &[LeafUpdate]) {
-        let metrics = &self.shared.metrics;
+        let metrics = &self.metrics;
         let threads = (leaves.len() / LEAVES_PER_THREAD_MIN).min(self.cores / 2);
         self.trees.update_parallel(leaves, threads, |shares| {
             let [own, others @ ..] = shares else { return };
@@ -252,16 +228,16 @@ impl Sealer {
         self.update_trees(&effects.leaves);
         Header {
             version: HEADER_VERSION,
-            chain: self.shared.chain,
+            chain: self.chain,
             height: context.height,
             parents: vec![self.last.header.hash()],
             time_ms: context.time_ms,
             producer,
-            transactions: u32::try_from(entries.len()).unwrap_or(u32::MAX),
+            transactions: narrow(entries.len()),
             transactions_root: roots.transactions,
             receipts_root: roots.receipts,
             state_root: self.trees.root(),
-            history_root: self.shared.history.read().root(),
+            history_root: self.history.read().root(),
             fees: effects.fees,
             supply: effects.supply,
         }

@@ -2,27 +2,32 @@
 //! block starts with the system transactions that are due at its time; on an idle ledger they get a
 //! block of their own.
 
-use crate::metrics::Stage;
-use crate::persist::background::{self, InFlightToken, PartitionCheckpoint};
+use crate::clock::Clock;
+use crate::health::HealthMonitor;
+use crate::metrics::{Metrics, Stage};
+use crate::narrow::narrow;
+use crate::persist::checkpointer::{self, CheckpointBases, InFlightToken, PartitionCheckpoint};
+use crate::persist::store::BlockStore;
 use crate::pipeline::admission::{CheckedJob, Item};
 use crate::pipeline::entry_pool::{Entries, EntryPool};
-use crate::query::proofs::{self, ResolvedQuery};
-use crate::query::reversal_proof;
+use crate::pipeline::in_flight::InFlightCount;
+use crate::pipeline::submission::{Reply, recorded};
+use crate::query::proofs::{ProofQuery, ResolvedQuery};
+use crate::query::reversal_proof::HeaderSource;
 use crate::query::tables::TableQuery;
-use crate::shared::{Reply, Shared, ToSequencer, recorded};
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, RecvError, RecvTimeoutError, Sender};
 use kanjo_api::SubmitOutcome;
 use kanjo_ledger::block::chain::CommittedHeader;
 use kanjo_ledger::block::estimated_bytes;
 use kanjo_ledger::block::validate::{CheckedBlock, Reexecution};
-use kanjo_ledger::{BlockContext, BlockEffects, VerifiedTransaction};
+use kanjo_ledger::{BlockContext, BlockEffects, Ledger, VerifiedTransaction};
 use kanjo_replica::production::{Mode, ProductionState};
 use kanjo_types::membership::{Membership, Notice, NoticeSignature};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::RefusalError;
-use parking_lot::RwLockWriteGuard;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -46,6 +51,33 @@ const BLOCK_BYTES_HARD_MAX: usize = 20 << 20;
 /// Maximum number of transactions waiting for slow-lane jobs of their request. More are refused, or
 /// they would use up the whole in-flight limit.
 const DEFERRED_MAX: usize = 32_768;
+
+/// A message to the sequencer.
+pub(crate) enum ToSequencer {
+    Checked(CheckedJob),
+    /// A job that has come through the slow lane.
+    SlowLane(CheckedJob),
+    /// A membership notice; only a leader records it.
+    Notice(Notice, Vec<NoticeSignature>),
+    /// A height that the cluster has committed.
+    Committed(Box<CommittedBlock>),
+    /// Notify the sender once all blocks produced so far are committed.
+    Barrier(oneshot::Sender<()>),
+    /// Close the open block and produce no more until resumed.
+    Pause,
+    /// Resume after a pause.
+    Resume,
+    /// This node leads and has executed everything committed before its term.
+    Lead,
+    /// This node no longer leads.
+    Follow,
+    Proof(ProofQuery),
+    /// A query for the roots of all tables at a height.
+    Tables(TableQuery),
+    /// Checkpoint a partition at the next block boundary.
+    Checkpoint(u16, InFlightToken),
+    Stop,
+}
 
 /// The sealer's input: a block, if any, and the items that must wait until all earlier blocks are
 /// final.
@@ -89,8 +121,33 @@ pub(crate) struct CommittedBlock {
     pub leads_after: bool,
 }
 
+/// The limits at which the open block is closed.
+pub(crate) struct BlockLimits {
+    /// Time since the block's first transaction.
+    pub interval: Duration,
+    pub transactions_max: usize,
+    pub bytes_max: usize,
+}
+
+/// The handles that the sequencer uses besides its channels.
+pub(crate) struct SequencerHandles {
+    /// The ledger, which only the sequencer modifies.
+    pub ledger: Arc<RwLock<Ledger>>,
+    /// Read for the final height, below which undo data is dropped.
+    pub store: Arc<BlockStore>,
+    pub headers: HeaderSource,
+    /// The bases for incremental checkpoints; `None` on a single-node ledger.
+    pub bases: Option<Arc<CheckpointBases>>,
+    pub in_flight: InFlightCount,
+    pub clock: Arc<dyn Clock>,
+    pub health: HealthMonitor,
+    pub metrics: Arc<Metrics>,
+}
+
+/// The sequencer thread.
 pub(crate) struct Sequencer {
-    shared: Arc<Shared>,
+    handles: SequencerHandles,
+    limits: BlockLimits,
     messages: Receiver<ToSequencer>,
     sealer: Sender<Batch>,
     next_height: u64,
@@ -126,7 +183,7 @@ struct OpenBlock {
     entries: Entries,
     bytes: usize,
     replies: Vec<Reply>,
-    queries: Vec<proofs::ProofQuery>,
+    queries: Vec<ProofQuery>,
     tables: Vec<TableQuery>,
     snapshots: Vec<(u16, InFlightToken)>,
     barriers: Vec<oneshot::Sender<()>>,
@@ -160,16 +217,18 @@ impl Sequencer {
     /// Creates a sequencer. On a single-node ledger it produces blocks at once; in a cluster it
     /// starts as a follower.
     pub(crate) fn new(
-        shared: Arc<Shared>,
+        handles: SequencerHandles,
+        limits: BlockLimits,
         messages: Receiver<ToSequencer>,
         sealer: Sender<Batch>,
         is_single_node: bool,
     ) -> Self {
         let production = ProductionState { leads: is_single_node, paused: false };
-        let tip = shared.tip();
-        let due_ms = shared.ledger.read().next_due_ms();
+        let tip = handles.store.tip();
+        let due_ms = handles.ledger.read().next_due_ms();
         Self {
-            shared,
+            handles,
+            limits,
             messages,
             sealer,
             next_height: tip.height + 1,
@@ -192,8 +251,8 @@ impl Sequencer {
 
     /// Runs until it is stopped and its queue is empty, or the sealer is gone.
     pub(crate) fn run(mut self) {
-        let cpu = self.shared.metrics.thread(Stage::Execution);
-        let interval = Duration::from_millis(self.shared.config.block_interval_ms);
+        let cpu = self.handles.metrics.thread(Stage::Execution);
+        let interval = self.limits.interval;
         loop {
             match self.next_message() {
                 Ok(Some(message)) => self.handle(message),
@@ -251,7 +310,7 @@ impl Sequencer {
 
     /// Returns the timestamp for a block opened now.
     fn now_ms(&self) -> u64 {
-        self.shared.clock.now_ms().max(self.last_time_ms)
+        self.handles.clock.now_ms().max(self.last_time_ms)
     }
 
     fn is_due(&self) -> bool {
@@ -269,9 +328,8 @@ impl Sequencer {
         if self.must_stop {
             return true;
         }
-        let config = &self.shared.config;
-        self.open.entries.len() >= config.block_transactions_max
-            || self.open.bytes >= config.block_bytes_max
+        self.open.entries.len() >= self.limits.transactions_max
+            || self.open.bytes >= self.limits.bytes_max
             // Checkpoint one partition at a time: together they are as large as the state.
             || !self.open.snapshots.is_empty()
             || self.stopping
@@ -389,7 +447,7 @@ impl Sequencer {
     fn refuse(&self, checked: &CheckedJob, refusal: Refusal) {
         let outcome = || SubmitOutcome::Refused { refusal, field: "node".to_owned() };
         let count = checked.items.as_ref().map_or(0, Vec::len);
-        self.shared.in_flight.fetch_sub(count, Ordering::AcqRel);
+        self.handles.in_flight.fetch_sub(count, Ordering::AcqRel);
         checked.submission.complete((0..count).map(|offset| (checked.first + offset, outcome())));
     }
 
@@ -400,8 +458,8 @@ impl Sequencer {
             return;
         }
         let context = self.context();
-        let position = u32::try_from(self.open.entries.len()).unwrap_or(u32::MAX);
-        let mut ledger = self.shared.ledger.write();
+        let position = narrow(self.open.entries.len());
+        let mut ledger = self.handles.ledger.write();
         match ledger.apply_notice(context, position, notice, statements) {
             Ok(entry) => {
                 self.open.bytes += estimated_bytes(&entry);
@@ -421,25 +479,27 @@ impl Sequencer {
         if self.production.mode() == Mode::Leading || height != self.next_height {
             // This node executed a block at this height that the cluster did not commit.
             self.must_stop = true;
-            return self.shared.request_rollback("another leader's block was committed", None);
+            return self
+                .handles
+                .health
+                .request_rollback("another leader's block was committed", None);
         }
         if !self.flush() {
             self.must_stop = true;
             return;
         }
         let context = BlockContext { height, time_ms: assigned.header.time_ms };
-        let final_height = self.shared.tip().height;
+        let final_height = self.handles.store.tip().height;
         let mut entries = Entries::default();
         let mut effects = BlockEffects::default();
         let assigned = Box::new(assigned);
         let origin = match block {
             None => Origin::Empty(assigned),
             Some((transactions, content)) => {
-                let mut ledger = self.shared.ledger.write();
+                let mut ledger = self.handles.ledger.write();
                 ledger.prune_undo(final_height);
-                let shared = &self.shared;
                 let mut headers = |verified: &VerifiedTransaction| {
-                    reversal_proof::headers_below(shared, verified, height)
+                    self.handles.headers.headers_below(verified, height)
                 };
                 entries.reserve_pooled(transactions.count(), &self.entry_pool);
                 let mut computed =
@@ -455,7 +515,8 @@ impl Sequencer {
                     drop(ledger);
                     self.must_stop = true;
                     return self
-                        .shared
+                        .handles
+                        .health
                         .request_rollback(&difference.to_string(), Some((height, assigned.hash)));
                 }
                 effects = ledger.end_block();
@@ -466,7 +527,7 @@ impl Sequencer {
         self.next_height = height + 1;
         self.transactions += entries.len() as u64;
         self.last_time_ms = context.time_ms;
-        let membership = self.shared.ledger.read().membership().clone();
+        let membership = self.handles.ledger.read().membership().clone();
         let block = Some(UnsealedBlock { context, entries, effects, origin, membership });
         let batch = Batch { block, ..Batch::default() };
         if self.sealer.send(batch).is_err() {
@@ -486,7 +547,7 @@ impl Sequencer {
         let context = BlockContext { height: self.next_height, time_ms: self.now_ms() };
         self.open.context = Some(context);
         if self.due_ms.is_some_and(|due_ms| due_ms <= context.time_ms) {
-            let due = self.shared.ledger.write().run_timers(context);
+            let due = self.handles.ledger.write().run_timers(context);
             #[allow(clippy::expect_used)]
             // A failure means that the ledger is corrupt, and nothing more may be built on it.
             let entries = due.expect("system transactions can always be recorded");
@@ -503,14 +564,14 @@ impl Sequencer {
         let mut outcomes = Vec::with_capacity(items.len());
         let before = self.open.entries.len();
         self.open.entries.reserve_pooled(items.len(), &self.entry_pool);
-        let mut ledger = self.shared.ledger.write();
+        let mut ledger = self.handles.ledger.write();
         let (mut recheck_spent, mut since_yield) = (0, 0);
         while !items.as_slice().is_empty() {
             if since_yield >= YIELD_INTERVAL {
                 since_yield = 0;
                 RwLockWriteGuard::bump(&mut ledger);
             }
-            let position = u32::try_from(self.open.entries.len()).unwrap_or(u32::MAX);
+            let position = narrow(self.open.entries.len());
             let is_full = self.open.bytes > BLOCK_BYTES_HARD_MAX;
             let next = items.as_slice().iter().map_while(Item::verified).take_while(|_| !is_full);
             let together = ledger.execute_batch(context, position, next);
@@ -537,8 +598,7 @@ impl Sequencer {
             let entry = verified.and_then(|mut verified| {
                 if !verified.required_header_heights().is_empty() {
                     // This may block, so let readers in. Only this thread modifies the ledger.
-                    let set =
-                        || reversal_proof::set_headers(&self.shared, &mut verified, context.height);
+                    let set = || self.handles.headers.set_headers(&mut verified, context.height);
                     RwLockWriteGuard::unlocked(&mut ledger, set)?;
                 }
                 ledger.execute(context, position, &verified)
@@ -561,8 +621,8 @@ impl Sequencer {
         let open = std::mem::take(&mut self.open);
         let block = match open.context {
             Some(context) if !open.entries.is_empty() => {
-                let final_height = self.shared.tip().height;
-                let mut ledger = self.shared.ledger.write();
+                let final_height = self.handles.store.tip().height;
+                let mut ledger = self.handles.ledger.write();
                 ledger.prune_undo(final_height);
                 // Call this only for a block that is really produced. Ids expired at a time that no
                 // block records could be accepted twice if the clock is set back.
@@ -579,14 +639,19 @@ impl Sequencer {
             }
             _ => None,
         };
-        let ledger = self.shared.ledger.read();
+        let ledger = self.handles.ledger.read();
         let height = self.next_height - 1;
         let checkpoints =
             open.snapshots.into_iter().map(|(partition, in_flight)| PartitionCheckpoint {
                 partition,
                 height,
                 transactions: self.transactions,
-                content: background::capture(&self.shared, &ledger, partition, height),
+                content: checkpointer::capture(
+                    self.handles.bases.as_deref(),
+                    &ledger,
+                    partition,
+                    height,
+                ),
                 base_levels: Vec::new(),
                 in_flight,
             });

@@ -13,9 +13,11 @@
 //! - The transactions of a request keep their order: those that follow a slow job in the same
 //!   request wait for it.
 
+use crate::health::{Health, HealthMonitor};
 use crate::metrics::Stage;
-use crate::pipeline::admission::{CheckedJob, Item, Job, check};
-use crate::shared::{Health, Shared, ToSequencer};
+use crate::pipeline::admission::{AdmissionContext, CheckedJob, Item, Job, check};
+use crate::pipeline::in_flight::InFlightCount;
+use crate::pipeline::sequencer::ToSequencer;
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
@@ -30,6 +32,8 @@ const BYTES_MAX: usize = 64 << 20;
 struct Backlog {
     transactions: AtomicUsize,
     bytes: AtomicUsize,
+    /// The node's count, from which queued transactions are taken out.
+    in_flight: InFlightCount,
 }
 
 /// The sending end of the slow lane, used by admission workers.
@@ -47,10 +51,10 @@ pub(crate) struct SlowLaneWorker {
 }
 
 /// Creates a slow lane.
-pub(crate) fn queue() -> (SlowLane, SlowLaneWorker) {
+pub(crate) fn queue(in_flight: InFlightCount) -> (SlowLane, SlowLaneWorker) {
     // `defer` enforces the bounds.
     let (sender, jobs) = unbounded();
-    let backlog = Arc::<Backlog>::default();
+    let backlog = Arc::new(Backlog { in_flight, ..Backlog::default() });
     (SlowLane { jobs: sender, backlog: backlog.clone() }, SlowLaneWorker { jobs, backlog })
 }
 
@@ -68,7 +72,7 @@ fn refused(job: Job, refusal: Refusal) -> CheckedJob {
 impl SlowLane {
     /// Queues a job, or refuses it if the lane is full. Returns the placeholder or the refusals
     /// that the sequencer gets under the job's ticket.
-    pub(crate) fn defer(&self, shared: &Shared, job: Job) -> CheckedJob {
+    pub(crate) fn defer(&self, job: Job) -> CheckedJob {
         let (transactions, bytes) = size(&job);
         let backlog = &self.backlog;
         let before = backlog.transactions.fetch_add(transactions, Ordering::AcqRel);
@@ -78,7 +82,7 @@ impl SlowLane {
             backlog.bytes.fetch_sub(bytes, Ordering::AcqRel);
             return refused(job, Refusal::Overloaded);
         }
-        shared.in_flight.fetch_sub(transactions, Ordering::AcqRel);
+        self.backlog.in_flight.fetch_sub(transactions, Ordering::AcqRel);
         let (ticket, first) = (job.ticket, job.first);
         let submission = job.submission.clone();
         // Cannot fail: the receiving threads outlive the sending ones.
@@ -89,20 +93,25 @@ impl SlowLane {
 
 impl SlowLaneWorker {
     /// Processes jobs until all senders are gone and the queue is empty.
-    pub(crate) fn work(&self, shared: &Shared, sequencer: &Sender<ToSequencer>) {
-        let clock = shared.metrics.thread(Stage::Signature);
+    pub(crate) fn work(
+        &self,
+        context: &AdmissionContext,
+        health: &HealthMonitor,
+        sequencer: &Sender<ToSequencer>,
+    ) {
+        let clock = context.metrics.thread(Stage::Signature);
         while let Ok(job) = self.jobs.recv() {
             let (transactions, bytes) = size(&job);
-            let is_running = matches!(shared.health(), Health::Running | Health::StorageFull);
+            let is_running = matches!(health.current(), Health::Running | Health::StorageFull);
             let checked = if is_running {
-                check(shared, vec![job], None)
+                check(context, vec![job], None)
             } else {
                 vec![refused(job, Refusal::Stopping)]
             };
             self.backlog.transactions.fetch_sub(transactions, Ordering::AcqRel);
             self.backlog.bytes.fetch_sub(bytes, Ordering::AcqRel);
             // From here on they count towards the in-flight limit again.
-            shared.in_flight.fetch_add(transactions, Ordering::AcqRel);
+            self.backlog.in_flight.fetch_add(transactions, Ordering::AcqRel);
             for checked in checked {
                 if sequencer.send(ToSequencer::SlowLane(checked)).is_err() {
                     return;

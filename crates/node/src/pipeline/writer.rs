@@ -1,10 +1,10 @@
 //! The writer: group commit on a single-node ledger. It appends sealed blocks with one fsync per
 //! group, then publishes them.
 
-use crate::metrics::Stage;
+use crate::health::{Health, HealthMonitor};
+use crate::metrics::{Metrics, Stage};
 use crate::pipeline::publish::Publisher;
 use crate::pipeline::sealer::SealedBatch;
-use crate::shared::{Health, Shared};
 use crossbeam_channel::Receiver;
 use kanjo_store::BlockRef;
 use kanjo_store::log::{AppendError, BlockLog};
@@ -18,7 +18,8 @@ const GROUP_BYTES_MAX: usize = 16 << 20;
 const DISK_FULL_RETRY: Duration = Duration::from_millis(200);
 
 pub(crate) struct Writer {
-    pub shared: Arc<Shared>,
+    pub health: HealthMonitor,
+    pub metrics: Arc<Metrics>,
     pub log: BlockLog,
     pub sealed: Receiver<SealedBatch>,
     pub publisher: Publisher,
@@ -27,7 +28,7 @@ pub(crate) struct Writer {
 impl Writer {
     /// Runs until the sealer has stopped or a write fails.
     pub(crate) fn run(mut self) {
-        let cpu = self.shared.metrics.thread(Stage::Log);
+        let cpu = self.metrics.thread(Stage::Log);
         let mut next = None;
         loop {
             let Some(first) = next.take().or_else(|| self.sealed.recv().ok()) else { return };
@@ -41,7 +42,7 @@ impl Writer {
             if let Err(error) = self.append(&group) {
                 // Waiting clients get no outcome: only recovery can tell whether their payments
                 // reached the disk.
-                self.shared.fail(error.to_string());
+                self.health.fail(error.to_string());
                 return;
             }
             group.into_iter().for_each(|sealed| self.publisher.publish_batch(sealed, None));
@@ -70,22 +71,22 @@ impl Writer {
                 Err(error) => return Err(error),
             }
         }
-        if self.shared.clear_storage_full() {
+        if self.health.clear_storage_full() {
             tracing::info!("disk space is available again");
         }
         let bytes: usize = blocks.iter().map(|block| block.bytes.len()).sum();
-        self.shared.metrics.log_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-        self.shared.metrics.groups.fetch_add(1, Ordering::Relaxed);
+        self.metrics.log_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.metrics.groups.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
     /// Marks the disk as full and sleeps briefly. Returns `false` if the node is stopping.
     fn wait_for_space(&self) -> bool {
-        if self.shared.mark_storage_full() {
+        if self.health.mark_storage_full() {
             tracing::error!("the disk is full; payments wait until space is freed");
         }
         std::thread::sleep(DISK_FULL_RETRY);
-        self.shared.health() == Health::StorageFull
+        self.health.current() == Health::StorageFull
     }
 }
 

@@ -1,40 +1,11 @@
 //! History reads: blocks from the log, record versions from blocks, and a row's earlier versions by
 //! following its back-pointers.
 
-use crate::shared::Shared;
+use crate::persist::blocks::{BlockReader, HistoryError};
 use kanjo_api::RecordView;
-use kanjo_proof::light_client::SignedHeader;
-use kanjo_store::log::ReadError;
-use kanjo_types::codec::DecodeError;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Block, Location, Row};
 use kanjo_types::{Hash, Table, TransactionId};
-
-/// A block cannot be read from the log.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum HistoryError {
-    #[error("block {0} is not in the log")]
-    Missing(u64),
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    #[error("block {height} in the log: {source}")]
-    Decode { height: u64, source: DecodeError },
-    #[error("block {0} in the log is not the one that was certified")]
-    NotCertified(u64),
-    #[error("log entry {height}: {why}")]
-    Entry { height: u64, why: String },
-    #[error("block {height} does not hold the row version that is referenced there")]
-    NoSuchVersion { height: u64 },
-}
-
-pub(crate) fn read_block(shared: &Shared, height: u64) -> Result<Block, HistoryError> {
-    shared.log.read(height)
-}
-
-/// Reads a block's header and certificate without decoding its body.
-pub(crate) fn read_header(shared: &Shared, height: u64) -> Result<SignedHeader, HistoryError> {
-    shared.log.signed_header(height)
-}
 
 /// Returns the rows written by the transaction at `position`; for block 0, all genesis rows.
 pub(crate) fn rows_at(block: &Block, position: u32) -> &[Row] {
@@ -46,19 +17,19 @@ pub(crate) fn rows_at(block: &Block, position: u32) -> &[Row] {
 
 /// A block reader that caches the last block, because nearby versions often share one.
 pub(crate) struct BlockCursor<'a> {
-    shared: &'a Shared,
+    log: &'a BlockReader,
     block: Option<Block>,
 }
 
 impl<'a> BlockCursor<'a> {
-    pub(crate) fn new(shared: &'a Shared) -> Self {
-        Self { shared, block: None }
+    pub(crate) fn new(log: &'a BlockReader) -> Self {
+        Self { log, block: None }
     }
 
     pub(crate) fn block(&mut self, height: u64) -> Result<&Block, HistoryError> {
         let block = match self.block.take() {
             Some(block) if block.header.height == height => block,
-            _ => read_block(self.shared, height)?,
+            _ => self.log.read(height)?,
         };
         Ok(self.block.insert(block))
     }
@@ -108,14 +79,14 @@ pub(crate) struct VersionScan {
 /// Returns a row's versions, newest first, and the location at which to resume unless the first
 /// version was reached.
 pub(crate) fn versions(
-    shared: &Shared,
+    log: &BlockReader,
     table: Table,
     key: RowKey,
     scan: VersionScan,
 ) -> Result<(Vec<RecordView>, Option<Location>), HistoryError> {
     let mut found = Vec::new();
     let mut expected: Option<Hash> = None;
-    let mut cursor = BlockCursor::new(shared);
+    let mut cursor = BlockCursor::new(log);
     let mut at = scan.at;
     let mut blocks = 1;
     loop {

@@ -3,6 +3,7 @@
 pub(crate) mod history;
 pub(crate) mod memberships;
 pub(crate) mod proofs;
+pub(crate) mod reader;
 pub(crate) mod reversal_proof;
 pub(crate) mod rows;
 pub(crate) mod tables;

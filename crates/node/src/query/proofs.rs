@@ -1,9 +1,7 @@
 //! Proofs of the current state. A query passes through the pipeline like a transaction, so that
 //! rows, trees and header all have the same height, and is answered once that height is final.
 
-use crate::pipeline::sealer::SealedBatch;
 use crate::query::rows;
-use crate::query::tables::PendingTables;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::{LeafGroup, Row, Slot, Table};
 use kanjo_proof::light_client::SignedHeader;
@@ -310,10 +308,4 @@ impl PendingProof {
         // The requester may have gone.
         let _ = self.reply.send(self.answer);
     }
-}
-
-/// Sends the proofs and table roots of a batch that has become final.
-pub(crate) fn send_pending(sealed: &mut SealedBatch) {
-    std::mem::take(&mut sealed.proofs).into_iter().for_each(PendingProof::send);
-    std::mem::take(&mut sealed.tables).into_iter().for_each(PendingTables::send);
 }

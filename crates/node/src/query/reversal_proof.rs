@@ -1,8 +1,10 @@
 //! Reversal proofs: builds them from the log for clients, and supplies the header hashes that they
 //! are verified against during execution.
 
-use crate::query::history::{BlockCursor, HistoryError, read_block, rows_at};
-use crate::shared::{Health, Shared};
+use crate::health::{Health, HealthMonitor};
+use crate::persist::blocks::{BlockReader, HistoryError};
+use crate::persist::store::BlockStore;
+use crate::query::history::{BlockCursor, rows_at};
 use kanjo_ledger::VerifiedTransaction;
 use kanjo_ledger::block::{receipt_hash, rows_root};
 use kanjo_ledger::ops::money::reversal::inclusion::needs_before;
@@ -12,79 +14,94 @@ use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::{Block, Entry, Location, Row};
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Hash, Record};
+use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Time that the sequencer waits for earlier blocks to become final.
 const HEADERS_WAIT: Duration = Duration::from_secs(2);
 const HEADERS_POLL: Duration = Duration::from_millis(1);
 /// Maximum number of blocks read for one reversal proof.
-const PROOF_BLOCKS_MAX: usize = 8_192;
+pub(crate) const PROOF_BLOCKS_MAX: usize = 8_192;
 
-/// Attaches to a transaction the hashes of the headers below height `below` that its reversal
-/// proofs refer to. Waits for those that are not final yet, so that every replica and every audit
-/// uses the same hashes.
-///
-/// # Errors
-/// Returns a temporary refusal if the blocks do not become final in time, so that nothing is
-/// recorded that others would execute differently.
-pub(crate) fn set_headers(
-    shared: &Shared,
-    verified: &mut VerifiedTransaction,
-    below: u64,
-) -> Result<(), RefusalError> {
-    let mut wanted = verified.required_header_heights();
-    wanted.retain(|height| *height < below);
-    if let Some(last) = wanted.last() {
-        wait_final(shared, *last)?;
-    }
-    let mut headers = Vec::with_capacity(wanted.len());
-    for height in wanted {
-        let hashes = shared.log.header_hashes(height..height + 1).map_err(|error| {
-            tracing::error!(%error, height, "cannot read a header hash");
-            RefusalError::new(Refusal::Stopping, "node")
-        })?;
-        headers.extend(hashes.into_iter().map(|hash| (height, Hash(hash))));
-    }
-    verified.set_headers(headers);
-    Ok(())
+/// Hashes of headers that are committed but not final, by height; empty on a single-node ledger.
+pub(crate) type PendingHeaders = Arc<RwLock<BTreeMap<u64, Hash>>>;
+
+/// The sequencer's source of the header hashes that reversal proofs refer to.
+pub(crate) struct HeaderSource {
+    pub pending: PendingHeaders,
+    pub store: Arc<BlockStore>,
+    pub health: HealthMonitor,
 }
 
-/// Returns the hashes of the headers below height `below` that a committed transaction's reversal
-/// proofs refer to. Those headers are committed, so they are known locally even if they are not
-/// final.
-pub(crate) fn headers_below(
-    shared: &Shared,
-    verified: &VerifiedTransaction,
-    below: u64,
-) -> Vec<(u64, Hash)> {
-    let wanted = verified.required_header_heights().into_iter().filter(|height| *height < below);
-    let hash_of = |height: u64| {
-        if let Some(hash) = shared.pending_headers.read().get(&height) {
-            return Some((height, *hash));
+impl HeaderSource {
+    /// Attaches to a transaction the hashes of the headers below height `below` that its reversal
+    /// proofs refer to. Waits for those that are not final yet, so that every replica and every
+    /// audit uses the same hashes.
+    ///
+    /// # Errors
+    /// Returns a temporary refusal if the blocks do not become final in time, so that nothing is
+    /// recorded that others would execute differently.
+    pub(crate) fn set_headers(
+        &self,
+        verified: &mut VerifiedTransaction,
+        below: u64,
+    ) -> Result<(), RefusalError> {
+        let mut wanted = verified.required_header_heights();
+        wanted.retain(|height| *height < below);
+        if let Some(last) = wanted.last() {
+            self.wait_final(*last)?;
         }
-        let hashes = shared.log.header_hashes(height..height + 1).ok()?;
-        hashes.first().map(|hash| (height, Hash(*hash)))
-    };
-    wanted.filter_map(hash_of).collect()
-}
+        let mut headers = Vec::with_capacity(wanted.len());
+        for height in wanted {
+            let hashes = self.store.log.header_hashes(height..height + 1).map_err(|error| {
+                tracing::error!(%error, height, "cannot read a header hash");
+                RefusalError::new(Refusal::Stopping, "node")
+            })?;
+            headers.extend(hashes.into_iter().map(|hash| (height, Hash(hash))));
+        }
+        verified.set_headers(headers);
+        Ok(())
+    }
 
-fn wait_final(shared: &Shared, height: u64) -> Result<(), RefusalError> {
-    let deadline = Instant::now() + HEADERS_WAIT;
-    while shared.tip().height < height {
-        let refusal = match shared.health() {
-            Health::StorageFull => Some(Refusal::StorageFull),
-            Health::Stopped(_) | Health::RollingBack { .. } => Some(Refusal::Stopping),
-            Health::Running | Health::Stopping => {
-                (Instant::now() >= deadline).then_some(Refusal::Overloaded)
+    /// Returns the hashes of the headers below height `below` that a committed transaction's
+    /// reversal proofs refer to. Those headers are committed, so they are known locally even if
+    /// they are not final.
+    pub(crate) fn headers_below(
+        &self,
+        verified: &VerifiedTransaction,
+        below: u64,
+    ) -> Vec<(u64, Hash)> {
+        let wanted =
+            verified.required_header_heights().into_iter().filter(|height| *height < below);
+        let hash_of = |height: u64| {
+            if let Some(hash) = self.pending.read().get(&height) {
+                return Some((height, *hash));
             }
+            let hashes = self.store.log.header_hashes(height..height + 1).ok()?;
+            hashes.first().map(|hash| (height, Hash(*hash)))
         };
-        if let Some(refusal) = refusal {
-            return Err(RefusalError::new(refusal, "node"));
-        }
-        std::thread::sleep(HEADERS_POLL);
+        wanted.filter_map(hash_of).collect()
     }
-    Ok(())
+
+    fn wait_final(&self, height: u64) -> Result<(), RefusalError> {
+        let deadline = Instant::now() + HEADERS_WAIT;
+        while self.store.tip().height < height {
+            let refusal = match self.health.current() {
+                Health::StorageFull => Some(Refusal::StorageFull),
+                Health::Stopped(_) | Health::RollingBack { .. } => Some(Refusal::Stopping),
+                Health::Running | Health::Stopping => {
+                    (Instant::now() >= deadline).then_some(Refusal::Overloaded)
+                }
+            };
+            if let Some(refusal) = refusal {
+                return Err(RefusalError::new(refusal, "node"));
+            }
+            std::thread::sleep(HEADERS_POLL);
+        }
+        Ok(())
+    }
 }
 
 /// The reason why a reversal proof cannot be built.
@@ -103,10 +120,10 @@ impl From<HistoryError> for ReversalProofError {
 
 /// Builds the proof of what the transaction at `at` did, as needed to reverse it.
 pub(crate) fn reversal_proof(
-    shared: &Shared,
+    log: &BlockReader,
     at: Location,
 ) -> Result<ReversalEvidence, ReversalProofError> {
-    let block = read_block(shared, at.height)?;
+    let block = log.read(at.height)?;
     let missing = || HistoryError::NoSuchVersion { height: at.height };
     let entry = block.entries.get(at.position as usize).ok_or_else(missing)?;
     let path = receipt_path(&block, at).ok_or_else(missing)?;
@@ -116,7 +133,7 @@ pub(crate) fn reversal_proof(
         receipt: entry.receipt(rows_root(&entry.rows)),
         path,
         rows: entry.rows.iter().map(|row| row.record.clone()).collect(),
-        before: previous_versions(shared, entry)?,
+        before: previous_versions(log, entry)?,
     })
 }
 
@@ -127,7 +144,7 @@ fn receipt_path(block: &Block, at: Location) -> Option<Vec<Hash>> {
 
 /// Returns the previous versions of the wallet states and claims that a transaction wrote, in row
 /// order. They are read in block order, so that each block is read once.
-fn previous_versions(shared: &Shared, entry: &Entry) -> Result<Vec<Record>, ReversalProofError> {
+fn previous_versions(log: &BlockReader, entry: &Entry) -> Result<Vec<Record>, ReversalProofError> {
     let has_previous = |row: &&Row| needs_before(&row.record);
     let mut wanted: Vec<(Location, usize, &Row)> = Vec::new();
     for (number, row) in entry.rows.iter().filter(has_previous).enumerate() {
@@ -138,7 +155,7 @@ fn previous_versions(shared: &Shared, entry: &Entry) -> Result<Vec<Record>, Reve
     if blocks.len() > PROOF_BLOCKS_MAX {
         return Err(ReversalProofError::TooManyBlocks);
     }
-    let mut cursor = BlockCursor::new(shared);
+    let mut cursor = BlockCursor::new(log);
     let mut found = BTreeMap::new();
     for (at, number, row) in wanted {
         let rows = rows_at(cursor.block(at.height)?, at.position);

@@ -6,8 +6,9 @@
 use crate::common;
 
 use common::{TestLedger, client, files_in, get, load, wait_until, with_timeout};
+use kanjo_node::RetentionPolicy;
 use kanjo_node::RunningNode;
-use kanjo_node::persist::archive::{RetentionPolicy, archive};
+use kanjo_node::persist::archive::archive;
 use kanjo_proof::ProofFile;
 use kanjo_store::disk::RealDisk;
 use kanjo_types::TransactionId;

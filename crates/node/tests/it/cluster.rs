@@ -49,10 +49,10 @@ fn a_stopped_member_frees_its_ledger() {
     cluster.pay_rounds(leader, 5);
     cluster.assert_agree(Duration::from_secs(20));
     for member in 0..3 {
-        let log = cluster.members[member].node.as_ref().expect("it runs").log();
-        assert!(log.block(1).is_ok());
+        let is_held = cluster.members[member].node.as_ref().expect("it runs").leak_probe();
+        assert!(is_held());
         cluster.stop(member);
-        assert!(log.block(1).is_err(), "something still holds the ledger of member {member}");
+        assert!(!is_held(), "something still holds the ledger of member {member}");
     }
 }
 

@@ -2,15 +2,20 @@
 //!
 //! Every executor verifies every signature itself, also during catch-up.
 
-use crate::metrics::Stage;
-use crate::pipeline::sequencer::CommittedBlock;
+use crate::health::HealthMonitor;
+use crate::metrics::{Metrics, Stage};
+use crate::persist::pacing::Pacing;
+use crate::pipeline::sequencer::{CommittedBlock, ToSequencer};
 use crate::priority::run_at_low_priority;
-use crate::shared::{Shared, ToSequencer};
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender, unbounded};
+use kanjo_ledger::Ledger;
 use kanjo_ledger::block::chain::CommittedHeader;
 use kanjo_ledger::block::validate::{BlockMismatch, CheckedBlock, DecodedBlock, check_all};
+use kanjo_types::ChainId;
+use kanjo_types::codec::DecodeError;
 use kanjo_types::stored::decode_transactions;
+use parking_lot::RwLock;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -46,9 +51,25 @@ impl ToVerifier {
 
 /// The block verifier thread.
 pub(crate) struct BlockVerifier {
-    pub shared: Arc<Shared>,
+    pub chain: ChainId,
+    /// The source of the authors' keys.
+    pub ledger: Arc<RwLock<Ledger>>,
+    /// The number of threads to use, including this one.
+    pub threads: usize,
+    pub pacing: Arc<dyn Pacing>,
+    pub health: HealthMonitor,
+    pub metrics: Arc<Metrics>,
     pub heights: Receiver<ToVerifier>,
     pub sequencer: Sender<ToSequencer>,
+}
+
+/// The reason why a committed block is void.
+#[derive(Debug, thiserror::Error)]
+enum InvalidBlock {
+    #[error("cannot decode a committed block: {0}")]
+    Decode(#[from] DecodeError),
+    #[error(transparent)]
+    Mismatch(#[from] BlockMismatch),
 }
 
 /// A task for the worker pool.
@@ -110,15 +131,15 @@ impl BlockVerifier {
         // again.
         let (put, take) = unbounded::<Job>();
         std::thread::scope(|scope| {
-            for _ in 1..self.shared.config.verify_threads() {
-                let (jobs, shared) = (take.clone(), &self.shared);
-                scope.spawn(move || run_worker(shared, &jobs));
+            for _ in 1..self.threads {
+                let (jobs, metrics) = (take.clone(), &self.metrics);
+                scope.spawn(move || run_worker(metrics, &jobs));
             }
             // The workers end when this is dropped.
             let jobs = WorkerPool { sender: put, receiver: take };
-            let cpu = self.shared.metrics.thread(Stage::Signature);
+            let cpu = self.metrics.thread(Stage::Signature);
             let since = Instant::now();
-            while self.shared.is_catching_up() == is_behind || since.elapsed() < SWITCH_INTERVAL_MIN
+            while self.pacing.is_catching_up() == is_behind || since.elapsed() < SWITCH_INTERVAL_MIN
             {
                 if !self
                     .heights
@@ -135,7 +156,7 @@ impl BlockVerifier {
 
     /// Returns `first` and the messages queued after it, up to the group size.
     fn group(&self, first: ToVerifier) -> Vec<ToVerifier> {
-        let most = if self.shared.is_catching_up() { GROUP_BYTES_CATCH_UP } else { GROUP_BYTES };
+        let most = if self.pacing.is_catching_up() { GROUP_BYTES_CATCH_UP } else { GROUP_BYTES };
         let mut bytes = first.bytes();
         let mut group = vec![first];
         while bytes < most
@@ -153,7 +174,10 @@ impl BlockVerifier {
         let ready = match (self.verify_group(&group, jobs), &group[..]) {
             (Ok(ready), _) => ready,
             (Err(reason), [ToVerifier::Height { placed, .. }]) => {
-                self.shared.request_rollback(&reason, Some((placed.header.height, placed.hash)));
+                self.health.request_rollback(
+                    &reason.to_string(),
+                    Some((placed.header.height, placed.hash)),
+                );
                 return false;
             }
             // Verify one by one to find the invalid block; those before it are still executed.
@@ -182,20 +206,17 @@ impl BlockVerifier {
         &self,
         group: &[ToVerifier],
         jobs: &WorkerPool,
-    ) -> Result<Vec<CheckedBlock>, String> {
+    ) -> Result<Vec<CheckedBlock>, InvalidBlock> {
         let mut blocks = Vec::with_capacity(group.len());
         for next in group {
             blocks.push(match next {
                 ToVerifier::Height { block: Some(content), .. } => {
-                    let transactions = decode_transactions(content, self.shared.chain);
-                    transactions
-                        .map_err(|error| format!("cannot decode a committed block: {error}"))?
-                        .1
+                    decode_transactions(content, self.chain)?.1
                 }
                 _ => Vec::new(),
             });
         }
-        self.check(blocks, jobs).map_err(|error| error.to_string())
+        Ok(self.check(blocks, jobs)?)
     }
 
     /// Verifies all signatures on all cores.
@@ -206,15 +227,14 @@ impl BlockVerifier {
     ) -> Result<Vec<CheckedBlock>, BlockMismatch> {
         let mut verified: Vec<CheckedBlock> =
             blocks.iter().map(|_| CheckedBlock::default()).collect();
-        let shared = Arc::clone(&self.shared);
+        let (chain, ledger) = (self.chain, Arc::clone(&self.ledger));
         let work = move |part: Chunk| {
             let (numbers, raws): (Vec<usize>, Vec<_>) = part.into_iter().unzip();
-            let decode =
-                |raws| DecodedBlock::new(shared.chain, raws, |it| shared.ledger.read().look_up(it));
+            let decode = |raws| DecodedBlock::new(chain, raws, |it| ledger.read().look_up(it));
             let decoded = raws.into_iter().map(decode).collect::<Result<_, _>>()?;
             Ok::<_, BlockMismatch>(numbers.into_iter().zip(check_all(decoded)?))
         };
-        for part in jobs.map_parallel(parts(blocks, self.shared.config.verify_threads()), work) {
+        for part in jobs.map_parallel(parts(blocks, self.threads), work) {
             for (number, some) in part? {
                 let Some(block) = verified.get_mut(number) else { unreachable!("one of these") };
                 block.append(some);
@@ -246,8 +266,8 @@ fn parts(blocks: Vec<Vec<Bytes>>, most: usize) -> Vec<Chunk> {
 }
 
 /// Runs jobs until the queue is closed.
-fn run_worker(shared: &Shared, jobs: &Receiver<Job>) {
-    let cpu = shared.metrics.thread(Stage::Signature);
+fn run_worker(metrics: &Metrics, jobs: &Receiver<Job>) {
+    let cpu = metrics.thread(Stage::Signature);
     while let Ok(job) = jobs.recv() {
         job();
         cpu.lap();

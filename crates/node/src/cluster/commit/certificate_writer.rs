@@ -4,12 +4,11 @@
 //! Payments do not wait for this write. A certificate lost in a power failure can be rebuilt,
 //! because the entry is in the Raft log and a sentinel will sign the same header again.
 
+use crate::cluster::ClusterState;
 use crate::cluster::commit::finality::Event;
-use crate::metrics::Stage;
-use crate::persist::background::{IndexJob, PartitionCheckpoint};
-use crate::persist::blocks::UnpersistedCertificates;
-use crate::pipeline::publish::{PersistJob, dispatch_write_behind};
-use crate::shared::{Health, Shared};
+use crate::health::{Health, HealthMonitor};
+use crate::metrics::{Metrics, Stage};
+use crate::pipeline::publish::{PersistJob, WriteBehindQueues};
 use crossbeam_channel::{Receiver, Sender};
 use kanjo_store::BlockRef;
 use kanjo_store::log::{AppendError, BlockLog};
@@ -27,42 +26,42 @@ const DISK_FULL_RETRY: Duration = Duration::from_millis(200);
 
 /// The certificate writer thread.
 pub(crate) struct CertificateWriter {
-    pub shared: Arc<Shared>,
+    pub cluster: Arc<ClusterState>,
+    pub health: HealthMonitor,
+    pub metrics: Arc<Metrics>,
     pub log: BlockLog,
     pub jobs: Receiver<PersistJob>,
-    pub unpersisted: UnpersistedCertificates,
     pub finality: Sender<Event>,
-    pub index: Sender<IndexJob>,
-    pub checkpoints: Sender<PartitionCheckpoint>,
+    pub write_behind: WriteBehindQueues,
 }
 
 impl CertificateWriter {
     /// Runs until the channel is closed or a write fails.
     pub(crate) fn run(mut self) {
-        let cpu = self.shared.metrics.thread(Stage::Log);
+        let cpu = self.metrics.thread(Stage::Log);
         while let Ok(first) = self.jobs.recv() {
-            if self.shared.health() != Health::Stopping {
+            if self.health.current() != Health::Stopping {
                 std::thread::sleep(GROUP_COMMIT_DELAY);
             }
             let mut group = vec![first];
             group.extend(self.jobs.try_iter().take(GROUP_MAX - 1));
             if let Err(error) = self.append(&group) {
-                return self.shared.fail(format!("certificates: {error}"));
+                return self.health.fail(format!("certificates: {error}"));
             }
-            self.shared.set_certificates_persisted(self.log.next_height());
+            self.cluster.persisted_to.store(self.log.next_height(), Ordering::Release);
             let _ = self.finality.send(Event::CertificatesPersisted);
-            for kept in group {
-                if let Some(signed) = &kept.signed {
-                    self.unpersisted.write().remove(&signed.header.height);
+            for job in group {
+                if let Some(signed) = &job.signed {
+                    self.cluster.unpersisted.write().remove(&signed.header.height);
                 }
-                dispatch_write_behind(&self.shared, kept, &self.index, &self.checkpoints);
+                self.write_behind.dispatch(job);
             }
             cpu.lap();
         }
     }
 
     fn append(&mut self, group: &[PersistJob]) -> Result<(), AppendError> {
-        let signed: Vec<_> = group.iter().filter_map(|kept| kept.signed.as_ref()).collect();
+        let signed: Vec<_> = group.iter().filter_map(|job| job.signed.as_ref()).collect();
         let bytes: Vec<Vec<u8>> = signed.iter().map(|signed| codec::to_bytes(*signed)).collect();
         let blocks: Vec<BlockRef<'_>> = signed
             .iter()
@@ -76,12 +75,10 @@ impl CertificateWriter {
         loop {
             let appended = self.log.append(&blocks);
             let is_full = matches!(appended, Err(AppendError::DiskFull { .. }));
-            if let Some(cluster) = &self.shared.cluster {
-                cluster.certificates_blocked.store(is_full, Ordering::Release);
-            }
+            self.cluster.certificates_blocked.store(is_full, Ordering::Release);
             match appended {
                 Ok(_) => return Ok(()),
-                Err(AppendError::DiskFull { .. }) if !self.shared.stopping() => {
+                Err(AppendError::DiskFull { .. }) if !self.health.stopping() => {
                     std::thread::sleep(DISK_FULL_RETRY);
                 }
                 Err(error) => return Err(error),

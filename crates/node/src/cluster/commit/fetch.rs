@@ -10,7 +10,8 @@
 //! faster than execution.
 
 use crate::cluster::ClusterState;
-use crate::shared::Shared;
+use crate::cluster::error::RequestError;
+use crate::persist::blocks::BlockReader;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use kanjo_proof::light_client::SignedHeader;
@@ -29,13 +30,12 @@ pub(crate) struct Request {
 }
 
 /// Serves a request from the log. Blocks on disk I/O.
-pub(crate) fn answer(shared: &Shared, body: &[u8]) -> Result<Bytes, String> {
-    let Request { from, count } = codec::from_bytes(body).map_err(|error| error.to_string())?;
-    let next = shared.log.next_height();
+pub(crate) fn answer(log: &BlockReader, body: &[u8]) -> Result<Bytes, RequestError> {
+    let Request { from, count } = codec::from_bytes(body)?;
+    let next = log.next_height();
     let to = next.min(from.saturating_add(u64::from(count.min(CERTIFICATES_MAX))));
-    let signed = (from..to).map(|height| shared.log.signed_header(height));
-    let signed: Vec<SignedHeader> =
-        signed.collect::<Result<_, _>>().map_err(|error| error.to_string())?;
+    let signed = (from..to).map(|height| log.signed_header(height));
+    let signed: Vec<SignedHeader> = signed.collect::<Result<_, _>>()?;
     Ok(Bytes::from(codec::to_bytes(&signed)))
 }
 

@@ -12,11 +12,13 @@
 use crate::cluster::ClusterState;
 use crate::cluster::commit::block_verifier::ToVerifier;
 use crate::cluster::commit::signing::ToSign;
-use crate::metrics::Stage;
+use crate::health::HealthMonitor;
+use crate::metrics::{Metrics, Stage};
 use crate::pipeline::in_flight::InFlightLimiter;
 use crate::pipeline::publish::Publisher;
 use crate::pipeline::sealer::SealedBatch;
-use crate::shared::{Shared, ToSequencer};
+use crate::pipeline::sequencer::ToSequencer;
+use crate::query::reversal_proof::PendingHeaders;
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError};
 use kanjo_consensus::traits::CommittedEntry;
@@ -97,7 +99,9 @@ type FinalityAction = Action<SealedBatch, OwnedSemaphorePermit>;
 
 /// The state and channels of the finality thread.
 pub(crate) struct FinalityThread {
-    pub shared: Arc<Shared>,
+    pub health: HealthMonitor,
+    pub metrics: Arc<Metrics>,
+    pub pending_headers: PendingHeaders,
     pub cluster: Arc<ClusterState>,
     pub events: Receiver<Event>,
     pub sequencer: Sender<ToSequencer>,
@@ -117,7 +121,7 @@ pub(crate) struct FinalityThread {
 
 impl FinalityThread {
     pub(crate) fn run(mut self) {
-        let cpu = self.shared.metrics.thread(Stage::Certificate);
+        let cpu = self.metrics.thread(Stage::Certificate);
         while let Some(event) = self.next_event() {
             let input = match event {
                 Event::Sealed(sealed) => Input::Sealed(sealed),
@@ -139,7 +143,7 @@ impl FinalityThread {
             while let Some(action) = self.machine.next_action() {
                 self.perform(action);
             }
-            if self.shared.stopping() && self.shared.is_rolling_back() {
+            if self.health.stopping() && self.health.is_rolling_back() {
                 break;
             }
             cpu.lap();
@@ -228,7 +232,7 @@ impl FinalityThread {
             Action::UpdateCertificate { height, certificate } => {
                 self.cluster.update_certificate(height, certificate);
             }
-            Action::Rollback { reason, void } => self.shared.request_rollback(&reason, void),
+            Action::Rollback { reason, void } => self.health.request_rollback(&reason, void),
             Action::Fail(failure) => self.fail(&failure),
         }
     }
@@ -238,11 +242,11 @@ impl FinalityThread {
         if let Some(why) = void {
             tracing::warn!(height, why, proposer, "a block in the log is void");
         }
-        self.shared.pending_headers.write().insert(height, hash);
+        self.pending_headers.write().insert(height, hash);
     }
 
     fn on_final(&mut self, signed: SignedHeader) {
-        self.shared.pending_headers.write().remove(&signed.header.height);
+        self.pending_headers.write().remove(&signed.header.height);
         self.cluster.insert_unpersisted(&signed);
         self.newest = Some(signed);
     }
@@ -264,6 +268,6 @@ impl FinalityThread {
         if let Failure::Equivocation { height, first, second } = failure {
             tracing::error!(height, ?first, ?second, "two certificates at one height");
         }
-        self.shared.fail(failure.to_string());
+        self.health.fail(failure.to_string());
     }
 }

@@ -12,7 +12,8 @@
 use crate::cluster::ClusterState;
 use crate::cluster::commit::fetch;
 use crate::cluster::commit::finality::Event;
-use crate::shared::Shared;
+use crate::cluster::error::MalformedMessage;
+use crate::persist::store::BlockStore;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use crossbeam_channel::Sender;
@@ -63,13 +64,13 @@ impl FinalityAnnouncement {
         }
     }
 
-    fn decode(body: &[u8]) -> Result<Self, String> {
+    fn decode(body: &[u8]) -> Result<Self, MalformedMessage> {
         if body.len() > BYTES_MAX {
-            return Err("its finality announcement is too long".to_owned());
+            return Err(MalformedMessage::AnnouncementTooLong);
         }
-        let announcement: Self = codec::from_bytes(body).map_err(|error| error.to_string())?;
+        let announcement: Self = codec::from_bytes(body)?;
         if !announcement.voters.is_sorted_by(|a, b| a < b) {
-            return Err("its finality announcement lists voters out of order".to_owned());
+            return Err(MalformedMessage::VotersOutOfOrder);
         }
         Ok(announcement)
     }
@@ -87,7 +88,11 @@ impl Announcements {
     ///
     /// # Errors
     /// Returns the reason if the announcement is malformed.
-    pub(crate) fn receive(&self, from: u16, body: &[u8]) -> Result<FinalityAnnouncement, String> {
+    pub(crate) fn receive(
+        &self,
+        from: u16,
+        body: &[u8],
+    ) -> Result<FinalityAnnouncement, MalformedMessage> {
         let announcement = FinalityAnnouncement::decode(body)?;
         // Overwrite rather than take the maximum: a restarted member may be lower than before.
         self.by_member.lock().insert(from, announcement.height);
@@ -106,12 +111,12 @@ impl Announcements {
 }
 
 /// Announces locally final heights until the runtime shuts down.
-pub(crate) async fn announce(shared: Arc<Shared>, cluster: Arc<ClusterState>) {
-    let mut tips = shared.tip.subscribe();
+pub(crate) async fn announce(store: Arc<BlockStore>, cluster: Arc<ClusterState>) {
+    let mut tips = store.watch_tip();
     while tips.changed().await.is_ok() {
         let height = tips.borrow_and_update().height;
         // The certificate is normally still in memory, so this rarely touches the disk.
-        if let Ok(signed) = shared.log.signed_header(height) {
+        if let Ok(signed) = store.log.signed_header(height) {
             let body = Bytes::from(codec::to_bytes(&FinalityAnnouncement::from_signed(&signed)));
             cluster.bus.publish(Topic::Final, body);
         }

@@ -7,4 +7,3 @@ pub(crate) mod fetch;
 pub(crate) mod finality;
 pub(crate) mod finality_gossip;
 pub(crate) mod signing;
-pub(crate) mod witness;

@@ -4,8 +4,8 @@
 
 use crate::cluster::ClusterState;
 use crate::cluster::commit::finality::Event;
-use crate::metrics::Stage;
-use crate::shared::Shared;
+use crate::health::HealthMonitor;
+use crate::metrics::{Metrics, Stage};
 use crossbeam_channel::{Receiver, Sender};
 use kanjo_consensus::traits::{ProposalRequest, ProposalSigner, ProposalSignerError};
 use kanjo_consensus::vote::SignedVote;
@@ -37,17 +37,18 @@ pub(crate) enum ToSign {
     Notice {
         epoch: u64,
         notice: Box<Notice>,
-        reply: oneshot::Sender<Result<NoticeSignature, String>>,
+        reply: oneshot::Sender<Result<NoticeSignature, SignerError>>,
     },
     /// The sentinel's attestation report for a member's nonce.
-    Attestation { nonce: Vec<u8>, reply: oneshot::Sender<Result<Vec<u8>, String>> },
+    Attestation { nonce: Vec<u8>, reply: oneshot::Sender<Result<Vec<u8>, SignerError>> },
     /// Ends the thread.
     Stop,
 }
 
 /// The signing thread.
 pub(crate) struct SigningThread {
-    pub shared: Arc<Shared>,
+    pub health: HealthMonitor,
+    pub metrics: Arc<Metrics>,
     pub cluster: Arc<ClusterState>,
     pub requests: Receiver<ToSign>,
     pub finality: Sender<Event>,
@@ -57,7 +58,7 @@ pub(crate) struct SigningThread {
 impl SigningThread {
     /// Runs until the channel is closed or the node stops.
     pub(crate) fn run(mut self) {
-        let cpu = self.shared.metrics.thread(Stage::Certificate);
+        let cpu = self.metrics.thread(Stage::Certificate);
         let mut votes: Vec<VoteRequest> = Vec::new();
         loop {
             let first = if votes.is_empty() {
@@ -79,7 +80,7 @@ impl SigningThread {
                 }
             }
             if !votes.is_empty() && !self.vote(&mut votes) {
-                if self.shared.stopping() {
+                if self.health.stopping() {
                     return;
                 }
                 std::thread::sleep(RETRY_DELAY);
@@ -103,11 +104,11 @@ impl SigningThread {
             }
             ToSign::Notice { epoch, notice, reply } => {
                 let signed = self.signer.notice(self.cluster.me, epoch, &notice);
-                let _ = reply.send(signed.map_err(|error| error.to_string()));
+                let _ = reply.send(signed);
             }
             ToSign::Attestation { nonce, reply } => {
                 let evidence = self.signer.evidence(&nonce);
-                let _ = reply.send(evidence.map_err(|error| error.to_string()));
+                let _ = reply.send(evidence);
             }
         }
     }
@@ -198,11 +199,11 @@ fn to_proposal_error(error: SignerError) -> ProposalSignerError {
 /// blocks and so does Raft; without heartbeats, the other members elect a new leader. When the
 /// sentinel returns, Raft resumes and learns who leads.
 ///
-/// The references are weak because the cluster state owns Raft, which owns this signer. A strong
-/// cycle would keep the ledger in memory after the node has stopped.
+/// The cluster state is held weakly because it owns Raft, which owns this signer. A strong cycle
+/// would keep it in memory, and the log open, after the node has stopped.
 pub(crate) struct SentinelProposalSigner {
     pub requests: Sender<ToSign>,
-    pub shared: Weak<Shared>,
+    pub health: HealthMonitor,
     pub cluster: Weak<ClusterState>,
 }
 
@@ -216,15 +217,13 @@ impl SentinelProposalSigner {
 
 impl ProposalSigner for SentinelProposalSigner {
     fn sign(&self, requests: Vec<ProposalRequest>) -> BoxFuture<'static, Signatures> {
-        let (signing, shared) = (self.requests.clone(), self.shared.clone());
+        let (signing, health) = (self.requests.clone(), self.health.clone());
         let cluster = self.cluster.clone();
-        let is_running =
-            |shared: &Weak<Shared>| shared.upgrade().is_some_and(|one| !one.stopping());
         Box::pin(async move {
             let mut backoff = BACKOFF_INITIAL;
             loop {
                 match sign_once(&signing, requests.clone()).await {
-                    Err(ProposalSignerError::Unreachable(_)) if is_running(&shared) => {
+                    Err(ProposalSignerError::Unreachable(_)) if !health.stopping() => {
                         Self::set_blocked(&cluster, true);
                         tokio::time::sleep(backoff).await;
                         backoff = backoff.saturating_mul(2).min(RETRY_DELAY);

@@ -11,11 +11,12 @@
 
 use crate::cluster::ClusterState;
 use crate::cluster::commit::signing::ToSign;
+use crate::cluster::error::{RequestError, SignError};
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use kanjo_sentinel::appraisal::{Appraisal, AppraisalContext, AppraisalError, appraise};
 use kanjo_sentinel::evidence::NONCE_LEN;
-use kanjo_transport::bus::Topic;
+use kanjo_transport::bus::{BusError, Topic};
 use kanjo_types::membership::MemberStatus;
 use kanjo_types::{ChainId, Hash};
 use parking_lot::Mutex;
@@ -119,17 +120,19 @@ pub(crate) async fn answer(
     signer: Sender<ToSign>,
     from: u16,
     nonce: Bytes,
-) -> Result<Bytes, String> {
+) -> Result<Bytes, RequestError> {
     if !NONCE_LEN.contains(&nonce.len()) {
-        return Err("the nonce must have 8 to 64 bytes".to_owned());
+        return Err(RequestError::NonceLength);
     }
     if !cluster.attestations.admit_request(from) {
-        return Err("too many attestation requests; retry later".to_owned());
+        return Err(RequestError::RateLimited);
     }
-    let stopping = || "this node is stopping".to_owned();
     let (reply, evidence) = oneshot::channel();
-    signer.send(ToSign::Attestation { nonce: nonce.to_vec(), reply }).map_err(|_| stopping())?;
-    evidence.await.map_err(|_| stopping())?.map(Bytes::from)
+    signer
+        .send(ToSign::Attestation { nonce: nonce.to_vec(), reply })
+        .map_err(|_| RequestError::Stopping)?;
+    let report = evidence.await.map_err(|_| RequestError::Stopping)?;
+    Ok(report.map_err(SignError::from)?.into())
 }
 
 /// The task that requests and appraises attestation reports.
@@ -214,15 +217,19 @@ impl Appraiser {
         let answer = bus
             .call(member, Topic::Attestation, Bytes::copy_from_slice(&nonce), REQUEST_TIMEOUT)
             .await;
-        let is_good =
-            self.appraise_response(member, &nonce, answer.map_err(|error| error.to_string()));
+        let is_good = self.appraise_response(member, &nonce, answer);
         // Stagger the requests of different nodes, because the sentinel may use a slow TPM.
         let stagger = Duration::from_millis(u64::from(self.cluster.me % 32) * 250);
         (member, if is_good { INTERVAL + stagger } else { RETRY })
     }
 
     /// Appraises a response and records the outcome. Returns `true` if the report is valid.
-    fn appraise_response(&self, member: u16, nonce: &[u8], answer: Result<Bytes, String>) -> bool {
+    fn appraise_response(
+        &self,
+        member: u16,
+        nonce: &[u8],
+        answer: Result<Bytes, BusError>,
+    ) -> bool {
         let membership = self.cluster.membership();
         let Some(certificate) = membership.member(member).map(|member| &member.certificate) else {
             return false;
@@ -231,7 +238,7 @@ impl Appraiser {
         let evidence = match answer {
             Ok(evidence) => evidence,
             Err(why) => {
-                attestations.insert(member, hash, AttestationOutcome::Unanswered(why));
+                attestations.insert(member, hash, AttestationOutcome::Unanswered(why.to_string()));
                 return false;
             }
         };

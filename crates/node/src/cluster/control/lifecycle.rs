@@ -9,6 +9,7 @@
 
 use crate::cluster::commit::finality::Event;
 use crate::cluster::control::manager::{Manager, PAUSE_MAX, REQUEST_TIMEOUT, TICK};
+use crate::cluster::error::{LeaveError, SignError};
 use kanjo_consensus::raft::RaftStatus;
 use kanjo_replica::failover::{self, LeaveStep};
 use kanjo_types::membership::{MemberStatus, Membership, Notice};
@@ -27,7 +28,7 @@ impl Manager {
         if std::mem::take(&mut self.state.logged_disallowed_binary) {
             tracing::warn!("the cluster now allows this node's binary");
         }
-        let next = self.shared.log.next_height();
+        let next = self.store.log.next_height();
         if !self.state.leaving && failover::may_rejoin(me.status, raft.committed, next) {
             self.rejoin(&membership).await;
         }
@@ -36,10 +37,10 @@ impl Manager {
     /// Stops the node once the block that removed it is final locally or has been proven by another
     /// source.
     fn stop_if_removal_is_final(&self, membership: &Membership, reason: &str) {
-        let is_final = self.shared.log.next_height() > membership.height;
+        let is_final = self.store.log.next_height() > membership.height;
         if is_final || self.cluster.knows_epoch(membership.epoch) {
             let Membership { epoch, height, .. } = membership;
-            self.shared.fail(format!(
+            self.health.fail(format!(
                 "governors removed this node from the cluster (epoch {epoch}, block {height}): {reason}"
             ));
         }
@@ -59,7 +60,7 @@ impl Manager {
             );
         }
         let is_voter = membership.member(self.cluster.me).is_some_and(|me| me.votes());
-        let others_progress = self.shared.log.next_height() > membership.height.saturating_add(1);
+        let others_progress = self.store.log.next_height() > membership.height.saturating_add(1);
         if !is_voter || !others_progress || Instant::now() < self.state.next_attempt {
             return;
         }
@@ -87,7 +88,7 @@ impl Manager {
         &mut self,
         raft: &RaftStatus,
         membership: &Membership,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, SignError> {
         let me = self.cluster.me;
         match failover::next_leave_step(membership, me, raft) {
             LeaveStep::Done => return Ok(true),
@@ -112,7 +113,7 @@ impl Manager {
 
     /// Leaves the quorum before a planned shutdown: transfers leadership, signs the notice, and
     /// waits until the others continue without this node.
-    pub(crate) async fn leave(&mut self) -> Result<(), String> {
+    pub(crate) async fn leave(&mut self) -> Result<(), LeaveError> {
         self.state.leaving = true;
         let left = self.drive_leave().await;
         if self.cluster.membership().member(self.cluster.me).is_some_and(|me| me.votes()) {
@@ -123,7 +124,7 @@ impl Manager {
         left
     }
 
-    async fn drive_leave(&mut self) -> Result<(), String> {
+    async fn drive_leave(&mut self) -> Result<(), LeaveError> {
         let deadline = Instant::now() + PAUSE_MAX;
         while Instant::now() < deadline {
             let membership = self.cluster.membership();
@@ -135,6 +136,6 @@ impl Manager {
                 self.check_raft(&self.raft.status());
             }
         }
-        Err("the cluster did not accept the leave notice in time; stopping anyway".to_owned())
+        Err(LeaveError::TimedOut)
     }
 }

@@ -17,9 +17,12 @@ use crate::cluster::commit::finality::Event;
 use crate::cluster::commit::signing::ToSign;
 use crate::cluster::control::leader_probe::LeaderProbe;
 use crate::cluster::control::roles::Assignment;
-use crate::cluster::control::telemetry;
+use crate::cluster::control::telemetry::{self, LocalResources};
+use crate::cluster::error::{LeaveError, RequestError, SignError};
 use crate::cluster::{ClusterState, SentinelState};
-use crate::shared::{Health, Shared, ToSequencer};
+use crate::health::{Health, HealthMonitor};
+use crate::persist::store::BlockStore;
+use crate::pipeline::sequencer::ToSequencer;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use kanjo_api::cluster::NodeRole;
@@ -53,16 +56,18 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A message to the manager.
 pub(crate) enum ToManager {
     /// A member's request on the notices topic.
-    Request { from: u16, body: Bytes, reply: oneshot::Sender<Result<Bytes, String>> },
+    Request { from: u16, body: Bytes, reply: oneshot::Sender<Result<Bytes, RequestError>> },
     /// A member's telemetry report.
     Telemetry { from: u16, body: Bytes },
     /// Leave the quorum before a planned shutdown.
-    Leave(oneshot::Sender<Result<(), String>>),
+    Leave(oneshot::Sender<Result<(), LeaveError>>),
 }
 
 /// The manager task.
 pub(crate) struct Manager {
-    pub shared: Arc<Shared>,
+    pub store: Arc<BlockStore>,
+    pub health: HealthMonitor,
+    pub resources: LocalResources,
     pub cluster: Arc<ClusterState>,
     pub raft: RaftNode<TokioRuntime>,
     pub finality: Sender<Event>,
@@ -148,7 +153,7 @@ impl Manager {
                     }
                     Some(ToManager::Telemetry { from, body }) => {
                         if let Err(why) = self.cluster.telemetry.receive(from, &body) {
-                            self.cluster.record_suspicion(from, why);
+                            self.cluster.record_suspicion(from, why.to_string());
                         }
                     }
                     Some(ToManager::Leave(reply)) => {
@@ -162,7 +167,7 @@ impl Manager {
                     None => return,
                 },
             }
-            if self.shared.stopping() {
+            if self.health.stopping() {
                 return;
             }
         }
@@ -196,21 +201,21 @@ impl Manager {
     /// Fails the node if Raft has stopped unexpectedly.
     pub(crate) fn check_raft(&self, raft: &RaftStatus) {
         if let Some(reason) = &raft.stopped
-            && matches!(self.shared.health(), Health::Running | Health::StorageFull)
+            && matches!(self.health.current(), Health::Running | Health::StorageFull)
         {
-            self.shared.fail(format!("Raft stopped: {reason}"));
+            self.health.fail(format!("Raft stopped: {reason}"));
         }
     }
 
     /// Reports a full disk in the node's status. A leader with a full disk transfers leadership.
     async fn check_disk(&mut self, raft: &RaftStatus) {
         if !self.raft.is_disk_full() && !self.cluster.certificates_blocked.load(Ordering::Acquire) {
-            if self.shared.clear_storage_full() {
+            if self.health.clear_storage_full() {
                 tracing::warn!("disk space is available again");
             }
             return;
         }
-        if self.shared.mark_storage_full() {
+        if self.health.mark_storage_full() {
             tracing::error!("the disk is full; this node accepts nothing until space is freed");
         }
         if raft.role != Role::Leader || Instant::now() < self.state.next_disk_full_transfer {
@@ -257,9 +262,10 @@ impl Manager {
             return;
         }
         self.state.next_telemetry = Instant::now() + telemetry::INTERVAL;
-        let (shared, cluster) = (self.shared.clone(), self.cluster.clone());
+        let (store, cluster) = (self.store.clone(), self.cluster.clone());
+        let resources = self.resources.clone();
         // Blocking work: it reads certificates and, the first time, benchmarks the CPU.
-        let work = move || cluster.telemetry.publish_report(&shared, &cluster);
+        let work = move || cluster.telemetry.publish_report(&resources, &store, &cluster);
         if tokio::task::spawn_blocking(work).await.is_err() {
             return;
         }
@@ -303,15 +309,15 @@ impl Manager {
         // well.
         let is_lost = !self.cluster.signing_blocked()
             && self.cluster.uncommitted_for().is_some_and(|waits| waits > COMMIT_TIMEOUT);
-        if is_lost && (has_quorum || raft.role != Role::Leader) && !self.shared.stopping() {
-            self.shared.request_rollback("a locally proposed block was not committed", None);
+        if is_lost && (has_quorum || raft.role != Role::Leader) && !self.health.stopping() {
+            self.health.request_rollback("a locally proposed block was not committed", None);
         }
     }
 
     // ---- Lost votes ----
 
     async fn recover_votes(&mut self, raft: &RaftStatus) {
-        let tip = self.shared.log.next_height();
+        let tip = self.store.log.next_height();
         if tip != self.state.tip.0 {
             self.state.tip = (tip, Instant::now());
             return;
@@ -354,7 +360,7 @@ impl Manager {
             return;
         }
         self.state.next_log_scan = Instant::now() + REQUEST_TIMEOUT;
-        let (log, chain) = (self.raft.log(), self.shared.chain);
+        let (log, chain) = (self.raft.log(), self.store.log.chain());
         let executed = self.cluster.membership();
         let scan = move || effective_membership::read_effective_membership(&log, chain, &executed);
         match tokio::task::spawn_blocking(scan).await {
@@ -490,35 +496,36 @@ impl Manager {
         &self,
         epoch: u64,
         notice: &Notice,
-    ) -> Result<NoticeSignature, String> {
+    ) -> Result<NoticeSignature, SignError> {
         let (reply, answer) = oneshot::channel();
         let notice = Box::new(notice.clone());
         self.signer
             .send(ToSign::Notice { epoch, notice, reply })
-            .map_err(|_| "stopping".to_owned())?;
-        answer.await.map_err(|_| "stopping".to_owned())?
+            .map_err(|_| SignError::Stopping)?;
+        Ok(answer.await.map_err(|_| SignError::Stopping)??)
     }
 
-    async fn handle_request(&mut self, from: u16, body: &[u8]) -> Result<Bytes, String> {
-        match codec::from_bytes(body).map_err(|error| error.to_string())? {
+    async fn handle_request(&mut self, from: u16, body: &[u8]) -> Result<Bytes, RequestError> {
+        match codec::from_bytes(body)? {
             MembershipRequest::Submit { notice, signatures } => {
                 if self.raft.status().role != Role::Leader {
-                    return Err("this node is not the leader".to_owned());
+                    return Err(RequestError::NotLeader);
                 }
                 let membership = self.cluster.membership();
                 let reachable = (self.reachable)();
-                failover::check_notice(&notice, &membership, self.cluster.me, &reachable)
-                    .map_err(|error| error.to_string())?;
+                failover::check_notice(&notice, &membership, self.cluster.me, &reachable)?;
                 tracing::info!(from, ?notice, "received a membership notice");
-                self.sequencer
-                    .try_send(ToSequencer::Notice(notice, signatures))
-                    .map_err(|error| error.to_string())?;
+                self.sequencer.try_send(ToSequencer::Notice(notice, signatures)).map_err(
+                    |error| match error.is_full() {
+                        true => RequestError::Overloaded,
+                        false => RequestError::Stopping,
+                    },
+                )?;
                 Ok(Bytes::new())
             }
             MembershipRequest::Eject { epoch, members } => {
                 let membership = self.cluster.membership();
-                failover::check_ejection(epoch, &members, &membership, &self.down())
-                    .map_err(|error| error.to_string())?;
+                failover::check_ejection(epoch, &members, &membership, &self.down())?;
                 let statement = self.sign(epoch, &Notice::Eject { members }).await?;
                 Ok(Bytes::from(codec::to_bytes(&statement)))
             }

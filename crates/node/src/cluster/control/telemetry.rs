@@ -3,7 +3,9 @@
 
 use crate::cluster::ClusterState;
 use crate::cluster::control::roles::{Assignment, OTHERS_MAX, TelemetryReport, assign, bit};
-use crate::shared::Shared;
+use crate::cluster::error::MalformedMessage;
+use crate::narrow::narrow;
+use crate::persist::store::BlockStore;
 use bytes::Bytes;
 use kanjo_api::cluster::NodeRole;
 use kanjo_transport::bus::Topic;
@@ -11,6 +13,7 @@ use kanjo_types::signature::{KeyKind, SecretKey, verify};
 use kanjo_types::{Hash, codec};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
@@ -29,6 +32,14 @@ const VERSION: u8 = 1;
 /// Maximum size of an accepted message.
 const BYTES_MAX: usize = 64 << 10;
 
+/// The CPU and disk that this node reports on.
+#[derive(Clone)]
+pub(crate) struct LocalResources {
+    pub verify_threads: usize,
+    /// The data directory.
+    pub data: PathBuf,
+}
+
 /// The latest telemetry of this node and its peers.
 #[derive(Default)]
 pub(crate) struct Telemetry {
@@ -45,19 +56,19 @@ struct VoteHistory {
 
 impl Telemetry {
     /// Stores a report received from another node.
-    pub(crate) fn receive(&self, from: u16, body: &Bytes) -> Result<(), String> {
+    pub(crate) fn receive(&self, from: u16, body: &Bytes) -> Result<(), MalformedMessage> {
         if body.len() > BYTES_MAX {
-            return Err("its telemetry report is too long".to_owned());
+            return Err(MalformedMessage::ReportTooLong);
         }
-        let (version, body) = body.split_first().ok_or("its telemetry report is empty")?;
+        let (version, body) = body.split_first().ok_or(MalformedMessage::ReportEmpty)?;
         if *version != VERSION {
             // A different build, as during a rolling upgrade. Only nodes of that build use the
             // report.
             return Ok(());
         }
-        let report: TelemetryReport = codec::from_bytes(body).map_err(|error| error.to_string())?;
+        let report: TelemetryReport = codec::from_bytes(body)?;
         if !report.is_bounded() {
-            return Err("its telemetry report lists too many members".to_owned());
+            return Err(MalformedMessage::TooManyMembers);
         }
         self.by_node.lock().insert(from, (Instant::now(), report));
         Ok(())
@@ -76,8 +87,13 @@ impl Telemetry {
     }
 
     /// Takes this node's measurements, stores them and broadcasts them.
-    pub(crate) fn publish_report(&self, shared: &Shared, cluster: &ClusterState) {
-        self.update_vote_history(shared);
+    pub(crate) fn publish_report(
+        &self,
+        resources: &LocalResources,
+        store: &BlockStore,
+        cluster: &ClusterState,
+    ) {
+        self.update_vote_history(store);
         let membership = cluster.membership();
         let peer_status =
             cluster.transport().map(|peer_status| peer_status.peers()).unwrap_or_default();
@@ -89,9 +105,9 @@ impl Telemetry {
         let suspected: BTreeSet<u16> =
             cluster.suspicions().into_iter().map(|(member, _, _)| member).collect();
         let own = TelemetryReport {
-            verifications_per_s: verifications_per_s(shared.config.verify_threads()),
-            disk_free: crate::persist::data::disk_free(&shared.config.data).unwrap_or(0),
-            height: shared.tip().height,
+            verifications_per_s: verifications_per_s(resources.verify_threads),
+            disk_free: crate::persist::data::disk_free(&resources.data).unwrap_or(0),
+            height: store.tip().height,
             round_trips: round_trips.take(OTHERS_MAX).collect(),
             in_time: self.in_time(&voters),
             suspected: suspected.into_iter().collect(),
@@ -104,12 +120,12 @@ impl Telemetry {
     }
 
     /// Records the voters of the certificates added since the last call.
-    fn update_vote_history(&self, shared: &Shared) {
+    fn update_vote_history(&self, store: &BlockStore) {
         let mut vote_history = self.vote_history.lock();
-        let end = (shared.tip().height + 1).saturating_sub(RECENT_SKIPPED);
+        let end = (store.tip().height + 1).saturating_sub(RECENT_SKIPPED);
         let start = vote_history.next.max(end.saturating_sub(WINDOW as u64));
         for height in start..end {
-            let Ok(signed) = shared.log.signed_header(height) else { break };
+            let Ok(signed) = store.log.signed_header(height) else { break };
             let voters = signed.certificate.votes.iter().map(|vote| vote.voter).collect();
             vote_history.heights.push_back(voters);
             vote_history.next = height + 1;
@@ -127,7 +143,7 @@ impl Telemetry {
         let share = |voter: u16| {
             let votes_cast =
                 vote_history.heights.iter().filter(|voters| voters.contains(&voter)).count();
-            (voter, u16::try_from(votes_cast * 1_000 / count).unwrap_or(1_000))
+            (voter, narrow(votes_cast * 1_000 / count))
         };
         voters.iter().map(|voter| share(*voter)).collect()
     }

@@ -1,8 +1,8 @@
 //! Checkpointing and recovery on a witness, whose state is only the membership and a transaction
 //! count.
 
-use crate::persist::background::{CheckpointContent, InFlightToken, PartitionCheckpoint};
 use crate::persist::blocks::BlockReader;
+use crate::persist::checkpointer::{CheckpointContent, InFlightToken, PartitionCheckpoint};
 use crate::persist::recovery::OpenLedgerError;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_proof::light_client::SignedHeader;
@@ -68,8 +68,7 @@ pub(crate) fn restore(
     for height in from..=tip {
         let block = blocks.read(height)?;
         state.transactions += u64::from(block.header.transactions);
-        let created = membership_created_by(&block)
-            .map_err(|error| OpenLedgerError::History(error.to_string()))?;
+        let created = membership_created_by(&block)?;
         if let Some(created) = created {
             newest = created;
         }

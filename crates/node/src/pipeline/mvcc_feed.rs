@@ -1,11 +1,12 @@
 //! MVCC store feeder: loads the store that SQL reads from the recovered ledger, then applies every
 //! final block.
 
-use crate::metrics::{CpuMeter, Stage};
-use crate::persist::background::next_block;
+use crate::health::HealthMonitor;
+use crate::metrics::{CpuMeter, Metrics, Stage};
+use crate::persist::blocks::HistoryError;
+use crate::persist::indexer::next_block;
+use crate::persist::store::BlockStore;
 use crate::pipeline::entry_pool::Entries;
-use crate::query::history;
-use crate::shared::Shared;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use kanjo_ledger::Ledger;
 use kanjo_mvcc::{Content, LogError, LogSource, MvccStore, Version};
@@ -80,11 +81,17 @@ fn apply(store: &MvccStore, height: u64, entries: &[Entry]) {
 
 /// Applies final blocks as they arrive. Blocks dropped because the queue was full are read from the
 /// log, so payments never wait for the MVCC store.
-pub(crate) fn run_feeder(shared: &Shared, store: &MvccStore, blocks: &Receiver<MvccUpdate>) {
-    let cpu = shared.metrics.thread(Stage::Background);
-    while let Err(reason) = feed(shared, store, blocks, &cpu) {
+pub(crate) fn run_feeder(
+    source: &BlockStore,
+    health: &HealthMonitor,
+    metrics: &Metrics,
+    store: &MvccStore,
+    blocks: &Receiver<MvccUpdate>,
+) {
+    let cpu = metrics.thread(Stage::Background);
+    while let Err(reason) = feed(source, health, store, blocks, &cpu) {
         tracing::error!(%reason, "SQL reads are stale until the log can be read");
-        if shared.stopping() {
+        if health.stopping() {
             return;
         }
         std::thread::sleep(Duration::from_secs(1));
@@ -92,17 +99,18 @@ pub(crate) fn run_feeder(shared: &Shared, store: &MvccStore, blocks: &Receiver<M
 }
 
 fn feed(
-    shared: &Shared,
+    source: &BlockStore,
+    health: &HealthMonitor,
     store: &MvccStore,
     blocks: &Receiver<MvccUpdate>,
     cpu: &CpuMeter,
-) -> Result<(), String> {
+) -> Result<(), HistoryError> {
     let mut next = store.height() + 1;
     loop {
-        let (received, ready) = next_block(shared, blocks, POLL_INTERVAL, |block| block.height);
+        let (received, ready) = next_block(source, blocks, POLL_INTERVAL, |block| block.height);
         let is_closed = matches!(received, Err(RecvTimeoutError::Disconnected));
-        while next < ready && !shared.stopping() {
-            let block = history::read_block(shared, next).map_err(|error| error.to_string())?;
+        while next < ready && !health.stopping() {
+            let block = source.log.read(next)?;
             apply(store, next, &block.entries);
             next += 1;
         }
@@ -115,48 +123,47 @@ fn feed(
             Err(_) => store.collect_garbage(),
         }
         cpu.lap();
-        // This thread holds `shared`, which owns the sender, so the channel never closes by itself.
-        if is_closed || shared.stopping() {
+        if is_closed || health.stopping() {
             return Ok(());
         }
     }
 }
 
 /// Access to the log for readers that may outlive the node.
-pub(crate) struct NodeLogSource(pub Weak<Shared>);
+pub(crate) struct NodeLogSource(pub Weak<BlockStore>);
 
 /// Time that a lookup waits for the index to catch up.
 const INDEX_WAIT: Duration = Duration::from_secs(2);
 
 impl NodeLogSource {
-    fn shared(&self) -> Result<Arc<Shared>, LogError> {
+    fn source(&self) -> Result<Arc<BlockStore>, LogError> {
         self.0.upgrade().ok_or_else(|| LogError("the node has stopped".to_owned()))
     }
 }
 
 impl LogSource for NodeLogSource {
     fn newest(&self) -> u64 {
-        self.0.upgrade().map_or(0, |shared| shared.tip().height)
+        self.0.upgrade().map_or(0, |source| source.tip().height)
     }
 
     fn block(&self, height: u64) -> Result<Arc<Block>, LogError> {
-        let shared = self.shared()?;
-        let block = history::read_block(&shared, height);
+        let source = self.source()?;
+        let block = source.log.read(height);
         block.map(Arc::new).map_err(|error| LogError(error.to_string()))
     }
 
     fn time_ms(&self, height: u64) -> Result<u64, LogError> {
-        let signed = history::read_header(&*self.shared()?, height);
+        let signed = self.source()?.log.signed_header(height);
         signed.map(|signed| signed.header.time_ms).map_err(|error| LogError(error.to_string()))
     }
 
     fn find(&self, id: TransactionId) -> Result<Option<Location>, LogError> {
-        let shared = self.shared()?;
-        let wanted = shared.tip().height;
+        let source = self.source()?;
+        let wanted = source.tip().height;
         let deadline = Instant::now() + INDEX_WAIT;
         loop {
-            let covered = shared.index.next_height().is_some_and(|next| next > wanted);
-            let found = shared.index.find_transaction(&id.0.0);
+            let covered = source.index.next_height().is_some_and(|next| next > wanted);
+            let found = source.index.find_transaction(&id.0.0);
             let found = found.map_err(|error| LogError(format!("index: {error}")))?;
             if let Some((height, position)) = found {
                 return Ok(Some(Location { height, position }));

@@ -1,0 +1,382 @@
+//! Startup of the parts that single nodes and cluster members have in common.
+
+use crate::clock::Clock;
+use crate::cluster::ClusterState;
+use crate::cluster::catch_up::CatchUpDetector;
+use crate::config::Config;
+use crate::health::HealthMonitor;
+use crate::http::{self, Api};
+use crate::metrics::{Metrics, Stage};
+use crate::node::member::MemberThreads;
+use crate::node::threads::{Group, Threads};
+use crate::node::{RunningNode, StartError};
+use crate::persist::archive::Archiver;
+use crate::persist::checkpointer::{
+    CheckpointBases, CheckpointScheduler, Checkpointer, InFlightToken,
+};
+use crate::persist::indexer::Indexer;
+use crate::persist::pacing::{Pacing, Unpaced};
+use crate::persist::recovery::RecoveredLedger;
+use crate::persist::store::BlockStore;
+use crate::pipeline::PipelineHandle;
+use crate::pipeline::admission::{Admission, AdmissionContext, Workers};
+use crate::pipeline::in_flight::InFlightCount;
+use crate::pipeline::mvcc_feed::{self, MvccUpdate};
+use crate::pipeline::publish::{BlockStreams, Publisher, WriteBehind, WriteBehindQueues};
+use crate::pipeline::sealer::{CertifyMode, NextStage, Sealer};
+use crate::pipeline::sequencer::{Batch, BlockLimits, Sequencer, SequencerHandles, ToSequencer};
+use crate::pipeline::slow_lane::SlowLaneWorker;
+use crate::planner::PlannerSlot;
+use crate::query::memberships::MembershipProofCache;
+use crate::query::reader::Reader;
+use crate::query::reversal_proof::{HeaderSource, PendingHeaders};
+use crate::query::tables::TableQueryQueue;
+use crossbeam_channel::{Receiver, Sender, bounded};
+use kanjo_mvcc::MvccStore;
+use kanjo_proof::state::StateTree;
+use kanjo_store::checkpoint::CheckpointStore;
+use kanjo_store::log::{BlockLog, Preparer};
+use parking_lot::RwLock;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+/// Number of blocks queued between two stages.
+pub(super) const STAGE_QUEUE: usize = 2;
+/// Number of blocks queued for the indexer. The index entries of a block full of new accounts take
+/// a few megabytes.
+const INDEX_QUEUE: usize = 64;
+/// Number of blocks queued for the MVCC store.
+const MVCC_QUEUE: usize = 32;
+/// Number of partition checkpoints queued for writing.
+const CHECKPOINT_QUEUE: usize = 2;
+/// Number of messages queued for the sequencer.
+const SEQUENCER_QUEUE: usize = 1_024;
+/// Number of final blocks by which a slow stream may lag.
+const STREAM_QUEUE: usize = 64;
+
+/// A guard that stops the threads of a startup that failed halfway. Threads blocked on a channel
+/// end when the builder is dropped.
+struct StartupGuard(Option<HealthMonitor>);
+
+impl Drop for StartupGuard {
+    fn drop(&mut self) {
+        if let Some(health) = &self.0 {
+            health.stop_threads();
+        }
+    }
+}
+
+/// A node that is being started. It lives only until [`Self::finish`], and no thread refers to it.
+pub(super) struct NodeBuilder {
+    pub config: Config,
+    pub reader: Arc<Reader>,
+    pub pipeline: PipelineHandle,
+    pub health: HealthMonitor,
+    pub metrics: Arc<Metrics>,
+    pub pacing: Arc<dyn Pacing>,
+    pub pending_headers: PendingHeaders,
+    pub threads: Threads,
+    cluster: Option<Arc<ClusterState>>,
+    in_flight: InFlightCount,
+    checkpoints: Arc<CheckpointStore>,
+    bases: Arc<CheckpointBases>,
+    retained_trees: Receiver<StateTree>,
+    mvcc: Option<(Arc<MvccStore>, Sender<MvccUpdate>)>,
+    cleanup: StartupGuard,
+}
+
+impl NodeBuilder {
+    /// Starts admission, the sequencer and the sealer, whose output goes to `next`.
+    pub(super) fn new(
+        config: Config,
+        clock: Arc<dyn Clock>,
+        opened: RecoveredLedger,
+        cluster: Option<Arc<ClusterState>>,
+        certify_mode: CertifyMode,
+        next: NextStage,
+    ) -> Result<Self, StartError> {
+        let RecoveredLedger { genesis, mut ledger, trees, history, blocks, index, tip, .. } =
+            opened;
+        if cluster.as_ref().is_some_and(|cluster| !cluster.is_witness) {
+            ledger.enable_undo(tip.height);
+        }
+        let epoch = ledger.membership().epoch;
+        let pacing: Arc<dyn Pacing> = match cluster.clone() {
+            Some(cluster) => Arc::new(CatchUpDetector { cluster, log: blocks.clone() }),
+            None => Arc::new(Unpaced),
+        };
+        let reader = Arc::new(Reader {
+            genesis,
+            ledger: Arc::new(RwLock::new(ledger)),
+            history: Arc::new(RwLock::new(history)),
+            store: Arc::new(BlockStore::new(blocks, index, tip)),
+            clock,
+            memberships: MembershipProofCache::default(),
+        });
+        let (health, in_flight) = (HealthMonitor::new(), InFlightCount::default());
+        let (admission, workers, slow_lane) =
+            Admission::new(in_flight.clone(), config.in_flight_max);
+        let (sequencer, messages) = bounded(SEQUENCER_QUEUE);
+        let (to_sealer, batches) = bounded(STAGE_QUEUE);
+        let (retain_trees, retained_trees) = bounded(1);
+        let streams = BlockStreams::new(STREAM_QUEUE);
+        let mut builder = Self {
+            config,
+            reader,
+            pipeline: PipelineHandle { admission: Arc::new(admission), sequencer, streams },
+            metrics: Arc::default(),
+            pacing,
+            pending_headers: PendingHeaders::default(),
+            threads: Threads::new(health.clone()),
+            cluster,
+            in_flight,
+            checkpoints: Arc::new(opened.checkpoints),
+            bases: Arc::new(opened.bases),
+            retained_trees,
+            mvcc: None,
+            cleanup: StartupGuard(Some(health.clone())),
+            health: health.clone(),
+        };
+        builder.start_mvcc()?;
+        builder.start_admission(&workers, &slow_lane)?;
+        builder.start_sequencer(messages, to_sealer)?;
+        let sealer = Sealer {
+            chain: builder.reader.chain(),
+            history: builder.reader.history.clone(),
+            streams: builder.pipeline.streams.clone(),
+            feeds_mvcc: builder.mvcc.is_some(),
+            metrics: builder.metrics.clone(),
+            batches,
+            next,
+            trees,
+            cores: builder.config.verify_threads(),
+            certify_mode,
+            epoch,
+            last: opened.last,
+            table_queries: TableQueryQueue::default(),
+        };
+        builder.start_sealer(sealer, retain_trees)?;
+        Ok(builder)
+    }
+
+    fn is_witness(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.is_witness)
+    }
+
+    /// Loads the MVCC store from the ledger and starts its feeder, if SQL is served.
+    fn start_mvcc(&mut self) -> Result<(), StartError> {
+        if !self.config.mvcc {
+            return Ok(());
+        }
+        let (sender, queue) = bounded(MVCC_QUEUE);
+        let mvcc = Arc::new(MvccStore::new(kanjo_mvcc::Limits::default()));
+        mvcc_feed::load(&mvcc, &self.reader.ledger.read(), self.reader.tip().height);
+        self.mvcc = Some((mvcc.clone(), sender));
+        let (store, health, metrics) =
+            (self.reader.store.clone(), self.health.clone(), self.metrics.clone());
+        let work = move || mvcc_feed::run_feeder(&store, &health, &metrics, &mvcc, &queue);
+        self.threads.spawn(Group::Background, "view", work)
+    }
+
+    fn start_admission(
+        &mut self,
+        workers: &Workers,
+        slow_lane: &SlowLaneWorker,
+    ) -> Result<(), StartError> {
+        let context = AdmissionContext {
+            chain: self.reader.chain(),
+            clock: self.reader.clock.clone(),
+            ledger: self.reader.ledger.clone(),
+            metrics: self.metrics.clone(),
+        };
+        let inputs = || (context.clone(), self.pipeline.sequencer.clone());
+        for _ in 0..self.config.verify_threads() {
+            let (worker, (context, sequencer)) = (workers.clone(), inputs());
+            let work = move || worker.work(&context, &sequencer);
+            self.threads.spawn(Group::Admission, "signature", work)?;
+            let (worker, (context, sequencer)) = (slow_lane.clone(), inputs());
+            let health = self.health.clone();
+            let work = move || worker.work(&context, &health, &sequencer);
+            self.threads.spawn(Group::Admission, "slow-lane", work)?;
+        }
+        Ok(())
+    }
+
+    fn start_sequencer(
+        &mut self,
+        messages: Receiver<ToSequencer>,
+        sealer: Sender<Batch>,
+    ) -> Result<(), StartError> {
+        let (store, health) = (&self.reader.store, &self.health);
+        let pending = self.pending_headers.clone();
+        let handles = SequencerHandles {
+            ledger: self.reader.ledger.clone(),
+            store: store.clone(),
+            headers: HeaderSource { pending, store: store.clone(), health: health.clone() },
+            bases: self.cluster.is_some().then(|| self.bases.clone()),
+            in_flight: self.in_flight.clone(),
+            clock: self.reader.clock.clone(),
+            health: health.clone(),
+            metrics: self.metrics.clone(),
+        };
+        let limits = BlockLimits {
+            interval: Duration::from_millis(self.config.block_interval_ms),
+            transactions_max: self.config.block_transactions_max,
+            bytes_max: self.config.block_bytes_max,
+        };
+        let sequencer = Sequencer::new(handles, limits, messages, sealer, self.cluster.is_none());
+        self.threads.spawn(Group::Producer, "sequencer", move || sequencer.run())
+    }
+
+    /// Starts the sealer. If it ends because of a rollback, its state trees go to `retain`.
+    fn start_sealer(
+        &mut self,
+        sealer: Sealer,
+        retain: Sender<StateTree>,
+    ) -> Result<(), StartError> {
+        let health = self.health.clone();
+        self.threads.spawn(Group::Producer, "sealer", move || {
+            let trees = sealer.run();
+            if health.is_rolling_back() {
+                // The receiver is gone if the startup has failed.
+                let _ = retain.send(trees);
+            }
+        })
+    }
+
+    /// Starts the indexer, the checkpointer and the maintenance of the block log `log`, and returns
+    /// their queues.
+    pub(super) fn start_write_behind(
+        &mut self,
+        log: &BlockLog,
+    ) -> Result<WriteBehindQueues, StartError> {
+        self.prepare_segments_of(log.preparer())?;
+        let (index, index_queue) = bounded(INDEX_QUEUE);
+        let indexer = Indexer {
+            is_witness: self.is_witness(),
+            store: self.reader.store.clone(),
+            pacing: self.pacing.clone(),
+            health: self.health.clone(),
+            metrics: self.metrics.clone(),
+        };
+        self.threads.spawn(Group::Background, "index", move || indexer.run(&index_queue))?;
+        let (checkpoints, checkpoint_queue) = bounded(CHECKPOINT_QUEUE);
+        let last_write_us = Arc::<AtomicU64>::default();
+        let checkpointer = Checkpointer {
+            store: self.checkpoints.clone(),
+            bases: self.bases.clone(),
+            last_write_us: last_write_us.clone(),
+            metrics: self.metrics.clone(),
+        };
+        let work = move || checkpointer.run(&checkpoint_queue);
+        self.threads.spawn(Group::Background, "checkpoints", work)?;
+        if let Some(policy) = self.config.archiving.clone() {
+            let archiver = Archiver {
+                policy,
+                log: log.preparer(),
+                checkpoints: self.checkpoints.clone(),
+                store: self.reader.store.clone(),
+                clock: self.reader.clock.clone(),
+                health: self.health.clone(),
+            };
+            self.threads.spawn(Group::Background, "archive", move || archiver.run())?;
+        }
+        if !self.is_witness() {
+            let scheduler = CheckpointScheduler {
+                interval: Duration::from_secs(self.config.checkpoint_interval_s.max(1)),
+                last_write_us,
+                store: self.reader.store.clone(),
+                pacing: self.pacing.clone(),
+                health: self.health.clone(),
+            };
+            let sequencer = self.pipeline.sequencer.clone();
+            let request = move |partition| {
+                sequencer.send(ToSequencer::Checkpoint(partition, InFlightToken::default())).is_ok()
+            };
+            self.threads.spawn(Group::Background, "scheduler", move || scheduler.run(request))?;
+        }
+        Ok(WriteBehindQueues { index, checkpoints, health: self.health.clone() })
+    }
+
+    /// Starts a thread that preallocates the next segment of a log.
+    pub(super) fn prepare_segments_of(&mut self, preparer: Preparer) -> Result<(), StartError> {
+        let (pacing, health, metrics) =
+            (self.pacing.clone(), self.health.clone(), self.metrics.clone());
+        let work = move || prepare_segments(&preparer, &*pacing, &health, &metrics);
+        self.threads.spawn(Group::Background, "segments", work)
+    }
+
+    /// Returns the publisher, for the stage that makes blocks final.
+    pub(super) fn publisher(&self, write_behind: WriteBehind) -> Publisher {
+        Publisher {
+            store: self.reader.store.clone(),
+            streams: self.pipeline.streams.clone(),
+            in_flight: self.in_flight.clone(),
+            metrics: self.metrics.clone(),
+            mvcc: self.mvcc.as_ref().map(|(_, sender)| sender.clone()),
+            write_behind,
+        }
+    }
+
+    /// Starts the HTTP server and returns the running node.
+    pub(super) fn finish(
+        mut self,
+        listener: TcpListener,
+        member: Option<MemberThreads>,
+    ) -> Result<RunningNode, StartError> {
+        let address = listener
+            .local_addr()
+            .map_err(|source| StartError::Listen { address: self.config.listen, source })?;
+        let retained_listener = member.is_some().then(|| listener.try_clone()).transpose();
+        let retained_listener = retained_listener.map_err(StartError::Thread)?;
+        let Self { reader, pipeline, cluster, health, metrics, threads, retained_trees, .. } = self;
+        let planner = Arc::<PlannerSlot>::default();
+        let api = Api::new(
+            reader.clone(),
+            pipeline.clone(),
+            cluster.clone(),
+            health.clone(),
+            metrics,
+            planner.clone(),
+        );
+        let http = http::serve(listener, api).map_err(StartError::Thread)?;
+        self.cleanup.0 = None;
+        Ok(RunningNode {
+            reader,
+            pipeline,
+            cluster,
+            health,
+            address,
+            listener: retained_listener,
+            http: Some(http),
+            threads,
+            member,
+            retained_trees,
+            mvcc: self.mvcc.map(|(store, _)| store),
+            planner,
+        })
+    }
+}
+
+/// Preallocates the next log segment, so that appends do not wait for it.
+fn prepare_segments(
+    preparer: &Preparer,
+    pacing: &dyn Pacing,
+    health: &HealthMonitor,
+    metrics: &Metrics,
+) {
+    let cpu = metrics.thread(Stage::Background);
+    while !health.stopping() {
+        preparer.set_catching_up(pacing.is_catching_up());
+        if !preparer.is_ready()
+            && let Err(error) = preparer.prepare_next()
+        {
+            tracing::warn!(%error, "cannot preallocate the next log segment");
+            std::thread::sleep(Duration::from_millis(500));
+        }
+        cpu.lap();
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}

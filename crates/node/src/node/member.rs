@@ -1,0 +1,436 @@
+//! Startup and shutdown of a cluster member: transport, commit path, Raft and control plane, in
+//! that order.
+
+use crate::clock::Clock;
+use crate::cluster::commit::block_verifier::BlockVerifier;
+use crate::cluster::commit::certificate_writer::CertificateWriter;
+use crate::cluster::commit::finality::{Event, FinalityThread, Proposal};
+use crate::cluster::commit::finality_gossip::{self, CertificateFetcher};
+use crate::cluster::commit::signing::{SentinelProposalSigner, SigningThread, ToSign};
+use crate::cluster::control::attestation::Appraiser;
+use crate::cluster::control::manager::{Manager, ManagerState, ToManager};
+use crate::cluster::control::telemetry::{self, LocalResources};
+use crate::cluster::handler::{Router, Routes};
+use crate::cluster::raft::{FinalitySink, SentinelSignatureCheck, propose, watch_role};
+use crate::cluster::state::{LocalInfo, peers, reachable};
+use crate::cluster::{ClusterState, LeaveError, MemberOptions};
+use crate::config::Config;
+use crate::narrow::narrow;
+use crate::node::builder::NodeBuilder;
+use crate::node::threads::{Group, Threads};
+use crate::node::{Carryover, RunningNode, StartError, bind};
+use crate::persist::blocks::UnpersistedCertificates;
+use crate::persist::data;
+use crate::persist::recovery::{self, MemberWriteLogs, OpenLedgerError, RecoveredLedger};
+use crate::pipeline::in_flight::InFlightLimiter;
+use crate::pipeline::publish::{WriteBehind, WriteBehindQueues};
+use crate::pipeline::sealer::CertifyMode;
+use crossbeam_channel::{Receiver, Sender, unbounded};
+use kanjo_consensus::log::LogParts;
+use kanjo_consensus::raft::{RaftNode, RaftParts};
+use kanjo_proof::merkle::Frontier;
+use kanjo_replica::finality::{Finality, InitialState};
+use kanjo_sentinel::client::Signer;
+use kanjo_store::disk::{Disk, create_dir_durably};
+use kanjo_store::log::BlockLog;
+use kanjo_transport::keys::TransportKey;
+use kanjo_transport::mesh::{Limits as MeshLimits, Mesh, MeshConfig};
+use kanjo_types::membership::{Member, Membership, Notice};
+use kanjo_types::{Genesis, Hash};
+use openraft_rt_tokio::TokioRuntime;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use tokio::runtime::Runtime;
+use tokio::sync::{mpsc, oneshot};
+
+/// The connections to the other members.
+struct Transport {
+    runtime: Runtime,
+    mesh: Arc<Mesh>,
+    router: Arc<Router>,
+}
+
+/// The inputs of the commit path.
+struct CommitPath {
+    finality: Sender<Event>,
+    signer: Sender<ToSign>,
+    limiter: Arc<InFlightLimiter>,
+}
+
+/// The parts of a member that run alongside the pipeline.
+pub(super) struct MemberThreads {
+    raft: RaftNode<TokioRuntime>,
+    raft_runtime: Runtime,
+    transport: Transport,
+    commit: CommitPath,
+    manager: mpsc::UnboundedSender<ToManager>,
+}
+
+/// Starts the member whose data is in `config.data`. After a rollback, `void` lists the blocks
+/// whose local execution differed from the leader's.
+///
+/// # Errors
+/// Returns [`StartError`]; nothing is left running.
+pub(crate) fn start_member(
+    config: Config,
+    options: &MemberOptions,
+    mut signer: Box<dyn Signer>,
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+    void: BTreeSet<(u64, Hash)>,
+    carryover: Carryover,
+) -> Result<RunningNode, StartError> {
+    let listener = carryover.listener.map_or_else(|| bind(config.listen), Ok)?;
+    let (unpersisted, vote_key) = (UnpersistedCertificates::default(), signer.vote_key());
+    let is_witness = |genesis: &Genesis| {
+        let provided = options.membership.clone();
+        let provided = provided.unwrap_or_else(|| Arc::new(Membership::from_genesis(genesis)));
+        find(&provided, &vote_key).is_some_and(|(_, me)| !me.executes())
+    };
+    let (opened, MemberWriteLogs { log, certificates }) = recovery::open_member(
+        &config,
+        disk.clone(),
+        unpersisted.clone(),
+        is_witness,
+        carryover.state,
+    )?;
+    let (to_notices, notices) = mpsc::unbounded_channel();
+    let (transport, cluster) =
+        start_transport(&config, options, &mut *signer, &opened, unpersisted, to_notices)?;
+
+    let (finality, events) = unbounded();
+    let (to_signer, requests) = unbounded();
+    let commit = CommitPath { finality, signer: to_signer, limiter: Arc::default() };
+    let initial = initial_state(&opened, &cluster, void)?;
+    let applied =
+        (!initial.last.certificate.votes.is_empty()).then_some(initial.last.header.height);
+    let certify_mode = CertifyMode::Cluster { me: cluster.me, limiter: commit.limiter.clone() };
+    let to_finality = commit.finality.clone();
+    let next = Box::new(move |batch| to_finality.send(Event::Sealed(Box::new(batch))).is_ok());
+    let mut builder =
+        NodeBuilder::new(config, clock, opened, Some(cluster.clone()), certify_mode, next)?;
+    let queues = builder.start_write_behind(&log)?;
+    let write_behind =
+        commit.start_certificate_writer(&mut builder, &cluster, certificates, queues)?;
+    commit.start_signing(&mut builder, &cluster, signer, requests)?;
+    let proposals = commit.start_finality(&mut builder, &cluster, initial, events, write_behind)?;
+
+    let dir = data::raft_path(&builder.config.data);
+    create_dir_durably(&*disk, &dir)
+        .map_err(|source| StartError::RaftDirectory { path: dir.clone(), source })?;
+    let parts = commit.raft_parts(&builder, &cluster, applied, LogParts { log, dir, disk });
+    let raft_config = options.raft.clone();
+    let raft_config = if cluster.is_witness { raft_config.for_witness() } else { raft_config };
+    let raft_runtime = runtime("kanjo-raft", 1)?;
+    let raft = raft_runtime
+        .block_on(RaftNode::<TokioRuntime>::start(raft_config, parts))
+        .map_err(StartError::Raft)?;
+
+    let (manager, inbox) = mpsc::unbounded_channel();
+    let member = MemberThreads { raft, raft_runtime, transport, commit, manager };
+    member.connect_raft(&builder, &cluster, proposals);
+    member.start_control_plane(&builder, cluster, options, inbox, notices);
+    builder.finish(listener, Some(member))
+}
+
+fn find<'a>(membership: &'a Membership, vote_key: &[u8; 32]) -> Option<(u16, &'a Member)> {
+    membership.numbered().find(|(_, member)| member.certificate.vote_key == *vote_key)
+}
+
+fn runtime(name: &'static str, threads: usize) -> Result<Runtime, StartError> {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(threads)
+        .thread_name(name)
+        .enable_all()
+        .build()
+        .map_err(StartError::Thread)
+}
+
+/// Finds this node in the newest known membership and connects it to the other members.
+fn start_transport(
+    config: &Config,
+    options: &MemberOptions,
+    signer: &mut dyn Signer,
+    opened: &RecoveredLedger,
+    unpersisted: UnpersistedCertificates,
+    notices: mpsc::UnboundedSender<Notice>,
+) -> Result<(Transport, Arc<ClusterState>), StartError> {
+    // Used for connections and proposal signatures only; the ledger alone decides which votes
+    // count.
+    let newest = match &options.membership {
+        Some(provided) if provided.epoch > opened.membership.epoch => provided.clone(),
+        _ => opened.membership.clone(),
+    };
+    let vote_key = signer.vote_key();
+    let (me, own) =
+        find(&newest, &vote_key).ok_or_else(|| StartError::NoMember(hex::encode(vote_key)))?;
+    let key = TransportKey::read(&data::transport_key_path(&config.data));
+    let mesh_config = MeshConfig {
+        chain: opened.genesis.chain_id().0.0,
+        me,
+        key: key.map_err(StartError::TransportKey)?,
+        listen: match options.peer_listen {
+            Some(listen) => listen.to_string(),
+            None => own.certificate.address.clone(),
+        },
+        peers: peers(&newest, me, &[], Some(&options.peer_via)),
+        limits: MeshLimits::default(),
+    };
+    let (runtime, router) = (runtime("kanjo-transport", 2)?, Arc::new(Router::default()));
+    let mesh = runtime.block_on(Mesh::start(mesh_config, router.clone()));
+    let mesh = mesh.map_err(StartError::Transport)?;
+    let cluster = Arc::new(ClusterState::new(me, newest, unpersisted, mesh.clone(), notices));
+    cluster.set_transport(mesh.clone());
+    cluster.set_local(LocalInfo {
+        binary_hash: signer.measurement(),
+        attestor: signer.status().ok().map(|status| status.attestor.name()),
+        role_mask: options.roles.as_ref().map(|roles| telemetry::mask(roles)),
+        peer_via: options.peer_via.clone(),
+    });
+    if let Some(provided) = &options.membership {
+        cluster.learn(provided.clone());
+    }
+    Ok((Transport { runtime, mesh, router }, cluster))
+}
+
+/// Returns the state in which the finality state machine resumes.
+fn initial_state(
+    opened: &RecoveredLedger,
+    cluster: &ClusterState,
+    void: BTreeSet<(u64, Hash)>,
+) -> Result<InitialState, OpenLedgerError> {
+    let last = opened.last.clone();
+    let mut history = Frontier::default();
+    for hash in opened.blocks.header_hashes(0..last.header.height)? {
+        history.push(Hash(hash));
+    }
+    history.push(last.header.hash());
+    Ok(InitialState {
+        me: cluster.me,
+        is_witness: cluster.is_witness,
+        binary_hash: cluster.binary_hash(),
+        last,
+        history,
+        membership: opened.membership.clone(),
+        void,
+    })
+}
+
+impl CommitPath {
+    /// Starts the certificate writer, and returns the route through it to `queues`.
+    fn start_certificate_writer(
+        &self,
+        builder: &mut NodeBuilder,
+        cluster: &Arc<ClusterState>,
+        log: BlockLog,
+        queues: WriteBehindQueues,
+    ) -> Result<WriteBehind, StartError> {
+        builder.prepare_segments_of(log.preparer())?;
+        cluster.persisted_to.store(log.next_height(), Ordering::Release);
+        let (sender, jobs) = unbounded();
+        let writer = CertificateWriter {
+            cluster: cluster.clone(),
+            health: builder.health.clone(),
+            metrics: builder.metrics.clone(),
+            log,
+            jobs,
+            finality: self.finality.clone(),
+            write_behind: queues,
+        };
+        builder.threads.spawn(Group::Stage, "certificates", move || writer.run())?;
+        Ok(WriteBehind::AfterCertificates(sender))
+    }
+
+    fn start_signing(
+        &self,
+        builder: &mut NodeBuilder,
+        cluster: &Arc<ClusterState>,
+        signer: Box<dyn Signer>,
+        requests: Receiver<ToSign>,
+    ) -> Result<(), StartError> {
+        let signing = SigningThread {
+            health: builder.health.clone(),
+            metrics: builder.metrics.clone(),
+            cluster: cluster.clone(),
+            requests,
+            finality: self.finality.clone(),
+            signer,
+        };
+        builder.threads.spawn(Group::Stage, "signing", move || signing.run())
+    }
+
+    /// Starts the block verifier and the finality thread, and returns the blocks to propose.
+    fn start_finality(
+        &self,
+        builder: &mut NodeBuilder,
+        cluster: &Arc<ClusterState>,
+        initial: InitialState,
+        events: Receiver<Event>,
+        write_behind: WriteBehind,
+    ) -> Result<mpsc::UnboundedReceiver<Proposal>, StartError> {
+        let (to_verifier, heights) = unbounded();
+        let verifier = BlockVerifier {
+            chain: builder.reader.chain(),
+            ledger: builder.reader.ledger.clone(),
+            threads: builder.config.verify_threads(),
+            pacing: builder.pacing.clone(),
+            health: builder.health.clone(),
+            metrics: builder.metrics.clone(),
+            heights,
+            sequencer: builder.pipeline.sequencer.clone(),
+        };
+        builder.threads.spawn(Group::Stage, "verifier", move || verifier.run())?;
+        let (proposals, to_propose) = mpsc::unbounded_channel();
+        let finality = FinalityThread {
+            health: builder.health.clone(),
+            metrics: builder.metrics.clone(),
+            pending_headers: builder.pending_headers.clone(),
+            cluster: cluster.clone(),
+            events,
+            sequencer: builder.pipeline.sequencer.clone(),
+            verifier: to_verifier,
+            signer: self.signer.clone(),
+            proposals,
+            publisher: builder.publisher(write_behind),
+            limiter: self.limiter.clone(),
+            newest: Some(initial.last.clone()).filter(|last| !last.certificate.votes.is_empty()),
+            machine: Finality::new(initial),
+            started_at: Instant::now(),
+            finish_by: None,
+        };
+        builder.threads.spawn(Group::Finality, "finality", move || finality.run())?;
+        Ok(to_propose)
+    }
+
+    /// Returns Raft's dependencies. `applied` is the last certified height. Raft is owned by the
+    /// cluster state, so they hold that weakly.
+    fn raft_parts(
+        &self,
+        builder: &NodeBuilder,
+        cluster: &Arc<ClusterState>,
+        applied: Option<u64>,
+        log: LogParts,
+    ) -> RaftParts {
+        let chain = builder.reader.chain();
+        RaftParts {
+            id: cluster.me,
+            genesis_voters: narrow(builder.reader.genesis.voters.len()),
+            applied,
+            log,
+            bus: cluster.bus.clone(),
+            signer: Arc::new(SentinelProposalSigner {
+                requests: self.signer.clone(),
+                health: builder.health.clone(),
+                cluster: Arc::downgrade(cluster),
+            }),
+            check: Arc::new(SentinelSignatureCheck { chain, cluster: Arc::downgrade(cluster) }),
+            sink: Arc::new(FinalitySink::new(self.finality.clone())),
+        }
+    }
+}
+
+impl MemberThreads {
+    /// Routes peer traffic and proposals to Raft, and its leadership changes to finality.
+    fn connect_raft(
+        &self,
+        builder: &NodeBuilder,
+        cluster: &Arc<ClusterState>,
+        proposals: mpsc::UnboundedReceiver<Proposal>,
+    ) {
+        let (raft, finality) = (&self.raft, &self.commit.finality);
+        self.transport.router.open(Routes::new(
+            &builder.reader.store,
+            cluster.clone(),
+            raft.clone(),
+            finality.clone(),
+            self.manager.clone(),
+            self.commit.signer.clone(),
+        ));
+        self.raft_runtime.spawn(propose(
+            raft.clone(),
+            cluster.clone(),
+            proposals,
+            finality.clone(),
+        ));
+        self.raft_runtime.spawn(watch_role(raft.clone(), cluster.clone(), finality.clone()));
+        cluster.set_raft(raft.clone());
+        cluster.set_manager(self.manager.clone());
+    }
+
+    /// Starts attestation, finality gossip and the manager.
+    fn start_control_plane(
+        &self,
+        builder: &NodeBuilder,
+        cluster: Arc<ClusterState>,
+        options: &MemberOptions,
+        inbox: mpsc::UnboundedReceiver<ToManager>,
+        notices: mpsc::UnboundedReceiver<Notice>,
+    ) {
+        let (runtime, store) = (&self.transport.runtime, &builder.reader.store);
+        let (mesh, chain) = (self.transport.mesh.clone(), builder.reader.chain());
+        let reachable: Arc<dyn Fn() -> BTreeSet<u16> + Send + Sync> =
+            Arc::new(move || reachable(&mesh));
+        let appraiser = Appraiser { chain, cluster: cluster.clone(), reachable: reachable.clone() };
+        runtime.spawn(appraiser.run());
+        runtime.spawn(finality_gossip::announce(store.clone(), cluster.clone()));
+        let (log, raft) = (store.log.clone(), self.raft.clone());
+        let fetcher = CertificateFetcher {
+            cluster: cluster.clone(),
+            next_height: Arc::new(move || log.next_height()),
+            committed: Arc::new(move || raft.status().committed),
+            finality: self.commit.finality.clone(),
+        };
+        runtime.spawn(fetcher.run());
+        let manager = Manager {
+            store: store.clone(),
+            health: builder.health.clone(),
+            resources: LocalResources {
+                verify_threads: builder.config.verify_threads(),
+                data: builder.config.data.clone(),
+            },
+            cluster,
+            raft: self.raft.clone(),
+            finality: self.commit.finality.clone(),
+            sequencer: builder.pipeline.sequencer.clone(),
+            signer: self.commit.signer.clone(),
+            inbox,
+            notices,
+            reachable,
+            eject_after: options.eject_after,
+            prefer_capacity: options.prefer_capacity,
+            state: ManagerState::default(),
+        };
+        runtime.spawn(manager.run());
+    }
+
+    /// Leaves the quorum, if the other members can continue without this node.
+    pub(super) fn leave(&self) -> Result<(), LeaveError> {
+        let (reply, left) = oneshot::channel();
+        self.manager.send(ToManager::Leave(reply)).map_err(|_| LeaveError::ManagerStopped)?;
+        left.blocking_recv().map_err(|_| LeaveError::ManagerStopped)?
+    }
+
+    /// Abandons the in-flight blocks: they will not become final in this run.
+    pub(super) fn abort(&self) {
+        self.commit.limiter.close();
+        let _ = self.commit.finality.send(Event::Stop);
+    }
+
+    /// Joins the sequencer and the sealer, lets finality drain, then stops Raft and the transport.
+    /// The remaining stages end with them.
+    pub(super) fn stop(self, threads: &mut Threads) {
+        let joined = threads.join(Group::Producer);
+        let _ = self.commit.finality.send(Event::Finish);
+        if let Err(error) = joined.and(threads.join(Group::Finality)) {
+            tracing::error!(%error, "a pipeline stage failed");
+        }
+        self.raft_runtime.block_on(self.raft.stop());
+        self.transport.mesh.close();
+        self.transport.router.close();
+        let _ = self.commit.signer.send(ToSign::Stop);
+        self.transport.runtime.shutdown_timeout(Duration::from_secs(1));
+        self.raft_runtime.shutdown_timeout(Duration::from_secs(1));
+    }
+}

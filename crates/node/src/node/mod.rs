@@ -1,0 +1,123 @@
+//! Node assembly: creates the handles and channels, gives each thread the ones it uses, and starts
+//! and stops the threads in the right order. No other module knows all the parts.
+
+mod builder;
+mod member;
+mod running;
+mod threads;
+
+pub(crate) use member::start_member;
+pub(crate) use running::Carryover;
+pub use running::{RunningNode, StopReason};
+
+use crate::binary_hash::measurement;
+use crate::clock::{Clock, SystemClock};
+use crate::config::Config;
+use crate::persist::recovery::{self, OpenLedgerError};
+use crate::pipeline::publish::WriteBehind;
+use crate::pipeline::sealer::CertifyMode;
+use crate::pipeline::writer::Writer;
+use builder::{NodeBuilder, STAGE_QUEUE};
+use crossbeam_channel::bounded;
+use kanjo_consensus::raft::ConsensusError;
+use kanjo_store::disk::{Disk, RealDisk};
+use kanjo_transport::ConnectionError;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The node could not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The ledger could not be opened.
+    #[error(transparent)]
+    Open(#[from] OpenLedgerError),
+    /// The address could not be bound.
+    #[error(
+        "can't listen on {address}: {source}; is another node running there? Use --listen to \
+        choose another address"
+    )]
+    Listen {
+        /// The address.
+        address: SocketAddr,
+        /// The cause.
+        source: io::Error,
+    },
+    /// A thread could not be started.
+    #[error("can't start a thread: {0}")]
+    Thread(io::Error),
+    /// The sentinel's vote key belongs to no member.
+    #[error(
+        "the sentinel's vote key {0} belongs to no member of this ledger; have the node admitted first"
+    )]
+    NoMember(String),
+    /// The transport key cannot be read.
+    #[error(transparent)]
+    TransportKey(ConnectionError),
+    /// Connections to the other members could not be set up.
+    #[error("transport: {0}")]
+    Transport(ConnectionError),
+    /// The directory of Raft's metadata could not be created.
+    #[error("{path}: {source}")]
+    RaftDirectory {
+        /// The directory.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// Raft could not start.
+    #[error(transparent)]
+    Raft(ConsensusError),
+}
+
+/// The node did not stop cleanly. Acknowledged transactions are still safe.
+#[derive(Debug, thiserror::Error)]
+pub enum StopError {
+    /// The node had already failed.
+    #[error("the node had already failed: {0}")]
+    Failed(String),
+    /// A thread panicked.
+    #[error("a thread of the node panicked: {0}")]
+    Panicked(&'static str),
+}
+
+/// Binds the HTTP API's address.
+fn bind(address: SocketAddr) -> Result<TcpListener, StartError> {
+    TcpListener::bind(address).map_err(|source| StartError::Listen { address, source })
+}
+
+/// Starts the single-node ledger in `config.data`.
+///
+/// # Errors
+/// Returns [`StartError`]; nothing is left running.
+pub fn start(config: Config) -> Result<RunningNode, StartError> {
+    start_with(config, Arc::new(RealDisk), Arc::new(SystemClock))
+}
+
+/// Runs [`start`] with the given disk and clock, for fault-injection tests.
+///
+/// # Errors
+/// See [`start`].
+pub fn start_with(
+    config: Config,
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+) -> Result<RunningNode, StartError> {
+    let listener = bind(config.listen)?;
+    let (opened, log, voter) = recovery::open(&config, disk)?;
+    let certify_mode = CertifyMode::SingleNode { voter, measurement: measurement() };
+    let (to_writer, sealed) = bounded(STAGE_QUEUE);
+    let next = Box::new(move |batch| to_writer.send(batch).is_ok());
+    let mut builder = NodeBuilder::new(config, clock, opened, None, certify_mode, next)?;
+    let queues = builder.start_write_behind(&log)?;
+    let writer = Writer {
+        log,
+        sealed,
+        publisher: builder.publisher(WriteBehind::Direct(queues)),
+        health: builder.health.clone(),
+        metrics: builder.metrics.clone(),
+    };
+    builder.threads.spawn(threads::Group::Stage, "writer", move || writer.run())?;
+    builder.finish(listener, None)
+}

@@ -1,0 +1,267 @@
+//! A running node, and its shutdown.
+
+use crate::cluster::{ClusterState, LeaveError};
+use crate::health::{Health, HealthMonitor};
+use crate::http;
+use crate::node::StopError;
+use crate::node::member::MemberThreads;
+use crate::node::threads::{Group, Threads};
+use crate::persist::checkpointer::InFlightToken;
+use crate::persist::recovery::RetainedState;
+use crate::pipeline::PipelineHandle;
+use crate::pipeline::mvcc_feed::NodeLogSource;
+use crate::pipeline::sequencer::ToSequencer;
+use crate::planner::{PlannerSlot, SqlPlanner};
+use crate::query::reader::Reader;
+use crossbeam_channel::Receiver;
+use kanjo_ledger::Ledger;
+use kanjo_mvcc::{LogSource, MvccStore};
+use kanjo_proof::state::StateTree;
+use kanjo_types::membership::Membership;
+use kanjo_types::record::PARTITIONS;
+use kanjo_types::{ChainId, Genesis, Hash};
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+/// Number of partition checkpoints held in memory during shutdown, and how long to wait for one to
+/// reach the disk. The wait is bounded because they are written only after finality, which a member
+/// may never observe.
+const SHUTDOWN_CHECKPOINTS_MAX: usize = 4;
+const SHUTDOWN_CHECKPOINT_WAIT: Duration = Duration::from_secs(5);
+
+/// A running node. Dropping it without [`RunningNode::stop`] leaves its threads running.
+pub struct RunningNode {
+    pub(super) reader: Arc<Reader>,
+    pub(super) pipeline: PipelineHandle,
+    pub(super) cluster: Option<Arc<ClusterState>>,
+    pub(super) health: HealthMonitor,
+    pub(super) address: SocketAddr,
+    /// A duplicate of the HTTP listener, which keeps the address bound across a
+    /// [rollback](StopReason::Rollback).
+    pub(super) listener: Option<TcpListener>,
+    pub(super) http: Option<http::Server>,
+    pub(super) threads: Threads,
+    pub(super) member: Option<MemberThreads>,
+    /// The state trees that the sealer hands over for a rollback.
+    pub(super) retained_trees: Receiver<StateTree>,
+    pub(super) mvcc: Option<Arc<MvccStore>>,
+    pub(super) planner: Arc<PlannerSlot>,
+}
+
+/// The reason why a node stopped on its own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum StopReason {
+    /// A failure that needs an operator's attention.
+    Failed(String),
+    /// The in-memory ledger diverged from the committed log. A
+    /// [`Supervisor`](crate::member::Supervisor) restarts the node from the last final block.
+    Rollback {
+        /// A description of the divergence.
+        reason: String,
+        /// Height and header hash of a block whose local execution gave a different result.
+        void: Option<(u64, Hash)>,
+    },
+}
+
+impl std::fmt::Display for StopReason {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Failed(reason) => f.write_str(reason),
+            Self::Rollback { reason, .. } => {
+                write!(f, "the ledger must roll back to the last final block: {reason}")
+            }
+        }
+    }
+}
+
+/// The parts of a member that a rollback carries over to the next start.
+#[derive(Default)]
+pub(crate) struct Carryover {
+    /// The in-memory state. Without it, the state is read from disk.
+    pub state: Option<RetainedState>,
+    /// The HTTP listener. Clients that connect meanwhile wait in its backlog.
+    pub listener: Option<TcpListener>,
+}
+
+impl RunningNode {
+    /// Installs the planner that serves SQL planning requests from clients that hold their own
+    /// keys.
+    pub fn set_planner(&self, planner: Arc<dyn SqlPlanner>) {
+        *self.planner.write() = Some(planner);
+    }
+
+    /// Returns the address of the HTTP API.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Returns the ledger's chain id.
+    #[must_use]
+    pub fn chain(&self) -> ChainId {
+        self.reader.chain()
+    }
+
+    /// Returns the height of the newest final block.
+    #[must_use]
+    pub fn height(&self) -> u64 {
+        self.reader.tip().height
+    }
+
+    /// Blocks until the node stops on its own, for example after a disk error, and returns the
+    /// reason.
+    #[must_use]
+    pub fn wait_stopped(&self) -> StopReason {
+        loop {
+            if let Some(stop_reason) = self.stop_reason() {
+                return stop_reason;
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Returns the MVCC store that SQL reads, if it is [enabled](crate::Config::mvcc).
+    #[must_use]
+    pub fn mvcc_store(&self) -> Option<Arc<MvccStore>> {
+        self.mvcc.clone()
+    }
+
+    /// Returns the log of final blocks, for SQL.
+    #[must_use]
+    pub fn log(&self) -> Arc<dyn LogSource> {
+        Arc::new(NodeLogSource(Arc::downgrade(&self.reader.store)))
+    }
+
+    /// Returns the reason why the node has stopped on its own, if it has.
+    #[must_use]
+    pub fn stop_reason(&self) -> Option<StopReason> {
+        match self.health.current() {
+            Health::Stopped(reason) => Some(StopReason::Failed(reason)),
+            Health::RollingBack { reason, void } => Some(StopReason::Rollback { reason, void }),
+            Health::Running | Health::StorageFull | Health::Stopping => None,
+        }
+    }
+
+    /// Returns a function that tells whether anything still holds this node's ledger, block store
+    /// or cluster state. For leak tests: it must return `false` once the node is stopped.
+    #[doc(hidden)]
+    pub fn leak_probe(&self) -> impl Fn() -> bool + use<> {
+        let ledger = Arc::downgrade(&self.reader.ledger);
+        let store = Arc::downgrade(&self.reader.store);
+        let cluster = self.cluster.as_ref().map(Arc::downgrade).unwrap_or_default();
+        move || ledger.strong_count() + store.strong_count() + cluster.strong_count() > 0
+    }
+
+    /// Returns whether the node has stopped on its own.
+    #[must_use]
+    pub fn has_stopped(&self) -> bool {
+        self.stop_reason().is_some()
+    }
+
+    /// Returns whether this node is an executor that leads its cluster.
+    #[must_use]
+    pub fn leads(&self) -> bool {
+        let leads = |cluster: &Arc<ClusterState>| {
+            cluster.leading_term.load(Ordering::Acquire) != 0 && !cluster.is_witness
+        };
+        self.cluster.as_ref().is_some_and(leads)
+    }
+
+    /// Returns the newest membership known to this node, or `None` on a single-node ledger.
+    #[must_use]
+    pub fn membership(&self) -> Option<Arc<Membership>> {
+        self.cluster.as_ref().map(|cluster| cluster.membership())
+    }
+
+    /// Returns the cluster state, or `None` on a single-node ledger.
+    pub(crate) fn cluster(&self) -> Option<&Arc<ClusterState>> {
+        self.cluster.as_ref()
+    }
+
+    pub(crate) fn genesis(&self) -> &Genesis {
+        &self.reader.genesis
+    }
+
+    /// Leaves the quorum before a planned shutdown. The other members continue with a smaller
+    /// quorum, and this node rejoins automatically when it is restarted. Does nothing on a
+    /// single-node ledger.
+    ///
+    /// # Errors
+    /// Returns [`LeaveError`] if the cluster did not accept it; stopping is still safe.
+    pub fn leave(&self) -> Result<(), LeaveError> {
+        self.member.as_ref().map_or(Ok(()), MemberThreads::leave)
+    }
+
+    /// Stops a member that must [roll back](StopReason::Rollback), like [`RunningNode::stop`], and
+    /// returns the parts that the next start reuses.
+    pub(crate) fn stop_for_rollback(mut self) -> Result<Carryover, StopError> {
+        let (reader, trees) = (self.reader.clone(), self.retained_trees.clone());
+        let listener = self.listener.take().filter(|_| self.health.is_rolling_back());
+        self.stop()?;
+        let state = trees.try_recv().ok().map(|trees| {
+            let empty = Ledger::new(&reader.genesis);
+            let ledger = std::mem::replace(&mut *reader.ledger.write(), empty);
+            RetainedState { ledger, trees, tip: reader.tip(), index: reader.store.index.clone() }
+        });
+        Ok(Carryover { state, listener })
+    }
+
+    /// Checkpoints all partitions, a few at a time, because together they are as large as the
+    /// state.
+    fn checkpoint_all(&self) {
+        let (in_flight, mut waits) = (InFlightToken::default(), true);
+        for partition in (0u16..).take(PARTITIONS) {
+            let copy = ToSequencer::Checkpoint(partition, in_flight.clone());
+            if self.pipeline.sequencer.send(copy).is_err() {
+                return;
+            }
+            let deadline = Instant::now() + SHUTDOWN_CHECKPOINT_WAIT;
+            while waits && Arc::strong_count(&in_flight) > SHUTDOWN_CHECKPOINTS_MAX {
+                std::thread::sleep(Duration::from_millis(1));
+                waits = Instant::now() < deadline;
+            }
+        }
+    }
+
+    /// Shuts down gracefully: stops accepting requests, finalizes the in-flight blocks, and
+    /// checkpoints the state for a fast restart.
+    ///
+    /// # Errors
+    /// Returns [`StopError`] if the node had already failed or a thread panicked.
+    pub fn stop(mut self) -> Result<(), StopError> {
+        // Drop the duplicate, so that connections are refused once the server has ended.
+        drop(self.listener.take());
+        let was_running = self.health.begin_shutdown();
+        self.pipeline.admission.close();
+        if let Some(member) = &self.member
+            && !was_running
+        {
+            member.abort();
+        }
+        let workers = self.threads.join(Group::Admission);
+        if was_running && !self.cluster.as_ref().is_some_and(|cluster| cluster.is_witness) {
+            self.checkpoint_all();
+        }
+        // The sequencer may be gone already when the node has failed.
+        let _ = self.pipeline.sequencer.send(ToSequencer::Stop);
+        if let Some(member) = self.member.take() {
+            member.stop(&mut self.threads);
+        }
+        let stages = self.threads.join(Group::Producer).and(self.threads.join(Group::Stage));
+        self.health.stop_threads();
+        match self.http.take() {
+            Some(http) if self.health.is_rolling_back() => http.stop_for_restart(),
+            Some(http) => http.stop(),
+            None => {}
+        }
+        let background = self.threads.join(Group::Background);
+        match self.health.current() {
+            // The node may have failed during shutdown, for example because the disk was still
+            // full.
+            Health::Stopped(reason) => Err(StopError::Failed(reason)),
+            _ => workers.and(stages).and(background),
+        }
+    }
+}

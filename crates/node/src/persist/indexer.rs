@@ -1,0 +1,181 @@
+//! The indexer: maintains the secondary index as a write-behind of the block log.
+//!
+//! # Invariants
+//! - Blocks are indexed in order and without gaps, and only once they are final.
+//! - Finality never waits for the index.
+
+use crate::health::{Health, HealthMonitor};
+use crate::metrics::{CpuMeter, Metrics, Stage};
+use crate::persist::blocks::HistoryError;
+use crate::persist::index_keys;
+use crate::persist::pacing::Pacing;
+use crate::persist::store::BlockStore;
+use crate::priority::lower_priority;
+use crossbeam_channel::{Receiver, RecvTimeoutError};
+use kanjo_store::index::{IndexEntry, IndexError};
+use kanjo_store::log::ReadError;
+use kanjo_types::stored::{Entry, Row};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The index entries of a final block.
+pub(crate) struct IndexJob {
+    pub height: u64,
+    pub index_items: Vec<IndexEntry>,
+}
+
+/// Returns the index entries of a block.
+pub(crate) fn index_entries(entries: &[Entry], genesis_rows: &[Row]) -> Vec<IndexEntry> {
+    let mut index_items = Vec::with_capacity(entries.len());
+    add_index_entries(entries, &mut index_items);
+    add_row_index_entries(genesis_rows, 0, &mut index_items);
+    index_items
+}
+
+/// Appends the index entries of `entries`.
+pub(crate) fn add_index_entries(entries: &[Entry], index_items: &mut Vec<IndexEntry>) {
+    for Entry { record, rows, .. } in entries {
+        index_items.push(IndexEntry::Transaction { id: record.id.0.0, position: record.position });
+        add_row_index_entries(rows, record.position, index_items);
+    }
+}
+
+fn add_row_index_entries(rows: &[Row], position: u32, index_items: &mut Vec<IndexEntry>) {
+    for (number, row) in (0u32..).zip(rows) {
+        index_keys::index_items(&row.record, position, number, index_items);
+    }
+}
+
+/// Waits up to `pause` for the next block on `blocks`. Also returns a height below which no block
+/// will arrive on the channel; the caller reads missing ones from the log.
+pub(crate) fn next_block<T>(
+    store: &BlockStore,
+    blocks: &Receiver<T>,
+    pause: Duration,
+    height: impl Fn(&T) -> u64,
+) -> (Result<T, RecvTimeoutError>, u64) {
+    let final_height = || (store.tip().height + 1).min(store.log.next_height());
+    let before = final_height();
+    let received = blocks.recv_timeout(pause);
+    let ready = match &received {
+        Ok(block) => height(block),
+        // A block that just became final is about to arrive, which is much cheaper than reading it
+        // from the log.
+        Err(RecvTimeoutError::Timeout) => before,
+        Err(RecvTimeoutError::Disconnected) => final_height(),
+    };
+    (received, ready)
+}
+
+/// Time that the indexer waits for a block before it checks the log.
+const INDEX_POLL: Duration = Duration::from_millis(100);
+
+/// Delay before retrying a failed index write, for example on a full disk.
+const INDEX_RETRY: Duration = Duration::from_secs(1);
+/// Number of failures, other than on a full disk, after which the node stops. A lagging index would
+/// report existing transactions as unknown; a restart repairs it from the log.
+const INDEX_FAILURES_MAX: u32 = 30;
+
+/// During catch-up the indexer runs for 1/N of the time, so that the node votes again sooner. It
+/// never pauses completely, because a cluster without a quorum could then stall it indefinitely.
+const INDEX_SHARE_CATCH_UP: u32 = 100;
+
+/// A block could not be indexed.
+#[derive(Debug, thiserror::Error)]
+enum IndexingError {
+    #[error(transparent)]
+    Read(#[from] HistoryError),
+    #[error(transparent)]
+    Write(#[from] IndexError),
+}
+
+/// The indexer thread.
+pub(crate) struct Indexer {
+    pub is_witness: bool,
+    pub store: Arc<BlockStore>,
+    pub pacing: Arc<dyn Pacing>,
+    pub health: HealthMonitor,
+    pub metrics: Arc<Metrics>,
+}
+
+impl Indexer {
+    /// Sleeps during catch-up, in proportion to the work done since `since`.
+    fn throttle_during_catch_up(&self, since: Instant) {
+        let until = Instant::now() + since.elapsed() * (INDEX_SHARE_CATCH_UP - 1);
+        while Instant::now() < until && self.pacing.is_catching_up() && !self.health.stopping() {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Indexes final blocks as they arrive. Blocks missing at startup, or dropped because the queue
+    /// was full, are read from the log, so payments never wait for the index.
+    pub(crate) fn run(&self, blocks: &Receiver<IndexJob>) {
+        lower_priority();
+        let cpu = self.metrics.thread(Stage::Background);
+        let mut failures = 0;
+        while let Err(reason) = self.index_all(blocks, &cpu) {
+            tracing::error!(%reason, "indexing is stalled; lookups by id may miss recent transactions");
+            if self.health.stopping() {
+                return;
+            }
+            failures = if self.health.current() == Health::StorageFull { 0 } else { failures + 1 };
+            if failures > INDEX_FAILURES_MAX {
+                return self.health.fail(format!("indexing failed: {reason}"));
+            }
+            std::thread::sleep(INDEX_RETRY);
+        }
+    }
+
+    /// Reads the block at `height` from the log and returns its index entries.
+    fn index_entries_at(&self, height: u64) -> Result<Vec<IndexEntry>, HistoryError> {
+        if self.is_witness {
+            // A witness serves blocks by height only, so its index records just the progress.
+            return Ok(Vec::new());
+        }
+        let block = self.store.log.read(height)?;
+        Ok(index_entries(&block.entries, &block.genesis_rows))
+    }
+
+    fn index_all(&self, blocks: &Receiver<IndexJob>, cpu: &CpuMeter) -> Result<(), IndexingError> {
+        let mut next = self.store.index.next_height().unwrap_or(0);
+        loop {
+            let (received, ready) =
+                next_block(&self.store, blocks, INDEX_POLL, |block| block.height);
+            let is_closed = matches!(received, Err(RecvTimeoutError::Disconnected));
+            while next < ready && !self.health.stopping() {
+                let since = Instant::now();
+                let index_items = match self.index_entries_at(next) {
+                    Ok(index_items) => index_items,
+                    // The block was pruned, so there is nothing to look up.
+                    Err(HistoryError::Read(ReadError::Dropped { .. })) => Vec::new(),
+                    Err(error @ HistoryError::Read(ReadError::ArchiveUnavailable { .. })) => {
+                        tracing::error!(%error, "indexing is stalled until the archive is available");
+                        std::thread::sleep(INDEX_RETRY);
+                        continue;
+                    }
+                    Err(error) => return Err(error.into()),
+                };
+                self.store.index.record(next, &index_items)?;
+                next += 1;
+                cpu.lap();
+                self.throttle_during_catch_up(since);
+            }
+            if let Ok(block) = received
+                && block.height == next
+            {
+                let since = Instant::now();
+                self.store.index.record(next, &block.index_items)?;
+                next += 1;
+                self.throttle_during_catch_up(since);
+            }
+            cpu.lap();
+            if is_closed && self.health.is_rolling_back() {
+                // The index stays open across a rollback and keeps its buffered entries.
+                return Ok(());
+            }
+            if is_closed {
+                return Ok(self.store.index.flush()?);
+            }
+        }
+    }
+}

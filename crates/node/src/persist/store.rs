@@ -1,0 +1,60 @@
+//! The final part of the chain: its tip, its blocks and their index.
+//!
+//! # Invariants
+//! - Only the publisher advances the tip, and only to a block that is final.
+//! - The index may lag behind the tip, but never contains a block that is not final.
+
+use crate::clock::Clock;
+use crate::persist::blocks::BlockReader;
+use kanjo_store::index::Index;
+use kanjo_types::{Hash, Header};
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// The newest final block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Tip {
+    pub height: u64,
+    pub header_hash: Hash,
+    pub time_ms: u64,
+    /// Transactions in all final blocks.
+    pub transactions: u64,
+}
+
+/// The final blocks of a running node.
+pub(crate) struct BlockStore {
+    pub log: BlockReader,
+    pub index: Arc<Index>,
+    tip: watch::Sender<Tip>,
+}
+
+impl BlockStore {
+    pub(crate) fn new(log: BlockReader, index: Arc<Index>, tip: Tip) -> Self {
+        Self { log, index, tip: watch::Sender::new(tip) }
+    }
+
+    pub(crate) fn tip(&self) -> Tip {
+        *self.tip.borrow()
+    }
+
+    pub(crate) fn watch_tip(&self) -> watch::Receiver<Tip> {
+        self.tip.subscribe()
+    }
+
+    /// Makes the block with this header and header hash the newest final one.
+    pub(crate) fn advance_tip(&self, header: &Header, header_hash: Hash) {
+        self.tip.send_modify(|tip| {
+            *tip = Tip {
+                height: header.height,
+                header_hash,
+                time_ms: header.time_ms,
+                transactions: tip.transactions + u64::from(header.transactions),
+            };
+        });
+    }
+
+    /// Returns the ledger's time: the clock, but never earlier than the newest final block.
+    pub(crate) fn time_ms(&self, clock: &dyn Clock) -> u64 {
+        clock.now_ms().max(self.tip().time_ms)
+    }
+}

@@ -1,0 +1,52 @@
+//! The entry point of the read path.
+
+use crate::clock::Clock;
+use crate::persist::blocks::HistoryError;
+use crate::persist::store::{BlockStore, Tip};
+use crate::query::history::BlockCursor;
+use crate::query::memberships::MembershipProofCache;
+use kanjo_ledger::Ledger;
+use kanjo_proof::merkle::AppendTree;
+use kanjo_proof::proof::MembershipProof;
+use kanjo_types::{ChainId, Genesis};
+use parking_lot::RwLock;
+use std::sync::Arc;
+
+/// The data that queries read. The ledger and the history run ahead of finality, so a caller must
+/// wait for the [tip](Self::tip) to reach what it has read before it responds.
+pub(crate) struct Reader {
+    pub genesis: Genesis,
+    pub ledger: Arc<RwLock<Ledger>>,
+    /// The tree over all header hashes, including sealed headers that are not final yet.
+    pub history: Arc<RwLock<AppendTree>>,
+    pub store: Arc<BlockStore>,
+    pub clock: Arc<dyn Clock>,
+    pub memberships: MembershipProofCache,
+}
+
+impl Reader {
+    pub(crate) fn chain(&self) -> ChainId {
+        self.store.log.chain()
+    }
+
+    pub(crate) fn tip(&self) -> Tip {
+        self.store.tip()
+    }
+
+    /// Returns the ledger's current time.
+    pub(crate) fn time_ms(&self) -> u64 {
+        self.store.time_ms(&*self.clock)
+    }
+
+    pub(crate) fn cursor(&self) -> BlockCursor<'_> {
+        BlockCursor::new(&self.store.log)
+    }
+
+    /// Returns the proofs of the final memberships from epoch 1 to `up_to`.
+    pub(crate) fn membership_proofs(
+        &self,
+        up_to: u64,
+    ) -> Result<Vec<MembershipProof>, HistoryError> {
+        self.memberships.proofs(&self.ledger, &self.store, up_to)
+    }
+}
