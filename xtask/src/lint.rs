@@ -1,7 +1,7 @@
 //! Source checks that need no compilation.
 
 use crate::process::{cargo, run};
-use crate::{layers, tools};
+use crate::{layers, modules, tools};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,12 @@ use std::path::{Path, PathBuf};
 const COMMENT_COLUMNS_MAX: usize = 100;
 const CODE_COLUMNS_MAX: usize = 140;
 
-/// Checks formatting, dependency direction, and the licenses and sources of dependencies.
+/// Checks formatting, the direction of dependencies between crates and between the node's modules,
+/// and the licenses and sources of dependencies.
 pub fn without_clippy() -> Result<()> {
-    format()?;
+    modules::check()?;
     layers::check()?;
+    format()?;
     tools::install_cargo_deny()?;
     // `advisories` is left out: it downloads a database, and its verdict changes without a commit.
     run(&mut cargo(&["deny", "check", "bans", "licenses", "sources"]))

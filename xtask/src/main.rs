@@ -6,6 +6,7 @@
 mod e2e;
 mod layers;
 mod lint;
+mod modules;
 mod process;
 mod tools;
 

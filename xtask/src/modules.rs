@@ -1,0 +1,111 @@
+//! The module order lint of `kanjo-node`.
+//!
+//! The table in the crate's documentation lists its top-level modules, and each may import only
+//! those listed before it. A total order admits no cycle, so this also keeps the modules acyclic.
+
+use crate::lint::rust_files;
+use anyhow::{Result, ensure};
+use std::fs;
+use std::path::Path;
+
+const SOURCES: &str = "crates/node/src";
+
+/// Returns the modules in the first column of the crate documentation's table, in order.
+fn documented_order(lib: &str) -> Vec<&str> {
+    let cells = lib.lines().filter_map(|line| line.strip_prefix("//! |")?.split('|').next());
+    cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
+}
+
+/// Returns the top-level names that a line of code refers to. `depth` is the number of `super`s
+/// that lead from the line's module to the crate root. A glob or a group of names yields `""`.
+fn imports(line: &str, depth: usize) -> impl Iterator<Item = &str> {
+    let code = if line.trim_start().starts_with("//") { "" } else { line };
+    let is_name = |c: char| c.is_alphanumeric() || c == '_';
+    let root = "super::".repeat(depth);
+    code.split(move |c: char| !is_name(c) && c != ':').filter_map(move |path| {
+        let path = path.strip_prefix("crate::").or_else(|| path.strip_prefix(&root))?;
+        path.split(':').next()
+    })
+}
+
+/// Checks the source file at `path`, which is relative to the crate's `src`.
+fn violations(order: &[&str], path: &Path, source: &str) -> Vec<String> {
+    let file = path.with_extension("");
+    let modules: Vec<_> = file.iter().filter(|name| *name != "mod").collect();
+    let module = modules.first().and_then(|name| name.to_str()).unwrap_or_default();
+    let Some(position) = order.iter().position(|known| *known == module) else {
+        return vec![format!("{}: module {module} is missing from the table", path.display())];
+    };
+    let (mut violations, mut depth) = (Vec::new(), modules.len());
+    for (number, line) in (1..).zip(source.lines()) {
+        // The inline test module is the last item of its file.
+        depth += usize::from(line == "mod tests {");
+        for target in imports(line, depth) {
+            let problem = match order.iter().position(|known| *known == target) {
+                Some(other) if other <= position => continue,
+                Some(_) => format!("{module} must not import {target}"),
+                None => "name one top-level module in each import".to_owned(),
+            };
+            violations.push(format!("{}:{number}: {problem}", path.display()));
+        }
+    }
+    violations
+}
+
+/// Fails if a module of the node imports one that is documented after it.
+pub fn check() -> Result<()> {
+    let lib_path = Path::new(SOURCES).join("lib.rs");
+    let lib = fs::read_to_string(&lib_path)?;
+    let order = documented_order(&lib);
+    let mut found = Vec::new();
+    for path in rust_files(Path::new(SOURCES))?.into_iter().filter(|path| *path != lib_path) {
+        found.extend(violations(&order, path.strip_prefix(SOURCES)?, &fs::read_to_string(&path)?));
+    }
+    ensure!(found.is_empty(), "{}\n(see the table in {})", found.join("\n"), lib_path.display());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIB: &str = "//! | module | contents |\n//! |---|---|\n\
+        //! | `config`, `clock` | `Config` |\n//! | `persist` | |\n//! | `http` | |";
+
+    fn check(path: &str, source: &str) -> Vec<String> {
+        violations(&documented_order(LIB), Path::new(path), source)
+    }
+
+    #[test]
+    fn one_side_of_a_cycle_is_always_reported() {
+        assert!(check("http/mod.rs", "use crate::persist::Log;").is_empty());
+        assert_eq!(
+            check("persist/log.rs", "use crate::config::Config;\nfn f(_: &crate::http::Api) {}"),
+            ["persist/log.rs:2: persist must not import http"]
+        );
+    }
+
+    #[test]
+    fn relative_paths_groups_and_reexports_do_not_hide_an_import() {
+        for (path, source) in [
+            ("config.rs", "use super::clock::Clock;"),
+            ("persist/mod.rs", "use super::http;"),
+            ("persist/log.rs", "use super::super::http::Api;"),
+            ("persist/log.rs", "use crate::{config, http};"),
+            ("persist/log.rs", "use crate::Api;"),
+        ] {
+            assert_eq!(check(path, source).len(), 1, "{path}: {source}");
+        }
+    }
+
+    #[test]
+    fn comments_and_paths_within_a_module_are_allowed() {
+        assert!(check("config.rs", "/// [`crate::http`]\nmod tests {\nuse super::*;").is_empty());
+        assert!(check("persist/log.rs", "use super::index;\nuse crate::persist::Tip;").is_empty());
+    }
+
+    #[test]
+    fn an_undocumented_module_is_reported() {
+        assert_eq!(check("misc.rs", ""), ["misc.rs: module misc is missing from the table"]);
+    }
+}
