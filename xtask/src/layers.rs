@@ -27,6 +27,8 @@ const LAYERS: &[(&str, &[&str])] = &[
 const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("kanjo", "datafusion", "SQL runs in a process of its own"),
     ("kanjo-lab", "datafusion", "the lab talks to the SQL server like any client"),
+    ("kanjo", "pgwire", "SQL runs in a process of its own"),
+    ("kanjo", "kanjo-mvcc", "only the SQL process keeps a second copy of the rows"),
     ("kanjo-client", "kanjo-ledger", "a client does not execute transactions"),
     ("kanjo-gateway", "kanjo-ledger", "a gateway does not execute transactions"),
 ];

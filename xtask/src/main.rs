@@ -151,7 +151,11 @@ fn execute(task: Task) -> Result<()> {
         Task::Demo => demo(release(&["kanjo"], "kanjo")?),
         Task::Bench(args) => {
             let default = ["emoney", "--accounts", "1000000", "--payments", "1000000"];
-            run(release(&lab, "kanjo")?.arg("bench").args(args.or(&default)))
+            let args = args.or(&default);
+            // Only the SQL benchmark is worth a release build of DataFusion.
+            let sql = args.contains(&"sql").then_some("kanjo-sql-server");
+            let packages: Vec<&str> = lab.into_iter().chain(sql).collect();
+            run(release(&packages, "kanjo")?.arg("bench").args(args))
         }
         Task::Sim(args) => {
             run(release(&["kanjo-sim"], "kanjo-sim")?.args(args.or(&["--seeds", "300"])))

@@ -1,7 +1,5 @@
 //! The top-level command-line definition: global options and subcommands.
 
-#[cfg(feature = "sql")]
-use crate::commands::{AccessCommand, SqlArgs};
 use crate::commands::{
     ActionCommand, ArchiveArgs, AttributeCommand, BlockCommand, BundleCommand, ClaimCommand,
     ClusterCommand, DevArgs, FreezeArgs, GatewayArgs, GenesisArgs, InitArgs, InterestCommand,
@@ -140,12 +138,11 @@ pub enum Command {
     #[command(subcommand)]
     Terminal(TerminalCommand),
     /// Run SQL interactively or from a script.
-    #[cfg(feature = "sql")]
-    Sql(SqlArgs),
+    #[command(after_help = "Example:\n  kanjo sql --help\n  kanjo sql -c 'SELECT * FROM balances'")]
+    Sql(ExternalArgs),
     /// Manage SQL access to a node: roles and passwords, TLS certificate, audit log.
-    #[cfg(feature = "sql")]
-    #[command(subcommand)]
-    Access(AccessCommand),
+    #[command(after_help = "Example:\n  kanjo access --help\n  kanjo access list --data ./bank")]
+    Access(ExternalArgs),
     /// Re-execute and verify a whole ledger from its genesis, offline.
     Verify(VerifyArgs),
     /// Move old blocks of a stopped node to an archive.

@@ -95,6 +95,11 @@ impl Context {
         text::line(&text::dim(&format!("Next: {}{node}{command}", self.program_with_home())));
     }
 
+    /// Returns the URL of the node, or several separated by commas.
+    pub fn node_url(&self) -> &str {
+        &self.node
+    }
+
     /// Returns a client for the node.
     pub fn client(&self) -> CliResult<Client> {
         Ok(Client::new(&self.node)?)
@@ -140,33 +145,6 @@ impl Context {
         Ok(Passphrase::new((*first).clone())?)
     }
 
-    /// Returns a new password for a SQL role, read from `file` or typed twice.
-    #[cfg(feature = "sql")]
-    pub fn new_password(&self, role: &str, file: Option<&Path>) -> CliResult<Zeroizing<String>> {
-        let password = match file {
-            Some(path) => {
-                let text = std::fs::read_to_string(path).map_err(|e| CliError::file(path, e))?;
-                let text = Zeroizing::new(text);
-                Zeroizing::new(text.trim_end_matches(['\r', '\n']).to_owned())
-            }
-            None => {
-                let typed = |text: &str| {
-                    prompt_secret(text, "pass --password-file FILE").map(Zeroizing::new)
-                };
-                let first = typed(&format!("New password for role '{role}': "))?;
-                if *first != *typed("Repeat the password: ")? {
-                    return Err(CliError::new("passwords_differ", "the two passwords differ")
-                        .hint("run the command again"));
-                }
-                first
-            }
-        };
-        match password.is_empty() {
-            true => Err(CliError::new("empty_password", "a password can't be empty")),
-            false => Ok(password),
-        }
-    }
-
     fn given_passphrase(&self) -> CliResult<Option<Passphrase>> {
         if let Some(path) = &self.passphrase_file {
             let text =
@@ -187,6 +165,12 @@ impl Context {
         }
         let passphrase = self.passphrase_for(key.name())?;
         Ok(key.unlock(Some(&passphrase))?)
+    }
+
+    /// Returns an unencrypted copy of a key file, obtaining the passphrase like [`Self::unlock`].
+    pub fn decrypt(&self, key: &KeyFile) -> CliResult<KeyFile> {
+        let passphrase = key.is_encrypted().then(|| self.passphrase_for(key.name())).transpose()?;
+        Ok(key.decrypt(passphrase.as_ref())?)
     }
 
     /// Loads a key file by name or path.

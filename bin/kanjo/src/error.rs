@@ -4,6 +4,7 @@ use kanjo_client::keys::KeyError;
 use kanjo_client::{BuildError, ClientError, CosignError};
 use kanjo_node::StartError;
 use kanjo_node::member::MemberError;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::path::Path;
@@ -17,7 +18,7 @@ pub const EXIT_USAGE: u8 = 2;
 pub const ALREADY_REPORTED: &str = "reported";
 
 /// The error of a command.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct CliError {
     /// Process exit code.
     pub exit: u8,

@@ -20,16 +20,18 @@ pub mod demo;
 pub mod error;
 pub mod external;
 mod help;
-mod home;
+pub mod home;
 pub mod interrupt;
 pub mod launch;
 pub mod load;
 pub mod output;
-mod sql;
+pub mod sql;
 mod submit;
 
 pub use args::ArgError;
-pub use commands::{ClusterPlan, GenesisPlan, measure, vsm_and_jpy};
+pub use commands::operate::node::{ShutdownSignal, log_to_stderr};
+pub use commands::{ClusterPlan, GenesisPlan, measure, read_genesis, vsm_and_jpy};
+pub use submit::submit;
 
 use clap::FromArgMatches as _;
 use cli::{Cli, Command, Global};
@@ -103,10 +105,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Terminal(command) => commands::terminal(ctx, &command),
         Command::Verify(args) => commands::verify(ctx, &args),
         Command::Archive(args) => commands::archive(ctx, &args),
-        #[cfg(feature = "sql")]
-        Command::Sql(args) => commands::sql(ctx, &args),
-        #[cfg(feature = "sql")]
-        Command::Access(command) => commands::access(ctx, &command),
+        Command::Sql(_) | Command::Access(_) => external::Binary::Sql.exec(),
         Command::Bench(_) | Command::Drill(_) => external::Binary::Lab.exec(),
     }
 }

@@ -1,10 +1,28 @@
 //! Node configuration.
 
+use parking_lot::RwLock;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The address at which the SQL process plans statements. Clones share it, so that the process's
+/// supervisor can update it after each restart.
+#[derive(Debug, Clone, Default)]
+pub struct PlannerAddress(Arc<RwLock<Option<SocketAddr>>>);
+
+impl PlannerAddress {
+    /// Sets the address, or `None` while the SQL process is down.
+    pub fn set(&self, address: Option<SocketAddr>) {
+        *self.0.write() = address;
+    }
+
+    pub(crate) fn get(&self) -> Option<SocketAddr> {
+        *self.0.read()
+    }
+}
 
 /// The configuration of a node. [`Config::new`] returns the defaults.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct Config {
     /// The data directory, created by [`crate::persist::data::create`].
     pub data: PathBuf,
@@ -28,8 +46,8 @@ pub struct Config {
     pub spill_rows: bool,
     /// Size of a block log segment, in bytes.
     pub segment_bytes: u64,
-    /// Whether to keep a second copy of all rows in the MVCC store, for SQL.
-    pub mvcc: bool,
+    /// The SQL process to which `POST /v1/sql/plan` is relayed, if this node has one.
+    pub sql_planner: Option<PlannerAddress>,
     /// Maximum number of transactions between admission and finality; more are refused as
     /// `overloaded`.
     pub in_flight_max: usize,
@@ -61,7 +79,7 @@ impl Config {
             verify_threads: 0,
             spill_rows: false,
             segment_bytes: 64 << 20,
-            mvcc: false,
+            sql_planner: None,
             in_flight_max: 262_144,
             archiving: None,
         }

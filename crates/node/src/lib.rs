@@ -18,7 +18,7 @@
 //! | module | contents | handle |
 //! |---|---|---|
 //! | `binary_hash`, `narrow`, `parallel`, `priority` | small helpers | |
-//! | `config`, `clock`, `metrics`, `planner` | settings, time, counters | `Metrics` |
+//! | `config`, `clock`, `metrics` | settings, time, counters | `Metrics` |
 //! | `health` | failure, rollback and the stop signal | `HealthMonitor` |
 //! | `persist` | data directory, recovery, indexer, checkpointer | `BlockStore`, `Pacing` |
 //! | `audit` | offline re-execution of a stopped node's log | |
@@ -54,14 +54,12 @@ mod node;
 mod parallel;
 pub mod persist;
 mod pipeline;
-mod planner;
 mod priority;
 mod query;
 
 pub use cluster::{LeaveError, MemberOptions, SignError};
-pub use config::{Config, RetentionPolicy};
+pub use config::{Config, PlannerAddress, RetentionPolicy};
 pub use kanjo_consensus::raft::RaftConfig;
 pub use node::{RunningNode, StartError, StopError, StopReason, start, start_with};
 pub use persist::recovery::OpenLedgerError;
 pub use persist::spill::wait_for_cleanup;
-pub use planner::{PlanFuture, PlanningError, SqlPlanner};

@@ -19,8 +19,6 @@ pub use governance::proposal::{ActionCommand, action};
 pub use governance::reverse::{ReverseArgs, reverse};
 pub use inspect::block::{BlockCommand, block};
 pub use inspect::proof::{ProofCommand, proof, read_genesis};
-#[cfg(feature = "sql")]
-pub use inspect::sql::{SqlArgs, sql};
 pub use inspect::status::{GenesisArgs, genesis, status};
 pub use inspect::tx::{TxCommand, tx};
 pub use inspect::verify::{VerifyArgs, verify};
@@ -33,8 +31,6 @@ pub use money::terms::{TermsCommand, terms};
 pub use money::token::{TokenCommand, parse_amount, token};
 pub use netting::terminal::{TerminalCommand, terminal};
 pub use netting::{NettingCommand, netting};
-#[cfg(feature = "sql")]
-pub use operate::access::{AccessCommand, access, key_and_user};
 pub use operate::archive::{ArchiveArgs, archive};
 pub use operate::cluster::{ClusterCommand, ClusterPlan, cluster, measure, wait_ready};
 pub use operate::dev::{DevArgs, dev};

@@ -1,48 +1,171 @@
-//! SQL support: the server that runs alongside a node, and the `kanjo sql` client.
+//! Runs the SQL server, `kanjo-sql`, as a supervised child process.
 //!
 //! ```text
-//!  kanjo node, kanjo dev ──▶ serve ──▶ kanjo-sql, on the node's MVCC store and log
-//!
-//!  kanjo sql:  repl ─┐
-//!          -c, stdin ┴▶ console ──▶ statements ──▶ connection ──▶ any PostgreSQL server
-//!                          └◀───────── output ◀────────┘
-//!                                        └◀── verify: with --verify, checks against proven rows
+//!  kanjo node ── supervisor ── listening socket, keys ──▶ kanjo-sql worker ◀── SQL clients
+//!       ▲                                                        │
+//!       └────────────── HTTP: feed, submissions, proofs ─────────┘
 //! ```
-//! Without the `sql` feature, neither the server options nor the command exist.
+//! # Invariants
+//! - This process never parses or executes SQL, so no statement can crash or exhaust it.
+//! - The address is bound, checked and its keys are unlocked once, before the node starts.
 
-#[cfg(feature = "sql")]
-mod complete;
-#[cfg(feature = "sql")]
-mod connection;
-#[cfg(feature = "sql")]
-mod console;
-#[cfg(feature = "sql")]
-mod describe;
-#[cfg(feature = "sql")]
-mod output;
-#[cfg(feature = "sql")]
-pub mod repl;
-#[cfg(feature = "sql")]
-mod report;
-#[cfg(feature = "sql")]
-mod serve;
-#[cfg(not(feature = "sql"))]
-#[path = "unserved.rs"]
-mod serve;
-#[cfg(feature = "sql")]
-pub mod sign;
-#[cfg(feature = "sql")]
-mod statements;
-#[cfg(feature = "sql")]
-mod verify;
+mod args;
+pub mod control;
+mod supervisor;
 
-pub use serve::{ClusterServeArgs, DevServeArgs, ServeArgs, Sql};
+pub use args::{ClusterServeArgs, DevServeArgs, KeyArg, KeyArgError, PORT_DEFAULT, ServeArgs};
 
-#[cfg(feature = "sql")]
-pub use {
-    connection::{Connection, Target, URL_DEFAULT},
-    console::Console,
-    output::OutputFormat,
-    serve::access_path,
-    verify::Verifier,
-};
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::external::Binary;
+use crate::home::Home;
+use control::{WorkerConfig, WorkerRole};
+use kanjo_client::keys::KeyFile;
+use kanjo_node::{PlannerAddress, RunningNode};
+use kanjo_types::{Access, ChainId, UserId};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use supervisor::{Launcher, Supervisor};
+
+/// Returns the directory of the login roles and the audit log, given the data directory.
+#[must_use]
+pub fn access_path(data: &Path) -> PathBuf {
+    data.join("access")
+}
+
+/// A custodial key: a decrypted key that the SQL server holds for a role.
+struct CustodialKey {
+    role: String,
+    user: Option<UserId>,
+    key: KeyFile,
+}
+
+/// The SQL server of this process: disabled, bound and waiting for its node, or running. Dropping
+/// it stops the server and releases the address.
+#[derive(Default)]
+pub struct Sql {
+    listener: Option<TcpListener>,
+    /// Whether SQL is disabled only because `kanjo-sql` has not been built.
+    is_not_built: bool,
+    keys: Vec<CustodialKey>,
+    /// Home directory whose users become roles, for a development ledger.
+    home: Option<Home>,
+    /// Directory of the login roles and the audit log.
+    access: PathBuf,
+    requires_passwords: bool,
+    tls: Option<(PathBuf, PathBuf)>,
+    memory_mib: u32,
+    planner: PlannerAddress,
+    supervisor: Option<Supervisor>,
+}
+
+impl Sql {
+    /// Decrypts a key and holds it as the custodial key of `role`.
+    fn add_key(
+        &mut self,
+        ctx: &Context,
+        role: &str,
+        user: Option<UserId>,
+        key: &KeyFile,
+    ) -> CliResult {
+        self.keys.push(CustodialKey { role: role.to_owned(), user, key: ctx.decrypt(key)? });
+        Ok(())
+    }
+
+    fn address(&self) -> Option<SocketAddr> {
+        self.listener.as_ref()?.local_addr().ok()
+    }
+
+    /// Returns whether SQL is enabled.
+    #[must_use]
+    pub fn is_wanted(&self) -> bool {
+        self.listener.is_some()
+    }
+
+    /// Returns the URL for clients, if SQL is enabled.
+    #[must_use]
+    pub fn url(&self) -> Option<String> {
+        self.address().map(|address| format!("postgresql://{address}/kanjo"))
+    }
+
+    /// Returns the command that builds the SQL server, if only that is missing.
+    #[must_use]
+    pub fn build_command(&self) -> Option<String> {
+        self.is_not_built.then(|| Binary::Sql.build_command())
+    }
+
+    /// Returns the node's handle for relaying planning requests, if SQL is enabled.
+    #[must_use]
+    pub fn planner(&self) -> Option<PlannerAddress> {
+        self.is_wanted().then(|| self.planner.clone())
+    }
+
+    /// Returns whether SQL is disabled or bound to a loopback address.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        self.address().is_none_or(|address| address.ip().is_loopback())
+    }
+
+    /// Creates roles from the users and unencrypted keys in a home directory. For development only:
+    /// anyone who can reach the loopback address may act as any of them.
+    pub fn act_for(&mut self, home: &Home) {
+        self.home = Some(home.clone());
+    }
+
+    fn roles(&self, chain: ChainId) -> CliResult<Vec<WorkerRole>> {
+        let mut roles = Vec::new();
+        if let Some(home) = &self.home {
+            let book = home.book(chain)?;
+            for file in home.keys().list()? {
+                let Some(user) = book.users.get(file.name()).copied() else { continue };
+                let name = file.name().to_owned();
+                roles.push(WorkerRole { name, user, key: (!file.is_encrypted()).then_some(file) });
+            }
+        }
+        for CustodialKey { role, user, key } in &self.keys {
+            let derived = || UserId::derive(chain, &Access::Single(key.public()), 0);
+            let user = user.unwrap_or_else(derived);
+            roles.push(WorkerRole { name: role.clone(), user, key: Some(key.clone()) });
+        }
+        Ok(roles)
+    }
+
+    /// Starts the SQL server for a node of this process, if SQL is enabled. The server keeps
+    /// running while the node rolls back.
+    ///
+    /// # Errors
+    /// See [`Sql::follow`].
+    pub fn open(&mut self, node: &RunningNode) -> CliResult {
+        let mut address = node.address();
+        if address.ip().is_unspecified() {
+            let (v4, v6) = (Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into());
+            address.set_ip(if address.is_ipv4() { v4 } else { v6 });
+        }
+        self.follow(&format!("http://{address}"), node.chain())
+    }
+
+    /// Starts the SQL server for the node at `url`, if SQL is enabled. Clients that connect before
+    /// it has loaded the rows wait.
+    ///
+    /// # Errors
+    /// Fails if `kanjo-sql` is missing, or if it cannot use the TLS files, the login roles or the
+    /// audit log.
+    pub fn follow(&mut self, url: &str, chain: ChainId) -> CliResult {
+        let Some(listener) = &self.listener else { return Ok(()) };
+        self.supervisor = Some(Supervisor::start(Launcher {
+            binary: Binary::Sql.path()?,
+            listener: listener.try_clone().map_err(|error| CliError::new("sql", error))?,
+            config: WorkerConfig {
+                node: url.to_owned(),
+                chain,
+                access: self.access.clone(),
+                requires_passwords: self.requires_passwords,
+                tls: self.tls.clone(),
+                roles: self.roles(chain)?,
+                memory_mib: self.memory_mib,
+            },
+            planner: self.planner.clone(),
+        })?);
+        Ok(())
+    }
+}

@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 pub mod cluster;
+pub mod feed;
 pub mod frames;
 pub mod sql;
 

@@ -1,8 +1,17 @@
 //! SQL with client-side signing: the node plans a transaction, and the client reviews and signs it.
 
+use crate::ErrorBody;
 use kanjo_types::{Record, TransactionBody, TransactionId, UserId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+/// Maximum size of a message between a node and its SQL process, in bytes.
+pub const PLAN_MESSAGE_BYTES_MAX: u64 = 16 << 20;
+
+/// The SQL process's response to a node. The node opens a loopback connection, writes a
+/// [`SqlPlanRequest`] as JSON and closes its half; the SQL process responds likewise. The code of
+/// an error is its SQLSTATE.
+pub type PlanResponse = Result<SqlPlan, ErrorBody>;
 
 /// A request to plan SQL statements.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -42,6 +42,7 @@ mod client;
 mod cluster;
 mod cosign;
 mod error;
+mod feed;
 pub mod keys;
 mod records;
 mod sql;

@@ -3,6 +3,7 @@
 mod cluster;
 mod error;
 mod extract;
+mod feed;
 mod forward;
 mod lookup;
 mod openapi;
@@ -16,10 +17,10 @@ mod submit;
 mod transaction;
 
 use crate::cluster::ClusterState;
+use crate::config::PlannerAddress;
 use crate::health::{Health, HealthMonitor};
 use crate::metrics::{Gauges, Metrics};
 use crate::pipeline::PipelineHandle;
-use crate::planner::PlannerSlot;
 use crate::query::reader::Reader;
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, header};
@@ -55,7 +56,8 @@ pub(crate) struct Api {
     cluster: Option<Arc<ClusterState>>,
     health: HealthMonitor,
     metrics: Arc<Metrics>,
-    planner: Arc<PlannerSlot>,
+    /// `None` if this node has no SQL process.
+    planner: Option<PlannerAddress>,
     /// Memory budget for the bodies of submit requests, in KiB.
     body_budget: Arc<Semaphore>,
     /// Forwards submissions to the leader; `None` on a single-node ledger.
@@ -69,7 +71,7 @@ impl Api {
         cluster: Option<Arc<ClusterState>>,
         health: HealthMonitor,
         metrics: Arc<Metrics>,
-        planner: Arc<PlannerSlot>,
+        planner: Option<PlannerAddress>,
     ) -> Self {
         let forwarder = cluster.clone().map(forward::forwarder);
         let body_budget = Arc::new(Semaphore::new(submit::BODY_BUDGET_KIB));
@@ -172,6 +174,9 @@ fn router(api: Arc<Api>) -> Router {
         .route("/cluster/tables", get(cluster::tables))
         .route("/cluster/memberships/{epoch}", get(cluster::membership))
         .route("/cluster/leave", post(cluster::leave))
+        .route("/feed/tip", get(feed::tip))
+        .route("/feed/rows", get(feed::rows))
+        .route("/feed/blocks", get(feed::blocks))
         .route("/stream/blocks", get(stream::blocks))
         .route("/stream/wallets/{id}", get(stream::wallet))
         .route("/openapi.json", get(openapi::document))

@@ -1,6 +1,6 @@
 //! The OpenAPI document, generated from the handlers' annotations.
 
-use super::{cluster, lookup, proof, ranges, record, sql, stream, submit, transaction};
+use super::{cluster, feed, lookup, proof, ranges, record, sql, stream, submit, transaction};
 use axum::Json;
 use utoipa::OpenApi;
 
@@ -46,6 +46,9 @@ use utoipa::OpenApi;
         cluster::tables,
         cluster::membership,
         cluster::leave,
+        feed::tip,
+        feed::rows,
+        feed::blocks,
         stream::blocks,
         stream::wallet,
         document,

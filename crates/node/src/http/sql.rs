@@ -1,4 +1,5 @@
-//! The SQL planning endpoint, for clients that hold their own keys.
+//! The SQL planning endpoint, for clients that hold their own keys. The node does not parse SQL: it
+//! relays the request to the SQL process, within limits on concurrency, size and time.
 
 use super::error::ApiError;
 use super::{Api, ApiResult};
@@ -7,8 +8,16 @@ use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use axum::http::StatusCode;
 use kanjo_api::ErrorBody;
-use kanjo_api::sql::{SqlPlan, SqlPlanRequest};
+use kanjo_api::sql::{PLAN_MESSAGE_BYTES_MAX, PlanResponse, SqlPlan, SqlPlanRequest};
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+
+/// Limits the requests that are being relayed. Their time is limited like that of every POST.
+static RELAYS: Semaphore = Semaphore::const_new(16);
 
 /// Plans SQL statements into one unsigned transaction. Review it, sign its digest and submit it
 /// like any other. The code of an error is its SQLSTATE.
@@ -22,16 +31,35 @@ pub(super) async fn plan(
 ) -> ApiResult<SqlPlan> {
     let Json(request) =
         request.map_err(|rejection| ApiError::bad_request(rejection.body_text(), "body"))?;
-    let planner = api.planner.read().clone();
-    let Some(planner) = planner else {
+    let Some(planner) = &api.planner else {
         let message = "This node does not serve SQL: start it with --sql.";
         return Err(ApiError::not_found("no_sql", message, "path"));
     };
-    planner.plan(request).await.map(Json).map_err(|error| {
-        let status = match error.is_busy {
-            true => StatusCode::SERVICE_UNAVAILABLE,
-            false => StatusCode::UNPROCESSABLE_ENTITY,
-        };
-        ApiError::new(status, &error.code, error.message).field("sql")
-    })
+    let Ok(_permit) = RELAYS.try_acquire() else {
+        return Err(sql_error("53300", "too many plans are in progress; try again".to_owned()));
+    };
+    let unavailable = |why| sql_error("57P03", format!("the SQL server {why}; try again"));
+    let address = planner.get().ok_or_else(|| unavailable("is starting".to_owned()))?;
+    match relay(address, &request).await {
+        Ok(Ok(plan)) => Ok(Json(plan)),
+        Ok(Err(error)) => Err(sql_error(&error.code, error.message)),
+        Err(error) => Err(unavailable(format!("did not respond ({error})"))),
+    }
+}
+
+async fn relay(address: SocketAddr, request: &SqlPlanRequest) -> io::Result<PlanResponse> {
+    let mut socket = TcpStream::connect(address).await?;
+    socket.write_all(&serde_json::to_vec(request)?).await?;
+    socket.shutdown().await?;
+    let mut response = Vec::new();
+    socket.take(PLAN_MESSAGE_BYTES_MAX).read_to_end(&mut response).await?;
+    Ok(serde_json::from_slice(&response)?)
+}
+
+fn sql_error(sqlstate: &str, message: String) -> ApiError {
+    let status = match sqlstate {
+        "53300" | "57P03" => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::UNPROCESSABLE_ENTITY,
+    };
+    ApiError::new(status, sqlstate, message).field("sql")
 }

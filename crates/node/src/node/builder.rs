@@ -21,18 +21,15 @@ use crate::persist::store::BlockStore;
 use crate::pipeline::PipelineHandle;
 use crate::pipeline::admission::{Admission, AdmissionContext, Workers};
 use crate::pipeline::in_flight::InFlightCount;
-use crate::pipeline::mvcc_feed::{self, MvccUpdate};
 use crate::pipeline::publish::{BlockStreams, Publisher, WriteBehind, WriteBehindQueues};
 use crate::pipeline::sealer::{CertifyMode, NextStage, Sealer};
 use crate::pipeline::sequencer::{Batch, BlockLimits, Sequencer, SequencerHandles, ToSequencer};
 use crate::pipeline::slow_lane::SlowLaneWorker;
-use crate::planner::PlannerSlot;
 use crate::query::memberships::MembershipProofCache;
 use crate::query::reader::Reader;
 use crate::query::reversal_proof::{HeaderSource, PendingHeaders};
 use crate::query::tables::TableQueryQueue;
 use crossbeam_channel::{Receiver, Sender, bounded};
-use kanjo_mvcc::MvccStore;
 use kanjo_proof::state::StateTree;
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::log::{BlockLog, Preparer};
@@ -47,8 +44,6 @@ pub(super) const STAGE_QUEUE: usize = 2;
 /// Number of blocks queued for the indexer. The index entries of a block full of new accounts take
 /// a few megabytes.
 const INDEX_QUEUE: usize = 64;
-/// Number of blocks queued for the MVCC store.
-const MVCC_QUEUE: usize = 32;
 /// Number of partition checkpoints queued for writing.
 const CHECKPOINT_QUEUE: usize = 2;
 /// Number of messages queued for the sequencer.
@@ -83,7 +78,6 @@ pub(super) struct NodeBuilder {
     checkpoints: Arc<CheckpointStore>,
     bases: Arc<CheckpointBases>,
     retained_trees: Receiver<StateTree>,
-    mvcc: Option<(Arc<MvccStore>, Sender<MvccUpdate>)>,
     cleanup: StartupGuard,
 }
 
@@ -135,18 +129,15 @@ impl NodeBuilder {
             checkpoints: Arc::new(opened.checkpoints),
             bases: Arc::new(opened.bases),
             retained_trees,
-            mvcc: None,
             cleanup: StartupGuard(Some(health.clone())),
             health: health.clone(),
         };
-        builder.start_mvcc()?;
         builder.start_admission(&workers, &slow_lane)?;
         builder.start_sequencer(messages, to_sealer)?;
         let sealer = Sealer {
             chain: builder.reader.chain(),
             history: builder.reader.history.clone(),
             streams: builder.pipeline.streams.clone(),
-            feeds_mvcc: builder.mvcc.is_some(),
             metrics: builder.metrics.clone(),
             batches,
             next,
@@ -163,21 +154,6 @@ impl NodeBuilder {
 
     fn is_witness(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.is_witness)
-    }
-
-    /// Loads the MVCC store from the ledger and starts its feeder, if SQL is served.
-    fn start_mvcc(&mut self) -> Result<(), StartError> {
-        if !self.config.mvcc {
-            return Ok(());
-        }
-        let (sender, queue) = bounded(MVCC_QUEUE);
-        let mvcc = Arc::new(MvccStore::new(kanjo_mvcc::Limits::default()));
-        mvcc_feed::load(&mvcc, &self.reader.ledger.read(), self.reader.tip().height);
-        self.mvcc = Some((mvcc.clone(), sender));
-        let (store, health, metrics) =
-            (self.reader.store.clone(), self.health.clone(), self.metrics.clone());
-        let work = move || mvcc_feed::run_feeder(&store, &health, &metrics, &mvcc, &queue);
-        self.threads.spawn(Group::Background, "view", work)
     }
 
     fn start_admission(
@@ -315,7 +291,6 @@ impl NodeBuilder {
             streams: self.pipeline.streams.clone(),
             in_flight: self.in_flight.clone(),
             metrics: self.metrics.clone(),
-            mvcc: self.mvcc.as_ref().map(|(_, sender)| sender.clone()),
             write_behind,
         }
     }
@@ -332,14 +307,13 @@ impl NodeBuilder {
         let retained_listener = member.is_some().then(|| listener.try_clone()).transpose();
         let retained_listener = retained_listener.map_err(StartError::Thread)?;
         let Self { reader, pipeline, cluster, health, metrics, threads, retained_trees, .. } = self;
-        let planner = Arc::<PlannerSlot>::default();
         let api = Api::new(
             reader.clone(),
             pipeline.clone(),
             cluster.clone(),
             health.clone(),
             metrics,
-            planner.clone(),
+            self.config.sql_planner.clone(),
         );
         let http = http::serve(listener, api).map_err(StartError::Thread)?;
         self.cleanup.0 = None;
@@ -354,8 +328,6 @@ impl NodeBuilder {
             threads,
             member,
             retained_trees,
-            mvcc: self.mvcc.map(|(store, _)| store),
-            planner,
         })
     }
 }

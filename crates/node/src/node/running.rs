@@ -9,13 +9,10 @@ use crate::node::threads::{Group, Threads};
 use crate::persist::checkpointer::InFlightToken;
 use crate::persist::recovery::RetainedState;
 use crate::pipeline::PipelineHandle;
-use crate::pipeline::mvcc_feed::NodeLogSource;
 use crate::pipeline::sequencer::ToSequencer;
-use crate::planner::{PlannerSlot, SqlPlanner};
 use crate::query::reader::Reader;
 use crossbeam_channel::Receiver;
 use kanjo_ledger::Ledger;
-use kanjo_mvcc::{LogSource, MvccStore};
 use kanjo_proof::state::StateTree;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::PARTITIONS;
@@ -46,8 +43,6 @@ pub struct RunningNode {
     pub(super) member: Option<MemberThreads>,
     /// The state trees that the sealer hands over for a rollback.
     pub(super) retained_trees: Receiver<StateTree>,
-    pub(super) mvcc: Option<Arc<MvccStore>>,
-    pub(super) planner: Arc<PlannerSlot>,
 }
 
 /// The reason why a node stopped on its own.
@@ -86,12 +81,6 @@ pub(crate) struct Carryover {
 }
 
 impl RunningNode {
-    /// Installs the planner that serves SQL planning requests from clients that hold their own
-    /// keys.
-    pub fn set_planner(&self, planner: Arc<dyn SqlPlanner>) {
-        *self.planner.write() = Some(planner);
-    }
-
     /// Returns the address of the HTTP API.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
@@ -120,18 +109,6 @@ impl RunningNode {
             }
             std::thread::sleep(Duration::from_millis(20));
         }
-    }
-
-    /// Returns the MVCC store that SQL reads, if it is [enabled](crate::Config::mvcc).
-    #[must_use]
-    pub fn mvcc_store(&self) -> Option<Arc<MvccStore>> {
-        self.mvcc.clone()
-    }
-
-    /// Returns the log of final blocks, for SQL.
-    #[must_use]
-    pub fn log(&self) -> Arc<dyn LogSource> {
-        Arc::new(NodeLogSource(Arc::downgrade(&self.reader.store)))
     }
 
     /// Returns the reason why the node has stopped on its own, if it has.

@@ -12,8 +12,8 @@ use kanjo_store::HeaderHash;
 use kanjo_store::disk::Disk;
 use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError, ReadError};
 use kanjo_types::codec::DecodeError;
-use kanjo_types::stored::{Block, decode_block, decode_head};
-use kanjo_types::{ChainId, codec};
+use kanjo_types::stored::{Block, append_head, decode_block, decode_head, encode_block};
+use kanjo_types::{Certificate, ChainId, codec};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -113,6 +113,26 @@ impl BlockReader {
             return Err(HistoryError::NotCertified(height));
         }
         Ok(Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() })
+    }
+
+    /// Reads the encoding of a block with its certificate. Unlike [`Self::read`], it does not hash
+    /// the block's records.
+    pub(crate) fn read_encoded(&self, height: u64) -> Result<Vec<u8>, HistoryError> {
+        let Some(cluster) = &self.cluster else { return bytes(&self.log, height) };
+        let SignedHeader { header, certificate } = read_signed(cluster, height)?;
+        if height > 0 && header.transactions > 0 {
+            // The Raft log holds the block as it was proposed, without votes.
+            let (mut proposed_head, mut block) = (Vec::new(), Vec::new());
+            append_head(&header, &Certificate::no_votes(), &mut proposed_head);
+            if let Content::Block(content) = self.entry(height)?.content()
+                && let Some(body) = content.strip_prefix(proposed_head.as_slice())
+            {
+                append_head(&header, &certificate, &mut block);
+                block.extend_from_slice(body);
+                return Ok(block);
+            }
+        }
+        Ok(encode_block(&self.read(height)?))
     }
 
     /// Reads only the header and certificate of a block.

@@ -2,7 +2,7 @@
 //!
 //! Entries are several times larger than their encoding and have left the CPU cache by the time the
 //! block is final. Everything that later stages need is therefore extracted in one pass, and the
-//! entries are kept only for the MVCC store and for streams.
+//! entries are kept only for streams.
 
 use crate::persist::indexer::add_index_entries;
 use crate::pipeline::entry_pool::Entries;

@@ -6,7 +6,6 @@ pub(crate) mod admission;
 pub(crate) mod block_summary;
 pub(crate) mod entry_pool;
 pub(crate) mod in_flight;
-pub(crate) mod mvcc_feed;
 pub(crate) mod publish;
 pub(crate) mod sealer;
 pub(crate) mod sequencer;

@@ -1,5 +1,5 @@
 //! Post-commit publishing: once a block is final, sends the replies, advances the tip, and feeds
-//! streams, the MVCC store, the index and checkpoints.
+//! streams, the index and checkpoints.
 
 use crate::health::{Health, HealthMonitor};
 use crate::metrics::Metrics;
@@ -8,9 +8,7 @@ use crate::persist::indexer::IndexJob;
 use crate::persist::store::BlockStore;
 use crate::persist::witness;
 use crate::pipeline::block_summary::{BlockContent, SealedSummary};
-use crate::pipeline::entry_pool::Entries;
 use crate::pipeline::in_flight::InFlightCount;
-use crate::pipeline::mvcc_feed::MvccUpdate;
 use crate::pipeline::sealer::{SealedBatch, SealedBlock};
 use crate::pipeline::submission::Reply;
 use crate::query::proofs::PendingProof;
@@ -39,8 +37,6 @@ pub(crate) struct Publisher {
     pub streams: BlockStreams,
     pub in_flight: InFlightCount,
     pub metrics: Arc<Metrics>,
-    /// The queue of the MVCC store; `None` without SQL.
-    pub mvcc: Option<Sender<MvccUpdate>>,
     pub write_behind: WriteBehind,
 }
 
@@ -89,22 +85,11 @@ impl Publisher {
         self.store.advance_tip(header, header.hash());
         let is_empty = header.transactions == 0 && header.height > 0;
         let index = is_empty.then(|| (header.height, SealedSummary::default()));
-        if is_empty {
-            self.feed_mvcc(header.height, &Arc::default());
-        }
         let transactions = self.store.tip().transactions;
         let checkpoint = witness_membership
             .map(|membership| witness::new_checkpoint(header.height, transactions, membership));
         let checkpoints = checkpoint.into_iter().collect();
         self.persist(PersistJob { signed: Some(signed.clone()), index, checkpoints });
-    }
-
-    /// Sends a block to the MVCC store. If the queue is full, the feeder reads it from the log
-    /// instead.
-    fn feed_mvcc(&self, height: u64, entries: &Arc<Entries>) {
-        if let Some(blocks) = &self.mvcc {
-            let _ = blocks.try_send(MvccUpdate { height, entries: Arc::clone(entries) });
-        }
     }
 
     fn persist(&self, job: PersistJob) {
@@ -124,9 +109,6 @@ impl Publisher {
         metrics.transactions.fetch_add(u64::from(header.transactions), Ordering::Relaxed);
         let height = header.height;
         self.store.advance_tip(&header, hash);
-        if let Some(entries) = content.decoded() {
-            self.feed_mvcc(height, entries);
-        }
         if self.streams.receiver_count() > 0 {
             let _ = self.streams.send(Arc::new(FinalBlock { header, content }));
         }

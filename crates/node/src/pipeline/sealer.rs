@@ -80,7 +80,6 @@ pub(crate) struct Sealer {
     pub history: Arc<RwLock<AppendTree>>,
     /// Checked for subscribers, which need a block's decoded entries.
     pub streams: BlockStreams,
-    pub feeds_mvcc: bool,
     pub metrics: Arc<Metrics>,
     pub batches: Receiver<Batch>,
     pub next: NextStage,
@@ -154,7 +153,7 @@ impl Sealer {
                 (header, Certificate::no_votes(), Bytes::new(), summary, difference)
             }
         };
-        let has_consumers = self.feeds_mvcc || self.streams.receiver_count() > 0;
+        let has_consumers = self.streams.receiver_count() > 0;
         let content = match &origin {
             Origin::Local if !has_consumers => BlockContent::from_bytes(bytes.clone()),
             Origin::Remote(_, bytes) if !has_consumers => BlockContent::from_bytes(bytes.clone()),

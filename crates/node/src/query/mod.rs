@@ -6,4 +6,5 @@ pub(crate) mod proofs;
 pub(crate) mod reader;
 pub(crate) mod reversal_proof;
 pub(crate) mod rows;
+pub(crate) mod snapshot;
 pub(crate) mod tables;

@@ -43,13 +43,18 @@ impl fmt::Display for Kind {
     }
 }
 
-impl FromStr for Kind {
-    type Err = String;
+/// The text names no kind of operation that a key may sign.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("'{0}' is not one of pay, write, define, grant")]
+pub struct UnknownKind(String);
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for Kind {
+    type Err = UnknownKind;
+
+    fn from_str(text: &str) -> Result<Self, UnknownKind> {
         let kinds = [Self::Pay, Self::Write, Self::Define, Self::Grant];
         let found = kinds.into_iter().find(|kind| kind.to_string() == text);
-        found.ok_or_else(|| format!("'{text}' is not one of pay, write, define, grant"))
+        found.ok_or_else(|| UnknownKind(text.to_owned()))
     }
 }
 

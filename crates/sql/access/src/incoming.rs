@@ -111,7 +111,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             let message = format!("invalid frontend message type {kind}");
             return Err(BadMessage::fatal("08P01", message).into());
         }
-        let length = usize::try_from(length).unwrap_or(usize::MAX).checked_sub(4);
+        let length = (length as usize).checked_sub(4);
         let length = length.ok_or_else(|| BadMessage::fatal("08P01", "invalid message length"))?;
         if length > self.bytes_max {
             let message =
@@ -144,7 +144,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         let mut body = BytesMut::with_capacity(length);
         body.extend_from_slice(&self.buffer.split());
         while body.len() < length {
-            let left = u64::try_from(length - body.len()).unwrap_or(u64::MAX);
+            let left = (length - body.len()) as u64;
             if (&mut self.from).take(left).read_buf(&mut body).await? == 0 {
                 return Err(cut().into());
             }
@@ -164,7 +164,7 @@ pub async fn first(
     from: &mut (impl AsyncRead + Unpin),
 ) -> Result<Option<StartupRequest>, ReadError> {
     let length = match from.read_u32().await {
-        Ok(length) => usize::try_from(length).unwrap_or(usize::MAX),
+        Ok(length) => length as usize,
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         Err(error) => return Err(error.into()),
     };

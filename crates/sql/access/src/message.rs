@@ -246,7 +246,7 @@ fn start(code: u32, fields: &mut FieldReader) -> Result<Startup, BadMessage> {
         parameters.insert(name, fields.text()?);
     }
     let mut startup = Startup::new();
-    startup.protocol_number_minor = u16::try_from(code & 0xffff).unwrap_or(u16::MAX);
+    startup.protocol_number_minor = (code & 0xffff) as u16;
     startup.parameters = parameters;
     Ok(startup)
 }

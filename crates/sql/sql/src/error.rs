@@ -132,7 +132,11 @@ impl From<SnapshotError> for SqlError {
 
 impl From<LogError> for SqlError {
     fn from(error: LogError) -> Self {
-        Self::new(code::IO, error.to_string())
+        match error {
+            LogError::Unavailable(_) => Self::new(code::UNAVAILABLE, error.to_string())
+                .hint("SQL never serves rows that may be stale; try again when the node is back"),
+            LogError::Read(message) => Self::new(code::IO, message),
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 //!  client ──▶ wire ──▶ statement ──▶ engine ──▶ tables ──▶ MVCC snapshot at a height
 //!         ◀── encode ◀───────────────────────────────┘ └─▶ final blocks up to that height
 //! ```
+//! A [`Follower`] fills the MVCC store from a node's HTTP API, so no statement runs in a node.
 //! A query reads a snapshot at the newest final block and never blocks writers. Writes are planned
 //! here into one ledger transaction, which is signed with the role's key and submitted like any
 //! client's. It is final when the statement (or COMMIT) returns. Replicas do not execute SQL. See
@@ -14,10 +15,12 @@
 //!   becomes a precondition of its ledger transaction.
 //! - Queries have no side effects, and writes are atomic.
 
+mod convert;
 mod ddl;
 mod dialect;
 mod dml;
 mod error;
+mod follower;
 mod limits;
 mod opaque;
 mod pg_catalog;
@@ -30,6 +33,7 @@ mod temporal;
 mod walk;
 
 pub use error::SqlError;
+pub use follower::{FollowError, Follower};
 pub use limits::Limits;
 pub use proofs::{Range, Recheck, RecheckError, RecheckResult, Rows};
 pub use protocol::server::{ServeError, Service, SqlServer, serve, serve_with_auth};

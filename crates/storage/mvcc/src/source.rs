@@ -6,19 +6,37 @@ use std::sync::Arc;
 
 /// The block log could not be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct LogError(pub String);
+pub enum LogError {
+    /// The node that holds the log is unreachable or not ready. A retry may succeed.
+    #[error("the node is unavailable: {0}")]
+    Unavailable(String),
+    /// The data is missing or damaged.
+    #[error("{0}")]
+    Read(String),
+}
 
 /// The log of final blocks, with its transaction index.
 pub trait LogSource: Send + Sync {
     /// Returns the height of the newest final block.
-    fn newest(&self) -> u64;
+    ///
+    /// # Errors
+    /// Returns [`LogError`] if the log is unavailable.
+    fn newest(&self) -> Result<u64, LogError>;
 
     /// Returns the final block at `height`, which must not exceed [`LogSource::newest`].
     ///
     /// # Errors
     /// Returns [`LogError`] if the block is missing or unreadable.
     fn block(&self, height: u64) -> Result<Arc<Block>, LogError>;
+
+    /// Returns consecutive final blocks, starting at `from`: at least one, and none above `to`.
+    ///
+    /// # Errors
+    /// Fails like [`LogSource::block`].
+    fn blocks(&self, from: u64, to: u64) -> Result<Vec<Arc<Block>>, LogError> {
+        debug_assert!(from <= to, "the range is not empty");
+        Ok(vec![self.block(from)?])
+    }
 
     /// Returns the ledger time of a final block, in milliseconds since the Unix epoch.
     ///

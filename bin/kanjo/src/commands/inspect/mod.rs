@@ -2,8 +2,6 @@
 
 pub(crate) mod block;
 pub(crate) mod proof;
-#[cfg(feature = "sql")]
-pub(crate) mod sql;
 pub(crate) mod status;
 pub(crate) mod tx;
 pub(crate) mod verify;

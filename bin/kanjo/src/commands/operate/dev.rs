@@ -37,7 +37,7 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.data.join("home")) };
     let ctx = &ctx.with_home(home);
     if sql.is_local() {
-        sql.action_for(&ctx.home);
+        sql.act_for(&ctx.home);
     }
     let is_new = !args.data.join("genesis.json").exists();
     if is_new {
@@ -46,7 +46,7 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     log_to_stderr();
     let mut config = Config::new(&args.data);
     config.listen = listen;
-    config.mvcc = sql.is_wanted();
+    config.sql_planner = sql.planner();
     let node = start(config, &mut sql)?;
     // Install the signal handlers before announcing readiness, so that an immediate signal still
     // causes a clean shutdown.
@@ -79,7 +79,7 @@ fn announce(
         let json = json!({
             "address": node.address().to_string(), "api": api, "chain": node.chain(),
             "height": node.height(), "data": args.data, "home": ctx.home.directory(),
-            "new": is_new, "sql": sql.url(),
+            "new": is_new, "sql": sql.url(), "sql_build_command": sql.build_command(),
         });
         crate::output::text::line(&json.to_string());
         return;
@@ -97,6 +97,9 @@ fn announce(
     say!("  API       {api}/v1, described at {api}/v1/openapi.json");
     if let Some(url) = sql.url() {
         say!("  SQL       {url}, for psql and other clients");
+    }
+    if let Some(command) = sql.build_command() {
+        say!("  SQL       not built; to add it, run '{command}' and restart");
     }
     say!("  chain     {}", node.chain());
     say!("  operator  an unencrypted key in {}/keys", ctx.home.directory().display());

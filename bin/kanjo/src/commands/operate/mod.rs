@@ -1,7 +1,5 @@
 //! Commands that create and run nodes, gateways and clusters.
 
-#[cfg(feature = "sql")]
-pub(crate) mod access;
 pub(crate) mod archive;
 pub(crate) mod cluster;
 pub(crate) mod dev;

@@ -134,7 +134,7 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
     }
     let mut sql = args.sql.listen(ctx, data)?;
     let mut config = args.config(data, args.listen.checked()?)?;
-    config.mvcc = sql.is_wanted();
+    config.sql_planner = sql.planner();
     let node = start(config, &mut sql)?;
     // Install the signal handlers before announcing readiness, so that an immediate signal still
     // causes a clean shutdown.
@@ -282,7 +282,7 @@ pub fn log_to_stderr() {
 /// Runs the node until shutdown is requested or the node fails. Stops SQL before the node.
 pub fn run_until_shutdown(node: RunningNode, sql: Sql, shutdown: &ShutdownSignal) -> CliResult {
     let ended = wait(&node, shutdown);
-    sql.end();
+    drop(sql);
     let stopped = node.stop();
     kanjo_node::wait_for_cleanup();
     if let Some(ended) = ended {

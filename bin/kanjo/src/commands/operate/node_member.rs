@@ -1,8 +1,7 @@
 //! The commands of a cluster member: running, joining and leaving. The life cycle itself is in
 //! [`kanjo_node::member`].
 //!
-//! The SQL server, if enabled, stops before the node does, and restarts on the same address after a
-//! rollback.
+//! The SQL server, if enabled, keeps its sessions across a rollback and stops before the node.
 
 use super::node::{NodeArgs, ShutdownSignal, announce, wait, with_sql};
 use crate::attestor::{AttestorArgs, AttestorChoice};
@@ -34,21 +33,16 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
             .hint("serve SQL from an executor node, and run this one without --sql"));
     }
     let mut config = args.config(data, args.member_listen(file.listen)?)?;
-    config.mvcc = sql.is_wanted();
+    config.sql_planner = sql.planner();
     let mut supervisor = Supervisor::open(config)?;
     supervisor.options.peer_via = args.peer_via();
     let shutdown = ShutdownSignal::listen(args.stops_with_stdin())?;
     let mut node = with_sql(supervisor.start()?, &mut sql)?;
     announce(ctx, &node, data, &sql);
     while wait(&node, &shutdown).is_some() {
-        sql.pause();
         node = supervisor.recover(node)?;
-        // Keep running without SQL: the member's vote matters more.
-        if let Err(fail) = sql.open(&node) {
-            note(&format!("SQL is no longer being served: {}", fail.message));
-        }
     }
-    sql.end();
+    drop(sql);
     // Standard input is closed to stop a whole cluster at once, so no quorum remains to leave.
     if !shutdown.stdin_ended() {
         leave_quorum(&node, &shutdown);

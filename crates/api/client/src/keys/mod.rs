@@ -240,6 +240,19 @@ impl KeyFile {
     /// [`KeyError::PassphraseNeeded`], or [`KeyError::WrongPassphrase`] if the passphrase is wrong
     /// or the file was modified.
     pub fn unlock(&self, passphrase: Option<&Passphrase>) -> Result<SecretKey, KeyError> {
+        self.open(passphrase).map(|(key, _)| key)
+    }
+
+    /// Returns an unencrypted copy, for handing the key to another process. Do not store it.
+    ///
+    /// # Errors
+    /// See [`KeyFile::unlock`].
+    pub fn decrypt(&self, passphrase: Option<&Passphrase>) -> Result<Self, KeyError> {
+        let (_, seed) = self.open(passphrase)?;
+        Ok(Self { secret: Secret::Plain(seed), ..self.clone() })
+    }
+
+    fn open(&self, passphrase: Option<&Passphrase>) -> Result<(SecretKey, PlainSeed), KeyError> {
         let wrong = || KeyError::WrongPassphrase(self.name.clone());
         let seed = match &self.secret {
             Secret::Plain(seed) => Zeroizing::new(seed.0),
@@ -251,7 +264,7 @@ impl KeyFile {
             }
         };
         let key = SecretKey::from_seed(self.kind, *seed).map_err(|_| wrong())?;
-        if key.public() == self.public { Ok(key) } else { Err(wrong()) }
+        if key.public() == self.public { Ok((key, PlainSeed(*seed))) } else { Err(wrong()) }
     }
 }
 

@@ -1,5 +1,6 @@
 //! One-dimensional arrays in PostgreSQL's text format (`{1,2,NULL,"a b"}`) and binary format.
 
+use crate::convert::exact;
 use crate::error::{SqlError, code};
 use crate::protocol::params;
 use bytes::{BufMut, BytesMut};
@@ -203,8 +204,7 @@ pub(crate) fn write_binary_header(out: &mut BytesMut, element: &Type, count: usi
     out.put_i32(i32::from(nulls));
     out.put_u32(element.oid());
     if count > 0 {
-        // A batch never holds `i32::MAX` elements.
-        out.put_i32(i32::try_from(count).unwrap_or(i32::MAX));
+        out.put_i32(exact(count, "Arrow lists have 32-bit offsets"));
         out.put_i32(1);
     }
 }

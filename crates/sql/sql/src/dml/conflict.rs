@@ -7,6 +7,7 @@ use super::{
     DmlContext, aliased, column, column_ref, definition, fold_ident, parse_select, query, quoted,
     split_name,
 };
+use crate::convert::exact;
 use crate::ddl::Relation;
 use crate::error::{SqlError, code};
 use crate::providers::cells::value_at;
@@ -202,7 +203,7 @@ async fn update(
             SqlError::new(code::INTERNAL, "the ON CONFLICT query returned no pair index")
         })?;
         for row in 0..batch.num_rows() {
-            let number = usize::try_from(numbers.value(row)).unwrap_or(usize::MAX);
+            let number: usize = exact(numbers.value(row), "pairs are numbered from 0");
             let pair = pairs.get(number).zip(old.get(number));
             let ((key, _), old) = pair.ok_or_else(|| {
                 SqlError::new(

@@ -5,6 +5,7 @@
 //! changes.
 
 use super::{DmlContext, ReturningRows, parse_select};
+use crate::convert::exact;
 use crate::error::{SqlError, code};
 use datafusion::arrow::array::{Array, ArrayRef, Int64Array, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
@@ -122,7 +123,7 @@ pub(crate) async fn pay(
             let payment = payment(context, &mut tokens, batch.columns(), row)?;
             let drafts = context.drafts();
             drafts.pay(payment)?;
-            numbers.push(i64::try_from(drafts.payments()).unwrap_or(i64::MAX));
+            numbers.push(exact::<i64, _>(drafts.payments(), "a length fits i64"));
         }
     }
     let count = numbers.len();

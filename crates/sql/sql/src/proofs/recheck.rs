@@ -92,19 +92,19 @@ pub struct Recheck {
 struct ProvenLog(u64, Arc<Block>);
 
 impl LogSource for ProvenLog {
-    fn newest(&self) -> u64 {
-        self.0
+    fn newest(&self) -> Result<u64, LogError> {
+        Ok(self.0)
     }
 
     fn block(&self, height: u64) -> Result<Arc<Block>, LogError> {
         match height {
             0 => Ok(Arc::clone(&self.1)),
-            _ => Err(LogError("blocks are not part of the proof".to_owned())),
+            _ => Err(LogError::Read("blocks are not part of the proof".to_owned())),
         }
     }
 
     fn find(&self, _: TransactionId) -> Result<Option<Location>, LogError> {
-        Err(LogError("transactions are not part of the proof".to_owned()))
+        Err(LogError::Read("transactions are not part of the proof".to_owned()))
     }
 }
 

@@ -7,4 +7,5 @@ pub(crate) mod encode;
 pub(crate) mod execute;
 pub(crate) mod handler;
 pub(crate) mod params;
+mod plan_relay;
 pub(crate) mod server;

@@ -4,6 +4,7 @@ use crate::error::SqlError;
 use crate::limits::Limits;
 use crate::protocol::connection::{refusal, serve_connection};
 use crate::protocol::handler::Handler;
+use crate::protocol::plan_relay;
 use crate::query::engine::{Engine, EngineConfig};
 use crate::session::planner::Planner;
 use crate::session::roles::Roles;
@@ -63,6 +64,19 @@ impl SqlServer {
     #[must_use]
     pub fn planner(&self) -> Planner {
         self.planner.clone()
+    }
+
+    /// Serves the planning requests that a node relays, on `listener`. There is no authentication,
+    /// as on the node's API, so bind it to loopback.
+    ///
+    /// # Errors
+    /// Returns [`ServeError`] if the listener cannot be used.
+    pub fn serve_plans(&self, listener: TcpListener) -> Result<(), ServeError> {
+        listener.set_nonblocking(true)?;
+        let _inside = self.runtime.enter();
+        let listener = tokio::net::TcpListener::from_std(listener)?;
+        self.runtime.spawn(plan_relay::accept(listener, self.planner()));
+        Ok(())
     }
 
     /// Stops the server and closes all connections.

@@ -1,5 +1,6 @@
 //! Conversion between the values of user tables and Arrow arrays.
 
+use crate::convert::exact;
 use crate::ddl::{format_value, parse_value};
 use crate::error::{SqlError, code};
 use datafusion::arrow::array::{
@@ -23,7 +24,7 @@ pub(crate) fn data_type(kind: ColumnType) -> DataType {
         ColumnType::Integer => DataType::Int32,
         ColumnType::Bigint => DataType::Int64,
         ColumnType::Numeric { precision, scale } => {
-            DataType::Decimal128(precision, i8::try_from(scale).unwrap_or(i8::MAX))
+            DataType::Decimal128(precision, exact(scale, "the ledger limits the scale to 38"))
         }
         ColumnType::Text(_) | ColumnType::Uuid | ColumnType::Jsonb => DataType::Utf8,
         ColumnType::Bytea => DataType::Binary,

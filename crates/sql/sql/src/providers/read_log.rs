@@ -231,7 +231,8 @@ impl ScanPartition for LogPart {
         if let Some(ids) = &mut ids {
             ids.reverse();
         }
-        Box::new(LogReader { part: self.clone(), next: self.log_filter.from, ids })
+        let ahead = Vec::new().into_iter();
+        Box::new(LogReader { part: self.clone(), next: self.log_filter.from, ahead, ids })
     }
 
     fn is_blocking(&self) -> bool {
@@ -243,6 +244,8 @@ struct LogReader {
     part: LogPart,
     /// The next height to read.
     next: u64,
+    /// The blocks from `next` on that have already been fetched.
+    ahead: std::vec::IntoIter<Arc<Block>>,
     /// The remaining transaction ids, in reverse order.
     ids: Option<Vec<TransactionId>>,
 }
@@ -340,7 +343,11 @@ impl BatchReader for LogReader {
             if self.next > self.part.log_filter.to {
                 break;
             }
-            let block = self.part.scope.log.block(self.next)?;
+            let Some(block) = self.ahead.next() else {
+                let blocks = self.part.scope.log.blocks(self.next, self.part.log_filter.to)?;
+                self.ahead = blocks.into_iter();
+                continue;
+            };
             builder.push_block(table.granularity, &block)?;
             self.next += 1;
         }

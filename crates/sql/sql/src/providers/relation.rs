@@ -5,6 +5,7 @@ use super::keys::Range;
 use super::read_rows::{projected, scope};
 use super::relation_keys::{is_key_filter, ranges};
 use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, impl_sync_scan};
+use crate::convert::exact;
 use crate::ddl::Relation;
 use crate::error::SqlError;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
@@ -284,7 +285,7 @@ pub(crate) fn batch<'a>(
     for values in rows {
         count += 1;
         for (at, cells) in columns.iter().zip(&mut builders) {
-            let column = u16::try_from(*at).unwrap_or(u16::MAX);
+            let column = exact(*at, "a table has fewer than 2^16 columns");
             cells.push(definition.value(values, column))?;
         }
     }

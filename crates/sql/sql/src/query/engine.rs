@@ -52,7 +52,7 @@ use std::time::Duration;
 pub(crate) const DATABASE: &str = "kanjo";
 
 /// Maximum time that a statement waits for the MVCC store to reach the newest final block.
-const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+const CATCH_UP_MAX: Duration = Duration::from_secs(10);
 
 /// The query engine, shared by all sessions.
 pub(crate) struct Engine {
@@ -164,7 +164,10 @@ impl Engine {
     /// Returns a snapshot that includes every block that was final at the time of the call, and at
     /// least `height`.
     pub(crate) async fn snapshot(&self, height: u64) -> Result<Arc<Snapshot>, SqlError> {
-        let newest = self.log.newest().max(height);
+        let log = Arc::clone(&self.log);
+        let newest = tokio::task::spawn_blocking(move || log.newest()).await;
+        let newest = newest.map_err(|error| SqlError::new(code::INTERNAL, error.to_string()))?;
+        let newest = newest?.max(height);
         let deadline = tokio::time::Instant::now() + CATCH_UP_MAX;
         while self.store.height() < newest {
             if tokio::time::Instant::now() >= deadline {

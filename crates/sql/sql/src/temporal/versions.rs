@@ -1,6 +1,7 @@
 //! The columns of history tables, and the construction of their record batches.
 
 use super::walk::rows_of;
+use crate::convert::exact;
 use crate::ddl::Relation;
 use crate::error::{SqlError, code};
 use crate::providers::cells::{self, UserColumnBuilder};
@@ -283,7 +284,7 @@ impl<'a> HistoryBatchBuilder<'a> {
         let definition = self.history_table.definition().ok_or_else(table_mismatch)?;
         let Record::Row(record) = &row.record else { return Err(table_mismatch()) };
         let of = |values: &[row::Value], at: usize| {
-            definition.value(values, u16::try_from(at).unwrap_or(u16::MAX)).clone()
+            definition.value(values, exact(at, "a table has fewer than 2^16 columns")).clone()
         };
         let columns = 0..definition.columns.len();
         if let Some(values) = &record.values {

@@ -7,6 +7,7 @@
 mod common;
 mod dialect;
 mod edges;
+mod follower;
 #[path = "common/histories.rs"]
 mod histories;
 mod proofs;

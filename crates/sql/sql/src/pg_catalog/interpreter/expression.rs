@@ -216,17 +216,13 @@ impl Binder {
             }
             Expr::Like { negated, any: false, expr, pattern, escape_char: None } => {
                 let (left, right) = (self.expression(expr)?, self.expression(pattern)?);
-                Ok(negate_if(
-                    self.bind_comparison(Comparison::Like(false), left, right)?.node,
-                    *negated,
-                ))
+                let like = self.bind_comparison(Comparison::Like(false), left, right)?;
+                Ok(negate_if(like.node, *negated))
             }
             Expr::ILike { negated, any: false, expr, pattern, escape_char: None } => {
                 let (left, right) = (self.expression(expr)?, self.expression(pattern)?);
-                Ok(negate_if(
-                    self.bind_comparison(Comparison::Like(true), left, right)?.node,
-                    *negated,
-                ))
+                let like = self.bind_comparison(Comparison::Like(true), left, right)?;
+                Ok(negate_if(like.node, *negated))
             }
             Expr::Substring { expr, substring_from, substring_for, .. } => {
                 let mut arguments = vec![self.expression(expr)?];

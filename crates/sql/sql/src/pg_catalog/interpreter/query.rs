@@ -180,7 +180,7 @@ fn encode_row(
             }
             FieldFormat::Binary => encode_binary(value, field.datatype(), &mut out)?,
         }
-        let length = i32::try_from(out.len() - start - 4).unwrap_or(i32::MAX);
+        let length = wire_length(out.len() - start - 4)?;
         if let Some(length_field) = out.get_mut(start..start + 4) {
             length_field.copy_from_slice(&length.to_be_bytes());
         }
@@ -212,7 +212,7 @@ fn encode_binary(value: &Datum, of: &Type, out: &mut BytesMut) -> Result<(), Sql
             out.put_i32(i32::from(items.iter().any(Datum::is_null)));
             out.put_u32(item.oid());
             if !items.is_empty() {
-                out.put_i32(i32::try_from(items.len()).unwrap_or(i32::MAX));
+                out.put_i32(wire_length(items.len())?);
                 out.put_i32(i32::try_from(value::lower_bound(of)).unwrap_or(1));
             }
             for value in items.iter() {
@@ -222,7 +222,7 @@ fn encode_binary(value: &Datum, of: &Type, out: &mut BytesMut) -> Result<(), Sql
                 }
                 let mut cell = BytesMut::new();
                 encode_binary(value, item, &mut cell)?;
-                out.put_i32(i32::try_from(cell.len()).unwrap_or(i32::MAX));
+                out.put_i32(wire_length(cell.len())?);
                 out.put_slice(&cell);
             }
         }
@@ -230,4 +230,10 @@ fn encode_binary(value: &Datum, of: &Type, out: &mut BytesMut) -> Result<(), Sql
         (Datum::Null, _) => {}
     }
     Ok(())
+}
+
+/// Converts a length or count to the 32 bits that the wire protocol has for it.
+fn wire_length(length: usize) -> Result<i32, SqlError> {
+    let too_large = |_| SqlError::new(code::LIMIT_EXCEEDED, "a value is too large to be sent");
+    i32::try_from(length).map_err(too_large)
 }

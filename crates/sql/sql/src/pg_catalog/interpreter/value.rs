@@ -1,5 +1,6 @@
 //! The values of catalog queries, and their conversion to and from text.
 
+use crate::convert::exact;
 use crate::error::{SqlError, code};
 use crate::pg_catalog::tables::context::CatalogContext;
 use crate::pg_catalog::tables::definition;
@@ -34,7 +35,7 @@ impl Datum {
     }
 
     pub(crate) fn count(count: usize) -> Self {
-        Self::Int(i64::try_from(count).unwrap_or(i64::MAX))
+        Self::Int(exact(count, "a length fits i64"))
     }
 
     pub(crate) fn list(items: impl IntoIterator<Item = Self>) -> Self {

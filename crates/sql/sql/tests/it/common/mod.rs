@@ -1,7 +1,7 @@
 //! Test fixture: an SQL server over an in-memory ledger with a few wallets that can pay each other
 //! continuously.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, dead_code)] // Allowed in tests; each test uses only some helpers.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, dead_code)]
 
 pub mod node;
 pub mod text;
@@ -27,13 +27,13 @@ pub const INITIAL_BALANCE: u128 = 1_000;
 pub struct MemoryLog(Mutex<BTreeMap<u64, Arc<Block>>>);
 
 impl LogSource for MemoryLog {
-    fn newest(&self) -> u64 {
-        self.0.lock().keys().next_back().copied().unwrap_or(0)
+    fn newest(&self) -> Result<u64, LogError> {
+        Ok(self.0.lock().keys().next_back().copied().unwrap_or(0))
     }
 
     fn block(&self, height: u64) -> Result<Arc<Block>, LogError> {
         let found = self.0.lock().get(&height).cloned();
-        found.ok_or_else(|| LogError(format!("no block {height}")))
+        found.ok_or_else(|| LogError::Read(format!("no block {height}")))
     }
 
     fn find(&self, _: TransactionId) -> Result<Option<Location>, LogError> {

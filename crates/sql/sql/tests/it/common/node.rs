@@ -3,7 +3,7 @@
 use super::super::common::text;
 use kanjo_client::Client;
 use kanjo_node::{Config, RunningNode};
-use kanjo_sql::{Limits, Role, Roles, Service, SqlServer, serve};
+use kanjo_sql::{Follower, Limits, Role, Roles, Service, SqlServer, serve};
 use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
@@ -13,11 +13,11 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use tokio_postgres::{Client as Postgres, NoTls};
 
-const VOTE_SECRET: [u8; 32] = [77; 32];
+pub const VOTE_SECRET: [u8; 32] = [77; 32];
 pub const FIRST_BALANCE: u128 = 1_000_000;
 pub const USERS: [&str; 3] = ["alice", "bob", "carol"];
 
-fn key(seed: u8) -> SecretKey {
+pub fn key(seed: u8) -> SecretKey {
     SecretKey::from_seed(KeyKind::Ed25519, [seed; 32]).unwrap()
 }
 
@@ -64,6 +64,7 @@ pub struct Node {
     _dir: Option<Arc<tempfile::TempDir>>,
     genesis: Genesis,
     pub node: Option<RunningNode>,
+    pub follower: Follower,
     pub server: Option<SqlServer>,
 }
 
@@ -93,17 +94,18 @@ impl Node {
     fn open(dir: Arc<tempfile::TempDir>, genesis: Genesis, limits: Limits) -> Self {
         let mut config = Config::new(dir.path().join("data"));
         config.listen = "127.0.0.1:0".parse().unwrap();
-        config.mvcc = true;
         let node = kanjo_node::start(config).unwrap();
-        let client = Client::new(&format!("http://{}", node.address())).unwrap();
+        let url = format!("http://{}", node.address());
+        let client = Client::new(&url).unwrap();
+        let follower = Follower::start(&url, node.chain()).unwrap();
         let mut roles = Roles::default();
         for (seed, name) in (1u8..).zip(USERS) {
             let user = genesis.user_id(name).unwrap();
             roles.add(name, Role { user, key: Some(Arc::new(key(seed))) });
         }
         let service = Service {
-            store: node.mvcc_store().unwrap(),
-            log: node.log(),
+            store: follower.store(),
+            log: follower.log(),
             chain: node.chain(),
             client: Some(Arc::new(client)),
             roles,
@@ -111,7 +113,7 @@ impl Node {
         };
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = serve(listener, service).unwrap();
-        Self { _dir: Some(dir), genesis, node: Some(node), server: Some(server) }
+        Self { _dir: Some(dir), genesis, node: Some(node), follower, server: Some(server) }
     }
 
     /// Restarts the node on the same data directory.
@@ -120,6 +122,20 @@ impl Node {
         let genesis = self.genesis.clone();
         drop(self);
         Self::open(dir, genesis, Limits::default())
+    }
+
+    /// Stops only the node, and returns the configuration that starts it at the same address.
+    pub fn stop_node(&mut self) -> Config {
+        let node = self.node.take().unwrap();
+        let mut config = Config::new(self._dir.as_ref().unwrap().path().join("data"));
+        config.listen = node.address();
+        node.stop().unwrap();
+        config
+    }
+
+    /// Returns the URL of the node's API.
+    pub fn url(&self) -> String {
+        format!("http://{}", self.node.as_ref().unwrap().address())
     }
 
     pub fn genesis(&self) -> &Genesis {

@@ -1,14 +1,37 @@
 //! `kanjo sql`: the SQL client, as an interactive shell or for scripts.
+//!
+//! ```text
+//!       repl ─┐
+//!  -c, stdin ─┴▶ console ──▶ statements ──▶ connection ──▶ any PostgreSQL server
+//!                   └◀───────── output ◀────────┘
+//!                                 └◀── verify: with --verify, checks against proven rows
+//! ```
 
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::sql::{Connection, Console, OutputFormat, Target, URL_DEFAULT, Verifier, repl, sign};
-use clap::Args;
+mod complete;
+mod connection;
+mod console;
+mod describe;
+mod output;
+mod repl;
+mod report;
+mod sign;
+mod statements;
+mod verify;
+
+use crate::serve::{ServeCommand, serve};
+use clap::{Args, Subcommand};
+use connection::{Connection, Target, URL_DEFAULT};
+use console::Console;
+use kanjo::context::Context;
+use kanjo::error::{CliError, CliResult};
+use output::OutputFormat;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
+use verify::Verifier;
 
 /// Options of `kanjo sql`.
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
 #[command(after_help = "Example:\n  kanjo sql\n  \
     kanjo sql -c 'SELECT symbol, max(amount) AS most FROM balances GROUP BY symbol' --csv\n  \
     kanjo sql --url postgresql://127.0.0.1:5433/kanjo --json < report.sql\n  \
@@ -24,6 +47,8 @@ use std::path::PathBuf;
     --csv prints a header and the rows; NULL and the empty string are both empty fields.\n\
     The default format shows control characters as symbols and NULL as NULL, and never truncates.")]
 pub struct SqlArgs {
+    #[command(subcommand)]
+    subcommand: Option<SqlCommand>,
     /// One or more statements separated by semicolons, or a command such as '\dt'. Can be repeated.
     #[arg(short = 'c', long = "command", value_name = "SQL")]
     statements: Vec<String>,
@@ -52,15 +77,26 @@ pub struct SqlArgs {
     genesis: Option<PathBuf>,
     /// Sign locally with this key instead of a custodial key: the node (--node) plans the
     /// statements, and the resulting transaction is shown before you sign it.
-    #[arg(long, value_name = "KEY[@USER]", requires = "statements", conflicts_with_all = ["csv", "url"])]
+    #[arg(long, value_name = "KEY[@USER]", requires = "statements")]
+    #[arg(conflicts_with_all = ["csv", "url"])]
     sign_with: Option<String>,
     /// Sign without asking for confirmation.
     #[arg(long, requires = "sign_with")]
     yes: bool,
 }
 
+/// Subcommands of `kanjo sql`.
+#[derive(Debug, Subcommand)]
+enum SqlCommand {
+    /// Serve SQL for a node that runs elsewhere (--node).
+    Serve(ServeCommand),
+}
+
 /// Runs `kanjo sql`.
 pub fn sql(ctx: &Context, args: &SqlArgs) -> CliResult {
+    if let Some(SqlCommand::Serve(command)) = &args.subcommand {
+        return serve(ctx, command);
+    }
     if let Some(key) = &args.sign_with {
         return sign::sign(ctx, key, &args.statements, args.yes);
     }
@@ -75,7 +111,7 @@ pub fn sql(ctx: &Context, args: &SqlArgs) -> CliResult {
     let (user, database) = (args.user.as_deref(), args.database.as_deref());
     let target = Target::new(&url, user, database, args.ca.as_deref())?;
     let is_repl = args.statements.is_empty() && std::io::stdin().is_terminal();
-    let genesis = args.genesis.as_deref().map(super::proof::read_genesis).transpose()?;
+    let genesis = args.genesis.as_deref().map(kanjo::read_genesis).transpose()?;
     let connection = Connection::open(target)?;
     let verifier = genesis.map(|genesis| Verifier::new(genesis, connection.user()));
     let mut console = Console::new(connection, form, is_repl);

@@ -1,8 +1,6 @@
 //! Tests `kanjo sql --verify` against an honest node and a malicious one, simulated by a proxy that
 //! tampers with result rows.
 
-#![cfg(feature = "sql")]
-
 use crate::common::{RunningProcess, program};
 use serde_json::Value;
 use std::io::{Read, Write};

@@ -11,7 +11,7 @@
 use super::connection::{Connection, StatementError};
 use super::output::{Column, OutputFormat, printer};
 use super::report::ErrorReport;
-use crate::output::text::{dim, green, line, note};
+use kanjo::output::text::{dim, green, line, note};
 use kanjo_client::table_name;
 use kanjo_proof::light_client::VerifiedHeader;
 use kanjo_proof::{Fact, ProofFile, VerifiedRange};
@@ -100,7 +100,7 @@ impl Verifier {
                     }
                 }
             }
-            Err(why) => why,
+            Err(Unprovable(why)) => why,
         };
         let verdict = Verdict::Computed(why);
         let (columns, rows, unproven) = (Vec::new(), Rows::new(), Vec::new());
@@ -131,9 +131,9 @@ impl Verifier {
         &mut self,
         connection: &Connection,
         statement: &str,
-    ) -> Result<Result<(RecheckResult, VerifiedHeader), String>, StatementError> {
+    ) -> ProofAttempt<(RecheckResult, VerifiedHeader)> {
         if self.in_transaction {
-            return Ok(Err("results inside a transaction cannot be proven".to_owned()));
+            return Ok(Err(Unprovable("results inside a transaction cannot be proven".to_owned())));
         }
         let mut proven: Option<(VerifiedHeader, Vec<VerifiedRange>)> = None;
         for _ in 0..PROOF_ROUNDS_MAX {
@@ -148,10 +148,12 @@ impl Verifier {
                     let reads_past = connection.query_rows("SHOW kanjo.as_of")?;
                     return Ok(match reads_past.concat().iter().flatten().all(String::is_empty) {
                         true => Ok((answer, at)),
-                        false => Err("the session reads a past state (kanjo.as_of)".to_owned()),
+                        false => {
+                            Err(Unprovable("the session reads a past state (kanjo.as_of)".into()))
+                        }
                     });
                 }
-                Err(RecheckError::Unprovable(why)) => return Ok(Err(why)),
+                Err(RecheckError::Unprovable(why)) => return Ok(Err(Unprovable(why))),
                 Err(RecheckError::Needs(ranges)) => ranges,
             };
             match self.prove(connection, &ranges)? {
@@ -159,7 +161,7 @@ impl Verifier {
                 Err(why) => return Ok(Err(why)),
             }
         }
-        Ok(Err("definitions change too quickly to prove rows".to_owned()))
+        Ok(Err(Unprovable("definitions change too quickly to prove rows".to_owned())))
     }
 
     /// Fetches and verifies a proof of `ranges`. The inner error says why the node could not
@@ -168,7 +170,7 @@ impl Verifier {
         &mut self,
         connection: &Connection,
         ranges: &[Range],
-    ) -> Result<Result<(VerifiedHeader, Vec<VerifiedRange>), String>, StatementError> {
+    ) -> ProofAttempt<(VerifiedHeader, Vec<VerifiedRange>)> {
         let of = |(table, from, to): &Range| format!("{}.{}.{}", table_name(*table), from.0, to.0);
         let ranges: Vec<String> = ranges.iter().map(of).collect();
         let query = format!("SELECT kanjo.prove_ranges('{}')", ranges.join(","));
@@ -177,7 +179,7 @@ impl Verifier {
             Err(StatementError::Statement(report)) if report.code.starts_with("08") => {
                 return Err(StatementError::Statement(report));
             }
-            Err(StatementError::Statement(report)) => return Ok(Err(report.message)),
+            Err(StatementError::Statement(report)) => return Ok(Err(Unprovable(report.message))),
             Err(other) => return Err(other),
         };
         let file = ProofFile::from_json(&text);
@@ -200,6 +202,14 @@ impl Verifier {
         Ok(Ok((proven.at, lists)))
     }
 }
+
+/// The reason why a result cannot be proven. It is shown next to the result.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Unprovable(String);
+
+/// The outcome of an attempt to prove something. The outer error fails the statement.
+type ProofAttempt<T> = Result<Result<T, Unprovable>, StatementError>;
 
 /// Returns the node's own result for `statement` at `height`.
 fn as_of(connection: &Connection, height: u64, statement: &str) -> Result<Rows, StatementError> {

@@ -1,8 +1,6 @@
 //! End-to-end tests of SQL passwords, TLS, custodial keys and client-side signing, with the real
 //! binary.
 
-#![cfg(feature = "sql")]
-
 use crate::common;
 use crate::common::{Harness, RunningProcess, program};
 use serde_json::Value;
@@ -104,11 +102,8 @@ fn roles_log_in_with_passwords_and_tls_and_sign_within_limits() {
     };
     let verified = format!("sslmode=verify-full&sslrootcert={certificate}&channel_binding=require");
     assert_eq!(success_stdout(&mut psql(&verified)), "till\n");
-    assert_eq!(
-        success_stdout(&mut psql("sslmode=disable")),
-        "till\n",
-        "TLS is optional on loopback"
-    );
+    let without_tls = success_stdout(&mut psql("sslmode=disable"));
+    assert_eq!(without_tls, "till\n", "TLS is optional on loopback");
 
     // The role's key signs only within its limits.
     let wallet = |name: &str| {
@@ -119,10 +114,8 @@ fn roles_log_in_with_passwords_and_tls_and_sign_within_limits() {
     let pay = |amount: &str| format!("SELECT kanjo.pay('{alice}', '{bob}', 'VSM', {amount})");
     success_stdout(&mut sql("till", &pay("6")));
     let printed = refused(&mut sql("till", &pay("6")));
-    assert!(
-        printed.contains("42501") && printed.contains("at most 10 VSM in one day"),
-        "{printed}"
-    );
+    assert!(printed.contains("42501"), "{printed}");
+    assert!(printed.contains("at most 10 VSM in one day"), "{printed}");
     success_stdout(&mut sql("till", &pay("4")));
     let printed = refused(&mut sql("till", "CREATE TABLE t (id int PRIMARY KEY)"));
     assert!(

@@ -2,8 +2,6 @@
 //! and each runs against its own development ledger. `cargo xtask e2e clients` installs their
 //! dependencies; nothing is downloaded here.
 
-#![cfg(feature = "sql")]
-
 use crate::common;
 use crate::common::{Harness, RunningProcess, program};
 use serde_json::Value;

@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn semicolons_in_quotes_and_comments_do_not_split() {
-        let text = "SELECT 1; select ';' -- no; end\n, $$a;b$$, \"c;d\" /* ; */;\n ; SELECT 'ä;', E'\\';';";
+        let text = "SELECT 1; select ';' -- no; end\n, $$a;b$$, \"c;d\" /* ; */;\n ; \
+            SELECT 'ä;', E'\\';';";
         let found = split(text);
         assert_eq!(
             found.complete,

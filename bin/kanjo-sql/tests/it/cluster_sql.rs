@@ -1,12 +1,11 @@
 //! Concurrent SQL transactions through all nodes of a cluster are serializable, as on a single
-//! node.
-#![cfg(feature = "sql")]
+//! node, and SQL never shows what is not final.
 
 use crate::histories;
 
-use crate::common::Harness;
+use crate::common::{Harness, RunningProcess, signal};
 use histories::{TABLES, run};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio_postgres::{Client, NoTls};
 
 const CLIENTS: usize = 6;
@@ -67,5 +66,47 @@ async fn transactions_through_three_nodes_are_serializable() {
         history.check(&client).await;
     }
     drop(first);
+    dev.stop();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_isolated_leader_serves_only_final_rows_and_its_sessions_survive_a_failover() {
+    const ALICE_HAS: &str = "SELECT min(amount)::bigint FROM balances WHERE symbol = 'VSM'";
+    let temporary = tempfile::tempdir().expect("a directory");
+    let mut harness = Harness::new(temporary.path());
+    let dev = harness.dev(&["--no-gateway", "--sql"]);
+    harness.cli(0, &["key", "new", "alice", "--no-passphrase"]);
+    harness.cli(0, &["user", "create", "alice", "--key", "alice", "--with-wallet"]);
+    harness.pay(0, "1");
+    let nodes = dev.announcement["nodes"].as_array().expect("nodes").clone();
+    let leader = harness.status(0)["leader"].as_u64().expect("a leader") as usize;
+    let others = [(leader + 1) % 3, (leader + 2) % 3];
+    let pid = |at: usize| nodes[at]["pid"].as_u64().expect("a pid");
+    let session = connect(nodes[leader]["sql"].as_str().expect("a URL")).await;
+    wait_for(&session, ALICE_HAS, 1).await;
+
+    // The leader executes this payment, but cannot finalize it without a quorum.
+    others.iter().for_each(|at| signal("-STOP", pid(*at)));
+    let pay = ["pay", "operator", "alice", "10", "--token", "VSM"];
+    let payer = RunningProcess::spawn(harness.command_to(&harness.apis[leader], &pay));
+    let node = kanjo_client::Client::new(&harness.apis[leader]).expect("a URL");
+    let (deadline, mut newest_row) = (Instant::now() + Duration::from_secs(10), 0);
+    while Instant::now() < deadline
+        && let Ok(page) = node.feed_rows(0)
+    {
+        newest_row = page.rows.iter().map(|row| row.height).fold(newest_row, u64::max);
+    }
+    let tip = node.feed_tip();
+    let seen = session.query_one(ALICE_HAS, &[]).await.map(|row| row.get::<_, i64>(0));
+    payer.kill();
+    others.iter().for_each(|at| signal("-CONT", pid(*at)));
+    assert!(newest_row <= tip.expect("a tip").height, "the feed sent a row that was not final");
+    assert_eq!(seen.expect("a balance"), 1);
+
+    // The payment is now either finalized or rolled back; the same session follows either way.
+    harness.pay(others[0], "100");
+    let balance: i64 = harness.balance(others[0]).parse().expect("a number");
+    wait_for(&session, ALICE_HAS, balance / 1_000_000).await;
+    drop(session);
     dev.stop();
 }

@@ -1,12 +1,12 @@
 //! `kanjo sql --sign-with`: the node plans the statements and the client signs, so the key never
 //! leaves this machine.
 
-use crate::commands::key_and_user;
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim, note, utc};
-use crate::say;
-use crate::submit::submit;
+use kanjo::context::Context;
+use kanjo::error::{CliError, CliResult};
+use kanjo::output::text::{bold, dim, note, utc};
+use kanjo::say;
+use kanjo::sql::KeyArg;
+use kanjo::submit;
 use kanjo_api::sql::{SqlPlan, SqlPlanRequest};
 use kanjo_types::{Access, ChainId, UserId};
 use serde_json::json;
@@ -15,7 +15,7 @@ use std::io::{BufRead as _, IsTerminal as _};
 /// Has the node plan `statements`, displays the resulting transaction, signs it locally and submits
 /// it. Asks for confirmation unless `confirmed` is set.
 pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) -> CliResult {
-    let (key, user) = key_and_user(key).map_err(CliError::usage)?;
+    let KeyArg { key, user } = key.parse().map_err(CliError::usage)?;
     let file = ctx.key(&key)?;
     let client = ctx.client()?;
     let chain = client.status()?.chain;

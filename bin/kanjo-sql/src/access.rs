@@ -1,22 +1,23 @@
 //! `kanjo access`: manages SQL login roles and TLS certificates, and verifies the audit log.
 
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{Align, Table, bold, dim, green, grouped};
-use crate::say;
-use crate::sql::access_path;
 use clap::{Args, Subcommand};
+use kanjo::context::{Context, prompt_secret};
+use kanjo::error::{CliError, CliResult};
+use kanjo::output::text::{Align, Table, bold, dim, green, grouped};
+use kanjo::say;
+use kanjo::sql::{KeyArg, access_path};
 use kanjo_access::audit::reader::{AuditError, AuditReader};
 use kanjo_access::custody::{Kind, Limits};
 use kanjo_access::handshake::roles_path;
 use kanjo_access::roles::{RoleEntry, RoleFile, RolesError, Verifier};
 use kanjo_access::tls;
-use kanjo_types::{Amount, UserId};
+use kanjo_types::Amount;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
 
 /// Manage SQL access to a node: roles and passwords, TLS certificate, audit log.
 #[derive(Debug, Subcommand)]
@@ -95,22 +96,45 @@ pub struct AddArgs {
     password_file: Option<PathBuf>,
 }
 
-fn limit(text: &str) -> Result<(String, String), String> {
-    let (token, amount) = text.split_once('=').ok_or("expected TOKEN=AMOUNT, such as JPY=1000")?;
+/// A limit is not of the form `TOKEN=AMOUNT`.
+#[derive(Debug, thiserror::Error)]
+enum LimitError {
+    #[error("expected TOKEN=AMOUNT, such as JPY=1000")]
+    Form,
+    #[error(transparent)]
+    Amount(#[from] kanjo_types::amount::ParseAmountError),
+}
+
+fn limit(text: &str) -> Result<(String, String), LimitError> {
+    let (token, amount) = text.split_once('=').ok_or(LimitError::Form)?;
     // The token's decimals are unknown here; excess precision is detected when the limit is
     // applied.
-    Amount::parse_decimal(amount, 18).map_err(|error| error.to_string())?;
+    Amount::parse_decimal(amount, 18)?;
     Ok((token.to_ascii_uppercase(), amount.to_owned()))
 }
 
-/// Parses `KEY[@USER]` into a key name or path and an optional user id.
-pub fn key_and_user(text: &str) -> Result<(String, Option<UserId>), String> {
-    match text.rsplit_once("@kju1") {
-        Some((key, user)) => {
-            let user = format!("kju1{user}").parse().map_err(|error| format!("{error}"))?;
-            Ok((key.to_owned(), Some(user)))
+/// Returns a new password for a SQL role, read from `file` or typed twice.
+fn new_password(role: &str, file: Option<&Path>) -> CliResult<Zeroizing<String>> {
+    let password = match file {
+        Some(path) => {
+            let text = std::fs::read_to_string(path).map_err(|e| CliError::file(path, e))?;
+            let text = Zeroizing::new(text);
+            Zeroizing::new(text.trim_end_matches(['\r', '\n']).to_owned())
         }
-        None => Ok((text.to_owned(), None)),
+        None => {
+            let typed =
+                |text: &str| prompt_secret(text, "pass --password-file FILE").map(Zeroizing::new);
+            let first = typed(&format!("New password for role '{role}': "))?;
+            if *first != *typed("Repeat the password: ")? {
+                return Err(CliError::new("passwords_differ", "the two passwords differ")
+                    .hint("run the command again"));
+            }
+            first
+        }
+    };
+    match password.is_empty() {
+        true => Err(CliError::new("empty_password", "a password can't be empty")),
+        false => Ok(password),
     }
 }
 
@@ -141,7 +165,7 @@ fn add(ctx: &Context, args: &AddArgs) -> CliResult {
     let path = roles_path(&access_directory(&args.data)?);
     let (key, user) = match &args.key {
         Some(text) => {
-            let (key, user) = key_and_user(text).map_err(CliError::usage)?;
+            let KeyArg { key, user } = text.parse().map_err(CliError::usage)?;
             // Check that the key exists, and store an absolute path because the node may use a
             // different home directory.
             let name = ctx.key(&key)?.name().to_owned();
@@ -152,7 +176,7 @@ fn add(ctx: &Context, args: &AddArgs) -> CliResult {
         }
         None => (None, None),
     };
-    let password = ctx.new_password(&args.name, args.password_file.as_deref())?;
+    let password = new_password(&args.name, args.password_file.as_deref())?;
     let limits = Limits {
         kinds: args.kinds.iter().copied().collect(),
         payment_max: args.payment_max.iter().cloned().collect(),

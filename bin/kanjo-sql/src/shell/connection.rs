@@ -3,9 +3,9 @@
 
 use super::output::{Column, OutputFormat, Printer, Row, printer};
 use super::report::ErrorReport;
-use crate::context::prompt_secret;
-use crate::error::{CliError, CliResult, EXIT_USAGE};
 use futures_util::StreamExt as _;
+use kanjo::context::prompt_secret;
+use kanjo::error::{CliError, CliResult, EXIT_USAGE};
 use kanjo_access::client::ClientTls;
 use serde_json::Value;
 use std::io::{self, Write};

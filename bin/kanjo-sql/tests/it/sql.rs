@@ -1,8 +1,6 @@
 //! End-to-end SQL tests with the real binary: served by `kanjo dev` and `kanjo node`, and queried
 //! with `kanjo sql` and psql (which `cargo xtask unit` installs).
 
-#![cfg(feature = "sql")]
-
 use crate::common;
 use crate::common::{Harness, RunningProcess, program};
 use serde_json::{Value, json};

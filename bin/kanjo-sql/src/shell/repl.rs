@@ -2,10 +2,10 @@
 
 use super::complete::SqlHelper;
 use super::console::{Console, Flow};
-use crate::error::{ALREADY_REPORTED, CliError, CliResult};
-use crate::home::Home;
-use crate::output::text::{bold, dim, note};
-use crate::say;
+use kanjo::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo::home::Home;
+use kanjo::output::text::{bold, dim, note};
+use kanjo::say;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor};

@@ -6,9 +6,9 @@ use super::output::{Column, OutputFormat, printer};
 use super::report::ErrorReport;
 use super::statements::split;
 use super::verify::Verifier;
-use crate::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
-use crate::output::text::{line, note};
-use crate::say;
+use kanjo::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
+use kanjo::output::text::{line, note};
+use kanjo::say;
 use std::io::{self, BufRead, BufWriter, Write};
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use std::time::Duration;
 const STATEMENT_BYTES_MAX: usize = 16 << 20;
 
 /// Help text printed by `\?`.
-const COMMANDS: &str = "Statements end with ; and may span several lines. Queries see only final data.\n\n  \
+const COMMANDS: &str = "Statements end with ; and may span several lines. \
+    Queries see only final data.\n\n  \
     \\dt          list tables\n  \
     \\d TABLE     list the columns of a table\n  \
     \\x           toggle expanded display (one value per line)\n  \
@@ -93,7 +94,7 @@ impl Console {
         loop {
             let mut line = String::new();
             let bytes_left = STATEMENT_BYTES_MAX.saturating_sub(text.len());
-            let bytes_left = u64::try_from(bytes_left).unwrap_or(u64::MAX).saturating_add(1);
+            let bytes_left = bytes_left as u64 + 1;
             let read =
                 io::Read::take(&mut input, bytes_left).read_line(&mut line).map_err(failed)?;
             if read == 0 {

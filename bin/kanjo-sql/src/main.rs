@@ -1,0 +1,66 @@
+//! `kanjo-sql`: the SQL server and the SQL shell. `kanjo sql` and `kanjo access` execute this
+//! binary, and `kanjo node --sql` runs its `worker` command as a supervised child process.
+//!
+//! It is a binary of its own so that no statement can crash a node or exhaust its memory, and so
+//! that `kanjo` builds without DataFusion.
+#![forbid(unsafe_code)]
+
+mod access;
+mod memory;
+mod serve;
+mod shell;
+mod worker;
+
+use clap::{Parser, Subcommand};
+use kanjo::cli::Global;
+use std::process::ExitCode;
+
+/// The SQL server and shell of Kanjo.
+#[derive(Debug, Parser)]
+#[command(bin_name = "kanjo", version, max_term_width = 100)]
+struct Cli {
+    #[command(flatten)]
+    global: Global,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run SQL interactively or from a script, or serve SQL for a node.
+    Sql(shell::SqlArgs),
+    /// Manage SQL access to a node: roles and passwords, TLS certificate, audit log.
+    #[command(subcommand)]
+    Access(access::AccessCommand),
+    /// Run the SQL process under a supervisor, which passes its sockets and configuration.
+    #[command(hide = true)]
+    Worker,
+}
+
+fn main() -> ExitCode {
+    let Cli { global, command } = Cli::parse();
+    match command {
+        Command::Sql(args) => kanjo::run_command(global, |ctx| shell::sql(ctx, &args)),
+        Command::Access(command) => kanjo::run_command(global, |ctx| access::access(ctx, &command)),
+        Command::Worker => worker::run(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::CommandFactory;
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_command_shows_an_example() {
+        for command in Cli::command().get_subcommands().flat_map(clap::Command::get_subcommands) {
+            let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            assert!(help.contains("Example"), "{}", command.get_name());
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! `kanjo sql serve`: runs a supervised SQL server by itself, for a node that runs elsewhere.
+
+use clap::Args;
+use kanjo::context::Context;
+use kanjo::error::{CliError, CliResult};
+use kanjo::output::text::{bold, dim, line};
+use kanjo::sql::ServeArgs;
+use kanjo::{ShutdownSignal, log_to_stderr, read_genesis, say};
+use kanjo_types::Genesis;
+use serde_json::json;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Interval at which a shutdown request is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Options of `kanjo sql serve`.
+#[derive(Debug, Args)]
+#[command(mut_arg("sql", |address| address.required(true)))]
+#[command(after_help = "Example:\n  \
+    kanjo sql serve --node http://10.0.0.1:8480 --data ./reports --sql 127.0.0.1:5433\n\n\
+    The server loads the node's current rows into memory, follows its final blocks, and is\n\
+    restarted if it dies. It trusts that node. 'kanjo sql --sign-with' needs a node that was\n\
+    itself started with --sql.")]
+pub struct ServeCommand {
+    /// Directory for login roles ('kanjo access') and the audit log. The first run stores the
+    /// node's genesis there, and later runs refuse any other ledger.
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+    #[command(flatten)]
+    options: ServeArgs,
+    /// Stop when standard input closes. For programs that run the server as a child process.
+    #[arg(long, hide = true)]
+    stop_with_stdin: bool,
+}
+
+/// Runs `kanjo sql serve`.
+pub fn serve(ctx: &Context, args: &ServeCommand) -> CliResult {
+    log_to_stderr();
+    let mut sql = args.options.listen(ctx, &args.data)?;
+    let (client, node) = (ctx.client()?, ctx.node_url());
+    // Fails on a witness, which has no rows.
+    let chain = client.feed_tip()?.chain;
+    pin_genesis(&args.data, &client.genesis()?)?;
+    let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
+    sql.follow(node, chain)?;
+    let url = sql.url().unwrap_or_default();
+    if ctx.json {
+        line(&json!({ "sql": url, "node": node, "chain": chain }).to_string());
+    } else {
+        say!("Serving SQL at {}.", bold(&url));
+        say!("  node   {node}");
+        say!("  chain  {chain}");
+        say!("{}", dim("Ctrl-C stops it."));
+    }
+    while !shutdown.is_requested() {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Stores the genesis in `data`, or checks it against the one that is there.
+fn pin_genesis(data: &Path, genesis: &Genesis) -> CliResult {
+    let path = data.join("genesis.json");
+    if !path.exists() {
+        let json = serde_json::to_vec_pretty(genesis).map_err(std::io::Error::from);
+        let written = std::fs::create_dir_all(data).and_then(|()| std::fs::write(&path, json?));
+        return written.map_err(|error| CliError::file(&path, error));
+    }
+    if read_genesis(&path)?.chain_id() == genesis.chain_id() {
+        return Ok(());
+    }
+    let message = format!("the node serves another ledger than the one in {}", path.display());
+    Err(CliError::new("wrong_chain", message).hint("check --node, or use another --data DIR"))
+}

@@ -1,0 +1,175 @@
+//! The SQL process: follows a node and serves SQL until its supervisor closes the
+//! [control socket](kanjo::sql::control).
+//!
+//! # Invariants
+//! - It writes only the audit log. All rows come from the node again after a restart.
+//! - It accepts no connection before the rows are loaded; clients wait in the listen backlog.
+//! - It exits on any failure that it cannot recover from, and leaves the retry to its supervisor.
+
+use crate::memory;
+use kanjo::error::{CliError, CliResult};
+use kanjo::output::text::note;
+use kanjo::sql::control::{self, WorkerConfig, WorkerStatus};
+use kanjo_access::handshake::Authenticator;
+use kanjo_access::tls::Tls;
+use kanjo_client::Client;
+use kanjo_sql::{Follower, Limits, Role, Roles, Service, SqlServer};
+use kanjo_types::ChainId;
+use std::fs::{File, TryLockError};
+use std::io::{self, Read as _};
+use std::net::{Ipv4Addr, TcpListener};
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::{Duration, Instant};
+
+/// Interval at which the follower, and the lock of the audit log, are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Time to wait for the lock of the audit log. The SQL process of a killed node holds it briefly.
+const LOCK_WAIT: Duration = Duration::from_secs(5);
+
+/// Runs the SQL process.
+pub fn run() -> ExitCode {
+    kanjo::log_to_stderr();
+    match serve() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            note(&format!("error: SQL server: {}", error.message));
+            ExitCode::from(error.exit)
+        }
+    }
+}
+
+fn failed(error: impl std::fmt::Display) -> CliError {
+    CliError::new("sql", error)
+}
+
+/// An event that the main thread waits for.
+enum Event {
+    Loaded(CliResult<(Follower, SqlServer)>),
+    SupervisorGone,
+}
+
+fn serve() -> CliResult {
+    let unsupervised = |error: io::Error| {
+        failed(format!("no configuration from a supervisor ({error}); use 'kanjo sql serve'"))
+    };
+    let control = UnixStream::from(io::stdin().as_fd().try_clone_to_owned().map_err(unsupervised)?);
+    let config = control::receive(&control).map_err(unsupervised)?;
+    let (prepared, _lock) = match Prepared::new(config) {
+        Ok(prepared) => prepared,
+        // The supervisor reports the error.
+        Err(error) => return control::send(&control, &WorkerStatus::Failed(error)).map_err(failed),
+    };
+    let planner = prepared.planner.local_addr().map_err(failed)?;
+    control::send(&control, &WorkerStatus::Started { planner }).map_err(failed)?;
+
+    // Loading can take long, or wait for the node, and must not delay the exit.
+    let (loaded, events) = channel();
+    let gone = loaded.clone();
+    std::thread::spawn(move || {
+        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| prepared.load()));
+        let outcome = outcome.unwrap_or_else(|_| Err(failed("loading panicked")));
+        // Sending fails only when the process is already exiting.
+        let _ = loaded.send(Event::Loaded(outcome));
+    });
+    std::thread::spawn(move || {
+        // The supervisor sends nothing more, so this returns only when its end is closed.
+        let _ = (&control).read_exact(&mut [0]);
+        let _ = gone.send(Event::SupervisorGone);
+    });
+    let Ok(Event::Loaded(loaded)) = events.recv() else { return Ok(()) };
+    let (follower, server) = loaded?;
+    while follower.failure().is_none()
+        && matches!(events.recv_timeout(POLL_INTERVAL), Err(RecvTimeoutError::Timeout))
+    {}
+    server.stop();
+    follower.failure().map_or(Ok(()), |error| Err(failed(error)))
+}
+
+/// A checked configuration, with everything that does not need the node.
+struct Prepared {
+    node: String,
+    chain: ChainId,
+    listener: TcpListener,
+    planner: TcpListener,
+    authenticator: Authenticator,
+    roles: Roles,
+    limits: Limits,
+}
+
+impl Prepared {
+    /// Checks the configuration. Also returns the lock of the audit log.
+    fn new(config: WorkerConfig) -> CliResult<(Self, File)> {
+        let limits = memory::limit(config.memory_mib)?;
+        let tls = config.tls.as_ref().map(|(certificate, key)| Tls::load(certificate, key));
+        let tls = tls.transpose().map_err(|error| CliError::new("tls", error))?;
+        let lock = lock(&config.access)?;
+        let directory = config.access.display();
+        let authenticator = Authenticator::open(&config.access, tls).map_err(|error| {
+            CliError::new("access", error).hint(format!(
+                "diagnose it with 'kanjo access check', or move {directory} aside so that SQL can \
+                 start"
+            ))
+        })?;
+        if config.requires_passwords && !authenticator.has_passwords() {
+            let message = format!(
+                "the login roles in {directory} have disappeared; restore them, or restart the \
+                 node to serve SQL without passwords"
+            );
+            return Err(CliError::new("access", message));
+        }
+        let mut roles = Roles::default();
+        for role in config.roles {
+            let key = role.key.map(|file| file.unlock(None)).transpose()?.map(Arc::new);
+            roles.add(&role.name, Role { user: role.user, key });
+        }
+        let listener = io::stdout().as_fd().try_clone_to_owned().map_err(failed)?.into();
+        let planner = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
+        let (node, chain) = (config.node, config.chain);
+        Ok((Self { node, chain, listener, planner, authenticator, roles, limits }, lock))
+    }
+
+    /// Loads the node's rows and starts serving.
+    fn load(self) -> CliResult<(Follower, SqlServer)> {
+        let Self { node, chain, listener, planner, authenticator, roles, limits } = self;
+        let follower = Follower::start(&node, chain).map_err(failed)?;
+        let client = Client::new(&node)?;
+        let genesis = client.genesis()?;
+        if genesis.chain_id() != chain {
+            return Err(failed(format!("{node} sent the genesis of another ledger")));
+        }
+        let operators = genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name));
+        let authenticator = Arc::new(authenticator.with_operators(operators));
+        let (store, log, client) = (follower.store(), follower.log(), Some(Arc::new(client)));
+        let service = Service { store, log, chain, client, roles, limits };
+        let server =
+            kanjo_sql::serve_with_auth(listener, service, authenticator).map_err(failed)?;
+        server.serve_plans(planner).map_err(failed)?;
+        Ok((follower, server))
+    }
+}
+
+/// Locks the access directory. Two processes would break the hash chain of its audit log, and each
+/// would allow a role its whole daily limit.
+fn lock(directory: &Path) -> CliResult<File> {
+    let file = std::fs::create_dir_all(directory).and_then(|()| File::open(directory));
+    let file = file.map_err(|error| CliError::file(directory, error))?;
+    let deadline = Instant::now() + LOCK_WAIT;
+    loop {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(TryLockError::WouldBlock) if Instant::now() < deadline => {
+                std::thread::sleep(POLL_INTERVAL);
+            }
+            Err(TryLockError::WouldBlock) => {
+                let message = format!("another SQL server is using {}", directory.display());
+                return Err(CliError::new("access", message).hint("give each its own --data DIR"));
+            }
+            Err(TryLockError::Error(error)) => return Err(CliError::file(directory, error)),
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! Integration tests of `kanjo-sql`, run through `kanjo` as users do.
+#![allow(missing_docs, dead_code, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+mod clients;
+mod cluster_sql;
+#[path = "../../../../crates/sql/sql/tests/it/common/histories.rs"]
+mod histories;
+mod process;
+mod sql;
+mod sql_access;
+mod verify;
+
+use kanjo_harness as common;

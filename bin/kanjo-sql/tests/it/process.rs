@@ -1,0 +1,235 @@
+//! The SQL server is a process of its own: no statement can touch the node, the server is restarted
+//! when it dies, and it ends with its parent.
+
+use crate::common::{Harness, RunningProcess, balance, is_alive, program, signal, wait};
+use serde_json::Value;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+
+/// Needs gigabytes that DataFusion's memory pool does not account for.
+const MEMORY_BOMB: &str = "SELECT count(cardinality(array_append(string_to_array(\
+    repeat('a,',1000000),','), g::text))) FROM generate_series(1,8192) t(g)";
+const ALICE_HAS: &str = "SELECT min(amount) FROM balances WHERE symbol = 'VSM'";
+
+/// A stopped development ledger on which alice has a wallet with 1 VSM.
+struct Ledger {
+    dir: tempfile::TempDir,
+    harness: Harness,
+}
+
+impl Ledger {
+    /// Alice's key is encrypted with the passphrase in [`Self::passphrase_file`].
+    fn create() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let ledger = Self { harness: Harness::new(dir.path()), dir };
+        std::fs::write(ledger.passphrase_file(), "correct horse").unwrap();
+        let node = RunningProcess::start(ledger.command(&["dev", "--no-sql"]));
+        let (api, file) = (announced(&node, "api"), ledger.passphrase_file());
+        let cli = |args: &[&str]| {
+            let passphrase = ["--passphrase-file", file.to_str().unwrap()];
+            ledger.harness.cli_at(&api, &[args, &passphrase].concat())
+        };
+        cli(&["key", "new", "alice"]);
+        cli(&["user", "create", "alice", "--key", "alice", "--with-wallet"]);
+        ledger.harness.pay_at(&api, "1");
+        node.terminate();
+        ledger
+    }
+
+    fn passphrase_file(&self) -> PathBuf {
+        self.dir.path().join("passphrase")
+    }
+
+    fn log(&self) -> String {
+        std::fs::read_to_string(self.dir.path().join("log")).unwrap()
+    }
+
+    /// Builds a command that serves this ledger's API on a free port.
+    fn command(&self, args: &[&str]) -> Command {
+        let mut command = self.harness.command(args);
+        command.args(["--listen", "127.0.0.1:0", "--data"]).arg(self.dir.path().join("ledger"));
+        command.stderr(File::create(self.dir.path().join("log")).unwrap());
+        command
+    }
+
+    fn node_command(&self, args: &[&str]) -> Command {
+        self.command(&[&["node", "--stop-with-stdin", "--sql", "127.0.0.1:0"], args].concat())
+    }
+}
+
+fn announced(process: &RunningProcess, name: &str) -> String {
+    let value = process.announcement[name].as_str();
+    value.unwrap_or_else(|| panic!("{}", process.announcement)).to_owned()
+}
+
+fn sql(url: &str, statement: &str) -> Output {
+    let mut command = Command::new(program());
+    command.args(["sql", "--csv", "-U", "alice", "--url", url, "-c", statement]);
+    command.stdin(Stdio::null()).output().unwrap()
+}
+
+/// Runs a statement that must succeed, and returns the last line of its output.
+fn query(url: &str, statement: &str) -> String {
+    let output = sql(url, statement);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).lines().last().unwrap_or_default().to_owned()
+}
+
+/// Returns the id of the only child process of `parent`.
+fn worker_of(parent: &RunningProcess) -> u64 {
+    let is_child = |pid: &u64| {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        status.contains(&format!("\nPPid:\t{}\n", parent.pid()))
+    };
+    let entries = std::fs::read_dir("/proc").unwrap().flatten();
+    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    let children: Vec<u64> = pids.filter(is_child).collect();
+    assert_eq!(children.len(), 1, "{children:?}");
+    children[0]
+}
+
+fn kill_worker_of(parent: &RunningProcess) {
+    let worker = worker_of(parent);
+    signal("-KILL", worker);
+    wait("the SQL process has died", || !is_alive(worker));
+}
+
+#[test]
+fn a_statement_that_exhausts_memory_leaves_the_node_paying_and_sql_comes_back() {
+    let ledger = Ledger::create();
+    let node = RunningProcess::start(ledger.node_command(&["--sql-memory-mib", "256"]));
+    let (api, url) = (announced(&node, "api"), announced(&node, "sql"));
+    assert_eq!(query(&url, ALICE_HAS), "1");
+    let worker = worker_of(&node);
+    let score = std::fs::read_to_string(format!("/proc/{worker}/oom_score_adj")).unwrap();
+    assert_eq!(score.trim(), "1000");
+
+    assert!(!sql(&url, MEMORY_BOMB).status.success());
+    ledger.harness.pay_at(&api, "2");
+    assert_eq!(query(&url, ALICE_HAS), "3");
+    assert_ne!(worker_of(&node), worker);
+    assert!(ledger.log().contains("--sql-memory-mib 256"), "{}", ledger.log());
+    node.stop();
+}
+
+#[test]
+fn a_killed_server_restarts_at_its_address_with_its_keys_and_plans_again() {
+    let ledger = Ledger::create();
+    let mut command = ledger.node_command(&["--sql-role", "alice=alice"]);
+    command.env("KANJO_PASSPHRASE", "correct horse");
+    let node = RunningProcess::start(command);
+    let (api, url) = (announced(&node, "api"), announced(&node, "sql"));
+    query(&url, "CREATE TABLE notes (id integer PRIMARY KEY)");
+    for file in ["environ", "cmdline"] {
+        let bytes = std::fs::read(format!("/proc/{}/{file}", worker_of(&node))).unwrap();
+        assert!(!String::from_utf8_lossy(&bytes).contains("correct horse"), "{file}");
+    }
+
+    for id in 1..=2 {
+        kill_worker_of(&node);
+        // No retry: the connection waits for the new process.
+        query(&url, &format!("INSERT INTO notes VALUES ({id})"));
+    }
+    let file = ledger.passphrase_file();
+    let key = ["--sign-with", "alice", "--yes", "--passphrase-file", file.to_str().unwrap()];
+    let insert = ["sql", "-c", "INSERT INTO notes VALUES (3)"];
+    ledger.harness.cli_at(&api, &[&insert[..], &key].concat());
+    assert_eq!(query(&url, "SELECT sum(id) FROM notes"), "6");
+    let worker = worker_of(&node);
+    node.stop();
+    assert!(!is_alive(worker), "a clean shutdown waits for the SQL process");
+}
+
+#[test]
+fn the_server_ends_when_its_node_is_killed() {
+    let ledger = Ledger::create();
+    let node = RunningProcess::start(ledger.node_command(&[]));
+    assert_eq!(query(&announced(&node, "sql"), ALICE_HAS), "1");
+    let worker = worker_of(&node);
+    node.kill();
+    wait("the SQL process has ended", || !is_alive(worker));
+}
+
+#[test]
+fn a_restart_does_not_drop_passwords_when_the_roles_file_has_disappeared() {
+    let ledger = Ledger::create();
+    let (data, file) = (ledger.dir.path().join("ledger"), ledger.passphrase_file());
+    let (data_arg, file) = (data.to_str().unwrap(), file.to_str().unwrap());
+    ledger.harness.run(&["access", "add", "alice", "--data", data_arg, "--password-file", file]);
+    let node = RunningProcess::start(ledger.node_command(&[]));
+    std::fs::remove_file(data.join("access/roles.json")).unwrap();
+    kill_worker_of(&node);
+    wait("the restart is refused", || ledger.log().contains("have disappeared"));
+    node.stop();
+}
+
+#[test]
+fn an_unusable_certificate_fails_the_command() {
+    let ledger = Ledger::create();
+    let file = ledger.passphrase_file();
+    let file = file.to_str().unwrap();
+    let mut command = ledger.node_command(&["--sql-tls-cert", file, "--sql-tls-key", file]);
+    let output = command.output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    let json: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(json["error"]["code"], "tls", "{json}");
+}
+
+#[test]
+fn a_server_runs_by_itself_and_outlives_a_restart_of_its_node() {
+    let ledger = Ledger::create();
+    let listen = format!("127.0.0.1:{}", kanjo_testing::free_port());
+    let api = format!("http://{listen}");
+    let start_node = || {
+        let mut command =
+            ledger.harness.command(&["node", "--stop-with-stdin", "--listen", &listen]);
+        command.arg("--data").arg(ledger.dir.path().join("ledger"));
+        RunningProcess::start(command)
+    };
+    let serve = || {
+        let args = ["sql", "serve", "--stop-with-stdin", "--sql", "127.0.0.1:0", "--data"];
+        let mut command = ledger.harness.command_to(&api, &args);
+        command.arg(ledger.dir.path().join("reports"));
+        command
+    };
+    let node = start_node();
+    let server = RunningProcess::start(serve());
+    let url = announced(&server, "sql");
+    assert_eq!(query(&url, ALICE_HAS), "1");
+    let second = serve().output().unwrap();
+    assert!(String::from_utf8_lossy(&second.stdout).contains("another SQL server"), "{second:?}");
+
+    node.kill();
+    let refused = sql(&url, ALICE_HAS);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("57P03"), "{refused:?}");
+    let node = start_node();
+    ledger.harness.pay_at(&api, "2");
+    assert_eq!(query(&url, ALICE_HAS), "3");
+    server.stop();
+    node.stop();
+}
+
+#[test]
+fn without_the_sql_binary_dev_runs_on_and_prints_the_build_command() {
+    let ledger = Ledger::create();
+    // On the binary's file system, so that a hard link is possible.
+    let alone = tempfile::tempdir_in(Path::new(env!("CARGO_TARGET_TMPDIR"))).unwrap();
+    let kanjo = alone.path().join("kanjo");
+    std::fs::hard_link(program(), &kanjo).unwrap();
+    let command = |args: &[&str]| {
+        let mut command = Command::new(&kanjo);
+        command.args(ledger.command(args).get_args());
+        command
+    };
+    let dev = RunningProcess::start(command(&["dev"]));
+    assert_eq!(dev.announcement["sql"], Value::Null);
+    assert!(announced(&dev, "sql_build_command").ends_with("--package=kanjo-sql-server"));
+    let wallet = ledger.harness.cli_at(&announced(&dev, "api"), &["wallet", "show", "alice"]);
+    assert_eq!(balance(&wallet), "1000000");
+    dev.terminate();
+
+    let output = command(&["node", "--sql", "127.0.0.1:0"]).output().unwrap();
+    let json: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(json["error"]["code"], "not_built", "{json}");
+}

@@ -1,0 +1,92 @@
+//! The control protocol between the supervisor and the SQL process (`kanjo-sql worker`).
+//!
+//! The process inherits its listening socket as standard output, and one end of a socket pair as
+//! standard input. On that pair, the supervisor writes a [`WorkerConfig`] and the process responds
+//! with a [`WorkerStatus`], each as one line of JSON. The process exits when the pair is closed,
+//! which the kernel does however the supervisor ends.
+//!
+//! # Invariants
+//! - Custodial keys travel only over the socket pair: never in arguments, the environment or files.
+
+use crate::error::CliError;
+use kanjo_client::keys::KeyFile;
+use kanjo_types::{ChainId, UserId};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::SocketAddr;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use zeroize::Zeroizing;
+
+/// Maximum size of a message, in bytes. It is enough for about 50,000 roles.
+const MESSAGE_BYTES_MAX: u64 = 16 << 20;
+
+/// Everything that the SQL process needs to start.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WorkerConfig {
+    /// URL of the node to follow.
+    pub node: String,
+    /// The chain id that the node must have.
+    pub chain: ChainId,
+    /// Directory of the login roles and the audit log.
+    pub access: PathBuf,
+    /// Whether login roles existed when the listen address was checked. If they are gone after a
+    /// restart, the process must not serve without passwords.
+    pub requires_passwords: bool,
+    /// Paths of the TLS certificate chain and of its private key.
+    pub tls: Option<(PathBuf, PathBuf)>,
+    /// The roles that act as ledger users. Of two with the same name, the later one applies.
+    pub roles: Vec<WorkerRole>,
+    /// Limit of the process's heap, in MiB.
+    pub memory_mib: u32,
+}
+
+/// A SQL role that acts as a ledger user.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WorkerRole {
+    /// The role's name.
+    pub name: String,
+    /// The ledger user.
+    pub user: UserId,
+    /// The custodial key, decrypted. A role without one is read-only.
+    pub key: Option<KeyFile>,
+}
+
+/// The SQL process's response to its configuration. It precedes loading the rows, so that a node
+/// never waits for that.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WorkerStatus {
+    /// The configuration is valid.
+    Started {
+        /// The loopback address to which the node relays planning requests.
+        planner: SocketAddr,
+    },
+    /// The process cannot start, and exits.
+    Failed(CliError),
+}
+
+/// Writes one message.
+///
+/// # Errors
+/// Fails if the peer has exited or does not read in time.
+pub fn send(mut socket: &UnixStream, message: &impl Serialize) -> io::Result<()> {
+    let mut line = Zeroizing::new(serde_json::to_vec(message)?);
+    line.push(b'\n');
+    socket.write_all(&line)
+}
+
+/// Reads the only message that the peer sends.
+///
+/// # Errors
+/// Fails if the peer has exited, does not write in time, or is from another version.
+pub fn receive<T: DeserializeOwned>(socket: &UnixStream) -> io::Result<T> {
+    let mut line = Zeroizing::new(Vec::new());
+    if BufReader::new(socket.take(MESSAGE_BYTES_MAX)).read_until(b'\n', &mut line)? == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(serde_json::from_slice(&line)?)
+}

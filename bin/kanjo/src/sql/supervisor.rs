@@ -1,0 +1,157 @@
+//! The supervisor of the SQL process: starts it, and restarts it with exponential backoff whenever
+//! it exits.
+//!
+//! # Invariants
+//! - The supervisor owns the listening socket, so the address stays bound across restarts and new
+//!   connections wait in its backlog.
+//! - At most one SQL process runs at a time, and none outlives the supervisor.
+
+use super::control::{self, WorkerConfig, WorkerStatus};
+use crate::error::{CliError, CliResult};
+use crate::output::text::note;
+use kanjo_node::PlannerAddress;
+use std::io;
+use std::net::{Shutdown, TcpListener};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitStatus};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+/// Delay before the first restart. It doubles with each one that follows.
+const BACKOFF_FIRST: Duration = Duration::from_millis(100);
+/// Maximum delay before a restart.
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// Uptime after which the backoff is reset.
+const STABLE_UPTIME: Duration = Duration::from_mins(1);
+/// Time within which the process must accept or refuse its configuration.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time within which the process must exit on request before it is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval at which the process is polled for its exit.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Everything needed to start the SQL process, any number of times.
+pub struct Launcher {
+    pub binary: PathBuf,
+    pub listener: TcpListener,
+    pub config: WorkerConfig,
+    pub planner: PlannerAddress,
+}
+
+/// A running SQL process. Dropping it stops the process.
+struct Worker {
+    child: Child,
+    control: UnixStream,
+}
+
+impl Launcher {
+    fn launch(&self) -> CliResult<Worker> {
+        let failed =
+            |error| CliError::new("sql", format!("can't start {}: {error}", self.binary.display()));
+        let worker = self.spawn().map_err(failed)?;
+        control::send(&worker.control, &self.config).map_err(failed)?;
+        match control::receive(&worker.control).map_err(failed)? {
+            WorkerStatus::Started { planner } => self.planner.set(Some(planner)),
+            WorkerStatus::Failed(error) => return Err(error),
+        }
+        Ok(worker)
+    }
+
+    fn spawn(&self) -> io::Result<Worker> {
+        let (control, theirs) = UnixStream::pair()?;
+        control.set_read_timeout(Some(START_TIMEOUT))?;
+        control.set_write_timeout(Some(START_TIMEOUT))?;
+        let child = Command::new(&self.binary)
+            .arg("worker")
+            .env_remove("KANJO_PASSPHRASE")
+            .stdin(OwnedFd::from(theirs))
+            .stdout(OwnedFd::from(self.listener.try_clone()?))
+            // Only the supervisor receives Ctrl-C, so it does not mistake it for a crash.
+            .process_group(0)
+            .spawn()?;
+        Ok(Worker { child, control })
+    }
+
+    /// Keeps the process running until `stop` is disconnected.
+    fn supervise(&self, first: Worker, stop: &Receiver<()>) {
+        let is_stopped_within = |time| stop.recv_timeout(time) != Err(RecvTimeoutError::Timeout);
+        let (mut launched, mut backoff) = (Ok(first), BACKOFF_FIRST);
+        loop {
+            let started = Instant::now();
+            let problem = match launched {
+                Ok(mut worker) => loop {
+                    match worker.child.try_wait() {
+                        Ok(Some(status)) => break self.describe_exit(status),
+                        Ok(None) if is_stopped_within(POLL_INTERVAL) => return,
+                        Ok(None) => {}
+                        Err(error) => break format!("can't be monitored ({error})"),
+                    }
+                },
+                Err(CliError { message, .. }) => format!("did not start ({message})"),
+            };
+            self.planner.set(None);
+            if started.elapsed() >= STABLE_UPTIME {
+                backoff = BACKOFF_FIRST;
+            }
+            note(&format!("warning: the SQL server {problem}; restarting it in {backoff:?}"));
+            if is_stopped_within(backoff) {
+                return;
+            }
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+            launched = self.launch();
+        }
+    }
+
+    fn describe_exit(&self, status: ExitStatus) -> String {
+        /// The signal with which a process ends when an allocation fails.
+        const SIGABRT: i32 = 6;
+        if status.signal() != Some(SIGABRT) {
+            return format!("exited ({status})");
+        }
+        let limit = self.config.memory_mib;
+        format!("aborted, probably at its memory limit (--sql-memory-mib {limit})")
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        // Each step fails only if the process has already exited.
+        let _ = self.control.shutdown(Shutdown::Both);
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// A running supervisor. Dropping it stops the SQL process and waits for its exit.
+pub struct Supervisor(Option<(Sender<()>, JoinHandle<()>)>);
+
+impl Supervisor {
+    /// Starts the SQL process. Only this first start reports its error; later ones are retried.
+    pub fn start(launcher: Launcher) -> CliResult<Self> {
+        let first = launcher.launch()?;
+        let (stop, stopped) = channel();
+        let thread = std::thread::Builder::new()
+            .name("kanjo-sql-supervisor".to_owned())
+            .spawn(move || launcher.supervise(first, &stopped))
+            .map_err(|error| CliError::new("sql", format!("can't start a thread: {error}")))?;
+        Ok(Self(Some((stop, thread))))
+    }
+}
+
+impl Drop for Supervisor {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.0.take() {
+            drop(stop);
+            // A panic there has already been printed, and has stopped the process.
+            let _ = thread.join();
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The replication feed under `/v1/feed`: everything that another process needs to keep a copy of
+//! a ledger's final rows.
+//!
+//! A follower bootstraps from a fuzzy snapshot, because old blocks may be archived or dropped:
+//! 1. Read the [`FeedTip`].
+//! 2. Read all [`RowPage`]s. Each reflects some final height at or above that tip.
+//! 3. Redo the blocks after that tip, in [`BlockBatch`]es, at least up to the highest height of any
+//!    row read. The copy now equals the ledger, and applying further blocks keeps it so.
+//!
+//! # Invariants
+//! - The feed carries only final data.
+//! - Rows are never deleted and keep their position, so a cursor stays valid across restarts and on
+//!   every node of the ledger.
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_types::record::{Record, RowKey, StateExtra};
+use kanjo_types::{Access, Amount, ChainId, Hash, Table, UserId};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Maximum number of rows in a [`RowPage`].
+pub const PAGE_ROWS_MAX: usize = 2_048;
+/// Maximum number of blocks in a [`BlockBatch`].
+pub const BATCH_BLOCKS_MAX: usize = 256;
+/// Size in bytes at which a page or batch ends. The row or block that crosses it is included.
+pub const RESPONSE_BYTES_TARGET: usize = 1 << 20;
+
+/// The newest final block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FeedTip {
+    /// The ledger's chain id.
+    #[schema(value_type = String)]
+    pub chain: ChainId,
+    /// The block's height.
+    pub height: u64,
+    /// The hash of the block's header.
+    #[schema(value_type = String)]
+    pub header_hash: Hash,
+}
+
+/// A page of current rows, encoded with Borsh.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct RowPage {
+    /// The ledger's chain id.
+    pub chain: ChainId,
+    /// The rows, by table, partition and insertion order.
+    pub rows: Vec<FeedRow>,
+    /// The cursor of the next page, or `None` after the last one. The first page has cursor 0.
+    pub next: Option<u64>,
+}
+
+/// The newest version of a row.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct FeedRow {
+    /// The row's table.
+    pub table: Table,
+    /// The row's key.
+    pub key: RowKey,
+    /// The version number, starting at 1.
+    pub version: u64,
+    /// The hash of the record.
+    pub hash: Hash,
+    /// The height of the block that wrote this version.
+    pub height: u64,
+    /// The position in that block of the transaction that wrote this version.
+    pub position: u32,
+    /// The row's values.
+    pub content: RowContent,
+}
+
+/// The values of a row. A node keeps users, wallets and wallet states without their hash links,
+/// which are only in the blocks.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub enum RowContent {
+    /// A user's keys, and the sponsor who registered the user.
+    User(Access, UserId),
+    /// A wallet's owner.
+    Wallet(UserId),
+    /// A wallet's balance in one token, and its extra state, if any.
+    WalletState(Amount, Option<Box<StateExtra>>),
+    /// The whole record, for all other tables.
+    Record(Box<Record>),
+}
+
+/// Consecutive final blocks, encoded with Borsh.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct BlockBatch {
+    /// The ledger's chain id.
+    pub chain: ChainId,
+    /// The blocks with their certificates, for [`kanjo_types::stored::decode_block`].
+    pub blocks: Vec<Vec<u8>>,
+}

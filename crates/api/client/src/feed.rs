@@ -1,0 +1,44 @@
+//! Requests of the [replication feed](kanjo_api::feed).
+
+use crate::client::Client;
+use crate::error::ClientError;
+use kanjo_api::feed::{BlockBatch, FeedTip, RowPage};
+use kanjo_types::codec;
+
+impl Client {
+    /// Fetches the newest final block's height and hash. All later reads of this client reflect at
+    /// least that block, even after a restart of the node or a failover to another one.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn feed_tip(&self) -> Result<FeedTip, ClientError> {
+        let tip: FeedTip = self.transport.get_json("/v1/feed/tip")?;
+        self.transport.note_height(tip.height);
+        Ok(tip)
+    }
+
+    /// Fetches the page of current rows at `cursor`, which is 0 or a page's [`RowPage::next`].
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn feed_rows(&self, cursor: u64) -> Result<RowPage, ClientError> {
+        let bytes = self.transport.get(&format!("/v1/feed/rows?cursor={cursor}"))?;
+        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+    }
+
+    /// Fetches up to `limit` consecutive final blocks, starting at height `from`. If that block is
+    /// not final yet, the node waits up to a second for it and otherwise returns no blocks. All
+    /// later reads of this client reflect at least the blocks returned.
+    ///
+    /// # Errors
+    /// Any [`ClientError`]; the code is `dropped` if the node no longer has the first block.
+    pub fn feed_blocks(&self, from: u64, limit: usize) -> Result<BlockBatch, ClientError> {
+        let bytes = self.transport.get(&format!("/v1/feed/blocks?from={from}&limit={limit}"))?;
+        let batch: BlockBatch = codec::from_bytes(&bytes)
+            .map_err(|error| self.transport.bad_response(&error.to_string()))?;
+        if let Some(last) = (batch.blocks.len() as u64).checked_sub(1) {
+            self.transport.note_height(from.saturating_add(last));
+        }
+        Ok(batch)
+    }
+}

@@ -1,0 +1,277 @@
+//! The follower: keeps an MVCC store equal to a node's final rows, through the node's
+//! [replication feed](kanjo_api::feed).
+//!
+//! ```text
+//!  node ── rows (fuzzy snapshot), then blocks (long poll) ──▶ follower thread ──▶ MVCC store
+//!    ▲                                                                               │
+//!    └──── tip, old blocks, transaction look-ups ◀── RemoteLog ◀── statement ◀───────┘
+//! ```
+//! # Invariants
+//! - The store holds only final data, so a node's restart or rollback never invalidates it. The
+//!   follower reconnects and continues at the next height.
+//! - Every block applied names the previous one as its parent. A node of another ledger, or with
+//!   another history, stops the follower for good.
+//! - Read-your-writes: each statement asks the node for its tip and waits until the store has
+//!   reached it. If the node is unreachable the statement fails; stale rows are never served.
+
+mod remote_log;
+
+use kanjo_api::feed::{BATCH_BLOCKS_MAX, FeedRow, FeedTip, RowContent};
+use kanjo_client::{Client, ClientError};
+use kanjo_mvcc::{Content, LogSource, MvccStore, Version};
+use kanjo_types::codec::DecodeError;
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::stored::{Block, Location, decode_block};
+use kanjo_types::{ChainId, Hash};
+use parking_lot::Mutex;
+use remote_log::RemoteLog;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// Delay before a failed request is repeated.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Maximum size of a response. The genesis block, which has no size limit, must fit.
+const RESPONSE_BYTES_MAX: u64 = 256 << 20;
+
+/// The follower cannot start or continue.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum FollowError {
+    /// A request to the node failed.
+    #[error(transparent)]
+    Node(#[from] ClientError),
+    /// The node serves another ledger.
+    #[error("the node serves the ledger with chain id {found}, not {expected}")]
+    OtherChain {
+        /// The chain id that is being followed.
+        expected: ChainId,
+        /// The node's chain id.
+        found: ChainId,
+    },
+    /// The node's history is not the one that was followed so far.
+    #[error("the node's history differs at height {0}; was it restored from a backup?")]
+    Diverged(u64),
+    /// The node sent a block that cannot be decoded.
+    #[error("the node sent an invalid block {height}: {source}")]
+    InvalidBlock {
+        /// The block's height.
+        height: u64,
+        /// The cause.
+        source: Arc<DecodeError>,
+    },
+    /// The follower's thread could not be started.
+    #[error("cannot start the follower's thread: {0}")]
+    Thread(Arc<std::io::Error>),
+    /// The follower was dropped, or its thread panicked.
+    #[error("the follower has stopped")]
+    Stopped,
+}
+
+/// A running follower. Dropping it stops it.
+pub struct Follower {
+    feed: Arc<Feed>,
+    store: Arc<MvccStore>,
+}
+
+impl Follower {
+    /// Loads the current rows of the ledger `chain` from the node at `url`, and then follows its
+    /// final blocks on a new thread. Blocks until the rows are loaded, and waits for as long as the
+    /// node is unreachable.
+    ///
+    /// # Errors
+    /// Returns [`FollowError`] if the node serves another ledger or refuses the feed.
+    pub fn start(url: &str, chain: ChainId) -> Result<Self, FollowError> {
+        let limits = kanjo_client::Limits {
+            // Enough to replace a stale pooled connection. A statement should fail soon.
+            attempts: 3,
+            response_bytes_max: RESPONSE_BYTES_MAX,
+            ..kanjo_client::Limits::default()
+        };
+        let feed = Arc::new(Feed {
+            client: Client::with_limits(url, limits)?,
+            chain,
+            applied: Mutex::default(),
+            failure: OnceLock::new(),
+            is_unreachable: AtomicBool::new(false),
+        });
+        let store = Arc::new(MvccStore::new(kanjo_mvcc::Limits::default()));
+        feed.bootstrap(&store)?;
+        let follower = Self { feed, store };
+        // The thread owns a second handle, so that a panic there also marks the feed as stopped.
+        let own = Self { feed: Arc::clone(&follower.feed), store: follower.store() };
+        let work = move || {
+            let Err(error) = own.feed.follow(&own.store);
+            own.feed.fail(error);
+            drop(own);
+        };
+        let thread = std::thread::Builder::new().name("kanjo-follower".to_owned()).spawn(work);
+        thread.map_err(|error| FollowError::Thread(Arc::new(error)))?;
+        Ok(follower)
+    }
+
+    /// Returns the store of rows.
+    #[must_use]
+    pub fn store(&self) -> Arc<MvccStore> {
+        Arc::clone(&self.store)
+    }
+
+    /// Returns the node's block log.
+    #[must_use]
+    pub fn log(&self) -> Arc<dyn LogSource> {
+        Arc::new(RemoteLog(Arc::clone(&self.feed)))
+    }
+
+    /// Returns the reason why the follower has stopped for good, if it has. All statements fail
+    /// from then on; a new follower starts from a new snapshot.
+    #[must_use]
+    pub fn failure(&self) -> Option<FollowError> {
+        self.feed.failure.get().cloned()
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        self.feed.fail(FollowError::Stopped);
+    }
+}
+
+/// The connection to the node, shared by the follower's thread and the statements.
+struct Feed {
+    client: Client,
+    chain: ChainId,
+    /// The height and header hash of the newest block that was applied.
+    applied: Mutex<(u64, Hash)>,
+    failure: OnceLock<FollowError>,
+    /// Whether the current outage has been logged.
+    is_unreachable: AtomicBool,
+}
+
+impl Feed {
+    /// Stops the follower. The first reason is kept.
+    fn fail(&self, error: FollowError) {
+        let _ = self.failure.set(error);
+    }
+
+    fn check_running(&self) -> Result<(), FollowError> {
+        self.failure.get().map_or(Ok(()), |failure| Err(failure.clone()))
+    }
+
+    fn check_chain(&self, found: ChainId) -> Result<(), FollowError> {
+        if found == self.chain {
+            return Ok(());
+        }
+        Err(FollowError::OtherChain { expected: self.chain, found })
+    }
+
+    fn tip(&self) -> Result<FeedTip, FollowError> {
+        let tip = self.client.feed_tip()?;
+        self.check_chain(tip.chain)?;
+        Ok(tip)
+    }
+
+    /// Fetches up to `limit` blocks starting at `from`; none if `from` is not final yet.
+    fn blocks(&self, from: u64, limit: usize) -> Result<Vec<Block>, FollowError> {
+        let batch = self.client.feed_blocks(from, limit)?;
+        self.check_chain(batch.chain)?;
+        let decode = |(bytes, height): (&Vec<u8>, u64)| match decode_block(bytes, self.chain) {
+            Ok(block) if block.header.height == height => Ok(block),
+            Ok(_) => Err(FollowError::Diverged(height)),
+            Err(source) => Err(FollowError::InvalidBlock { height, source: Arc::new(source) }),
+        };
+        batch.blocks.iter().zip(from..).take(limit).map(decode).collect()
+    }
+
+    /// Repeats `request` for as long as it fails for a temporary reason.
+    fn retry<T>(&self, request: impl Fn() -> Result<T, FollowError>) -> Result<T, FollowError> {
+        loop {
+            self.check_running()?;
+            match request() {
+                Err(FollowError::Node(error)) if error.is_temporary() => {
+                    if !self.is_unreachable.swap(true, Ordering::Relaxed) {
+                        tracing::warn!(%error, "SQL is unavailable until the node responds");
+                    }
+                    std::thread::sleep(RETRY_DELAY);
+                }
+                result => {
+                    self.is_unreachable.store(false, Ordering::Relaxed);
+                    return result;
+                }
+            }
+        }
+    }
+
+    /// Fills an empty store from a fuzzy snapshot.
+    fn bootstrap(&self, store: &MvccStore) -> Result<(), FollowError> {
+        let tip = self.retry(|| self.tip())?;
+        *self.applied.lock() = (tip.height, tip.header_hash);
+        let (mut cursor, mut newest) = (Some(0), tip.height);
+        while let Some(at) = cursor {
+            let page = self.retry(|| Ok(self.client.feed_rows(at)?))?;
+            self.check_chain(page.chain)?;
+            for row in page.rows {
+                newest = newest.max(row.height);
+                store.load(row.table, row.key, version_of(row));
+            }
+            cursor = page.next;
+        }
+        // Redo may overwrite a row with an older version, but a later block restores it.
+        while self.applied.lock().0 < newest {
+            self.apply_next(|block| {
+                rows_of(block).for_each(|(table, key, version)| store.load(table, key, version));
+            })?;
+        }
+        store.start(self.applied.lock().0);
+        Ok(())
+    }
+
+    fn follow(&self, store: &MvccStore) -> Result<std::convert::Infallible, FollowError> {
+        loop {
+            if self.apply_next(|block| store.apply(block.header.height, rows_of(block)))? == 0 {
+                store.collect_garbage();
+            }
+        }
+    }
+
+    /// Waits briefly for the next blocks, passes them to `apply`, and returns their number.
+    fn apply_next(&self, apply: impl Fn(&Block)) -> Result<usize, FollowError> {
+        let (height, mut parent) = *self.applied.lock();
+        let asked = std::time::Instant::now();
+        let blocks = self.retry(|| self.blocks(height + 1, BATCH_BLOCKS_MAX))?;
+        for block in &blocks {
+            if !block.header.parents.contains(&parent) {
+                return Err(FollowError::Diverged(block.header.height - 1));
+            }
+            parent = block.header.hash();
+            // Before the block becomes visible, so that a statement that sees it can check it.
+            *self.applied.lock() = (block.header.height, parent);
+            apply(block);
+        }
+        if blocks.is_empty() {
+            // A node that has stalled ends long polls at once.
+            std::thread::sleep(RETRY_DELAY.saturating_sub(asked.elapsed()));
+        }
+        Ok(blocks.len())
+    }
+}
+
+fn version_of(row: FeedRow) -> Version {
+    let content = match row.content {
+        RowContent::User(access, sponsor) => Content::User(Arc::new((access, sponsor))),
+        RowContent::Wallet(owner) => Content::Wallet(owner),
+        RowContent::WalletState(balance, extra) => Content::state(balance, extra.as_deref()),
+        RowContent::Record(record) => Content::Record(record.into()),
+    };
+    let at = Location { height: row.height, position: row.position };
+    Version::new(row.version, row.hash, at, content)
+}
+
+/// Returns the row versions that a block writes, in order.
+fn rows_of(block: &Block) -> impl Iterator<Item = (Table, RowKey, Version)> {
+    block.entries.iter().flat_map(|entry| {
+        let at = Location { height: block.header.height, position: entry.record.position };
+        entry.rows.iter().filter_map(move |row| {
+            let (table, key) = row.record.table_and_key()?;
+            Some((table, key, Version::from_record(&row.record, row.hash, at)?))
+        })
+    })
+}

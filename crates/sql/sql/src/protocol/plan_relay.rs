@@ -1,0 +1,62 @@
+//! Serves the planning requests that a node relays from `POST /v1/sql/plan`. The format is
+//! described at [`PlanResponse`].
+
+use crate::error::{SqlError, code};
+use crate::session::planner::{Plan, Planner};
+use crate::session::summary::summarize;
+use kanjo_api::ErrorBody;
+use kanjo_api::sql::{PLAN_MESSAGE_BYTES_MAX, PlanResponse, SqlPlan, SqlPlanRequest};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+
+/// Maximum number of open connections. Further ones wait in the listen backlog.
+const CONNECTIONS_MAX: usize = 16;
+/// Time limit of a connection, which is also the node's limit for the request.
+const TIMEOUT: Duration = Duration::from_mins(1);
+/// Delay after a failed `accept`, for example because of too many open files.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+pub(crate) async fn accept(listener: TcpListener, planner: Planner) {
+    let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    while let Ok(permit) = Arc::clone(&connections).acquire_owned().await {
+        let socket = match listener.accept().await {
+            Ok((socket, _)) => socket,
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a planning request");
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                continue;
+            }
+        };
+        let planner = planner.clone();
+        tokio::spawn(tokio::time::timeout(TIMEOUT, async move {
+            if let Err(error) = respond(socket, &planner).await {
+                tracing::debug!(%error, "cannot respond to a planning request");
+            }
+            drop(permit);
+        }));
+    }
+}
+
+async fn respond(mut socket: TcpStream, planner: &Planner) -> io::Result<()> {
+    let mut request = Vec::new();
+    (&mut socket).take(PLAN_MESSAGE_BYTES_MAX).read_to_end(&mut request).await?;
+    let planned = plan(planner, serde_json::from_slice(&request)?).await;
+    let response: PlanResponse = planned.map_err(|error| ErrorBody {
+        code: error.code.into_owned(),
+        message: error.message,
+        field: None,
+    });
+    socket.write_all(&serde_json::to_vec(&response)?).await?;
+    socket.shutdown().await
+}
+
+async fn plan(planner: &Planner, request: SqlPlanRequest) -> Result<SqlPlan, SqlError> {
+    let Plan { body, records, results } = planner.plan(request.user, request.sql).await?;
+    let text = summarize(&body, &records)
+        .map_err(|error| SqlError::new(code::INTERNAL, error.to_string()))?;
+    Ok(SqlPlan { id: body.id(), body, records, text, results })
+}
