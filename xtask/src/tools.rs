@@ -9,8 +9,10 @@ use std::process::Command;
 const CARGO_DENY: &str = "cargo-deny@0.19.0";
 
 /// Binaries that tests start, and the Debian packages that provide them.
-const TEST_TOOLS: [(&str, &str); 8] = [
+const TEST_TOOLS: [(&str, &str); 10] = [
     ("swtpm", "swtpm"),
+    ("curl", "curl"),
+    ("jq", "jq"),
     ("psql", "postgresql-client"),
     ("javac", "default-jdk-headless"),
     ("mvn", "maven"),

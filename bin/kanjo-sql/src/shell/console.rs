@@ -25,7 +25,7 @@ const COMMANDS: &str = "Statements end with ; and may span several lines. \
     \\?           show this help\n  \
     \\q           quit (or press Ctrl-D)\n\n\
     Ctrl-C cancels the running statement and Tab completes names.\n\
-    See docs/sql.md for the tables and for unsupported features.";
+    See docs/reference/sql.md for the tables and for unsupported features.";
 
 /// Whether the shell should continue after an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

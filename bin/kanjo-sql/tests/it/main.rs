@@ -4,6 +4,7 @@
 
 mod clients;
 mod cluster_sql;
+mod docs;
 #[path = "../../../../crates/sql/sql/tests/it/common/histories.rs"]
 mod histories;
 mod process;

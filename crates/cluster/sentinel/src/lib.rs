@@ -26,7 +26,7 @@
 //! - A signature is released only after the record that covers it is durable.
 //! - The vote key is used only in [`signing`].
 //!
-//! The threat model is in `docs/integrity.md`.
+//! The threat model is in `docs/concepts/integrity.md`.
 #![forbid(unsafe_code)]
 
 pub mod appraisal;

@@ -3,7 +3,7 @@
 //! The kernel identifies the process (`SO_PEERCRED`) and opens its executable (`/proc/PID/exe`),
 //! even if the path now refers to another file. The measurement covers only that file and trusts
 //! the kernel. It does not detect memory modified by a debugger, injected libraries, or another
-//! process that inherited the socket (`docs/integrity.md`).
+//! process that inherited the socket (`docs/concepts/integrity.md`).
 //!
 //! # Invariants
 //! - A measurement is tied to one process (PID and start time) and one file (device, inode, size

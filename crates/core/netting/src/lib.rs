@@ -27,7 +27,7 @@
 //! - A round settles atomically, for all of its participants or for none.
 //! - An honest participant is never blamed for a protocol violation.
 //!
-//! `docs/netting.md` describes what each protocol reveals, and to whom.
+//! `docs/concepts/netting.md` describes what each protocol reveals, and to whom.
 #![forbid(unsafe_code)]
 
 pub mod bilateral;

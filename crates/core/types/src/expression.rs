@@ -3,7 +3,7 @@
 //! An expression is a list of steps in postfix order. Each step pops its operands and pushes its
 //! result, and one value remains at the end. For example, `price >= 0` is `column 2`, `constant 0`,
 //! `greater_equal`. This avoids recursive types and makes length and depth easy to bound.
-//! `docs/tables.md` specifies typing and evaluation; the evaluator is in `kanjo-ledger`.
+//! `spec/format-tables.md` specifies typing and evaluation; the evaluator is in `kanjo-ledger`.
 
 use crate::relation::ColumnType;
 use crate::row::Value;

@@ -8,7 +8,7 @@
 //! If several refusals apply, the first one in [`Refusal`] is returned. Within a transaction, the
 //! first failing operation determines the result. Within an operation, the order of checks is:
 //! existence of the referenced objects, authorization, policy, times and states, freezes, approval,
-//! claims, limits, funds, and the receiver's balance limit (`docs/money.md`).
+//! claims, limits, funds, and the receiver's balance limit (`docs/concepts/transactions.md`).
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,5 @@
-//! Relations: user-defined tables and views, and their schema changes. `docs/tables.md` specifies
-//! the rules.
+//! Relations: user-defined tables and views, and their schema changes. `docs/concepts/tables.md`
+//! specifies the rules.
 //!
 //! A definition refers to columns by their zero-based position, which never changes because columns
 //! can only be appended. Constraints and indexes have names that are unique within their relation.

@@ -358,8 +358,8 @@ pub enum Operation {
         /// The changes, in order.
         changes: Vec<RowChange>,
     },
-    /// Creates a netting among banks in one token (`docs/netting.md`). Signed by the token's
-    /// issuer.
+    /// Creates a netting among banks in one token (`docs/concepts/netting.md`). Signed by the
+    /// token's issuer.
     CreateNetting {
         /// The token.
         token: TokenId,

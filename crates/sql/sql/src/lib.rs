@@ -8,7 +8,7 @@
 //! A query reads a snapshot at the newest final block and never blocks writers. Writes are planned
 //! here into one ledger transaction, which is signed with the role's key and submitted like any
 //! client's. It is final when the statement (or COMMIT) returns. Replicas do not execute SQL. See
-//! `docs/sql.md`.
+//! `docs/reference/sql.md`.
 //!
 //! Invariants:
 //! - Transactions are serializable: everything that an SQL transaction reads from user tables

@@ -22,7 +22,7 @@ use std::sync::Arc;
 pub const SECTOR_BYTES: usize = 512;
 
 /// Large files are written and synced in chunks of this size, because the log's next fsync has to
-/// wait for the chunk in flight. See `docs/performance-history.md`.
+/// wait for the chunk in flight.
 pub(crate) const SYNC_CHUNK_BYTES: usize = 4 << 20;
 
 /// The page cache's page size. A partial write to an uncached page must first read that page.

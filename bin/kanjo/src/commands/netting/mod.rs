@@ -27,8 +27,8 @@ pub enum NettingCommand {
     /// round.
     #[command(after_help = "Example:\n  kanjo netting demo\n\n\
         Runs the example from patent JP 6971127, then nets the same payments in a hidden round\n\
-        with real signatures, commitments and proofs. See docs/netting.md for what each method\n\
-        reveals.")]
+        with real signatures, commitments and proofs. See docs/concepts/netting.md for what\n\
+        each method reveals.")]
     Demo,
     /// Register an arrangement of banks on the ledger, so that they can settle there.
     #[command(after_help = "Example:\n  kanjo netting create arrangement.json\n\n\

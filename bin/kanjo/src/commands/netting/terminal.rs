@@ -98,7 +98,7 @@ pub enum TerminalCommand {
     ///
     /// Each bank subtracts its position from the amount that the previous bank pays it, and pays
     /// the result to the next bank. Without a mask, the next bank learns this bank's position. With
-    /// a mask, its two neighbours can learn it by colluding. See docs/netting.md.
+    /// a mask, its two neighbours can learn it by colluding. See docs/concepts/netting.md.
     #[command(after_help = "Examples:\n  kanjo terminal ring --data ./asa\n  \
         kanjo terminal ring --data ./asa --plain Asa Botan Cha\n\n\
         The other terminals must run with --ring, or with --ring=any for an unmasked ring.\n\

@@ -284,8 +284,8 @@ fn crashes_alone_never_cause_a_double_sign() {
     }
 }
 
-/// Demonstrates the rollback window described in `docs/integrity.md`, and that these runs can find
-/// a double signature.
+/// Demonstrates the rollback window described in `docs/concepts/integrity.md`, and that these runs
+/// can find a double signature.
 #[test]
 fn with_infrequent_increments_an_old_copy_can_cause_a_double_sign() {
     assert!((0..400).any(|seed| run(seed, 1_000, true).contradiction.is_some()));
@@ -331,8 +331,8 @@ fn losing_unsynced_increments_is_not_mistaken_for_a_rollback() {
     assert!(signed > 10_000, "{signed}");
 }
 
-/// The remaining window from `docs/integrity.md`: a power failure, followed by restoring a copy
-/// taken since the last synced increment.
+/// The remaining window from `docs/concepts/integrity.md`: a power failure, followed by restoring a
+/// copy taken since the last synced increment.
 #[test]
 fn after_a_power_cut_a_copy_younger_than_the_last_sync_goes_unnoticed() {
     let scenario = Scenario {

@@ -338,7 +338,7 @@ impl Ledger {
         }
     }
 
-    /// Applies the operations other than the basic ones. See `docs/money.md`.
+    /// Applies the operations other than the basic ones. See `docs/concepts/money.md`.
     fn apply_extended(
         &mut self,
         ctx: &ExecutionContext<'_>,

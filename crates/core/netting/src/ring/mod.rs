@@ -213,7 +213,7 @@ mod tests {
         }
     }
 
-    /// Demonstrates a privacy limit of the patent's mask (docs/netting.md).
+    /// Demonstrates a privacy limit of the patent's mask (docs/concepts/netting.md).
     #[test]
     fn the_neighbours_of_a_terminal_learn_its_position() {
         let masked = run(1, &patent(), Some(0x5eed)).expect("balanced");

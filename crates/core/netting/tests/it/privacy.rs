@@ -1,4 +1,5 @@
-//! Privacy (docs/netting.md): the publicly visible data does not depend on a bank's amounts.
+//! Privacy (docs/concepts/netting.md): the publicly visible data does not depend on a bank's
+//! amounts.
 
 use crate::harness::Harness;
 use kanjo_netting::round::{Body, DeferralProof, Phase};

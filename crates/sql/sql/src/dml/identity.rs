@@ -1,7 +1,8 @@
 //! Value generation for identity columns.
 //!
-//! The ledger generates no values (docs/tables.md). The node that plans an insert assigns them
-//! sequentially. If two nodes choose the same value, the later transaction conflicts at commit.
+//! The ledger generates no values (spec/format-tables.md). The node that plans an insert assigns
+//! them sequentially. If two nodes choose the same value, the later transaction conflicts at
+//! commit.
 
 use super::{DmlContext, definition};
 use crate::ddl::Relation;

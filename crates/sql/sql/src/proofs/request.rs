@@ -207,7 +207,8 @@ fn ledger_range(table: &RowTable, values: &[ScalarValue]) -> Result<ProofRequest
 fn parse_ranges(scope: &Scope, text: &str) -> Result<ProofRequest, SqlError> {
     let invalid_argument = || {
         let message = "kanjo.prove_ranges takes TABLE.FROM.TO, keys of 64 hexadecimal digits";
-        SqlError::new(code::BAD_VALUE, message).hint("see docs/api.md, /v1/proofs/ranges")
+        SqlError::new(code::BAD_VALUE, message)
+            .hint("see docs/reference/http-api.md, /v1/proofs/ranges")
     };
     let mut ranges = Vec::new();
     for part in text.split(',') {

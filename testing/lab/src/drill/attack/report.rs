@@ -18,7 +18,7 @@ const NOT_TESTED: &str = "\
 - **Network-level floods** below HTTP: an attacker who saturates a node's uplink makes it\n  \
 unreachable. Defending against that is the job of the network and of a proxy.\n\
 - **A colluding majority of members**, or two stolen vote keys out of three: they could certify\n  \
-a second history for someone who has not seen the first. See [integrity.md](../integrity.md).\n\
+a second history for someone who has not seen the first. See docs/concepts/integrity.md.\n\
 - **The host itself**: its operating system, administrators, memory, side channels and physical\n  \
 attacks on chips.\n\
 - **Data at rest**: `kanjo drill tamper` covers modified files of a stopped node.\n\

@@ -36,7 +36,7 @@ const LIMITATIONS: &str = "\
 - **Not tested here**: the additional files of cluster members (certificates, the sentinel's signing
   history) and archived log segments. They have the same kind of checksums, and their own tests.
 - **A disk that loses the very last write** after acknowledging it is indistinguishable from a torn
-  write, which is truncated. [format-storage.md](../format-storage.md) lists what else the log
+  write, which is truncated. spec/format-storage.md lists what else the log
   cannot detect.
 - **The binaries**: an attacker who can replace the verifier can make it report anything.
 ";

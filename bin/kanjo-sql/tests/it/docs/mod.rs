@@ -1,0 +1,150 @@
+//! Runs the commands that `README.md` and the pages under `docs/` show, each page in an empty
+//! directory, and checks their exit status and output. `CONTRIBUTING.md` describes the convention.
+//!
+//! `KANJO_PAGE=guides/sql` selects the pages whose path contains that text, and `--nocapture`
+//! prints a transcript to copy output from.
+
+mod output;
+mod page;
+mod shell;
+
+use output::Ids;
+use page::{Mode, Step};
+use shell::{Process, Shell, eventually};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::{env, fs, thread};
+
+/// Pages that run at the same time. Most of them spend their time waiting for a child process.
+const PAGES_AT_ONCE: usize = 3;
+
+/// One page in progress. Servers are declared first so that they end before their directory.
+struct Reader<'a> {
+    name: &'a str,
+    servers: Vec<Process>,
+    shell: Shell,
+    ids: Ids,
+    transcript: String,
+    failures: Vec<String>,
+}
+
+impl Reader<'_> {
+    /// Performs one step. Returns false if its exit status makes the rest of the page pointless.
+    fn follow(&mut self, step: &Step) -> bool {
+        let script = self.ids.substitute(&step.script);
+        let shown: Vec<_> = step.shown.iter().map(|(_, it)| self.shell.map_ports(it)).collect();
+        let (as_expected, output) = match step.mode {
+            Mode::Succeed => self.run(&script, true),
+            Mode::Fail => self.run(&script, false),
+            Mode::Retry => {
+                let mut last = (false, String::new());
+                eventually(300, || {
+                    last = self.run(&script, true);
+                    last.0 && self.ids.missing_lines(&shown, &last.1).is_empty()
+                });
+                last
+            }
+            Mode::Serve => self.serve(&script, &shown),
+            Mode::Stop => {
+                let mut server = self.servers.pop().expect("a server to stop");
+                (server.stop().is_some_and(|status| status.success()), server.output())
+            }
+        };
+        let name = self.name;
+        self.transcript += &format!("── {name}:{}\n$ {}\n{output}", step.line, step.script);
+        if !as_expected {
+            let (line, mode) = (step.line, step.mode);
+            self.failures.push(format!("{name}:{line}: did not {mode:?}:\n$ {script}\n{output}"));
+            return false;
+        }
+        for index in self.ids.missing_lines(&shown, &output) {
+            let (line, text) = &step.shown[index];
+            self.failures.push(format!("{name}:{line}: `{text}` is not in the output:\n{output}"));
+        }
+        true
+    }
+
+    fn run(&mut self, script: &str, success: bool) -> (bool, String) {
+        let mut process = self.shell.run(script);
+        (process.wait().is_some_and(|status| status.success() == success), process.output())
+    }
+
+    fn serve(&mut self, command: &str, shown: &[String]) -> (bool, String) {
+        let mut server = self.shell.serve(command);
+        eventually(50, || {
+            let has_printed = self.ids.missing_lines(shown, &server.output()).is_empty();
+            let ready = has_printed && server.has_started();
+            ready || server.status().is_some()
+        });
+        let result = (server.status().is_none(), server.output());
+        self.servers.push(server);
+        result
+    }
+}
+
+/// Runs a page and returns its failures.
+fn run_page(name: &str, markdown: &str) -> Vec<String> {
+    let steps = page::parse(name, markdown);
+    let runnable = name == "docs/start.md" || name.starts_with("docs/guides/");
+    assert!(!runnable || !steps.is_empty(), "{name} must have commands that run");
+    let mut reader = Reader {
+        name,
+        servers: Vec::new(),
+        shell: Shell::new(),
+        ids: Ids::default(),
+        transcript: String::new(),
+        failures: Vec::new(),
+    };
+    for step in &steps {
+        if !reader.follow(step) {
+            break;
+        }
+    }
+    while let Some(mut server) = reader.servers.pop() {
+        server.stop();
+    }
+    print!("{}", reader.transcript);
+    reader.failures
+}
+
+fn markdown_files(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let files =
+        paths.flat_map(|path| if path.is_dir() { markdown_files(&path) } else { vec![path] });
+    files.filter(|path| path.extension().is_some_and(|it| it == "md")).collect()
+}
+
+#[test]
+fn pages_run_as_shown() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
+    let filter = env::var("KANJO_PAGE").unwrap_or_default();
+    let paths = markdown_files(&root.join("docs")).into_iter().chain([root.join("README.md")]);
+    let names = paths.map(|path| path.strip_prefix(&root).unwrap().display().to_string());
+    let mut names: Vec<_> = names.filter(|name| name.contains(&filter)).collect();
+    assert!(!names.is_empty(), "no page matches KANJO_PAGE={filter}");
+    names.sort();
+    let (queue, failures) = (Mutex::new(names), Mutex::new(Vec::new()));
+    let next_page = || queue.lock().unwrap().pop();
+    thread::scope(|scope| {
+        for _ in 0..PAGES_AT_ONCE {
+            scope.spawn(|| {
+                while let Some(name) = next_page() {
+                    let found = run_page(&name, &fs::read_to_string(root.join(&name)).unwrap());
+                    failures.lock().unwrap().extend(found);
+                }
+            });
+        }
+    });
+    let failures = failures.into_inner().unwrap();
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+}
+
+#[test]
+fn a_wrong_status_or_output_fails_a_page() {
+    let failures = |commands: &str| run_page("page", &format!("```console\n{commands}\n```")).len();
+    assert_eq!(failures("$ export A=1\n$ echo $A\n1"), 0);
+    assert_eq!(failures("$ echo 1\n2"), 1);
+    assert_eq!(failures("$ false"), 1);
+    assert_eq!(failures("$ echo error: no\nerror: no"), 1);
+    assert_eq!(failures("$ echo error: no; false\nerror: no"), 0);
+}
