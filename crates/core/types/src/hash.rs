@@ -9,7 +9,6 @@ use crate::fast_path::FastPath;
 use crate::invariant::guaranteed;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use sha2::{Digest, Sha256};
 use smallvec::SmallVec;
 use std::fmt;
 use std::str::FromStr;
@@ -129,12 +128,7 @@ pub const EMPTY_ROOT: Hash = Hash([
 /// Returns `SHA-256(tag ‖ parts…)`.
 #[must_use]
 pub fn digest(tag: Tag, parts: &[&[u8]]) -> Hash {
-    let mut hasher = Sha256::new();
-    hasher.update(tag.0);
-    for part in parts {
-        hasher.update(part);
-    }
-    Hash(hasher.finalize().into())
+    Hash(kanjo_sha256::digest(tag.0, parts))
 }
 
 /// Size of the stack buffer; enough for the record of a payment or of a wallet state.
@@ -200,6 +194,7 @@ pub fn digests_of<T: BorshSerialize>(tag: Tag, values: impl Iterator<Item = T>) 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sha2::{Digest, Sha256};
 
     #[test]
     fn short_and_long_values_are_hashed_alike() {

@@ -33,20 +33,27 @@ const MULTI_BUFFER_BYTES_MAX: usize = 1_024;
 pub fn digests(prefix: &[u8], inputs: &[&[u8]]) -> Vec<Digest> {
     let is_short = |input: &&[u8]| input.len() <= MULTI_BUFFER_BYTES_MAX;
     if inputs.iter().all(is_short) {
-        let singly = || inputs.iter().map(|input| digest(prefix, input)).collect();
+        let singly = || inputs.iter().map(|input| digest(prefix, &[input])).collect();
         return multi_buffer(prefix, inputs).unwrap_or_else(singly);
     }
     let short: Vec<&[u8]> = inputs.iter().copied().filter(is_short).collect();
     let mut multi_buffer = multi_buffer(prefix, &short).into_iter().flatten();
     let digest_of = |input: &&[u8]| {
         let short = if is_short(input) { multi_buffer.next() } else { None };
-        short.unwrap_or_else(|| digest(prefix, input))
+        short.unwrap_or_else(|| digest(prefix, &[input]))
     };
     inputs.iter().map(digest_of).collect()
 }
 
-fn digest(prefix: &[u8], input: &[u8]) -> Digest {
-    Sha256::new().chain_update(prefix).chain_update(input).finalize().into()
+/// Returns `SHA-256(prefix ‖ parts…)`.
+///
+/// Other crates call this instead of `sha2`, whose generic code is compiled with the caller's
+/// optimisation level: in the dev profile, only this crate is optimised.
+#[must_use]
+pub fn digest(prefix: &[u8], parts: &[&[u8]]) -> Digest {
+    let mut hasher = Sha256::new_with_prefix(prefix);
+    parts.iter().for_each(|part| hasher.update(part));
+    hasher.finalize().into()
 }
 
 /// Hashes with the best multi-buffer backend. Returns `None` if none is faster than hashing one by
@@ -83,7 +90,7 @@ mod tests {
             };
             let inputs: Vec<Vec<u8>> = lengths.iter().map(fill).collect();
             let inputs: Vec<&[u8]> = inputs.iter().map(Vec::as_slice).collect();
-            let singly: Vec<Digest> = inputs.iter().map(|input| digest(&prefix, input)).collect();
+            let singly: Vec<Digest> = inputs.iter().map(|input| digest(&prefix, &[input])).collect();
             prop_assert_eq!(digests(&prefix, &inputs), singly);
         }
     }

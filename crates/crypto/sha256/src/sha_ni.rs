@@ -41,7 +41,7 @@ pub fn digests(prefix: &[u8], inputs: &[&[u8]]) -> Option<Vec<Digest>> {
         out.extend(digests);
         std::mem::swap(&mut this, &mut next);
     }
-    out.extend(last.iter().map(|input| crate::digest(prefix, input)));
+    out.extend(last.iter().map(|input| crate::digest(prefix, &[input])));
     Some(out)
 }
 

@@ -191,7 +191,7 @@ fn with_votes(block: &Block, votes: usize) -> SignedHeader {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 48,
+        cases: common::cases(48),
         rng_seed: RngSeed::Fixed(0x6d65_6d62),
         failure_persistence: None,
         ..ProptestConfig::default()

@@ -371,7 +371,7 @@ fn feed(
 
 fn config(cases: u32) -> ProptestConfig {
     ProptestConfig {
-        cases,
+        cases: common::cases(cases),
         failure_persistence: None,
         rng_seed: RngSeed::Fixed(20_261_007),
         max_shrink_iters: 4_000,

@@ -214,7 +214,7 @@ impl Fixture {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 48,
+        cases: common::cases(48),
         rng_seed: RngSeed::Fixed(11),
         failure_persistence: None,
         ..ProptestConfig::default()

@@ -454,3 +454,9 @@ pub fn evidence_of(chain: &Chain, id: TransactionId) -> Option<ReversalEvidence>
         rows.iter().find(same).map(|row| row.record.clone())
     })
 }
+
+/// Returns how many of a property's `full` cases to run: all of them in the release build
+/// (`cargo xtask e2e properties`), and an eighth in the unoptimised one.
+pub const fn cases(full: u32) -> u32 {
+    if cfg!(debug_assertions) { full / 8 } else { full }
+}
