@@ -153,8 +153,7 @@ const BATCH_VALUES_MAX: usize = 256;
 #[must_use]
 pub fn sha256_all(prefix: &[u8], inputs: &[&[u8]]) -> Vec<Hash> {
     if !FastPath::MultiBufferHashing.enter() {
-        let hash = |input| Sha256::new().chain_update(prefix).chain_update(input).finalize();
-        return inputs.iter().map(|input| Hash(hash(input).into())).collect();
+        return inputs.iter().map(|input| Hash(kanjo_sha256::digest(prefix, &[input]))).collect();
     }
     kanjo_sha256::digests(prefix, inputs).into_iter().map(Hash).collect()
 }

@@ -45,7 +45,7 @@ pub fn digests(prefix: &[u8], inputs: &[&[u8]]) -> Vec<Digest> {
     inputs.iter().map(digest_of).collect()
 }
 
-/// Returns `SHA-256(prefix ‖ parts…)`.
+/// Returns `SHA-256(prefix ‖ parts…)`, computed by `sha2`.
 ///
 /// Other crates call this instead of `sha2`, whose generic code is compiled with the caller's
 /// optimisation level: in the dev profile, only this crate is optimised.

@@ -37,7 +37,12 @@ pub fn links() -> impl Strategy<Value = Links> {
 }
 
 pub fn record() -> impl Strategy<Value = Record> {
-    prop_oneof![payments(), agreements(), administration(), netting::record()]
+    prop_oneof![
+        payments().boxed(),
+        agreements().boxed(),
+        administration().boxed(),
+        netting::record().boxed()
+    ]
 }
 
 fn payments() -> impl Strategy<Value = Record> {

@@ -160,9 +160,10 @@ pub fn signed() -> impl Strategy<Value = SignedTransaction> {
 }
 
 pub fn record() -> impl Strategy<Value = Record> {
+    // Boxed: in an unoptimised build, the nested value trees overflow the stack.
     prop_oneof![
-        1 => plain_record(),
-        1 => auxiliary::record(),
+        1 => plain_record().boxed(),
+        1 => auxiliary::record().boxed(),
         1 => cluster::membership().prop_map(|row| Record::Membership(Box::new(row))),
     ]
 }
