@@ -1,8 +1,8 @@
 //! The slow test suites, run on the release build.
 //!
 //! A slow test is marked `#[ignore = "slow: cargo xtask e2e SUITE"]` and lives in a module whose
-//! name starts with the prefix of its suite; a test below checks that. The simulator suite instead
-//! scales an ordinary test up.
+//! name starts with the prefix of its suite; a test below checks that. The simulator and property
+//! suites instead run ordinary tests with more cases.
 
 use crate::process::{cargo, run};
 use anyhow::Result;
@@ -21,6 +21,8 @@ pub enum Suite {
     Drills,
     /// 300 seeds of the deterministic simulator.
     Sim,
+    /// The ledger's property tests and the fuzz targets, with all their cases.
+    Properties,
 }
 
 /// The packages whose binaries and tests the process suites use. Selecting all of them for every
@@ -28,14 +30,14 @@ pub enum Suite {
 const PROCESS_PACKAGES: [&str; 4] = ["kanjo", "kanjo-sentinel", "kanjo-lab", "kanjo-chaos"];
 
 impl Suite {
-    /// Returns the prefix of the names of the suite's tests.
-    fn prefix(self) -> &'static str {
+    /// Returns the name prefix of the suite's ignored tests, if it has any.
+    fn prefix(self) -> Option<&'static str> {
         match self {
-            Self::Crash => "crash::",
-            Self::Cluster => "cluster_",
-            Self::Chaos => "chaos::",
-            Self::Drills => "drill_",
-            Self::Sim => "seeds::",
+            Self::Crash => Some("crash::"),
+            Self::Cluster => Some("cluster_"),
+            Self::Chaos => Some("chaos::"),
+            Self::Drills => Some("drill_"),
+            Self::Sim | Self::Properties => None,
         }
     }
 }
@@ -44,15 +46,19 @@ impl Suite {
 pub fn run_suites(only: Option<Suite>) -> Result<()> {
     for suite in only.as_ref().map_or(Suite::value_variants(), std::slice::from_ref) {
         let mut test = cargo(&["test", "--release", "--no-fail-fast", "--test", "*"]);
-        if matches!(suite, Suite::Sim) {
-            test.args(["--package", "kanjo-sim", suite.prefix()]).env("KANJO_SIM_SEEDS", "300");
-        } else {
-            test.args(PROCESS_PACKAGES.iter().flat_map(|package| ["--package", package]));
-            // Each test loads the whole machine. Cargo builds the selected packages' binaries
-            // first.
-            test.args([suite.prefix(), "--", "--ignored", "--test-threads", "1"]);
-            test.env("KANJO_PREBUILT", "1");
-        }
+        match suite {
+            Suite::Sim => test.args(["--package", "kanjo-sim"]).env("KANJO_SIM_SEEDS", "300"),
+            Suite::Properties => {
+                test.args(["--package", "kanjo-ledger", "--package", "kanjo-fuzz"])
+            }
+            Suite::Crash | Suite::Cluster | Suite::Chaos | Suite::Drills => test
+                .args(PROCESS_PACKAGES.iter().flat_map(|package| ["--package", package]))
+                .args(suite.prefix())
+                // Each test loads the whole machine.
+                .args(["--", "--ignored", "--test-threads", "1"])
+                // Cargo builds the selected packages' binaries first.
+                .env("KANJO_PREBUILT", "1"),
+        };
         run(&mut test)?;
     }
     Ok(())
@@ -78,7 +84,8 @@ mod tests {
                     marked.split('"').next().unwrap().trim_start_matches(": cargo xtask e2e ");
                 let suite = Suite::from_str(name, false).expect("the name of a suite");
                 let module = format!("{}::", file.file_stem().unwrap().display());
-                assert!(module.starts_with(suite.prefix()), "{file:?} is not in suite {name}");
+                let prefix = suite.prefix().expect("a suite of ignored tests");
+                assert!(module.starts_with(prefix), "{file:?} is not in suite {name}");
                 // The file is PACKAGE/tests/it/MODULE.rs.
                 let manifest = file.ancestors().nth(3).unwrap().join("Cargo.toml");
                 let manifest = std::fs::read_to_string(manifest).unwrap();

@@ -211,11 +211,11 @@ pub fn evidence() -> impl Strategy<Value = ReversalEvidence> {
 /// Generates the non-basic operations, without reversal proofs, which are large.
 pub fn operation() -> impl Strategy<Value = Operation> {
     prop_oneof![
-        parties_and_payments(),
-        bundles_and_schedules(),
-        admin_operations(),
-        system_operation(),
-        netting::operation()
+        parties_and_payments().boxed(),
+        bundles_and_schedules().boxed(),
+        admin_operations().boxed(),
+        system_operation().boxed(),
+        netting::operation().boxed()
     ]
 }
 
