@@ -8,9 +8,11 @@
 //! Invariants:
 //! - Files are append-only. Each line contains the hash of the previous line, so the reader detects
 //!   a line that was removed or modified.
-//! - Logging an event never blocks on the disk. Events that cannot be written are held in a bounded
-//!   queue and retried. Meanwhile [`AuditLog::write_error`] reports the failure, and roles with a
-//!   signing key cannot log in.
+//! - [`AuditLog::append`] never blocks on the disk. Events that cannot be written are held in a
+//!   bounded queue and retried. Meanwhile [`AuditLog::write_error`] reports the failure, and roles
+//!   with a signing key cannot log in.
+//! - An event confirmed by [`AuditLog::append_and_wait`] survives a crash of the process. A power
+//!   failure can still lose the last second.
 
 use crate::audit::reader::{self, AuditEntry, AuditError};
 use crate::custody::{Kind, TokenAmount};
@@ -35,6 +37,8 @@ const QUEUE_MAX: usize = 65_536;
 const BATCH_MAX: usize = 1_024;
 /// The interval between fsyncs while there are unsynced lines.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+/// How long [`AuditLog::append_and_wait`] waits for the write.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum length of client-supplied text, in characters.
 const TEXT_MAX: usize = 64;
 
@@ -139,6 +143,20 @@ pub(crate) fn now_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// An event was not written in time. It may still be written later.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the audit log cannot be written")]
+pub struct WriteTimeout;
+
+/// An event on its way to the writer thread.
+#[derive(Debug)]
+struct QueuedEvent {
+    time_ms: u64,
+    event: AuditEvent,
+    /// Notified once the event is in the file.
+    written: Option<SyncSender<()>>,
+}
+
 #[derive(Debug, Default)]
 struct State {
     lost: AtomicU64,
@@ -155,7 +173,7 @@ impl State {
 /// it can.
 #[derive(Debug)]
 pub struct AuditLog {
-    queue: Option<SyncSender<(u64, AuditEvent)>>,
+    queue: Option<SyncSender<QueuedEvent>>,
     state: Arc<State>,
     directory: PathBuf,
     thread: Option<JoinHandle<()>>,
@@ -199,9 +217,23 @@ impl AuditLog {
 
     /// Queues an event without blocking. If the queue is full, the event is counted as lost.
     pub fn append(&self, event: AuditEvent) {
+        self.enqueue(event, None);
+    }
+
+    /// Queues an event and blocks until it is in the file.
+    ///
+    /// # Errors
+    /// Returns [`WriteTimeout`] if the queue is full or the write takes more than two seconds.
+    pub fn append_and_wait(&self, event: AuditEvent) -> Result<(), WriteTimeout> {
+        let (written, confirmation) = sync_channel(1);
+        self.enqueue(event, Some(written));
+        confirmation.recv_timeout(WRITE_TIMEOUT).map_err(|_| WriteTimeout)
+    }
+
+    fn enqueue(&self, event: AuditEvent, written: Option<SyncSender<()>>) {
         let Some(queue) = &self.queue else { return };
         if let Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) =
-            queue.try_send((now_ms(), event))
+            queue.try_send(QueuedEvent { time_ms: now_ms(), event, written })
         {
             if self.state.lost.fetch_add(1, Ordering::Relaxed) == 0 {
                 tracing::error!("the audit log cannot keep up: events are being dropped");
@@ -267,8 +299,8 @@ impl Writer {
     }
 
     /// Writes events until all senders are dropped.
-    fn run(mut self, events: &Receiver<(u64, AuditEvent)>, state: &State) {
-        let mut pending: Vec<(u64, AuditEvent)> = Vec::new();
+    fn run(mut self, events: &Receiver<QueuedEvent>, state: &State) {
+        let mut pending: Vec<QueuedEvent> = Vec::new();
         let mut synced = Instant::now();
         let mut is_dirty = false;
         loop {
@@ -308,19 +340,23 @@ impl Writer {
     }
 
     /// Writes the pending events. On failure they remain pending.
-    fn write_all(&mut self, pending: &mut Vec<(u64, AuditEvent)>, state: &State) -> io::Result<()> {
+    fn write_all(&mut self, pending: &mut Vec<QueuedEvent>, state: &State) -> io::Result<()> {
         if pending.is_empty() {
             return Ok(());
         }
         let lost = state.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
-            pending.push((now_ms(), AuditEvent::Lost(lost)));
+            pending.push(QueuedEvent {
+                time_ms: now_ms(),
+                event: AuditEvent::Lost(lost),
+                written: None,
+            });
         }
         if self.length >= self.file_bytes_max {
             self.rotate()?;
         }
         let (mut bytes, mut next, mut previous) = (Vec::new(), self.next, self.previous);
-        for (time_ms, event) in pending.iter() {
+        for QueuedEvent { time_ms, event, .. } in pending.iter() {
             let line =
                 AuditEntry { number: next, time_ms: *time_ms, previous, ..event.clone().line() };
             let line = serde_json::to_vec(&line)?;
@@ -337,7 +373,10 @@ impl Writer {
         }
         self.length += u64::try_from(bytes.len()).unwrap_or(0);
         (self.next, self.previous) = (next, previous);
-        pending.clear();
+        for written in pending.drain(..).filter_map(|queued| queued.written) {
+            // The caller may have timed out.
+            let _ = written.send(());
+        }
         Ok(())
     }
 
@@ -388,6 +427,20 @@ mod tests {
         assert!(reader::end(dir.path()).unwrap().file > 1, "several files");
         let today = AuditReader::since(dir.path(), now_ms() / crate::custody::DAY_MS).unwrap();
         assert_eq!(today.count(), 18);
+    }
+
+    #[test]
+    fn an_event_is_confirmed_only_once_it_is_in_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = AuditLog::open_with(dir.path(), 1).unwrap();
+        for count in 2..20 {
+            assert_eq!(log.append_and_wait(AuditEvent::Start), Ok(()));
+            assert_eq!(lines(dir.path()).len(), count);
+        }
+        // A directory at the path of the next file makes rotation fail.
+        let next = reader::end(dir.path()).unwrap().file + 1;
+        std::fs::create_dir(reader::path(dir.path(), next)).unwrap();
+        assert_eq!(log.append_and_wait(AuditEvent::Start), Err(WriteTimeout));
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Signing with custodial keys. This is the only place where they are used: the signing policy is
-//! checked first, and every signature is written to the audit log.
+//! checked first, and every signature is in the audit log before its transaction is submitted.
 
 use crate::error::{SqlError, code};
 use crate::query::engine::Engine;
@@ -78,17 +78,22 @@ pub(crate) fn sign(
         }
     })?;
     let (id, name) = (transaction.body.id(), name.to_owned());
-    authenticator.audit(AuditEvent::Signed {
+    let event = AuditEvent::Signed {
         role: name.clone(),
         user: role.user,
         transaction: id,
         kinds,
         paid: paid.clone(),
-    });
-    Ok(CustodialTransaction {
-        transaction,
-        spending: SpendingRecord { id, role: name, paid, time_ms },
-    })
+    };
+    let spending = SpendingRecord { id, role: name, paid, time_ms };
+    // Daily totals are rebuilt from the log on restart, and any client can force a restart by
+    // exceeding the memory limit. A payment that was submitted first could escape its limit.
+    if let Some(Err(error)) = authenticator.audit_log().map(|log| log.append_and_wait(event)) {
+        spending.refund(engine);
+        return Err(SqlError::new(code::IO, format!("{error}, so nothing was submitted"))
+            .hint("the operator must check the disk of the SQL server's access directory"));
+    }
+    Ok(CustodialTransaction { transaction, spending })
 }
 
 impl SpendingRecord {
