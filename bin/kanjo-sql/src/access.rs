@@ -44,7 +44,7 @@ pub enum AccessCommand {
     /// Generate a self-signed certificate for development: OUT/sql.crt and OUT/sql.key.
     #[command(after_help = "Example:\n  kanjo access certificate localhost 127.0.0.1 --out ./tls")]
     Certificate {
-        /// Host names and addresses at which clients reach the node.
+        /// Host names and addresses at which clients reach the SQL server.
         #[arg(required = true, value_name = "HOST")]
         hosts: Vec<String>,
         /// Output directory for both files.
@@ -77,8 +77,8 @@ pub struct AddArgs {
     /// Data directory of the node.
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// Custodial key that the node holds for the role, by name or path. Append @USER if the user's
-    /// keys have changed since registration. Without a key the role is read-only.
+    /// Custodial key that the server holds for the role, by name or path. Append @USER if the
+    /// user's keys have changed since registration. Without a key the role is read-only.
     #[arg(long, value_name = "KEY[@USER]")]
     key: Option<String>,
     /// Kinds of statement that the key may sign: pay, write, define, grant. Default: all.
@@ -166,7 +166,7 @@ fn add(ctx: &Context, args: &AddArgs) -> CliResult {
     let (key, user) = match &args.key {
         Some(text) => {
             let KeyArg { key, user } = text.parse().map_err(CliError::usage)?;
-            // Check that the key exists, and store an absolute path because the node may use a
+            // Check that the key exists, and store an absolute path because the server may use a
             // different home directory.
             let name = ctx.key(&key)?.name().to_owned();
             let is_path = key.contains('/') || Path::new(&key).is_file();

@@ -2,14 +2,14 @@
 //!
 //! Each target takes arbitrary bytes and asserts two properties: the parser never panics, and an
 //! accepted value re-encodes to the same bytes (canonical encoding). Targets do not depend on a
-//! fuzzer: `tests/it/bounded.rs` runs all of [`TARGETS`] on mutated valid encodings, and `fuzz/`
-//! wraps each one for libFuzzer.
+//! fuzzer: `tests/it/bounded.rs` runs all of [`TARGETS`] on mutated valid encodings, and
+//! `libfuzzer/` wraps each one for libFuzzer.
 //!
 //! # Adding a target
 //! 1. Write a `pub fn name(data: &[u8])` in a module of this crate.
 //! 2. Add `("name", name)` to [`TARGETS`], in alphabetical order.
 //! 3. Copy a file in `libfuzzer/fuzz_targets/` under the new name, and add its `[[bin]]` to
-//!    `fuzz/Cargo.toml`.
+//!    `libfuzzer/Cargo.toml`.
 //! 4. Add valid inputs for it to `tests/it/corpus/mod.rs`.
 //!
 //! A test fails if these are out of sync.

@@ -69,14 +69,14 @@ pub struct SqlArgs {
     #[arg(long)]
     csv: bool,
     /// Verify results against the genesis file, and report for each one whether it is proven or
-    /// only computed by the node.
+    /// only computed by the server.
     #[arg(long, requires = "genesis")]
     verify: bool,
     /// The ledger's genesis file, from a source you trust.
     #[arg(long, value_name = "FILE", requires = "verify")]
     genesis: Option<PathBuf>,
-    /// Sign locally with this key instead of a custodial key: the node (--node) plans the
-    /// statements, and the resulting transaction is shown before you sign it.
+    /// Sign locally with this key instead of a custodial key: the SQL server behind --node
+    /// plans the statements, and the resulting transaction is shown before you sign it.
     #[arg(long, value_name = "KEY[@USER]", requires = "statements")]
     #[arg(conflicts_with_all = ["csv", "url"])]
     sign_with: Option<String>,

@@ -1,5 +1,5 @@
-//! `kanjo sql --sign-with`: the node plans the statements and the client signs, so the key never
-//! leaves this machine.
+//! `kanjo sql --sign-with`: the SQL server plans the statements and the client signs, so the key
+//! never leaves this machine.
 
 use kanjo::context::Context;
 use kanjo::error::{CliError, CliResult};
@@ -12,8 +12,8 @@ use kanjo_types::{Access, ChainId, UserId};
 use serde_json::json;
 use std::io::{BufRead as _, IsTerminal as _};
 
-/// Has the node plan `statements`, displays the resulting transaction, signs it locally and submits
-/// it. Asks for confirmation unless `confirmed` is set.
+/// Has the SQL server plan `statements`, displays the resulting transaction, signs it locally and
+/// submits it. Asks for confirmation unless `confirmed` is set.
 pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) -> CliResult {
     let KeyArg { key, user } = key.parse().map_err(CliError::usage)?;
     let file = ctx.key(&key)?;
@@ -45,7 +45,7 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) ->
 }
 
 /// Validates a plan and describes its transaction. The description is derived locally from the
-/// body; the node's own text is not trusted.
+/// body; the server's own text is not trusted.
 fn check_plan(plan: &SqlPlan, chain: ChainId, user: UserId) -> CliResult<Vec<String>> {
     let body = &plan.body;
     let invalid =

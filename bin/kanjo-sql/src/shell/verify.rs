@@ -3,10 +3,11 @@
 //! ```text
 //!  statement ──▶ key ranges that it reads ──▶ range proofs at height H ──▶ verified
 //!                                                                             │
-//!  the node's result at H ─────────── must equal ─────────── the result from the proven rows
+//!  the server's result at H ───────── must equal ─────────── the result from the proven rows
 //! ```
-//! The node is not trusted: table definitions are proven as well. If a statement cannot be
-//! evaluated from proven rows, the node's result is printed with the reason why it is unproven.
+//! Neither the SQL server nor its node is trusted: table definitions are proven as well. If a
+//! statement cannot be evaluated from proven rows, the server's result is printed with the reason
+//! why it is unproven.
 
 use super::connection::{Connection, StatementError};
 use super::output::{Column, OutputFormat, printer};
@@ -30,7 +31,7 @@ const PROOF_ROUNDS_MAX: usize = 5;
 enum Verdict {
     /// The result follows from rows proven at this block.
     Proven(Box<VerifiedHeader>),
-    /// The result was only computed by the node. Holds the reason why it is not proven.
+    /// The result was only computed by the server. Holds the reason why it is not proven.
     Computed(String),
 }
 
@@ -211,7 +212,7 @@ struct Unprovable(String);
 /// The outcome of an attempt to prove something. The outer error fails the statement.
 type ProofAttempt<T> = Result<Result<T, Unprovable>, StatementError>;
 
-/// Returns the node's own result for `statement` at `height`.
+/// Returns the server's own result for `statement` at `height`.
 fn as_of(connection: &Connection, height: u64, statement: &str) -> Result<Rows, StatementError> {
     connection.query_rows(&format!("SET kanjo.as_of = '{height}'"))?;
     let answer = connection.query_rows(statement);
@@ -219,12 +220,12 @@ fn as_of(connection: &Connection, height: u64, statement: &str) -> Result<Rows, 
     answer
 }
 
-/// The way in which the node's result differs from the proven one.
+/// The way in which the server's result differs from the proven one.
 #[derive(Debug, PartialEq, Eq)]
 enum Difference {
-    /// The node returned a different but valid selection of rows under `LIMIT`.
+    /// The server returned a different but valid selection of rows under `LIMIT`.
     AmbiguousLimit,
-    /// The node's result is incorrect.
+    /// The server's result is incorrect.
     Wrong(String),
 }
 
@@ -249,7 +250,7 @@ fn masked(row: &TextRow, unproven: &[usize]) -> TextRow {
     row
 }
 
-/// Checks that the node's rows match the proven result, and returns them in the proven order.
+/// Checks that the server's rows match the proven result, and returns them in the proven order.
 fn compare_rows(answer: &RecheckResult, rows: Rows) -> Result<Rows, Difference> {
     let RecheckResult { rows: expected, all, unproven, .. } = answer;
     let (count, expected_count) = (rows.len(), expected.len());

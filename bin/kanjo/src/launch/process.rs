@@ -203,7 +203,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Whoever cares how the process ends has stopped it before.
+        // A caller that needs the exit status has already stopped the process.
         let _ = self.stop(DROP_TIMEOUT);
     }
 }

@@ -6,8 +6,8 @@ use crate::transport::{Accept, RequestBody, TransportError};
 use kanjo_api::sql::{SqlPlan, SqlPlanRequest};
 
 impl Client {
-    /// Has the node plan SQL statements into one unsigned transaction. Inspect the body before
-    /// signing it: the node's description of it is not trustworthy.
+    /// Has the node's SQL server plan statements into one unsigned transaction. Inspect the body
+    /// before signing it: the server's description of it is not trustworthy.
     ///
     /// # Errors
     /// Any [`ClientError`].

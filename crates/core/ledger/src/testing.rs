@@ -228,7 +228,7 @@ impl TestLedger {
         Grant { role, holders, threshold }
     }
 
-    /// Orders an action without a reversal proof. A proposal expires after ten milliseconds.
+    /// Proposes an action without a reversal proof. A proposal expires after ten milliseconds.
     pub(crate) fn order(&mut self, signers: &[&str], action: AdminAction) -> Entry {
         let order = order(action, self.time_ms + 10);
         self.run(signers, vec![Operation::Action { request: order, evidence: Vec::new() }])

@@ -3,8 +3,8 @@
 //!
 //! - [`obligation`]: payment obligations and net positions (receivables minus payables).
 //! - [`ring`]: netting by passing a running total around a ring, plain or masked, as in patent JP
-//!   6971127. The order is configured, or drawn by commit-reveal ([`shuffle`]). [`ring::protocol`] runs a
-//!   ring between terminals.
+//!   6971127. The order is configured, or drawn by commit-reveal ([`shuffle`]). [`ring::protocol`]
+//!   runs a ring between terminals.
 //! - [`bilateral`], [`terminal`], [`round`]: the default, confidential protocol. Each pair of banks
 //!   signs its obligations and a commitment to their total. A round sums the commitments, and each
 //!   bank proves that it can pay. The result is a publicly verifiable [`settlement`].

@@ -274,7 +274,7 @@ pub struct Index {
     pub columns: Vec<u16>,
 }
 
-/// Permission to read rows. Nodes enforce it, not the ledger.
+/// Permission to read rows. The SQL server enforces it, not the ledger.
 pub const RIGHT_SELECT: u8 = 1;
 /// Permission to insert rows.
 pub const RIGHT_INSERT: u8 = 2;

@@ -70,7 +70,7 @@ fn load_until_failure(
     model.merge(failed);
     assert_stopped(ledger, &node, why);
     let unknown = model.unknown.len() as u64;
-    // What was final stays readable after the failure.
+    // Final data stays readable after the failure.
     let (payment, outcome) = model.acknowledged.first().cloned().expect("an early payment");
     assert_eq!(look_up(&client(&node), payment.body.id()), Some(outcome));
     with_timeout("stop after a failure", move || node.stop()).expect_err("it had failed");

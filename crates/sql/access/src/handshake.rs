@@ -5,7 +5,7 @@
 //!                                      │ yes                │ yes               │ no     │ yes
 //!                                      └────────────────────┴──▶ refused ◀──────┘    Connection
 //! ```
-//! Invariants:
+//! # Invariants
 //! - Bytes received before the TLS handshake are never treated as having arrived over TLS.
 //! - If there is a roles file, every login requires a password. An unknown role gets the same
 //!   responses, with the same timing, as a known one.

@@ -1,4 +1,4 @@
-//! Authentication, key custody policy and audit logging for the SQL port of a Kanjo node.
+//! Authentication, key custody policy and audit logging for Kanjo's SQL server.
 //!
 //! ```text
 //!  client ──▶ handshake ──▶ incoming ──▶ SQL ──▶ outgoing ──▶ client
@@ -7,8 +7,8 @@
 //! ```
 //! This crate knows the PostgreSQL wire protocol but nothing about SQL. [`message`] and
 //! [`incoming`] decode client messages within size limits and without panicking, `handshake`
-//! authenticates clients, and [`custody`] restricts what the node's custodial keys may sign. Logins
-//! and signatures are written to a hash-chained audit log.
+//! authenticates clients, and [`custody`] restricts what the server's custodial keys may sign.
+//! Logins and signatures are written to a hash-chained audit log.
 #![forbid(unsafe_code)]
 
 pub mod audit;

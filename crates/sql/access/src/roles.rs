@@ -139,7 +139,7 @@ pub struct RoleEntry {
     pub limits: Limits,
 }
 
-/// The contents of a node's roles file.
+/// The contents of the SQL server's roles file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RoleFile {

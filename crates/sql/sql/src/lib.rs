@@ -10,7 +10,7 @@
 //! client's. It is final when the statement (or COMMIT) returns. Replicas do not execute SQL. See
 //! `docs/reference/sql.md`.
 //!
-//! Invariants:
+//! # Invariants
 //! - Transactions are serializable: everything that an SQL transaction reads from user tables
 //!   becomes a precondition of its ledger transaction.
 //! - Queries have no side effects, and writes are atomic.

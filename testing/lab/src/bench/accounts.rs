@@ -104,7 +104,7 @@ pub fn operator() -> CliResult<SecretKey> {
     key(SEED_OPERATOR, 0)
 }
 
-/// Returns the seed of the operator's key, for a node that holds it as a custodial key.
+/// Returns the seed of the operator's key, for a SQL server that holds it as a custodial key.
 pub fn operator_seed() -> Zeroizing<[u8; 32]> {
     Zeroizing::new(seed(SEED_OPERATOR, 0))
 }

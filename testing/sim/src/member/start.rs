@@ -1,5 +1,5 @@
 //! Recovers a member's state from its disk and starts its tasks. Models the node's crash recovery
-//! and `cluster/member.rs`.
+//! and `node/member.rs`.
 
 use super::block_verifier::BlockVerifier;
 use super::certificate_writer::CertificateWriter;

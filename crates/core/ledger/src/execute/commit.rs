@@ -21,7 +21,7 @@ pub(crate) struct StateLocation {
 }
 
 impl Ledger {
-    /// Creates the new record versions and installs them in the tables. `named` tells, for each
+    /// Creates the new record versions and installs them in the tables. `named` indicates, for each
     /// written wallet state, whether it is the next one that the operations name.
     pub(crate) fn commit(&mut self, at: Location, transaction: Hash, named: &[bool]) -> Vec<Row> {
         let write_set = std::mem::take(&mut self.write_set);

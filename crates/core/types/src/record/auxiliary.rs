@@ -349,7 +349,7 @@ pub struct ReversalMove {
     pub wallet: WalletId,
     /// Hash of the wallet state that the transaction created and that is undone.
     pub undone: Hash,
-    /// Amount that the transaction had credited to the wallet and that is taken back.
+    /// Amount that the transaction had credited to the wallet and that is clawed back.
     pub taken: Amount,
     /// Amount that the transaction had debited from the wallet and that is refunded.
     pub given: Amount,

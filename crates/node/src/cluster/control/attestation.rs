@@ -2,8 +2,8 @@
 //! appraisal results.
 //!
 //! ```text
-//!  this node ── topic evidence: fresh nonce ──▶ member ──▶ its sentinel
-//!      └── appraise ◀── report (EAT) ◀─────────────┘
+//!  this node ── topic attestation: fresh nonce ──▶ member ──▶ its sentinel
+//!      └── appraise ◀── report (EAT) ◀────────────────┘
 //! ```
 //! A member is attested when its connection comes up and then every minute. A rejected report only
 //! shows as a suspicion on the status page: the ledger cannot act on a report that a single node

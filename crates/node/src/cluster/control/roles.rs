@@ -2,7 +2,7 @@
 //! no coordinator and no stored state.
 //!
 //! ```text
-//!  every second, each node: own report ── topic measures ──▶ all nodes
+//!  every second, each node: own report ── topic telemetry ──▶ all nodes
 //!  each node: membership + fresh reports ──▶ assign ──▶ roles, each with its reason
 //! ```
 //! A crashed node stops reporting, its report goes stale, and the next assignment gives its roles

@@ -5,7 +5,7 @@
 //!                     {"number":1,"time_ms":…,"previous":"<SHA-256 of the line above>", …}
 //!  DIR/000002.jsonl   continues the hash chain from the last line of the previous file
 //! ```
-//! Invariants:
+//! # Invariants
 //! - Files are append-only. Each line contains the hash of the previous line, so the reader detects
 //!   a line that was removed or modified.
 //! - [`AuditLog::append`] never blocks on the disk. Events that cannot be written are held in a

@@ -1,8 +1,8 @@
 //! Value generation for identity columns.
 //!
-//! The ledger generates no values (spec/format-tables.md). The node that plans an insert assigns
-//! them sequentially. If two nodes choose the same value, the later transaction conflicts at
-//! commit.
+//! The ledger generates no values (spec/format-tables.md). The SQL server that plans an insert
+//! assigns them sequentially. If two servers choose the same value, the later transaction conflicts
+//! at commit.
 
 use super::{DmlContext, definition};
 use crate::ddl::Relation;
@@ -27,7 +27,7 @@ impl DmlContext<'_> {
         if !self.is_taken(relation, column, next)? {
             return Ok(next);
         }
-        // Another node or an explicit value has used this number, so rescan for the maximum.
+        // Another server or an explicit value has used this number, so rescan for the maximum.
         let counter_key = (relation.record.number, column);
         self.engine.numbers.0.lock().remove(&counter_key);
         self.increment_identity(relation, column).await

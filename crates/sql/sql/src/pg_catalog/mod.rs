@@ -14,8 +14,7 @@
 //! # Invariants
 //! - Only definitions are read, as of one height, and never the rows of a table.
 //! - Object identifiers ([`tables::oid`]) are derived from numbers and names on the ledger, so they
-//!   are the
-//!   same on every node and across restarts.
+//!   are the same on every SQL server and across restarts.
 //! - Every query terminates: its steps and memory are bounded, and it polls for cancellation.
 
 pub(crate) mod interpreter;

@@ -1,8 +1,8 @@
 //! Verified queries: recomputes a query's result from proven rows.
 //!
-//! The rows are loaded into a separate MVCC store, and the same engine that nodes use runs the
-//! query on it. During planning it records every key range that it will read. The result counts
-//! only if each of those ranges was proven to be complete.
+//! The rows are loaded into a separate MVCC store, and the SQL server's engine runs the query on
+//! it. During planning it records every key range that it will read. The result counts only if each
+//! of those ranges was proven to be complete.
 
 use crate::error::SqlError;
 use crate::limits::Limits;
@@ -51,7 +51,7 @@ pub enum RecheckError {
     /// These ranges must first be proven, all at the same height.
     #[error("{} ranges have to be proven", .0.len())]
     Needs(Vec<Range>),
-    /// The query cannot be verified; only a node can answer it.
+    /// The query cannot be verified; only the SQL server can answer it.
     #[error("{0}")]
     Unprovable(String),
 }
@@ -71,7 +71,8 @@ impl From<datafusion::error::DataFusionError> for RecheckError {
 /// A result computed from proven rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecheckResult {
-    /// The names and types of the result columns, derived locally rather than taken from the node.
+    /// The names and types of the result columns, derived locally rather than taken from the
+    /// server.
     pub columns: Vec<(String, Type)>,
     /// The result rows.
     pub rows: Rows,
@@ -84,7 +85,7 @@ pub struct RecheckResult {
 /// Recomputes query results from proven rows.
 #[derive(Debug, Clone)]
 pub struct Recheck {
-    /// The role under which the node was queried.
+    /// The role under which the server was queried.
     pub role: String,
 }
 
@@ -174,7 +175,7 @@ impl Recheck {
         if temporal::times(query) != AsOfUsage::Absent {
             return Err(unprovable("only current rows can be proven, not historical ones"));
         }
-        // Name resolution needs all definitions; otherwise the node could hide a name.
+        // Name resolution needs all definitions; otherwise the server could hide a name.
         let definitions = definitions();
         if !is_covered(definitions, lists) {
             return Err(RecheckError::Needs(vec![definitions]));
@@ -219,7 +220,7 @@ async fn run(
     let seen: Arc<Mutex<ScannedRanges>> = Arc::default();
     let snapshot = engine.snapshot(0).await?;
     let scope = engine.scope(snapshot, Arc::default(), None, None)?;
-    // Enforcing privileges is the node's job.
+    // Enforcing privileges is the server's job.
     let scope =
         Arc::new(Scope { enforce_privileges: false, scanned: Some(Arc::clone(&seen)), ..scope });
     let plan = engine.plan(&scope, query.clone()).await?;

@@ -1,5 +1,5 @@
-//! The table `kanjo_log.access`: this node's audit log of logins and signatures. Only operators of
-//! the ledger may read it.
+//! The table `kanjo_log.access`: this server's audit log of logins and signatures. Only operators
+//! of the ledger may read it.
 
 use super::read_rows::{projected, scope};
 use super::scan::{BatchReader, ScanExec, ScanPartition, batch, impl_sync_scan};

@@ -45,7 +45,7 @@ impl StatementDeadline {
     }
 
     /// Runs `work` until it completes, times out or is cancelled. A panic in DataFusion fails the
-    /// statement, not the node.
+    /// statement, not the server.
     pub(crate) async fn run<T>(
         &mut self,
         work: impl Future<Output = std::result::Result<T, SqlError>>,

@@ -387,7 +387,7 @@ impl From<SqlError> for SubmitFailure {
 
 impl SubmitFailure {
     /// Returns whether an autocommit statement may be retried: after a serialization failure, or if
-    /// another node took the same generated number.
+    /// another server took the same generated number.
     fn is_retryable(&self, numbered: bool) -> bool {
         let is_taken = matches!(self.result, Some(ResultCode::RowExists | ResultCode::NotUnique));
         self.error.code == "40001" || numbered && is_taken

@@ -1,5 +1,5 @@
 //! Planning for client-side signing: turns SQL statements into one unsigned transaction. None of
-//! the node's keys is used.
+//! the custodial keys is used.
 
 use crate::error::{SqlError, code};
 use crate::query::engine::Engine;

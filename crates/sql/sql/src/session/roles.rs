@@ -1,4 +1,4 @@
-//! SQL roles: names for ledger users, with the custodial keys that the node holds for them.
+//! SQL roles: names for ledger users, with the custodial keys that the server holds for them.
 
 use kanjo_types::UserId;
 use kanjo_types::signature::SecretKey;

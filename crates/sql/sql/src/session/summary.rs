@@ -1,7 +1,7 @@
 //! Clear signing: a human-readable summary of a transaction, for the user who signs it.
 //!
 //! The summary is derived only from the body and from records that the body references by hash, so
-//! the node that planned the transaction cannot describe one thing and have another signed.
+//! the server that planned the transaction cannot describe one thing and have another signed.
 
 use crate::ddl::{expression_text, format_value, type_text};
 use kanjo_types::record::Record;

@@ -60,7 +60,7 @@ pub struct SqlArgs {
     /// Rounds per case; medians are reported.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = to(99))]
     rounds: u64,
-    /// Benchmark only the node, even if PostgreSQL is installed.
+    /// Benchmark only Kanjo, even if PostgreSQL is installed.
     #[arg(long)]
     no_postgres: bool,
 }
@@ -139,7 +139,7 @@ pub fn run(ctx: &Context, args: &SqlArgs) -> CliResult {
     Err(CliError::new(code, "the total balance of all wallets does not equal the amount issued"))
 }
 
-/// Starts a node that serves SQL and holds the operator's key as a custodial key.
+/// Starts a node whose SQL server holds the operator's key as a custodial key.
 fn start_node(dir: &Path) -> CliResult<Process> {
     let seed = accounts::operator_seed();
     let key = KeyFile::from_seed(ROLE, KeyKind::Ed25519, &seed, Protection::Plain)?;

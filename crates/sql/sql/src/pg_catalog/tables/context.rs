@@ -25,7 +25,7 @@ pub(crate) struct RoleInfo {
 pub(crate) struct CatalogContext {
     pub(crate) model: Arc<SchemaModel>,
     pub(crate) settings: Vec<Setting>,
-    /// All roles by OID: the ledger's, the node's, and users that own a relation or hold a
+    /// All roles by OID: the ledger's, the server's, and users that own a relation or hold a
     /// privilege.
     pub(crate) roles: BTreeMap<u32, RoleInfo>,
     pub(crate) role: String,

@@ -4,7 +4,7 @@
 //!  snapshot ─▶ statements ─▶ read set  ─▶ preconditions ┐
 //!                        └─▶ write set ─▶ operations    ┴─▶ signed, submitted, final
 //! ```
-//! Invariants:
+//! # Invariants
 //! - All statements of a transaction read one snapshot, overlaid with its own pending writes.
 //! - Everything it reads from user tables becomes a precondition, which makes transactions
 //!   serializable: of two that conflict, the later one fails with SQLSTATE 40001.

@@ -6,7 +6,7 @@
 //! receipt → transaction record (id, height, position)
 //!         → rows root → every record version it produced → the previous wallet states
 //! ```
-//! The ledger state holds no history, so whoever orders a reversal supplies the proof. Nothing in
+//! The ledger state holds no history, so a reversal's proposer supplies the proof. Nothing in
 //! it is trusted unless it follows from the header hash.
 
 use crate::block::{receipt_hashes, rows_root};
