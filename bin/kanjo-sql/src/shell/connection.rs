@@ -148,7 +148,7 @@ impl Target {
         let seconds = CONNECT_TIMEOUT.as_secs();
         let message = format!("{} did not respond within {seconds} s", self.address);
         CliError::new("timeout", message).hint(
-            "check the address, or try again: connections wait while a node reopens its ledger",
+            "check the address, or try again: connections wait while the SQL server loads its rows",
         )
     }
 }

@@ -42,7 +42,7 @@ impl ErrorReport {
             return Self::new(
                 "08006",
                 format!("the connection was lost ({message})"),
-                Some("the node may have stopped; everything that it acknowledged is on disk"),
+                Some("the SQL server may have stopped; everything that it acknowledged is on disk"),
             );
         }
         Self::new("08P01", message, None)

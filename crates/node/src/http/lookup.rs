@@ -93,14 +93,20 @@ pub(super) async fn wait_at_least(api: &Api, headers: &HeaderMap) -> Result<(), 
 }
 
 /// Limits concurrent disk reads, so that readers cannot take the CPU from payments.
-static READERS: Semaphore = Semaphore::const_new(4);
+static READERS: Semaphore = Semaphore::const_new(READERS_MAX);
+const READERS_MAX: usize = 4;
 
 /// Runs a disk read on a blocking thread, off the HTTP worker threads.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     // The static semaphore is never closed.
-    let _permit = READERS.acquire().await;
+    let permit = READERS.acquire().await;
+    // The job owns the permit, because it keeps running when a disconnect drops this future.
+    let work = move || {
+        let _permit = permit;
+        work()
+    };
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(ApiError::stopped()))
 }
 
@@ -482,4 +488,24 @@ pub(super) async fn block(
         Ok(BlockView { hash, header: block.header, certificate: block.certificate, transactions })
     });
     Ok(Json(view.await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_read_counts_against_the_limit_after_its_client_has_disconnected() {
+        let (started, has_started) = tokio::sync::oneshot::channel();
+        let (finish, finished) = std::sync::mpsc::channel::<()>();
+        let request = tokio::spawn(blocking(move || {
+            started.send(()).unwrap();
+            Ok(finished.recv().ok())
+        }));
+        has_started.await.unwrap();
+        request.abort();
+        assert!(request.await.is_err_and(|error| error.is_cancelled()));
+        assert_eq!(READERS.available_permits(), READERS_MAX - 1);
+        drop(finish);
+    }
 }

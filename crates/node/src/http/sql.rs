@@ -4,8 +4,7 @@
 use super::error::ApiError;
 use super::{Api, ApiResult};
 use axum::Json;
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
+use axum::extract::{FromRequest as _, Request, State};
 use axum::http::StatusCode;
 use kanjo_api::ErrorBody;
 use kanjo_api::sql::{PLAN_MESSAGE_BYTES_MAX, PlanResponse, SqlPlan, SqlPlanRequest};
@@ -25,12 +24,7 @@ static RELAYS: Semaphore = Semaphore::const_new(16);
     responses((status = 200, body = SqlPlan), (status = 400, body = ErrorBody),
         (status = 404, body = ErrorBody), (status = 422, body = ErrorBody),
         (status = 503, body = ErrorBody)))]
-pub(super) async fn plan(
-    State(api): State<Arc<Api>>,
-    request: Result<Json<SqlPlanRequest>, JsonRejection>,
-) -> ApiResult<SqlPlan> {
-    let Json(request) =
-        request.map_err(|rejection| ApiError::bad_request(rejection.body_text(), "body"))?;
+pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> ApiResult<SqlPlan> {
     let Some(planner) = &api.planner else {
         let message = "This node does not serve SQL: start it with --sql.";
         return Err(ApiError::not_found("no_sql", message, "path"));
@@ -38,6 +32,10 @@ pub(super) async fn plan(
     let Ok(_permit) = RELAYS.try_acquire() else {
         return Err(sql_error("53300", "too many plans are in progress; try again".to_owned()));
     };
+    // Read the body only now, so that the permit also bounds the memory for bodies.
+    let Json(request) = Json::<SqlPlanRequest>::from_request(request, &())
+        .await
+        .map_err(|rejection| ApiError::bad_request(rejection.body_text(), "body"))?;
     let unavailable = |why| sql_error("57P03", format!("the SQL server {why}; try again"));
     let address = planner.get().ok_or_else(|| unavailable("is starting".to_owned()))?;
     match relay(address, &request).await {

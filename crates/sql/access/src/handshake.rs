@@ -349,7 +349,7 @@ impl Authenticator {
         if let Some(roles) = &self.roles {
             let roles = roles.current().map_err(|error| {
                 tracing::error!(%error, "cannot read the roles file: all SQL logins are refused");
-                Refusal::new("58030", "the node cannot read its roles file")
+                Refusal::new("58030", "the SQL server cannot read its roles file")
             })?;
             match self.password(client, &roles).await {
                 Ok(()) => {}

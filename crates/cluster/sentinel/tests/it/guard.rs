@@ -29,7 +29,10 @@ fn vote_key() -> [u8; 32] {
     VerificationKeyBytes::from(&SigningKey::from(SEED)).into()
 }
 
-fn open(disk: &FaultyDisk, counter_sync_heights: u64) -> Result<LocalSigner, String> {
+fn open(
+    disk: &FaultyDisk,
+    counter_sync_heights: u64,
+) -> Result<LocalSigner, Box<dyn std::error::Error>> {
     open_with(disk, counter_sync_heights, false)
 }
 
@@ -38,14 +41,12 @@ fn open_with(
     disk: &FaultyDisk,
     counter_sync_heights: u64,
     unsynced: bool,
-) -> Result<LocalSigner, String> {
+) -> Result<LocalSigner, Box<dyn std::error::Error>> {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let slot = |path: &str| SlotFile::open(shared.clone(), Path::new(path));
-    let (guard, record) = slot(GUARD).map_err(|error| error.to_string())?;
-    let (counter, count) = slot(COUNTER).map_err(|error| error.to_string())?;
-    let unsynced = unsynced.then(|| {
-        UnsyncedCounter::open(disk, Path::new(UNSYNCED_COUNTER)).map_err(|e| e.to_string())
-    });
+    let (guard, record) = slot(GUARD)?;
+    let (counter, count) = slot(COUNTER)?;
+    let unsynced = unsynced.then(|| UnsyncedCounter::open(disk, Path::new(UNSYNCED_COUNTER)));
     let parts = LocalParts {
         unsynced: unsynced.transpose()?,
         vote_seed: SEED,
@@ -55,7 +56,7 @@ fn open_with(
         counter_sync_heights: NonZeroU64::new(counter_sync_heights).unwrap(),
     };
     let certificate = certificate(vote_key(), [3; 32]);
-    LocalSigner::open(parts, chain(), &certificate, hash(1)).map_err(|error| error.to_string())
+    Ok(LocalSigner::open(parts, chain(), &certificate, hash(1))?)
 }
 
 /// Records every signature that the sentinel released, and detects conflicts.
@@ -212,7 +213,7 @@ impl Run {
                     self.signer = Some(signer);
                     return;
                 }
-                Err(why) if why.contains("old copy") => {
+                Err(why) if why.to_string().contains("old copy") => {
                     self.log.old_copies_refused += 1;
                     self.disk = self.disk.kill_process();
                     self.disk.put(Path::new(GUARD), &true_content).unwrap();
@@ -387,7 +388,7 @@ fn each_copy_of_an_earlier_record_is_refused_after_a_clean_stop() {
     for copy in copies {
         let disk = disk.snapshot();
         disk.put(Path::new(GUARD), &copy).unwrap();
-        let refused = open(&disk, 1_000).map(drop).expect_err("must refuse");
+        let refused = open(&disk, 1_000).map(drop).expect_err("must refuse").to_string();
         assert!(refused.contains("restored from an old copy"), "{refused}");
     }
     open(&disk, 1_000).unwrap();
@@ -415,11 +416,11 @@ fn a_rolled_back_attestor_and_a_missing_guard_are_refused() {
     drop(signer);
     let other = disk.snapshot();
     other.put(Path::new(COUNTER), &early).unwrap();
-    let refused = open(&other, 1).map(drop).expect_err("must refuse");
+    let refused = open(&other, 1).map(drop).expect_err("must refuse").to_string();
     assert!(refused.contains("rolled back or replaced"), "{refused}");
     let other = disk.snapshot();
     other.remove(Path::new(GUARD)).unwrap();
-    let refused = open(&other, 1).map(drop).expect_err("must refuse");
+    let refused = open(&other, 1).map(drop).expect_err("must refuse").to_string();
     assert_eq!(refused, GuardError::Missing.to_string());
 }
 

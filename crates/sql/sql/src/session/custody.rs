@@ -48,13 +48,13 @@ pub(crate) fn sign(
     snapshot: &Snapshot,
 ) -> Result<CustodialTransaction, SqlError> {
     let key = role.key.as_ref().ok_or_else(|| {
-        let message = "is read-only: this node has no signing key for its user";
+        let message = "is read-only: this SQL server has no signing key for its user";
         not_permitted(format!("role \"{name}\" {message}"))
     })?;
     let authenticator = &engine.authenticator;
     let limits = authenticator.limits(name).map_err(|error| {
         tracing::error!(%error, "cannot read the roles file: SQL transactions cannot be signed");
-        SqlError::new(code::IO, "the node cannot read its roles file")
+        SqlError::new(code::IO, "the SQL server cannot read its roles file")
     })?;
     let role_removed = || not_permitted(format!("role \"{name}\" no longer exists"));
     let limits = limits.ok_or_else(role_removed)?;
@@ -62,8 +62,7 @@ pub(crate) fn sign(
     let token_of = |id| token(snapshot, id);
     let allowed = authenticator.spent.authorize(name, &limits, &operations, &token_of, time_ms);
     allowed.map_err(|error| {
-        not_permitted(error.0)
-            .hint("the node's operator sets the signing policy with `kanjo access`")
+        not_permitted(error.0).hint("the operator sets the signing policy with `kanjo access`")
     })?;
     let (paid, kinds) = (custody::paid(&operations), custody::kinds(&operations));
     let signed = TransactionBuilder::new(engine.chain, role.user).operations(operations).sign(key);

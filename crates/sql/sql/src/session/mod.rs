@@ -317,7 +317,7 @@ impl Session {
         let message = format!("role \"{role}\" is read-only: it has no ledger user");
         let names = engine.roles.names();
         let hint = match names.is_empty() {
-            true => "this node holds no signing keys for SQL; see docs/operating/sql.md".to_owned(),
+            true => "this SQL server holds no signing keys; see docs/operating/sql.md".to_owned(),
             false => format!("connect as one of: {}", names.join(", ")),
         };
         SqlError::new(code::NOT_PERMITTED, message).hint(hint)
