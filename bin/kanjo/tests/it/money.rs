@@ -421,7 +421,7 @@ fn terms_interest_and_scheduled_payments_work() {
     );
     let line = format!("schedule show {}", id(&recurring, "schedule"));
     let stopped = fixture.wait_for(&line, |record| record["status"] == "stopped");
-    assert_eq!(stopped["last"]["result"], "insufficient_funds");
+    assert_eq!(stopped["last_attempt"]["result"], "insufficient_funds");
     fixture
         .refused("schedule new bob alice 5 --token JPY --first 1s --every 59s", "invalid_schedule");
     let cancel = format!("schedule cancel {}", id(&recurring, "schedule"));

@@ -120,6 +120,12 @@ fn unsupported_conditions_are_rejected_with_a_specific_error() {
 
 #[test]
 fn long_lists_are_split_and_long_expressions_rejected() {
+    // Unoptimised, this recursion needs the stack that the server's threads have.
+    let thread = std::thread::Builder::new().stack_size(crate::protocol::server::STACK_BYTES);
+    thread.spawn(check_long_expressions).unwrap().join().unwrap();
+}
+
+fn check_long_expressions() {
     let list = |count: usize| (0..count).map(|at| at.to_string()).collect::<Vec<_>>().join(", ");
     let long = compiled(&format!("id IN ({})", list(100))).unwrap();
     let lists = long.0.iter().filter(|step| matches!(step, Step::In(_))).count();

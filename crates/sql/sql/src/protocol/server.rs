@@ -23,7 +23,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 
 /// Stack size of the worker threads. Planning recurses as deeply as expressions nest.
-const STACK_BYTES: usize = 32 << 20;
+pub(crate) const STACK_BYTES: usize = 32 << 20;
 /// The idle time after which TCP keepalive probes start.
 const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
 /// The time that running statements get to finish at shutdown.
