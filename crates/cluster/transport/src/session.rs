@@ -34,7 +34,7 @@ use std::sync::Arc;
 /// The Noise protocol in use.
 pub const PROTOCOL: &str = "Noise_XX_25519_AESGCM_BLAKE2s";
 /// The prefix of every prologue. Its last byte is the protocol version.
-pub const PROLOGUE_START: &[u8] = b"kanjo-transport\x01";
+pub const PROLOGUE_START: &[u8] = b"kanjo-link\x01";
 /// Maximum records per session key (281 TB if all are full). Beyond that, AES-GCM's distinguishing
 /// advantage exceeds 2⁻⁴⁰. The initiator reconnects to get a new key.
 const RECORDS_MAX: u64 = 1 << 32;
