@@ -178,7 +178,18 @@ impl DiskFile for File {
     }
 }
 
-impl DiskLock for File {}
+/// A locked file.
+struct FileLock(File);
+
+impl DiskLock for FileLock {}
+
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that another thread is spawning holds a duplicate
+        // of the descriptor until its `exec`. If unlocking fails, closing still releases the lock.
+        let _ = self.0.unlock();
+    }
+}
 
 impl Disk for RealDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
@@ -235,7 +246,7 @@ impl Disk for RealDisk {
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
         match file.try_lock() {
-            Ok(()) => Ok(Box::new(file)),
+            Ok(()) => Ok(Box::new(FileLock(file))),
             Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
             Err(TryLockError::Error(e)) => Err(e),
         }
@@ -254,4 +265,22 @@ pub fn create_dir_durably(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 /// Returns whether the error means that the disk is full or the quota is exceeded.
 pub(crate) fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_is_released_while_a_duplicate_of_its_descriptor_is_open() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("lock");
+        let file = File::create(&path).unwrap();
+        file.lock().unwrap();
+        let _duplicate = file.try_clone().unwrap();
+        let lock = FileLock(file);
+        assert!(RealDisk.lock(&path).is_err());
+        drop(lock);
+        assert!(RealDisk.lock(&path).is_ok());
+    }
 }

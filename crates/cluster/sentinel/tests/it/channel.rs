@@ -273,7 +273,9 @@ fn a_socket_open_to_others_is_refused_and_so_is_one_in_use() {
     let other = UnixListener::bind(home.socket()).unwrap();
     let refused = home.service().map(drop).expect_err("must refuse").to_string();
     assert!(refused.contains("already listening"), "{refused}");
-    drop(other);
+    // Not just closed: a child that another test is spawning may hold the descriptor for a moment.
+    let other = std::os::unix::net::UnixStream::from(std::os::fd::OwnedFd::from(other));
+    other.shutdown(std::net::Shutdown::Both).unwrap();
     // A killed sentinel's stale socket is replaced, and group access is allowed.
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o750)).unwrap();
     let running = home.run();

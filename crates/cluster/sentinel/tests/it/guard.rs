@@ -219,7 +219,8 @@ impl Run {
                     self.disk.put(Path::new(GUARD), &true_content).unwrap();
                 }
                 Err(why) => {
-                    self.log.attestor_rollbacks += u64::from(why.to_string().contains("rolled back"));
+                    self.log.attestor_rollbacks +=
+                        u64::from(why.to_string().contains("rolled back"));
                     self.crash();
                 }
             }
