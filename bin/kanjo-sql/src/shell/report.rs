@@ -42,7 +42,10 @@ impl ErrorReport {
             return Self::new(
                 "08006",
                 format!("the connection was lost ({message})"),
-                Some("the SQL server may have stopped; everything that it acknowledged is on disk"),
+                Some(
+                    "the SQL server stopped, perhaps at its memory limit, and normally restarts by \
+                     itself; every acknowledged transaction is safe",
+                ),
             );
         }
         Self::new("08P01", message, None)

@@ -34,7 +34,7 @@ pub struct ServeArgs {
     #[arg(long, requires = "sql")]
     sql_allow_remote: bool,
     /// TLS certificate chain for SQL (PEM), server certificate first. Connections from other
-    /// machines must then use TLS.
+    /// machines must then use TLS. Needs --sql.
     #[arg(long, value_name = "FILE", requires = "sql", requires = "sql_tls_key")]
     sql_tls_cert: Option<PathBuf>,
     /// Private key of the certificate (PEM).
@@ -42,12 +42,12 @@ pub struct ServeArgs {
     sql_tls_key: Option<PathBuf>,
     /// A SQL role that can write: connections as NAME act as the key's user, and the SQL server
     /// holds the key unlocked. KEY is a name or a path. USER is needed if the user's keys have
-    /// changed since registration. Can be repeated.
+    /// changed since registration. Can be repeated. Needs --sql.
     #[arg(long, value_name = "NAME=KEY[@USER]", requires = "sql", value_parser = role)]
     sql_role: Vec<RoleArg>,
     /// Memory limit of the SQL server, which holds a copy of all current rows. If a statement
-    /// exceeds it, the server closes all its connections and restarts; the node is not affected
-    /// [default: 4096].
+    /// exceeds it, the server closes all its connections and restarts; the node is not affected.
+    /// At least 64 [default: 4096].
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(64..))]
     sql_memory_mib: Option<u32>,
 }

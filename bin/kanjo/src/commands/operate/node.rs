@@ -9,10 +9,11 @@ use crate::output::text::{bold, dim, note};
 use crate::say;
 use crate::sql::{ServeArgs, Sql};
 use clap::{Args, Subcommand};
-use kanjo_node::{Config, RunningNode, StartError, StopReason};
+use kanjo_node::{Config, OpenLedgerError, RunningNode, StartError, StopReason};
+use kanjo_store::log::OpenError;
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::io::Read;
+use std::io::{IsTerminal as _, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -245,6 +246,9 @@ pub fn start(config: Config, sql: &mut Sql) -> CliResult<RunningNode> {
     let node = kanjo_node::start(config).map_err(|error| {
         let next = match &error {
             StartError::Listen { .. } => "choose another address: --listen 127.0.0.1:0".to_owned(),
+            StartError::Open(OpenLedgerError::Log(OpenError::Locked { .. })) => {
+                format!("stop the node that uses {data}, or choose another directory with --data")
+            }
             _ => format!("diagnose it: kanjo verify --data {data}"),
         };
         CliError::new("start", error).hint(next)
@@ -275,6 +279,7 @@ pub fn log_to_stderr() {
     let _ = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
+        .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none())
         .with_target(false)
         .try_init();
 }

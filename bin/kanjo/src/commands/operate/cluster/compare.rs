@@ -192,8 +192,13 @@ fn print_report(
 ) {
     let names: Vec<&str> = answered.iter().map(|(name, _)| *name).collect();
     let at = grouped(height);
+    let is_unavailable = |(_, reply): &(_, _)| matches!(reply, NodeResponse::Unavailable(_));
     match answered.first() {
-        None => say!("{} no node answered", red("✗")),
+        None => say!("{} no node responded", red("✗")),
+        Some(_) if differences.is_empty() && reply.iter().any(is_unavailable) => {
+            say!("{} {}", red("✗"), bold(&format!("incomplete at height {at}")));
+            say!("  identical   {}", names.join(", "));
+        }
         Some((_, first)) if differences.is_empty() => {
             let rows: u64 = first.tables.iter().map(|table| table.rows).sum();
             let count = answered.len();

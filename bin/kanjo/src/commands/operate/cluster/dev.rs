@@ -270,11 +270,10 @@ fn suggestions(
     if let Some(last) = executors.last().filter(|_| executors.len() > 2)
         && let Some(node) = &last.node
     {
-        let dir = last.dir.display();
         list.push(("kill a node; payments continue", format!("kill -9 {}", node.id())));
         list.push((
             "restart it; it catches up automatically",
-            format!("{} node --data {dir}", ctx.program()),
+            restart_command(&ctx.program(), last),
         ));
     }
     list.push((
@@ -289,6 +288,12 @@ fn suggestions(
     list.into_iter().map(|(what, command)| (what.to_owned(), command)).collect()
 }
 
+/// Returns the command that starts a member's node with the options that it has in this cluster.
+fn restart_command(binary: &str, member: &Member) -> String {
+    let command = format!("{binary} node --data {}", member.dir.display());
+    member.node_args.iter().fold(command, |command, arg| format!("{command} {arg}"))
+}
+
 /// Reports each child process that has exited since the last call.
 fn report_exits(cluster: &mut Cluster, gateway: &mut Option<Process>) {
     let report = |slot: &mut Option<Process>, advice: &str| {
@@ -299,7 +304,7 @@ fn report_exits(cluster: &mut Cluster, gateway: &mut Option<Process>) {
         }
     };
     for member in &mut cluster.members {
-        let advice = format!("; restart it: kanjo node --data {}", member.dir.display());
+        let advice = format!("; restart it: {}", restart_command("kanjo", member));
         report(&mut member.node, &advice);
         report(&mut member.sentinel, "");
     }
