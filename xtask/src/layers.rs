@@ -19,7 +19,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("sql", &["crypto", "core", "storage", "api"]),
     ("services", &["crypto", "core", "storage", "api", "cluster"]),
     ("bin", &["crypto", "core", "storage", "api", "cluster", "node", "sql", "services"]),
-    ("testing", &["crypto", "core", "storage", "api", "cluster", "node", "services", "bin"]),
+    ("testing", &["crypto", "core", "storage", "api", "cluster", "node", "sql", "services", "bin"]),
     ("xtask", &[]),
 ];
 
