@@ -188,7 +188,8 @@ codes! {
         NoSuchRound = 111, "no_such_round", "This is not the latest round, or its deadline has passed.";
         TooManyMessages = 112, "too_many_messages", "A member may post at most 200 messages per round.";
         #[serde(alias = "other_balance")]
-        NettingBalanceChanged = 113, "netting_balance_changed", "The operation is based on netting balances or settlements that have since changed.";
+        NettingBalanceChanged = 113, "netting_balance_changed", "The operation is based on \
+            netting balances or settlements that have since changed.";
         NoConsent = 114, "no_consent", "A member has not signed its part of the settlement.";
         TooManyDecimals = 115, "too_many_decimals", "A token with more than 8 decimal places can't be netted.";
         NothingSettles = 116, "nothing_settles", "None of these payments is queued and can settle within the payers' funds and \

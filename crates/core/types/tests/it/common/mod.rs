@@ -136,7 +136,12 @@ fn create_token() -> impl Strategy<Value = Operation> {
 }
 
 pub fn operation() -> impl Strategy<Value = Operation> {
-    prop_oneof![4 => plain_operation().boxed(), 8 => money::operation().boxed(), 1 => money::reversal().boxed(), 1 => cluster::operation().boxed()]
+    prop_oneof![
+        4 => plain_operation().boxed(),
+        8 => money::operation().boxed(),
+        1 => money::reversal().boxed(),
+        1 => cluster::operation().boxed(),
+    ]
 }
 
 pub fn body() -> impl Strategy<Value = TransactionBody> {
