@@ -261,7 +261,7 @@ fn the_audit_detects_omitted_moved_or_forged_system_transactions() {
             "moved after a payment",
             |forgery| forgery.blocks[FORGED_HEIGHT].entries.swap(1, 2),
             1,
-            "due",
+            "system transaction id",
         ),
         (
             "in another order",

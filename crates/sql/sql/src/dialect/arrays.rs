@@ -248,7 +248,7 @@ mod tests {
             assert_eq!(value(&Type::INT4, &out[..length], true).unwrap_err().code, "22P03");
         }
         let mut huge = BytesMut::new();
-        write_binary_header(&mut huge, &Type::INT4, usize::MAX, false);
+        write_binary_header(&mut huge, &Type::INT4, usize::try_from(i32::MAX).unwrap(), false);
         assert_eq!(value(&Type::INT4, &huge, true).unwrap_err().code, code::LIMIT_EXCEEDED);
     }
 }

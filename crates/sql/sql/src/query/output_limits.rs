@@ -222,8 +222,16 @@ mod tests {
         Ok(cell.unwrap_or_default())
     }
 
-    #[tokio::test]
-    async fn long_values_are_refused_before_allocation() {
+    #[test]
+    fn long_values_are_refused_before_allocation() {
+        // Unoptimised, planning the nested query needs the stack that the server's threads have.
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        runtime.worker_threads(1).thread_stack_size(crate::protocol::server::STACK_BYTES);
+        let runtime = runtime.enable_all().build().unwrap();
+        runtime.block_on(runtime.spawn(check_long_values())).unwrap();
+    }
+
+    async fn check_long_values() {
         let doubled = (0..20).fold("SELECT 'x' || column1 AS a FROM (VALUES ('y'))".to_owned(), {
             |inner, _| format!("SELECT a || a AS a FROM ({inner}) t")
         });
