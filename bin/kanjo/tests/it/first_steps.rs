@@ -204,3 +204,30 @@ fn imported_obligations_are_signed_by_both_terminals_once() {
     asa.terminate();
     botan.terminate();
 }
+
+#[test]
+fn a_ledger_written_with_library_cryptography_resumes_with_simd() {
+    let directory = tempfile::tempdir().expect("temp dir");
+    let at = directory.path();
+    for (crypto, balance) in [("library", "1.000000"), ("simd", "2.000000")] {
+        let mut dev = Command::new(KANJO);
+        dev.args(["dev", "--data", "ledger", "--listen", "127.0.0.1:0", "--json"]);
+        dev.args(["--crypto", crypto]).current_dir(at).env_remove("KANJO_HOME");
+        let node = RunningProcess::start(dev);
+        let api = node.process.api().expect("an address");
+        let cli = |line: &str| {
+            let line = format!("--node {api} --home ledger/home {line}");
+            text(&run(at, &line.split(' ').collect::<Vec<_>>()).stdout)
+        };
+        cli("key new alice --no-passphrase");
+        cli("user create alice --key alice --with-wallet");
+        cli("pay operator alice 1 --token VSM");
+        assert!(cli("wallet show alice").contains(balance));
+        node.terminate();
+    }
+    let mut node = Command::new(KANJO);
+    let refused =
+        node.args(["node", "--data", "ledger"]).env("KANJO_CRYPTO", "fast").current_dir(at);
+    let refused = refused.output().expect("runs");
+    assert!(text(&refused.stderr).contains("it must be simd or library"), "{refused:?}");
+}

@@ -187,7 +187,6 @@ pub struct ReversalProof {
     /// The reversal record, proven current at some header.
     pub reversal: StateProof,
     /// The action that ordered the reversal, proven current at the same header.
-    #[serde(alias = "act")]
     pub action: StateProof,
 }
 

@@ -52,7 +52,6 @@ pub struct ProvenRange {
     pub to: RowKey,
     /// The range as primary key values, for a user-defined table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(alias = "asked")]
     pub filter: Option<PrimaryKeyFilter>,
     /// The leaf with the largest key below `from`; it points to the first row, or past `to`.
     pub low: ProvenLeaf,

@@ -3,6 +3,8 @@
 //! A node uses every [`FastPath`]. An auditor runs inside [`disabled`], so that a bug in a fast
 //! path cannot confirm its own result. The switch is per thread, because hashing and key validation
 //! happen deep inside decoding, and because a process may audit one ledger while it runs another.
+//! An operator can also turn off the cryptographic ones for a whole process
+//! ([`use_library_cryptography`]).
 //!
 //! # Invariants
 //! - A fast path and its reference implementation give the same results.
@@ -28,6 +30,8 @@ pub enum FastPath {
     ResolvedReads,
 }
 
+static IS_LIBRARY_CRYPTOGRAPHY: AtomicBool = AtomicBool::new(false);
+
 thread_local! {
     static IS_DISABLED: Cell<bool> = const { Cell::new(false) };
 }
@@ -46,7 +50,9 @@ impl FastPath {
     #[must_use]
     #[inline]
     pub fn enter(self) -> bool {
-        if IS_DISABLED.get() {
+        let is_cryptography = !matches!(self, Self::SimpleTransfers | Self::ResolvedReads);
+        if IS_DISABLED.get() || (is_cryptography && IS_LIBRARY_CRYPTOGRAPHY.load(Ordering::Relaxed))
+        {
             return false;
         }
         // Store only once, so that cores do not contend for the cache line.
@@ -70,6 +76,11 @@ impl FastPath {
             [const { AtomicBool::new(false) }; FastPath::ALL.len()];
         &USED[self as usize]
     }
+}
+
+/// Makes every thread of this process hash and verify with the libraries alone, from now on.
+pub fn use_library_cryptography() {
+    IS_LIBRARY_CRYPTOGRAPHY.store(true, Ordering::Relaxed);
 }
 
 /// Runs `work` with all fast paths disabled on this thread. Threads that `work` starts must call

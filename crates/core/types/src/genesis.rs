@@ -51,7 +51,6 @@ pub struct Voter {
     pub kind: MemberKind,
     /// The voter's network endpoint; absent in a single-node ledger.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(alias = "link")]
     pub endpoint: Option<VoterEndpoint>,
 }
 
@@ -157,7 +156,7 @@ pub struct GenesisWallet {
     /// Name of the owning user.
     pub owner: String,
     /// Wallet number among the owner's wallets.
-    #[serde(default)]
+    #[serde(default, with = "crate::wide_integer")]
     pub number: u64,
     /// Amounts in smallest units by token symbol.
     #[serde(default)]

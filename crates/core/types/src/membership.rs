@@ -70,7 +70,6 @@ pub enum MemberStatus {
     Ejected,
     /// Quarantined after voting for a wrong result or failing an integrity check. Only governors
     /// can readmit the member.
-    #[serde(alias = "doubted")]
     Quarantined,
     /// Permanently removed by the governors.
     Removed,
@@ -148,7 +147,6 @@ pub struct NodeCertificate {
     pub vote_key: [u8; 32],
     /// X25519 key for connections to other nodes.
     #[serde(with = "hex::serde")]
-    #[serde(alias = "link_key")]
     pub transport_key: [u8; 32],
     /// `host:port` for connections from other nodes.
     pub address: String,
@@ -224,7 +222,6 @@ impl Member {
 #[serde(deny_unknown_fields)]
 pub struct Measurement {
     /// SHA-256 of the executable file.
-    #[serde(alias = "program")]
     pub binary_hash: Hash,
     /// Free-form description, such as the version and who built it.
     pub note: String,
@@ -483,7 +480,6 @@ pub enum MembershipChange {
     /// Removes a binary from the allow-list.
     Disallow {
         /// SHA-256 of the executable file.
-        #[serde(alias = "program")]
         binary_hash: Hash,
     },
 }
@@ -524,7 +520,6 @@ pub enum Notice {
     },
     /// A member that is on standby, left or was ejected has caught up and votes again. Signed by
     /// that member.
-    #[serde(alias = "return")]
     Rejoin {
         /// Member number.
         member: u16,
@@ -537,7 +532,6 @@ pub enum Notice {
     },
     /// Quarantines a voter that signed a header other than the certified one at a height of this
     /// epoch. Its own vote is the proof, so no other signature is needed.
-    #[serde(alias = "doubt")]
     Quarantine {
         /// The height.
         height: u64,

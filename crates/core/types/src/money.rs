@@ -444,7 +444,6 @@ crate::compiled_once!(AdminAction);
 #[serde(deny_unknown_fields)]
 pub struct ActionRequest {
     /// The action.
-    #[serde(alias = "act", deserialize_with = "crate::legacy::action")]
     pub action: AdminAction,
     /// The justification.
     pub reason: Reason,

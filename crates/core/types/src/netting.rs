@@ -65,7 +65,6 @@ pub struct NettingMember {
     pub key: PublicKey,
     /// X25519 key for key agreement with other members. JSON form: 64 hexadecimal digits.
     #[serde(with = "crate::row::hexadecimal")]
-    #[serde(alias = "agreement")]
     pub agreement_key: [u8; 32],
 }
 
@@ -100,7 +99,6 @@ pub struct NettingRecord {
     /// Number of members.
     pub members: u16,
     /// Time limits of each round.
-    #[serde(alias = "times")]
     pub timeouts: NettingTimeouts,
     /// Total funds of all members.
     pub held: Amount,
@@ -109,7 +107,6 @@ pub struct NettingRecord {
     /// Ledger time at which the latest round opened.
     pub opened_ms: u64,
     /// Number of messages that each member has posted in the latest round.
-    #[serde(alias = "said")]
     pub message_counts: Vec<u8>,
     /// Number of settlements so far.
     pub settled: u64,
@@ -158,7 +155,6 @@ pub struct NettingAccount {
     /// Commitment to the member's balance.
     pub balance: Commitment,
     /// The member's settled obligations, in ascending order of creditor.
-    #[serde(alias = "owes")]
     pub settled_obligations: Vec<SettledObligations>,
 }
 
@@ -175,10 +171,8 @@ pub struct NettingLimit {
     /// Version and hash links.
     pub links: Links,
     /// The limit as set; `None` if it was lifted.
-    #[serde(alias = "most")]
     pub max_amount: Option<Amount>,
     /// The remaining allowance: the limit minus payments made since, plus payments received.
-    #[serde(alias = "left")]
     pub remaining: Amount,
 }
 

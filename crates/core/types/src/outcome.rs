@@ -76,7 +76,6 @@ codes! {
         UnknownPending = 17, "unknown_pending", "There is no such pending payment; for a chain, use the id of its first payment.";
         UnknownBundle = 18, "unknown_bundle", "There is no such bundle on the ledger.";
         UnknownSchedule = 19, "unknown_schedule", "There is no such scheduled payment.";
-        #[serde(alias = "unknown_act")]
         UnknownAction = 20, "unknown_action", "There is no such administrative action.";
         UnknownClaim = 21, "unknown_claim", "There is no such claim.";
         UnknownAttribute = 22, "unknown_attribute", "This user has no such attribute.";
@@ -93,20 +92,15 @@ codes! {
             expiry; a chain has at most 64.";
         AlreadySettled = 33, "already_settled", "The pending payment was already posted, voided or expired.";
         PendingExpired = 34, "pending_expired", "The pending payment has expired; the funds return to the payer.";
-        #[serde(alias = "post_too_much")]
         ExceedsReserved = 35, "exceeds_reserved", "The amount exceeds the reserved amount.";
         PartOfChain = 36, "part_of_chain", "A chain of pending payments can only be posted in full; omit the amount.";
         BundleClosed = 37, "bundle_closed", "The bundle was already paid or declined.";
         BundleExpired = 38, "bundle_expired", "The deadline to agree to the bundle has passed.";
         AlreadyAgreed = 39, "already_agreed", "The signer has already agreed.";
         ScheduleEnded = 40, "schedule_ended", "The scheduled payment has already ended.";
-        #[serde(alias = "act_closed")]
         ActionClosed = 41, "action_closed", "The action was already executed or rejected.";
-        #[serde(alias = "act_expired")]
         ActionExpired = 42, "action_expired", "The deadline to approve the action has passed.";
-        #[serde(alias = "act_waiting")]
         ActionWaiting = 43, "action_waiting", "The action has enough approvals and is waiting for its delay to pass.";
-        #[serde(alias = "act_not_ready")]
         ActionNotReady = 44, "action_not_ready", "The action cannot be executed yet: it needs more approvals, or its delay has not \
             passed.";
         AlreadyFrozen = 45, "already_frozen", "The target already has an identical freeze.";
@@ -139,11 +133,9 @@ codes! {
         WalletNotApproved = 69, "wallet_not_approved", "Condition not met: the wallet is not approved for the token.";
         TooEarly = 70, "too_early", "Condition not met: the earliest allowed time has not been reached.";
         TooLate = 71, "too_late", "Condition not met: the latest allowed time has passed.";
-        #[serde(alias = "too_much")]
         WorkLimit = 72, "work_limit", "The operations up to this one exceed the work limit of one transaction; split it.";
         UnknownMember = 73, "unknown_member", "The cluster has no member with this number.";
         MemberExists = 74, "member_exists", "A current or former member already has this name, vote key or transport key.";
-        #[serde(alias = "member_standing")]
         WrongMemberStatus = 75, "wrong_member_status", "The member's current status does not allow this change.";
         LastVoter = 76, "last_voter", "The cluster would be left without a voting executor.";
         TooManyMembers = 77, "too_many_members", "A cluster has at most 1,024 members, including former members.";
@@ -160,7 +152,6 @@ codes! {
         DefinitionChanged = 87, "definition_changed", "The table's definition changed concurrently; retry the transaction.";
         BadDefinition = 88, "bad_definition", "The definition has an invalid name, type, key or expression.";
         RelationInUse = 89, "relation_in_use", "A foreign key of another table depends on this object; drop the foreign key first.";
-        #[serde(alias = "unknown_part")]
         UnknownConstraint = 90, "unknown_constraint", "The table has no constraint or index with this name.";
         RowChanged = 91, "row_changed", "The row or range changed concurrently; retry the transaction.";
         RowExists = 92, "row_exists", "A row with this primary key already exists.";
@@ -172,14 +163,12 @@ codes! {
         TextTooLong = 97, "text_too_long", "A text value is too long for its column's type.";
         BadText = 98, "bad_text", "A text value contains the NUL character, or is not well-formed JSON.";
         CheckFailed = 99, "check_failed", "A row violates a CHECK constraint.";
-        #[serde(alias = "foreign_missing")]
         ForeignKeyViolation = 100, "foreign_key_violation", "A row references a row that does not exist.";
         StillReferenced = 101, "still_referenced", "A deleted or updated row is still referenced by a foreign key.";
         ArithmeticOverflow = 102, "arithmetic_overflow", "An arithmetic operation in a constraint overflowed.";
         DivisionByZero = 103, "division_by_zero", "A constraint divides by zero.";
         KeyChanged = 104, "key_changed", "An update changes the primary key; delete the row and insert a new one instead.";
         RowTooLarge = 105, "row_too_large", "A row exceeds 65,536 bytes, or its primary key exceeds 1,024 bytes.";
-        #[serde(alias = "too_many")]
         LimitExceeded = 106, "limit_exceeded", "The limit on relations, columns, constraints, grants or rows is exceeded.";
         UnknownNetting = 107, "unknown_netting", "There is no such netting, or no such member in it.";
         NettingExists = 108, "netting_exists", "These members already have a netting in this token.";
@@ -187,7 +176,6 @@ codes! {
         RoundOpen = 110, "round_open", "The previous round can still settle; the next one can open after its deadline.";
         NoSuchRound = 111, "no_such_round", "This is not the latest round, or its deadline has passed.";
         TooManyMessages = 112, "too_many_messages", "A member may post at most 200 messages per round.";
-        #[serde(alias = "other_balance")]
         NettingBalanceChanged = 113, "netting_balance_changed", "The operation is based on \
             netting balances or settlements that have since changed.";
         NoConsent = 114, "no_consent", "A member has not signed its part of the settlement.";
@@ -245,6 +233,8 @@ codes! {
         StorageFull = 35, "storage_full", "The node's disk is full; nothing was lost; try again when space has been freed.";
         Stopping = 36, "stopping", "The node is stopping or has stopped after a disk error.";
         NoLeader = 37, "no_leader", "The cluster currently has no leader; resend the same transaction shortly.";
+        NumberTooLarge = 38, "number_too_large", "A time, duration or counter exceeds 253,402,300,799,999. Times are in \
+            milliseconds, up to the end of the year 9999.";
     }
 }
 

@@ -50,7 +50,6 @@ pub struct ReversalRule {
     /// How long a payment stays reversible, in milliseconds of ledger time.
     pub window_ms: u64,
     /// The handling of funds that were already spent.
-    #[serde(alias = "moved_on")]
     pub clawback: ClawbackPolicy,
 }
 
@@ -245,7 +244,6 @@ pub struct TokenRules {
     /// The policy in force, unless `coming` has taken effect.
     pub policy: Policy,
     /// An announced policy change.
-    #[serde(alias = "coming")]
     pub scheduled_policy: Option<ScheduledPolicy>,
 }
 

@@ -163,14 +163,12 @@ pub enum LedgerTable {
     /// Tokens: the number in an integer column, the symbol in a text column.
     Tokens,
     /// Pending payments: text `kjp1…`.
-    #[serde(alias = "pendings")]
     PendingPayments,
     /// Bundles: text `kjb1…`.
     Bundles,
     /// Scheduled payments: text `kjs1…`.
     Schedules,
     /// Administrative actions: text `kja1…`.
-    #[serde(alias = "acts")]
     Actions,
     /// Claims: text `kjc1…`.
     Claims,

@@ -14,6 +14,7 @@ use crate::outcome::ResultCode;
 use crate::record::RowKey;
 use crate::record::auxiliary::Links;
 use crate::relation::{CheckResult, ColumnType};
+use crate::wide_integer;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
@@ -32,11 +33,11 @@ pub enum Value {
     Null,
     /// A boolean.
     Boolean(bool),
-    /// A smallint, integer or bigint.
-    Integer(i64),
+    /// A smallint, integer or bigint. JSON form: a string.
+    Integer(#[serde(with = "wide_integer")] i64),
     /// A numeric as an unscaled integer; the column's scale places the decimal point. JSON form: a
     /// string.
-    Numeric(#[serde(with = "decimal")] i128),
+    Numeric(#[serde(with = "wide_integer")] i128),
     /// A text value.
     Text(String),
     /// A bytea. JSON form: hexadecimal digits.
@@ -45,22 +46,10 @@ pub enum Value {
     Uuid(#[serde(with = "hexadecimal")] [u8; 16]),
     /// A date, in days since 1970-01-01.
     Date(i32),
-    /// A timestamptz, in microseconds since 1970-01-01 UTC.
-    Timestamp(i64),
+    /// A timestamptz, in microseconds since 1970-01-01 UTC. JSON form: a string.
+    Timestamp(#[serde(with = "wide_integer")] i64),
     /// A jsonb, stored verbatim.
     Json(String),
-}
-
-mod decimal {
-    use serde::{Deserializer, Serializer};
-
-    pub fn serialize<S: Serializer>(value: &i128, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(value)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i128, D::Error> {
-        crate::id::deserialize_text(deserializer)
-    }
 }
 
 /// Serializes bytes as hexadecimal digits.

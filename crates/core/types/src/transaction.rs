@@ -42,6 +42,9 @@ pub const REFERENCE_BYTES_MAX: usize = 64;
 pub const SYMBOL_CHARS_MAX: usize = 12;
 /// Maximum length of a token name, in bytes.
 pub const NAME_BYTES_MAX: usize = 64;
+/// Maximum time, duration or counter in an operation: the last millisecond of the year 9999. The
+/// sum of two such values is still far below 2⁵³, so times stay exact as JSON numbers.
+pub const NUMBER_MAX: u64 = 253_402_300_799_999;
 /// Maximum decimal places of a token.
 pub const DECIMALS_MAX: u8 = 30;
 
@@ -58,6 +61,7 @@ pub enum Operation {
         /// Keys of the new user.
         access: Access,
         /// Distinguishes several users with the same keys; 0 for the first.
+        #[serde(with = "crate::wide_integer")]
         number: u64,
     },
     /// Opens a wallet. Signed by its owner or the owner's sponsor.
@@ -65,6 +69,7 @@ pub enum Operation {
         /// The owner of the wallet.
         owner: UserId,
         /// Distinguishes several wallets of one user; 0 for the first.
+        #[serde(with = "crate::wide_integer")]
         number: u64,
     },
     /// Creates a token.
@@ -214,7 +219,6 @@ pub enum Operation {
         #[serde(default)]
         times: Option<u32>,
         /// The behaviour when a payment cannot be made.
-        #[serde(alias = "when_short")]
         on_insufficient_funds: OnInsufficientFunds,
         /// Payment reference of at most 64 bytes. It is public and permanent.
         #[serde(default)]
@@ -253,10 +257,8 @@ pub enum Operation {
     /// Requests an administrative action. Signed by holders of its role. The action executes
     /// immediately if enough of them sign; otherwise it becomes a proposal for the others to
     /// approve.
-    #[serde(alias = "act")]
     Action {
         /// The action and its justification.
-        #[serde(alias = "order")]
         request: Box<ActionRequest>,
         /// For a reversal that executes immediately: proofs of the originals, then of the trail.
         #[serde(default)]
@@ -264,10 +266,8 @@ pub enum Operation {
     },
     /// Approves a proposed action, which executes once it has enough approvals. Signed by a holder
     /// of its role.
-    #[serde(alias = "approve_act")]
     ApproveAction {
         /// The action.
-        #[serde(alias = "act")]
         action: ActionId,
         /// For a reversal that this approval executes: proofs of the originals, then of the trail.
         #[serde(default)]
@@ -275,17 +275,13 @@ pub enum Operation {
     },
     /// Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by
     /// the user whose keys it would replace.
-    #[serde(alias = "reject_act")]
     RejectAction {
         /// The action.
-        #[serde(alias = "act")]
         action: ActionId,
     },
     /// Executes an action whose delay has passed. Anyone may submit this.
-    #[serde(alias = "finish_act")]
     FinishAction {
         /// The action.
-        #[serde(alias = "act")]
         action: ActionId,
     },
     /// Pays a claim from the debtor's current balance. Anyone may submit this.
@@ -328,12 +324,10 @@ pub enum Operation {
         change: MembershipChange,
     },
     /// System operation: applies a membership notice that members have signed.
-    #[serde(alias = "take_notice")]
     ApplyNotice {
         /// The notice.
         notice: Box<Notice>,
         /// The members' signatures, in ascending order of member.
-        #[serde(alias = "statements")]
         signatures: Vec<NoticeSignature>,
     },
     /// Creates or alters a user-defined table or view. Only its owner may alter it. Operators may
@@ -368,7 +362,6 @@ pub enum Operation {
         /// 2 … [`crate::netting::MEMBERS_MAX`] members, with distinct users.
         members: Vec<NettingMember>,
         /// Time limits of each round.
-        #[serde(alias = "times")]
         timeouts: NettingTimeouts,
     },
     /// Deposits into a member's confidential balance. Signed by the member; a signer must own the
@@ -448,7 +441,6 @@ pub enum Operation {
         to: Option<WalletId>,
         /// The limit; absent to lift it.
         #[serde(default)]
-        #[serde(alias = "most")]
         max_amount: Option<Amount>,
     },
 }
@@ -473,6 +465,7 @@ pub struct TransactionBody {
     /// UTC.
     pub valid_until_ms: u64,
     /// A random value that distinguishes otherwise identical transactions.
+    #[serde(with = "crate::wide_integer")]
     pub salt: u64,
     /// 1 … [`OPERATIONS_MAX`] operations, executed atomically.
     pub operations: Vec<Operation>,
@@ -582,6 +575,7 @@ impl TransactionBody {
             parties
                 .map_err(|field| ValidationError::new(Refusal::InvalidParties, field))
                 .and_then(|()| operation.validate())
+                .and_then(|()| operation.check_numbers())
                 .map_err(|error| error.within(&format!("operations[{position}]")))?;
         }
         // Each proof may require the header of a different block.

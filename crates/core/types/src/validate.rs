@@ -15,7 +15,7 @@ use crate::money::{
 use crate::netting::{check_message, check_netted, check_netting};
 use crate::outcome::Refusal;
 use crate::policy::DURATION_MAX_MS;
-use crate::transaction::{Operation, RefusalError, check_token};
+use crate::transaction::{NUMBER_MAX, Operation, RefusalError, check_token};
 
 /// A validation result whose error names a direct field.
 pub(crate) type FieldResult = Result<(), (Refusal, &'static str)>;
@@ -139,6 +139,70 @@ impl Operation {
             }
         }
     }
+}
+
+impl Operation {
+    /// Validates the 64-bit fields that are numbers in JSON and have no tighter bound.
+    pub(crate) fn check_numbers(&self) -> ValidationResult {
+        match self {
+            Self::Require { condition } => check_condition(condition)
+                .map_err(|error| ValidationError::from(error).within("condition")),
+            Self::Reserve { expires_ms, .. } => Ok(check_number(*expires_ms, "expires_ms")?),
+            Self::ProposeBundle { conditions, expires_ms, .. } => {
+                check_each(conditions, "conditions", check_condition)?;
+                Ok(check_number(*expires_ms, "expires_ms")?)
+            }
+            Self::Schedule { first_ms, every, on_insufficient_funds, .. } => {
+                if let Some(Recurrence::Milliseconds(length)) = every {
+                    check_number(*length, "every.milliseconds")?;
+                }
+                if let OnInsufficientFunds::Retry { after_ms, .. } = on_insufficient_funds {
+                    check_number(*after_ms, "on_insufficient_funds.retry.after_ms")?;
+                }
+                Ok(check_number(*first_ms, "first_ms")?)
+            }
+            Self::Action { request, evidence } => {
+                match request.action {
+                    AdminAction::Freeze { until_ms: Some(until_ms), .. } => {
+                        check_number(until_ms, "request.action.until_ms")?;
+                    }
+                    AdminAction::Audit { height, .. } => {
+                        check_number(height, "request.action.height")?
+                    }
+                    _ => {}
+                }
+                check_number(request.expires_ms, "request.expires_ms")?;
+                check_each(evidence, "evidence", check_evidence_numbers)
+            }
+            Self::ApproveAction { evidence, .. } => {
+                check_each(evidence, "evidence", check_evidence_numbers)
+            }
+            Self::PostToNetting { round, .. } => Ok(check_number(*round, "round")?),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn check_number(value: u64, field: &'static str) -> FieldResult {
+    if value > NUMBER_MAX { Err((Refusal::NumberTooLarge, field)) } else { Ok(()) }
+}
+
+fn check_condition(condition: &Condition) -> FieldResult {
+    match condition {
+        Condition::NotBefore { time_ms } | Condition::NotAfter { time_ms } => {
+            check_number(*time_ms, "time_ms")
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A transaction with forged evidence is recorded as failed, so its numbers reach the JSON too.
+fn check_evidence_numbers(evidence: &ReversalEvidence) -> FieldResult {
+    let ReversalEvidence { header, record, rows, before, .. } = evidence;
+    check_number(header.height.max(header.time_ms), "header")?;
+    check_number(record.height.max(record.time_ms), "record")?;
+    rows.iter().try_for_each(|row| check_number(row.version(), "rows"))?;
+    before.iter().try_for_each(|row| check_number(row.version(), "before"))
 }
 
 fn check_payment(from: WalletId, to: WalletId, amount: &Amount, reference: &str) -> FieldResult {

@@ -39,8 +39,7 @@ const CHUNK: usize = 256;
 /// Batches smaller than this are verified one by one, since batching would be no faster.
 const BATCH_MIN: usize = 8;
 /// Smallest batch for which the SIMD backends amortise the cost of their tables.
-#[cfg(target_arch = "x86_64")]
-const SIMD_BATCH_MIN: usize = 32;
+pub const SIMD_BATCH_MIN: usize = 32;
 
 /// Returns whether one signature is valid.
 #[must_use]
@@ -72,6 +71,17 @@ pub fn verify_batch_with_hints(items: &[Signed], xs: &[Option<X>]) -> Vec<bool> 
         return results;
     }
     portable(items)
+}
+
+/// Verifies a batch with the portable code and then with each SIMD backend that this CPU supports,
+/// for differential testing. [`verify_batch`] uses only the fastest.
+#[must_use]
+pub fn verify_with_each_backend(items: &[Signed]) -> Vec<Vec<bool>> {
+    let results = std::iter::once(portable(items));
+    #[cfg(target_arch = "x86_64")]
+    let results =
+        results.chain(simd::BACKENDS.iter().filter_map(|backend| backend.verify(items, &[])));
+    results.collect()
 }
 
 /// The little-endian x-coordinate of a key's point, which the compressed encoding omits.

@@ -5,6 +5,7 @@ use crate::config::{Arrangement, SetupError, read_json, write_json};
 use kanjo_netting::Party;
 use kanjo_netting::round::LIMITS_MAX;
 use kanjo_netting::terminal::Preferences;
+use kanjo_types::wide_integer;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -31,10 +32,10 @@ pub struct PreferencesFile {
     #[serde(default)]
     pub currency: Option<(String, u8)>,
     /// Multilateral limit: the maximum net payment to all other banks in a round.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "wide_integer::option")]
     pub multilateral: Option<u64>,
     /// Bilateral limits: the maximum net payment to each bank in a round.
-    #[serde(default)]
+    #[serde(default, with = "wide_integer::values")]
     pub bilateral: BTreeMap<String, u64>,
     /// Priority per payee. Payments with a higher priority are deferred last.
     #[serde(default)]

@@ -72,6 +72,7 @@ pub enum RingRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RingStatus {
     /// The ring's id.
+    #[serde(with = "kanjo_types::wide_integer")]
     pub id: u64,
     /// All banks in ring order; empty if this bank does not know the order.
     pub order: Vec<String>,

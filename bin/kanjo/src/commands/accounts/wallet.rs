@@ -135,13 +135,16 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     let sent = send(ctx, &session, AuthoredOperations { author, access, operations }, &args.sign)?;
     session.book.wallets.insert(name.clone(), id);
     ctx.home.save_book(&session.book)?;
-    ctx.output(&json!({ "wallet": id, "name": name, "number": number, "sent": sent }), || {
-        if matches!(sent, SendOutcome::Recorded { .. }) {
-            say!("Wallet {} opened.", bold(&name));
-        }
-        say!("  wallet  {id}");
-        say!("  {}", dim(&sent.summary()));
-    })
+    ctx.output(
+        &json!({ "wallet": id, "name": name, "number": number.to_string(), "sent": sent }),
+        || {
+            if matches!(sent, SendOutcome::Recorded { .. }) {
+                say!("Wallet {} opened.", bold(&name));
+            }
+            say!("  wallet  {id}");
+            say!("  {}", dim(&sent.summary()));
+        },
+    )
 }
 
 /// Maximum number of wallet numbers to probe for an unused one.

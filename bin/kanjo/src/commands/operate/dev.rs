@@ -1,5 +1,6 @@
 //! `kanjo dev`: runs a single-node development ledger on this machine.
 
+use crate::commands::operate::crypto::CryptoArgs;
 use crate::commands::operate::init::{development_plan, save_genesis_names};
 use crate::commands::operate::node::{
     ListenArgs, ShutdownSignal, log_to_stderr, run_until_shutdown, start,
@@ -28,6 +29,8 @@ pub struct DevArgs {
     listen: ListenArgs,
     #[command(flatten)]
     sql: DevServeArgs,
+    #[command(flatten)]
+    crypto: CryptoArgs,
 }
 
 /// Runs `kanjo dev`.
@@ -44,6 +47,7 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
         create(ctx, &args.data)?;
     }
     log_to_stderr();
+    args.crypto.select()?;
     let mut config = Config::new(&args.data);
     config.listen = listen;
     config.sql_planner = sql.planner();

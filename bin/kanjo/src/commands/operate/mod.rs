@@ -2,6 +2,7 @@
 
 pub(crate) mod archive;
 pub(crate) mod cluster;
+mod crypto;
 pub(crate) mod dev;
 pub(crate) mod gateway;
 pub(crate) mod init;

@@ -1,6 +1,7 @@
 //! `kanjo node`: runs a node until shutdown is requested.
 
 use super::archive::RetentionArgs;
+use super::crypto::CryptoArgs;
 use super::node_member::{self, JoinArgs, LeaveArgs};
 use crate::args::ArgError;
 use crate::context::Context;
@@ -41,6 +42,8 @@ pub struct NodeArgs {
     sql: ServeArgs,
     #[command(flatten)]
     keep: RetentionArgs,
+    #[command(flatten)]
+    crypto: CryptoArgs,
     /// Close a block at most this many milliseconds after its first transaction.
     #[arg(long, value_name = "MS")]
     block_interval_ms: Option<u64>,
@@ -130,6 +133,7 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
         .as_ref()
         .ok_or_else(|| CliError::usage("no data directory specified; pass --data DIR"))?;
     log_to_stderr();
+    args.crypto.select()?;
     if kanjo_node::member::is_member(data) {
         return node_member::run(ctx, data, args);
     }

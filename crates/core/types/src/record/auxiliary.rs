@@ -185,7 +185,6 @@ pub struct ScheduleRecord {
     /// Total number of due dates; unlimited if absent.
     pub times: Option<u32>,
     /// The behaviour when a payment cannot be made.
-    #[serde(alias = "when_short")]
     pub on_insufficient_funds: OnInsufficientFunds,
     /// Payment reference.
     pub reference: String,
@@ -198,7 +197,6 @@ pub struct ScheduleRecord {
     /// Number of successful payments.
     pub paid: u32,
     /// The latest attempt.
-    #[serde(alias = "last")]
     pub last_attempt: Option<ScheduleAttempt>,
     /// The current status.
     pub status: ScheduleStatus,
@@ -246,14 +244,12 @@ pub struct ActionRecord {
     /// Version and hash links.
     pub links: Links,
     /// The action.
-    #[serde(alias = "act", deserialize_with = "crate::legacy::action")]
     pub action: AdminAction,
     /// The justification.
     pub reason: Reason,
     /// The user who proposed the action.
     pub maker: UserId,
     /// The holders who approved, in order of approval, including the maker.
-    #[serde(alias = "agreed")]
     pub approved_by: Vec<UserId>,
     /// The user who rejected the action, if any.
     pub rejected_by: Option<UserId>,
@@ -287,7 +283,6 @@ pub struct TermsRecord {
     /// Minimum balance that must remain in the wallet.
     pub floor: Amount,
     /// The action that set these terms.
-    #[serde(alias = "act")]
     pub action: ActionId,
 }
 
@@ -314,7 +309,6 @@ pub struct FreezeRecord {
     /// The freeze; `None` after it was lifted.
     pub freeze: Option<Freeze>,
     /// The action that created this version.
-    #[serde(alias = "act")]
     pub action: ActionId,
     /// The justification, copied from the action.
     pub reason: Reason,
@@ -372,7 +366,6 @@ pub struct ReversalRecord {
     /// Hash of the token record, with its policy, before the reversal.
     pub token_record: Hash,
     /// The action that ordered the reversal, which records the authority and the reason.
-    #[serde(alias = "act")]
     pub action: ActionId,
     /// The effect on each wallet. For a followed transaction, the amounts that it had passed on.
     pub moves: Vec<ReversalMove>,
@@ -396,7 +389,6 @@ pub struct ClaimRecord {
     /// Amount repaid so far.
     pub paid: Amount,
     /// The reversal action that created the claim.
-    #[serde(alias = "act")]
     pub action: ActionId,
 }
 

@@ -52,7 +52,6 @@ pub enum Table {
     /// Wallet states by wallet id and token number.
     WalletStates = 3,
     /// Pending payments by id.
-    #[serde(alias = "pendings")]
     PendingPayments = 4,
     /// On-ledger bundles by id.
     Bundles = 5,
@@ -61,7 +60,6 @@ pub enum Table {
     /// Holders of roles by scope and role.
     Authorities = 7,
     /// Administrative actions by id.
-    #[serde(alias = "acts")]
     Actions = 8,
     /// Wallet terms by wallet id and token number.
     Terms = 9,
@@ -308,6 +306,7 @@ pub struct WalletRecord {
     /// The user who owns the wallet.
     pub owner: UserId,
     /// Wallet number among the owner's wallets.
+    #[serde(with = "crate::wide_integer")]
     pub number: u64,
     /// Hash of the previous version, or zero.
     pub previous: Hash,
@@ -455,7 +454,6 @@ pub enum Record {
     /// A row of `authorities`.
     Authority(Box<AuthorityRecord>),
     /// A row of `actions`.
-    #[serde(alias = "act")]
     Action(Box<ActionRecord>),
     /// A row of `terms`.
     Terms(Box<TermsRecord>),

@@ -11,7 +11,7 @@
 use crate::values;
 
 use kanjo_types::transaction::Operation;
-use kanjo_types::{Genesis, Record, TransactionBody, UserId, WalletId};
+use kanjo_types::{Genesis, Record, Refusal, TransactionBody, UserId, WalletId};
 use serde_json::{Value, json};
 use values::*;
 
@@ -148,6 +148,75 @@ fn a_body_with_an_unknown_field_anywhere_is_refused_and_the_field_named() {
             let single = text.contains("single key");
             assert!(text.contains("amont") || single, "{name}, {path}: {text}");
         }
+    }
+}
+
+/// Collects the JSON pointer of every integer inside `value`, be it a number or a string.
+fn integers(value: &Value, path: &str, found: &mut Vec<String>) {
+    match value {
+        Value::Object(fields) => {
+            fields
+                .iter()
+                .for_each(|(name, field)| integers(field, &format!("{path}/{name}"), found));
+        }
+        Value::Array(items) => {
+            let items = items.iter().enumerate();
+            items.for_each(|(at, item)| integers(item, &format!("{path}/{at}"), found));
+        }
+        Value::Number(_) => found.push(path.to_owned()),
+        Value::String(text) if text.parse::<i64>().is_ok() => found.push(path.to_owned()),
+        _ => {}
+    }
+}
+
+/// Rounds every number to a double, as JavaScript's `JSON.parse` does.
+fn through_javascript(value: &Value) -> Value {
+    match value {
+        Value::Object(fields) => {
+            fields.iter().map(|(name, field)| (name.clone(), through_javascript(field))).collect()
+        }
+        Value::Array(items) => items.iter().map(through_javascript).collect(),
+        Value::Number(number) => json!(number.as_f64().expect("finite") as i64),
+        other => other.clone(),
+    }
+}
+
+/// Puts 2⁶⁰ + 1 into each integer field of each operation in turn. The body must then be invalid,
+/// or keep its id when a parser rounds all numbers.
+#[test]
+fn no_valid_transaction_is_changed_by_a_parser_that_rounds_numbers() {
+    const LARGE: u64 = (1 << 60) + 1;
+    let (mut refused, mut kept) = (0, Vec::new());
+    let all = [operations(), money::operations(), cluster::operations(), tables::operations()];
+    for (name, operation) in all.into_iter().flatten().chain(netting::operations()) {
+        let body = serde_json::to_value(body(vec![operation])).expect("json");
+        let mut paths = Vec::new();
+        integers(&body, "", &mut paths);
+        // Admission bounds `valid_until_ms` by the replay window.
+        let is_checked = |path: &&String| {
+            *path != "/valid_until_ms" && !path.contains("/rows/") && !path.contains("/before/")
+        };
+        for path in paths.iter().filter(is_checked) {
+            for large in [json!(LARGE), json!(LARGE.to_string())] {
+                let mut changed = body.clone();
+                *changed.pointer_mut(path).expect("an integer") = large;
+                let Ok(changed) = serde_json::from_value::<TransactionBody>(changed) else {
+                    continue;
+                };
+                if let Err(error) = changed.validate() {
+                    refused += usize::from(error.refusal == Refusal::NumberTooLarge);
+                    continue;
+                }
+                let rounded = through_javascript(&serde_json::to_value(&changed).expect("json"));
+                let read = serde_json::from_value::<TransactionBody>(rounded).ok();
+                assert_eq!(read.map(|body| body.id()), Some(changed.id()), "{name}: {path}");
+                kept.push(path.clone());
+            }
+        }
+    }
+    assert!(refused >= 8, "{refused}");
+    for field in ["/salt", "/operations/0/number", "/integer"] {
+        assert!(kept.iter().any(|path| path.ends_with(field)), "{field} was not tried");
     }
 }
 

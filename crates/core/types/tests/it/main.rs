@@ -10,7 +10,6 @@ mod ecdsa;
 mod encoding;
 mod json;
 mod ledger;
-mod legacy;
 mod rows;
 mod stored;
 mod validate;

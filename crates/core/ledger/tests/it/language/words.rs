@@ -32,7 +32,7 @@ pub fn seconds(text: &str) -> u64 {
 /// `long-ago` the earliest.
 pub fn ledger_time(text: &str) -> u64 {
     match text {
-        "ever" => u64::MAX,
+        "ever" => kanjo_types::transaction::NUMBER_MAX,
         "long-ago" => 0,
         text => START_MS + seconds(text),
     }

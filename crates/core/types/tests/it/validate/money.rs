@@ -232,7 +232,7 @@ fn schedule(
         from: ALICE,
         to: BOB,
         amount: Amount(1),
-        first_ms: u64::MAX,
+        first_ms: kanjo_types::transaction::NUMBER_MAX,
         every,
         times,
         on_insufficient_funds,
@@ -411,7 +411,11 @@ fn actions() -> Vec<Scenario> {
     let redeem = |amount| AdminAction::Redeem { token: TOKEN, from: ALICE, amount: Amount(amount) };
     let recover =
         |access| order(AdminAction::Recover { user: UserId([1; 16]), access: Box::new(access) });
-    let audit = AdminAction::Audit { token: TOKEN, height: u64::MAX, header: Hash::ZERO };
+    let audit = AdminAction::Audit {
+        token: TOKEN,
+        height: kanjo_types::transaction::NUMBER_MAX,
+        header: Hash::ZERO,
+    };
     let target = FreezeTarget::Token;
     let freeze =
         AdminAction::Freeze { token: TOKEN, target, direction: Direction::Both, until_ms: None };
