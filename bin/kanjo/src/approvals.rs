@@ -170,19 +170,14 @@ fn fetch_outcome(session: &Session, sent: SendOutcome, id: ActionId) -> CliResul
     Ok(ActionOutcome { sent, id, record })
 }
 
-/// Fetches an action's record from the ledger.
+/// Fetches an action's record and verifies its proof: an approval names only the id.
 pub fn fetch_action(session: &Session, id: ActionId) -> CliResult<ActionRecord> {
-    let view = session.client.record(Table::Actions, RowKey::item(id.0)).map_err(|error| {
-        if error.is_not_found() {
-            CliError::new("unknown_action", format!("there is no action {id} on this ledger"))
-                .hint("list the actions: kanjo action list TOKEN")
-        } else {
-            error.into()
+    match session.proven.record(Table::Actions, RowKey::item(id.0))? {
+        Some(Record::Action(record)) => Ok(*record),
+        _ => {
+            Err(CliError::new("unknown_action", format!("there is no action {id} on this ledger"))
+                .hint("list the actions: kanjo action list TOKEN"))
         }
-    })?;
-    match view.record {
-        Record::Action(record) => Ok(*record),
-        _ => Err(CliError::new("bad_response", "the node's response is not an action record")),
     }
 }
 

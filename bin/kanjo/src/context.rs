@@ -5,6 +5,7 @@ use crate::cli::Global;
 use crate::error::{CliError, CliResult};
 use crate::home::{AddressBook, Home};
 use crate::output::text;
+use crate::proven::{ProvenRecords, untrusted};
 use kanjo_api::{Status, TokenView};
 use kanjo_client::Client;
 use kanjo_client::keys::{KeyFile, KeyStore, Passphrase};
@@ -40,6 +41,8 @@ pub struct Session {
     pub status: Status,
     /// Local names of users and wallets.
     pub book: AddressBook,
+    /// The source of everything that determines what is signed.
+    pub proven: ProvenRecords,
 }
 
 impl Context {
@@ -110,7 +113,8 @@ impl Context {
         let client = self.client()?;
         let status = client.status()?;
         let book = self.home.book(status.chain)?;
-        Ok(Session { client, status, book })
+        let proven = ProvenRecords::online(&self.home, status.chain, client.clone())?;
+        Ok(Session { client, status, book, proven })
     }
 
     /// Prints the command's result: `json` with `--json`, and otherwise whatever `human` prints.
@@ -235,7 +239,8 @@ pub fn print_json(json: &impl Serialize) {
 }
 
 impl Session {
-    /// Looks up a token by symbol or number.
+    /// Looks up a token by symbol or number. Its number, symbol and decimals are proven; the other
+    /// fields are as the node reports them.
     pub fn token(&self, text: &str) -> CliResult<TokenView> {
         let tokens = self.client.tokens()?;
         let wanted = text.to_ascii_uppercase();
@@ -243,6 +248,13 @@ impl Session {
         if let Some(token) =
             tokens.iter().find(|token| token.symbol == wanted || Some(token.id) == number)
         {
+            let proven = self.proven.denomination(token.id)?;
+            if (&proven.symbol, proven.decimals) != (&token.symbol, token.decimals) {
+                return Err(untrusted(format!(
+                    "the node reports token {} as {:?} with {} decimals, but it is {} with {}",
+                    token.id, token.symbol, token.decimals, proven.symbol, proven.decimals
+                )));
+            }
             return Ok(token.clone());
         }
         let known: Vec<&str> = tokens.iter().take(12).map(|token| token.symbol.as_str()).collect();

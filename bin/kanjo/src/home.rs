@@ -4,10 +4,12 @@
 //! ```text
 //! ~/.kanjo/keys/NAME.json            key files
 //! ~/.kanjo/ledgers/<chain 16>.json   { version, chain, users: {name: id}, wallets: {name: id} }
+//! ~/.kanjo/ledgers/<chain 64>.tokens.json   { token number: { symbol, decimals } }
 //! ```
 //! Ids are specific to one chain, so each ledger has its own address book.
 
 use crate::error::{CliError, CliResult};
+use crate::proven::TokenPins;
 use kanjo_client::keys::KeyStore;
 use kanjo_types::{ChainId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
@@ -76,18 +78,44 @@ impl Home {
         Ok(book)
     }
 
-    /// Saves an address book atomically, by renaming a temporary file over the old one.
+    /// Saves an address book.
     pub fn save_book(&self, book: &AddressBook) -> CliResult {
-        let path = self.book_path(book.chain);
-        let fail = |error: std::io::Error| CliError::file(&path, error);
-        let json = serde_json::to_vec_pretty(book).map_err(|error| CliError::file(&path, error))?;
-        if let Some(directory) = path.parent() {
-            fs::create_dir_all(directory).map_err(fail)?;
-        }
-        let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
-        fs::write(&temporary, json).map_err(fail)?;
-        fs::rename(&temporary, &path).map_err(fail)
+        save_atomically(&self.book_path(book.chain), book)
     }
+
+    /// Named by the whole chain id, because a forged genesis could match a prefix.
+    fn pins_path(&self, chain: ChainId) -> PathBuf {
+        self.directory.join("ledgers").join(format!("{chain}.tokens.json"))
+    }
+
+    /// Loads a ledger's pinned tokens.
+    pub fn token_pins(&self, chain: ChainId) -> CliResult<TokenPins> {
+        let path = self.pins_path(chain);
+        match fs::read(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(TokenPins::new()),
+            Err(error) => Err(CliError::file(&path, error)),
+            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
+                CliError::file(&path, error).hint("remove the file; tokens are then verified again")
+            }),
+        }
+    }
+
+    /// Saves a ledger's pinned tokens.
+    pub fn save_token_pins(&self, chain: ChainId, pins: &TokenPins) -> CliResult {
+        save_atomically(&self.pins_path(chain), pins)
+    }
+}
+
+/// Writes `value` as JSON, by renaming a temporary file over the old one.
+fn save_atomically(path: &Path, value: &impl Serialize) -> CliResult {
+    let failed = |error: std::io::Error| CliError::file(path, error);
+    let json = serde_json::to_vec_pretty(value).map_err(|error| CliError::file(path, error))?;
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory).map_err(failed)?;
+    }
+    let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
+    fs::write(&temporary, json).map_err(failed)?;
+    fs::rename(&temporary, path).map_err(failed)
 }
 
 const BOOK_VERSION: u8 = 1;

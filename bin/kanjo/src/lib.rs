@@ -17,6 +17,7 @@ pub mod cli;
 mod commands;
 pub mod context;
 pub mod demo;
+mod draft;
 pub mod error;
 pub mod external;
 mod help;
@@ -25,6 +26,7 @@ pub mod interrupt;
 pub mod launch;
 pub mod load;
 pub mod output;
+pub mod proven;
 pub mod sql;
 mod submit;
 

@@ -1,6 +1,7 @@
 //! Transaction submission: finds the signers' keys, signs locally, submits and reports the outcome.
 
 use crate::context::{Context, Session};
+use crate::draft;
 use crate::error::{CliError, CliResult, hint_for_code};
 use crate::output::text::parse_duration;
 use clap::Args;
@@ -11,9 +12,7 @@ use kanjo_types::transaction::SignedTransaction;
 use kanjo_types::{Access, Operation, PublicKey, TransactionId, UserId};
 use serde::Serialize;
 use std::collections::BTreeSet;
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Options that control how a transaction is signed.
@@ -176,8 +175,7 @@ fn send_signed(
 ) -> CliResult<SendOutcome> {
     let mut cosigning = cosigning(session, signers, operations, sign.valid_for)?;
     if let Some(path) = &sign.draft {
-        let id = cosigning.id();
-        write_draft(path, &cosigning, false)?;
+        let id = draft::create(session, path, cosigning)?.id();
         return Ok(SendOutcome::Drafted { draft: path.clone(), id });
     }
     sign_locally(ctx, &mut cosigning, &sign.keys)?;
@@ -335,25 +333,4 @@ pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutc
             })
         }
     }
-}
-
-/// Writes a draft file, overwriting an existing one only if `replace` is set. Drafts contain no
-/// secrets.
-pub fn write_draft(path: &Path, cosigning: &Cosigning, replace: bool) -> CliResult {
-    let json = serde_json::to_vec_pretty(cosigning).map_err(|error| CliError::file(path, error))?;
-    let mut options = OpenOptions::new();
-    options.write(true);
-    if replace {
-        options.create(true).truncate(true);
-    } else {
-        options.create_new(true);
-    }
-    let mut file = options.open(path).map_err(|error| {
-        let exists = error.kind() == std::io::ErrorKind::AlreadyExists;
-        let fail = CliError::file(path, error);
-        if exists { fail.hint("choose another file: --out FILE") } else { fail }
-    })?;
-    file.write_all(&json)
-        .and_then(|()| file.write_all(b"\n"))
-        .map_err(|error| CliError::file(path, error))
 }

@@ -3,6 +3,7 @@
 
 use kanjo::context::Context;
 use kanjo::error::{CliError, CliResult};
+use kanjo::output::describe::{Labels, operation_text};
 use kanjo::output::text::{bold, dim, note, utc};
 use kanjo::say;
 use kanjo::sql::KeyArg;
@@ -17,12 +18,12 @@ use std::io::{BufRead as _, IsTerminal as _};
 pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) -> CliResult {
     let KeyArg { key, user } = key.parse().map_err(CliError::usage)?;
     let file = ctx.key(&key)?;
-    let client = ctx.client()?;
-    let chain = client.status()?.chain;
+    let session = ctx.session()?;
+    let (client, chain) = (&session.client, session.status.chain);
     let derived = || UserId::derive(chain, &Access::Single(file.public()), 0);
     let user = user.unwrap_or_else(derived);
     let plan = client.plan_sql(&SqlPlanRequest { user, sql: statements.join(";\n") })?;
-    let words = check_plan(&plan, chain, user)?;
+    let words = check_plan(&plan, chain, user, &Labels::of(&session)?)?;
     if !ctx.json {
         say!("{}", bold("To be signed"));
         say!("  author  {}", plan.body.author);
@@ -36,7 +37,7 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) ->
         confirm()?;
     }
     let key = ctx.unlock(&file)?;
-    let sent = submit(&client, &plan.body.sign(&key))?;
+    let sent = submit(client, &plan.body.sign(&key))?;
     let json = json!({ "signed": words, "results": plan.results, "sent": sent });
     ctx.output(&json, || {
         plan.results.iter().for_each(|result| say!("{result}"));
@@ -46,7 +47,12 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) ->
 
 /// Validates a plan and describes its transaction. The description is derived locally from the
 /// body; the server's own text is not trusted.
-fn check_plan(plan: &SqlPlan, chain: ChainId, user: UserId) -> CliResult<Vec<String>> {
+fn check_plan(
+    plan: &SqlPlan,
+    chain: ChainId,
+    user: UserId,
+    labels: &Labels<'_>,
+) -> CliResult<Vec<String>> {
     let body = &plan.body;
     let invalid =
         |what: &str| CliError::new("invalid_plan", format!("not signed: the node's plan {what}"));
@@ -59,7 +65,8 @@ fn check_plan(plan: &SqlPlan, chain: ChainId, user: UserId) -> CliResult<Vec<Str
     if plan.id != body.id() {
         return Err(invalid("has a digest that does not match its transaction"));
     }
-    kanjo_sql::summarize(body, &plan.records).map_err(|error| CliError::new("invalid_plan", error))
+    kanjo_sql::summarize(body, &plan.records, &|operation| operation_text(operation, labels))
+        .map_err(|error| CliError::new("invalid_plan", error))
 }
 
 fn confirm() -> CliResult {

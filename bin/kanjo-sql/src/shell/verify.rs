@@ -313,7 +313,7 @@ impl Verdict {
                 let votes = format!("signed by {votes} of {voters} voters{caveat}");
                 format!("{} at {at}, {votes}", green("✓ proven"))
             }
-            Self::Computed(why) => dim(&format!("computed by the node, not proven: {why}")),
+            Self::Computed(why) => dim(&format!("computed by the server, not proven: {why}")),
         };
         match form {
             OutputFormat::Json => {}

@@ -76,18 +76,13 @@ pub fn print_page(
     })
 }
 
-/// Fetches the latest version of a row. `what` names the row in the not-found error.
+/// Fetches the latest version of a row and verifies its proof, since users sign on the strength of
+/// what it says. `what` names the row in the not-found error.
 pub fn record(session: &Session, table: Table, key: RowKey, what: &str) -> CliResult<Record> {
-    let view = session.client.record(table, key).map_err(|error| {
-        if error.is_not_found() {
-            let message = format!("there is no {what} on this ledger");
-            CliError::new("not_found", message)
-                .hint("check the id; the 'list' subcommand shows the existing ones")
-        } else {
-            CliError::from(error)
-        }
-    })?;
-    Ok(view.record)
+    session.proven.record(table, key)?.ok_or_else(|| {
+        CliError::new("not_found", format!("there is no {what} on this ledger"))
+            .hint("check the id; the 'list' subcommand shows the existing ones")
+    })
 }
 
 /// Returns the error for a response that contains the wrong type of record.

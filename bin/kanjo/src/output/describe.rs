@@ -5,41 +5,46 @@ use crate::context::Session;
 use crate::error::CliResult;
 use crate::home::AddressBook;
 use crate::output::policy::policy_text;
-use crate::output::text::{duration, group_digits, short, utc};
+use crate::output::text::{duration, group_digits, note, short, utc};
+use crate::proven::{Denomination, ProvenRecords};
 use crate::say;
-use kanjo_api::TokenView;
+use kanjo_client::table_name;
 use kanjo_types::membership::{
     Attestor, MemberKind, MembershipChange, NodeCertificate, Notice, Register,
 };
 use kanjo_types::money::{
     AdminAction, Condition, Direction, FreezeTarget, Grant, Leg, OnInsufficientFunds, Recurrence,
 };
+use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::RelationChange;
 use kanjo_types::row::RowChange;
 use kanjo_types::{
-    Access, Amount, Operation, RelationId, TokenId, TransactionBody, UserId, WalletId,
+    Access, ActionId, Amount, BundleId, NettingId, Operation, PendingId, RelationId, TokenId,
+    TransactionBody, UserId, WalletId,
 };
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 
-/// Maximum number of operations to list. The rest are only counted.
-const OPERATIONS_SHOWN_MAX: usize = 20;
-
-/// Formats ids and amounts using local names and token metadata.
+/// Formats ids and amounts using local names and proven records.
+///
+/// Where a proof is missing or invalid, it warns and falls back to what is literally signed: ids
+/// and smallest units.
 pub struct Labels<'a> {
     book: &'a AddressBook,
-    /// Token metadata. Empty when offline: the decimals are then unknown, so amounts are shown in
-    /// smallest units.
-    tokens: Vec<TokenView>,
+    proven: &'a ProvenRecords,
+    /// The tokens looked up so far, so that each failure is reported once.
+    tokens: RefCell<BTreeMap<TokenId, Option<Denomination>>>,
 }
 
 impl<'a> Labels<'a> {
-    /// Returns labels that use only local names.
-    pub fn offline(book: &'a AddressBook) -> Self {
-        Self { book, tokens: Vec::new() }
+    /// Returns labels from an address book and a source of proven records.
+    pub fn new(book: &'a AddressBook, proven: &'a ProvenRecords) -> Self {
+        Self { book, proven, tokens: RefCell::default() }
     }
 
-    /// Returns labels that use local names and the tokens fetched from the node.
+    /// Returns the labels of a session.
     pub fn of(session: &'a Session) -> CliResult<Self> {
-        Ok(Self { book: &session.book, tokens: session.client.tokens()? })
+        Ok(Self::new(&session.book, &session.proven))
     }
 
     /// Formats a user as `name (id)`, or as the id if it has no local name.
@@ -62,36 +67,86 @@ impl<'a> Labels<'a> {
         self.book.wallet_name(id).map_or_else(|| id.to_string(), str::to_owned)
     }
 
-    fn token(&self, id: TokenId) -> Option<&TokenView> {
-        self.tokens.iter().find(|token| token.id == id)
+    fn token(&self, id: TokenId) -> Option<Denomination> {
+        let look_up = || or_warn(self.proven.denomination(id), &format!("token {id}"));
+        self.tokens.borrow_mut().entry(id).or_insert_with(look_up).clone()
+    }
+
+    /// Returns the record that an operation refers to by id.
+    fn item(&self, table: Table, id: [u8; 16]) -> Option<Record> {
+        or_warn(self.proven.record(table, RowKey::item(id)), table_name(table)).flatten()
+    }
+
+    /// Describes a pending payment, and returns its token if it is proven.
+    fn pending(&self, id: PendingId) -> (String, Option<TokenId>) {
+        let Some(Record::Pending(of)) = self.item(Table::PendingPayments, id.0) else {
+            return (format!("pending payment {id}"), None);
+        };
+        let (from, to) = (self.wallet_short(of.from), self.wallet_short(of.to));
+        let linked = match of.members.len() {
+            0 => String::new(),
+            count => format!(", with {count} linked to it"),
+        };
+        let money = self.money(of.token, of.amount);
+        (format!("pending payment {id} ({money} from {from} to {to}{linked})"), Some(of.token))
+    }
+
+    fn bundle(&self, id: BundleId) -> String {
+        match self.item(Table::Bundles, id.0) {
+            Some(Record::Bundle(of)) => {
+                format!("bundle {id}: {}", bundle_text(&of.legs, &of.conditions, self))
+            }
+            _ => format!("bundle {id}"),
+        }
+    }
+
+    fn action(&self, id: ActionId) -> String {
+        match self.item(Table::Actions, id.0) {
+            Some(Record::Action(of)) => format!("action {id}: {}", action_text(&of.action, self)),
+            _ => format!("action {id}"),
+        }
+    }
+
+    /// Formats an amount in the token of a netting.
+    fn netting_money(&self, id: NettingId, amount: Amount) -> String {
+        match self.item(Table::Nettings, id.0) {
+            Some(Record::Netting(of)) => self.money(of.token, amount),
+            _ => smallest_units(amount),
+        }
     }
 
     /// Returns a token's symbol, or its number if the token is unknown.
     pub fn symbol(&self, id: TokenId) -> String {
-        self.token(id).map_or_else(|| format!("token {id}"), |token| token.symbol.clone())
+        self.token(id).map_or_else(|| format!("token {id}"), |token| token.symbol)
     }
 
     /// Formats an amount in tokens with the symbol, or in smallest units if the token is
     /// unknown.
     pub fn money(&self, token: TokenId, amount: Amount) -> String {
         self.token(token).map_or_else(
-            || {
-                let units = if amount.0 == 1 { "smallest unit" } else { "smallest units" };
-                format!("{} {units} of token {token}", group_digits(&amount.to_string()))
-            },
+            || format!("{} of token {token}", smallest_units(amount)),
             |view| format!("{} {}", group_digits(&amount.to_decimal(view.decimals)), view.symbol),
         )
     }
 }
 
-/// Prints a transaction's author, expiry and operations.
-pub fn describe(body: &TransactionBody, labels: &Labels<'_>) {
+fn or_warn<T>(result: CliResult<T>, what: &str) -> Option<T> {
+    result.map_err(|error| note(&format!("warning: cannot verify {what}: {}", error.message))).ok()
+}
+
+fn smallest_units(amount: Amount) -> String {
+    let units = if amount.0 == 1 { "smallest unit" } else { "smallest units" };
+    format!("{} {units}", group_digits(&amount.to_string()))
+}
+
+/// Prints a transaction's author, expiry and first `shown_max` operations.
+pub fn describe(body: &TransactionBody, labels: &Labels<'_>, shown_max: usize) {
     say!("  author    {}", labels.user(body.author));
     say!("  until     {}", utc(body.valid_until_ms));
-    for operation in body.operations.iter().take(OPERATIONS_SHOWN_MAX) {
+    for operation in body.operations.iter().take(shown_max) {
         say!("  does      {}", operation_text(operation, labels));
     }
-    match body.operations.len().saturating_sub(OPERATIONS_SHOWN_MAX) {
+    match body.operations.len().saturating_sub(shown_max) {
         0 => {}
         more => say!("            … and {more} more operations"),
     }
@@ -177,29 +232,23 @@ fn payment_operation_text(operation: &Operation, labels: &Labels<'_>) -> String 
                 reference_suffix(reference)
             )
         }
-        Operation::Post { pending, amount } => match amount {
-            Some(amount) => format!(
-                "post {} smallest units of pending payment {pending}",
-                group_digits(&amount.to_string())
-            ),
-            None => format!("post pending payment {pending}"),
+        Operation::Post { pending, amount } => match (amount, labels.pending(*pending)) {
+            (None, (pending, _)) => format!("post {pending}"),
+            (Some(amount), (pending, None)) => {
+                format!("post {} of {pending}", smallest_units(*amount))
+            }
+            (Some(amount), (pending, Some(token))) => {
+                format!("post {} of {pending}", labels.money(token, *amount))
+            }
         },
-        Operation::Void { pending } => format!("void pending payment {pending}"),
+        Operation::Void { pending } => format!("void {}", labels.pending(*pending).0),
         Operation::ProposeBundle { parties, conditions, legs, expires_ms } => {
             let names: Vec<String> = parties.iter().map(|id| labels.user(*id)).collect();
-            let legs: Vec<String> = legs.iter().map(|leg| leg_text(leg, labels)).collect();
-            let only =
-                conditions.iter().map(|one| format!("; only if {}", condition_text(one, labels)));
-            format!(
-                "propose to {} until {}: {}{}",
-                names.join(", "),
-                utc(*expires_ms),
-                legs.join("; "),
-                only.collect::<String>()
-            )
+            let bundle = bundle_text(legs, conditions, labels);
+            format!("propose to {} until {}: {bundle}", names.join(", "), utc(*expires_ms))
         }
-        Operation::AgreeBundle { bundle } => format!("agree to bundle {bundle}"),
-        Operation::DeclineBundle { bundle } => format!("decline bundle {bundle}"),
+        Operation::AgreeBundle { bundle } => format!("agree to {}", labels.bundle(*bundle)),
+        Operation::DeclineBundle { bundle } => format!("decline {}", labels.bundle(*bundle)),
         Operation::Schedule {
             token,
             from,
@@ -207,26 +256,29 @@ fn payment_operation_text(operation: &Operation, labels: &Labels<'_>) -> String 
             amount,
             first_ms,
             every,
+            times,
             on_insufficient_funds,
-            ..
+            reference,
         } => {
             format!(
-                "pay {} from {} to {} {} from {}, {}",
+                "pay {} from {} to {} {} from {}{}, {}{}",
                 labels.money(*token, *amount),
                 wallet(from),
                 wallet(to),
                 every.map_or_else(|| "once".to_owned(), recurrence_text),
                 utc(*first_ms),
-                insufficient_funds_text(*on_insufficient_funds)
+                times.map_or_else(String::new, |times| format!(", {times} times")),
+                insufficient_funds_text(*on_insufficient_funds),
+                reference_suffix(reference)
             )
         }
         Operation::CancelSchedule { schedule } => format!("cancel scheduled payment {schedule}"),
         Operation::PayInterest { token, from, to, rate_ppm, days, year } => format!(
-            "pay interest in {} from {} to {} wallets: {rate_ppm} ppm per year for {days} \
+            "pay interest in {} from {} to {}: {rate_ppm} ppm per year for {days} \
                 of {year} days",
             labels.symbol(*token),
             wallet(from),
-            to.len()
+            to.iter().map(wallet).collect::<Vec<_>>().join(", ")
         ),
         _ => admin_operation_text(operation, labels),
     }
@@ -254,9 +306,9 @@ fn admin_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             request.reason.code,
             reference_suffix(&request.reason.reference)
         ),
-        Operation::ApproveAction { action, .. } => format!("approve action {action}"),
-        Operation::RejectAction { action } => format!("reject action {action}"),
-        Operation::FinishAction { action } => format!("execute action {action}"),
+        Operation::ApproveAction { action, .. } => format!("approve {}", labels.action(*action)),
+        Operation::RejectAction { action } => format!("reject {}", labels.action(*action)),
+        Operation::FinishAction { action } => format!("execute {}", labels.action(*action)),
         Operation::SettleClaim { claim } => format!("settle claim {claim}"),
         Operation::ExpirePending { pending } => {
             format!("release expired pending payment {pending}")
@@ -271,18 +323,17 @@ fn admin_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
 }
 
 fn netting_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
-    let units = |amount: &Amount| format!("{} smallest units", group_digits(&amount.to_string()));
     match operation {
         Operation::CreateNetting { token, members, .. } => {
             let names: Vec<String> = members.iter().map(|one| labels.user(one.user)).collect();
             format!("create a netting for {} in {}", names.join(", "), labels.symbol(*token))
         }
         Operation::PayIntoNetting { netting, member, from, amount } => {
-            let (amount, from) = (units(amount), labels.wallet(*from));
+            let (amount, from) = (labels.netting_money(*netting, *amount), labels.wallet(*from));
             format!("pay {amount} from {from} to member {member} of netting {netting}")
         }
         Operation::PayOutOfNetting { netting, member, to, amount, .. } => {
-            let (amount, to) = (units(amount), labels.wallet(*to));
+            let (amount, to) = (labels.netting_money(*netting, *amount), labels.wallet(*to));
             format!("pay {amount} of member {member} of netting {netting} to {to}")
         }
         Operation::OpenNettingRound { netting, .. } => format!("open a round of netting {netting}"),
@@ -435,6 +486,13 @@ pub fn condition_text(condition: &Condition, labels: &Labels<'_>) -> String {
     }
 }
 
+fn bundle_text(legs: &[Leg], conditions: &[Condition], labels: &Labels<'_>) -> String {
+    let legs = legs.iter().map(|leg| leg_text(leg, labels));
+    let conditions =
+        conditions.iter().map(|one| format!("only if {}", condition_text(one, labels)));
+    legs.chain(conditions).collect::<Vec<_>>().join("; ")
+}
+
 /// Describes one payment of a bundle.
 pub fn leg_text(leg: &Leg, labels: &Labels<'_>) -> String {
     format!(
@@ -538,7 +596,7 @@ pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
         }
         AdminAction::SetPolicy { token, policy } => {
             let view = labels.token(*token);
-            let scale = view.map(|view| (view.decimals, view.symbol.as_str()));
+            let scale = view.as_ref().map(|view| (view.decimals, view.symbol.as_str()));
             let words = policy_text(policy, scale, labels);
             format!("set the policy of {}: {words}", labels.symbol(*token))
         }

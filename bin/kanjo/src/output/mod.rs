@@ -1,6 +1,6 @@
 //! Human-readable output: text styles, number formats and descriptions of ledger objects.
 
-pub(crate) mod describe;
+pub mod describe;
 pub mod format;
 pub(crate) mod policy;
 pub mod text;

@@ -9,4 +9,5 @@ mod cluster_growth;
 mod cluster_upgrade;
 mod crash;
 mod first_steps;
+mod lying_node;
 mod money;

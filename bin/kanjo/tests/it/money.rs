@@ -11,10 +11,10 @@ use tempfile::TempDir;
 const KANJO: &str = env!("CARGO_BIN_EXE_kanjo");
 
 /// A running development ledger and a home directory with every user's key.
-struct Fixture {
+pub struct Fixture {
     node: RunningProcess,
     directory: TempDir,
-    api: String,
+    pub api: String,
 }
 
 /// Splits a command line into arguments, honouring double quotes.
@@ -37,7 +37,7 @@ fn text(bytes: &[u8]) -> String {
 impl Fixture {
     /// Starts a ledger on which each of `users` has a key and a wallet, in addition to the
     /// operator.
-    fn with(users: &[&str]) -> Self {
+    pub fn with(users: &[&str]) -> Self {
         let directory = tempfile::tempdir().expect("temp dir");
         let mut command = Command::new(KANJO);
         command.args(["dev", "--data", "ledger", "--listen", "127.0.0.1:0", "--json"]);
@@ -52,7 +52,7 @@ impl Fixture {
         fixture
     }
 
-    fn dir(&self) -> &Path {
+    pub fn dir(&self) -> &Path {
         self.directory.path()
     }
 
@@ -72,21 +72,21 @@ impl Fixture {
     }
 
     /// Runs a command that must succeed and returns its text output.
-    fn run_ok(&self, line: &str) -> String {
+    pub fn run_ok(&self, line: &str) -> String {
         let output = self.call(line, false);
         assert!(output.status.success(), "{line}\n{}", text(&output.stderr));
         text(&output.stdout)
     }
 
     /// Runs a command that must succeed and returns its JSON output.
-    fn json(&self, line: &str) -> Value {
+    pub fn json(&self, line: &str) -> Value {
         let output = self.call(line, true);
         assert!(output.status.success(), "{line}\n{}", text(&output.stdout));
         serde_json::from_slice(&output.stdout).expect("one JSON object")
     }
 
     /// Asserts that a command exits with 1 and the error `code`, in both output formats.
-    fn refused(&self, line: &str, code: &str) {
+    pub fn refused(&self, line: &str, code: &str) {
         let output = self.call(line, true);
         assert_eq!(output.status.code(), Some(1), "{line}\n{}", text(&output.stdout));
         let json: Value = serde_json::from_slice(&output.stdout).expect("JSON");
@@ -103,7 +103,7 @@ impl Fixture {
     }
 
     /// Returns a wallet's balance of a token, in smallest units.
-    fn balance(&self, wallet: &str, symbol: &str) -> String {
+    pub fn balance(&self, wallet: &str, symbol: &str) -> String {
         self.balance_field(wallet, symbol, "balance")
     }
 
@@ -136,7 +136,7 @@ impl Fixture {
     }
 }
 
-fn id<'a>(json: &'a Value, field: &str) -> &'a str {
+pub fn id<'a>(json: &'a Value, field: &str) -> &'a str {
     json[field].as_str().expect("an id")
 }
 

@@ -4,14 +4,16 @@
 //! ```text
 //! { "version": 2, "body": { … },
 //!   "signers": [ { "user": "kju1…", "access": { … } }, … ],   author first, then the parties
-//!   "signatures": [ { "key": 0, "signature": "…" }, … ] }
+//!   "signatures": [ { "key": 0, "signature": "…" }, … ],
+//!   "proofs": { "genesis": { … }, "proofs": [ … ] } }            optional
 //! ```
 //! Keys are numbered consecutively across signers: first the author's, then each party's in order.
 
+use kanjo_proof::ProofFile;
 use kanjo_types::access::{Access, KeySignature};
 use kanjo_types::signature::{self, SecretKey};
 use kanjo_types::transaction::{SignedTransaction, TransactionBody};
-use kanjo_types::{PublicKey, TransactionId, UserId};
+use kanjo_types::{Genesis, PublicKey, TransactionId, UserId};
 use serde::{Deserialize, Serialize};
 
 /// The only supported version of the file format.
@@ -26,6 +28,19 @@ pub struct Cosigning {
     body: TransactionBody,
     signers: Vec<Signer>,
     signatures: Vec<KeySignature>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    proofs: Option<DraftProofs>,
+}
+
+/// Proofs of the tokens and records that a draft refers to, with which an offline signer can read
+/// it as "95.00 GBP". They are not signed: the reader must verify them against the body's chain id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DraftProofs {
+    /// The ledger's genesis.
+    pub genesis: Genesis,
+    /// One state proof per record.
+    pub proofs: Vec<ProofFile>,
 }
 
 /// A user who must sign, with their keys at the time the draft was written.
@@ -99,7 +114,7 @@ impl Cosigning {
     #[must_use]
     pub fn new(body: TransactionBody, access: Access) -> Self {
         let signers = vec![Signer { user: body.author, access }];
-        Self { version: VERSION, body, signers, signatures: Vec::new() }
+        Self { version: VERSION, body, signers, signatures: Vec::new(), proofs: None }
     }
 
     /// Starts collecting signatures from the author and the parties that `body` names.
@@ -108,9 +123,22 @@ impl Cosigning {
     /// [`CosignError::Signers`] unless `signers` is the author followed by the parties in the
     /// body's order.
     pub fn with_signers(body: TransactionBody, signers: Vec<Signer>) -> Result<Self, CosignError> {
-        let started = Self { version: VERSION, body, signers, signatures: Vec::new() };
+        let started =
+            Self { version: VERSION, body, signers, signatures: Vec::new(), proofs: None };
         started.check_signers()?;
         Ok(started)
+    }
+
+    /// Attaches proofs for the signers.
+    #[must_use]
+    pub fn with_proofs(self, proofs: DraftProofs) -> Self {
+        Self { proofs: Some(proofs), ..self }
+    }
+
+    /// Returns the attached proofs, which are unverified.
+    #[must_use]
+    pub fn proofs(&self) -> Option<&DraftProofs> {
+        self.proofs.as_ref()
     }
 
     /// Returns the transaction body that is being signed.

@@ -53,7 +53,7 @@ mod transport;
 pub use attribute::AttributeOpening;
 pub use builder::{BuildError, TransactionBuilder, VALID_FOR_DEFAULT, now_ms};
 pub use client::{Client, Page};
-pub use cosign::{CosignError, Cosigning, Signer, SignerProgress};
+pub use cosign::{CosignError, Cosigning, DraftProofs, Signer, SignerProgress};
 pub use error::ClientError;
 pub use records::{ReversalParts, Subject, table_name};
 pub use stream::{BlockStream, WalletStream};

@@ -154,7 +154,13 @@ impl Client {
     /// # Errors
     /// Any [`ClientError`].
     pub fn evidence(&self, id: TransactionId) -> Result<ReversalEvidence, ClientError> {
-        self.transport.get_json(&format!("/v1/transactions/{id}/reversal-evidence"))
+        let evidence: ReversalEvidence =
+            self.transport.get_json(&format!("/v1/transactions/{id}/reversal-evidence"))?;
+        // A reversal is built from these ids, so the node must not be able to substitute one.
+        if evidence.record.id != id {
+            return Err(self.transport.bad_response("the evidence is for another transaction"));
+        }
+        Ok(evidence)
     }
 
     /// Fetches the inclusion proofs of several transactions, in the given order. The approval of a

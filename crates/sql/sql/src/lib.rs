@@ -15,7 +15,6 @@
 //!   becomes a precondition of its ledger transaction.
 //! - Queries have no side effects, and writes are atomic.
 
-mod convert;
 mod ddl;
 mod dialect;
 mod dml;

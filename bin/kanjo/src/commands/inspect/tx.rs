@@ -2,17 +2,23 @@
 
 use crate::commands::money::pay::{PaymentArgs, pay_with};
 use crate::context::Context;
+use crate::draft;
 use crate::error::{CliError, CliResult};
-use crate::output::describe::{Labels, describe};
+use crate::home::AddressBook;
+use crate::output::describe::{Labels, describe, operation_text};
 use crate::output::text::{bold, dim, green, parse_duration, red, utc};
+use crate::proven::ProvenRecords;
 use crate::say;
-use crate::submit::{SignArgs, sign_locally, submit, write_draft};
+use crate::submit::{SignArgs, sign_locally, submit};
 use clap::{Args, Subcommand};
 use kanjo_client::Cosigning;
 use kanjo_types::TransactionId;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+/// Maximum number of operations that `tx show` lists. A signer always sees all of them.
+const OPERATIONS_SHOWN_MAX: usize = 20;
 
 /// Transactions: show one, or collect signatures from several keys.
 #[derive(Debug, Subcommand)]
@@ -31,6 +37,12 @@ pub enum TxCommand {
         kanjo tx submit payment.json\n\n\
         Other commands write drafts with --draft FILE.")]
     Draft(DraftArgs),
+    /// Show what a draft does, without signing it. Works offline.
+    #[command(after_help = "Example:\n  kanjo tx review payment.json")]
+    Review {
+        /// The draft file.
+        file: PathBuf,
+    },
     /// Add a signature to a draft. Works offline.
     #[command(after_help = "Example:\n  kanjo tx sign payment.json --key ann")]
     Sign {
@@ -69,6 +81,7 @@ pub fn tx(ctx: &Context, command: TxCommand) -> CliResult {
             let sign = SignArgs { keys: Vec::new(), valid_for, draft: Some(out) };
             pay_with(ctx, &payment, &sign)
         }
+        TxCommand::Review { file } => review(ctx, &file),
         TxCommand::Sign { file, keys } => sign_file(ctx, &file, &keys, ["tx sign", "tx submit"]),
         TxCommand::Submit { file } => submit_file(ctx, &file),
     }
@@ -76,7 +89,7 @@ pub fn tx(ctx: &Context, command: TxCommand) -> CliResult {
 
 /// Submits a fully signed draft file.
 pub fn submit_file(ctx: &Context, file: &Path) -> CliResult {
-    let draft = read_draft(file)?;
+    let draft = draft::read(file)?;
     let (id, signed) = (draft.id(), draft.finish()?);
     let sent = submit(&ctx.client()?, &signed).map_err(|fail| {
         let used = fail.code == "already_used";
@@ -88,14 +101,27 @@ pub fn submit_file(ctx: &Context, file: &Path) -> CliResult {
     })
 }
 
-fn read_draft(path: &Path) -> CliResult<Cosigning> {
-    let bytes = std::fs::read(path).map_err(|error| CliError::file(path, error))?;
-    let draft: Cosigning = serde_json::from_slice(&bytes).map_err(|error| {
-        CliError::new("damaged_draft", format!("{} is not a draft: {error}", path.display()))
-            .hint("write one with: kanjo tx draft FROM TO AMOUNT --token SYMBOL --out FILE")
-    })?;
-    draft.check()?;
-    Ok(draft)
+/// Prints what a draft does, unless the output is JSON, and returns the same as one line per
+/// operation. The text follows from the body and from verified proofs alone.
+fn present(ctx: &Context, draft: &Cosigning, book: &AddressBook) -> CliResult<Vec<String>> {
+    let body = draft.body();
+    let proven = ProvenRecords::offline(&ctx.home, body.chain, draft.proofs())?;
+    let labels = Labels::new(book, &proven);
+    if !ctx.json {
+        say!("  ledger    {}", body.chain);
+        describe(body, &labels, usize::MAX);
+    }
+    Ok(body.operations.iter().map(|operation| operation_text(operation, &labels)).collect())
+}
+
+fn review(ctx: &Context, path: &Path) -> CliResult {
+    let draft = draft::read(path)?;
+    let operations = present(ctx, &draft, &ctx.home.book(draft.body().chain)?)?;
+    let (found, needed) = draft.progress();
+    let json = json!({
+        "id": draft.id(), "operations": operations, "signatures": found, "needed": needed,
+    });
+    ctx.output(&json, || say!("  signed    {found} of {needed}"))
 }
 
 /// Signs a draft file with `keys`, or with the matching keys in the home directory. The last
@@ -106,13 +132,9 @@ pub fn sign_file(
     keys: &[String],
     [sign_command, submit_command]: [&str; 2],
 ) -> CliResult {
-    let mut draft = read_draft(path)?;
+    let mut draft = draft::read(path)?;
     let book = ctx.home.book(draft.body().chain)?;
-    let labels = Labels::offline(&book);
-    if !ctx.json {
-        // Show the signer what they are signing, decoded from the draft itself, in smallest units.
-        describe(draft.body(), &labels);
-    }
+    let operations = present(ctx, &draft, &book)?;
     let (before, _) = draft.progress();
     match sign_locally(ctx, &mut draft, keys) {
         Err(fail) if fail.code == "signatures_missing" => {}
@@ -129,16 +151,19 @@ pub fn sign_file(
             path.display()
         )));
     }
-    write_draft(path, &draft, true)?;
+    draft::replace(path, &draft)?;
     let signers = draft.progress_by_signer();
     let json = json!({
         "id": draft.id(), "signatures": found, "needed": needed, "signers": signers, "file": path,
+        "operations": operations,
     });
     ctx.output(&json, || {
         say!("Signed: {found} of {needed} signatures collected.");
         for signer in signers.iter().filter(|one| signers.len() > 1 && !one.is_complete()) {
             let (found, needed) = (signer.collected, signer.needed);
-            say!("  {} has provided {found} of {needed}", labels.user(signer.user));
+            let name =
+                book.user_name(signer.user).map_or_else(|| signer.user.to_string(), str::to_owned);
+            say!("  {name} has provided {found} of {needed}");
         }
         if found < needed {
             ctx.suggest(&format!(
@@ -171,7 +196,7 @@ fn show(ctx: &Context, id: TransactionId) -> CliResult {
         say!("  result    {}", if view.result.is_ok() { green(&result) } else { red(&result) });
         say!("  block     {}, position {}", view.height, view.position);
         say!("  time      {}", utc(view.time_ms));
-        describe(&view.transaction.body, &labels);
+        describe(&view.transaction.body, &labels, OPERATIONS_SHOWN_MAX);
         say!("  record    {}", view.hash);
         say!("  wrote     {} record versions", view.rows.len());
     })

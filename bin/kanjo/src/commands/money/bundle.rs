@@ -6,13 +6,13 @@ use crate::commands::accounts::wallet;
 use crate::commands::inspect::tx::{sign_file, submit_file};
 use crate::commands::listing::{self, ListArgs};
 use crate::context::{Context, Session};
+use crate::draft;
 use crate::error::{CliError, CliResult};
 use crate::output::describe::{Labels, condition_text, describe, leg_text};
 use crate::output::text::{Align, Table, bold, dim, parse_duration, utc};
 use crate::say;
 use crate::submit::{
     SendOutcome, SignArgs, cosigning, operation_number, pick_signer, send_cosigned, with_parties,
-    write_draft,
 };
 use clap::{Args, Subcommand};
 use kanjo_client::now_ms;
@@ -182,7 +182,7 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
     let operations = conditions.chain(payments).collect();
     let (signers, operations) = with_parties(&session, &content.payers, operations)?;
     let file = cosigning(&session, signers, operations, args.valid_for)?;
-    write_draft(&args.out, &file, false)?;
+    let file = draft::create(&session, &args.out, file)?;
     let (_, needed) = file.progress();
     let labels = Labels::of(&session)?;
     let json = json!({
@@ -191,7 +191,7 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
     });
     ctx.output(&json, || {
         say!("Bundle written to {}.", bold(&args.out.display().to_string()));
-        describe(file.body(), &labels);
+        describe(file.body(), &labels, usize::MAX);
         ctx.suggest(&format!("bundle sign {} (by each party)", args.out.display()));
     })
 }

@@ -197,7 +197,7 @@ fn settle(ctx: &Context, args: &SettleArgs, post: Option<Option<&str>>) -> CliRe
         }
         (None, agents) => agents,
     };
-    let decimals = session.client.token(before.token)?.decimals;
+    let decimals = session.proven.denomination(before.token)?.decimals;
     let operation = match post {
         Some(amount) => Operation::Post {
             pending: args.pending,

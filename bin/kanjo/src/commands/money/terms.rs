@@ -80,13 +80,10 @@ fn current_terms(
     wallet: WalletId,
     token: TokenId,
 ) -> CliResult<Option<TermsRecord>> {
-    match session.client.record(LedgerTable::Terms, RowKey::wallet_state(wallet, token)) {
-        Ok(view) => match view.record {
-            Record::Terms(terms) => Ok(Some(*terms)),
-            _ => Err(listing::unexpected_record()),
-        },
-        Err(error) if error.is_not_found() => Ok(None),
-        Err(error) => Err(error.into()),
+    match session.proven.record(LedgerTable::Terms, RowKey::wallet_state(wallet, token))? {
+        Some(Record::Terms(terms)) => Ok(Some(*terms)),
+        Some(_) => Err(listing::unexpected_record()),
+        None => Ok(None),
     }
 }
 

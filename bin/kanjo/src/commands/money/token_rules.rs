@@ -10,6 +10,7 @@ use crate::output::text::{bold, utc};
 use crate::say;
 use clap::{Args, Subcommand};
 use kanjo_api::TokenView;
+use kanjo_client::now_ms;
 use kanjo_types::money::AdminAction;
 use kanjo_types::policy::Policy;
 use serde_json::json;
@@ -67,9 +68,12 @@ pub fn policy(ctx: &Context, command: PolicyCommand) -> CliResult {
     let PolicyCommand::Set(args) = command;
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
-    let mut policy = args.policy.apply(&session, token.decimals, token.policy.clone())?;
+    // The parts of the policy that stay are signed too.
+    let rules = session.proven.token(token.id)?.rules;
+    let current = rules.map(|rules| rules.at(now_ms()).clone()).unwrap_or_default();
+    let mut policy = args.policy.apply(&session, token.decimals, current.clone())?;
     args.dropped.iter().for_each(|part| part.drop_from(&mut policy));
-    if policy == token.policy {
+    if policy == current {
         return Err(CliError::new("nothing_changed", "the token already has this policy")
             .hint("see it with: kanjo token show SYMBOL"));
     }

@@ -1,11 +1,11 @@
 //! One-dimensional arrays in PostgreSQL's text format (`{1,2,NULL,"a b"}`) and binary format.
 
-use crate::convert::exact;
 use crate::error::{SqlError, code};
 use crate::protocol::params;
 use bytes::{BufMut, BytesMut};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
+use kanjo_types::invariant::narrow;
 use pgwire::api::Type;
 use postgres_types::Kind;
 
@@ -204,7 +204,7 @@ pub(crate) fn write_binary_header(out: &mut BytesMut, element: &Type, count: usi
     out.put_i32(i32::from(nulls));
     out.put_u32(element.oid());
     if count > 0 {
-        out.put_i32(exact(count, "Arrow lists have 32-bit offsets"));
+        out.put_i32(narrow(count, "Arrow lists have 32-bit offsets"));
         out.put_i32(1);
     }
 }

@@ -1,7 +1,7 @@
 //! Zero-copy JSON access. Values are slices of the original text, so numbers never lose precision.
 
-use crate::convert::exact;
 use crate::error::{SqlError, code};
+use kanjo_types::invariant::narrow;
 use kanjo_types::json::is_well_formed;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -212,8 +212,8 @@ fn push_number(text: &str, out: &mut String) {
     let digits = format!("{whole}{fraction}");
     let digits = digits.trim_start_matches('0');
     let kept = digits.trim_end_matches('0');
-    let zeros: i64 = exact(digits.len() - kept.len(), "a length fits i64");
-    let places: i64 = exact(fraction.len(), "a length fits i64");
+    let zeros: i64 = narrow(digits.len() - kept.len(), "a length fits i64");
+    let places: i64 = narrow(fraction.len(), "a length fits i64");
     let exponent = exponent.parse::<i64>().ok();
     let exponent = exponent.and_then(|exponent| exponent.checked_add(zeros)?.checked_sub(places));
     match (kept.is_empty(), exponent) {

@@ -7,7 +7,6 @@ use super::{
     DmlContext, aliased, column, column_ref, definition, fold_ident, parse_select, query, quoted,
     split_name,
 };
-use crate::convert::exact;
 use crate::ddl::Relation;
 use crate::error::{SqlError, code};
 use crate::providers::cells::value_at;
@@ -17,6 +16,7 @@ use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Field, Int64Type, Schema};
 use datafusion::catalog::{MemTable, TableProvider};
 use datafusion::sql::sqlparser::ast::{ConflictTarget, Expr, OnConflict, OnConflictAction};
+use kanjo_types::invariant::narrow;
 use kanjo_types::record::RowKey;
 use kanjo_types::relation::Constraint;
 use kanjo_types::row::Value;
@@ -203,7 +203,7 @@ async fn update(
             SqlError::new(code::INTERNAL, "the ON CONFLICT query returned no pair index")
         })?;
         for row in 0..batch.num_rows() {
-            let number: usize = exact(numbers.value(row), "pairs are numbered from 0");
+            let number: usize = narrow(numbers.value(row), "pairs are numbered from 0");
             let pair = pairs.get(number).zip(old.get(number));
             let ((key, _), old) = pair.ok_or_else(|| {
                 SqlError::new(

@@ -5,7 +5,6 @@
 //! changes.
 
 use super::{DmlContext, ReturningRows, parse_select};
-use crate::convert::exact;
 use crate::error::{SqlError, code};
 use datafusion::arrow::array::{Array, ArrayRef, Int64Array, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
@@ -14,6 +13,7 @@ use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, SelectItem, SetExpr, Statement,
 };
 use kanjo_mvcc::Content;
+use kanjo_types::invariant::narrow;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::ColumnType;
 use kanjo_types::row::Value;
@@ -123,7 +123,7 @@ pub(crate) async fn pay(
             let payment = payment(context, &mut tokens, batch.columns(), row)?;
             let drafts = context.drafts();
             drafts.pay(payment)?;
-            numbers.push(exact::<i64, _>(drafts.payments(), "a length fits i64"));
+            numbers.push(narrow::<i64, _>(drafts.payments(), "a length fits i64"));
         }
     }
     let count = numbers.len();

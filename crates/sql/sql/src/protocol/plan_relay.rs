@@ -3,7 +3,7 @@
 
 use crate::error::{SqlError, code};
 use crate::session::planner::{Plan, Planner};
-use crate::session::summary::summarize;
+use crate::session::summary::{describe_literally, summarize};
 use kanjo_api::ErrorBody;
 use kanjo_api::sql::{PLAN_MESSAGE_BYTES_MAX, PlanResponse, SqlPlan, SqlPlanRequest};
 use std::io;
@@ -56,7 +56,7 @@ async fn respond(mut socket: TcpStream, planner: &Planner) -> io::Result<()> {
 
 async fn plan(planner: &Planner, request: SqlPlanRequest) -> Result<SqlPlan, SqlError> {
     let Plan { body, records, results } = planner.plan(request.user, request.sql).await?;
-    let text = summarize(&body, &records)
+    let text = summarize(&body, &records, &describe_literally)
         .map_err(|error| SqlError::new(code::INTERNAL, error.to_string()))?;
     Ok(SqlPlan { id: body.id(), body, records, text, results })
 }

@@ -1,6 +1,5 @@
 //! Conversion between the values of user tables and Arrow arrays.
 
-use crate::convert::exact;
 use crate::ddl::{format_value, parse_value};
 use crate::error::{SqlError, code};
 use datafusion::arrow::array::{
@@ -9,6 +8,7 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use datafusion::common::ScalarValue;
+use kanjo_types::invariant::narrow;
 use kanjo_types::relation::{Column, ColumnType, Definition};
 use kanjo_types::row::Value;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(crate) fn data_type(kind: ColumnType) -> DataType {
         ColumnType::Integer => DataType::Int32,
         ColumnType::Bigint => DataType::Int64,
         ColumnType::Numeric { precision, scale } => {
-            DataType::Decimal128(precision, exact(scale, "the ledger limits the scale to 38"))
+            DataType::Decimal128(precision, narrow(scale, "the ledger limits the scale to 38"))
         }
         ColumnType::Text(_) | ColumnType::Uuid | ColumnType::Jsonb => DataType::Utf8,
         ColumnType::Bytea => DataType::Binary,

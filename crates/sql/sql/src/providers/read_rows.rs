@@ -6,7 +6,6 @@ use super::rows::{self, Cell, Column, Dependency, RowTable, TokenCache, token_of
 use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, batch, impl_sync_scan};
 use super::schema;
 use super::values::LedgerColumnBuilder;
-use crate::convert::exact;
 use crate::error::{SqlError, code};
 use crate::temporal::{Cancellation, chunk_rows, rows_at};
 use datafusion::arrow::array::RecordBatch;
@@ -18,6 +17,7 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use kanjo_mvcc::{Content, Version};
+use kanjo_types::invariant::narrow;
 use kanjo_types::record::{PARTITIONS, Record, RowKey, Table};
 use kanjo_types::stored::{Block, Row as Stored};
 use kanjo_types::{Hash, TokenId, WalletId};
@@ -239,8 +239,8 @@ fn split(partitions: usize) -> Vec<Vec<Range>> {
     let width = PARTITIONS.div_ceil(partitions).max(1);
     let ends = (0..PARTITIONS).step_by(width).map(|first| {
         let last = (first + width).min(PARTITIONS) - 1;
-        let low: u8 = exact(first << 2, "a partition number has six bits");
-        let high: u8 = exact((last << 2) | 3, "a partition number has six bits");
+        let low: u8 = narrow(first << 2, "a partition number has six bits");
+        let high: u8 = narrow((last << 2) | 3, "a partition number has six bits");
         let (mut from, mut to) = ([0; 32], [0xff; 32]);
         if let (Some(from), Some(to)) = (from.first_mut(), to.first_mut()) {
             (*from, *to) = (low, high);

@@ -5,7 +5,6 @@ use super::keys::Range;
 use super::read_rows::{projected, scope};
 use super::relation_keys::{is_key_filter, ranges};
 use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, impl_sync_scan};
-use crate::convert::exact;
 use crate::ddl::Relation;
 use crate::error::SqlError;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
@@ -17,6 +16,7 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use kanjo_mvcc::{Content, Snapshot};
+use kanjo_types::invariant::narrow;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::Definition;
 use kanjo_types::row::{Value, relation_bounds};
@@ -285,7 +285,7 @@ pub(crate) fn batch<'a>(
     for values in rows {
         count += 1;
         for (at, cells) in columns.iter().zip(&mut builders) {
-            let column = exact(*at, "a table has fewer than 2^16 columns");
+            let column = narrow(*at, "a table has fewer than 2^16 columns");
             cells.push(definition.value(values, column))?;
         }
     }

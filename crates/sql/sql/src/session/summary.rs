@@ -51,10 +51,15 @@ fn quote_name(name: &str) -> String {
 }
 
 /// Describes each operation of a transaction on one line. Preconditions are only counted.
+/// `describe_other` describes the operations that do not concern tables, such as payments.
 ///
 /// # Errors
 /// Returns [`MissingRecord`] if `records` lacks a record that the body references.
-pub fn summarize(body: &TransactionBody, records: &[Record]) -> Result<Vec<String>, MissingRecord> {
+pub fn summarize(
+    body: &TransactionBody,
+    records: &[Record],
+    describe_other: &dyn Fn(&Operation) -> String,
+) -> Result<Vec<String>, MissingRecord> {
     let records: BTreeMap<Hash, &Record> =
         records.iter().map(|record| (record.hash(), record)).collect();
     let mut tables: BTreeMap<RelationId, TableInfo> = BTreeMap::new();
@@ -62,9 +67,6 @@ pub fn summarize(body: &TransactionBody, records: &[Record]) -> Result<Vec<Strin
     for operation in &body.operations {
         match operation {
             Operation::Require { .. } => conditions += 1,
-            Operation::Transfer { token, from, to, amount, reference } => lines.push(format!(
-                "pay {amount} smallest units of token {token} from {from} to {to} ({reference:?})"
-            )),
             Operation::Define { relation, expected, change } => {
                 lines.push(define(&records, &mut tables, (*relation, *expected), change)?);
             }
@@ -74,7 +76,7 @@ pub fn summarize(body: &TransactionBody, records: &[Record]) -> Result<Vec<Strin
                     lines.push(write(&records, table, change)?);
                 }
             }
-            other => lines.push(json(other)),
+            other => lines.push(describe_other(other)),
         }
     }
     if conditions > 0 {
@@ -82,6 +84,16 @@ pub fn summarize(body: &TransactionBody, records: &[Record]) -> Result<Vec<Strin
             .push(format!("only if the data that was read is unchanged ({conditions} conditions)"));
     }
     Ok(lines)
+}
+
+/// Describes an operation literally, without looking up its token.
+pub(crate) fn describe_literally(operation: &Operation) -> String {
+    match operation {
+        Operation::Transfer { token, from, to, amount, reference } => format!(
+            "pay {amount} smallest units of token {token} from {from} to {to} ({reference:?})"
+        ),
+        other => json(other),
+    }
 }
 
 fn json(value: &impl serde::Serialize) -> String {

@@ -1,7 +1,6 @@
 //! The columns of history tables, and the construction of their record batches.
 
 use super::walk::rows_of;
-use crate::convert::exact;
 use crate::ddl::Relation;
 use crate::error::{SqlError, code};
 use crate::providers::cells::{self, UserColumnBuilder};
@@ -13,6 +12,7 @@ use crate::providers::values::{Kind, LedgerColumnBuilder, Value};
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use kanjo_mvcc::Version;
+use kanjo_types::invariant::narrow;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::Definition;
 use kanjo_types::row::{self, relation_bounds};
@@ -284,7 +284,7 @@ impl<'a> HistoryBatchBuilder<'a> {
         let definition = self.history_table.definition().ok_or_else(table_mismatch)?;
         let Record::Row(record) = &row.record else { return Err(table_mismatch()) };
         let of = |values: &[row::Value], at: usize| {
-            definition.value(values, exact(at, "a table has fewer than 2^16 columns")).clone()
+            definition.value(values, narrow(at, "a table has fewer than 2^16 columns")).clone()
         };
         let columns = 0..definition.columns.len();
         if let Some(values) = &record.values {

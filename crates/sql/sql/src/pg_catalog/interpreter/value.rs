@@ -1,10 +1,10 @@
 //! The values of catalog queries, and their conversion to and from text.
 
-use crate::convert::exact;
 use crate::error::{SqlError, code};
 use crate::pg_catalog::tables::context::CatalogContext;
 use crate::pg_catalog::tables::definition;
 use crate::pg_catalog::tables::types;
+use kanjo_types::invariant::narrow;
 use pgwire::api::Type;
 use postgres_types::Kind;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ impl Datum {
     }
 
     pub(crate) fn count(count: usize) -> Self {
-        Self::Int(exact(count, "a length fits i64"))
+        Self::Int(narrow(count, "a length fits i64"))
     }
 
     pub(crate) fn list(items: impl IntoIterator<Item = Self>) -> Self {

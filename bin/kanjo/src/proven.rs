@@ -1,0 +1,187 @@
+//! Ledger data that a signer can rely on without trusting the node.
+//!
+//! A signature covers token numbers, smallest units and ids, whereas people mean symbols, decimal
+//! amounts and the contents of a proposal. Whoever controls that translation controls what is
+//! signed, so it comes from the genesis or from a proof, never from a plain response.
+//!
+//! The chain id needs no other source of trust: it is the hash of the genesis, and it is part of
+//! every signed transaction. A node that invents a genesis obtains a signature that is valid only
+//! on the invented ledger.
+//!
+//! # Invariants
+//! - A token's symbol and decimals never change, so they are pinned in the home directory after
+//!   their first verification, and a pin is never replaced.
+//! - A proof counts only for the row that was asked for.
+
+use crate::error::{CliError, CliResult};
+use crate::home::Home;
+use crate::output::text::note;
+use kanjo_client::{Client, ClientError, DraftProofs, table_name};
+use kanjo_proof::{Fact, ProofFile};
+use kanjo_types::record::{RowKey, Table, TokenRecord};
+use kanjo_types::{ChainId, Genesis, Record, TokenId};
+use serde::{Deserialize, Serialize};
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+
+/// The immutable properties of a token that give its amounts their meaning.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Denomination {
+    /// Short unique name, such as `GBP`.
+    pub symbol: String,
+    /// Decimal places of the display unit.
+    pub decimals: u8,
+}
+
+/// The pinned denominations of one ledger.
+pub type TokenPins = BTreeMap<TokenId, Denomination>;
+
+/// Verified records of one ledger, fetched on demand from a node or taken from a draft file.
+pub struct ProvenRecords {
+    chain: ChainId,
+    /// `None` when offline.
+    client: Option<Client>,
+    /// Where pins are kept; `None` to verify every token anew.
+    home: Option<Home>,
+    genesis: OnceCell<Genesis>,
+    pins: RefCell<TokenPins>,
+    /// The latest proof of each row that was found.
+    proofs: RefCell<BTreeMap<(Table, RowKey), (Record, ProofFile)>>,
+}
+
+impl ProvenRecords {
+    /// Fetches proofs through `client`, and keeps pins in `home`.
+    pub fn online(home: &Home, chain: ChainId, client: Client) -> CliResult<Self> {
+        let pins = RefCell::new(home.token_pins(chain)?);
+        Ok(Self { home: Some(home.clone()), pins, ..Self::new(chain, Some(client)) })
+    }
+
+    /// Uses only the pins in `home` and the proofs that a draft carries.
+    ///
+    /// # Errors
+    /// `invalid_proof` if the draft's genesis or any of its proofs fails verification.
+    pub fn offline(home: &Home, chain: ChainId, draft: Option<&DraftProofs>) -> CliResult<Self> {
+        let pins = RefCell::new(home.token_pins(chain)?);
+        let records = Self { home: Some(home.clone()), pins, ..Self::new(chain, None) };
+        if let Some(DraftProofs { genesis, proofs }) = draft {
+            records.set_genesis(genesis.clone())?;
+            proofs.iter().try_for_each(|proof| records.verify(proof.clone()).map(drop))?;
+        }
+        Ok(records)
+    }
+
+    fn new(chain: ChainId, client: Option<Client>) -> Self {
+        let (genesis, pins, proofs) = Default::default();
+        Self { chain, client, home: None, genesis, pins, proofs }
+    }
+
+    /// Returns the proofs of everything that `read` looks up, for a signer who is offline.
+    pub fn collect(&self, read: impl FnOnce(&Self)) -> CliResult<DraftProofs> {
+        // Without pins, because the signer may not have them.
+        let fresh = Self::new(self.chain, self.client.clone());
+        let genesis = fresh.set_genesis(self.genesis()?.clone())?.clone();
+        read(&fresh);
+        let proofs = fresh.proofs.into_inner().into_values().map(|(_, proof)| proof).collect();
+        Ok(DraftProofs { genesis, proofs })
+    }
+
+    /// Returns the genesis whose hash is the chain id.
+    pub fn genesis(&self) -> CliResult<&Genesis> {
+        match (self.genesis.get(), &self.client) {
+            (Some(genesis), _) => Ok(genesis),
+            (None, Some(client)) => self.set_genesis(client.genesis()?),
+            (None, None) => Err(missing_proof("the genesis")),
+        }
+    }
+
+    fn set_genesis(&self, genesis: Genesis) -> CliResult<&Genesis> {
+        let found = genesis.chain_id();
+        if found != self.chain {
+            let chain = self.chain;
+            return Err(untrusted(format!(
+                "the genesis is that of ledger {found}, not of {chain}"
+            )));
+        }
+        Ok(self.genesis.get_or_init(|| genesis))
+    }
+
+    /// Returns the symbol and decimals of a token: from its pin, the genesis or a proof.
+    pub fn denomination(&self, token: TokenId) -> CliResult<Denomination> {
+        if let Some(pinned) = self.pins.borrow().get(&token) {
+            return Ok(pinned.clone());
+        }
+        let mut founding = (1..).map(TokenId).zip(&self.genesis()?.tokens);
+        let found = match founding.find(|(id, _)| *id == token) {
+            Some((_, of)) => Denomination { symbol: of.symbol.clone(), decimals: of.decimals },
+            None => {
+                let TokenRecord { symbol, decimals, .. } = self.token(token)?;
+                Denomination { symbol, decimals }
+            }
+        };
+        self.pins.borrow_mut().insert(token, found.clone());
+        if let Some(home) = &self.home
+            && let Err(error) = home.save_token_pins(self.chain, &self.pins.borrow())
+        {
+            // A read-only home is usable: the token is then verified on every run.
+            note(&format!("warning: cannot pin token {}: {}", found.symbol, error.message));
+        }
+        Ok(found)
+    }
+
+    /// Returns a row, or `None` if it is proven absent. Online, this is the version at the height
+    /// that the node chose to prove, which is normally the latest.
+    pub fn record(&self, table: Table, key: RowKey) -> CliResult<Option<Record>> {
+        self.prove(table, key, |client| client.proof_of_record(table, key))
+    }
+
+    /// Returns a token's record, like [`Self::record`].
+    pub fn token(&self, id: TokenId) -> CliResult<TokenRecord> {
+        match self.prove(Table::Tokens, RowKey::token(id), |client| client.proof_of_token(id))? {
+            Some(Record::Token(record)) => Ok(*record),
+            _ => Err(CliError::new("unknown_token", format!("there is no token {id}"))),
+        }
+    }
+
+    fn prove(
+        &self,
+        table: Table,
+        key: RowKey,
+        fetch: impl FnOnce(&Client) -> Result<String, ClientError>,
+    ) -> CliResult<Option<Record>> {
+        let name = || format!("row {} of {}", key.0, table_name(table));
+        let Some(client) = &self.client else {
+            let found = self.proofs.borrow().get(&(table, key)).map(|(record, _)| record.clone());
+            return found.map(Some).ok_or_else(|| missing_proof(&name()));
+        };
+        let text = fetch(client)?;
+        match self.verify(ProofFile::from_json(&text).map_err(untrusted)?)? {
+            Fact::State { record } if record.table_and_key() == Some((table, key)) => {
+                Ok(Some(record))
+            }
+            Fact::Absence { table: of, key: absent } if (of, absent) == (table, key) => Ok(None),
+            _ => Err(untrusted(format!("the proof is not about {}", name()))),
+        }
+    }
+
+    /// Verifies a proof, and remembers it if it shows a row.
+    fn verify(&self, proof: ProofFile) -> CliResult<Fact> {
+        let fact = proof.check(self.genesis()?).map_err(untrusted)?.fact;
+        if let Fact::State { record } = &fact
+            && let Some(row) = record.table_and_key()
+        {
+            self.proofs.borrow_mut().insert(row, (record.clone(), proof));
+        }
+        Ok(fact)
+    }
+}
+
+/// Returns the error for data that contradicts the ledger's proofs.
+pub fn untrusted(reason: impl std::fmt::Display) -> CliError {
+    CliError::new("invalid_proof", format!("the data cannot be trusted: {reason}"))
+        .hint("the node, a proxy in front of it or the draft file may have been tampered with")
+}
+
+fn missing_proof(what: &str) -> CliError {
+    CliError::new("missing_proof", format!("the draft carries no proof of {what}"))
+}
