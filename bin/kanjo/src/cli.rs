@@ -7,6 +7,7 @@ use crate::commands::{
     ReverseArgs, ScheduleCommand, TerminalCommand, TermsCommand, TokenCommand, TxCommand,
     UnfreezeArgs, UserCommand, VerifyArgs, WalletCommand,
 };
+use crate::connect::ConnectArgs;
 use crate::demo::DemoArgs;
 use crate::external::ExternalArgs;
 use clap::{Args, Parser, Subcommand};
@@ -52,6 +53,9 @@ pub struct Global {
     /// passphrase itself].
     #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
     pub passphrase_file: Option<PathBuf>,
+    /// Credentials and TLS.
+    #[command(flatten)]
+    pub connect: ConnectArgs,
 }
 
 /// The top-level commands.

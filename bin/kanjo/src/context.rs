@@ -2,18 +2,20 @@
 //! output format.
 
 use crate::cli::Global;
+use crate::connect::{ConnectArgs, admin_client};
 use crate::error::{CliError, CliResult};
 use crate::home::{AddressBook, Home};
 use crate::output::text;
 use crate::proven::{ProvenRecords, untrusted};
 use kanjo_api::{Status, TokenView};
-use kanjo_client::Client;
 use kanjo_client::keys::{KeyFile, KeyStore, Passphrase};
+use kanjo_client::{Client, ClientAuth, Limits};
 use kanjo_types::signature::SecretKey;
 use kanjo_types::{PublicKey, TokenId};
 use serde::Serialize;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// Default URL of a node's API.
@@ -31,6 +33,7 @@ pub struct Context {
     /// Whether `--node` was given.
     node_given: bool,
     passphrase_file: Option<PathBuf>,
+    connect: Arc<ConnectArgs>,
 }
 
 /// A client for a reachable node, with the address book of its ledger.
@@ -59,6 +62,7 @@ impl Context {
             node,
             node_given,
             passphrase_file: global.passphrase_file,
+            connect: Arc::new(global.connect),
         })
     }
 
@@ -71,6 +75,7 @@ impl Context {
             node: self.node.clone(),
             node_given: self.node_given,
             passphrase_file: self.passphrase_file.clone(),
+            connect: self.connect.clone(),
         }
     }
 
@@ -105,7 +110,23 @@ impl Context {
 
     /// Returns a client for the node.
     pub fn client(&self) -> CliResult<Client> {
-        Ok(Client::new(&self.node)?)
+        self.client_of(&self.node)
+    }
+
+    /// Returns the credential and the trust that the options and the environment specify.
+    pub fn auth(&self) -> CliResult<ClientAuth> {
+        self.connect.resolve()
+    }
+
+    /// Returns a client for another node of the same ledger, with the same credential.
+    pub fn client_of(&self, url: &str) -> CliResult<Client> {
+        Ok(Client::with_auth(url, Limits::default(), &self.auth()?)?)
+    }
+
+    /// Returns a client for an administrative request: to the node in `data` with its local admin
+    /// key, or else to the node at `--node` with the credential that was given.
+    pub fn admin_client(&self, data: Option<&Path>) -> CliResult<Client> {
+        data.map_or_else(|| self.client(), admin_client)
     }
 
     /// Fetches the node's status and loads the address book of its ledger.

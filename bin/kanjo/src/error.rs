@@ -1,5 +1,6 @@
 //! The command line's error type: a stable code, a message and a hint about what to do next.
 
+use kanjo_auth::AuthError;
 use kanjo_client::keys::KeyError;
 use kanjo_client::{BuildError, ClientError, CosignError};
 use kanjo_node::StartError;
@@ -83,6 +84,25 @@ impl CliError {
     }
 }
 
+impl From<AuthError> for CliError {
+    fn from(error: AuthError) -> Self {
+        let hint = match &error {
+            AuthError::TlsRequired(_) => {
+                "create a certificate with 'kanjo tls init --data DIR --host NAME', or pass \
+                 --tls-cert and --tls-key"
+            }
+            AuthError::CredentialsRequired(_) => {
+                "create one: kanjo api-key create NAME --data DIR --scope SCOPES"
+            }
+            AuthError::ServiceKeyRequired => {
+                "create its directory with 'kanjo cluster enroll', and pass that with --data"
+            }
+            _ => return Self::new("access", error),
+        };
+        Self::new("access", error).hint(hint)
+    }
+}
+
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         let message = error.to_string();
@@ -99,6 +119,10 @@ impl From<ClientError> for CliError {
                 .hint("see 'kanjo status'; a submitted transaction may still become final"),
             ClientError::BadResponse { .. } => Self::new("bad_response", message)
                 .hint("check --node URL; it must be the address of a Kanjo node"),
+            ClientError::Tls { .. } => Self::new("tls", message).hint(
+                "pass the node's certificate authority with --tls-ca FILE, and check that the URL \
+                 has the right scheme and a name from the node's certificate",
+            ),
             ClientError::BadUrl { .. } => {
                 Self { exit: EXIT_USAGE, ..Self::new("bad_url", message) }
             }
@@ -129,6 +153,8 @@ pub fn hint_for_code(code: &str) -> Option<&'static str> {
             "check this machine's clock against the ledger's (kanjo status), or change --valid-for"
         }
         "already_used" => "see its result: kanjo tx show ID",
+        "unauthenticated" => "pass a credential: --api-key-file FILE, or --tls-client-cert FILE",
+        "forbidden" => "ask the operator for a credential with this right (kanjo api-key create)",
         "wrong_chain" => "draft and sign it again for this ledger",
         "overloaded" | "storage_full" | "stopping" | "no_leader" | "no_node" | "behind"
         | "index_behind" => "try again shortly; see 'kanjo status'",
@@ -207,12 +233,14 @@ impl From<MemberError> for CliError {
             }
             MemberError::TransportKey(_) => new("key"),
             MemberError::Data(_) => new("data"),
+            MemberError::Access(error) => error.into(),
             MemberError::Genesis(_) => new("genesis"),
             MemberError::Contact(error) => error.into(),
             MemberError::InvalidProof(_) => new("memberships"),
             MemberError::StaleProofs => new("bad_response"),
             MemberError::NotAdmitted { dir, .. } => new("not_admitted").hint(admit(&dir)),
             MemberError::Start { dir, source } => match *source {
+                StartError::Access(error) => error.into(),
                 StartError::NoMember(_) => new("start").hint(admit(&dir)),
                 _ => new("start")
                     .hint("check whether another node is using the addresses in member.json"),

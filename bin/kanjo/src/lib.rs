@@ -15,6 +15,7 @@ mod attestor;
 mod attributes;
 pub mod cli;
 mod commands;
+pub mod connect;
 pub mod context;
 pub mod demo;
 mod draft;

@@ -1,5 +1,6 @@
 //! Node configuration.
 
+use kanjo_auth::AccessConfig;
 use parking_lot::RwLock;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -26,8 +27,10 @@ impl PlannerAddress {
 pub struct Config {
     /// The data directory, created by [`crate::persist::data::create`].
     pub data: PathBuf,
-    /// The address of the HTTP API; loopback by default.
+    /// The address of the HTTP API; loopback by default. Any other needs TLS and credentials.
     pub listen: SocketAddr,
+    /// Settings of access control that override the files in the data directory's `auth`.
+    pub access: AccessConfig,
     /// Time after its first transaction at which a block is closed, in milliseconds.
     pub block_interval_ms: u64,
     /// Number of transactions at which a block is closed.
@@ -72,6 +75,7 @@ impl Config {
         Self {
             data: data.into(),
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 8480)),
+            access: AccessConfig::default(),
             block_interval_ms: 4,
             block_transactions_max: 8_192,
             block_bytes_max: 8 << 20,

@@ -6,6 +6,7 @@ use kanjo_api::{
     BatchSubmitResponse, BlockPage, BlockView, HistoryPage, OUTCOMES_MAX, RecordView, Status,
     SubmitOutcome, TokenView, TransactionView, UserView, WalletView, outcomes_path,
 };
+use kanjo_auth::ClientAuth;
 use kanjo_types::{Genesis, TokenId, TransactionId, UserId, WalletId};
 use std::collections::BTreeMap;
 
@@ -26,8 +27,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates a client for the node or gateway at `url`, such as `http://127.0.0.1:8480`. Given
-    /// several comma-separated URLs of one ledger, the client fails over to the next when one is
+    /// Creates an anonymous client for the node or gateway at `url`, such as `http://127.0.0.1:8480`.
+    /// Given several comma-separated URLs of one ledger, the client fails over to the next when one is
     /// unreachable. Does not connect yet.
     ///
     /// # Errors
@@ -41,7 +42,28 @@ impl Client {
     /// # Errors
     /// [`ClientError::BadUrl`] if a URL is invalid.
     pub fn with_limits(url: &str, limits: Limits) -> Result<Self, ClientError> {
-        Ok(Self { transport: Transport::new(url, limits)? })
+        Self::with_auth(url, limits, &ClientAuth::default())
+    }
+
+    /// Creates a client like [`Client::with_limits`], with a credential and the certificate
+    /// authorities to trust.
+    ///
+    /// ```no_run
+    /// use kanjo_client::{ApiKey, Client, ClientAuth, Limits};
+    ///
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let api_key = Some(ApiKey::read("shop.key".as_ref())?);
+    /// let auth = ClientAuth { api_key, ca: Some("ca.crt".into()), ..ClientAuth::default() };
+    /// let client = Client::with_auth("https://ledger.example:8480", Limits::default(), &auth)?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ClientError::BadUrl`] if a URL is invalid, or would carry the key unencrypted to another
+    /// machine; [`ClientError::Tls`] if a certificate or its key is unusable.
+    pub fn with_auth(url: &str, limits: Limits, auth: &ClientAuth) -> Result<Self, ClientError> {
+        Ok(Self { transport: Transport::new(url, limits, auth)? })
     }
 
     /// Returns the URL currently in use.

@@ -46,7 +46,7 @@ impl Client {
     }
 
     /// Makes the named node leave the quorum. It must be the node that this client talks to, and
-    /// must run on this machine. Leaving is idempotent, so the request is retried while the node
+    /// the client needs the scope `administer`. Leaving is idempotent, so the request is retried while the node
     /// restarts.
     ///
     /// # Errors

@@ -37,6 +37,14 @@ pub enum ClientError {
         /// Description of the problem.
         problem: String,
     },
+    /// TLS cannot be set up, or the server is not the one that it claims to be. Nothing was sent.
+    #[error("no TLS connection to {url}: {problem}")]
+    Tls {
+        /// URL of the server.
+        url: String,
+        /// Description of the problem.
+        problem: String,
+    },
     /// The URL is not a valid node address.
     #[error("'{url}' is not a node address: {problem}")]
     BadUrl {
@@ -76,7 +84,7 @@ impl ClientError {
         match self {
             Self::Unreachable { .. } | Self::Timeout { .. } => true,
             Self::Refused { status, .. } => matches!(status, 429 | 503 | 507),
-            Self::BadResponse { .. } | Self::BadUrl { .. } => false,
+            Self::BadResponse { .. } | Self::Tls { .. } | Self::BadUrl { .. } => false,
         }
     }
 }

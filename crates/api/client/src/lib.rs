@@ -28,6 +28,7 @@
 //! # Invariants
 //! - Private keys never leave the process: requests carry only signatures, and secrets are zeroized
 //!   on drop.
+//! - An API key is sent only over TLS or to this machine, and redirects are never followed.
 //! - The library never exits or aborts its host process; every failed call returns a
 //!   [`ClientError`].
 //! - Submission is idempotent, because the ledger records each transaction id only once. After a
@@ -48,6 +49,7 @@ mod records;
 mod sql;
 mod stream;
 mod submit;
+mod tls;
 mod transport;
 
 pub use attribute::AttributeOpening;
@@ -55,6 +57,7 @@ pub use builder::{BuildError, TransactionBuilder, VALID_FOR_DEFAULT, now_ms};
 pub use client::{Client, Page};
 pub use cosign::{CosignError, Cosigning, DraftProofs, Signer, SignerProgress};
 pub use error::ClientError;
+pub use kanjo_auth::{ApiKey, ClientAuth};
 pub use records::{ReversalParts, Subject, table_name};
 pub use stream::{BlockStream, WalletStream};
 pub use transport::Limits;

@@ -2,13 +2,17 @@
 //! response size limits and error mapping.
 
 use crate::error::ClientError;
+use crate::tls::TlsConnector;
 use kanjo_api::{AT_LEAST_HEADER, BINARY_MEDIA_TYPE, ErrorBody};
+use kanjo_auth::{ClientAuth, is_safe_for_secrets};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use ureq::http::{Response, StatusCode};
-use ureq::{Agent, Body};
+use ureq::http::{HeaderValue, Response, StatusCode, header};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{Connector as _, TcpConnector};
+use ureq::{Agent, Body, RequestBuilder};
 
 /// Timeouts, retry limits and size limits of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,6 +101,8 @@ const ADDRESSES_MAX: usize = 64;
 #[derive(Debug, Clone)]
 pub(crate) struct Transport {
     agent: Agent,
+    /// The `Authorization` header, if the client has an API key.
+    authorization: Option<HeaderValue>,
     bases: Arc<[String]>,
     /// Index of the current address, modulo the number of addresses. Only increases.
     current: Arc<AtomicUsize>,
@@ -107,12 +113,19 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    pub(crate) fn new(url: &str, limits: Limits) -> Result<Self, ClientError> {
+    pub(crate) fn new(url: &str, limits: Limits, auth: &ClientAuth) -> Result<Self, ClientError> {
         let bases = url.split(',').map(check_url).collect::<Result<Vec<_>, _>>()?;
         if bases.len() > ADDRESSES_MAX {
             return Err(bad_url(url, "at most 64 addresses are allowed"));
         }
-        let agent = Agent::config_builder()
+        let is_exposed = |base: &&String| !base.parse().is_ok_and(|it| is_safe_for_secrets(&it));
+        if let Some(base) = bases.iter().find(is_exposed).filter(|_| auth.api_key.is_some()) {
+            return Err(bad_url(base, "an API key is sent to another machine only with https"));
+        }
+        let unusable = |problem| ClientError::Tls { url: url.to_owned(), problem };
+        let tls = auth.tls().map_err(|error| unusable(error.to_string()))?;
+        let connector = ().chain(TcpConnector::default()).chain(TlsConnector(Arc::new(tls)));
+        let config = Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
             .timeout_connect(Some(limits.connect))
@@ -120,15 +133,22 @@ impl Transport {
             .max_idle_connections_per_host(64)
             .user_agent(concat!("kanjo-client/", env!("CARGO_PKG_VERSION")))
             .proxy(None)
-            .build()
-            .new_agent();
+            .build();
         Ok(Self {
-            agent,
+            agent: Agent::with_parts(config, connector, DefaultResolver::default()),
+            authorization: auth.api_key.as_ref().map(kanjo_auth::ApiKey::header),
             bases: bases.into(),
             current: Arc::default(),
             height: Arc::default(),
             limits,
         })
+    }
+
+    fn authorized<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
+        match &self.authorization {
+            Some(authorization) => request.header(header::AUTHORIZATION, authorization),
+            None => request,
+        }
     }
 
     /// Returns the base URL currently in use.
@@ -161,7 +181,7 @@ impl Transport {
 
     /// Sends a GET request, without retries.
     pub(crate) fn get_once(&self, path: &str) -> Result<Vec<u8>, TransportError> {
-        let mut request = self.agent.get(format!("{}{path}", self.base()));
+        let mut request = self.authorized(self.agent.get(format!("{}{path}", self.base())));
         let height = self.height.load(Ordering::Acquire);
         if height > 0 {
             request = request.header(AT_LEAST_HEADER, height.to_string());
@@ -184,8 +204,7 @@ impl Transport {
             Accept::Binary => BINARY_MEDIA_TYPE,
         };
         let request = self
-            .agent
-            .post(format!("{}{path}", self.base()))
+            .authorized(self.agent.post(format!("{}{path}", self.base())))
             .header("accept", accept)
             .content_type(content.media_type)
             .config()
@@ -202,8 +221,7 @@ impl Transport {
     pub(crate) fn open_stream(&self, path: &str) -> Result<ureq::BodyReader<'static>, ClientError> {
         let base = self.base().to_owned();
         let request = self
-            .agent
-            .get(format!("{base}{path}"))
+            .authorized(self.agent.get(format!("{base}{path}")))
             .header("accept", "text/event-stream")
             .config()
             .timeout_recv_response(Some(self.limits.read))
@@ -326,6 +344,10 @@ impl Transport {
             ureq::Error::Protocol(error) => TransportError::Unknown(unreachable(format!(
                 "the connection was interrupted ({error})"
             ))),
+            ureq::Error::Other(error) => TransportError::NotSent(ClientError::Tls {
+                url: self.base().to_owned(),
+                problem: error.to_string(),
+            }),
             other => TransportError::Final(self.bad_response(&other.to_string())),
         }
     }
@@ -335,17 +357,15 @@ fn bad_url(url: &str, problem: &'static str) -> ClientError {
     ClientError::BadUrl { url: url.chars().take(200).collect(), problem }
 }
 
-/// Validates a URL of the form `http://host[:port]` and returns it without a trailing slash.
+/// Validates a URL of the form `http[s]://host[:port]` and returns it without a trailing slash.
 fn check_url(url: &str) -> Result<String, ClientError> {
     let bad = |problem| bad_url(url, problem);
     let trimmed = url.trim().trim_end_matches('/');
-    if trimmed.starts_with("https://") {
-        return Err(bad("this client supports only plain HTTP; use a TLS proxy or tunnel"));
-    }
     let rest = trimmed
-        .strip_prefix("http://")
+        .strip_prefix("https://")
+        .or(trimmed.strip_prefix("http://"))
         .ok_or_else(|| bad("it must look like http://127.0.0.1:8480"))?;
-    if rest.is_empty() || rest.contains(['/', '?', '#', ' ']) {
+    if rest.is_empty() || rest.contains(['/', '?', '#', ' ', '@']) {
         return Err(bad("use only a scheme, host and port, such as http://127.0.0.1:8480"));
     }
     if trimmed.parse::<ureq::http::Uri>().is_err() {
@@ -361,8 +381,22 @@ mod tests {
     #[test]
     fn addresses_are_checked_before_use() {
         assert_eq!(check_url("http://node:8480/"), Ok("http://node:8480".to_owned()));
-        for bad in ["", "node:8480", "https://node", "http://", "http://a/v1", "http://a b"] {
+        for bad in ["", "node:8480", "https://a@node", "http://", "http://a/v1", "http://a b"] {
             assert!(matches!(check_url(bad), Err(ClientError::BadUrl { .. })), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_key_never_leaves_the_machine_unencrypted() {
+        let api_key = Some(kanjo_auth::ApiKey::generate().expect("a key"));
+        let auth = ClientAuth { api_key, ..ClientAuth::default() };
+        let accepts = |url| Transport::new(url, Limits::default(), &auth).is_ok();
+        for url in ["https://node:1", "http://127.0.0.2:1", "http://localhost:1", "http://[::1]:1"]
+        {
+            assert!(accepts(url), "{url}");
+        }
+        for url in ["http://10.0.0.1", "http://localhost.example", "https://a,http://b"] {
+            assert!(!accepts(url), "{url}");
         }
     }
 
@@ -376,7 +410,9 @@ mod tests {
 
     #[test]
     fn a_port_where_nothing_listens_is_reported_at_once() {
-        let transport = Transport::new("http://127.0.0.1:1", Limits::default()).expect("fine url");
+        let transport =
+            Transport::new("http://127.0.0.1:1", Limits::default(), &ClientAuth::default())
+                .expect("fine url");
         let error = transport.get("/v1/status").expect_err("nothing there");
         assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
     }

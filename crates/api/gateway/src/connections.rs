@@ -2,8 +2,10 @@
 //! idle timeouts, and a grace period on shutdown.
 //!
 //! Nodes and gateways both use it. Without these limits, a few thousand slow clients (a Slowloris
-//! attack) could exhaust the file descriptors of the process.
+//! attack) could exhaust the file descriptors of the process. It also terminates TLS and puts every
+//! request through the [`Gate`], so no router can be served without access control.
 
+use crate::guard::guard;
 use axum::Router;
 use axum::extract::ConnectInfo;
 use hyper::Request;
@@ -11,16 +13,23 @@ use hyper::body::Incoming;
 use hyper::service::Service as _;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use kanjo_auth::{Gate, Peer};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
+use tokio_rustls::TlsAcceptor;
 
 /// Timeout for receiving the request headers, which is also the idle timeout of a connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which the gate looks for changed credentials while there are no requests.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long shutdown waits for in-flight requests.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 /// Delay after a failed `accept`, for example because of too many open files.
@@ -86,14 +95,19 @@ impl Drop for OriginPermit {
 pub type ConnectionObserver = Arc<dyn Fn(bool) + Send + Sync>;
 
 /// Serves `router` on `listener` until `stopped` becomes `true`, then gives in-flight requests a
-/// short grace period. Handlers receive the client's address as [`ConnectInfo`].
+/// short grace period. Handlers receive the connection's address as [`ConnectInfo`], and the client
+/// as a [`kanjo_auth::Principal`] in the request's extensions.
 pub async fn serve_connections(
     listener: TcpListener,
     router: Router,
+    gate: Arc<Gate>,
     limits: ConnectionLimits,
     mut stopped: watch::Receiver<bool>,
     observer: ConnectionObserver,
 ) {
+    let router = router.layer(axum::middleware::from_fn_with_state(gate.clone(), guard));
+    let tls = gate.tls().map(TlsAcceptor::from);
+    tokio::spawn(maintain(gate, stopped.clone()));
     let permits = Arc::new(Semaphore::new(limits.total));
     let all = u32::try_from(limits.total).unwrap_or(u32::MAX);
     let origins = Arc::new(Origins { limit: limits.per_address, open: Mutex::default() });
@@ -114,7 +128,7 @@ pub async fn serve_connections(
                     tracing::debug!(%from, "too many connections from this address");
                     continue;
                 };
-                let serving = serve(stream, from, router.clone(), stopped.clone());
+                let serving = accept(stream, from, tls.clone(), router.clone(), stopped.clone());
                 let observer = observer.clone();
                 tokio::spawn(async move {
                     observer(true);
@@ -133,16 +147,50 @@ pub async fn serve_connections(
     let _ = permits.acquire_many(all).await;
 }
 
-async fn serve(
+async fn maintain(gate: Arc<Gate>, mut stopped: watch::Receiver<bool>) {
+    while tokio::time::timeout(MAINTENANCE_INTERVAL, stopped.wait_for(|it| *it)).await.is_err() {
+        gate.maintain();
+    }
+}
+
+/// Performs the TLS handshake, if the server has a certificate, and then serves the connection.
+async fn accept(
     stream: TcpStream,
     from: SocketAddr,
+    tls: Option<TlsAcceptor>,
     router: Router,
     mut stopped: watch::Receiver<bool>,
 ) {
     let _ = stream.set_nodelay(true);
+    let Ok(local) = stream.local_addr() else { return };
+    let Some(tls) = tls else {
+        return serve(stream, from, Peer::new(from.ip(), local.ip(), None), router, stopped).await;
+    };
+    let handshake = tokio::select! {
+        handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)) => handshake,
+        _ = stopped.wait_for(|stopped| *stopped) => return,
+    };
+    match handshake.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        Ok(stream) => {
+            let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+            let peer = Peer::new(from.ip(), local.ip(), certificate.map(AsRef::as_ref));
+            serve(stream, from, peer, router, stopped).await;
+        }
+        Err(error) => tracing::debug!(%from, %error, "the TLS handshake failed"),
+    }
+}
+
+async fn serve(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    from: SocketAddr,
+    peer: Peer,
+    router: Router,
+    mut stopped: watch::Receiver<bool>,
+) {
     let router = TowerToHyperService::new(router);
     let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(ConnectInfo(from));
+        request.extensions_mut().insert(peer);
         router.call(request)
     });
     let connection = hyper::server::conn::http1::Builder::new()

@@ -12,6 +12,7 @@ use futures_util::StreamExt;
 use kanjo_api::{
     BatchSubmitResponse, FORWARDED_HEADER, OUTCOMES_MAX, SubmitOutcome, outcomes_path,
 };
+use kanjo_auth::{AuthError, ClientAuth, Principal};
 use kanjo_types::TransactionId;
 use kanjo_types::outcome::Refusal;
 use std::sync::Arc;
@@ -112,15 +113,17 @@ struct Job<'a> {
 }
 
 impl Forwarder {
-    /// Creates a forwarder that sends to the leader reported by `directory`.
-    #[must_use]
-    pub fn new(directory: Arc<dyn Directory>, options: ForwardOptions) -> Self {
-        Self {
-            upstream: Upstream::new(),
-            directory,
-            options,
-            counts: Arc::new(ForwardCounts::default()),
-        }
+    /// Creates a forwarder that sends to the leader reported by `directory`, with the key and the
+    /// trust in `auth`.
+    ///
+    /// # Errors
+    /// Returns [`AuthError`] if a certificate in `auth` is unusable.
+    pub fn new(
+        directory: Arc<dyn Directory>,
+        options: ForwardOptions,
+        auth: &ClientAuth,
+    ) -> Result<Self, AuthError> {
+        Ok(Self { upstream: Upstream::new(auth)?, directory, options, counts: Arc::default() })
     }
 
     /// Returns the forwarding metrics.
@@ -129,16 +132,21 @@ impl Forwarder {
         &self.counts
     }
 
-    /// Forwards the body of a submit request to the leader. `headers` are the headers of that
+    /// Forwards the body of `client`'s submit request to the leader. `headers` are the headers of that
     /// request. Returns the outcomes or the refusal reported by the cluster, or `outcome_unknown`
     /// if a transaction is still in doubt at the deadline.
-    pub async fn submit(&self, headers: &HeaderMap, body: Bytes) -> SubmitResponse {
+    pub async fn submit(
+        &self,
+        client: &Principal,
+        headers: &HeaderMap,
+        body: Bytes,
+    ) -> SubmitResponse {
         let _in_flight = InFlight::of(&self.counts);
         let form = WireFormat::of(headers);
         let mut job = Job {
             forwarder: self,
             form,
-            headers: self.headers(headers),
+            headers: self.headers(client, headers),
             count: form.count(&body),
             body,
             deadline: Instant::now() + self.options.deadline,
@@ -164,8 +172,9 @@ impl Forwarder {
         SubmitResponse { response, height }
     }
 
-    fn headers(&self, from: &HeaderMap) -> HeaderMap {
+    fn headers(&self, client: &Principal, from: &HeaderMap) -> HeaderMap {
         let mut headers = HeaderMap::new();
+        self.upstream.name_client(client, &mut headers);
         for name in [header::CONTENT_TYPE, header::ACCEPT] {
             if let Some(value) = from.get(&name) {
                 headers.insert(name, value.clone());
@@ -271,9 +280,11 @@ impl Job<'_> {
             }
             tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         };
-        self.last_target = Some(leader.clone());
+        let is_retry = self.last_target.replace(leader.clone()).is_some();
         let directory = &self.forwarder.directory;
         match self.attempt(&leader).await {
+            // Being turned away says nothing about an earlier attempt, which may be recorded.
+            Ok(answer) if is_retry && answer.is_denial() => Event::Deadline,
             Ok(answer) => {
                 let read = answer.read(self.form, self.count);
                 self.last_response = Some(answer);

@@ -4,8 +4,9 @@
 //!  client ─▶ gateway ── submissions ─▶ leader        (discovered; follows failover)
 //!                   └── queries ─────▶ any executor  (round-robin; skips unresponsive nodes)
 //! ```
-//! A gateway holds no keys, no ledger and no persistent state, so any number of them can run
-//! anywhere. Followers forward submissions to the leader with the same code ([`Forwarder`]).
+//! A gateway holds no signing keys and no ledger, so any number of them can run anywhere. It
+//! authenticates its clients like a node, and tells the nodes for whom it makes each request.
+//! Followers forward submissions to the leader with the same code ([`Forwarder`]).
 //!
 //! # Structure
 //! The gateway is an HTTP client of `kanjo-node`. [`route`] is the retry state machine (pure, so
@@ -24,6 +25,7 @@
 
 mod connections;
 mod forward;
+mod guard;
 mod metrics;
 mod nodes;
 mod read;
@@ -35,5 +37,6 @@ mod wire;
 
 pub use connections::{CONNECTIONS_MAX, ConnectionLimits, ConnectionObserver, serve_connections};
 pub use forward::{ForwardCounts, ForwardOptions, Forwarder, SubmitResponse};
+pub use guard::Withheld;
 pub use nodes::{Directory, Leader, NodeHealth, Nodes};
 pub use server::{Config, GatewayHandle, StartError, start};

@@ -40,6 +40,7 @@ pub(crate) fn render(gateway: &Gateway) -> String {
             "Submit requests refused because the memory budget was exhausted",
             load(&own.overloaded),
         ),
+        ("access_denied", "Requests refused by access control", gateway.gate.refusals()),
         ("failovers", "Queries retried on another node", load(&own.failovers)),
         ("leader_changes", "Leader changes observed", load(&gateway.nodes.leader_changes)),
     ] {
@@ -51,6 +52,11 @@ pub(crate) fn render(gateway: &Gateway) -> String {
         ("in_flight", "Submit requests in flight", load(&forward.in_flight)),
         ("connections", "Open connections", load(&own.connections)),
         ("nodes_healthy", "Nodes that can serve queries", gateway.nodes.healthy() as u64),
+        (
+            "tls_expiry_timestamp_seconds",
+            "Time at which the TLS certificate expires; 0 without TLS",
+            gateway.gate.certificate_expires_ms().unwrap_or(0) / 1_000,
+        ),
         ("has_leader", "1 while the leader is known", u64::from(gateway.leader().is_some())),
     ] {
         let gauge: Gauge = Gauge::default();

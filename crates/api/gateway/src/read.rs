@@ -2,12 +2,14 @@
 
 use crate::server::Gateway;
 use crate::wire;
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use kanjo_api::AT_LEAST_HEADER;
+use kanjo_auth::Principal;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -29,7 +31,11 @@ const HOP_BY_HOP_HEADERS: [&str; 9] = [
 ];
 
 /// Proxies a query. Fails over to the next node if one does not start to respond.
-pub(crate) async fn read(State(gateway): State<Arc<Gateway>>, request: Request) -> Response {
+pub(crate) async fn read(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(client): Extension<Principal>,
+    request: Request,
+) -> Response {
     let (parts, _) = request.into_parts();
     if !matches!(parts.method, Method::GET | Method::HEAD) {
         let message = "A gateway accepts only POST /v1/transactions and GET requests; send other \
@@ -38,7 +44,8 @@ pub(crate) async fn read(State(gateway): State<Arc<Gateway>>, request: Request) 
         return wire::error_response(status, "method_not_allowed", message, "method");
     }
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
-    let headers = gateway.query_headers(&parts.headers);
+    let mut headers = gateway.query_headers(&parts.headers);
+    gateway.forwarder.upstream.name_client(&client, &mut headers);
     let deadline = Instant::now() + RESPONSE_HEADER_TIMEOUT;
     let mut refused = None;
     for (position, node) in gateway.readers().into_iter().enumerate() {

@@ -8,19 +8,21 @@ use crate::metrics::{self, Counts};
 use crate::nodes::{Directory, Nodes};
 use crate::read::read;
 use crate::{watch, wire};
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use axum::{Extension, Router};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use kanjo_api::SUBMIT_BYTES_MAX;
+use kanjo_auth::{AccessConfig, AuthError, Gate, Principal, is_safe_for_secrets};
 use kanjo_types::invariant::narrow;
 use kanjo_types::outcome::Refusal;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -40,6 +42,11 @@ pub struct Config {
     pub nodes: Vec<String>,
     /// The address to listen on.
     pub listen: SocketAddr,
+    /// The directory whose `auth` holds the gateway's key, credentials, certificate and logs.
+    /// Without one, the gateway serves only anonymous clients on loopback.
+    pub data: Option<PathBuf>,
+    /// Settings of access control that override those files.
+    pub access: AccessConfig,
     /// Time limit for one submission, including retries.
     pub deadline: Duration,
     /// Limit on concurrent connections, beyond which connections wait. One address may use half of
@@ -56,6 +63,8 @@ impl Config {
         Self {
             nodes,
             listen: SocketAddr::from(([127, 0, 0, 1], 8470)),
+            data: None,
+            access: AccessConfig::default(),
             deadline: ForwardOptions::default().deadline,
             connections_max: CONNECTIONS_MAX,
             body_budget_kib: 512 << 10,
@@ -70,8 +79,14 @@ pub enum StartError {
     #[error("a gateway needs at least one node")]
     NoNodes,
     /// A node URL is invalid.
-    #[error("'{0}' is not a node address; it must look like http://127.0.0.1:8480")]
+    #[error(
+        "'{0}' is not a node address; it must look like https://10.0.0.1:8480, or \
+        http://127.0.0.1:8480 on this machine"
+    )]
     BadNode(String),
+    /// The gateway's credentials or certificates are missing or unusable.
+    #[error(transparent)]
+    Access(#[from] AuthError),
     /// Binding the listen address failed.
     #[error("can't listen on {address}: {error}")]
     Listen {
@@ -86,6 +101,7 @@ pub enum StartError {
 pub(crate) struct Gateway {
     pub nodes: Arc<Nodes>,
     pub forwarder: Forwarder,
+    pub gate: Arc<Gate>,
     pub counts: Counts,
     /// The highest block height in any response to a submission. Provides read-your-writes
     /// consistency.
@@ -111,6 +127,7 @@ impl Gateway {
 #[derive(Debug)]
 pub struct GatewayHandle {
     address: SocketAddr,
+    gate: Arc<Gate>,
     stop: watch_channel::Sender<bool>,
     accept_task: JoinHandle<()>,
     poll_task: JoinHandle<()>,
@@ -123,18 +140,26 @@ impl GatewayHandle {
         self.address
     }
 
+    /// Returns the gateway's URL, with the address that it listens on.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("{}://{}", self.gate.scheme(), self.address)
+    }
+
     /// Stops accepting connections and waits briefly for in-flight requests.
     pub async fn stop(self) {
         self.stop.send_replace(true);
         let _ = tokio::time::timeout(STOP_GRACE, self.accept_task).await;
         self.poll_task.abort();
+        self.gate.close();
     }
 }
 
 /// Starts a gateway on the current Tokio runtime.
 ///
 /// # Errors
-/// Returns [`StartError`] if the node list is empty or invalid, or the address cannot be bound.
+/// Returns [`StartError`] if the node list is empty or invalid, access control cannot be set up, or
+/// the address cannot be bound.
 pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
     if config.nodes.is_empty() {
         return Err(StartError::NoNodes);
@@ -143,7 +168,8 @@ pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
         config.nodes.iter().map(|url| validate_node_url(url)).collect::<Result<Vec<_>, _>>()?;
     let nodes = Arc::new(Nodes::new(&nodes));
     let options = ForwardOptions { deadline: config.deadline, is_node: false };
-    let forwarder = Forwarder::new(nodes.clone(), options);
+    let gate = Arc::new(Gate::for_gateway(config.data.as_deref(), config.listen, &config.access)?);
+    let forwarder = Forwarder::new(nodes.clone(), options, gate.service())?;
     let upstream = forwarder.upstream.clone();
     let address = config.listen;
     let listen_error = |error| StartError::Listen { address, error };
@@ -152,6 +178,7 @@ pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
     let gateway = Arc::new(Gateway {
         nodes: nodes.clone(),
         forwarder,
+        gate: gate.clone(),
         counts: Counts::default(),
         height: AtomicU64::new(0),
         body_budget: Arc::new(Semaphore::new(config.body_budget_kib)),
@@ -169,20 +196,22 @@ pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
     });
     let all = config.connections_max;
     let limits = ConnectionLimits { total: all, per_address: (all / 2).max(1) };
-    let serving = serve_connections(listener, router, limits, stopped, observer);
+    let serving = serve_connections(listener, router, gate.clone(), limits, stopped, observer);
     let accept_task = tokio::spawn(serving);
-    Ok(GatewayHandle { address, stop, accept_task, poll_task })
+    Ok(GatewayHandle { address, gate, stop, accept_task, poll_task })
 }
 
-/// Validates that `url` has the form `http://host[:port]` and strips trailing slashes.
+/// Validates that `url` has the form `https://host[:port]`, or `http://…` on loopback, and strips
+/// trailing slashes.
 fn validate_node_url(url: &str) -> Result<String, StartError> {
     let bad = || StartError::BadNode(url.chars().take(200).collect());
     let trimmed = url.trim().trim_end_matches('/');
-    let host = trimmed.strip_prefix("http://").ok_or_else(bad)?;
+    let host =
+        trimmed.strip_prefix("https://").or(trimmed.strip_prefix("http://")).ok_or_else(bad)?;
     if host.is_empty() || host.contains(['/', '?', '#', ' ', '@']) {
         return Err(bad());
     }
-    trimmed.parse::<axum::http::Uri>().map_err(|_| bad())?;
+    trimmed.parse().ok().filter(is_safe_for_secrets).ok_or_else(bad)?;
     Ok(trimmed.to_owned())
 }
 
@@ -218,7 +247,11 @@ async fn own_metrics(State(gateway): State<Arc<Gateway>>) -> Response {
     ([(header::CONTENT_TYPE, kind)], metrics::render(&gateway)).into_response()
 }
 
-async fn submit(State(gateway): State<Arc<Gateway>>, request: Request) -> Response {
+async fn submit(
+    State(gateway): State<Arc<Gateway>>,
+    Extension(client): Extension<Principal>,
+    request: Request,
+) -> Response {
     let (parts, body) = request.into_parts();
     let length = parts.headers.get(header::CONTENT_LENGTH);
     let length = length.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
@@ -235,7 +268,8 @@ async fn submit(State(gateway): State<Arc<Gateway>>, request: Request) -> Respon
             return wire::error_response(status, "request_timeout", message, "request");
         }
     };
-    let SubmitResponse { response, height } = gateway.forwarder.submit(&parts.headers, body).await;
+    let SubmitResponse { response, height } =
+        gateway.forwarder.submit(&client, &parts.headers, body).await;
     gateway.height.fetch_max(height, Ordering::AcqRel);
     response
 }

@@ -1,12 +1,15 @@
-//! HTTP client for requests to nodes, with connection pooling, timeouts and a response size limit.
+//! HTTP client for requests to nodes, with TLS, this server's own key, connection pooling,
+//! timeouts and a response size limit.
 
 use crate::wire::BufferedResponse;
-use axum::http::{HeaderMap, Method, Request, Response};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, header};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use kanjo_auth::{AuthError, ClientAuth, ON_BEHALF_OF_HEADER, Principal, is_safe_for_secrets};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -33,20 +36,33 @@ pub(crate) enum UpstreamError {
 /// A pool of connections to nodes. Clones are cheap and share the pool.
 #[derive(Debug, Clone)]
 pub(crate) struct Upstream {
-    client: Client<HttpConnector, Full<Bytes>>,
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    /// The `Authorization` header, if this server has a key.
+    authorization: Option<HeaderValue>,
 }
 
 impl Upstream {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(auth: &ClientAuth) -> Result<Self, AuthError> {
         let mut connector = HttpConnector::new();
         connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
         connector.set_nodelay(true);
+        connector.enforce_http(false);
+        let tls = HttpsConnectorBuilder::new().with_tls_config(auth.tls()?);
+        let connector = tls.https_or_http().enable_http1().wrap_connector(connector);
         let client = Client::builder(TokioExecutor::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_timer(TokioTimer::new())
             .pool_max_idle_per_host(IDLE_PER_NODE_MAX)
             .build(connector);
-        Self { client }
+        Ok(Self { client, authorization: auth.api_key.as_ref().map(kanjo_auth::ApiKey::header) })
+    }
+
+    /// Names the client for whom a request is made. Only an anonymous client of a server without a
+    /// key goes unnamed: any other would get the rights of that key, or of an anonymous client.
+    pub(crate) fn name_client(&self, client: &Principal, headers: &mut HeaderMap) {
+        if self.authorization.is_some() || client.name().is_some() {
+            headers.insert(ON_BEHALF_OF_HEADER, client.on_behalf_of());
+        }
     }
 
     /// Sends a request and returns once the response headers have arrived.
@@ -67,6 +83,13 @@ impl Upstream {
             ))
         })?;
         *request.headers_mut() = headers;
+        if let Some(authorization) = &self.authorization {
+            if !is_safe_for_secrets(request.uri()) {
+                let why = "a key is never sent to another machine without TLS; use https";
+                return Err(UpstreamError::NotSent(why.to_owned()));
+            }
+            request.headers_mut().insert(header::AUTHORIZATION, authorization.clone());
+        }
         match tokio::time::timeout_at(deadline, self.client.request(request)).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(error)) if error.is_connect() => Err(UpstreamError::NotSent(with_cause(&error))),

@@ -108,6 +108,11 @@ async fn poll_node(upstream: &Upstream, url: Arc<str>) -> (Arc<str>, NodeHealth)
             term: 0,
             leader: Some(Leader { number: 0, api: url.clone() }),
         },
+        Ok(response) if response.is_denial() => {
+            let error = String::from_utf8_lossy(&response.body);
+            tracing::warn!(node = &*url, %error, "the node refuses this gateway");
+            down
+        }
         Ok(_) => NodeHealth { is_up: true, ..down },
         Err(UpstreamError::NotSent(error) | UpstreamError::Lost(error)) => {
             tracing::debug!(node = &*url, %error, "no response");

@@ -103,6 +103,16 @@ impl BufferedResponse {
         }
     }
 
+    /// Returns whether the node's access control refused the request.
+    pub(crate) fn is_denial(&self) -> bool {
+        let is_forbidden = || {
+            let error = serde_json::from_slice::<ErrorBody>(&self.body);
+            error.is_ok_and(|error| matches!(&*error.code, "forbidden" | "host_not_allowed"))
+        };
+        self.status == StatusCode::UNAUTHORIZED
+            || self.status == StatusCode::FORBIDDEN && is_forbidden()
+    }
+
     fn outcomes(&self, form: WireFormat) -> Option<Vec<SubmitOutcome>> {
         match form {
             WireFormat::Json => {

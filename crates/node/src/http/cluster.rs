@@ -9,7 +9,7 @@ use crate::pipeline::sequencer::ToSequencer;
 use crate::query::tables::TableQuery;
 use axum::Json;
 use axum::extract::rejection::JsonRejection;
-use axum::extract::{ConnectInfo, Request, State};
+use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -20,7 +20,6 @@ use kanjo_proof::proof::MembershipProof;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
 use serde::Deserialize;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -72,24 +71,17 @@ pub(super) async fn tables(
 }
 
 /// Makes this node leave the quorum before a planned shutdown. To prevent accidents, the request
-/// must come from the node's own machine and name the node.
+/// must name the node.
 #[utoipa::path(post, path = "/v1/cluster/leave", tag = "cluster", request_body = LeaveRequest,
     responses((status = 200, body = LeaveResponse), (status = 403, body = ErrorBody),
         (status = 409, body = ErrorBody), (status = 503, body = ErrorBody)))]
 pub(super) async fn leave(
     State(api): State<Arc<Api>>,
-    ConnectInfo(from): ConnectInfo<SocketAddr>,
     request: Result<Json<LeaveRequest>, JsonRejection>,
 ) -> ApiResult<LeaveResponse> {
-    // Requiring the JSON media type keeps web pages in a local browser from sending this request.
     let Json(request) =
         request.map_err(|rejection| ApiError::bad_request(rejection.body_text(), "body"))?;
     let refuse = |status, code, message: String| Err(ApiError::new(status, code, message));
-    if !from.ip().to_canonical().is_loopback() {
-        let message =
-            format!("This request is accepted only from the node's own machine, not from {from}.");
-        return refuse(StatusCode::FORBIDDEN, "not_local", message);
-    }
     let Some(cluster) = &api.cluster else {
         let message = "This is a single-node ledger; there is no quorum to leave.".to_owned();
         return refuse(StatusCode::CONFLICT, "standalone", message);

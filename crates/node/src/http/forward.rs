@@ -9,6 +9,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
 use kanjo_api::FORWARDED_HEADER;
+use kanjo_auth::{AuthError, Gate, Principal};
 use kanjo_gateway::{Directory, ForwardOptions, Forwarder, SubmitResponse};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
@@ -40,10 +41,10 @@ impl Directory for RaftDirectory {
 }
 
 /// Returns a forwarder to the leader that `cluster` names.
-pub(super) fn forwarder(cluster: Arc<ClusterState>) -> Forwarder {
+pub(super) fn forwarder(cluster: Arc<ClusterState>, gate: &Gate) -> Result<Forwarder, AuthError> {
     let directory = Arc::new(RaftDirectory(cluster));
     let options = ForwardOptions { deadline: DEADLINE, is_node: true };
-    Forwarder::new(directory, options)
+    Forwarder::new(directory, options, gate.service())
 }
 
 /// Returns whether this node is not the leader and the request has not been forwarded already.
@@ -57,6 +58,7 @@ pub(super) fn should_forward(api: &Api, headers: &HeaderMap) -> bool {
 /// locally, which gives clients of this node read-your-writes consistency.
 pub(super) async fn forward(
     api: &Api,
+    client: &Principal,
     headers: &HeaderMap,
     body: Bytes,
     _permit: Option<OwnedSemaphorePermit>,
@@ -67,7 +69,7 @@ pub(super) async fn forward(
     if cluster.leader_api().is_none() {
         return Err(no_leader());
     }
-    let SubmitResponse { response, height } = forwarder.submit(headers, body).await;
+    let SubmitResponse { response, height } = forwarder.submit(client, headers, body).await;
     let locally_final = wait_final(api, height);
     // The outcome is final whether or not this node has caught up.
     let _ = tokio::time::timeout(LOCAL_FINALITY_WAIT, locally_final).await;

@@ -1,4 +1,6 @@
 //! The HTTP server: the API under `/v1`, health checks, metrics and the OpenAPI document.
+//!
+//! A new route must also be listed in [`kanjo_auth::routes`], unless it is under `/v1/admin/`.
 
 mod cluster;
 mod error;
@@ -29,6 +31,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use error::ApiError;
+use kanjo_auth::{AuthError, Gate};
 use kanjo_gateway::{
     CONNECTIONS_MAX, ConnectionLimits, ConnectionObserver, Forwarder, serve_connections,
 };
@@ -62,6 +65,7 @@ pub(crate) struct Api {
     body_budget: Arc<Semaphore>,
     /// Forwards submissions to the leader; `None` on a single-node ledger.
     forwarder: Option<Forwarder>,
+    gate: Arc<Gate>,
 }
 
 impl Api {
@@ -72,10 +76,21 @@ impl Api {
         health: HealthMonitor,
         metrics: Arc<Metrics>,
         planner: Option<PlannerAddress>,
-    ) -> Self {
-        let forwarder = cluster.clone().map(forward::forwarder);
+        gate: Arc<Gate>,
+    ) -> Result<Self, AuthError> {
+        let forwarder = cluster.clone().map(|it| forward::forwarder(it, &gate)).transpose()?;
         let body_budget = Arc::new(Semaphore::new(submit::BODY_BUDGET_KIB));
-        Self { reader, pipeline, cluster, health, metrics, planner, body_budget, forwarder }
+        Ok(Self {
+            reader,
+            pipeline,
+            cluster,
+            health,
+            metrics,
+            planner,
+            body_budget,
+            forwarder,
+            gate,
+        })
     }
 
     /// Returns whether this node is a witness, which holds the log but no state.
@@ -118,8 +133,10 @@ pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Ser
         .thread_name("kanjo-http")
         .enable_all()
         .build()?;
+    let gate = api.gate.clone();
     let router = router(Arc::new(api));
     let work = move || {
+        let logs = gate.clone();
         runtime.block_on(async move {
             let listener = match tokio::net::TcpListener::from_std(listener) {
                 Ok(listener) => listener,
@@ -128,13 +145,15 @@ pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Ser
             let ignored: ConnectionObserver = Arc::new(|_| {});
             // No lower limit per address: gateways and other members proxy many clients from one.
             let limits = ConnectionLimits { total: CONNECTIONS_MAX, per_address: CONNECTIONS_MAX };
-            let serving = serve_connections(listener, router, limits, stopped, ignored);
+            let serving = serve_connections(listener, router, gate, limits, stopped, ignored);
             tokio::select! {
                 () = serving => {}
                 _ = aborted.wait_for(|aborted| *aborted) => {}
             }
         });
         runtime.shutdown_background();
+        // Tasks may outlive this thread, but a restarted node must be the only one that logs.
+        logs.close();
     };
     let thread = std::thread::Builder::new().name("kanjo-http".to_owned()).spawn(work)?;
     Ok(Server { stop, abort, thread })

@@ -5,17 +5,18 @@ use super::error::ApiError;
 use super::forward;
 use crate::health::Health;
 use crate::pipeline::submission::Submission;
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use kanjo_api::frames::{self, FrameError};
 use kanjo_api::{
     BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody, SUBMIT_BYTES_MAX, SubmitOutcome,
 };
+use kanjo_auth::Principal;
 use kanjo_types::codec;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::{RefusalError, SignedTransaction};
@@ -52,6 +53,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
         (status = 503, body = ErrorBody), (status = 507, body = ErrorBody)))]
 pub(super) async fn submit(
     State(api): State<Arc<Api>>,
+    Extension(client): Extension<Principal>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
@@ -63,7 +65,7 @@ pub(super) async fn submit(
     }
     let (body, permit) = read_body(&api, body).await?;
     if forward::should_forward(&api, &headers) {
-        return forward::forward(&api, &headers, body, permit).await;
+        return forward::forward(&api, &client, &headers, body, permit).await;
     }
     let media_type = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
     let sent = media_type(header::CONTENT_TYPE);

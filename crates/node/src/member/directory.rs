@@ -15,7 +15,9 @@ use crate::member::MemberError;
 use crate::member::discovery::{fetch_proofs, verify_proofs};
 use crate::persist::data;
 use kanjo_api::cluster::NodeRole;
-use kanjo_client::Client;
+use kanjo_auth::files::private_dir;
+use kanjo_auth::{AuthDir, ClientAuth};
+use kanjo_client::{Client, Limits};
 use kanjo_proof::LightClient;
 use kanjo_proof::proof::MembershipProof;
 use kanjo_sentinel::client::{Signer, SignerError};
@@ -135,7 +137,7 @@ pub fn new(
     endpoints: &Endpoints,
     sentinel_settings: impl FnOnce(&Path) -> Settings,
 ) -> Result<NewMember, MemberError> {
-    fs::create_dir_all(dir).map_err(io_error(dir))?;
+    private_dir(dir)?;
     let sentinel_dir = PathBuf::from("sentinel");
     let socket = sentinel_dir.join("node.sock");
     let absolute_dir = std::path::absolute(dir).map_err(io_error(dir))?;
@@ -283,7 +285,9 @@ impl MemberFile {
         if let Some(known) = newest(&light_client).filter(|known| includes_self(known)) {
             return Ok(Some(known));
         }
-        let proofs = fetch_proofs(&Client::new(contact)?, &mut light_client, stored_proofs)?;
+        let auth = ClientAuth::service(&AuthDir::of(dir))?;
+        let client = Client::with_auth(contact, Limits::default(), &auth)?;
+        let proofs = fetch_proofs(&client, &mut light_client, stored_proofs)?;
         store_proofs(dir, &proofs)?;
         match newest(&light_client).filter(|known| includes_self(known)) {
             Some(known) => Ok(Some(known)),

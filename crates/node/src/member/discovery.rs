@@ -11,7 +11,7 @@
 
 use crate::cluster::ClusterState;
 use crate::member::MemberError;
-use kanjo_client::{Client, Limits};
+use kanjo_client::{Client, ClientAuth, Limits};
 use kanjo_proof::LightClient;
 use kanjo_proof::proof::MembershipProof;
 use kanjo_types::Genesis;
@@ -35,6 +35,7 @@ pub(super) struct MembershipDiscovery {
     light_client: LightClient,
     own_vote_key: [u8; 32],
     contact: Option<String>,
+    auth: ClientAuth,
 }
 
 impl MembershipDiscovery {
@@ -45,10 +46,11 @@ impl MembershipDiscovery {
         proofs: &[MembershipProof],
         own_vote_key: [u8; 32],
         contact: Option<String>,
+        auth: ClientAuth,
     ) -> Option<Self> {
         let mut light_client = LightClient::new(genesis).ok()?;
         verify_proofs(&mut light_client, proofs).ok()?;
-        Some(Self { light_client, own_vote_key, contact })
+        Some(Self { light_client, own_vote_key, contact, auth })
     }
 
     /// Spawns a thread that monitors `cluster` and exits when the node stops. A learned membership
@@ -84,7 +86,7 @@ impl MembershipDiscovery {
         let apis: Vec<String> = others.map(|other| other.api).chain(self.contact.clone()).collect();
         let before = self.light_client.epoch();
         for api in apis {
-            let Ok(client) = Client::with_limits(&api, limits()) else { continue };
+            let Ok(client) = Client::with_auth(&api, limits(), &self.auth) else { continue };
             // Ignore errors: the proofs verified before the error still count.
             let _ = fetch_proofs(&client, &mut self.light_client, Vec::new());
             if self.light_client.epoch() > before {

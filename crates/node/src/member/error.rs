@@ -58,6 +58,9 @@ pub enum MemberError {
     /// The data directory cannot be created or used.
     #[error(transparent)]
     Data(#[from] DataError),
+    /// The directory cannot be made private, or the key for calling other nodes is unusable.
+    #[error(transparent)]
+    Access(#[from] kanjo_auth::AuthError),
     /// The genesis cannot anchor membership proofs.
     #[error(transparent)]
     Genesis(ProofError),

@@ -16,6 +16,7 @@ use crate::member::discovery::MembershipDiscovery;
 use crate::member::{MemberError, directory};
 use crate::node::{Carryover, RunningNode, StopReason, start_member};
 use crate::persist::data;
+use kanjo_auth::{AuthDir, ClientAuth};
 use kanjo_sentinel::client::Signer;
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_types::Hash;
@@ -150,6 +151,7 @@ impl Supervisor {
         let Environment { signer, disk, clock, contact } = &mut self.environment;
         let (signer, dir) = (signer()?, &self.config.data);
         let vote_key = signer.vote_key();
+        let auth = ClientAuth::service(&AuthDir::of(dir))?;
         let (config, void) = (self.config.clone(), self.void.clone());
         let node = start_member(
             config,
@@ -163,7 +165,7 @@ impl Supervisor {
         .map_err(|source| MemberError::Start { dir: dir.clone(), source: Box::new(source) })?;
         let proofs = directory::stored_proofs(dir).unwrap_or_default();
         let discovery =
-            MembershipDiscovery::new(node.genesis(), &proofs, vote_key, contact.clone());
+            MembershipDiscovery::new(node.genesis(), &proofs, vote_key, contact.clone(), auth);
         if let (Some(discovery), Some(cluster)) = (discovery, node.cluster()) {
             discovery.watch(Arc::downgrade(cluster));
         }

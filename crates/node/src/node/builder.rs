@@ -30,6 +30,7 @@ use crate::query::reader::Reader;
 use crate::query::reversal_proof::{HeaderSource, PendingHeaders};
 use crate::query::tables::TableQueryQueue;
 use crossbeam_channel::{Receiver, Sender, bounded};
+use kanjo_auth::Gate;
 use kanjo_proof::state::StateTree;
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::log::{BlockLog, Preparer};
@@ -299,6 +300,7 @@ impl NodeBuilder {
     pub(super) fn finish(
         mut self,
         listener: TcpListener,
+        gate: Gate,
         member: Option<MemberThreads>,
     ) -> Result<RunningNode, StartError> {
         let address = listener
@@ -307,6 +309,7 @@ impl NodeBuilder {
         let retained_listener = member.is_some().then(|| listener.try_clone()).transpose();
         let retained_listener = retained_listener.map_err(StartError::Thread)?;
         let Self { reader, pipeline, cluster, health, metrics, threads, retained_trees, .. } = self;
+        let url = format!("{}://{address}", gate.scheme());
         let api = Api::new(
             reader.clone(),
             pipeline.clone(),
@@ -314,7 +317,8 @@ impl NodeBuilder {
             health.clone(),
             metrics,
             self.config.sql_planner.clone(),
-        );
+            Arc::new(gate),
+        )?;
         let http = http::serve(listener, api).map_err(StartError::Thread)?;
         self.cleanup.0 = None;
         Ok(RunningNode {
@@ -323,6 +327,7 @@ impl NodeBuilder {
             cluster,
             health,
             address,
+            url,
             listener: retained_listener,
             http: Some(http),
             threads,

@@ -82,7 +82,7 @@ pub(crate) fn start_member(
     void: BTreeSet<(u64, Hash)>,
     carryover: Carryover,
 ) -> Result<RunningNode, StartError> {
-    let listener = carryover.listener.map_or_else(|| bind(config.listen), Ok)?;
+    let listener = carryover.listener.map_or_else(|| bind(&config), Ok)?;
     let (unpersisted, vote_key) = (UnpersistedCertificates::default(), signer.vote_key());
     let is_witness = |genesis: &Genesis| {
         let provided = options.membership.clone();
@@ -96,6 +96,7 @@ pub(crate) fn start_member(
         is_witness,
         carryover.state,
     )?;
+    let gate = super::open_gate(&config, &listener)?;
     let (to_notices, notices) = mpsc::unbounded_channel();
     let (transport, cluster) =
         start_transport(&config, options, &mut *signer, &opened, unpersisted, to_notices)?;
@@ -132,7 +133,7 @@ pub(crate) fn start_member(
     let member = MemberThreads { raft, raft_runtime, transport, commit, manager };
     member.connect_raft(&builder, &cluster, proposals);
     member.start_control_plane(&builder, cluster, options, inbox, notices);
-    builder.finish(listener, Some(member))
+    builder.finish(listener, gate, Some(member))
 }
 
 fn find<'a>(membership: &'a Membership, vote_key: &[u8; 32]) -> Option<(u16, &'a Member)> {

@@ -19,6 +19,7 @@ use crate::pipeline::sealer::CertifyMode;
 use crate::pipeline::writer::Writer;
 use builder::{NodeBuilder, STAGE_QUEUE};
 use crossbeam_channel::bounded;
+use kanjo_auth::{AuthError, Gate};
 use kanjo_consensus::raft::ConsensusError;
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_transport::ConnectionError;
@@ -44,6 +45,9 @@ pub enum StartError {
         /// The cause.
         source: io::Error,
     },
+    /// The credentials, certificates or logs of the API are missing or unusable.
+    #[error(transparent)]
+    Access(#[from] AuthError),
     /// A thread could not be started.
     #[error("can't start a thread: {0}")]
     Thread(io::Error),
@@ -82,9 +86,19 @@ pub enum StopError {
     Panicked(&'static str),
 }
 
-/// Binds the HTTP API's address.
-fn bind(address: SocketAddr) -> Result<TcpListener, StartError> {
+/// Binds the HTTP API's address, if the node's access control permits listening there.
+fn bind(config: &Config) -> Result<TcpListener, StartError> {
+    let address = config.listen;
+    Gate::check(Some(&config.data), address, &config.access)?;
     TcpListener::bind(address).map_err(|source| StartError::Listen { address, source })
+}
+
+/// Opens the API's access control. The caller holds the lock of the block log, so no other node
+/// writes to the audit log.
+fn open_gate(config: &Config, listener: &TcpListener) -> Result<Gate, StartError> {
+    let unbound = |source| StartError::Listen { address: config.listen, source };
+    let address = listener.local_addr().map_err(unbound)?;
+    Ok(Gate::for_node(&config.data, address, &config.access)?)
 }
 
 /// Starts the single-node ledger in `config.data`.
@@ -104,8 +118,9 @@ pub fn start_with(
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
 ) -> Result<RunningNode, StartError> {
-    let listener = bind(config.listen)?;
+    let listener = bind(&config)?;
     let (opened, log, voter) = recovery::open(&config, disk)?;
+    let gate = open_gate(&config, &listener)?;
     let certify_mode = CertifyMode::SingleNode { voter, measurement: measurement() };
     let (to_writer, sealed) = bounded(STAGE_QUEUE);
     let next = Box::new(move |batch| to_writer.send(batch).is_ok());
@@ -119,5 +134,5 @@ pub fn start_with(
         metrics: builder.metrics.clone(),
     };
     builder.threads.spawn(threads::Group::Stage, "writer", move || writer.run())?;
-    builder.finish(listener, None)
+    builder.finish(listener, gate, None)
 }

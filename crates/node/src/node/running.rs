@@ -35,6 +35,7 @@ pub struct RunningNode {
     pub(super) cluster: Option<Arc<ClusterState>>,
     pub(super) health: HealthMonitor,
     pub(super) address: SocketAddr,
+    pub(super) url: String,
     /// A duplicate of the HTTP listener, which keeps the address bound across a
     /// [rollback](StopReason::Rollback).
     pub(super) listener: Option<TcpListener>,
@@ -85,6 +86,12 @@ impl RunningNode {
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Returns the URL of the HTTP API, with the address that it listens on.
+    #[must_use]
+    pub fn url(&self) -> &str {
+        &self.url
     }
 
     /// Returns the ledger's chain id.

@@ -6,8 +6,12 @@
 //! DIR/log/           the block log: the source of truth
 //! DIR/checkpoints/   state by partition, for fast recovery
 //! DIR/index/         secondary index, rebuilt from the log when damaged
+//! DIR/auth/          credentials, certificates and logs of the API ([`kanjo_auth::files`])
 //! ```
+//! The directory has mode 0700.
 
+use kanjo_auth::AuthError;
+use kanjo_auth::files::private_dir;
 use kanjo_transport::keys::TransportKey;
 use kanjo_types::block::{Certificate, Header, Vote, challenge, integrity_answer, vote_digest};
 use kanjo_types::genesis::GenesisError;
@@ -38,6 +42,9 @@ pub enum DataError {
         /// The cause.
         source: io::Error,
     },
+    /// The directory cannot be made private.
+    #[error(transparent)]
+    NotPrivate(#[from] AuthError),
     /// The genesis file cannot be parsed.
     #[error("{path} is not a genesis: {reason}")]
     NotAGenesis {
@@ -128,7 +135,7 @@ pub fn create(dir: &Path, genesis: &Genesis, vote_secret: [u8; 32]) -> Result<()
     if voter_position(genesis, &key).is_none() {
         return Err(DataError::NotAVoter(vote_key_path(dir)));
     }
-    fs::create_dir_all(dir).map_err(io_error(dir))?;
+    private_dir(dir)?;
     let json = serde_json::to_string_pretty(genesis).map_err(|error| DataError::NotAGenesis {
         path: path.clone(),
         reason: error.to_string(),
@@ -151,7 +158,7 @@ pub fn create_member(dir: &Path, genesis: &Genesis, link: &TransportKey) -> Resu
     if path.exists() || log_path(dir).exists() {
         return Err(DataError::AlreadyExists(dir.to_owned()));
     }
-    fs::create_dir_all(dir).map_err(io_error(dir))?;
+    private_dir(dir)?;
     let json = serde_json::to_string_pretty(genesis).map_err(|error| DataError::NotAGenesis {
         path: path.clone(),
         reason: error.to_string(),

@@ -54,7 +54,9 @@ fn a_ledger_of_one_node_is_a_cluster_of_one() {
     let changed: Vec<Table> = changed.map(|(a, _)| a.table).collect();
     assert_eq!(changed, [Table::WalletStates]);
 
-    assert_eq!(code(&client.leave("node-1").expect_err("standalone")), "standalone");
+    assert_eq!(code(&client.leave("node-1").expect_err("anonymous")), "unauthenticated");
+    let admin = crate::common::admin(&ledger.data());
+    assert_eq!(code(&admin.leave("node-1").expect_err("standalone")), "standalone");
     assert_eq!(client.membership_proofs::<MembershipProof>(0), Ok(Vec::new()));
     assert_eq!(code(&client.membership(1).expect_err("none")), "unknown_epoch");
     node.stop().expect("a clean stop");
@@ -115,11 +117,11 @@ fn members_report_status_agree_on_roots_and_prove_their_memberships() {
     // One member leaves. The membership proofs must lead from the genesis to the new voters.
     let leaving = (leader + 1) % 3;
     let name = format!("node-{}", leaving + 1);
-    assert_eq!(
-        code(&client_of(&cluster, leaving).leave("other").expect_err("wrong name")),
-        "bad_request"
-    );
-    client_of(&cluster, leaving).leave(&name).expect("it leaves");
+    let anonymous = client_of(&cluster, leaving).leave(&name);
+    assert_eq!(code(&anonymous.expect_err("loopback is no credential")), "unauthenticated");
+    let admin = crate::common::admin(&cluster.members[leaving].dir);
+    assert_eq!(code(&admin.leave("other").expect_err("wrong name")), "bad_request");
+    admin.leave(&name).expect("it leaves");
     wait("the others continue", || cluster.try_pay(leader, 0, 1, 1) == Some(ResultCode::Ok));
     let status = client_of(&cluster, leader).cluster().expect("a status");
     assert_eq!(status.nodes[leaving].status, MemberStatus::Left);

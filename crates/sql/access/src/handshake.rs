@@ -11,7 +11,7 @@
 //!   responses, with the same timing, as a known one.
 
 use crate::audit::reader::{AuditError, AuditReader};
-use crate::audit::writer::{AuditEvent, AuditLog, now_ms};
+use crate::audit::writer::{AuditEvent, AuditLog};
 use crate::custody::{DAY_MS, DailySpending, Limits};
 use crate::incoming::{Incoming, MemoryBudget, ReadError, first};
 use crate::message::{BadMessage, FIRST_BYTES_MAX, StartupRequest};
@@ -20,6 +20,7 @@ use crate::roles::{RoleFile, RolesError};
 use crate::throttle::Throttle;
 use crate::tls::Tls;
 use bytes::{Buf as _, BytesMut};
+use kanjo_auth::now_ms;
 use kanjo_types::UserId;
 use parking_lot::Mutex;
 use pgwire::api::auth::sasl::scram::ScramServerAuth;

@@ -11,7 +11,6 @@
 //! Logins and signatures are written to a hash-chained audit log.
 #![forbid(unsafe_code)]
 
-pub mod audit;
 pub mod client;
 pub mod custody;
 pub mod handshake;
@@ -21,3 +20,5 @@ pub mod outgoing;
 pub mod roles;
 mod throttle;
 pub mod tls;
+
+pub use kanjo_auth::audit;

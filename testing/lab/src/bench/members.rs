@@ -130,10 +130,9 @@ impl TestCluster {
     /// Stops a member's node and sentinel. If `planned`, the member first leaves the quorum and
     /// shuts down cleanly; otherwise both get SIGKILL.
     pub fn halt(&mut self, index: usize, planned: bool) -> CliResult {
-        let client = self.clients.get(index).ok_or_else(|| no_such_member(index))?.clone();
         let member = self.member(index)?;
         if planned {
-            client.leave(member.name())?;
+            kanjo::connect::admin_client(&member.dir)?.leave(member.name())?;
         }
         for component in [Component::Node, Component::Sentinel] {
             match member.process(component).take() {

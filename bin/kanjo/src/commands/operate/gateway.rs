@@ -76,10 +76,11 @@ pub fn gateway(ctx: &Context, args: &GatewayArgs) -> CliResult {
 }
 
 fn start_error(error: StartError) -> CliError {
-    match &error {
+    match error {
         StartError::Listen { .. } => {
             CliError::new("start", error).hint("choose another address: --listen 127.0.0.1:0")
         }
+        StartError::Access(error) => error.into(),
         StartError::NoNodes | StartError::BadNode(_) => CliError::usage(error),
     }
 }

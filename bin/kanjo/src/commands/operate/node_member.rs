@@ -207,17 +207,15 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     until it is stopped, and rejoins automatically when restarted. Stopping a node with Ctrl-C\n\
     or SIGTERM also makes it leave.")]
 pub struct LeaveArgs {
-    /// Data directory of the node. Without it, the node at --node leaves.
+    /// Data directory of the node. Without it, the node at --node leaves, which needs a credential
+    /// with the scope 'administer'.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }
 
 /// Runs `kanjo node leave`.
 pub fn leave(ctx: &Context, args: &LeaveArgs) -> CliResult {
-    let client = match &args.data {
-        Some(dir) => Client::new(&format!("http://{}", member::read(dir)?.listen))?,
-        None => ctx.client()?,
-    };
+    let client = ctx.admin_client(args.data.as_deref())?;
     let name = client.cluster()?.name;
     let left = client.leave(&name)?;
     ctx.output(&left, || {

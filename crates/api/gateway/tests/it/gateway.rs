@@ -292,6 +292,8 @@ async fn oversized_and_unsupported_requests_are_refused_by_the_gateway() {
     let large = send("POST", "/v1/transactions", 100 << 10).await;
     assert_eq!(large, (429, "overloaded".to_owned()));
     let other = send("POST", "/v1/cluster/leave", 10).await;
+    assert_eq!(other, (401, "unauthenticated".to_owned()));
+    let other = send("POST", "/v1/sql/plan", 10).await;
     assert_eq!(other, (405, "method_not_allowed".to_owned()));
     let other = send("DELETE", "/v1/transactions", 0).await;
     assert_eq!(other, (405, "method_not_allowed".to_owned()));

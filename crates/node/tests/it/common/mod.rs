@@ -223,6 +223,14 @@ pub fn client_at(address: SocketAddr) -> Client {
     Client::with_limits(&format!("http://{address}"), limits).expect("a client")
 }
 
+/// Returns a client with the local admin key of the node that runs in `data`.
+pub fn admin(data: &std::path::Path) -> Client {
+    let dir = kanjo_auth::AuthDir::of(data);
+    let local = kanjo_auth::LocalApi::read(&dir).expect("a node has run");
+    let auth = local.auth(&dir.admin_key()).expect("an admin key");
+    Client::with_auth(&local.url, Limits::default(), &auth).expect("a client")
+}
+
 pub fn framed(transactions: &[SignedTransaction]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for transaction in transactions {

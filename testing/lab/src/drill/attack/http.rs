@@ -19,7 +19,7 @@ const BODY_MAX: usize = 256 << 20;
 const READ_BYTES: usize = 64 << 10;
 
 /// Request line and `host` header of the submit endpoint.
-pub const SUBMIT: &str = "POST /v1/transactions HTTP/1.1\r\nhost: kanjo\r\n";
+pub const SUBMIT: &str = "POST /v1/transactions HTTP/1.1\r\nhost: localhost\r\n";
 
 /// The result of sending a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,7 +94,7 @@ pub fn submit(frames: &[u8]) -> Vec<u8> {
 
 /// Builds a GET request.
 pub fn get(path: &str) -> Vec<u8> {
-    format!("GET {path} HTTP/1.1\r\nhost: kanjo\r\n\r\n").into_bytes()
+    format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n").into_bytes()
 }
 
 /// Opens a connection with timeouts set.

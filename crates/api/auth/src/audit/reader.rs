@@ -1,6 +1,6 @@
 //! Audit log reader: iterates over the entries and verifies their hash chain.
 
-use crate::custody::{DAY_MS, Kind, TokenAmount};
+use crate::audit::signing::{DAY_MS, Kind, TokenAmount};
 use kanjo_types::{Hash, TransactionId, UserId};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -22,9 +22,10 @@ pub struct AuditEntry {
     pub time_ms: u64,
     /// SHA-256 of the previous line; zero for the first entry.
     pub previous: Hash,
-    /// `start`, `login`, `refused`, `signed`, `undone` or `lost`.
+    /// `start`, `refused` or `lost`; at the API also `admin`, `admin_result` or `credentials`; in
+    /// SQL also `login`, `signed` or `undone`.
     pub event: String,
-    /// The role name.
+    /// The name of the SQL role or of the API credential.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
     /// The client's address.

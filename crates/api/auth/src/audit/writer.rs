@@ -1,4 +1,4 @@
-//! Audit log writer: records logins, refused logins and the use of custodial keys.
+//! Audit log writer: appends events to the hash chain, on a thread of its own.
 //!
 //! ```text
 //!  DIR/000001.jsonl   {"number":0,"time_ms":…,"previous":"00…","event":"start", …}
@@ -15,19 +15,20 @@
 //!   failure can still lose the last second.
 
 use crate::audit::reader::{self, AuditEntry, AuditError};
-use crate::custody::{Kind, TokenAmount};
+use crate::audit::signing::{Kind, TokenAmount};
+use crate::now_ms;
 use kanjo_types::{Hash, TransactionId, UserId};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
-use std::fs::{File, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// The size at which the log rotates to a new file.
 const FILE_BYTES_MAX: u64 = 64 << 20;
@@ -45,7 +46,7 @@ const TEXT_MAX: usize = 64;
 /// An event for the audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AuditEvent {
-    /// The SQL server started.
+    /// The server started.
     Start,
     /// A client logged in.
     Login {
@@ -86,6 +87,17 @@ pub enum AuditEvent {
         transaction: TransactionId,
         /// The amounts that it would have paid.
         paid: Vec<TokenAmount>,
+    },
+    /// An event at the HTTP API of a node or gateway.
+    Api {
+        /// `admin`, `admin_result`, `refused` or `credentials`.
+        event: &'static str,
+        /// The name of the client's credential.
+        name: Option<String>,
+        /// The client's address.
+        from: Option<String>,
+        /// The request, or the change of credentials.
+        detail: String,
     },
     /// The given number of events were dropped.
     Lost(u64),
@@ -129,18 +141,18 @@ impl AuditEvent {
                 paid,
                 ..AuditEntry::new("undone")
             },
+            Self::Api { event, name, from, detail } => AuditEntry {
+                role: name,
+                address: from,
+                detail: Some(detail),
+                ..AuditEntry::new(event)
+            },
             Self::Lost(count) => AuditEntry {
                 detail: Some(format!("{count} events could not be written")),
                 ..AuditEntry::new("lost")
             },
         }
     }
-}
-
-/// Returns the milliseconds since the Unix epoch.
-pub(crate) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// An event was not written in time. It may still be written later.
@@ -186,12 +198,21 @@ impl AuditLog {
     /// # Errors
     /// Returns [`AuditError`] if the log cannot be opened or its last line is invalid.
     pub fn open(directory: &Path) -> Result<Self, AuditError> {
-        Self::open_with(directory, FILE_BYTES_MAX)
+        Self::with_queue(directory, QUEUE_MAX)
     }
 
-    fn open_with(directory: &Path, file_bytes_max: u64) -> Result<Self, AuditError> {
+    /// Opens the log like [`AuditLog::open`], with room for `queue_max` waiting events.
+    pub(crate) fn with_queue(directory: &Path, queue_max: usize) -> Result<Self, AuditError> {
+        Self::open_with(directory, FILE_BYTES_MAX, queue_max)
+    }
+
+    fn open_with(
+        directory: &Path,
+        file_bytes_max: u64,
+        queue_max: usize,
+    ) -> Result<Self, AuditError> {
         let writer = Writer::open(directory, file_bytes_max)?;
-        let (queue, events) = sync_channel(QUEUE_MAX);
+        let (queue, events) = sync_channel(queue_max);
         let state = Arc::<State>::default();
         let work = {
             let state = Arc::clone(&state);
@@ -277,7 +298,8 @@ fn open_file(path: &Path) -> io::Result<File> {
 
 impl Writer {
     fn open(directory: &Path, file_bytes_max: u64) -> Result<Self, AuditError> {
-        std::fs::create_dir_all(directory).map_err(|error| AuditError::io(directory, error))?;
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+        created.map_err(|error| AuditError::io(directory, error))?;
         let end = reader::end(directory)?;
         let path = reader::path(directory, end.file);
         let io = |error| AuditError::io(&path, error);
@@ -405,7 +427,7 @@ mod tests {
     fn the_log_continues_across_files_and_restarts() {
         let dir = tempfile::tempdir().unwrap();
         for _ in 0..3 {
-            let record = AuditLog::open_with(dir.path(), 100).unwrap();
+            let record = AuditLog::open_with(dir.path(), 100, QUEUE_MAX).unwrap();
             for number in 0..5 {
                 let (role, why) = (format!("role {number}\n"), "no".to_owned());
                 record.append(AuditEvent::Refused { role, from: String::new(), why });
@@ -425,14 +447,15 @@ mod tests {
         assert!(all.iter().zip(0..).all(|(line, number)| line.number == number));
         assert_eq!(all.get(1).and_then(|line| line.role.as_deref()), Some("role 0?"));
         assert!(reader::end(dir.path()).unwrap().file > 1, "several files");
-        let today = AuditReader::since(dir.path(), now_ms() / crate::custody::DAY_MS).unwrap();
+        let today =
+            AuditReader::since(dir.path(), now_ms() / crate::audit::signing::DAY_MS).unwrap();
         assert_eq!(today.count(), 18);
     }
 
     #[test]
     fn an_event_is_confirmed_only_once_it_is_in_the_file() {
         let dir = tempfile::tempdir().unwrap();
-        let log = AuditLog::open_with(dir.path(), 1).unwrap();
+        let log = AuditLog::open_with(dir.path(), 1, QUEUE_MAX).unwrap();
         for count in 2..20 {
             assert_eq!(log.append_and_wait(AuditEvent::Start), Ok(()));
             assert_eq!(lines(dir.path()).len(), count);
@@ -446,7 +469,7 @@ mod tests {
     #[test]
     fn write_errors_are_reported() {
         let dir = tempfile::tempdir().unwrap();
-        let record = AuditLog::open_with(dir.path(), 1).unwrap();
+        let record = AuditLog::open_with(dir.path(), 1, QUEUE_MAX).unwrap();
         // A directory at the path of the next file makes rotation fail.
         std::fs::create_dir(reader::path(dir.path(), 2)).unwrap();
         let deadline = Instant::now() + Duration::from_secs(20);

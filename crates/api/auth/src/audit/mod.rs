@@ -1,0 +1,7 @@
+//! The audit log: a hash-chained record of security events. Nodes and gateways record
+//! administrative requests, changes of credentials and refusals; the SQL server records logins and
+//! uses of custodial keys.
+
+pub mod reader;
+pub mod signing;
+pub mod writer;

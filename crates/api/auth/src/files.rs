@@ -1,0 +1,156 @@
+//! Private files and directories, and the layout of a server's `auth` directory.
+//!
+//! ```text
+//! DATA/auth/credentials.json   the clients' and services' credentials: hashes, scopes, expiry
+//! DATA/auth/tls.crt, tls.key   the server's certificate; TLS is on if they exist
+//! DATA/auth/ca.crt             the certificate authority of the other servers
+//! DATA/auth/ca.key             its key, only where certificates are issued
+//! DATA/auth/service.key        the API key with which a member or gateway calls the nodes
+//! DATA/auth/admin.key          the API key of local commands; valid on this node only
+//! DATA/auth/sql.key            the API key of the node's SQL server; valid on this node only
+//! DATA/auth/local.json         the address at which local commands reach the node
+//! DATA/auth/audit/             the audit log
+//! DATA/auth/access.log         the access log
+//! ```
+//! Directories have mode 0700 and files 0600.
+
+use crate::AuthError;
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::io::{Read as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
+
+/// Maximum size of a private file, in bytes. It is enough for about 200,000 credentials.
+pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
+/// The permission bits of the group and of all other users.
+const OTHERS: u32 = 0o077;
+const STICKY: u32 = 0o1000;
+
+/// Creates `dir` with mode 0700, or removes other users' permissions from an existing one.
+///
+/// # Errors
+/// Returns [`AuthError`] if that fails, or if `dir` is shared by design, like `/tmp`.
+pub fn private_dir(dir: &Path) -> Result<(), AuthError> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(AuthError::io(dir))?;
+    let mode = fs::metadata(dir).map_err(AuthError::io(dir))?.mode();
+    if mode & OTHERS == 0 {
+        return Ok(());
+    }
+    if mode & STICKY != 0 {
+        return Err(AuthError::SharedDirectory(dir.to_owned()));
+    }
+    fs::set_permissions(dir, Permissions::from_mode(0o700)).map_err(AuthError::io(dir))
+}
+
+/// Replaces a file atomically and durably with one of mode 0600.
+///
+/// # Errors
+/// Returns [`AuthError::Io`]; the old content stays in place.
+pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), AuthError> {
+    let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
+    let write = || {
+        // A leftover may have another mode, or be a link.
+        let _ = fs::remove_file(&temporary);
+        let mut options = OpenOptions::new();
+        let mut file = options.write(true).create_new(true).mode(0o600).open(&temporary)?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)?;
+        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+    };
+    let written = write().inspect_err(|_| drop(fs::remove_file(&temporary)));
+    written.map_err(AuthError::io(path))
+}
+
+/// Reads a file that only its owner can open.
+///
+/// # Errors
+/// Returns [`AuthError`] if the file is unreadable, too large or accessible to other users.
+pub fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, AuthError> {
+    let file = File::open(path).map_err(AuthError::io(path))?;
+    let metadata = file.metadata().map_err(AuthError::io(path))?;
+    if metadata.mode() & OTHERS != 0 {
+        return Err(AuthError::Exposed(path.to_owned()));
+    }
+    if metadata.len() > FILE_BYTES_MAX {
+        return Err(AuthError::content(path, format!("larger than {FILE_BYTES_MAX} bytes")));
+    }
+    let mut bytes = Zeroizing::new(Vec::new());
+    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(AuthError::io(path))?;
+    Ok(bytes)
+}
+
+/// A value that changes whenever a file's content or mode does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FileVersion {
+    Missing,
+    Unreadable,
+    /// Inode, size, mode and the time of the last change.
+    Present(u64, u64, u32, (i64, i64)),
+}
+
+impl FileVersion {
+    pub(crate) fn of(path: &Path) -> Self {
+        match fs::metadata(path) {
+            Ok(it) => Self::Present(it.ino(), it.size(), it.mode(), (it.ctime(), it.ctime_nsec())),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Self::Missing,
+            Err(_) => Self::Unreadable,
+        }
+    }
+}
+
+/// The `auth` directory of a node, a gateway or a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AuthDir(PathBuf);
+
+macro_rules! paths {
+    ($($function:ident = $name:literal;)*) => {$(
+        #[doc = concat!("Returns the path of `", $name, "`.")]
+        #[must_use]
+        pub fn $function(&self) -> PathBuf {
+            self.0.join($name)
+        }
+    )*};
+}
+
+impl AuthDir {
+    /// Returns the `auth` directory in the data directory `data`.
+    #[must_use]
+    pub fn of(data: &Path) -> Self {
+        Self(data.join("auth"))
+    }
+
+    /// Returns the `auth` directory in `data`, after making both exist and private.
+    ///
+    /// # Errors
+    /// See [`private_dir`].
+    pub fn create(data: &Path) -> Result<Self, AuthError> {
+        let dir = Self::of(data);
+        private_dir(data)?;
+        private_dir(&dir.0)?;
+        Ok(dir)
+    }
+
+    /// Returns the directory's path.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    paths! {
+        credentials = "credentials.json";
+        certificate = "tls.crt";
+        certificate_key = "tls.key";
+        ca = "ca.crt";
+        ca_key = "ca.key";
+        service_key = "service.key";
+        admin_key = "admin.key";
+        sql_key = "sql.key";
+        local_api = "local.json";
+        audit = "audit";
+        access_log = "access.log";
+    }
+}

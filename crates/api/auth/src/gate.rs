@@ -1,0 +1,440 @@
+//! The gate of a node or gateway: authenticates each request, checks its route's right, and records
+//! it.
+//!
+//! ```text
+//!  Host is ours? ─▶ not cross-site? ─▶ key, certificate or anonymous ─▶ on behalf of? ─▶ right?
+//! ```
+//! # Invariants
+//! - Anonymous requests are admitted only by a server that listens on loopback and has never had a
+//!   client's credential. They never administer and have no user.
+//! - A credential that is presented but not accepted is refused, never treated as anonymous.
+
+use crate::client::LocalApi;
+use crate::credentials::{Credential, Fingerprint, LOCAL_PREFIX};
+use crate::journal::{Journal, request_line};
+use crate::routes::{self, ADMINISTER, NoRoute, Right};
+use crate::store::{CredentialStore, Index};
+use crate::tls::{ServerTls, certificate_fingerprint};
+use crate::{ApiKey, AuthDir, AuthError, ClientAuth, Denial, ON_BEHALF_OF_HEADER, Principal};
+use crate::{Scope, Scopes, origin};
+use http::request::Parts;
+use http::{HeaderValue, header};
+use parking_lot::RwLock;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Settings that override or add to the files in a server's [`AuthDir`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AccessConfig {
+    /// The credentials file, which must exist.
+    pub credentials: Option<PathBuf>,
+    /// The certificate chain and its private key, both in PEM.
+    pub tls: Option<(PathBuf, PathBuf)>,
+    /// Host names to accept besides `localhost`, the server's addresses and its certificate's names.
+    pub hosts: Vec<String>,
+}
+
+/// The two ends of a connection, and the client's certificate.
+#[derive(Debug, Clone, Copy)]
+pub struct Peer {
+    from: IpAddr,
+    local: IpAddr,
+    certificate: Option<Fingerprint>,
+}
+
+impl Peer {
+    /// Describes a connection. `certificate` is the one, in DER, whose key the client has proved to
+    /// hold in the TLS handshake.
+    #[must_use]
+    pub fn new(from: IpAddr, local: IpAddr, certificate: Option<&[u8]>) -> Self {
+        let certificate = certificate.map(certificate_fingerprint);
+        Self { from: from.to_canonical(), local: local.to_canonical(), certificate }
+    }
+}
+
+/// What a request presents to prove who makes it.
+#[derive(Debug)]
+struct Claim {
+    from: IpAddr,
+    fingerprint: Option<Fingerprint>,
+    on_behalf_of: Option<HeaderValue>,
+    is_relayed: bool,
+}
+
+impl Claim {
+    fn of(request: &Parts, peer: &Peer) -> Result<Self, Denial> {
+        let headers = &request.headers;
+        let key = |value: &HeaderValue| {
+            let (scheme, key) = value.to_str().ok()?.split_once(' ')?;
+            key.parse::<ApiKey>().ok().filter(|_| scheme.eq_ignore_ascii_case("bearer"))
+        };
+        let fingerprint = match headers.get(header::AUTHORIZATION) {
+            Some(value) => Some(key(value).ok_or(Denial::UnknownCredential)?.fingerprint()),
+            None => peer.certificate,
+        };
+        let on_behalf_of = headers.get(ON_BEHALF_OF_HEADER).cloned();
+        let is_relayed = origin::is_relayed(headers);
+        Ok(Self { from: peer.from, fingerprint, on_behalf_of, is_relayed })
+    }
+}
+
+/// The access control of one server.
+#[derive(Debug)]
+pub struct Gate {
+    store: CredentialStore,
+    /// The node's own keys, which are not in the credentials file.
+    local: Vec<Credential>,
+    tls: Option<ServerTls>,
+    hosts: Vec<String>,
+    is_loopback: bool,
+    service: ClientAuth,
+    /// `None` for a gateway without a directory, and after [`Gate::close`].
+    journal: RwLock<Option<Journal>>,
+    refusals: AtomicU64,
+}
+
+impl Gate {
+    /// Checks that a server with this configuration may listen on `listen`. Writes nothing.
+    ///
+    /// # Errors
+    /// Returns [`AuthError`] if its files are unusable, or if other machines can reach `listen` and
+    /// TLS or credentials are missing.
+    pub fn check(
+        data: Option<&Path>,
+        listen: SocketAddr,
+        config: &AccessConfig,
+    ) -> Result<(), AuthError> {
+        Self::load(data.map(AuthDir::of).as_ref(), listen, config).map(drop)
+    }
+
+    fn load(
+        dir: Option<&AuthDir>,
+        listen: SocketAddr,
+        config: &AccessConfig,
+    ) -> Result<Self, AuthError> {
+        if let Some(path) = &config.credentials {
+            std::fs::metadata(path).map_err(AuthError::io(path))?;
+        }
+        let is_host = |host: &&String| rustls::pki_types::ServerName::try_from(&***host).is_ok();
+        if let Some(host) = config.hosts.iter().find(|host| !is_host(host)) {
+            return Err(AuthError::NotAHost(host.clone()));
+        }
+        let own = dir.map(|dir| (dir.certificate(), dir.certificate_key()));
+        let own = own.filter(|(certificate, key)| certificate.exists() || key.exists());
+        let tls = config.tls.clone().or(own).map(|(it, key)| ServerTls::load(it, key));
+        let credentials = config.credentials.clone().or_else(|| dir.map(AuthDir::credentials));
+        let gate = Self {
+            store: CredentialStore::open(credentials)?,
+            local: Vec::new(),
+            tls: tls.transpose()?,
+            hosts: config.hosts.clone(),
+            is_loopback: listen.ip().to_canonical().is_loopback(),
+            service: dir.map(ClientAuth::service).transpose()?.unwrap_or_default(),
+            journal: RwLock::default(),
+            refusals: AtomicU64::new(0),
+        };
+        if !gate.is_loopback && gate.tls.is_none() {
+            return Err(AuthError::TlsRequired(listen));
+        }
+        if !gate.is_loopback && gate.credentials().is_ok_and(|index| index.by_name.is_empty()) {
+            return Err(AuthError::CredentialsRequired(listen));
+        }
+        Ok(gate)
+    }
+
+    /// Opens the gate of the node in `data`, which is bound to `listen` and holds the directory's
+    /// lock. Makes the directory private, and writes the node's own keys if they are missing.
+    ///
+    /// # Errors
+    /// As [`Gate::check`], and if the keys or the logs cannot be written.
+    pub fn for_node(
+        data: &Path,
+        listen: SocketAddr,
+        config: &AccessConfig,
+    ) -> Result<Self, AuthError> {
+        let dir = AuthDir::create(data)?;
+        let mut gate = Self::load(Some(&dir), listen, config)?;
+        let sql = [Scope::Submit, Scope::Replicate];
+        let admin = [Scope::Submit, Scope::Replicate, Scope::Monitor, Scope::Administer];
+        for (name, path, scopes) in
+            [("admin", dir.admin_key(), &admin[..]), ("sql", dir.sql_key(), &sql[..])]
+        {
+            let (name, key) = ([LOCAL_PREFIX, name].concat(), ApiKey::read_or_generate(&path)?);
+            gate.local.push(Credential::new(&name, key.fingerprint(), Scopes::of(scopes)));
+        }
+        LocalApi::new(listen, gate.tls.as_ref())?.write(&dir)?;
+        gate.with_journal(&dir)
+    }
+
+    /// Opens the gate of a gateway. Without a directory it has no logs and no key of its own, so it
+    /// can serve only anonymous clients on loopback.
+    ///
+    /// # Errors
+    /// As [`Gate::check`], and if the gateway could not pass its clients' identity on.
+    pub fn for_gateway(
+        data: Option<&Path>,
+        listen: SocketAddr,
+        config: &AccessConfig,
+    ) -> Result<Self, AuthError> {
+        let dir = data.map(AuthDir::create).transpose()?;
+        let gate = Self::load(dir.as_ref(), listen, config)?;
+        if gate.service.api_key.is_none() && !gate.admits_anonymous() {
+            return Err(AuthError::ServiceKeyRequired);
+        }
+        match dir {
+            Some(dir) => gate.with_journal(&dir),
+            None => Ok(gate),
+        }
+    }
+
+    fn with_journal(self, dir: &AuthDir) -> Result<Self, AuthError> {
+        let journal = Journal::open(dir)?;
+        // Changes that were made while the server was down show as a difference in this line.
+        if let Ok(index) = self.credentials()
+            && !index.by_name.is_empty()
+        {
+            let json = serde_json::to_vec(&index.by_name).unwrap_or_default();
+            let digest = hex::encode(<sha2::Sha256 as sha2::Digest>::digest(json));
+            journal.note("credentials", format!("loaded {}: {digest}", index.by_name.len()));
+        }
+        *self.journal.write() = Some(journal);
+        Ok(self)
+    }
+
+    /// Writes out and closes the logs, so that another gate can open them.
+    pub fn close(&self) {
+        let journal = self.journal.write().take();
+        drop(journal);
+    }
+
+    /// Reads the credentials and the certificate again if they have changed, and records what is
+    /// due. A server calls this about once a second.
+    pub fn maintain(&self) {
+        let _ = self.credentials();
+        self.tls.iter().for_each(ServerTls::refresh);
+        self.record(|journal| journal.flush_counts(false));
+    }
+
+    /// Returns the configuration for accepting TLS connections, if the server has a certificate.
+    #[must_use]
+    pub fn tls(&self) -> Option<Arc<rustls::ServerConfig>> {
+        self.tls.as_ref().map(ServerTls::config)
+    }
+
+    /// Returns `https` or `http`.
+    #[must_use]
+    pub fn scheme(&self) -> &'static str {
+        if self.tls.is_some() { "https" } else { "http" }
+    }
+
+    /// Returns the credential and the trust with which this server calls nodes.
+    #[must_use]
+    pub fn service(&self) -> &ClientAuth {
+        &self.service
+    }
+
+    /// Returns the number of requests that were refused for lack of a credential or a right.
+    #[must_use]
+    pub fn refusals(&self) -> u64 {
+        self.refusals.load(Ordering::Relaxed)
+    }
+
+    /// Returns the time at which the server's certificate expires, in milliseconds since 1970.
+    #[must_use]
+    pub fn certificate_expires_ms(&self) -> Option<u64> {
+        self.tls.as_ref()?.expires_ms()
+    }
+
+    /// Returns whether anonymous requests are admitted at the moment.
+    #[must_use]
+    pub fn admits_anonymous(&self) -> bool {
+        self.is_loopback && self.credentials().is_ok_and(|index| !index.has_clients)
+    }
+
+    fn record(&self, write: impl FnOnce(&Journal)) {
+        self.journal.read().as_ref().map(write);
+    }
+
+    fn credentials(&self) -> Result<Arc<Index>, Denial> {
+        let record = |change| self.record(|journal| journal.note("credentials", change));
+        self.store.current(record).ok_or(Denial::CredentialsUnavailable)
+    }
+
+    fn is_own_host(&self, host: &str, peer: &Peer) -> bool {
+        origin::is_loopback(host)
+            || origin::address_of(host) == Some(peer.local)
+            || self.hosts.iter().any(|allowed| allowed.eq_ignore_ascii_case(host))
+            || self.tls.as_ref().is_some_and(|tls| tls.is_valid_for(host))
+    }
+
+    /// Returns the holder of the presented credential, or the anonymous client.
+    fn caller(&self, claim: &Claim) -> Result<Principal, Denial> {
+        let Some(fingerprint) = &claim.fingerprint else {
+            let is_open = self.is_loopback && !self.credentials()?.has_clients;
+            let is_admitted = is_open && claim.from.is_loopback() && !claim.is_relayed;
+            return is_admitted
+                .then(|| Principal::anonymous(claim.from))
+                .ok_or(Denial::NoCredential);
+        };
+        if let Some(local) = self.local.iter().find(|local| local.fingerprint == *fingerprint) {
+            return Ok(Principal::of(local, claim.from));
+        }
+        let index = self.credentials()?;
+        let credential = index.find(fingerprint).ok_or(Denial::UnknownCredential)?;
+        check_active(credential)?;
+        Ok(Principal::of(credential, claim.from))
+    }
+
+    /// Returns the client for whom `caller` makes the request, which is normally itself.
+    fn client(&self, caller: &Principal, claim: &Claim) -> Result<Principal, Denial> {
+        let Some(header) = &claim.on_behalf_of else { return Ok(caller.clone()) };
+        if !caller.has(Scope::Proxy) {
+            return Err(Denial::Scope(Scope::Proxy));
+        }
+        let client = caller.client_in(header.as_bytes()).ok_or(Denial::OnBehalfOf)?;
+        match client.name() {
+            // The proxy has authenticated its client, but its file may lack a revocation.
+            Some(name) => self.credentials()?.by_name.get(name).map_or(Ok(()), check_active)?,
+            None if self.admits_anonymous() => {}
+            None => return Err(Denial::NoCredential),
+        }
+        Ok(client)
+    }
+
+    /// Decides on a request. Sets `who` to the client as far as it is known, for the log.
+    fn decide(
+        &self,
+        request: &Parts,
+        peer: &Peer,
+        who: &mut Principal,
+    ) -> Result<(Right, Option<Claim>), Denial> {
+        if !origin::names_only(&request.uri, &request.headers, |it| self.is_own_host(it, peer)) {
+            return Err(Denial::Host);
+        }
+        if origin::is_cross_site(&request.headers) {
+            return Err(Denial::CrossSite);
+        }
+        let right = routes::right_of(request.method.as_str(), request.uri.path());
+        if right == Ok(Right::Open) {
+            return Ok((Right::Open, None));
+        }
+        let claim = Claim::of(request, peer)?;
+        *who = self.caller(&claim)?;
+        *who = self.client(who, &claim)?;
+        match right {
+            Err(NoRoute::Path) => Err(Denial::Path),
+            Err(NoRoute::Method) => Err(Denial::Method),
+            Ok(Right::Scope(scope)) if !who.has(scope) => {
+                Err(if who.name().is_some() { Denial::Scope(scope) } else { Denial::NoCredential })
+            }
+            Ok(right) => Ok((right, Some(claim))),
+        }
+    }
+
+    /// Admits a request: adds its [`Principal`] to the extensions, and removes the headers that
+    /// were meant for this server, so that no handler can pass them on.
+    ///
+    /// # Errors
+    /// Returns the [`Denial`], which has been recorded.
+    pub fn admit(self: &Arc<Self>, request: &mut Parts, peer: &Peer) -> Result<Pass, Denial> {
+        let (mut principal, line) = (Principal::anonymous(peer.from), request_line(request));
+        let (right, claim) = match self.decide(request, peer, &mut principal) {
+            Ok(admitted) => admitted,
+            Err(denial) => {
+                if !matches!(denial, Denial::Path | Denial::Method) {
+                    self.refuse(&principal, format!("{line}: {denial}"));
+                }
+                return Err(denial);
+            }
+        };
+        for name in ["authorization", ON_BEHALF_OF_HEADER].iter().chain(&origin::BROWSER_HEADERS) {
+            request.headers.remove(*name);
+        }
+        request.extensions.insert(principal.clone());
+        Ok(Pass { gate: Arc::clone(self), principal, right, claim, line, is_recorded: false })
+    }
+
+    fn refuse(&self, principal: &Principal, detail: String) {
+        self.refusals.fetch_add(1, Ordering::Relaxed);
+        self.record(|journal| journal.refusal(principal.name(), principal.address(), detail));
+    }
+}
+
+fn check_active(credential: &Credential) -> Result<(), Denial> {
+    match credential.status(crate::now_ms()) {
+        "active" => Ok(()),
+        status => Err(Denial::Inactive(credential.name.clone(), status)),
+    }
+}
+
+/// An admitted request. It is written to the access log with its response, or when it is dropped.
+#[derive(Debug)]
+pub struct Pass {
+    gate: Arc<Gate>,
+    principal: Principal,
+    right: Right,
+    /// `None` on an open route.
+    claim: Option<Claim>,
+    line: String,
+    is_recorded: bool,
+}
+
+impl Pass {
+    /// Returns whether the request is administrative, and so needs [`Pass::record_intent`].
+    #[must_use]
+    pub fn is_administrative(&self) -> bool {
+        self.right == ADMINISTER
+    }
+
+    /// Writes an administrative request to the audit log before it is carried out. Blocks for up
+    /// to two seconds.
+    ///
+    /// # Errors
+    /// Returns [`Denial::AuditUnavailable`]; the request must not be carried out.
+    pub fn record_intent(&self) -> Result<(), Denial> {
+        let journal = self.gate.journal.read();
+        let written = journal.as_ref().map(|it| it.admin_request(&self.principal, &self.line));
+        written.and_then(Result::ok).ok_or(Denial::AuditUnavailable)
+    }
+
+    /// Records the response. `is_refusal` says that a handler withheld something for lack of a
+    /// right.
+    pub fn record_response(&mut self, status: u16, is_refusal: bool) {
+        if is_refusal {
+            self.gate.refuse(&self.principal, format!("{}: not permitted", self.line));
+        }
+        if self.is_administrative() {
+            self.gate.record(|journal| journal.admin_result(&self.principal, &self.line, status));
+        }
+        self.record_access(Some(status));
+    }
+
+    fn record_access(&mut self, status: Option<u16>) {
+        // Probes, and the polls of replicas and gateways, would soon displace all other lines.
+        let is_service = self.principal.has(Scope::Proxy) || self.principal.has(Scope::Replicate);
+        let polls = ["GET /v1/feed/tip", "GET /v1/cluster"].contains(&self.line.as_str())
+            || self.principal.name() == Some("local-sql") && self.line.starts_with("GET /v1/feed/");
+        let is_routine = self.right == Right::Open || is_service && polls;
+        if !std::mem::replace(&mut self.is_recorded, true) && !is_routine {
+            self.gate.record(|journal| journal.access(&self.principal, &self.line, status));
+        }
+    }
+
+    /// Returns whether the request would still be admitted, with the same rights. A stream ends
+    /// when it would not.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        self.claim.as_ref().is_none_or(|claim| {
+            let client = self.gate.caller(claim).and_then(|it| self.gate.client(&it, claim));
+            client.is_ok_and(|client| client == self.principal)
+        })
+    }
+}
+
+impl Drop for Pass {
+    fn drop(&mut self) {
+        self.record_access(None);
+    }
+}

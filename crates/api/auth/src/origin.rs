@@ -1,0 +1,56 @@
+//! Checks of where a request comes from and where it goes: DNS rebinding, cross-site requests, and
+//! secrets on unencrypted connections.
+
+use http::uri::Authority;
+use http::{HeaderMap, Uri, header};
+use std::net::IpAddr;
+
+/// Removes the brackets around an IPv6 address.
+fn bare(host: &str) -> &str {
+    host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
+}
+
+pub(crate) fn address_of(host: &str) -> Option<IpAddr> {
+    host.parse::<IpAddr>().ok().map(|address| address.to_canonical())
+}
+
+pub(crate) fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || address_of(host).is_some_and(|it| it.is_loopback())
+}
+
+/// Returns whether a key may be sent to `url`: with TLS, or without leaving this machine.
+#[must_use]
+pub fn is_safe_for_secrets(url: &Uri) -> bool {
+    url.scheme_str() == Some("https") || url.host().is_some_and(|host| is_loopback(bare(host)))
+}
+
+/// Returns whether a request has exactly one `Host` header, and names only hosts that `is_own`
+/// accepts.
+pub(crate) fn names_only(uri: &Uri, headers: &HeaderMap, is_own: impl Fn(&str) -> bool) -> bool {
+    let mut hosts = headers.get_all(header::HOST).iter();
+    let (Some(host), None) = (hosts.next(), hosts.next()) else { return false };
+    let is_own = |it: &Authority| !it.as_str().contains('@') && is_own(bare(it.host()));
+    Authority::try_from(host.as_bytes()).is_ok_and(|host| is_own(&host))
+        && uri.authority().is_none_or(is_own)
+}
+
+/// The request headers by which a browser reveals the page that made a request.
+pub(crate) const BROWSER_HEADERS: [&str; 2] = ["origin", "sec-fetch-site"];
+
+/// Returns whether a browser made the request for a page of another origin.
+pub(crate) fn is_cross_site(headers: &HeaderMap) -> bool {
+    let host = headers.get(header::HOST).map_or(&[][..], |host| host.as_bytes());
+    let is_foreign = |origin: &http::HeaderValue| {
+        let origin = origin.as_bytes();
+        let authority = origin.strip_prefix(b"https://").or(origin.strip_prefix(b"http://"));
+        !authority.is_some_and(|authority| authority.eq_ignore_ascii_case(host))
+    };
+    let [origin, site] = BROWSER_HEADERS.map(|name| headers.get_all(name));
+    origin.iter().any(is_foreign) || site.iter().any(|it| it != "same-origin" && it != "none")
+}
+
+/// Returns whether a reverse proxy says that it passed the request on. Its client may be anywhere,
+/// although the connection is local.
+pub(crate) fn is_relayed(headers: &HeaderMap) -> bool {
+    ["forwarded", "x-forwarded-for", "x-real-ip"].into_iter().any(|it| headers.contains_key(it))
+}

@@ -1,0 +1,123 @@
+//! The route table: every route of the HTTP API, and the right that it requires.
+//!
+//! Nodes and gateways refuse a path that is not listed here before it reaches a handler. A right
+//! admits a request; which rows the response may contain is decided by [`crate::policy`].
+
+use crate::{Principal, Scope};
+
+/// What a route requires of its caller.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Right {
+    /// Nothing. The response holds no data of the ledger.
+    Open,
+    /// Admission to the server, with any scopes. The response holds public data, or is filtered.
+    Public,
+    /// This scope.
+    Scope(Scope),
+}
+
+impl Right {
+    /// Returns whether an admitted principal has this right.
+    #[must_use]
+    pub fn is_held_by(self, principal: &Principal) -> bool {
+        match self {
+            Self::Open | Self::Public => true,
+            Self::Scope(scope) => principal.has(scope),
+        }
+    }
+}
+
+const SUBMIT: Right = Right::Scope(Scope::Submit);
+const READ_OWN: Right = Right::Scope(Scope::ReadOwn);
+const READ_ALL: Right = Right::Scope(Scope::ReadAll);
+const REPLICATE: Right = Right::Scope(Scope::Replicate);
+/// The right of administrative requests, which are written to the audit log.
+pub const ADMINISTER: Right = Right::Scope(Scope::Administer);
+
+/// Every path with this prefix requires [`ADMINISTER`], whatever its method.
+pub const ADMIN_PREFIX: &str = "/v1/admin/";
+
+/// The method, path and right of every route outside [`ADMIN_PREFIX`].
+pub const ROUTES: &[(&str, &str, Right)] = &[
+    ("GET", "/health/live", Right::Open),
+    ("GET", "/health/ready", Right::Open),
+    ("GET", "/v1/openapi.json", Right::Open),
+    ("GET", "/metrics", Right::Scope(Scope::Monitor)),
+    ("POST", "/v1/transactions", SUBMIT),
+    ("POST", "/v1/sql/plan", SUBMIT),
+    ("POST", "/v1/cluster/leave", ADMINISTER),
+    ("GET", "/v1/status", Right::Public),
+    ("GET", "/v1/genesis", Right::Public),
+    ("GET", "/v1/tokens", Right::Public),
+    ("GET", "/v1/tokens/{id}", Right::Public),
+    ("GET", "/v1/blocks", Right::Public),
+    ("GET", "/v1/blocks/{height}", Right::Public),
+    ("GET", "/v1/stream/blocks", Right::Public),
+    ("GET", "/v1/cluster", Right::Public),
+    ("GET", "/v1/cluster/memberships/{epoch}", Right::Public),
+    ("GET", "/v1/proofs/tokens/{id}", Right::Public),
+    ("GET", "/v1/proofs/blocks/{height}", Right::Public),
+    ("GET", "/v1/proofs/extends", Right::Public),
+    ("GET", "/v1/proofs/memberships", Right::Public),
+    ("GET", "/v1/feed/tip", Right::Public),
+    // A client that resends a transaction looks up its outcome.
+    ("GET", "/v1/transactions", Right::Public),
+    ("GET", "/v1/transactions/{id}", READ_OWN),
+    ("GET", "/v1/users/{id}", READ_OWN),
+    ("GET", "/v1/wallets/{id}", READ_OWN),
+    ("GET", "/v1/wallets/{id}/history", READ_OWN),
+    ("GET", "/v1/wallets/{id}/states/{token}", READ_OWN),
+    ("GET", "/v1/stream/wallets/{id}", READ_OWN),
+    ("GET", "/v1/records/{table}", READ_OWN),
+    ("GET", "/v1/records/{table}/{key}", READ_OWN),
+    ("GET", "/v1/records/{table}/{key}/history", READ_OWN),
+    ("GET", "/v1/proofs/users/{id}", READ_OWN),
+    ("GET", "/v1/proofs/wallets/{id}", READ_OWN),
+    ("GET", "/v1/proofs/wallets/{id}/states/{token}", READ_OWN),
+    ("GET", "/v1/proofs/records/{table}/{key}", READ_OWN),
+    ("GET", "/v1/proofs/transactions/{id}", READ_OWN),
+    ("GET", "/v1/proofs/ranges", READ_OWN),
+    // These hold the balances of both sides of a payment.
+    ("GET", "/v1/transactions/{id}/reversal-evidence", READ_ALL),
+    ("GET", "/v1/proofs/reversals/{id}", READ_ALL),
+    ("GET", "/v1/cluster/tables", READ_ALL),
+    ("GET", "/v1/feed/rows", REPLICATE),
+    ("GET", "/v1/feed/blocks", REPLICATE),
+];
+
+/// The reason why a request matches no route.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NoRoute {
+    /// No route has this path.
+    Path,
+    /// A route has this path, but none has this method.
+    Method,
+}
+
+fn matches(pattern: &str, path: &str) -> bool {
+    let mut segments = path.split('/');
+    let is_next = |expected: &str| match segments.next() {
+        Some(segment) if expected.starts_with('{') => !segment.is_empty(),
+        segment => segment == Some(expected),
+    };
+    pattern.split('/').all(is_next) && segments.next().is_none()
+}
+
+/// Returns the right that a request requires. `HEAD` counts as `GET`.
+///
+/// # Errors
+/// Returns [`NoRoute`] if the request is not in the table.
+pub fn right_of(method: &str, path: &str) -> Result<Right, NoRoute> {
+    if path.starts_with(ADMIN_PREFIX) {
+        return Ok(ADMINISTER);
+    }
+    let method = if method == "HEAD" { "GET" } else { method };
+    let mut missing = NoRoute::Path;
+    for (expected, _, right) in ROUTES.iter().filter(|(_, pattern, _)| matches(pattern, path)) {
+        if *expected == method {
+            return Ok(*right);
+        }
+        missing = NoRoute::Method;
+    }
+    Err(missing)
+}

@@ -1,0 +1,262 @@
+//! TLS 1.2 and 1.3 for servers and clients, with rustls on ring.
+//!
+//! A client certificate is recognised by its fingerprint, not by its issuer: the handshake proves
+//! only that the client holds the certificate's key, and the [`Gate`](crate::Gate) looks it up like
+//! an API key. So it needs no revocation list, and no authority can mint an identity.
+
+use crate::credentials::Fingerprint;
+use crate::files::{FileVersion, read_private};
+use crate::{AuthError, ClientAuth};
+use kanjo_types::Hash;
+use parking_lot::Mutex;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore};
+use rustls::{ServerConfig, SignatureScheme};
+use sha2::{Digest as _, Sha256};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock};
+use x509_certificate::X509Certificate;
+
+static PROVIDER: LazyLock<Arc<CryptoProvider>> =
+    LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
+
+/// The operating system's certificate authorities, which are read on first use.
+static SYSTEM_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots
+});
+
+pub(crate) fn certificate_fingerprint(der: &[u8]) -> Fingerprint {
+    Fingerprint::CertificateSha256(Hash(Sha256::digest(der).into()))
+}
+
+/// Returns the time at which a certificate expires, in milliseconds since 1970-01-01 UTC.
+pub(crate) fn expires_ms(der: &[u8]) -> Option<u64> {
+    let certificate = X509Certificate::from_der(der).ok()?;
+    u64::try_from(certificate.validity_not_after().timestamp_millis()).ok()
+}
+
+/// Reads the certificates in a PEM file, of which there must be at least one.
+pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, AuthError> {
+    let pem = std::fs::read(path).map_err(AuthError::io(path))?;
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
+    let found = found.ok().filter(|found| !found.is_empty());
+    found.ok_or_else(|| AuthError::content(path, "not a certificate in PEM"))
+}
+
+fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, AuthError> {
+    let key = PrivateKeyDer::from_pem_slice(&read_private(path)?);
+    key.map_err(|_| AuthError::content(path, "not a private key in PEM"))
+}
+
+/// Implements the methods that both kinds of verifier have in common.
+macro_rules! verify_handshake_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, rustls::Error> {
+            let algorithms = &PROVIDER.signature_verification_algorithms;
+            verify_tls12_signature(message, certificate, signed, algorithms)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, rustls::Error> {
+            let algorithms = &PROVIDER.signature_verification_algorithms;
+            verify_tls13_signature(message, certificate, signed, algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            PROVIDER.signature_verification_algorithms.supported_schemes()
+        }
+    };
+}
+
+/// Asks for an optional client certificate, and checks only that the client holds its key.
+#[derive(Debug)]
+struct ProofOfPossession;
+
+impl ClientCertVerifier for ProofOfPossession {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    verify_handshake_signatures!();
+}
+
+/// A server's certificate and key, which are read again when their files change.
+#[derive(Debug)]
+struct Identity {
+    certificate: PathBuf,
+    key: PathBuf,
+    loaded: Mutex<([FileVersion; 2], Arc<CertifiedKey>)>,
+}
+
+fn read_identity(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, AuthError> {
+    let identity =
+        CertifiedKey::from_der(read_certificates(certificate)?, read_key(key)?, &PROVIDER);
+    let mismatch = |error| format!("cannot be used with {}: {error}", key.display());
+    identity.map(Arc::new).map_err(|error| AuthError::content(certificate, mismatch(error)))
+}
+
+impl Identity {
+    /// Returns the newest pair of files that matched. A renewal replaces them one after the other.
+    fn current(&self) -> Arc<CertifiedKey> {
+        let versions = [FileVersion::of(&self.certificate), FileVersion::of(&self.key)];
+        let mut loaded = self.loaded.lock();
+        if std::mem::replace(&mut loaded.0, versions) != versions {
+            match read_identity(&self.certificate, &self.key) {
+                Ok(identity) => loaded.1 = identity,
+                Err(error) => tracing::warn!(%error, "keeping the previous TLS certificate"),
+            }
+        }
+        Arc::clone(&loaded.1)
+    }
+}
+
+impl ResolvesServerCert for Identity {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(self.current())
+    }
+}
+
+/// The server side of TLS.
+#[derive(Debug)]
+pub(crate) struct ServerTls {
+    identity: Arc<Identity>,
+    config: Arc<ServerConfig>,
+}
+
+impl ServerTls {
+    pub(crate) fn load(certificate: PathBuf, key: PathBuf) -> Result<Self, AuthError> {
+        let versions = [FileVersion::of(&certificate), FileVersion::of(&key)];
+        let loaded = Mutex::new((versions, read_identity(&certificate, &key)?));
+        let identity = Arc::new(Identity { certificate, key, loaded });
+        let mut config = ServerConfig::builder_with_provider(Arc::clone(&PROVIDER))
+            .with_safe_default_protocol_versions()?
+            .with_client_cert_verifier(Arc::new(ProofOfPossession))
+            .with_cert_resolver(identity.clone());
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(Self { identity, config: Arc::new(config) })
+    }
+
+    pub(crate) fn config(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.config)
+    }
+
+    pub(crate) fn certificate_path(&self) -> &Path {
+        &self.identity.certificate
+    }
+
+    pub(crate) fn refresh(&self) {
+        self.identity.current();
+    }
+
+    pub(crate) fn expires_ms(&self) -> Option<u64> {
+        expires_ms(self.identity.current().cert.first()?)
+    }
+
+    /// Returns whether the certificate names `host`.
+    pub(crate) fn is_valid_for(&self, host: &str) -> bool {
+        let identity = Arc::clone(&self.identity.loaded.lock().1);
+        let parsed = identity.cert.first().and_then(|it| ParsedCertificate::try_from(it).ok());
+        let both = parsed.zip(ServerName::try_from(host).ok());
+        both.is_some_and(|(parsed, name)| verify_server_name(&parsed, &name).is_ok())
+    }
+}
+
+/// The servers that a client accepts.
+#[derive(Debug)]
+enum Trust {
+    /// Those with a valid certificate for their name from one of these authorities.
+    Authorities(RootCertStore),
+    /// The same, with the operating system's authorities.
+    System,
+    /// Only the one whose certificate is in this file at the time of the handshake.
+    Pinned(PathBuf),
+}
+
+impl ServerCertVerifier for Trust {
+    fn verify_server_cert(
+        &self,
+        presented: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let roots = match self {
+            Self::Authorities(roots) => roots,
+            Self::System => &*SYSTEM_ROOTS,
+            Self::Pinned(path) => {
+                let is_pinned =
+                    read_certificates(path).is_ok_and(|it| it.first() == Some(presented));
+                let unknown = rustls::CertificateError::UnknownIssuer.into();
+                return is_pinned.then(ServerCertVerified::assertion).ok_or(unknown);
+            }
+        };
+        let parsed = ParsedCertificate::try_from(presented)?;
+        let algorithms = PROVIDER.signature_verification_algorithms.all;
+        verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)?;
+        verify_server_name(&parsed, name)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    verify_handshake_signatures!();
+}
+
+impl ClientAuth {
+    /// Returns the TLS configuration of a client.
+    ///
+    /// # Errors
+    /// Returns [`AuthError`] if a certificate or key cannot be read or used.
+    pub fn tls(&self) -> Result<ClientConfig, AuthError> {
+        let trust = match (&self.pinned, &self.ca) {
+            (Some(path), _) => Trust::Pinned(path.clone()),
+            (None, None) => Trust::System,
+            (None, Some(path)) => {
+                let mut roots = RootCertStore::empty();
+                let added = read_certificates(path)?.into_iter().try_for_each(|it| roots.add(it));
+                added.map_err(|error| AuthError::content(path, error))?;
+                Trust::Authorities(roots)
+            }
+        };
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))
+            .with_safe_default_protocol_versions()?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(trust));
+        Ok(match &self.certificate {
+            Some((certificate, key)) => {
+                builder.with_client_auth_cert(read_certificates(certificate)?, read_key(key)?)?
+            }
+            None => builder.with_no_client_auth(),
+        })
+    }
+}
