@@ -169,7 +169,8 @@ fn execute(task: Task) -> Result<()> {
             run(test.args(["--", "--nocapture"]).env("KANJO_FUZZ_SECONDS", seconds.to_string()))
         }
         Task::Vectors => {
-            run(cargo(&["test", "--package", "kanjo-types"]).args(["--", "--ignored", "vectors"]))
+            let packages = ["--package", "kanjo-types", "--package", "kanjo-proof"];
+            run(cargo(&["test"]).args(packages).args(["--", "--ignored", "vectors"]))
         }
     }
 }

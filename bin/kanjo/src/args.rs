@@ -39,6 +39,9 @@ pub enum ArgError {
     /// Not a set of keys with a threshold.
     #[error("expected a threshold and keys, such as \"2 of ann,ben,cleo\"")]
     Multisig,
+    /// Not a trusted header.
+    #[error("expected HEIGHT:HASH, a block's height and its header hash of 64 hexadecimal digits")]
+    TrustedHeader,
     /// Not a duration.
     #[error("expected a duration: a number followed by ms, s, m, h or d, such as 90s or 2m")]
     Duration,

@@ -30,6 +30,7 @@ pub mod output;
 pub mod proven;
 pub mod sql;
 mod submit;
+pub mod trust;
 
 pub use args::ArgError;
 pub use commands::operate::node::{ShutdownSignal, log_to_stderr};

@@ -1,5 +1,6 @@
 //! Prometheus metrics: counters, and CPU time by pipeline stage.
 
+use kanjo_types::Membership;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -81,6 +82,7 @@ pub(crate) struct Gauges {
     pub in_flight: u64,
     pub index_lag: u64,
     pub running: bool,
+    pub membership: Arc<Membership>,
 }
 
 impl Metrics {
@@ -139,6 +141,15 @@ impl Metrics {
             "1 while the node accepts transactions",
             u64::from(gauges.running),
         );
+        let membership = &gauges.membership;
+        let (voters, quorum) = (membership.count_voters(|_| true), membership.quorum());
+        for (name, help, count) in [
+            ("voters", "Members whose votes count", voters.signers),
+            ("quorum", "Signers that a certificate needs", quorum.signers),
+            ("quorum_floor", "Lower bound of the quorum", membership.rules.floor.signers),
+        ] {
+            set(&mut registry, name, help, u64::from(count));
+        }
         let mut process = Registry::with_prefix("process");
         set(&mut process, "resident_memory_bytes", "Resident memory", resident_bytes());
         let mut text = String::new();

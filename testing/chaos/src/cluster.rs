@@ -71,7 +71,9 @@ impl Cluster {
         witnesses: usize,
         ledger: GenesisPlan,
     ) -> Result<Self, HarnessError> {
-        let plan = ClusterPlan::local(ledger, executors, witnesses, &binaries.kanjo)?;
+        let mut plan = ClusterPlan::local(ledger, executors, witnesses, &binaries.kanjo)?;
+        // Under the default floor no member ever leaves or is ejected, and faults must reach both.
+        plan.floor = Some(kanjo_types::quorum::Quorum::ONE);
         let (launch::Cluster { members }, genesis) = launch::Cluster::create(&plan, dir, binaries)?;
         let peers = members.iter().map(|member| member.file.certificate.address.parse());
         let peers: Result<Vec<SocketAddr>, _> = peers.collect();

@@ -105,7 +105,11 @@ pub fn decode_access(data: &[u8]) {
 /// Fuzzes the binary form of a genesis.
 pub fn decode_genesis(data: &[u8]) {
     if let Some(genesis) = decode::<Genesis>(data) {
-        let _ = (genesis.check(), genesis.chain_id(), genesis.quorum());
+        let _ = (
+            genesis.check(),
+            genesis.chain_id(),
+            kanjo_types::Membership::from_genesis(&genesis).quorum(),
+        );
     }
 }
 

@@ -98,7 +98,7 @@ fn genesis() -> Option<Genesis> {
         cluster: Cluster {
             governors: vec!["alice".to_owned()],
             threshold: 1,
-            measurements: Vec::new(),
+            ..Cluster::default()
         },
         users: vec![
             GenesisUser { name: "alice".to_owned(), access: alice },
@@ -168,6 +168,7 @@ impl Sample {
             receipts_root: roots.receipts,
             state_root: trees.root(),
             history_root: merkle::root(&[before]),
+            membership_hash: Hash::ZERO,
             fees: Vec::new(),
             supply: effects.supply,
         };

@@ -312,10 +312,10 @@ impl State {
         epochs.into_iter().any(|epoch| {
             let Some(membership) = light_client.membership(epoch) else { return false };
             let of_epoch = votes.values().filter(|vote| vote.epoch == epoch);
-            let good = of_epoch
-                .filter(|vote| membership.check_vote(height, header, &vote.vote).is_ok())
-                .count();
-            good >= membership.quorum()
+            let good =
+                of_epoch.filter(|vote| membership.check_vote(height, header, &vote.vote).is_ok());
+            let good: BTreeSet<u16> = good.map(|vote| vote.vote.voter).collect();
+            membership.is_quorum(|voter| good.contains(&voter))
         })
     }
 }

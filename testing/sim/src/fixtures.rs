@@ -113,6 +113,7 @@ pub fn genesis(executors: u16, witnesses: u16, accounts: u64) -> Genesis {
                 binary_hash: BINARY_HASH,
                 note: "simulated".to_owned(),
             }],
+            ..Cluster::default()
         },
         users: names.iter().filter_map(user).collect(),
         tokens: vec![GenesisToken {

@@ -24,6 +24,7 @@ use connection::{Connection, Target, URL_DEFAULT};
 use console::Console;
 use kanjo::context::Context;
 use kanjo::error::{CliError, CliResult};
+use kanjo::trust::TrustArgs;
 use output::OutputFormat;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -69,12 +70,14 @@ pub struct SqlArgs {
     #[arg(long)]
     csv: bool,
     /// Verify results against the genesis file, and report for each one whether it is proven or
-    /// only computed by the server.
+    /// only computed by the server. With --trusted-header, links to it are fetched from --node.
     #[arg(long, requires = "genesis")]
     verify: bool,
     /// The ledger's genesis file, from a source you trust.
     #[arg(long, value_name = "FILE", requires = "verify")]
     genesis: Option<PathBuf>,
+    #[command(flatten)]
+    trust: TrustArgs,
     /// Sign locally with this key instead of a custodial key: the SQL server behind --node
     /// plans the statements, and the resulting transaction is shown before you sign it.
     #[arg(long, value_name = "KEY[@USER]", requires = "statements")]
@@ -112,8 +115,14 @@ pub fn sql(ctx: &Context, args: &SqlArgs) -> CliResult {
     let target = Target::new(&url, user, database, args.ca.as_deref())?;
     let is_repl = args.statements.is_empty() && std::io::stdin().is_terminal();
     let genesis = args.genesis.as_deref().map(kanjo::read_genesis).transpose()?;
+    let node = match args.trust.trusted_header() {
+        Some(_) if !args.verify => return Err(CliError::usage("--trusted-header needs --verify")),
+        Some(_) => Some(ctx.client()?),
+        None => None,
+    };
     let connection = Connection::open(target)?;
-    let verifier = genesis.map(|genesis| Verifier::new(genesis, connection.user()));
+    let verifier =
+        genesis.map(|genesis| Verifier::new(genesis, args.trust.clone(), node, connection.user()));
     let mut console = Console::new(connection, form, is_repl);
     if let Some(verifier) = verifier {
         console.verify(verifier);

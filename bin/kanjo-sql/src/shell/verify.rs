@@ -12,10 +12,12 @@
 use super::connection::{Connection, StatementError};
 use super::output::{Column, OutputFormat, printer};
 use super::report::ErrorReport;
+use kanjo::error::CliError;
 use kanjo::output::text::{dim, green, line, note};
-use kanjo_client::table_name;
+use kanjo::trust::{TrustArgs, link_to, proof_error};
+use kanjo_client::{Client, table_name};
 use kanjo_proof::light_client::VerifiedHeader;
-use kanjo_proof::{Fact, ProofFile, VerifiedRange};
+use kanjo_proof::{Fact, ProofFile, TrustReport, VerifiedRange};
 use kanjo_sql::{Range, Recheck, RecheckError, RecheckResult, Rows};
 use kanjo_types::Genesis;
 use serde_json::{Value, json};
@@ -27,10 +29,16 @@ use std::time::{Duration, Instant};
 /// repeats if the definitions changed in between.
 const PROOF_ROUNDS_MAX: usize = 5;
 
+/// The block at which rows were proven, and the evidence for it.
+struct ProvenAt {
+    header: VerifiedHeader,
+    trust: TrustReport,
+}
+
 /// The verification status of a result.
 enum Verdict {
     /// The result follows from rows proven at this block.
-    Proven(Box<VerifiedHeader>),
+    Proven(Box<ProvenAt>),
     /// The result was only computed by the server. Holds the reason why it is not proven.
     Computed(String),
 }
@@ -38,6 +46,9 @@ enum Verdict {
 /// Verifies query results against a genesis.
 pub struct Verifier {
     genesis: Genesis,
+    trust: TrustArgs,
+    /// The node that supplies links to the trusted header, if there is one.
+    node: Option<Client>,
     recheck: Recheck,
     /// The highest height proven so far. A proof at a lower height could hide later changes and is
     /// rejected.
@@ -51,11 +62,16 @@ fn verification_error(message: impl std::fmt::Display) -> StatementError {
     StatementError::Statement(Box::new(ErrorReport::new("XX001", message, Some(hint))))
 }
 
+fn refusal(error: &CliError) -> StatementError {
+    let report = ErrorReport::new("XX001", &error.message, error.hint.as_deref());
+    StatementError::Statement(Box::new(report))
+}
+
 impl Verifier {
     /// Creates a verifier for statements that run as `role`.
-    pub fn new(genesis: Genesis, role: &str) -> Self {
+    pub fn new(genesis: Genesis, trust: TrustArgs, node: Option<Client>, role: &str) -> Self {
         let recheck = Recheck { role: role.to_owned() };
-        Self { genesis, recheck, height: 0, in_transaction: false }
+        Self { genesis, trust, node, recheck, height: 0, in_transaction: false }
     }
 
     /// Runs a statement and prints its result and verification status.
@@ -69,7 +85,7 @@ impl Verifier {
         let started = Instant::now();
         let why = match self.evaluate(connection, statement)? {
             Ok((answer, at)) => {
-                let rows = as_of(connection, at.height, statement)?;
+                let rows = as_of(connection, at.header.height, statement)?;
                 match compare_rows(&answer, rows) {
                     Ok(rows) => {
                         let verdict = Verdict::Proven(Box::new(at));
@@ -93,7 +109,7 @@ impl Verifier {
                             .to_owned()
                     }
                     Err(Difference::Wrong(what)) => {
-                        let height = at.height;
+                        let height = at.header.height;
                         return Err(verification_error(format!(
                             "the node's result at height {height} does not match the \
                                 proven rows: {what}"
@@ -132,14 +148,14 @@ impl Verifier {
         &mut self,
         connection: &Connection,
         statement: &str,
-    ) -> ProofAttempt<(RecheckResult, VerifiedHeader)> {
+    ) -> ProofAttempt<(RecheckResult, ProvenAt)> {
         if self.in_transaction {
             return Ok(Err(Unprovable("results inside a transaction cannot be proven".to_owned())));
         }
-        let mut proven: Option<(VerifiedHeader, Vec<VerifiedRange>)> = None;
+        let mut proven: Option<(ProvenAt, Vec<VerifiedRange>)> = None;
         for _ in 0..PROOF_ROUNDS_MAX {
             let (height, lists) = match &proven {
-                Some((at, lists)) => (at.height, lists.as_slice()),
+                Some((at, lists)) => (at.header.height, lists.as_slice()),
                 None => (0, [].as_slice()),
             };
             let answer = self.recheck.answer(statement, height, lists);
@@ -171,7 +187,7 @@ impl Verifier {
         &mut self,
         connection: &Connection,
         ranges: &[Range],
-    ) -> ProofAttempt<(VerifiedHeader, Vec<VerifiedRange>)> {
+    ) -> ProofAttempt<(ProvenAt, Vec<VerifiedRange>)> {
         let of = |(table, from, to): &Range| format!("{}.{}.{}", table_name(*table), from.0, to.0);
         let ranges: Vec<String> = ranges.iter().map(of).collect();
         let query = format!("SELECT kanjo.prove_ranges('{}')", ranges.join(","));
@@ -184,12 +200,17 @@ impl Verifier {
             Err(other) => return Err(other),
         };
         let file = ProofFile::from_json(&text);
-        let file = file.map_err(|error| {
+        let mut file = file.map_err(|error| {
             verification_error(format!("the node's proof is malformed: {error}"))
         })?;
-        let proven = file.check(&self.genesis);
-        let proven =
-            proven.map_err(|error| verification_error(format!("the proof is invalid: {error}")))?;
+        if let Some((node, trusted)) = self.node.as_ref().zip(self.trust.trusted_header()) {
+            link_to(node, &mut file, trusted).map_err(|error| refusal(&error))?;
+        }
+        let proven = file.check_with_policy(&self.genesis, &self.trust.policy());
+        let proven = proven.map_err(|error| match proof_error(&error) {
+            refused if refused.code == error.code() => refusal(&refused),
+            _ => verification_error(format!("the proof is invalid: {error}")),
+        })?;
         let Fact::Ranges { ranges: lists } = proven.fact else {
             return Err(verification_error("the node's proof is not the requested range proof"));
         };
@@ -200,7 +221,7 @@ impl Verifier {
             )));
         }
         self.height = proven.at.height;
-        Ok(Ok((proven.at, lists)))
+        Ok(Ok((ProvenAt { header: proven.at, trust: proven.trust }, lists)))
     }
 }
 
@@ -292,9 +313,10 @@ impl Verdict {
         match self {
             Self::Proven(at) => json!({
                 "proven": true,
-                "height": at.height,
-                "header": at.header,
-                "time_ms": at.time_ms,
+                "height": at.header.height,
+                "header": at.header.header,
+                "time_ms": at.header.time_ms,
+                "trust": at.trust,
                 "columns_not_proven": answer.unproven,
             }),
             Self::Computed(why) => json!({ "proven": false, "reason": why }),
@@ -304,13 +326,22 @@ impl Verdict {
     /// Prints the verdict. In JSON output it is part of the result instead.
     fn print(&self, form: OutputFormat, answer: &RecheckResult) {
         let text = match self {
-            Self::Proven(at) => {
+            Self::Proven(proven) => {
+                let ProvenAt { header: at, trust } = proven.as_ref();
                 let (votes, voters) = (at.signers.signed_by.len(), at.signers.voters);
                 let caveat = match answer.unproven.is_empty() {
                     true => "",
                     false => "; height and position are reported by the node and not proven",
                 };
-                let votes = format!("signed by {votes} of {voters} voters{caveat}");
+                let weakest = match trust.weakest_link {
+                    link if link.height == at.height => String::new(),
+                    link => format!("; weakest link: {link}"),
+                };
+                let lowered = trust.lowered_floor.map_or_else(String::new, |lowered| {
+                    format!("; floor lowered to {} in epoch {}", lowered.floor, lowered.epoch)
+                });
+                let votes =
+                    format!("signed by {votes} of {voters} voters{weakest}{lowered}{caveat}");
                 format!("{} at {at}, {votes}", green("✓ proven"))
             }
             Self::Computed(why) => dim(&format!("computed by the server, not proven: {why}")),

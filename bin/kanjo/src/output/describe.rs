@@ -421,6 +421,12 @@ pub fn change_text(change: &MembershipChange) -> String {
             format!("allow binary {} ({})", measurement.binary_hash, measurement.note)
         }
         MembershipChange::Disallow { binary_hash } => format!("disallow binary {binary_hash}"),
+        MembershipChange::SetFloor { floor: Some(floor), reason } => {
+            format!("set the quorum floor to {floor}{}", why(reason))
+        }
+        MembershipChange::SetFloor { floor: None, reason } => {
+            format!("restore the quorum floor of the genesis{}", why(reason))
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 //! the epoch) are marked as such.
 
 use kanjo_types::membership::{Measurement, MemberKind, MemberStatus};
+use kanjo_types::quorum::QuorumRules;
 use kanjo_types::{ChainId, Hash, Table};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -36,6 +37,12 @@ pub struct ClusterStatus {
     pub epoch_height: u64,
     /// Number of votes that a certificate requires.
     pub quorum: usize,
+    /// Number of those votes that must come from executors.
+    pub quorum_executors: usize,
+    /// The finality mode (`majority` or `byzantine`), the `floor` below which the quorum never
+    /// falls, and the floor's `base`, which is null if the floor is fixed.
+    #[schema(value_type = Object)]
+    pub quorum_rules: QuorumRules,
     /// Replication progress of this node.
     pub heights: Heights,
     /// Raft voters: one set, or the old and the new set during joint consensus.

@@ -25,7 +25,7 @@
 //!
 //! # Invariants
 //! - [`Event::Certified`] is emitted once per height, in height order, and its certificate passes
-//!   [`Membership::check`]: a majority of the voters, including an executor.
+//!   [`Membership::check`].
 //! - Nothing is certified after [`Event::Diverged`]: either this replica or a majority is wrong, so
 //!   the node must stop.
 //! - Memory is bounded. Early votes are buffered only within [`EARLY_VOTE_HEIGHTS`], at most two
@@ -165,8 +165,7 @@ impl HeightVotes {
     /// Returns whether the votes for `header` form a certificate.
     fn has_quorum(&self, membership: &Membership, header: &Hash) -> bool {
         let Some(votes) = self.votes.get(header) else { return false };
-        let executes = |voter: &u16| membership.member(*voter).is_some_and(|m| m.executes());
-        votes.len() >= membership.quorum() && votes.keys().any(executes)
+        membership.is_quorum(|voter| votes.contains_key(&voter))
     }
 
     /// Applies the witness voting rule of the [module](self), without waiting for `offline`
@@ -196,7 +195,8 @@ impl HeightVotes {
             };
         }
         let [(header, by)] = voted.as_slice() else { return WitnessDecision::Abstain };
-        if !signable.contains(header) || by.len() + witnesses.len() < membership.quorum() {
+        let would_sign = |voter| by.contains(&voter) || witnesses.contains(&voter);
+        if !signable.contains(header) || !membership.is_quorum(would_sign) {
             return WitnessDecision::Abstain;
         }
         let missing: BTreeSet<u16> =

@@ -69,6 +69,7 @@ fn with_added_members(executed: &Membership, newest: &Membership) -> Option<Arc<
 mod tests {
     use super::*;
     use kanjo_types::membership::{Member, MemberKind, MemberStatus, NodeCertificate};
+    use kanjo_types::quorum::{FinalityMode, Quorum, QuorumRules};
     use std::collections::BTreeSet;
 
     fn member(name: &str, status: MemberStatus) -> Member {
@@ -91,6 +92,7 @@ mod tests {
             height: 0,
             members: names.iter().map(|name| member(name, status)).collect(),
             measurements: Vec::new(),
+            rules: QuorumRules { finality: FinalityMode::Majority, floor: Quorum::ONE, base: None },
         }
     }
 

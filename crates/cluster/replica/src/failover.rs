@@ -1,8 +1,8 @@
 //! Failover and reconfiguration rules: failure detection, choice of the next leader, and when a
-//! member leaves, rejoins or is ejected.
+//! member rejoins or is ejected.
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_consensus::raft::{RaftStatus, Role};
+use kanjo_consensus::raft::RaftStatus;
 use kanjo_types::Hash;
 use kanjo_types::membership::{Member, MemberStatus, Membership, Notice, NoticeSignature};
 use std::collections::{BTreeMap, BTreeSet};
@@ -113,9 +113,7 @@ pub fn any_is_up_to_date(members: &BTreeSet<u16>, raft: &RaftStatus) -> bool {
 /// Returns whether `me` and the reachable voters together form a quorum.
 #[must_use]
 pub fn is_quorum_reachable(membership: &Membership, me: u16, reachable: &BTreeSet<u16>) -> bool {
-    let voters = membership.voters();
-    let available = voters.filter(|(number, _)| *number == me || reachable.contains(number));
-    available.count() >= membership.quorum()
+    membership.is_quorum(|number| number == me || reachable.contains(&number))
 }
 
 /// Returns the peers to ask for missing certificates: the leader, plus one peer chosen round-robin,
@@ -134,35 +132,6 @@ pub fn may_rejoin(status: MemberStatus, committed: Option<u64>, next_final: u64)
         matches!(status, MemberStatus::Standby | MemberStatus::Left | MemberStatus::Ejected);
     is_inactive
         && committed.is_some_and(|committed| committed.saturating_sub(next_final) <= LAG_MAX)
-}
-
-/// The next step of a member that is leaving the quorum.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LeaveStep {
-    /// Nothing to do: the member is out, or no other executor could continue.
-    Done,
-    /// Transfer leadership first.
-    TransferLeadership,
-    /// Sign a leave notice.
-    Sign,
-    /// Wait for other members to act.
-    Wait,
-}
-
-/// Returns the next step that `me` takes to leave the quorum.
-#[must_use]
-pub fn next_leave_step(membership: &Membership, me: u16, raft: &RaftStatus) -> LeaveStep {
-    let leads = raft.role == Role::Leader;
-    let is_voter = membership.member(me).is_some_and(Member::votes);
-    let is_out = !raft.voters.iter().any(|set| set.contains(&me));
-    if other_executors(membership, me).is_empty() || (!is_voter && (is_out || !leads)) {
-        return LeaveStep::Done;
-    }
-    match (leads, is_voter) {
-        (true, _) => LeaveStep::TransferLeadership,
-        (false, true) => LeaveStep::Sign,
-        (false, false) => LeaveStep::Wait,
-    }
 }
 
 /// The reason a member does not support a [`MembershipRequest`].
@@ -191,9 +160,8 @@ pub fn check_notice(
     reachable: &BTreeSet<u16>,
 ) -> Result<(), Objection> {
     let Notice::Leave { member } = notice else { return Ok(()) };
-    let mut available = reachable.clone();
-    available.insert(me);
-    if membership.has_quorum_without(*member, &available) {
+    if membership.has_quorum_without(*member, |number| number == me || reachable.contains(&number))
+    {
         return Ok(());
     }
     Err(Objection::NoQuorumWithout(*member))

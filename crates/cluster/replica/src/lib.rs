@@ -2,7 +2,8 @@
 //!
 //! | module | decides |
 //! |---|---|
-//! | `failover` | failover, leadership transfer, leaving, rejoining and ejection |
+//! | `failover` | failover, leadership transfer, rejoining and ejection |
+//! | `departure` | whether a member that stops leaves the quorum, and how |
 //! | `production` | whether this replica produces blocks |
 //! | `finality` | how a committed Raft entry becomes a final block |
 //! | `effective_membership` | which members are in the log but not yet in the ledger |
@@ -16,6 +17,7 @@
 //! - Input from other members is verified against the ledger's membership, never trusted.
 #![forbid(unsafe_code)]
 
+pub mod departure;
 pub mod effective_membership;
 pub mod failover;
 pub mod finality;

@@ -68,6 +68,12 @@ pub trait Signer: Send {
         notice: &Notice,
     ) -> Result<NoticeSignature, SignerError>;
 
+    /// Announces that `epoch` has begun. The sentinel durably refuses earlier epochs from then on.
+    ///
+    /// # Errors
+    /// Fails if the sentinel is unavailable.
+    fn enter_epoch(&mut self, epoch: u64) -> Result<(), SignerError>;
+
     /// Returns attestation evidence for a nonce of 8 to 64 bytes (see [`crate::evidence`]).
     ///
     /// # Errors
@@ -166,6 +172,10 @@ impl Signer for LocalSigner {
         notice: &Notice,
     ) -> Result<NoticeSignature, SignerError> {
         Ok(self.signing.notice(self.node.chain, member, epoch, notice)?)
+    }
+
+    fn enter_epoch(&mut self, epoch: u64) -> Result<(), SignerError> {
+        Ok(self.signing.enter_epoch(epoch)?)
     }
 
     fn evidence(&mut self, nonce: &[u8]) -> Result<Vec<u8>, SignerError> {

@@ -203,6 +203,19 @@ impl Guard {
         self.update(|state| state.bind(chain).map(|_| 0))
     }
 
+    /// Durably records that `epoch` has begun.
+    ///
+    /// # Errors
+    /// Fails on an attestor or I/O error.
+    pub fn enter_epoch(&mut self, epoch: u64) -> Result<(), GuardError> {
+        // Advance the counter durably, so that no earlier copy of the record can undo this.
+        let weight = self.counter_sync_heights.get();
+        self.update(|state| {
+            state.enter_epoch(epoch);
+            Ok(weight)
+        })
+    }
+
     /// Authorises and durably records these votes, all or none.
     ///
     /// # Errors

@@ -62,6 +62,8 @@ pub enum Request {
     },
     /// Report the status.
     Status,
+    /// Refuse all epochs below this one from now on. The reply is the status.
+    EnterEpoch(u64),
 }
 
 /// A response from the sentinel.

@@ -184,6 +184,13 @@ impl Signer for RemoteSigner {
         }
     }
 
+    fn enter_epoch(&mut self, epoch: u64) -> Result<(), SignerError> {
+        match self.call(&Request::EnterEpoch(epoch))? {
+            Reply::Status(status) if status.epoch >= epoch => Ok(()),
+            _ => Err(unexpected()),
+        }
+    }
+
     fn evidence(&mut self, nonce: &[u8]) -> Result<Vec<u8>, SignerError> {
         match self.call(&Request::Evidence { nonce: nonce.to_vec() })? {
             Reply::Evidence(evidence) => Ok(evidence),

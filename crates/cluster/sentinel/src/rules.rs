@@ -3,6 +3,8 @@
 //! # Invariants
 //! - Votes: at most one (epoch, header) is ever allowed per height. Heights only increase, except
 //!   that the last [`VOTES_REMEMBERED`] may be requested again with the same epoch and header.
+//! - Epochs only increase. Nothing new is signed for an epoch below the newest one that the node
+//!   has voted in or announced, so a former voter cannot extend an epoch that has ended.
 //! - Proposals: at most one content is ever allowed per (term, height). Terms only increase. Within
 //!   the current term, the last [`PROPOSALS_REMEMBERED`] heights may be requested again with the
 //!   same content.
@@ -22,7 +24,7 @@ use kanjo_types::id::ChainId;
 pub const VOTES_REMEMBERED: usize = 64;
 /// Number of proposed heights of the current term that can be signed again, and the maximum
 /// proposals per batch. With 64 of each, the state would not fit in a 4,096-byte record.
-pub const PROPOSALS_REMEMBERED: usize = 56;
+pub const PROPOSALS_REMEMBERED: usize = 52;
 /// Format version: the first byte of a guard's record.
 pub const RECORD_FORMAT: u8 = 1;
 /// Maximum size of a record, in bytes.
@@ -160,6 +162,14 @@ pub enum Refusal {
     /// The attestor failed to produce evidence. Signing is unaffected.
     #[error("the attestor failed to produce evidence: {0}")]
     Attestor(String),
+    /// The epoch has ended.
+    #[error("epoch {epoch} has ended: this sentinel knows epoch {newest}")]
+    StaleEpoch {
+        /// The requested epoch.
+        epoch: u64,
+        /// The newest epoch that the sentinel knows.
+        newest: u64,
+    },
 }
 
 /// The guard's persistent state.
@@ -173,6 +183,8 @@ pub struct GuardState {
     pub count: u64,
     /// Heights signed since the last durable counter increment.
     pub signed_since: u64,
+    /// The newest membership epoch that the node has voted in or announced.
+    epoch: u64,
     /// Recent votes, stamped with their membership epoch.
     voted: SigningHistory,
     /// Recent proposals of the highest term, stamped with that term.
@@ -189,7 +201,29 @@ impl GuardState {
     #[must_use]
     pub fn new(key: [u8; 32], count: u64) -> Self {
         let (voted, proposed) = (SigningHistory::default(), SigningHistory::default());
-        Self { key, chain: None, count, signed_since: 0, voted, proposed }
+        Self { key, chain: None, count, signed_since: 0, epoch: 0, voted, proposed }
+    }
+
+    /// Returns the newest known epoch.
+    #[must_use]
+    pub fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// Records that `epoch` has begun. This only restricts signing, so it needs no proof.
+    pub fn enter_epoch(&mut self, epoch: u64) {
+        self.epoch = self.epoch.max(epoch);
+    }
+
+    /// Checks that `epoch` has not ended.
+    ///
+    /// # Errors
+    /// Returns [`Refusal::StaleEpoch`].
+    pub fn check_epoch(&self, epoch: u64) -> Result<(), Refusal> {
+        if epoch < self.epoch {
+            return Err(Refusal::StaleEpoch { epoch, newest: self.epoch });
+        }
+        Ok(())
     }
 
     /// Returns the highest vote, whose stamp is its epoch.
@@ -222,13 +256,15 @@ impl GuardState {
     /// Authorises and records a vote. Returns `false` if it repeats a recorded one.
     ///
     /// # Errors
-    /// Returns [`Refusal::ConflictingVote`] or [`Refusal::StaleVote`].
+    /// Returns [`Refusal::StaleEpoch`], [`Refusal::ConflictingVote`] or [`Refusal::StaleVote`].
     pub fn vote(&mut self, request: &VoteRequest) -> Result<bool, Refusal> {
         let VoteRequest { epoch, height, header, .. } = *request;
         let requested = HistoryEntry { height, stamp: epoch, hash: header };
         let highest = match self.voted.highest() {
             Some(highest) if height <= highest.height => highest.height,
             _ => {
+                self.check_epoch(epoch)?;
+                self.enter_epoch(epoch);
                 self.voted.push(requested, VOTES_REMEMBERED);
                 return Ok(true);
             }
@@ -337,6 +373,20 @@ mod tests {
     }
 
     #[test]
+    fn an_epoch_that_has_ended_gets_no_new_votes() {
+        let mut state = GuardState::new([1; 32], 0);
+        assert_eq!(state.vote(&vote(1, 5, 1)), Ok(true));
+        assert_eq!(state.vote(&vote(0, 6, 1)), Err(Refusal::StaleEpoch { epoch: 0, newest: 1 }));
+        // The member leaves at height 5 and never votes in epoch 2.
+        state.enter_epoch(2);
+        state.enter_epoch(1);
+        let mut state = GuardState::from_record(&state.to_record()).unwrap();
+        assert_eq!(state.vote(&vote(1, 6, 1)), Err(Refusal::StaleEpoch { epoch: 1, newest: 2 }));
+        assert_eq!(state.vote(&vote(1, 5, 1)), Ok(false), "a lost certificate can be recreated");
+        assert_eq!(state.vote(&vote(3, 9, 1)), Ok(true), "the member rejoins");
+    }
+
+    #[test]
     fn evicted_heights_are_refused() {
         let mut state = GuardState::new([1; 32], 0);
         for height in 0..=VOTES_REMEMBERED as u64 {
@@ -402,7 +452,7 @@ mod tests {
             state.propose(&proposal(1, height, step)).unwrap();
         }
         let longest = state.to_record().len();
-        assert!((3_900..=RECORD_MAX).contains(&longest), "{longest}");
+        assert!((3_800..=RECORD_MAX).contains(&longest), "{longest}");
         assert_eq!(GuardState::from_record(&state.to_record()), Ok(state));
     }
 }

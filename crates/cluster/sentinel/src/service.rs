@@ -329,6 +329,9 @@ impl Service {
                 signing.notice(peer.chain, member, epoch, &notice).map(Reply::Statement)
             }
             Request::Evidence { nonce } => signing.evidence(peer, &nonce).map(Reply::Evidence),
+            Request::EnterEpoch(epoch) => {
+                signing.enter_epoch(epoch).map(|()| Reply::Status(signing.status()))
+            }
             Request::Status => Ok(Reply::Status(signing.status())),
         };
         reply.unwrap_or_else(|error| {

@@ -38,6 +38,8 @@ pub struct Status {
     pub attestor: AttestorKind,
     /// The counter value in the guard's record.
     pub count: u64,
+    /// The newest known epoch. Earlier ones are refused.
+    pub epoch: u64,
     /// The highest height voted for.
     pub highest_vote: Option<u64>,
     /// The highest term and height proposed.
@@ -131,10 +133,19 @@ impl GuardedKey {
         Ok(requests.iter().map(vote).collect())
     }
 
+    /// Refuses all epochs below `epoch` from now on.
+    ///
+    /// # Errors
+    /// Fails if the guard fails.
+    pub fn enter_epoch(&mut self, epoch: u64) -> Result<(), GuardError> {
+        self.guard.enter_epoch(epoch)
+    }
+
     /// Signs a notice: this member's own leave or return, or the ejection of other members.
     ///
     /// # Errors
-    /// Fails with [`Refusal::Notice`] for any other notice, or if the guard fails.
+    /// Fails with [`Refusal::Notice`] for any other notice, with [`Refusal::StaleEpoch`], or if the
+    /// guard fails.
     pub fn notice(
         &mut self,
         chain: ChainId,
@@ -143,6 +154,7 @@ impl GuardedKey {
         notice: &Notice,
     ) -> Result<NoticeSignature, GuardError> {
         self.guard.bind(chain)?;
+        self.guard.state().check_epoch(epoch)?;
         let refused = |why: &str| Refusal::Notice { member, why: why.to_owned() };
         match notice {
             Notice::Leave { member: who } | Notice::Rejoin { member: who } if *who != member => {
@@ -196,6 +208,7 @@ impl GuardedKey {
             chain: state.chain,
             attestor,
             count: state.count,
+            epoch: state.epoch(),
             highest_vote: state.highest_vote().map(|signed| signed.height),
             highest_proposal: state.highest_proposal().map(|signed| (signed.stamp, signed.height)),
             stopped: self.guard.stopped().map(str::to_owned),

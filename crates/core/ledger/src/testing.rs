@@ -188,6 +188,7 @@ impl TestLedger {
             receipts_root: roots.receipts,
             state_root: Hash::ZERO,
             history_root: Hash::ZERO,
+            membership_hash: Hash::ZERO,
             fees: effects.fees,
             supply: effects.supply,
         };

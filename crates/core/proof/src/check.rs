@@ -1,5 +1,5 @@
 //! Proof verification. Each proof verifies the header's certificate first, then the Merkle paths to
-//! that header.
+//! that header, and then the verifier's trust policy.
 
 use crate::error::ProofError;
 use crate::light_client::{LightClient, VerifiedHeader};
@@ -12,6 +12,7 @@ use crate::proof::{
 };
 use crate::state::Leaf;
 use crate::statement::{Fact, Statement};
+use crate::trust::{HistoryLink, TrustPolicy};
 use kanjo_types::money::AdminAction;
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, ReversalKind, ReversalRecord};
 use kanjo_types::record::{RowKey, WalletRecord};
@@ -48,7 +49,8 @@ impl ProofBundle {
 }
 
 impl Proof {
-    /// Verifies the proof against a genesis and returns the proven statement.
+    /// Verifies the proof against a genesis under the default [`TrustPolicy`], and returns the
+    /// proven statement.
     ///
     /// # Errors
     /// Returns the first verification failure.
@@ -62,6 +64,21 @@ impl Proof {
     /// # Errors
     /// Returns the first verification failure.
     pub fn check_with(&self, light_client: &LightClient) -> Result<Statement, ProofError> {
+        self.check_with_policy(light_client, &TrustPolicy::default(), &[])
+    }
+
+    /// Verifies the proof under `policy`. `history` connects its headers to the policy's trusted
+    /// header, if there is one.
+    ///
+    /// # Errors
+    /// Returns the first failure: in the proof itself, then the trusted header, the weakest link,
+    /// the age and the subject.
+    pub fn check_with_policy(
+        &self,
+        light_client: &LightClient,
+        policy: &TrustPolicy,
+        history: &[HistoryLink],
+    ) -> Result<Statement, ProofError> {
         let (at, fact) = match self {
             Self::State(proof) => proof.check(light_client)?,
             Self::Absence(proof) => proof.check(light_client)?,
@@ -74,7 +91,17 @@ impl Proof {
             Self::Reversal(proof) => proof.check(light_client)?,
             Self::Ranges(proof) => proof.check(light_client)?,
         };
-        Ok(Statement { chain: light_client.chain(), at, fact })
+        let trust = policy.check_links(light_client, (self, &at), history)?;
+        policy.max_age.map_or(Ok(()), |max_age| max_age.check(at.time_ms))?;
+        let statement = Statement { chain: light_client.chain(), at, trust, fact };
+        match &policy.subject {
+            Some(subject) if !subject.is_answered_by(&statement) => {
+                let found =
+                    statement.fact.to_string().lines().next().unwrap_or_default().to_owned();
+                Err(ProofError::WrongSubject { expected: subject.to_string(), found })
+            }
+            _ => Ok(statement),
+        }
     }
 }
 

@@ -390,6 +390,7 @@ fn write_membership(f: &mut Formatter<'_>, membership: &Membership) -> fmt::Resu
             let word = if binaries == 1 { "binary" } else { "binaries" };
             format!("{binaries} {word} allowed")
         }),
+        Some(format!("floor {}", membership.rules.floor)),
         Some(format!("created in block {}", membership.height)),
     ];
     write_phrases(f, &phrases)

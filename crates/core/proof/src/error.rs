@@ -2,9 +2,12 @@
 
 use crate::merkle::MerkleError;
 use crate::path::StatePathError;
+use crate::trust::Link;
+use crate::utc::Span;
 use kanjo_types::codec::DecodeError;
 use kanjo_types::genesis::GenesisError;
 use kanjo_types::membership::CertificateError;
+use kanjo_types::quorum::Quorum;
 use kanjo_types::record::RowKey;
 use kanjo_types::{ActionId, ChainId, Hash, Table, TransactionId};
 
@@ -55,8 +58,14 @@ pub enum ProofError {
         /// Epoch of the proven membership.
         found: u64,
     },
-    /// The certificate has too few votes, votes from non-voters, bad signatures, or no executor's
-    /// vote.
+    /// A membership changes something that no transaction can.
+    #[error("the membership of epoch {epoch} changes the finality mode or a member's identity")]
+    BrokenSuccession {
+        /// Epoch of the membership.
+        epoch: u64,
+    },
+    /// The certificate has too few votes, votes from non-voters, bad signatures, or too few
+    /// executors.
     #[error("the certificate does not count: {0}")]
     Certificate(#[from] CertificateError),
     /// A record has the wrong kind.
@@ -263,4 +272,107 @@ pub enum ProofError {
         /// The original transaction.
         original: TransactionId,
     },
+    /// The file does not connect the proof to the trusted header.
+    #[error("the file has no link between the proof and the trusted header")]
+    NotLinked,
+    /// The proof and the trusted header belong to different histories.
+    #[error("the proof and the trusted header disagree about the block at height {height}")]
+    OtherHistory {
+        /// The lower of the two headers' heights.
+        height: u64,
+    },
+    /// The proof's memberships do not pass through the one that the trusted header names.
+    #[error(
+        "the proof does not come from the voters that the trusted header at height {height} names"
+    )]
+    OtherVoters {
+        /// Height of the trusted header.
+        height: u64,
+    },
+    /// A certificate that the proof depends on has fewer signers than the policy demands.
+    #[error("the proof rests on {link}, but every link must have {required}")]
+    WeakLink {
+        /// The first such certificate.
+        link: Link,
+        /// The policy's minimum.
+        required: Quorum,
+        /// The highest minimum that the proof would meet.
+        least: Quorum,
+    },
+    /// The statement is older than the policy allows.
+    #[error("the proof is {} s old, but at most {} is allowed", .age_ms / 1_000, Span(*.max_ms))]
+    TooOld {
+        /// Its age in milliseconds.
+        age_ms: u64,
+        /// The limit in milliseconds.
+        max_ms: u64,
+    },
+    /// The statement's time is ahead of the verifier's clock.
+    #[error("the proof's time is {} s ahead of this clock", .ahead_ms / 1_000)]
+    InTheFuture {
+        /// The difference in milliseconds.
+        ahead_ms: u64,
+    },
+    /// The statement does not answer the verifier's question.
+    #[error("the proof should show {expected}, but it shows: {found}")]
+    WrongSubject {
+        /// A description of the expected subject.
+        expected: String,
+        /// The first line of the proven fact.
+        found: String,
+    },
+}
+
+impl ProofError {
+    /// Returns the stable name of the failed check, as `spec/format-proofs.md` lists it.
+    #[must_use]
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::Genesis(_) => "genesis",
+            Self::Decode(_) => "decode",
+            Self::HeaderVersion(_) => "header_version",
+            Self::WrongChain { .. } => "wrong_chain",
+            Self::Epoch { .. } => "unknown_epoch",
+            Self::WrongEpoch { .. } => "wrong_epoch",
+            Self::NotNextEpoch { .. } => "not_next_epoch",
+            Self::BrokenSuccession { .. } => "broken_succession",
+            Self::Certificate(CertificateError::Epoch { .. }) => "wrong_epoch",
+            Self::Certificate(CertificateError::NotEnoughVotes { .. }) => "not_enough_votes",
+            Self::Certificate(CertificateError::VoteOrder(_)) => "vote_order",
+            Self::Certificate(CertificateError::UnknownVoter { .. }) => "unknown_voter",
+            Self::Certificate(CertificateError::NotEnoughExecutors { .. }) => {
+                "not_enough_executors"
+            }
+            Self::Certificate(CertificateError::BadVote(_)) => "bad_vote",
+            Self::WrongRecord { .. } => "wrong_record",
+            Self::WrongPartition { .. } => "wrong_partition",
+            Self::StatePath { .. } => "state_path",
+            Self::StateRootMismatch { .. } => "state_root_mismatch",
+            Self::NotBetween { .. } => "not_between",
+            Self::InvalidRange { .. } => "invalid_range",
+            Self::KeyMismatch { .. } => "key_mismatch",
+            Self::LowNotBelow { .. } => "low_not_below",
+            Self::BrokenList { .. } => "broken_list",
+            Self::OutsideRange { .. } => "outside_range",
+            Self::TruncatedRange { .. } => "truncated_range",
+            Self::Tree { .. } => "merkle_path",
+            Self::ReceiptMismatch { .. } => "receipt_mismatch",
+            Self::WrongTransaction { .. } => "wrong_transaction",
+            Self::WrongWitness { .. } => "wrong_witness",
+            Self::ValueMismatch { .. } => "value_mismatch",
+            Self::NotLater { .. } => "not_later",
+            Self::HeaderMismatch { .. } => "header_mismatch",
+            Self::OriginalMismatch { .. } => "original_mismatch",
+            Self::ActionMismatch { .. } => "action_mismatch",
+            Self::ActionNotExecuted(_) => "action_not_executed",
+            Self::NotOrdered { .. } => "not_ordered",
+            Self::NotLinked => "not_linked",
+            Self::OtherHistory { .. } => "other_history",
+            Self::OtherVoters { .. } => "other_voters",
+            Self::WeakLink { .. } => "weak_link",
+            Self::TooOld { .. } => "too_old",
+            Self::InTheFuture { .. } => "in_the_future",
+            Self::WrongSubject { .. } => "wrong_subject",
+        }
+    }
 }

@@ -1,12 +1,15 @@
 //! The JSON proof file: `{ "kanjo_proof": 1, "chain": "<hex>", "proof": { "kind": … } }`. If the
 //! membership has changed since the genesis, `"memberships": […]` precedes the proof.
+//! `"history_links": […]` connects it to a trusted header.
 
 use crate::error::ProofError;
 use crate::light_client::LightClient;
 use crate::proof::{MembershipProof, Proof};
 use crate::statement::Statement;
+use crate::trust::{HistoryLink, TrustPolicy};
 use kanjo_types::{ChainId, Genesis};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The version of the file format.
 pub const FILE_VERSION: u32 = 1;
@@ -24,6 +27,10 @@ pub struct ProofFile {
     /// genesis voters signed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub memberships: Vec<MembershipProof>,
+    /// Links between the proof's headers and a header that the verifier trusts. They are ignored
+    /// unless the policy names that header.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub history_links: Vec<HistoryLink>,
     /// The proof.
     pub proof: Proof,
 }
@@ -58,13 +65,28 @@ impl ProofFile {
     /// Creates a proof file in the current format version.
     #[must_use]
     pub fn new(chain: ChainId, proof: Proof) -> Self {
-        Self { kanjo_proof: FILE_VERSION, chain, memberships: Vec::new(), proof }
+        Self {
+            kanjo_proof: FILE_VERSION,
+            chain,
+            memberships: Vec::new(),
+            history_links: Vec::new(),
+            proof,
+        }
     }
 
     /// Attaches the membership proofs that lead from the genesis to the signing epoch.
     #[must_use]
     pub fn with_memberships(self, memberships: Vec<MembershipProof>) -> Self {
         Self { memberships, ..self }
+    }
+
+    /// Returns the (earlier, later) heights of the `extends` proofs whose [`HistoryLink`]s connect
+    /// this proof to the header at `trusted_height`.
+    #[must_use]
+    pub fn links_needed(&self, trusted_height: u64) -> BTreeSet<(u64, u64)> {
+        let heights = self.proof.headers().into_iter().map(|signed| signed.header.height);
+        let others = heights.filter(|height| *height != trusted_height);
+        others.map(|height| (height.min(trusted_height), height.max(trusted_height))).collect()
     }
 
     /// Serializes the file as pretty-printed JSON.
@@ -94,18 +116,31 @@ impl ProofFile {
         serde_json::from_str(text).map_err(|error| FileError::Malformed(error.to_string()))
     }
 
-    /// Verifies that the file belongs to the ledger of `genesis`, then verifies the proof.
+    /// Verifies the file under the default [`TrustPolicy`].
+    ///
+    /// # Errors
+    /// See [`ProofFile::check_with_policy`].
+    pub fn check(&self, genesis: &Genesis) -> Result<Statement, ProofError> {
+        self.check_with_policy(genesis, &TrustPolicy::default())
+    }
+
+    /// Verifies that the file belongs to the ledger of `genesis`, then verifies the proof under
+    /// `policy`.
     ///
     /// # Errors
     /// Returns the first failure: [`ProofError::WrongChain`], then errors in the memberships in
-    /// order, then the errors of [`Proof::check`].
-    pub fn check(&self, genesis: &Genesis) -> Result<Statement, ProofError> {
+    /// order, then the errors of [`Proof::check_with_policy`].
+    pub fn check_with_policy(
+        &self,
+        genesis: &Genesis,
+        policy: &TrustPolicy,
+    ) -> Result<Statement, ProofError> {
         let expected = genesis.chain_id();
         if self.chain != expected {
             return Err(ProofError::WrongChain { expected, found: self.chain });
         }
         let mut trust = LightClient::new(genesis)?;
         self.memberships.iter().try_for_each(|membership| trust.advance(membership))?;
-        self.proof.check_with(&trust)
+        self.proof.check_with_policy(&trust, policy, &self.history_links)
     }
 }

@@ -7,6 +7,7 @@
 //! - [`proof`] and [`ranges`]: the proofs that a node produces and a verifier checks. [`statement`]
 //!   describes the proven fact, [`file`](mod@file) is the JSON format, and [`error`] lists the
 //!   verification errors.
+//! - [`trust`] and [`subject`]: what a verifier demands of a proof beyond its validity.
 //! - [`chunked`]: the chunked vector that stores the trees and the ledger's tables.
 //!
 //! # Crate dependencies
@@ -24,9 +25,8 @@
 //! # Invariants
 //! - The crate is pure: no I/O, clock or randomness, so results are the same on every platform.
 //! - [`Proof::check`] never panics on any input and runs in time linear in the size of the proof.
-//! - A verified proof is as trustworthy as a majority of the genesis voters and of the voters of
-//!   each later epoch that it depends on. Nothing else is trusted, neither the node that served it
-//!   nor the file that contains it.
+//! - A verified proof is as trustworthy as the signers of its weakest link, which its statement
+//!   names. Neither the node that served it nor the file that contains it is trusted.
 //!
 //! `spec/format-proofs.md` specifies the trees and proofs byte by byte.
 #![forbid(unsafe_code)]
@@ -45,8 +45,10 @@ pub mod proof;
 pub mod ranges;
 pub mod state;
 pub mod statement;
+pub mod subject;
 mod table_display;
 mod tree;
+pub mod trust;
 mod utc;
 
 pub use check::check_bytes;
@@ -59,4 +61,6 @@ pub use proof::{MembershipProof, Proof, ProofBundle};
 pub use ranges::{PrimaryKeyFilter, RangesProof, VerifiedRange};
 pub use state::{BuiltTree, Leaf, LeafUpdate, StateTree};
 pub use statement::{Fact, Statement};
+pub use subject::Subject;
 pub use tree::BaseLevel;
+pub use trust::{HistoryLink, MaxAge, TrustPolicy, TrustReport, TrustedHeader};

@@ -7,12 +7,17 @@
 //! ```
 //! Each step is a [`MembershipProof`]. A certificate is valid only for the heights of its own
 //! epoch, so former voters cannot sign new blocks and new voters cannot sign old ones.
+//!
+//! The light client applies the ledger's own rules and so follows a floor that governors lowered,
+//! as nodes must. It records who signed each step, for a [trust policy](crate::trust) to judge.
 
 use crate::error::ProofError;
 use crate::proof::MembershipProof;
+use crate::trust::Link;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::block::HEADER_VERSION;
 use kanjo_types::membership::{CertificateSigners, Membership};
+use kanjo_types::quorum::{Quorum, QuorumRules};
 use kanjo_types::{Certificate, ChainId, Genesis, Hash, Header};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -49,6 +54,9 @@ pub struct LightClient {
     chain: ChainId,
     /// Memberships indexed by epoch; never empty.
     memberships: Vec<Arc<Membership>>,
+    genesis_rules: QuorumRules,
+    /// The certificates that led from one epoch to the next, in order.
+    links: Vec<Link>,
 }
 
 impl LightClient {
@@ -59,8 +67,9 @@ impl LightClient {
     /// same key would count twice.
     pub fn new(genesis: &Genesis) -> Result<Self, ProofError> {
         genesis.check()?;
-        let memberships = vec![Arc::new(Membership::from_genesis(genesis))];
-        Ok(Self { chain: genesis.chain_id(), memberships })
+        let first = Arc::new(Membership::from_genesis(genesis));
+        let (chain, genesis_rules) = (genesis.chain_id(), first.rules);
+        Ok(Self { chain, memberships: vec![first], genesis_rules, links: Vec::new() })
     }
 
     /// Returns the chain id.
@@ -81,14 +90,37 @@ impl LightClient {
         self.memberships.get(usize::try_from(epoch).ok()?)
     }
 
+    /// Returns the latest known membership that was created at or below `height`.
+    pub(crate) fn membership_after(&self, height: u64) -> Option<&Arc<Membership>> {
+        self.memberships.iter().take_while(|membership| membership.height <= height).last()
+    }
+
+    pub(crate) fn genesis_rules(&self) -> QuorumRules {
+        self.genesis_rules
+    }
+
+    /// Returns the certificates that lead from the genesis to `epoch`.
+    pub(crate) fn links_up_to(&self, epoch: u64) -> impl Iterator<Item = Link> {
+        self.links.iter().copied().take_while(move |link| link.epoch < epoch)
+    }
+
+    /// Counts the signers of a header that has passed [`LightClient::check`].
+    pub(crate) fn count_signers(&self, signed: &SignedHeader) -> Result<Link, ProofError> {
+        let (epoch, height) = (signed.certificate.epoch, signed.header.height);
+        let membership = self.membership_at(epoch, height)?;
+        let votes = signed.certificate.votes.iter();
+        let signed = Quorum::of(votes.filter_map(|vote| membership.member(vote.voter)));
+        Ok(Link { epoch, height, signed, voters: membership.voters().count() })
+    }
+
     /// Verifies and adds the membership of the next epoch. Idempotent for a membership that is
     /// already known, because many proofs carry the same ones.
     ///
     /// # Errors
     /// Returns the first failure and adds nothing. The order of checks is: header and certificate,
-    /// path from the row to the header, epoch, height.
+    /// path from the row to the header, epoch, height, continuity with the previous membership.
     pub fn advance(&mut self, proof: &MembershipProof) -> Result<(), ProofError> {
-        self.check(&proof.at)?;
+        let link = Link::from(&self.check(&proof.at)?);
         proof.check_row()?;
         let proven = &proof.membership;
         if self.membership(proven.epoch).is_some_and(|memberships| **memberships == *proven) {
@@ -103,7 +135,12 @@ impl LightClient {
             let what = "the height of the membership";
             return Err(ProofError::ValueMismatch { what, expected: at, found: proven.height });
         }
-        self.add_trusted(Arc::new(proven.clone()))
+        if !self.memberships.last().is_some_and(|last| is_successor(proven, last)) {
+            return Err(ProofError::BrokenSuccession { epoch: next });
+        }
+        self.add_trusted(Arc::new(proven.clone()))?;
+        self.links.push(link);
+        Ok(())
     }
 
     /// Adds the membership of the next epoch without a proof, for callers that execute the ledger
@@ -124,7 +161,7 @@ impl LightClient {
     ///
     /// # Errors
     /// Returns the first failure, in this order: version, chain id, epoch, height within the epoch,
-    /// number of votes, their order, voters and signatures, presence of an executor.
+    /// number of votes, their order, voters and signatures, number of executors.
     pub fn check(&self, signed: &SignedHeader) -> Result<VerifiedHeader, ProofError> {
         let SignedHeader { header, certificate } = signed;
         if header.version != HEADER_VERSION {
@@ -154,4 +191,13 @@ impl LightClient {
             above.is_none_or(|above| height > above) && last.is_none_or(|last| height <= last);
         if is_within { Ok(membership) } else { Err(ProofError::WrongEpoch { epoch, height }) }
     }
+}
+
+/// Returns whether `next` keeps what no membership change can alter: the finality mode, and the
+/// name and keys of every member.
+fn is_successor(next: &Membership, last: &Membership) -> bool {
+    let mut pairs = next.members.iter().zip(&last.members);
+    next.rules.finality == last.rules.finality
+        && next.members.len() >= last.members.len()
+        && pairs.all(|(next, last)| next.certificate == last.certificate)
 }

@@ -255,11 +255,10 @@ pub enum Proof {
 }
 
 impl Proof {
-    /// Returns the latest epoch among the proof's certificates. Verification needs all memberships
-    /// up to that epoch.
+    /// Returns the signed headers that the proof contains: one to three.
     #[must_use]
-    pub fn epoch(&self) -> u64 {
-        let epochs: &[&SignedHeader] = match self {
+    pub fn headers(&self) -> Vec<&SignedHeader> {
+        let headers: &[&SignedHeader] = match self {
             Self::State(proof) => &[&proof.at],
             Self::Absence(proof) => &[&proof.at],
             Self::Range(proof) => &[&proof.at],
@@ -274,6 +273,13 @@ impl Proof {
             Self::Extends(proof) => &[&proof.earlier, &proof.later.at],
             Self::Reversal(proof) => &[&proof.original.at, &proof.reversal.at, &proof.action.at],
         };
-        epochs.iter().map(|at| at.certificate.epoch).max().unwrap_or_default()
+        headers.to_vec()
+    }
+
+    /// Returns the latest epoch among the proof's certificates. Verification needs all memberships
+    /// up to that epoch.
+    #[must_use]
+    pub fn epoch(&self) -> u64 {
+        self.headers().iter().map(|at| at.certificate.epoch).max().unwrap_or_default()
     }
 }

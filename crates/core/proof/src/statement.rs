@@ -4,6 +4,7 @@ use crate::display::{ReasonLine, RecordLine, RowKeyLine, reversal_name, write_ex
 use crate::light_client::VerifiedHeader;
 use crate::ranges::VerifiedRange;
 use crate::table_display::RangesDisplay;
+use crate::trust::TrustReport;
 use crate::utc::Utc;
 use kanjo_types::membership::CertificateSigners;
 use kanjo_types::record::auxiliary::{ActionRecord, ReversalMove, ReversalRecord};
@@ -22,6 +23,8 @@ pub struct Statement {
     pub chain: ChainId,
     /// The final header at which the fact holds; the later one if the proof has two.
     pub at: VerifiedHeader,
+    /// The weakest link of the membership chain, and what was demanded of it.
+    pub trust: TrustReport,
     /// The proven fact.
     pub fact: Fact,
 }
@@ -119,6 +122,7 @@ impl fmt::Display for Statement {
         writeln!(f, "  at      {}", self.at)?;
         writeln!(f, "  header  {}", self.at.header)?;
         writeln!(f, "  signed  {}", SignersLine(&self.at))?;
+        writeln!(f, "{}", self.trust)?;
         write!(f, "  ledger  {}", self.chain)
     }
 }

@@ -63,6 +63,9 @@ pub struct Header {
     pub state_root: Hash,
     /// RFC 6962 root over the hashes of all earlier headers, heights 0 … height − 1.
     pub history_root: Hash,
+    /// [Hash](crate::Membership::hash) of the membership that certifies the next block. It lets a
+    /// light client start from this header instead of the genesis.
+    pub membership_hash: Hash,
     /// Fees collected in the block.
     pub fees: Vec<TokenAmount>,
     /// The token supplies that the block changed, in ascending order of token id.
@@ -74,6 +77,13 @@ impl Header {
     #[must_use]
     pub fn hash(&self) -> Hash {
         hash::digest(TAG_HEADER, &[&codec::to_bytes(self)])
+    }
+
+    /// Returns the `membership_hash` of this header's child, after which `membership` is the latest
+    /// one. It is computed only if that child created the membership.
+    #[must_use]
+    pub fn next_membership_hash(&self, membership: &crate::Membership) -> Hash {
+        if membership.height > self.height { membership.hash() } else { self.membership_hash }
     }
 }
 
@@ -112,6 +122,7 @@ impl Header {
             receipts_root: none,
             state_root: parent.state_root,
             history_root,
+            membership_hash: parent.membership_hash,
             fees: Vec::new(),
             supply: Vec::new(),
         }

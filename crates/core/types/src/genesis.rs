@@ -9,9 +9,10 @@ use crate::codec;
 use crate::hash::{self, TAG_GENESIS};
 use crate::id::{ChainId, UserId, WalletId};
 use crate::membership::{
-    Attestor, MEASUREMENTS_MAX, MEMBERS_MAX, Measurement, MemberKind, NodeCertificate,
+    Attestor, MEASUREMENTS_MAX, MEMBERS_MAX, Measurement, MemberKind, Membership, NodeCertificate,
 };
 use crate::policy::Policy;
+use crate::quorum::{FinalityMode, Quorum};
 use crate::transaction::check_token;
 use borsh::io::{Error, ErrorKind, Read, Result as IoResult};
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -113,6 +114,12 @@ pub struct Cluster {
     /// The binaries that nodes may run. If empty, binaries are not checked.
     #[serde(default)]
     pub measurements: Vec<Measurement>,
+    /// The fault model of certificates.
+    #[serde(default)]
+    pub finality: FinalityMode,
+    /// The [quorum floor](crate::quorum), if it is not the default for the finality mode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub floor: Option<Quorum>,
 }
 
 impl Cluster {
@@ -187,7 +194,7 @@ pub struct Genesis {
     pub time_ms: u64,
     /// The ledger's fixed rules.
     pub rules: Rules,
-    /// The initial voters. A certificate needs a majority of them.
+    /// The initial voters.
     pub voters: Vec<Voter>,
     /// Governance settings of the cluster.
     #[serde(default, skip_serializing_if = "Cluster::is_default")]
@@ -246,6 +253,19 @@ pub enum GenesisError {
         bytes"
     )]
     Measurements,
+    /// The floor is out of the voters' reach, or too low for the finality mode.
+    #[error(
+        "cluster.floor is {floor}; it must be at least {least} and at most {most}, with no more \
+            executors than signers"
+    )]
+    Floor {
+        /// The floor.
+        floor: Quorum,
+        /// The lowest floor that the finality mode permits.
+        least: Quorum,
+        /// The number of voters.
+        most: Quorum,
+    },
     /// A vote key is invalid or weak, so that anyone could sign for it.
     #[error("the key of voter '{0}' is not a valid Ed25519 key, or is a weak (small-order) key")]
     VoterKey(String),
@@ -297,13 +317,6 @@ impl Genesis {
         Some(WalletId::derive(self.chain_id(), self.user_id(owner)?, number))
     }
 
-    /// Returns the number of votes that a certificate of the genesis membership needs: a strict
-    /// majority.
-    #[must_use]
-    pub fn quorum(&self) -> usize {
-        self.voters.len() / 2 + 1
-    }
-
     /// Validates the genesis against all rules of this module.
     ///
     /// # Errors
@@ -322,6 +335,7 @@ impl Genesis {
         register_name(&mut names, "ledger name", &self.name)?;
         self.check_voters()?;
         self.check_cluster()?;
+        self.check_floor()?;
         self.check_users_and_tokens()
     }
 
@@ -352,8 +366,21 @@ impl Genesis {
         if self.voters.iter().any(executes) { Ok(()) } else { Err(GenesisError::NoExecutor) }
     }
 
+    fn check_floor(&self) -> Result<(), GenesisError> {
+        let membership = Membership::from_genesis(self);
+        let (rules, most) = (membership.rules, membership.size());
+        if rules.is_permitted() && most.meets(rules.floor) {
+            return Ok(());
+        }
+        let least = match rules.finality {
+            FinalityMode::Majority => Quorum::ONE,
+            FinalityMode::Byzantine => rules.finality.default_floor(most),
+        };
+        Err(GenesisError::Floor { floor: rules.floor, least, most })
+    }
+
     fn check_cluster(&self) -> Result<(), GenesisError> {
-        let Cluster { governors, threshold, measurements } = &self.cluster;
+        let Cluster { governors, threshold, measurements, .. } = &self.cluster;
         let mut names = BTreeSet::new();
         for governor in governors {
             register_name(&mut names, "governor", governor)?;
@@ -521,6 +548,7 @@ mod tests {
                 governors: governors.iter().map(|name| (*name).to_owned()).collect(),
                 threshold,
                 measurements: measurements.iter().map(measurement).collect(),
+                ..Cluster::default()
             };
             genesis.check()
         };
@@ -536,6 +564,24 @@ mod tests {
         assert_eq!(checked(&[], 0, &[7, 7]), Err(GenesisError::Measurements));
         let many: Vec<u8> = (0..17).collect();
         assert_eq!(checked(&[], 0, &many), Err(GenesisError::Measurements));
+    }
+
+    #[test]
+    fn the_floor_must_be_reachable_and_fit_the_finality_mode() {
+        let is_valid = |finality, signers, executors| {
+            let mut genesis = genesis(public(1));
+            let kind = |n| if n <= 4 { MemberKind::Executor } else { MemberKind::Witness };
+            genesis.voters = (1..=5).map(|n| voter_with_endpoint(n, kind(n))).collect();
+            genesis.cluster.finality = finality;
+            genesis.cluster.floor = Some(Quorum { signers, executors });
+            !matches!(genesis.check(), Err(GenesisError::Floor { .. }))
+        };
+        let (majority, byzantine) = (FinalityMode::Majority, FinalityMode::Byzantine);
+        assert!(is_valid(majority, 1, 1) && is_valid(majority, 5, 4) && is_valid(byzantine, 3, 3));
+        for (signers, executors) in [(0, 0), (1, 0), (1, 2), (6, 1), (5, 5)] {
+            assert!(!is_valid(majority, signers, executors), "{signers}, {executors}");
+        }
+        assert!(!is_valid(byzantine, 5, 2), "witnesses do not replace executors");
     }
 
     #[test]

@@ -42,6 +42,7 @@ pub mod money;
 pub mod netting;
 pub mod outcome;
 pub mod policy;
+pub mod quorum;
 pub mod record;
 pub mod relation;
 pub mod row;

@@ -8,8 +8,9 @@
 //! # Invariants
 //! - A member's number (its index in [`Membership::members`]) never changes. Votes and headers
 //!   refer to members by number.
-//! - At least one voter is an executor.
-//! - A certificate needs a majority of the voters, including at least one executor.
+//! - A certificate needs [`Membership::quorum`]: a majority of the voters, and at least the
+//!   [floor](crate::quorum).
+//! - The voters of every epoch are enough to form a certificate.
 
 use crate::PublicKey;
 use crate::block::{Certificate, Vote, vote_digest};
@@ -18,6 +19,8 @@ use crate::genesis::Genesis;
 use crate::hash::{self, Hash, TAG_MEMBER, TAG_NOTICE};
 use crate::id::ChainId;
 use crate::outcome::Refusal;
+use crate::quorum::{FinalityMode, Quorum, QuorumRules};
+use crate::record::Record;
 use crate::record::auxiliary::Links;
 use crate::signature::verify;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -210,6 +213,13 @@ impl Member {
         self.status == MemberStatus::Voting
     }
 
+    /// Returns whether the member counts towards the size of the cluster. A standby member does
+    /// not yet, because it cannot help to certify the block that gives it its vote.
+    #[must_use]
+    pub fn is_established(&self) -> bool {
+        !matches!(self.status, MemberStatus::Standby | MemberStatus::Removed)
+    }
+
     /// Returns whether the member is an executor.
     #[must_use]
     pub fn executes(&self) -> bool {
@@ -251,6 +261,8 @@ pub struct Membership {
     pub members: Vec<Member>,
     /// The binaries that nodes may run. If empty, binaries are not checked.
     pub measurements: Vec<Measurement>,
+    /// The finality mode and the quorum floor.
+    pub rules: QuorumRules,
 }
 
 crate::compiled_once!(Membership);
@@ -266,6 +278,15 @@ pub struct CertificateSigners {
     pub voters: usize,
 }
 
+impl CertificateSigners {
+    /// Returns the numbers of signers and of the executors among them.
+    #[must_use]
+    pub fn count(&self) -> Quorum {
+        let narrow = |count: usize| u16::try_from(count).unwrap_or(u16::MAX);
+        Quorum { signers: narrow(self.signed_by.len()), executors: narrow(self.executors) }
+    }
+}
+
 /// An error in verifying a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
@@ -277,7 +298,7 @@ pub enum CertificateError {
         /// Epoch of the membership that it was verified against.
         known: u64,
     },
-    /// The votes are not a majority.
+    /// There are too few votes.
     #[error("{found} votes; the quorum is {needed}")]
     NotEnoughVotes {
         /// Required number of votes.
@@ -296,17 +317,17 @@ pub enum CertificateError {
         /// Number of voters in the epoch.
         voters: usize,
     },
-    /// Only witnesses signed.
-    #[error("only witnesses signed; at least one signer must be an executor")]
-    NoExecutor,
+    /// Too few of the signers are executors.
+    #[error("{found} of the signers are executors; the quorum needs {needed}")]
+    NotEnoughExecutors {
+        /// Required number of executors.
+        needed: usize,
+        /// Actual number of executors.
+        found: usize,
+    },
     /// A vote's signature is invalid.
     #[error("the signature of voter {0} is wrong")]
     BadVote(u16),
-}
-
-/// Returns the smallest strict majority of `voters`.
-const fn quorum_of(voters: usize) -> usize {
-    voters / 2 + 1
 }
 
 impl Membership {
@@ -319,13 +340,23 @@ impl Membership {
             since_epoch: 0,
             reason: String::new(),
         });
+        let members: Vec<Member> = members.collect();
+        let (finality, size) = (genesis.cluster.finality, Quorum::of(&members));
+        let floor = genesis.cluster.floor.unwrap_or_else(|| finality.default_floor(size));
         Self {
             epoch: 0,
             links: Links::default(),
             height: 0,
-            members: members.collect(),
+            members,
             measurements: genesis.cluster.measurements.clone(),
+            rules: QuorumRules::new(finality, floor, size),
         }
+    }
+
+    /// Returns the hash of this membership's record, which headers commit to.
+    #[must_use]
+    pub fn hash(&self) -> Hash {
+        Record::Membership(Box::new(self.clone())).hash()
     }
 
     /// Returns the member with this number.
@@ -351,35 +382,56 @@ impl Membership {
         self.numbered().filter(|(_, member)| member.votes())
     }
 
-    /// Returns whether the other voters that are `reachable` could finalize blocks if `member`
-    /// left.
+    /// Returns the size of the cluster: all [established](Member::is_established) members, whether
+    /// or not they vote in this epoch.
     #[must_use]
-    pub fn has_quorum_without(&self, member: u16, reachable: &BTreeSet<u16>) -> bool {
-        let others = || self.voters().filter(|(number, _)| *number != member);
-        let present = || others().filter(|(number, _)| reachable.contains(number));
-        present().count() >= quorum_of(others().count())
-            && present().any(|(_, member)| member.executes())
+    pub fn size(&self) -> Quorum {
+        Quorum::of(self.members.iter().filter(|member| member.is_established()))
     }
 
-    /// Returns the number of votes that a certificate needs: a strict majority of the voters.
-    #[must_use]
-    pub fn quorum(&self) -> usize {
-        quorum_of(self.voters().count())
+    /// Counts the voters whose numbers satisfy `is_counted`.
+    pub fn count_voters(&self, is_counted: impl Fn(u16) -> bool) -> Quorum {
+        Quorum::of(self.voters().filter(|(number, _)| is_counted(*number)).map(|(_, voter)| voter))
     }
 
-    /// Returns the voters in `down` if ejecting them lowers the quorum (4 → 3 voters or 5 → 3, but
-    /// not 3 → 2). Returns none if it does not, or if the remaining voters lack a quorum or an
-    /// executor.
+    /// Returns the signatures that a certificate or an ejection needs in this epoch. Every other
+    /// rule about quorums derives from this one.
+    #[must_use]
+    pub fn quorum(&self) -> Quorum {
+        self.quorum_among(self.count_voters(|_| true))
+    }
+
+    fn quorum_among(&self, voters: Quorum) -> Quorum {
+        let QuorumRules { finality, floor, .. } = self.rules;
+        let least = match finality {
+            FinalityMode::Majority => Quorum { signers: voters.signers / 2 + 1, executors: 1 },
+            FinalityMode::Byzantine => finality.default_floor(self.size()),
+        };
+        least.at_least(floor)
+    }
+
+    /// Returns whether the voters whose numbers satisfy `is_present` can form a certificate.
+    pub fn is_quorum(&self, is_present: impl Fn(u16) -> bool) -> bool {
+        self.count_voters(is_present).meets(self.quorum())
+    }
+
+    /// Returns whether the other voters that satisfy `is_present` could form a certificate if
+    /// `member` left.
+    pub fn has_quorum_without(&self, member: u16, is_present: impl Fn(u16) -> bool) -> bool {
+        let needed = self.quorum_among(self.count_voters(|number| number != member));
+        self.count_voters(|number| number != member && is_present(number)).meets(needed)
+    }
+
+    /// Returns the voters in `down` if ejecting them lowers the quorum, which the default floor
+    /// never allows. Returns none if it does not, or if the remaining voters are not a quorum.
     #[must_use]
     pub fn ejectable(&self, down: &BTreeSet<u16>) -> Vec<u16> {
-        let (ejected, remaining): (Vec<_>, Vec<_>) =
-            self.voters().partition(|(number, _)| down.contains(number));
-        let lowers = quorum_of(remaining.len()) < self.quorum();
-        let has_executor = remaining.iter().any(|(_, member)| member.executes());
-        if !lowers || !has_executor || remaining.len() < self.quorum() {
+        let remaining = self.count_voters(|number| !down.contains(&number));
+        let lowers = self.quorum_among(remaining).signers < self.quorum().signers;
+        if !lowers || !remaining.meets(self.quorum()) {
             return Vec::new();
         }
-        ejected.into_iter().map(|(number, _)| number).collect()
+        self.voters().map(|(number, _)| number).filter(|number| down.contains(number)).collect()
     }
 
     /// Returns whether nodes may run the binary with this hash.
@@ -414,7 +466,7 @@ impl Membership {
     ///
     /// # Errors
     /// Returns the first failure, in this order: epoch, number of votes, their order, voter and
-    /// signature of each vote, presence of an executor.
+    /// signature of each vote, number of executors.
     pub fn check(
         &self,
         height: u64,
@@ -425,7 +477,8 @@ impl Membership {
             let (found, known) = (certificate.epoch, self.epoch);
             return Err(CertificateError::Epoch { found, known });
         }
-        let (needed, found) = (self.quorum(), certificate.votes.len());
+        let quorum = self.quorum();
+        let (needed, found) = (usize::from(quorum.signers), certificate.votes.len());
         if found < needed {
             return Err(CertificateError::NotEnoughVotes { needed, found });
         }
@@ -442,8 +495,9 @@ impl Membership {
             signed_by.push(member.certificate.name.clone());
             executors += usize::from(member.executes());
         }
-        if executors == 0 {
-            return Err(CertificateError::NoExecutor);
+        let needed = usize::from(quorum.executors);
+        if executors < needed {
+            return Err(CertificateError::NotEnoughExecutors { needed, found: executors });
         }
         Ok(CertificateSigners { signed_by, executors, voters: self.voters().count() })
     }
@@ -482,6 +536,13 @@ pub enum MembershipChange {
         /// SHA-256 of the executable file.
         binary_hash: Hash,
     },
+    /// Sets the [quorum floor](crate::quorum).
+    SetFloor {
+        /// The new floor. `None` restores the rule of the genesis.
+        floor: Option<Quorum>,
+        /// The reason for the change.
+        reason: String,
+    },
 }
 
 impl MembershipChange {
@@ -492,9 +553,12 @@ impl MembershipChange {
     pub fn check(&self) -> Result<(), (Refusal, &'static str)> {
         match self {
             Self::Admit { certificate } => certificate.check(),
-            Self::Remove { reason, .. } | Self::Readmit { reason, .. } => {
-                check_text(reason, "reason")
+            Self::SetFloor { floor: Some(floor), .. } if !floor.is_valid_floor() => {
+                Err((Refusal::InvalidMember, "floor"))
             }
+            Self::Remove { reason, .. }
+            | Self::Readmit { reason, .. }
+            | Self::SetFloor { reason, .. } => check_text(reason, "reason"),
             Self::Allow { measurement } => measurement.check(),
             Self::Disallow { .. } => Ok(()),
         }
@@ -524,7 +588,7 @@ pub enum Notice {
         /// Member number.
         member: u16,
     },
-    /// Ejects voters that were unreachable for the configured time. Signed by a majority of the
+    /// Ejects voters that were unreachable for the configured time. Signed by a quorum of the
     /// voters, which must not include the ejected ones.
     Eject {
         /// Member numbers, in ascending order.

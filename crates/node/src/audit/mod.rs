@@ -435,6 +435,9 @@ impl Auditor {
         compare("header.receipts_root", &header.receipts_root, &roots.receipts)?;
         compare("header.supply", &header.supply, &effects.supply)?;
         compare("header.fees", &header.fees, &effects.fees)?;
+        let last = self.last.as_ref().map(|(_, last)| last);
+        let voters = last.map(|last| last.next_membership_hash(self.ledger.membership()));
+        compare("header.membership_hash", &header.membership_hash, &voters.unwrap_or_default())?;
         self.trees.update(&effects.leaves);
         compare("header.state_root", &header.state_root, &self.trees.root())
     }

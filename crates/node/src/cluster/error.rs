@@ -5,6 +5,7 @@ use kanjo_replica::failover::Objection;
 use kanjo_sentinel::client::SignerError;
 use kanjo_transport::bus::Topic;
 use kanjo_types::codec::DecodeError;
+use kanjo_types::quorum::Quorum;
 
 /// The sentinel did not sign.
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +27,12 @@ pub enum LeaveError {
     /// The leave notice could not be signed.
     #[error(transparent)]
     Sign(#[from] SignError),
+    /// The quorum floor needs this node.
+    #[error(
+        "without this node the voters could not meet the quorum floor of {0}; it can be stopped \
+            without leaving, or governors can lower the floor"
+    )]
+    Floor(Quorum),
     /// The cluster has no leader, or cannot continue without this node.
     #[error("the cluster did not accept the leave notice in time; stopping anyway")]
     TimedOut,

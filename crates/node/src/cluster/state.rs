@@ -9,6 +9,7 @@ use crate::persist::blocks::UnpersistedCertificates;
 use kanjo_consensus::raft::RaftNode;
 use kanjo_consensus::vote::{SignedVote, encode_votes};
 use kanjo_proof::light_client::SignedHeader;
+use kanjo_replica::departure::Departure;
 use kanjo_transport::bus::{Bus, Topic};
 use kanjo_transport::mesh::{Mesh, Peer};
 use kanjo_types::membership::{Member, MemberStatus, Membership, Notice};
@@ -296,7 +297,9 @@ impl ClusterState {
     pub(crate) async fn leave(&self) -> Result<(), LeaveError> {
         let (reply, left) = oneshot::channel();
         let manager = self.manager.get().ok_or(LeaveError::ManagerStopped)?;
-        manager.send(ToManager::Leave(reply)).map_err(|_| LeaveError::ManagerStopped)?;
+        manager
+            .send(ToManager::Leave(Departure::Leave, reply))
+            .map_err(|_| LeaveError::ManagerStopped)?;
         left.await.map_err(|_| LeaveError::ManagerStopped)?
     }
 

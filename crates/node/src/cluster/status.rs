@@ -89,7 +89,9 @@ fn single_node_status(reader: &Reader) -> ClusterStatus {
         leader: Some(0),
         epoch: membership.epoch,
         epoch_height: membership.height,
-        quorum: membership.quorum(),
+        quorum: usize::from(membership.quorum().signers),
+        quorum_executors: usize::from(membership.quorum().executors),
+        quorum_rules: membership.rules,
         heights: Heights {
             certified: height,
             committed: Some(height),
@@ -147,7 +149,9 @@ fn member_status(reader: &Reader, cluster: &ClusterState) -> ClusterStatus {
         leader: cluster.live_leader(),
         epoch: membership.epoch,
         epoch_height: membership.height,
-        quorum: membership.quorum(),
+        quorum: usize::from(membership.quorum().signers),
+        quorum_executors: usize::from(membership.quorum().executors),
+        quorum_rules: membership.rules,
         heights: Heights {
             certified,
             committed: raft.as_ref().and_then(|raft| raft.committed),

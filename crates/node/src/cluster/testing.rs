@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kanjo_transport::bus::{BoxFuture, Bus, BusError, Topic};
 use kanjo_types::membership::{Member, MemberKind, MemberStatus, Membership, NodeCertificate};
+use kanjo_types::quorum::{FinalityMode, Quorum, QuorumRules};
 use kanjo_types::record::auxiliary::Links;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -30,6 +31,7 @@ pub(crate) fn membership(members: impl IntoIterator<Item = Member>) -> Membershi
         height: 0,
         members: members.into_iter().collect(),
         measurements: Vec::new(),
+        rules: QuorumRules { finality: FinalityMode::Majority, floor: Quorum::ONE, base: None },
     }
 }
 

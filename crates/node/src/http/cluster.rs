@@ -4,7 +4,7 @@
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::{Api, ApiResult};
-use crate::cluster::status;
+use crate::cluster::{LeaveError, status};
 use crate::pipeline::sequencer::ToSequencer;
 use crate::query::tables::TableQuery;
 use axum::Json;
@@ -97,7 +97,9 @@ pub(super) async fn leave(
                 "This node is rolling back to the last final block and restarting; try again.";
             return refuse(StatusCode::SERVICE_UNAVAILABLE, "starting", message.to_owned());
         }
-        return refuse(StatusCode::CONFLICT, "leave_failed", why.to_string());
+        let code =
+            if matches!(why, LeaveError::Floor(_)) { "quorum_floor" } else { "leave_failed" };
+        return refuse(StatusCode::CONFLICT, code, why.to_string());
     }
     Ok(Json(LeaveResponse { node: name, epoch: cluster.membership().epoch }))
 }

@@ -266,6 +266,11 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
         in_flight: api.pipeline.admission.in_flight() as u64,
         index_lag: (height + 1).saturating_sub(api.reader.store.index.next_height().unwrap_or(0)),
         running: api.health.current() == Health::Running,
+        membership: match &api.cluster {
+            Some(cluster) => cluster.membership(),
+            // A single node's quorum never changes, and the ledger's lock may be held for a block.
+            None => Arc::new(kanjo_types::Membership::from_genesis(&api.reader.genesis)),
+        },
     };
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     ([(header::CONTENT_TYPE, kind)], api.metrics.render(&gauges)).into_response()

@@ -62,7 +62,8 @@ impl MembershipDiscovery {
                 if has_leader {
                     silent_since = Instant::now();
                 } else if silent_since.elapsed() >= LEADER_TIMEOUT {
-                    if let Some(newest) = self.query_peers()
+                    if let Some(known) = cluster.upgrade().map(|it| it.membership())
+                        && let Some(newest) = self.query_peers(&known)
                         && let Some(cluster) = cluster.upgrade()
                     {
                         cluster.learn(newest);
@@ -78,8 +79,9 @@ impl MembershipDiscovery {
         self.light_client.membership(self.light_client.epoch())
     }
 
-    /// Queries peers in turn until one proves a newer membership. Returns `None` if none does.
-    fn query_peers(&mut self) -> Option<Arc<Membership>> {
+    /// Queries peers in turn until one proves a newer membership that follows from `known`, the
+    /// node's own. Returns `None` if none does.
+    fn query_peers(&mut self, known: &Membership) -> Option<Arc<Membership>> {
         let members = self.newest().map(|newest| newest.members.clone()).unwrap_or_default();
         let others = members.into_iter().map(|member| member.certificate);
         let others = others.filter(|other| other.vote_key != self.own_vote_key);
@@ -88,8 +90,12 @@ impl MembershipDiscovery {
         for api in apis {
             let Ok(client) = Client::with_auth(&api, limits(), &self.auth) else { continue };
             // Ignore errors: the proofs verified before the error still count.
-            let _ = fetch_proofs(&client, &mut self.light_client, Vec::new());
-            if self.light_client.epoch() > before {
+            let mut advanced = self.light_client.clone();
+            let _ = fetch_proofs(&client, &mut advanced, Vec::new());
+            // The voters of an epoch that this node has seen end could invent another succession.
+            let follows = advanced.membership(known.epoch).is_some_and(|same| **same == *known);
+            if advanced.epoch() > before && follows {
+                self.light_client = advanced;
                 return self.newest().cloned();
             }
         }

@@ -11,7 +11,7 @@
 //! let mut supervisor = member::Supervisor::open(config)?;
 //! let node = supervisor.start()?;
 //! let node = supervisor.supervise(node, shutdown_requested)?;
-//! node.leave()?;
+//! node.prepare_stop()?;
 //! node.stop()?;
 //! # Ok(())
 //! # }

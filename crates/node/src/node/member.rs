@@ -29,6 +29,7 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 use kanjo_consensus::log::LogParts;
 use kanjo_consensus::raft::{RaftNode, RaftParts};
 use kanjo_proof::merkle::Frontier;
+use kanjo_replica::departure::Departure;
 use kanjo_replica::finality::{Finality, InitialState};
 use kanjo_sentinel::client::Signer;
 use kanjo_store::disk::{Disk, create_dir_durably};
@@ -406,10 +407,12 @@ impl MemberThreads {
         runtime.spawn(manager.run());
     }
 
-    /// Leaves the quorum, if the other members can continue without this node.
-    pub(super) fn leave(&self) -> Result<(), LeaveError> {
+    /// Prepares a planned shutdown.
+    pub(super) fn leave(&self, departure: Departure) -> Result<(), LeaveError> {
         let (reply, left) = oneshot::channel();
-        self.manager.send(ToManager::Leave(reply)).map_err(|_| LeaveError::ManagerStopped)?;
+        self.manager
+            .send(ToManager::Leave(departure, reply))
+            .map_err(|_| LeaveError::ManagerStopped)?;
         left.blocking_recv().map_err(|_| LeaveError::ManagerStopped)?
     }
 

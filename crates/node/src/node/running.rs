@@ -14,6 +14,7 @@ use crate::query::reader::Reader;
 use crossbeam_channel::Receiver;
 use kanjo_ledger::Ledger;
 use kanjo_proof::state::StateTree;
+use kanjo_replica::departure::Departure;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::PARTITIONS;
 use kanjo_types::{ChainId, Genesis, Hash};
@@ -168,14 +169,23 @@ impl RunningNode {
         &self.reader.genesis
     }
 
-    /// Leaves the quorum before a planned shutdown. The other members continue with a smaller
-    /// quorum, and this node rejoins automatically when it is restarted. Does nothing on a
-    /// single-node ledger.
+    /// Gives up this node's vote until it is restarted and rejoins. Does nothing on a single-node
+    /// ledger.
     ///
     /// # Errors
-    /// Returns [`LeaveError`] if the cluster did not accept it; stopping is still safe.
+    /// Returns [`LeaveError`] if the quorum floor needs this node or the cluster did not accept the
+    /// notice; stopping is still safe.
     pub fn leave(&self) -> Result<(), LeaveError> {
-        self.member.as_ref().map_or(Ok(()), MemberThreads::leave)
+        self.member.as_ref().map_or(Ok(()), |member| member.leave(Departure::Leave))
+    }
+
+    /// Prepares a planned shutdown: hands over leadership, and leaves the quorum only if that helps
+    /// the other members. Does nothing on a single-node ledger.
+    ///
+    /// # Errors
+    /// Returns [`LeaveError`] if that failed; stopping is still safe.
+    pub fn prepare_stop(&self) -> Result<(), LeaveError> {
+        self.member.as_ref().map_or(Ok(()), |member| member.leave(Departure::Stop))
     }
 
     /// Stops a member that must [roll back](StopReason::Rollback), like [`RunningNode::stop`], and

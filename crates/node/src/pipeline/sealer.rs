@@ -129,10 +129,11 @@ impl Sealer {
 
     fn seal(&mut self, block: UnsealedBlock) -> SealedBlock {
         let UnsealedBlock { context, entries, effects, origin, membership } = block;
+        let voters = self.last.header.next_membership_hash(&membership);
         let (header, certificate, bytes, summary, difference) = match &origin {
             Origin::Local => {
                 let (body, roots, summary) = EncodedBody::encode(&entries);
-                let header = self.header(context, &entries, roots, effects, self.me());
+                let header = self.header(context, &entries, roots, effects, voters, self.me());
                 let certificate = self.certificate(&header);
                 let bytes = body.with_head(&header, &certificate);
                 (header, certificate, bytes, summary, None)
@@ -147,8 +148,14 @@ impl Sealer {
             Origin::Remote(assigned, bytes) => {
                 let (is_same, roots, summary) =
                     block_summary::compare(&assigned.header, &entries, bytes);
-                let header =
-                    self.header(context, &entries, roots, effects, assigned.header.producer);
+                let header = self.header(
+                    context,
+                    &entries,
+                    roots,
+                    effects,
+                    voters,
+                    assigned.header.producer,
+                );
                 let difference = difference(&assigned.header, &header, is_same);
                 (header, Certificate::no_votes(), Bytes::new(), summary, difference)
             }
@@ -222,6 +229,7 @@ impl Sealer {
         entries: &[Entry],
         roots: Roots,
         effects: BlockEffects,
+        membership_hash: Hash,
         producer: u16,
     ) -> Header {
         self.update_trees(&effects.leaves);
@@ -237,6 +245,7 @@ impl Sealer {
             receipts_root: roots.receipts,
             state_root: self.trees.root(),
             history_root: self.history.read().root(),
+            membership_hash,
             fees: effects.fees,
             supply: effects.supply,
         }

@@ -105,6 +105,7 @@ mod tests {
             receipts_root: Hash::ZERO,
             state_root: Hash::ZERO,
             history_root: Hash::ZERO,
+            membership_hash: Hash::ZERO,
             fees: vec![],
             supply: vec![],
         };

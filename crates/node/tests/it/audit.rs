@@ -285,7 +285,7 @@ fn a_changed_result_is_detected() {
 #[test]
 fn every_changed_header_field_is_detected() {
     type Change = fn(&mut kanjo_types::Header);
-    let changes: [(&str, Change); 11] = [
+    let changes: [(&str, Change); 12] = [
         ("version", |header| header.version = 9),
         ("chain", |header| header.chain.0.0[0] ^= 1),
         ("height", |header| header.height += 1),
@@ -295,6 +295,7 @@ fn every_changed_header_field_is_detected() {
         ("receipts_root", |header| header.receipts_root.0[0] ^= 1),
         ("state_root", |header| header.state_root.0[0] ^= 1),
         ("history_root", |header| header.history_root.0[0] ^= 1),
+        ("membership_hash", |header| header.membership_hash.0[0] ^= 1),
         ("fees", |header| {
             let amount = Amount(1);
             header.fees.push(kanjo_types::block::TokenAmount { token: VSM, amount });

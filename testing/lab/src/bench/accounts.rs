@@ -9,6 +9,8 @@ use kanjo::output::text::grouped;
 use kanjo::{GenesisPlan, vsm_and_jpy};
 use kanjo_api::frames;
 use kanjo_client::TransactionBuilder;
+use kanjo_types::membership::MembershipChange;
+use kanjo_types::quorum::Quorum;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::OPERATIONS_MAX;
 use kanjo_types::{Access, Amount, ChainId, Genesis, Operation, TokenId, UserId, WalletId, codec};
@@ -168,6 +170,12 @@ impl Workload {
         let open = |number| Operation::CreateWallet { owner: self.operator_id, number };
         let operations: Vec<Operation> = (0..self.config.receivers).map(open).collect();
         self.setup(&operations, u64::MAX)
+    }
+
+    /// Returns one frame in which the operator, as the governor, sets the quorum floor.
+    pub fn set_floor(&self, floor: Quorum, reason: &str) -> Vec<u8> {
+        let change = MembershipChange::SetFloor { floor: Some(floor), reason: reason.to_owned() };
+        self.setup(&[Operation::ChangeMembership { change }], u64::MAX)
     }
 
     /// Packs `operations` into as many framed operator transactions as needed. An account is never

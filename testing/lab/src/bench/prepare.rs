@@ -84,7 +84,8 @@ pub fn accounts(bench: &Workload, client: &Client, bar: &ProgressBar) -> CliResu
     results.map(|_| ())
 }
 
-fn submit(client: &Client, frame: &[u8]) -> CliResult {
+/// Submits setup transactions and fails unless all of them succeed.
+pub fn submit(client: &Client, frame: &[u8]) -> CliResult {
     let answer = client.submit_frames(frame)?;
     let failed = answer.outcomes.iter().find(
         |outcome| !matches!(outcome, SubmitOutcome::Recorded { result, .. } if result.is_ok()),

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  pass 1, spread over all nodes              pass 2, all to node-1
-//!    ├ new cluster, accounts, signatures        ├ likewise
+//!    ├ new cluster, lower floor, accounts       ├ likewise
 //!    ├ two nodes stop gracefully                ├ two nodes are killed, one by one
 //!    ├ all traffic goes to node-1               ├ …
 //!    ├ both restart and catch up                ├ …
@@ -28,14 +28,17 @@ use kanjo::load::{self, LoadOptions, Outcome, Pace, Source};
 use kanjo::output::format::bytes;
 use kanjo::output::text::grouped;
 use kanjo_client::{Client, Page};
+use kanjo_types::quorum::Quorum;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Numbers of executors and witnesses. With two executors offline, one of each still forms a
-/// quorum.
+/// Numbers of executors and witnesses.
 const NODES: usize = 3;
 const WITNESSES: usize = 1;
+/// With two executors offline, one executor and the witness must be a quorum. The default floor
+/// forbids that, so the governor lowers it.
+const FLOOR: Quorum = Quorum { signers: 2, executors: 1 };
 /// Indices of the two nodes that go offline. The first node stays up and takes all traffic.
 const OFFLINE_NODES: [usize; 2] = [2, 1];
 /// Payments per request, and number of receiving wallets.
@@ -192,6 +195,10 @@ impl PassRunner<'_> {
         let file = (payments > IN_MEMORY_MAX).then(|| dir.join("payments"));
         let (start, progress) = (Instant::now(), bar(ctx, "Accounts", accounts));
         let first = Client::with_limits(&members.addresses_from(0), limits)?;
+        prepare::submit(
+            &first,
+            &bench.set_floor(FLOOR, "drill: two of three executors go offline"),
+        )?;
         let prepared = prepare::run(&bench, &first, file.as_deref(), &progress);
         progress.finish_and_clear();
         let requests = prepared?.requests;

@@ -218,6 +218,9 @@ impl FinalityTask {
                 let vote = SignRequest::Vote { epoch, height, header, challenge };
                 let _ = self.member.inboxes.signer.send(vote);
             }
+            Action::EnterEpoch(epoch) => {
+                let _ = self.member.inboxes.signer.send(SignRequest::EnterEpoch(epoch));
+            }
             Action::SetMembership(membership) => self.member.set_membership(membership),
             Action::MembershipRejected(error) => self.member.log(error.to_string()),
             Action::BadVote { voter, height, why } => {

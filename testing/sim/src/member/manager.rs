@@ -9,8 +9,9 @@ use crate::time::{Rt, ms, since_start, sleep, timeout};
 use bytes::Bytes;
 use kanjo_consensus::raft::{RaftNode, RaftStatus, Role};
 use kanjo_proof::light_client::SignedHeader;
+use kanjo_replica::departure::{self, Departure, LeaveStep};
 use kanjo_replica::effective_membership;
-use kanjo_replica::failover::{self, FailureDetector, LeaveStep, MembershipRequest};
+use kanjo_replica::failover::{self, FailureDetector, MembershipRequest};
 use kanjo_transport::bus::Topic;
 use kanjo_types::codec;
 use kanjo_types::membership::{Notice, NoticeSignature};
@@ -44,7 +45,7 @@ pub(crate) enum ManagerMessage {
     MembershipChanged,
     /// Transfer leadership to another member, as is done when that member has more capacity.
     TransferLeadership(u16),
-    /// Leave the quorum before a planned stop.
+    /// Prepare a planned stop, as on SIGTERM.
     Leave(oneshot::Sender<Result<(), RequestError>>),
     Stop,
 }
@@ -357,7 +358,7 @@ impl Manager {
                 statements.insert(number, statement);
             }
         }
-        if statements.len() < membership.quorum() {
+        if !membership.is_quorum(|voter| statements.contains_key(&voter)) {
             return;
         }
         self.member.log(format!("ejects {members:?}"));
@@ -448,9 +449,11 @@ impl Manager {
         while since_start() < deadline && self.member.is_alive() {
             let membership = self.member.membership();
             let (me, raft) = (self.member.me, self.raft.status());
-            match failover::next_leave_step(&membership, me, &raft) {
-                LeaveStep::Done => return Ok(()),
-                LeaveStep::Wait => {}
+            let reachable = self.member.reachable();
+            match departure::next_step(Departure::Stop, &membership, me, &reachable, &raft) {
+                LeaveStep::Done | LeaveStep::Refused => return Ok(()),
+                LeaveStep::Left if self.member.next_final() > membership.height => return Ok(()),
+                LeaveStep::Left => {}
                 LeaveStep::TransferLeadership => {
                     if self.pause().await {
                         self.transfer_leadership(&failover::other_executors(&membership, me)).await;

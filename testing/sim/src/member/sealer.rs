@@ -73,7 +73,8 @@ impl Sealer {
         let BatchBlock { context, entries, effects, origin, membership } = block;
         let (header, bytes, difference, computed) = match &origin {
             Origin::Proposed => {
-                let (header, computed) = self.header(context, &entries, effects, self.member.me);
+                let (header, computed) =
+                    self.header(context, &entries, effects, &membership, self.member.me);
                 let bytes = encode(&header, &entries);
                 (header, bytes, None, computed)
             }
@@ -83,7 +84,8 @@ impl Sealer {
             }
             Origin::Replayed(placed, content) => {
                 let producer = placed.header.producer;
-                let (header, computed) = self.header(context, &entries, effects, producer);
+                let (header, computed) =
+                    self.header(context, &entries, effects, &membership, producer);
                 let same = header == placed.header
                     && is_stored_as(&header, &Certificate::no_votes(), &entries, content);
                 let difference = (!same).then(|| {
@@ -105,6 +107,7 @@ impl Sealer {
         context: BlockContext,
         entries: &[Entry],
         effects: BlockEffects,
+        membership: &Membership,
         producer: u16,
     ) -> (Header, Hash) {
         let roots = roots(entries);
@@ -128,6 +131,7 @@ impl Sealer {
             receipts_root: roots.receipts,
             state_root,
             history_root: self.history.root(),
+            membership_hash: sealed.last.next_membership_hash(membership),
             fees: effects.fees,
             supply: effects.supply,
         };

@@ -53,6 +53,7 @@ pub(crate) enum SignRequest {
         notice: Box<Notice>,
         reply: oneshot::Sender<Result<NoticeSignature, RequestError>>,
     },
+    EnterEpoch(u64),
     /// No new request: retry the pending votes.
     Retry,
     Stop,
@@ -169,8 +170,9 @@ pub(crate) struct SigningTask {
 impl SigningTask {
     pub(crate) async fn run(mut self, mut requests: UnboundedReceiver<SignRequest>) {
         let mut votes: Vec<VoteRequest> = Vec::new();
+        let mut entered = None;
         loop {
-            let first = if votes.is_empty() {
+            let first = if votes.is_empty() && entered.is_none() {
                 requests.recv().await
             } else {
                 // Retry the votes that the sentinel has not signed yet.
@@ -193,6 +195,7 @@ impl SigningTask {
                     SignRequest::Vote { epoch, height, header, challenge } => {
                         votes.push(VoteRequest { epoch, height, header, challenge });
                     }
+                    SignRequest::EnterEpoch(epoch) => entered = entered.max(Some(epoch)),
                     SignRequest::Stop => return self.close(),
                     other => self.answer(other),
                 }
@@ -201,6 +204,13 @@ impl SigningTask {
                 let count = votes.len().min(BATCH_MAX);
                 let batch: Vec<VoteRequest> = votes.drain(..count).collect();
                 self.vote(&batch);
+            }
+            // The last votes of an epoch must be signed before the sentinel learns of the next.
+            if let Some(epoch) = entered.take_if(|_| votes.is_empty() && !self.is_unavailable())
+                && let Sentinel::Guarded(signer) = &mut self.sentinel
+                && let Err(error) = signer.enter_epoch(epoch)
+            {
+                self.member.log(format!("the sentinel did not enter epoch {epoch}: {error}"));
             }
         }
     }
@@ -214,7 +224,10 @@ impl SigningTask {
 
     fn answer(&mut self, request: SignRequest) {
         match request {
-            SignRequest::Vote { .. } | SignRequest::Retry | SignRequest::Stop => {}
+            SignRequest::Vote { .. }
+            | SignRequest::EnterEpoch(_)
+            | SignRequest::Retry
+            | SignRequest::Stop => {}
             SignRequest::Proposals { reply, .. } if self.is_unavailable() => {
                 let _ = reply.send(Err(ProposalSignerError::Unreachable(
                     "the sentinel is unavailable".to_owned(),

@@ -3,5 +3,6 @@
 pub(crate) mod block;
 pub(crate) mod proof;
 pub(crate) mod status;
+mod subject;
 pub(crate) mod tx;
 pub(crate) mod verify;

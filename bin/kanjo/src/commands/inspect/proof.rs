@@ -1,25 +1,18 @@
 //! `kanjo proof`: fetches proofs from a node and verifies them offline against a genesis file.
 
-use crate::args::{ArgError, parse_role, resolve_subject};
+use super::subject::{Names, genesis_token, parse_subject, parse_table, row_key};
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim, green, group_digits};
 use crate::say;
+use crate::trust::{TrustArgs, link_to, parse_trusted_header, proof_error};
 use clap::{Args, Subcommand};
-use kanjo_client::{Subject, table_name};
-use kanjo_proof::ProofFile;
 use kanjo_proof::statement::{Fact, Statement};
-use kanjo_types::id::ParseIdError;
-use kanjo_types::money::{FreezeTarget, Role, Scope};
+use kanjo_proof::{ProofFile, Subject, TrustPolicy, TrustedHeader};
 use kanjo_types::record::{RowKey, WalletStateRecord};
-use kanjo_types::{
-    ActionId, BundleId, ClaimId, Genesis, Hash, NettingId, PendingId, Record, RelationId,
-    ScheduleId, Table, TransactionId,
-};
+use kanjo_types::{Genesis, Record, Table, TokenId, TransactionId};
 use serde_json::json;
-use std::num::ParseIntError;
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 
 /// Proofs: fetch one from a node, or verify one offline against a genesis file.
 #[derive(Debug, Subcommand)]
@@ -117,166 +110,167 @@ pub enum ProofCommand {
         #[command(flatten)]
         out: OutputArgs,
     },
-    /// Verify a proof offline, trusting only the genesis file.
-    #[command(after_help = "Example:\n  kanjo proof check alice.proof --genesis genesis.json\n\n\
-        Exits with 0 if the proof is valid, and with 1 if it is not.")]
-    Check {
-        /// The proof file.
+    /// Connect a proof file to a trusted header, so that 'check --trusted-header' works offline.
+    #[command(after_help = "Example:\n  kanjo proof link alice.proof --trusted-header 90:5528e8…")]
+    Link {
+        /// The proof file, which is rewritten.
         file: PathBuf,
-        /// The ledger's genesis file, from a source you trust.
-        #[arg(long, value_name = "FILE")]
-        genesis: PathBuf,
+        /// Height and hash of the header.
+        #[arg(long, value_name = "HEIGHT:HASH", value_parser = parse_trusted_header)]
+        trusted_header: TrustedHeader,
     },
+    /// Verify a proof offline, trusting only the genesis file.
+    Check(CheckArgs),
 }
 
-/// Output option of the commands that fetch a proof.
+/// Options of `kanjo proof check`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo proof check alice.proof --genesis genesis.json\n  \
+    kanjo proof check alice.proof --genesis genesis.json --expect wallet:alice --max-age 10m\n\n\
+    Subjects: wallet:WALLET, state:WALLET/TOKEN, user:USER, token:TOKEN, tx:ID, block:HEIGHT,\n\
+    extends:FROM..TO, reversal:TX/TOKEN, or TABLE:KEY with a key as in 'kanjo help proof record'.\n\
+    KEY@N is version N of a row, and TABLE:KEY..KEY a range of rows. A token that is not in the\n\
+    genesis is given by its number.\n\n\
+    Exits with 0 if the proof is accepted, and with 1 if it is not.")]
+pub struct CheckArgs {
+    /// The proof file.
+    file: PathBuf,
+    /// The ledger's genesis file, from a source you trust.
+    #[arg(long, value_name = "FILE")]
+    genesis: PathBuf,
+    /// Refuse a proof that does not show this subject.
+    #[arg(long, value_name = "KIND:KEY")]
+    expect: Option<String>,
+    /// Refuse a proof that is not about the current state of this wallet (id or local name), in one
+    /// token or in all.
+    #[arg(long, value_name = "WALLET", conflicts_with = "expect")]
+    wallet: Option<String>,
+    #[command(flatten)]
+    trust: TrustArgs,
+}
+
+/// Options of the commands that fetch a proof.
 #[derive(Debug, Args)]
 pub struct OutputArgs {
     /// Write the proof to FILE instead of standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Verify the proof and its subject against this genesis file before writing it.
+    #[arg(long, value_name = "FILE")]
+    genesis: Option<PathBuf>,
+    #[command(flatten)]
+    trust: TrustArgs,
 }
 
 /// Runs `kanjo proof`.
 pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
-    if let ProofCommand::Check { file, genesis } = command {
-        return check(ctx, file, genesis);
+    match command {
+        ProofCommand::Check(args) => return check(ctx, args),
+        ProofCommand::Link { file, trusted_header } => {
+            let mut proof = read_proof(file)?;
+            link_to(&ctx.client()?, &mut proof, *trusted_header)?;
+            return write_proof(ctx, file, &proof.to_json().map_err(bad_proof)?, None);
+        }
+        _ => {}
     }
     let session = ctx.session()?;
-    let (text, out) = fetch(&session, command)?;
-    let Some(path) = out else {
+    let (mut text, subject, args) = fetch(&session, command)?;
+    if let Some(trusted) = args.trust.trusted_header() {
+        let mut proof = ProofFile::from_json(&text).map_err(bad_proof)?;
+        link_to(&session.client, &mut proof, trusted)?;
+        text = proof.to_json().map_err(bad_proof)?;
+    }
+    let verified = args.genesis.as_deref().map(|path| {
+        let (genesis, proof) =
+            (read_genesis(path)?, ProofFile::from_json(&text).map_err(bad_proof)?);
+        let policy = TrustPolicy { subject: Some(subject), ..args.trust.policy() };
+        let statement = proof.check_with_policy(&genesis, &policy);
+        statement.map(|statement| (statement, genesis)).map_err(|error| proof_error(&error))
+    });
+    let verified = verified.transpose()?;
+    let Some(path) = &args.out else {
         crate::output::text::line(text.trim_end());
         return Ok(());
     };
-    std::fs::write(path, &text).map_err(|error| CliError::file(path, error))?;
-    ctx.output(&json!({ "file": path, "bytes": text.len() }), || {
+    write_proof(ctx, path, &text, verified)
+}
+
+fn bad_proof(error: impl std::fmt::Display) -> CliError {
+    CliError::new("bad_proof", error).hint("fetch it again: kanjo proof … --out FILE")
+}
+
+fn read_proof(file: &Path) -> CliResult<ProofFile> {
+    let text = std::fs::read_to_string(file).map_err(|error| CliError::file(file, error))?;
+    ProofFile::from_json(&text).map_err(|error| bad_proof(format!("{}: {error}", file.display())))
+}
+
+fn write_proof(
+    ctx: &Context,
+    path: &Path,
+    text: &str,
+    verified: Option<(Statement, Genesis)>,
+) -> CliResult {
+    std::fs::write(path, text).map_err(|error| CliError::file(path, error))?;
+    let statement = verified.as_ref().map(|(statement, _)| statement);
+    ctx.output(&json!({ "file": path, "bytes": text.len(), "statement": statement }), || {
         say!("Proof written to {}, {} bytes.", bold(&path.display().to_string()), text.len());
-        ctx.suggest(&format!("proof check {} --genesis GENESIS_FILE", path.display()));
+        match &verified {
+            Some((statement, genesis)) => print_statement(statement, genesis),
+            None => ctx.suggest(&format!("proof check {} --genesis GENESIS_FILE", path.display())),
+        }
     })
 }
 
+/// Fetches the proof that `command` asks for, and returns it with the subject that it must have.
 fn fetch<'a>(
     session: &Session,
     command: &'a ProofCommand,
-) -> CliResult<(String, Option<&'a PathBuf>)> {
-    let client = &session.client;
-    let (text, out) = match command {
-        ProofCommand::Wallet { wallet, out } => {
-            (client.proof_of_wallet(session.book.wallet(wallet)?), out)
-        }
-        ProofCommand::State { wallet, token, version, out } => {
-            let wallet = session.book.wallet(wallet)?;
-            let token = session.token(token)?.id;
-            (client.proof_of_state(wallet, token, *version), out)
-        }
-        ProofCommand::User { user, out } => (client.proof_of_user(session.book.user(user)?), out),
-        ProofCommand::Token { token, out } => {
-            let token = match token.parse() {
-                Ok(number) => kanjo_types::TokenId(number),
-                Err(_) => session.token(token)?.id,
-            };
-            (client.proof_of_token(token), out)
-        }
-        ProofCommand::Tx { id, out } => (client.proof_of_transaction(*id), out),
-        ProofCommand::Block { height, out } => (client.proof_of_block(*height), out),
-        ProofCommand::Extends { from, to, out } => (client.proof_of_extension(*from, *to), out),
-        ProofCommand::Record { table, key, out } => {
-            (client.proof_of_record(*table, row_key(session, *table, key)?), out)
-        }
-        ProofCommand::Reversal { tx, token, out } => {
-            (client.proof_of_reversal(*tx, session.token(token)?.id), out)
-        }
-        ProofCommand::Check { .. } => return Err(CliError::usage("'check' does not use a node")),
-    };
-    Ok((text?, out.out.as_ref()))
-}
-
-fn parse_table(text: &str) -> Result<Table, ArgError> {
-    let found = Table::ALL.into_iter().find(|table| table_name(*table) == text);
-    found.ok_or(ArgError::Table)
-}
-
-fn number<T: FromStr<Err = ParseIntError>>(text: &str) -> CliResult<T> {
-    text.parse().map_err(|error| CliError::usage(format!("'{text}': {error}")))
-}
-
-/// Parses the command-line form of a row key for `table`.
-fn row_key(session: &Session, table: Table, text: &str) -> CliResult<RowKey> {
-    if text.len() == 64
-        && let Ok(key) = text.parse::<Hash>()
-    {
-        return Ok(RowKey(key));
-    }
-    let book = &session.book;
-    let item = |id: Result<[u8; 16], ParseIdError>| {
-        id.map(RowKey::item).map_err(|error| CliError::new("bad_id", error))
-    };
-    let parts = || {
-        text.split_once('/').ok_or_else(|| {
-            CliError::usage(format!(
-                "a key of {} has two parts, such as alice/JPY: see 'kanjo help proof record'",
-                table_name(table)
-            ))
-        })
-    };
+) -> CliResult<(String, Subject, &'a OutputArgs)> {
+    let (client, book) = (&session.client, &session.book);
     let token = |text: &str| session.token(text).map(|token| token.id);
-    match table {
-        Table::Users => Ok(RowKey::user(book.user(text)?)),
-        Table::Wallets => Ok(RowKey::wallet(book.wallet(text)?)),
-        Table::Tokens => Ok(RowKey::token(token(text)?)),
-        Table::PendingPayments => item(text.parse::<PendingId>().map(|id| id.0)),
-        Table::Bundles => item(text.parse::<BundleId>().map(|id| id.0)),
-        Table::Schedules => item(text.parse::<ScheduleId>().map(|id| id.0)),
-        Table::Actions => item(text.parse::<ActionId>().map(|id| id.0)),
-        Table::Claims => item(text.parse::<ClaimId>().map(|id| id.0)),
-        Table::Nettings => item(text.parse::<NettingId>().map(|id| id.0)),
-        Table::NettingAccounts => {
-            let (netting, member) = parts()?;
-            let netting = netting.parse().map_err(|error| CliError::new("bad_id", error))?;
-            Ok(RowKey::netting_account(netting, number(member)?))
+    let row = |table, key| Subject::Row { table, key };
+    let (text, subject, out) = match command {
+        ProofCommand::Wallet { wallet, out } => {
+            let wallet = book.wallet(wallet)?;
+            (client.proof_of_wallet(wallet), Subject::Wallet { wallet }, out)
         }
-        Table::Memberships => Ok(RowKey::epoch(number(text)?)),
-        Table::Relations => Ok(RowKey::relation(RelationId(number(text)?))),
-        Table::Rows | Table::NettingLimits => {
-            let table = table_name(table);
-            Err(CliError::usage(format!("a key of {table} must be 64 hexadecimal digits")))
+        ProofCommand::State { wallet, token: symbol, version, out } => {
+            let (wallet, token) = (book.wallet(wallet)?, token(symbol)?);
+            let (table, key) = (Table::WalletStates, RowKey::wallet_state(wallet, token));
+            let past = version.map(|version| Subject::Version { table, key, version });
+            (client.proof_of_state(wallet, token, *version), past.unwrap_or(row(table, key)), out)
         }
-        Table::WalletStates | Table::Terms => {
-            let (wallet, symbol) = parts()?;
-            Ok(RowKey::wallet_state(book.wallet(wallet)?, token(symbol)?))
+        ProofCommand::User { user, out } => {
+            let user = book.user(user)?;
+            (client.proof_of_user(user), row(Table::Users, RowKey::user(user)), out)
         }
-        Table::Authorities => match parts()? {
-            (user, "guardian") => {
-                Ok(RowKey::authority(Scope::User(book.user(user)?), Role::Guardian))
-            }
-            (symbol, role) => {
-                let role = parse_role(role)
-                    .ok_or_else(|| CliError::usage(format!("'{role}' is not a token role")))?;
-                Ok(RowKey::authority(Scope::Token(token(symbol)?), role))
-            }
-        },
-        Table::Freezes => {
-            let (symbol, target) = parts()?;
-            let target = match target {
-                "*" => FreezeTarget::Token,
-                name => match resolve_subject(session, name, false)? {
-                    Subject::User(user) => FreezeTarget::User(user),
-                    Subject::Wallet(wallet) => FreezeTarget::Wallet(wallet),
-                    Subject::Token(_) => return Err(CliError::usage("use * for the whole token")),
-                },
-            };
-            Ok(RowKey::freeze(token(symbol)?, target))
+        ProofCommand::Token { token: text, out } => {
+            let token = text.parse().map(TokenId).or_else(|_| token(text))?;
+            (client.proof_of_token(token), row(Table::Tokens, RowKey::token(token)), out)
         }
-        Table::Reversals => {
-            let (tx, symbol) = parts()?;
-            let tx = tx.parse().map_err(|error| CliError::new("bad_id", error))?;
-            Ok(RowKey::reversal(tx, token(symbol)?))
+        ProofCommand::Tx { id, out } => {
+            (client.proof_of_transaction(*id), Subject::Transaction { id: *id }, out)
         }
-        Table::Attributes => {
-            let (user, name) = parts()?;
-            Ok(RowKey::attribute(book.user(user)?, name))
+        ProofCommand::Block { height, out } => {
+            (client.proof_of_block(*height), Subject::Block { height: *height }, out)
         }
-    }
+        ProofCommand::Extends { from, to, out } => {
+            (client.proof_of_extension(*from, *to), Subject::Extends { from: *from, to: *to }, out)
+        }
+        ProofCommand::Record { table, key, out } => {
+            let key = row_key(&Names { book, token: &token }, *table, key)?;
+            (client.proof_of_record(*table, key), row(*table, key), out)
+        }
+        ProofCommand::Reversal { tx, token: symbol, out } => {
+            let token = token(symbol)?;
+            let subject = row(Table::Reversals, RowKey::reversal(*tx, token));
+            (client.proof_of_reversal(*tx, token), subject, out)
+        }
+        ProofCommand::Link { .. } | ProofCommand::Check(_) => {
+            return Err(CliError::usage("this command takes an existing proof"));
+        }
+    };
+    Ok((text?, subject, out))
 }
 
 /// Reads and validates a genesis file.
@@ -289,25 +283,32 @@ pub fn read_genesis(path: &Path) -> CliResult<Genesis> {
     })
 }
 
-fn check(ctx: &Context, file: &Path, genesis: &Path) -> CliResult {
-    let genesis = read_genesis(genesis)?;
-    let text = std::fs::read_to_string(file).map_err(|error| CliError::file(file, error))?;
-    let proof = ProofFile::from_json(&text).map_err(|error| {
-        CliError::new("bad_proof", format!("{}: {error}", file.display()))
-            .hint("fetch it again: kanjo proof … --out FILE")
-    })?;
-    let statement = proof.check(&genesis).map_err(|error| {
-        CliError::new("invalid_proof", format!("The proof is invalid: {error}."))
-            .hint("do not rely on it; fetch it again, or find out where it was modified")
-    })?;
-    ctx.output(&json!({ "ok": true, "statement": statement }), || {
-        say!("{} Verified against the genesis of {}:", green("✓"), bold(&genesis.name));
-        say!();
-        statement.to_string().lines().for_each(|line| say!("  {line}"));
-        for line in whole_tokens(&statement, &genesis) {
-            say!("{}", dim(&format!("  {line}")));
+fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
+    let genesis = read_genesis(&args.genesis)?;
+    let proof = read_proof(&args.file)?;
+    let book = || ctx.home.book(genesis.chain_id());
+    let subject = match (&args.expect, &args.wallet) {
+        (Some(text), _) => {
+            let token = |text: &str| genesis_token(&genesis, text);
+            Some(parse_subject(&Names { book: &book()?, token: &token }, text)?)
         }
-    })
+        (_, Some(wallet)) => Some(Subject::AboutWallet { wallet: book()?.wallet(wallet)? }),
+        (None, None) => None,
+    };
+    let policy = TrustPolicy { subject, ..args.trust.policy() };
+    let statement = proof.check_with_policy(&genesis, &policy);
+    let statement = statement.map_err(|error| proof_error(&error))?;
+    let json = json!({ "ok": true, "statement": statement });
+    ctx.output(&json, || print_statement(&statement, &genesis))
+}
+
+fn print_statement(statement: &Statement, genesis: &Genesis) {
+    say!("{} Verified against the genesis of {}:", green("✓"), bold(&genesis.name));
+    say!();
+    statement.to_string().lines().for_each(|line| say!("  {line}"));
+    for line in whole_tokens(statement, genesis) {
+        say!("{}", dim(&format!("  {line}")));
+    }
 }
 
 /// Formats the proven balances in tokens. Covers only genesis tokens, because the decimals of

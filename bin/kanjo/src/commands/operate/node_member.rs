@@ -45,7 +45,7 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     drop(sql);
     // Standard input is closed to stop a whole cluster at once, so no quorum remains to leave.
     if !shutdown.stdin_ended() {
-        leave_quorum(&node, &shutdown);
+        prepare_stop(&node, &shutdown);
     }
     node.stop().map_err(|error| CliError::new("stop", error))?;
     kanjo_node::wait_for_cleanup();
@@ -55,13 +55,14 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     Ok(())
 }
 
-/// Leaves the quorum. Exits the process if that times out or another signal arrives.
-fn leave_quorum(node: &RunningNode, shutdown: &ShutdownSignal) {
+/// Hands over leadership and, where that helps, leaves the quorum. Exits the process if that times
+/// out or another signal arrives.
+fn prepare_stop(node: &RunningNode, shutdown: &ShutdownSignal) {
     let before = shutdown.signals();
     std::thread::scope(|scope| {
         let (sender, left) = channel();
         scope.spawn(move || {
-            let _ = sender.send(node.leave());
+            let _ = sender.send(node.prepare_stop());
         });
         let deadline = Instant::now() + LEAVE_TIMEOUT;
         loop {
@@ -203,9 +204,9 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
 /// Options of `kanjo node leave`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo node leave --data ./bank-2\n\n\
-    The other members continue with a smaller quorum. The node keeps running without a vote\n\
-    until it is stopped, and rejoins automatically when restarted. Stopping a node with Ctrl-C\n\
-    or SIGTERM also makes it leave.")]
+    The node keeps running without a vote until it is stopped. When restarted it rejoins, which\n\
+    needs a quorum of the remaining voters. Leaving is refused if the quorum floor needs the\n\
+    node. To stop a node, Ctrl-C or SIGTERM is enough.")]
 pub struct LeaveArgs {
     /// Data directory of the node. Without it, the node at --node leaves, which needs a credential
     /// with the scope 'administer'.

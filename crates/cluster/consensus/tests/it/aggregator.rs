@@ -20,6 +20,7 @@ use kanjo_types::id::ChainId;
 use kanjo_types::membership::{
     Measurement, Member, MemberKind, MemberStatus, Membership, NodeCertificate, Notice,
 };
+use kanjo_types::quorum::{FinalityMode, Quorum, QuorumRules};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use proptest::prelude::*;
@@ -62,6 +63,7 @@ fn membership(kinds: &[MemberKind], measured: bool) -> Arc<Membership> {
         height: 0,
         members: (0..).zip(kinds).map(member).collect(),
         measurements: if measured { vec![allowed] } else { Vec::new() },
+        rules: QuorumRules { finality: FinalityMode::Majority, floor: Quorum::ONE, base: None },
     })
 }
 

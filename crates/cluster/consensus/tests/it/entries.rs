@@ -39,6 +39,7 @@ fn block() -> Proposal {
         receipts_root: Hash::ZERO,
         state_root: Hash::ZERO,
         history_root: Hash::ZERO,
+        membership_hash: Hash::ZERO,
         fees: Vec::new(),
         supply: Vec::new(),
     };

@@ -370,6 +370,7 @@ pub fn header(height: u64, number: u64) -> Header {
         receipts_root: Hash::ZERO,
         state_root: Hash::ZERO,
         history_root: Hash::ZERO,
+        membership_hash: Hash::ZERO,
         fees: Vec::new(),
         supply: Vec::new(),
     }

@@ -96,6 +96,7 @@ fn block(height: u64) -> Proposal {
         receipts_root: Hash::ZERO,
         state_root: Hash::ZERO,
         history_root: Hash::ZERO,
+        membership_hash: Hash::ZERO,
         fees: Vec::new(),
         supply: Vec::new(),
     };

@@ -167,6 +167,9 @@ pub enum Action<B: Batch, P> {
         /// The integrity challenge that the sentinel answers.
         challenge: Hash,
     },
+    /// Tell the sentinel that this epoch has begun, after the votes requested so far. It then
+    /// refuses all earlier epochs.
+    EnterEpoch(u64),
     /// A block created a new membership.
     SetMembership(Arc<Membership>),
     /// A witness rejected a membership change because the block's rows do not match its header.
@@ -354,6 +357,8 @@ impl<B: Batch, P> Finality<B, P> {
         let InitialState { me, is_witness, binary_hash, last, history, membership, void } = initial;
         let tip = last.header.height;
         let next = if last.certificate.votes.is_empty() { tip } else { tip + 1 };
+        // The node may have stopped before its sentinel learned of this epoch.
+        let entered = (membership.epoch > 0).then_some(Action::EnterEpoch(membership.epoch));
         Self {
             me,
             is_witness,
@@ -374,7 +379,7 @@ impl<B: Batch, P> Finality<B, P> {
             barriers: Vec::new(),
             own_blank: None,
             checkpointed_at: tip,
-            actions: VecDeque::new(),
+            actions: entered.into_iter().collect(),
         }
     }
 

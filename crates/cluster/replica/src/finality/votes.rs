@@ -163,6 +163,8 @@ impl<B: Batch, P> Finality<B, P> {
         if let Some(newest) = newest {
             self.memberships = self.memberships.split_off(&newest);
         }
+        let created = self.memberships.get(&(height + 1));
+        self.actions.extend(created.map(|membership| Action::EnterEpoch(membership.epoch)));
         let checkpoint = self.witness_checkpoint(height, newest == Some(height + 1));
         self.request_votes();
         loop {

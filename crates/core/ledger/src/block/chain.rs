@@ -143,6 +143,7 @@ mod tests {
             receipts_root: none,
             state_root: none,
             history_root: none,
+            membership_hash: Hash::ZERO,
             fees: Vec::new(),
             supply: Vec::new(),
         }

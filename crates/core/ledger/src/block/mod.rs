@@ -13,7 +13,7 @@ use kanjo_proof::state::StateTree;
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header, Receipt, SupplyChange};
 use kanjo_types::record::{Record, Table};
 use kanjo_types::stored::{Block, Entry, Row, genesis_receipt};
-use kanjo_types::{Genesis, Hash};
+use kanjo_types::{Genesis, Hash, Membership};
 
 /// Estimated bytes per unit of write weight: one auxiliary record part and the wallet states that
 /// change with it.
@@ -162,6 +162,7 @@ pub fn genesis_block(genesis: &Genesis) -> (Block, Ledger, StateTree) {
         receipts_root: Hash::ZERO,
         state_root: Hash::ZERO,
         history_root: merkle::root(&[]),
+        membership_hash: Membership::from_genesis(genesis).hash(),
         fees: Vec::new(),
         supply: supply.collect(),
     };

@@ -16,9 +16,10 @@ use kanjo_proof::proof::{BlockProof, MembershipProof, Proof, ProofBundle};
 use kanjo_proof::{LightClient, ProofError, check_bytes};
 use kanjo_types::genesis::Cluster;
 use kanjo_types::membership::{
-    CertificateError, Measurement, MemberKind, MemberStatus, MembershipChange, Notice,
-    NoticeSignature,
+    CertificateError, Measurement, Member, MemberKind, MemberStatus, Membership, MembershipChange,
+    Notice, NoticeSignature,
 };
+use kanjo_types::quorum::{FinalityMode, Quorum};
 use kanjo_types::stored::Block;
 use kanjo_types::{Genesis, Hash, Header, Operation, ResultCode, codec};
 use proptest::prelude::*;
@@ -32,7 +33,9 @@ fn genesis() -> Genesis {
     let cluster = Cluster {
         governors: names.map(str::to_owned).to_vec(),
         threshold: 1,
-        measurements: Vec::new(),
+        // The lowest floor, so that every kind of notice can apply.
+        floor: Some(Quorum::ONE),
+        ..Cluster::default()
     };
     Genesis {
         voters: genesis_voters(EXECUTORS, WITNESSES),
@@ -158,7 +161,11 @@ fn sign(chain: &mut Chain) {
 }
 
 fn play(steps: &[Step]) -> (Chain, Checkpoints) {
-    let (mut chain, mut checkpoints) = (Chain::new(genesis()), Checkpoints::none());
+    play_from(genesis(), steps)
+}
+
+fn play_from(genesis: Genesis, steps: &[Step]) -> (Chain, Checkpoints) {
+    let (mut chain, mut checkpoints) = (Chain::new(genesis), Checkpoints::none());
     chain.compared_every = 8;
     sign(&mut chain);
     for (number, step) in steps.iter().enumerate() {
@@ -220,7 +227,7 @@ proptest! {
             prop_assert_eq!(checked.epoch, membership.epoch);
             prop_assert_eq!(checked.signers.voters, membership.voters().count());
             prop_assert_eq!(ignorant.check(&signed(block)).is_ok(), membership.epoch == 0);
-            prop_assert!(trust.check(&with_votes(block, membership.quorum() - 1)).is_err());
+            prop_assert!(trust.check(&with_votes(block, usize::from(membership.quorum().signers) - 1)).is_err());
             for epoch in (0..=newest).filter(|epoch| *epoch != membership.epoch) {
                 let other = chain.ledger.membership_of(epoch).unwrap();
                 let voters: Vec<u16> = other.voters().map(|(number, _)| number).collect();
@@ -238,6 +245,34 @@ proptest! {
                 let refused = trust.check(&signed);
                 prop_assert!(refused.is_err(), "{member:?}");
             }
+        }
+    }
+
+    /// Without a change of the floor by governors, no sequence of changes and notices weakens a
+    /// later epoch.
+    #[test]
+    fn the_default_floor_holds_in_every_epoch(steps in steps(), is_byzantine: bool) {
+        let mut genesis = genesis();
+        genesis.cluster.floor = None;
+        if is_byzantine {
+            genesis.cluster.finality = FinalityMode::Byzantine;
+        }
+        let (chain, _) = play_from(genesis, &steps);
+        let epochs = 0..=chain.ledger.membership().epoch;
+        let all: Vec<_> = epochs.map(|epoch| chain.ledger.membership_of(epoch).unwrap()).collect();
+        for (before, now) in all.iter().zip(&all[1..]) {
+            let (quorum, size) = (now.quorum(), now.size());
+            prop_assert!(quorum.meets(all[0].quorum()) && now.is_quorum(|_| true));
+            let is_removed = |member: &&Member| member.status == MemberStatus::Removed;
+            let removed = |of: &Membership| of.members.iter().filter(is_removed).count();
+            prop_assert!(quorum.meets(before.quorum()) || removed(now) > removed(before));
+            if is_byzantine {
+                prop_assert!(3 * quorum.executors > 2 * size.executors);
+            } else {
+                prop_assert!(2 * quorum.signers > size.signers);
+            }
+            let header = &chain.blocks[usize::try_from(now.height).unwrap()].header;
+            prop_assert_eq!(header.membership_hash, now.hash());
         }
     }
 

@@ -16,9 +16,9 @@ use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::genesis_receipt;
 use kanjo_types::transaction::BODY_VERSION;
 use kanjo_types::{
-    Access, ActionId, Amount, Certificate, ChainId, Genesis, Hash, Header, Operation, PublicKey,
-    Receipt, Record, ResultCode, SignedTransaction, Table, TokenId, TransactionBody, TransactionId,
-    UserId, Vote, WalletId,
+    Access, ActionId, Amount, Certificate, ChainId, Genesis, Hash, Header, Membership, Operation,
+    PublicKey, Receipt, Record, ResultCode, SignedTransaction, Table, TokenId, TransactionBody,
+    TransactionId, UserId, Vote, WalletId,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -190,14 +190,20 @@ pub struct Ledger {
     pub rows: BTreeMap<(Table, RowKey), (u32, Record)>,
     pub history: AppendTree,
     pub blocks: Vec<TestBlock>,
+    /// The latest membership, all of whose voters sign the next block.
+    pub membership: Membership,
 }
 
 impl Ledger {
     /// Creates a ledger whose genesis block contains `rows`.
     pub fn new(voters: u8, rows: Vec<Record>) -> Self {
-        let genesis = genesis(voters);
+        Self::with_genesis(genesis(voters), rows)
+    }
+
+    pub fn with_genesis(genesis: Genesis, rows: Vec<Record>) -> Self {
         let chain = genesis.chain_id();
         let mut ledger = Self {
+            membership: Membership::from_genesis(&genesis),
             genesis,
             chain,
             tree: StateTree::new(),
@@ -268,6 +274,13 @@ impl Ledger {
         rows: Vec<Vec<Record>>,
     ) {
         self.put(rows.concat());
+        let (epoch, voters) = (self.membership.epoch, self.membership.voters());
+        let voters: Vec<u16> = voters.map(|(number, _)| number).collect();
+        for row in rows.iter().flatten() {
+            if let Record::Membership(created) = row {
+                self.membership = created.as_ref().clone();
+            }
+        }
         let height = self.blocks.len() as u64;
         let records: Vec<Hash> = transactions.iter().map(record_hash).collect();
         let receipt_hashes: Vec<Hash> = receipts.iter().map(Receipt::hash).collect();
@@ -288,11 +301,12 @@ impl Ledger {
             receipts_root: merkle::root(&receipt_hashes),
             state_root: self.tree.root(),
             history_root: self.history.root(),
+            membership_hash: self.membership.hash(),
             fees: vec![],
             supply: vec![],
         };
         self.history.push(header.hash());
-        let signed = sign(header, self.genesis.voters.len() as u16);
+        let signed = sign(header, epoch, &voters);
         self.blocks.push(TestBlock { signed, transactions, receipts, rows });
     }
 
@@ -487,13 +501,13 @@ fn record_hash((_, record): &(SignedTransaction, TransactionRecord)) -> Hash {
     Record::Transaction(record.clone().into()).hash()
 }
 
-/// Signs a header with the keys of the first `voters` voters.
-pub fn sign(header: Header, voters: u16) -> SignedHeader {
+/// Signs a header in `epoch` with the keys of `voters`.
+pub fn sign(header: Header, epoch: u64, voters: &[u16]) -> SignedHeader {
     let answer = Hash([7; 32]);
-    let digest = vote_digest(0, header.height, &header.hash(), &answer);
+    let digest = vote_digest(epoch, header.height, &header.hash(), &answer);
     let vote = |voter: u16| Vote { voter, answer, signature: key(100 + voter as u8).sign(&digest) };
-    let votes = (0..voters).map(vote).collect();
-    SignedHeader { header, certificate: Certificate { epoch: 0, votes } }
+    let votes = voters.iter().copied().map(vote).collect();
+    SignedHeader { header, certificate: Certificate { epoch, votes } }
 }
 
 /// Returns a ledger of five blocks that supports every kind of proof.

@@ -10,3 +10,4 @@ mod proofs;
 mod ranges;
 mod reversals;
 mod state;
+mod vectors;

@@ -212,6 +212,7 @@ impl Ledger {
             receipts_root: Hash([2; 32]),
             state_root: Hash([3; 32]),
             history_root: Hash([4; 32]),
+            membership_hash: Hash::ZERO,
             fees: vec![TokenAmount { token: TokenId(1), amount: Amount(height.into()) }],
             supply: if height.is_multiple_of(2) { vec![] } else { vec![change] },
         };

@@ -270,7 +270,7 @@ fn fixtures() -> Vec<Fixture> {
 
 /// Digest of the bytes of all blocks in `spec/vectors/blocks.json`. It changes only with the
 /// format.
-const PINNED: &str = "097385a7527650798c2d36b390f1bc8b07f43661d708bbff10a223e5d736a675";
+const PINNED: &str = "745a39e282442316187fd54cbec66e11f2e91f716185ae946fb49557a93659aa";
 
 #[test]
 #[ignore = "writes spec/vectors/blocks.json"]

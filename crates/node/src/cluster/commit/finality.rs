@@ -210,6 +210,9 @@ impl FinalityThread {
             Action::SignVote { epoch, height, header, challenge } => {
                 let _ = self.signer.send(ToSign::Vote { epoch, height, header, challenge });
             }
+            Action::EnterEpoch(epoch) => {
+                let _ = self.signer.send(ToSign::EnterEpoch { epoch, reply: None });
+            }
             Action::SetMembership(membership) => self.cluster.set_membership(membership),
             Action::MembershipRejected(error) => {
                 tracing::warn!(%error, "ignoring a membership change");

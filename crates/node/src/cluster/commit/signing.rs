@@ -31,6 +31,8 @@ type Signatures = Result<Vec<[u8; 64]>, ProposalSignerError>;
 pub(crate) enum ToSign {
     /// This node's vote for a committed and executed height.
     Vote { epoch: u64, height: u64, header: Hash, challenge: Hash },
+    /// This epoch has begun. The reply, if any, is sent once the sentinel refuses earlier ones.
+    EnterEpoch { epoch: u64, reply: Option<oneshot::Sender<()>> },
     /// Entries that this node, as leader, is about to append.
     Proposals { requests: Vec<ProposalRequest>, reply: oneshot::Sender<Signatures> },
     /// A statement about a member.
@@ -60,8 +62,9 @@ impl SigningThread {
     pub(crate) fn run(mut self) {
         let cpu = self.metrics.thread(Stage::Certificate);
         let mut votes: Vec<VoteRequest> = Vec::new();
+        let mut entered: Option<(u64, Vec<oneshot::Sender<()>>)> = None;
         loop {
-            let first = if votes.is_empty() {
+            let first = if votes.is_empty() && entered.is_none() {
                 match self.requests.recv() {
                     Ok(request) => Some(request),
                     Err(_) => return,
@@ -75,11 +78,21 @@ impl SigningThread {
                     ToSign::Vote { epoch, height, header, challenge } => {
                         votes.push(VoteRequest { epoch, height, header, challenge });
                     }
+                    ToSign::EnterEpoch { epoch, reply } => {
+                        let (newest, replies) = entered.get_or_insert_default();
+                        *newest = epoch.max(*newest);
+                        replies.extend(reply);
+                    }
                     ToSign::Stop => return,
                     other => self.handle(other),
                 }
             }
-            if !votes.is_empty() && !self.vote(&mut votes) {
+            // The last votes of an epoch must be signed before the sentinel learns of the next.
+            let is_available = match votes.is_empty() {
+                false => self.vote(&mut votes),
+                true => self.enter_epoch(&mut entered),
+            };
+            if !is_available {
                 if self.health.stopping() {
                     return;
                 }
@@ -91,7 +104,7 @@ impl SigningThread {
 
     fn handle(&mut self, request: ToSign) {
         match request {
-            ToSign::Vote { .. } | ToSign::Stop => {}
+            ToSign::Vote { .. } | ToSign::EnterEpoch { .. } | ToSign::Stop => {}
             ToSign::Proposals { requests, reply } => {
                 let requests: Vec<_> = requests.into_iter().map(to_sentinel).collect();
                 let signed = self.signer.proposals(&requests);
@@ -113,6 +126,21 @@ impl SigningThread {
         }
     }
 
+    /// Announces the pending epoch, if any. Returns `false` if that must be retried.
+    fn enter_epoch(&mut self, entered: &mut Option<(u64, Vec<oneshot::Sender<()>>)>) -> bool {
+        let Some((epoch, replies)) = entered else { return true };
+        if let Err(error) = self.signer.enter_epoch(*epoch) {
+            self.report_unavailable(&error);
+            return false;
+        }
+        self.cluster.mark_sentinel_available();
+        for reply in replies.drain(..) {
+            let _ = reply.send(());
+        }
+        *entered = None;
+        true
+    }
+
     /// Signs and publishes a batch of votes. Returns `false` if the sentinel is unavailable and the
     /// votes must be retried.
     fn vote(&mut self, requests: &mut Vec<VoteRequest>) -> bool {
@@ -127,6 +155,8 @@ impl SigningThread {
                     match self.vote_once(std::slice::from_ref(request)) {
                         Ok(votes) => signed.extend(votes),
                         Err(error) if is_transient(&error) => return false,
+                        // This node is catching up; an epoch ends only when all of it is final.
+                        Err(SignerError::Refused(Refusal::StaleEpoch { .. })) => {}
                         Err(error) => {
                             let height = request.height;
                             tracing::error!(height, %error, "the sentinel refused to sign a vote");

@@ -5,22 +5,26 @@
 //! |---|---|---|
 //! | standby, left, ejected | caught up, binary allowed | sign `Rejoin`, send it to the leader |
 //! | voting | binary not allowed, others continue | sign `Leave` |
-//! | removed | | report it and stop |
+//! | voting | shutting down | see [`kanjo_replica::departure`] |
+//! | removed | | end the epoch at the sentinel, report it and stop |
 
 use crate::cluster::commit::finality::Event;
+use crate::cluster::commit::signing::ToSign;
 use crate::cluster::control::manager::{Manager, PAUSE_MAX, REQUEST_TIMEOUT, TICK};
-use crate::cluster::error::{LeaveError, SignError};
+use crate::cluster::error::LeaveError;
 use kanjo_consensus::raft::RaftStatus;
-use kanjo_replica::failover::{self, LeaveStep};
+use kanjo_replica::departure::{self, Departure, LeaveStep};
+use kanjo_replica::failover;
 use kanjo_types::membership::{MemberStatus, Membership, Notice};
 use std::time::Instant;
+use tokio::sync::oneshot;
 
 impl Manager {
     pub(crate) async fn check_own_status(&mut self, raft: &RaftStatus) {
         let membership = self.cluster.membership();
         let Some(me) = membership.member(self.cluster.me) else { return };
         if me.status == MemberStatus::Removed {
-            return self.stop_if_removal_is_final(&membership, &me.reason);
+            return self.stop_if_removal_is_final(&membership, &me.reason).await;
         }
         if !membership.allows(&self.cluster.binary_hash()) {
             return self.handle_disallowed_binary(raft, &membership).await;
@@ -34,11 +38,30 @@ impl Manager {
         }
     }
 
-    /// Stops the node once the block that removed it is final locally or has been proven by another
-    /// source.
-    fn stop_if_removal_is_final(&self, membership: &Membership, reason: &str) {
-        let is_final = self.store.log.next_height() > membership.height;
-        if is_final || self.cluster.knows_epoch(membership.epoch) {
+    /// Returns whether the block that created `membership` is final locally or has been proven by
+    /// another source.
+    fn is_final(&self, membership: &Membership) -> bool {
+        self.store.log.next_height() > membership.height
+            || self.cluster.knows_epoch(membership.epoch)
+    }
+
+    /// Waits until the sentinel refuses the epochs below `epoch`. A node that is about to stop gets
+    /// no later chance to tell it.
+    async fn enter_epoch(&self, epoch: u64) {
+        let (reply, entered) = oneshot::channel();
+        let _ = self.signer.send(ToSign::EnterEpoch { epoch, reply: Some(reply) });
+        if !matches!(tokio::time::timeout(REQUEST_TIMEOUT, entered).await, Ok(Ok(()))) {
+            tracing::warn!(
+                epoch,
+                "the sentinel has not confirmed that this node's epoch has ended"
+            );
+        }
+    }
+
+    /// Stops the node once its removal is final.
+    async fn stop_if_removal_is_final(&self, membership: &Membership, reason: &str) {
+        if self.is_final(membership) {
+            self.enter_epoch(membership.epoch).await;
             let Membership { epoch, height, .. } = membership;
             self.health.fail(format!(
                 "governors removed this node from the cluster (epoch {epoch}, block {height}): {reason}"
@@ -65,8 +88,9 @@ impl Manager {
             return;
         }
         self.state.next_attempt = Instant::now() + REQUEST_TIMEOUT;
-        if let Err(error) = self.take_leave_step(raft, membership).await {
-            tracing::warn!(%error, "the sentinel did not sign the leave notice");
+        match self.take_leave_step(Departure::Leave, raft, membership).await {
+            Ok(_) | Err(LeaveError::Floor(_)) => {}
+            Err(error) => tracing::warn!(%error, "the sentinel did not sign the leave notice"),
         }
     }
 
@@ -86,13 +110,19 @@ impl Manager {
     /// signs a leave notice. Returns `true` when no step remains.
     async fn take_leave_step(
         &mut self,
+        departure: Departure,
         raft: &RaftStatus,
         membership: &Membership,
-    ) -> Result<bool, SignError> {
+    ) -> Result<bool, LeaveError> {
         let me = self.cluster.me;
-        match failover::next_leave_step(membership, me, raft) {
+        match departure::next_step(departure, membership, me, &(self.reachable)(), raft) {
             LeaveStep::Done => return Ok(true),
-            LeaveStep::Wait => {}
+            LeaveStep::Refused => return Err(LeaveError::Floor(membership.rules.floor)),
+            LeaveStep::Left if self.is_final(membership) => {
+                self.enter_epoch(membership.epoch).await;
+                return Ok(true);
+            }
+            LeaveStep::Left => {}
             LeaveStep::TransferLeadership => {
                 if self.pause().await {
                     self.transfer_leadership(&failover::other_executors(membership, me)).await;
@@ -111,11 +141,15 @@ impl Manager {
         Ok(false)
     }
 
-    /// Leaves the quorum before a planned shutdown: transfers leadership, signs the notice, and
-    /// waits until the others continue without this node.
-    pub(crate) async fn leave(&mut self) -> Result<(), LeaveError> {
-        self.state.leaving = true;
-        let left = self.drive_leave().await;
+    /// Prepares a planned shutdown: transfers leadership and, if the node leaves the quorum, signs
+    /// the notice and waits until it is final.
+    pub(crate) async fn leave(&mut self, departure: Departure) -> Result<(), LeaveError> {
+        let was_leaving = std::mem::replace(&mut self.state.leaving, true);
+        let left = self.drive_leave(departure).await;
+        if matches!(left, Err(LeaveError::Floor(_))) {
+            // The node stays a full member, and so may be elected.
+            self.state.leaving = was_leaving;
+        }
         if self.cluster.membership().member(self.cluster.me).is_some_and(|me| me.votes()) {
             // The node is still a voter and may lead until it stops, so it must be able to produce
             // blocks.
@@ -124,11 +158,11 @@ impl Manager {
         left
     }
 
-    async fn drive_leave(&mut self) -> Result<(), LeaveError> {
+    async fn drive_leave(&mut self, departure: Departure) -> Result<(), LeaveError> {
         let deadline = Instant::now() + PAUSE_MAX;
         while Instant::now() < deadline {
             let membership = self.cluster.membership();
-            if self.take_leave_step(&self.raft.status(), &membership).await? {
+            if self.take_leave_step(departure, &self.raft.status(), &membership).await? {
                 return Ok(());
             }
             for _ in 0..5 {

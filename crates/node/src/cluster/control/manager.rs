@@ -27,6 +27,7 @@ use bytes::Bytes;
 use crossbeam_channel::Sender;
 use kanjo_api::cluster::NodeRole;
 use kanjo_consensus::raft::{RaftNode, RaftStatus, Role};
+use kanjo_replica::departure::Departure;
 use kanjo_replica::effective_membership;
 use kanjo_replica::failover::{self, FailureDetector, MembershipRequest};
 use kanjo_transport::bus::Topic;
@@ -59,8 +60,8 @@ pub(crate) enum ToManager {
     Request { from: u16, body: Bytes, reply: oneshot::Sender<Result<Bytes, RequestError>> },
     /// A member's telemetry report.
     Telemetry { from: u16, body: Bytes },
-    /// Leave the quorum before a planned shutdown.
-    Leave(oneshot::Sender<Result<(), LeaveError>>),
+    /// Prepare a planned shutdown.
+    Leave(Departure, oneshot::Sender<Result<(), LeaveError>>),
 }
 
 /// The manager task.
@@ -156,8 +157,8 @@ impl Manager {
                             self.cluster.record_suspicion(from, why.to_string());
                         }
                     }
-                    Some(ToManager::Leave(reply)) => {
-                        let left = self.leave().await;
+                    Some(ToManager::Leave(departure, reply)) => {
+                        let left = self.leave(departure).await;
                         let _ = reply.send(left);
                     }
                     None => return,
@@ -484,7 +485,7 @@ impl Manager {
                 }
             }
         }
-        if statements.len() < membership.quorum() {
+        if !membership.is_quorum(|voter| statements.contains_key(&voter)) {
             return;
         }
         tracing::warn!(?members, "ejecting members that a majority cannot reach");

@@ -126,6 +126,10 @@ impl Signer for FlakySigner {
         self.available()?.notice(member, epoch, notice)
     }
 
+    fn enter_epoch(&mut self, epoch: u64) -> Result<(), SignerError> {
+        self.available()?.enter_epoch(epoch)
+    }
+
     fn evidence(&mut self, nonce: &[u8]) -> Result<Vec<u8>, SignerError> {
         self.available()?.evidence(nonce)
     }

@@ -123,6 +123,7 @@ fn synthetic_block(genesis_rows: Vec<Row>) -> Arc<Block> {
         receipts_root: Hash::ZERO,
         state_root: Hash::ZERO,
         history_root: Hash::ZERO,
+        membership_hash: Hash::ZERO,
         fees: Vec::new(),
         supply: Vec::new(),
     };

@@ -161,6 +161,9 @@ fn blocks() -> LogTable {
         }),
         column("state_root", Kind::Text, |cell| Ok(Value::text(cell.block.header.state_root))),
         column("history_root", Kind::Text, |cell| Ok(Value::text(cell.block.header.history_root))),
+        column("membership_hash", Kind::Text, |cell| {
+            Ok(Value::text(cell.block.header.membership_hash))
+        }),
         column("fees", Kind::Text, |cell| Ok(Value::json(&cell.block.header.fees))),
         column("supply", Kind::Text, |cell| Ok(Value::json(&cell.block.header.supply))),
     ];

@@ -652,6 +652,7 @@ fn memberships() -> RowTable {
                 Value::json(&membership.measurements)
             }),
         ),
+        column("rules", Kind::Text, of!(Membership, membership => Value::json(&membership.rules))),
     ];
     RowTable {
         name: "memberships",

@@ -246,6 +246,7 @@ fn detected_by(finding: &Finding) -> &'static str {
         "header or certificate" => "the node's block signature",
         "header.parents" => "the parent hash",
         "header.history_root" => "the history root",
+        "header.membership_hash" => "the membership hash",
         "header.state_root" => "the state root",
         "header.transactions_root" | "header.receipts_root" => "the transactions or receipts root",
         "header hash in the log" | "header hash in the log's sidecar" => "the block hash",

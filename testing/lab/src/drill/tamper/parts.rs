@@ -94,6 +94,7 @@ pub fn header_parts(header: &Header) -> Parts {
     builder.push("header: receipts root", length(&header.receipts_root));
     builder.push("header: state root", length(&header.state_root));
     builder.push("header: history root", length(&header.history_root));
+    builder.push("header: membership hash", length(&header.membership_hash));
     builder.push("header: fees", length(&header.fees));
     builder.push("header: supply changes", length(&header.supply));
     builder.parts
@@ -152,6 +153,7 @@ mod tests {
             receipts_root: Hash::ZERO,
             state_root: Hash::ZERO,
             history_root: Hash::ZERO,
+            membership_hash: Hash::ZERO,
             fees: Vec::new(),
             supply: Vec::new(),
         };

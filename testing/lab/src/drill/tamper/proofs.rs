@@ -340,7 +340,16 @@ mod tests {
         let signers = CertificateSigners { signed_by: Vec::new(), executors: 1, voters: 1 };
         let at = VerifiedHeader { height, time_ms: 1, header: Hash([3; 32]), epoch: 0, signers };
         let fact = Fact::Absence { table: Table::Freezes, key: RowKey(Hash([key; 32])) };
-        Statement { chain: ChainId::default(), at, fact }
+        let link = kanjo_proof::trust::Link::from(&at);
+        let trust = kanjo_proof::TrustReport {
+            finality: kanjo_types::quorum::FinalityMode::Majority,
+            required: link.signed,
+            weakest_link: link,
+            fewest_executors: link,
+            lowered_floor: None,
+            trusted_height: None,
+        };
+        Statement { chain: ChainId::default(), at, trust, fact }
     }
 
     #[test]

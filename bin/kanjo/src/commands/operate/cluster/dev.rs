@@ -7,6 +7,7 @@
 //! ```
 //! Each child exits when its stdin closes, so no child outlives this process, even if it is killed.
 
+use super::floor::{self, QuorumArgs};
 use super::init::{ClusterPlan, assign_attestors, own_measurement};
 use super::status::print_short;
 use crate::attestor::AttestorArgs;
@@ -21,7 +22,7 @@ use crate::say;
 use crate::sql::ClusterServeArgs;
 use clap::Args;
 use kanjo_node::member;
-use kanjo_types::Genesis;
+use kanjo_types::{Genesis, Membership};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -64,6 +65,8 @@ pub struct DevArgs {
     #[command(flatten)]
     sql: ClusterServeArgs,
     #[command(flatten)]
+    quorum: QuorumArgs,
+    #[command(flatten)]
     attestors: AttestorArgs,
     /// Stop when standard input closes. For programs that run the cluster as a child process.
     #[arg(long, hide = true)]
@@ -82,7 +85,7 @@ pub fn run(ctx: &Context, args: &DevArgs) -> CliResult {
     if is_new {
         cluster = create(ctx, args, &binaries)?;
     } else {
-        check_binary(&args.dir, &cluster.members)?;
+        check_genesis(args, &cluster.members)?;
     }
     let sql = sql_options(ctx, args, &cluster.members)?;
     for member in cluster.members.iter_mut().filter(|member| member.is_executor()) {
@@ -150,17 +153,20 @@ fn create(ctx: &Context, args: &DevArgs, binaries: &Binaries) -> CliResult<Clust
     let ledger = development_plan(ctx, "Kanjo development cluster")?;
     let mut plan = ClusterPlan::local(ledger, args.nodes, args.witnesses, &binaries.kanjo)?;
     assign_attestors(&mut plan.nodes, &args.attestors)?;
+    (plan.finality, plan.floor) = (args.quorum.finality(), args.quorum.floor());
     let (cluster, genesis) = Cluster::create(&plan, &args.dir, binaries)?;
+    floor::warn_about(&Membership::from_genesis(&genesis));
     save_genesis_names(ctx, &genesis)?;
     Ok(cluster)
 }
 
-/// Warns if the genesis does not list this binary's hash, as happens when another build created the
-/// cluster. Votes from a binary that is not allowed do not count.
-fn check_binary(dir: &Path, members: &[Member]) -> CliResult {
+/// Checks the options against an existing genesis. Warns if it does not list this binary's hash, as
+/// happens when another build created the cluster, because such a binary's votes do not count.
+fn check_genesis(args: &DevArgs, members: &[Member]) -> CliResult {
     let Some(first) = members.first() else { return Ok(()) };
     let genesis: Genesis = kanjo_node::persist::data::load_genesis(&first.dir)
         .map_err(|error| CliError::new("data", error))?;
+    args.quorum.check_unchanged(Membership::from_genesis(&genesis).rules)?;
     let allowed = &genesis.cluster.measurements;
     let own = own_measurement()?.binary_hash;
     if allowed.is_empty() || allowed.iter().any(|allowed| allowed.binary_hash == own) {
@@ -171,7 +177,7 @@ fn check_binary(dir: &Path, members: &[Member]) -> CliResult {
             has been allowed since, its nodes' votes will not count. Start a new cluster with \
             --dir, or run the original build and allow this one ({own}) with 'kanjo cluster \
             allow'.",
-        dir.display()
+        args.dir.display()
     ));
     Ok(())
 }
@@ -218,6 +224,7 @@ fn announce(
     }
     say!("  directory  {} ({state})", args.dir.display());
     say!("  chain      {}", status.chain);
+    say!("  rules      {}", floor::rules_text(status.quorum_rules));
     say!(
         "  operator   an unencrypted key in {}/keys; it governs the cluster",
         ctx.home.directory().display()

@@ -8,7 +8,9 @@ use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use clap::Args;
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_sentinel::measure::hash_binary;
-use kanjo_types::membership::{Measurement, MemberStatus, MembershipChange, NodeCertificate};
+use kanjo_types::membership::{
+    Measurement, MemberKind, MemberStatus, MembershipChange, NodeCertificate,
+};
 use kanjo_types::{Hash, Operation, UserId};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -93,6 +95,7 @@ pub fn add(ctx: &Context, args: &AddArgs) -> CliResult {
 /// Runs `kanjo cluster remove`.
 pub fn remove(ctx: &Context, args: &MemberArgs) -> CliResult {
     let (member, reason) = (member_number(ctx, &args.member)?, args.reason.clone());
+    super::floor::warn_about_removal(&ctx.client()?.cluster()?, member);
     let change = MembershipChange::Remove { member, reason };
     change_membership(ctx, change, &args.govern, &format!("{} is removed", args.member))
 }
@@ -132,13 +135,15 @@ fn check_quorum_remains(status: &ClusterStatus, program: &Hash) -> CliResult {
         .filter(|node| node.binary_hash == Some(*program))
         .map(|node| node.name.as_str())
         .collect();
-    if with.len() < status.quorum && !names.is_empty() {
+    let executors = with.iter().filter(|node| node.kind == MemberKind::Executor).count();
+    if (with.len() < status.quorum || executors < status.quorum_executors) && !names.is_empty() {
         let what = format!(
             "this binary is in use by {}: only {} voters would be left with an allowed \
-                binary, and {} are needed",
+                binary, and {} are needed, {} of them executors",
             names.join(", "),
             with.len(),
-            status.quorum
+            status.quorum,
+            status.quorum_executors
         );
         return Err(CliError::new("too_few_voters", what)
             .hint("restart them with another allowed binary first, or pass --force"));
@@ -201,7 +206,8 @@ fn signers(ctx: &Context, session: &Session, args: &GovernArgs) -> CliResult<Vec
     Ok(signers)
 }
 
-fn change_membership(
+/// Signs and submits, or drafts, a change.
+pub(super) fn change_membership(
     ctx: &Context,
     change: MembershipChange,
     args: &GovernArgs,

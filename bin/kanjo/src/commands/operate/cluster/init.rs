@@ -1,5 +1,6 @@
 //! `kanjo cluster init`: creates a cluster's genesis and each node's directory.
 
+use super::floor::{self, QuorumArgs};
 use crate::attestor::{AttestorArgs, AttestorChoice};
 use crate::commands::operate::init::{
     GenesisPlan, OPERATOR, VSM_DECIMALS, operators, save_genesis_names, vsm_and_jpy,
@@ -14,7 +15,8 @@ use kanjo_node::member::{self, Endpoints, NewMember};
 use kanjo_sentinel::measure::hash_binary;
 use kanjo_types::genesis::{Cluster, Voter, VoterEndpoint};
 use kanjo_types::membership::{Measurement, MemberKind};
-use kanjo_types::{Amount, Genesis};
+use kanjo_types::quorum::{FinalityMode, Quorum};
+use kanjo_types::{Amount, Genesis, Membership};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -42,6 +44,10 @@ pub struct ClusterPlan {
     pub measurements: Vec<Measurement>,
     /// Number of governors who must sign a membership change.
     pub threshold: u8,
+    /// The fault model of certificates.
+    pub finality: FinalityMode,
+    /// The quorum floor, if it is not the default.
+    pub floor: Option<Quorum>,
 }
 
 /// Returns the measurement (hash) of the running binary, for the allow list.
@@ -108,6 +114,8 @@ impl ClusterPlan {
             nodes: nodes.collect(),
             measurements: vec![measure(kanjo)?],
             threshold: 1,
+            finality: FinalityMode::Majority,
+            floor: None,
         })
     }
 
@@ -126,6 +134,8 @@ impl ClusterPlan {
             governors: self.ledger.operators.iter().map(|(name, _)| name.clone()).collect(),
             threshold: self.threshold,
             measurements: self.measurements.clone(),
+            finality: self.finality,
+            floor: self.floor,
         };
         genesis.check().map_err(|error| CliError::new("genesis", error))?;
         created.iter().try_for_each(|(node_dir, new)| new.create(node_dir, &genesis))?;
@@ -188,6 +198,8 @@ pub struct InitArgs {
     #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
     vsm_supply: String,
     #[command(flatten)]
+    quorum: QuorumArgs,
+    #[command(flatten)]
     attestors: AttestorArgs,
 }
 
@@ -212,6 +224,8 @@ pub fn run(ctx: &Context, args: &InitArgs) -> CliResult {
         nodes,
         measurements: if args.any_binary { Vec::new() } else { vec![own_measurement()?] },
         threshold: args.threshold,
+        finality: args.quorum.finality(),
+        floor: args.quorum.floor(),
     };
     let genesis = plan.create(&args.dir)?;
     save_genesis_names(ctx, &genesis)?;
@@ -236,9 +250,12 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
     }
     let nodes: Vec<_> =
         files.iter().map(|(dir, file)| json!({ "data": dir, "member": file })).collect();
-    ctx.output(&json!({ "chain": chain, "nodes": nodes }), || {
+    let membership = Membership::from_genesis(genesis);
+    floor::warn_about(&membership);
+    ctx.output(&json!({ "chain": chain, "quorum_rules": membership.rules, "nodes": nodes }), || {
         say!("Created cluster {} in {}.", bold(&genesis.name), dir.display());
         say!("  chain  {chain}");
+        say!("  rules  {}", floor::rules_text(membership.rules));
         for (dir, file) in &files {
             let certificate = &file.certificate;
             say!(

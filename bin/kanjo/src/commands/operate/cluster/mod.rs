@@ -2,6 +2,7 @@
 
 mod compare;
 mod dev;
+mod floor;
 mod govern;
 mod init;
 mod status;
@@ -31,6 +32,8 @@ pub enum ClusterCommand {
     Remove(govern::MemberArgs),
     /// Readmit a quarantined node.
     Readmit(govern::MemberArgs),
+    /// Lower, raise or restore the quorum floor: the fewest signers that a block may have.
+    Floor(floor::FloorArgs),
     /// Allow a binary, so that nodes running it may vote.
     Allow(govern::AllowArgs),
     /// Remove a binary from the allow list.
@@ -47,6 +50,7 @@ pub fn cluster(ctx: &Context, command: &ClusterCommand) -> CliResult {
         ClusterCommand::Add(args) => govern::add(ctx, args),
         ClusterCommand::Remove(args) => govern::remove(ctx, args),
         ClusterCommand::Readmit(args) => govern::readmit(ctx, args),
+        ClusterCommand::Floor(args) => floor::run(ctx, args),
         ClusterCommand::Allow(args) => govern::allow(ctx, args),
         ClusterCommand::Disallow(args) => govern::disallow(ctx, args),
     }

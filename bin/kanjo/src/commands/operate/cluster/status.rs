@@ -174,6 +174,7 @@ fn print_self(status: &ClusterStatus) {
         grouped(status.epoch_height),
         status.quorum
     );
+    say!("  rules      {}", super::floor::rules_text(status.quorum_rules));
     let heights = &status.heights;
     let shown = |height: Option<u64>| height.map_or_else(|| "-".to_owned(), grouped);
     say!(

@@ -2,18 +2,19 @@
 //! signed notices.
 //!
 //! ```text
-//!  governors ──ChangeMembership──┐  admit, remove, readmit, allow, disallow
+//!  governors ──ChangeMembership──┐  admit, remove, readmit, allow, disallow, set floor
 //!                                ├──► row of epoch e + 1 ──► in force from the next block
 //!  members ──notices, ApplyNotice─┘  leave, return, eject, quarantine
 //! ```
 //! # Invariants
-//! - Every epoch has at least one voter that is an executor.
+//! - The voters of every epoch can meet its [quorum floor](kanjo_types::quorum). No notice lowers
+//!   the floor, so a member cannot leave, be ejected or be quarantined if the floor needs it.
 //! - A block starts at most one epoch. Only one transaction per block may change the membership,
 //!   with all of its operations forming one change. Later ones fail with `membership_changed`, and
 //!   notices are rejected. Every change is therefore validated against the membership in force at
 //!   its block.
 //! - Epochs are consecutive, and their heights ascend.
-//! - An ejection must lower the quorum, so it happens only where it helps. A majority of the voters
+//! - An ejection must lower the quorum, so it happens only where it helps. A quorum of the voters
 //!   must sign it, so two halves of a cluster cannot eject each other.
 
 use crate::execute::OperationResult;
@@ -25,6 +26,7 @@ use kanjo_types::membership::{
     MembershipChange, NodeCertificate, Notice, NoticeSignature, notice_digest,
 };
 use kanjo_types::outcome::ResultCode;
+use kanjo_types::quorum::{Quorum, QuorumRules};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::signature::verify;
@@ -74,13 +76,24 @@ pub enum NoticeError {
     #[error("the quorum would change from {before} to {after}, but an ejection must lower it")]
     Quorum {
         /// The quorum before the ejection.
-        before: usize,
+        before: u16,
         /// The quorum after the ejection.
-        after: usize,
+        after: u16,
     },
     /// No voting executor would remain.
     #[error("the cluster would be left without a voting executor")]
     LastVoter,
+    /// The remaining voters would be fewer than the quorum floor.
+    #[error("the remaining voters could not meet the quorum floor of {0}")]
+    Floor(Quorum),
+    /// Too few of the signers of an ejection are executors.
+    #[error("the notice needs the signatures of {needed} executors but has {found}")]
+    Executors {
+        /// The number of executors required.
+        needed: u16,
+        /// The number of executors that signed.
+        found: u16,
+    },
     /// The proof of a wrong vote is from an unknown epoch, or from before the member got its
     /// current status.
     #[error(
@@ -168,7 +181,9 @@ fn check_references(membership: &Membership, change: &MembershipChange) -> Opera
             let exists = allowed.any(|allowed| allowed.binary_hash == *binary_hash);
             if exists { Ok(()) } else { Err(ResultCode::UnknownMeasurement) }
         }
-        MembershipChange::Admit { .. } | MembershipChange::Allow { .. } => Ok(()),
+        MembershipChange::Admit { .. }
+        | MembershipChange::Allow { .. }
+        | MembershipChange::SetFloor { .. } => Ok(()),
     }
 }
 
@@ -194,13 +209,33 @@ fn admit(next: &mut Membership, certificate: &NodeCertificate) -> OperationResul
     Ok(())
 }
 
-fn change(next: &mut Membership, change: &MembershipChange) -> OperationResult {
+/// Sets the floor, or with `None` restores the rules of the genesis for the cluster's current size.
+fn set_floor(
+    next: &mut Membership,
+    floor: Option<Quorum>,
+    genesis: QuorumRules,
+) -> OperationResult {
+    let size = next.size();
+    next.rules = floor.map_or(genesis, |floor| QuorumRules::new(genesis.finality, floor, size));
+    next.rules.grow(size);
+    if next.rules.is_permitted() { Ok(()) } else { Err(ResultCode::FloorTooLow) }
+}
+
+fn change(
+    next: &mut Membership,
+    change: &MembershipChange,
+    genesis: QuorumRules,
+) -> OperationResult {
     match change {
+        MembershipChange::SetFloor { floor, .. } => set_floor(next, *floor, genesis),
         MembershipChange::Admit { certificate } => admit(next, certificate),
         MembershipChange::Remove { member, reason } => match status_of(next, *member)? {
             MemberStatus::Removed => Err(ResultCode::WrongMemberStatus),
             _ => {
                 set_status(next, *member, MemberStatus::Removed, reason);
+                // Standby members count here, because one may be a readmitted voter.
+                let rest = next.members.iter().filter(|one| one.status != MemberStatus::Removed);
+                next.rules.shrink(Quorum::of(rest));
                 Ok(())
             }
         },
@@ -323,9 +358,12 @@ impl Ledger {
         if self.membership_changed(ctx.block) {
             return Err(ResultCode::MembershipChanged);
         }
-        change(&mut next, by)?;
+        change(&mut next, by, self.genesis_membership.rules)?;
         if !has_executing_voter(&next) {
             return Err(ResultCode::LastVoter);
+        }
+        if !next.is_quorum(|_| true) {
+            return Err(ResultCode::QuorumFloor);
         }
         self.stage_auxiliary(Record::Membership(Box::new(next)));
         Ok(())
@@ -378,13 +416,14 @@ impl Ledger {
                 self.check_status(*member, &allowed)?;
                 self.check_self_signed(*member, notice, statements)?;
                 set_status(&mut next, *member, MemberStatus::Voting, "");
+                next.rules.grow(next.size());
             }
             Notice::Eject { members } => {
                 self.check_ejection(members, notice, statements)?;
                 for member in members {
                     set_status(&mut next, *member, MemberStatus::Ejected, "could not be reached");
                 }
-                let (before, after) = (self.membership.quorum(), next.quorum());
+                let (before, after) = (self.membership.quorum().signers, next.quorum().signers);
                 if after >= before {
                     return Err(NoticeError::Quorum { before, after });
                 }
@@ -401,7 +440,10 @@ impl Ledger {
                 set_status(&mut next, vote.voter, MemberStatus::Quarantined, &reason);
             }
         }
-        if has_executing_voter(&next) { Ok(next) } else { Err(NoticeError::LastVoter) }
+        if !has_executing_voter(&next) {
+            return Err(NoticeError::LastVoter);
+        }
+        if next.is_quorum(|_| true) { Ok(next) } else { Err(NoticeError::Floor(next.rules.floor)) }
     }
 
     fn check_status(&self, member: u16, allowed: &[MemberStatus]) -> Result<(), NoticeError> {
@@ -433,7 +475,7 @@ impl Ledger {
         if is_valid { Ok(()) } else { Err(NoticeError::Signature(by.member)) }
     }
 
-    /// Checks that the ejection is signed by a majority of the voters, none of whom it ejects.
+    /// Checks that the ejection is signed by a quorum of the voters, none of whom it ejects.
     fn check_ejection(
         &self,
         members: &[u16],
@@ -448,7 +490,8 @@ impl Ledger {
         for member in members {
             self.check_status(*member, &[MemberStatus::Voting])?;
         }
-        let (needed, found) = (self.membership.quorum(), statements.len());
+        let quorum = self.membership.quorum();
+        let (needed, found) = (usize::from(quorum.signers), statements.len());
         if found < needed {
             return Err(NoticeError::Signers { needed, found });
         }
@@ -459,7 +502,9 @@ impl Ledger {
             }
             self.check_statement(notice, statement)?;
         }
-        Ok(())
+        let signers = statements.iter().filter_map(|by| self.membership.member(by.member));
+        let (needed, found) = (quorum.executors, Quorum::of(signers).executors);
+        if found < needed { Err(NoticeError::Executors { needed, found }) } else { Ok(()) }
     }
 
     /// Checks the proof of a wrong vote, which is the voter's own signed vote. It may be from any

@@ -281,6 +281,7 @@ impl Chain {
             receipts_root: roots.receipts,
             state_root: self.tree.root(),
             history_root: Hash::ZERO,
+            membership_hash: self.ledger.membership().hash(),
             fees: effects.fees,
             supply: effects.supply,
         };

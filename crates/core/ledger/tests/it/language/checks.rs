@@ -25,12 +25,14 @@ impl ScenarioState {
             ("due", [count]) => {
                 assert_eq!(self.chain().due, count.parse::<usize>().unwrap(), "{location}");
             }
-            ("epoch" | "voters" | "quorum", [number]) => {
+            ("epoch" | "voters" | "quorum" | "executors" | "floor", [number]) => {
                 let membership = self.chain().ledger.membership();
                 let found = match what {
                     "epoch" => membership.epoch,
                     "voters" => membership.voters().count() as u64,
-                    _ => membership.quorum() as u64,
+                    "floor" => membership.rules.floor.signers.into(),
+                    "executors" => membership.quorum().executors.into(),
+                    _ => membership.quorum().signers.into(),
                 };
                 assert_eq!(found, number.parse::<u64>().unwrap(), "{location}: {what}");
             }

@@ -6,6 +6,7 @@ use crate::common::cluster::{genesis_voters, node, sign_notice, wrong_vote_notic
 use kanjo_types::membership::{
     Measurement, MemberKind, MemberStatus, MembershipChange, Notice, NoticeSignature,
 };
+use kanjo_types::quorum::{FinalityMode, Quorum};
 use kanjo_types::{Hash, Operation};
 
 /// Returns the measurement hash of the binary called `name`.
@@ -19,13 +20,19 @@ fn measurement(name: &str) -> Measurement {
     Measurement { binary_hash: binary_hash(name), note: name.to_owned() }
 }
 
+/// Parses `2/1`: signers and executors.
+fn floor(text: &str) -> Quorum {
+    let (signers, executors) = text.split_once('/').unwrap();
+    Quorum { signers: signers.parse().unwrap(), executors: executors.parse().unwrap() }
+}
+
 fn numbers(words: &[&str]) -> Vec<u16> {
     words.iter().filter(|word| **word != "+").map(|word| word.parse().unwrap()).collect()
 }
 
 impl ScenarioState {
     /// Parses `cluster: 4 voters, 3 voters + 1 witnesses, governed by ann + bob threshold 2,
-    /// running p q`.
+    /// running p q, byzantine, floor 2/1`.
     pub fn cluster(&mut self, words: &[&str]) {
         match words {
             [executors, "voters"] => {
@@ -48,12 +55,14 @@ impl ScenarioState {
                 let programs = programs.iter().map(|name| measurement(name)).collect();
                 self.genesis.cluster.measurements = programs;
             }
+            ["byzantine"] => self.genesis.cluster.finality = FinalityMode::Byzantine,
+            ["floor", text] => self.genesis.cluster.floor = Some(floor(text)),
             other => panic!("{}: cluster {other:?}", self.location),
         }
     }
 
     /// Parses `admits 7`, `admits witness 7 called node-1 with vote key of 2`, `removes 1`,
-    /// `readmits 1`, `allows p` or `forbids p`.
+    /// `readmits 1`, `allows p`, `disallows p`, `floors 2/1` or `floors default`.
     pub fn change_membership(&mut self, text: &str) -> Operation {
         let mut words = Words::new(text);
         let witness = words.flag("witness");
@@ -81,6 +90,8 @@ impl ScenarioState {
             ["readmits", number] => {
                 MembershipChange::Readmit { member: number.parse().unwrap(), reason }
             }
+            ["floors", "default"] => MembershipChange::SetFloor { floor: None, reason },
+            ["floors", text] => MembershipChange::SetFloor { floor: Some(floor(text)), reason },
             ["allows", name] => MembershipChange::Allow { measurement: measurement(name) },
             ["disallows", name] => MembershipChange::Disallow { binary_hash: binary_hash(name) },
             _ => panic!("{}: '{text}' is not understood", self.location),

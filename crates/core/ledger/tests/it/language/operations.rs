@@ -31,7 +31,7 @@ impl ScenarioState {
             "requires" => Operation::Require { condition: self.condition(&text[9..]) },
             "schedules" | "cancels" | "runs" => self.schedule(who, text),
             "nets" | "limits" => self.netting(who, text),
-            "admits" | "removes" | "readmits" | "allows" | "disallows" => {
+            "admits" | "removes" | "readmits" | "allows" | "disallows" | "floors" => {
                 self.change_membership(text)
             }
             "commits" | "erases" | "settles" | "gives" => self.other(who, text),

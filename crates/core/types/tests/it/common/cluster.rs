@@ -6,6 +6,7 @@ use kanjo_types::membership::{
     Attestor, Measurement, Member, MemberKind, MemberStatus, Membership, MembershipChange,
     NodeCertificate, Notice, NoticeSignature, Register,
 };
+use kanjo_types::quorum::{FinalityMode, Quorum, QuorumRules};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::transaction::Operation;
 use proptest::collection::vec;
@@ -32,11 +33,19 @@ fn attestor() -> impl Strategy<Value = Option<Attestor>> {
 
 pub fn cluster() -> impl Strategy<Value = Cluster> {
     let lists = (vec(text(8), 0..3), vec(measurement(), 0..3));
-    (lists, any::<u8>()).prop_map(|((governors, measurements), threshold)| Cluster {
-        governors,
-        threshold,
-        measurements,
+    (lists, any::<u8>(), rules()).prop_map(|((governors, measurements), threshold, rules)| {
+        Cluster { governors, threshold, measurements, finality: rules.finality, floor: rules.base }
     })
+}
+
+fn quorum() -> impl Strategy<Value = Quorum> {
+    any::<(u16, u16)>().prop_map(|(signers, executors)| Quorum { signers, executors })
+}
+
+fn rules() -> impl Strategy<Value = QuorumRules> {
+    let finality = proptest::sample::select(vec![FinalityMode::Majority, FinalityMode::Byzantine]);
+    (finality, quorum(), proptest::option::of(quorum()))
+        .prop_map(|(finality, floor, base)| QuorumRules { finality, floor, base })
 }
 
 fn measurement() -> impl Strategy<Value = Measurement> {
@@ -79,13 +88,14 @@ pub fn membership() -> impl Strategy<Value = Membership> {
         },
     );
     let links = (hash(), hash());
-    (any::<(u64, u64)>(), links, vec(member, 0..4), vec(measurement(), 0..3)).prop_map(
-        |((epoch, height), (previous, transaction), members, measurements)| Membership {
+    (any::<(u64, u64)>(), links, vec(member, 0..4), vec(measurement(), 0..3), rules()).prop_map(
+        |((epoch, height), (previous, transaction), members, measurements, rules)| Membership {
             epoch,
             links: Links { version: 1, previous, transaction },
             height,
             members,
             measurements,
+            rules,
         },
     )
 }
@@ -99,6 +109,8 @@ fn change() -> impl Strategy<Value = MembershipChange> {
             .prop_map(|(member, reason)| MembershipChange::Readmit { member, reason }),
         measurement().prop_map(|measurement| MembershipChange::Allow { measurement }),
         hash().prop_map(|binary_hash| MembershipChange::Disallow { binary_hash }),
+        (proptest::option::of(quorum()), text(8))
+            .prop_map(|(floor, reason)| MembershipChange::SetFloor { floor, reason }),
     ]
 }
 

@@ -257,8 +257,8 @@ pub fn header() -> impl Strategy<Value = Header> {
     });
     let numbers = (any::<u8>(), any::<u64>(), any::<u64>(), any::<u16>(), any::<u32>());
     let roots = (hash(), hash(), hash(), hash(), hash());
-    (numbers, roots, vec(hash(), 0..3), vec(fee, 0..3), vec(supply, 0..3)).prop_map(
-        |(numbers, roots, parents, fees, supply)| {
+    (numbers, roots, hash(), vec(hash(), 0..3), vec(fee, 0..3), vec(supply, 0..3)).prop_map(
+        |(numbers, roots, membership_hash, parents, fees, supply)| {
             let (version, height, time_ms, producer, transactions) = numbers;
             let (chain, transactions_root, receipts_root, state_root, history_root) = roots;
             Header {
@@ -273,6 +273,7 @@ pub fn header() -> impl Strategy<Value = Header> {
                 receipts_root,
                 state_root,
                 history_root,
+                membership_hash,
                 fees,
                 supply,
             }

@@ -372,6 +372,7 @@ pub fn evidence() -> ReversalEvidence {
         receipts_root: zero,
         state_root: zero,
         history_root: zero,
+        membership_hash: Hash::ZERO,
         fees: vec![],
         supply: vec![],
     };

@@ -6,6 +6,7 @@ use kanjo_types::membership::{
     Attestor, Measurement, Member, MemberKind, MemberStatus, Membership, MembershipChange,
     NodeCertificate, Notice, NoticeSignature, Register, notice_digest,
 };
+use kanjo_types::quorum::Quorum;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::signature::KeyKind;
 use kanjo_types::transaction::Operation;
@@ -89,6 +90,13 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
         (
             "change_membership: disallow",
             change(MembershipChange::Disallow { binary_hash: filled(0xe1) }),
+        ),
+        (
+            "change_membership: set_floor",
+            change(MembershipChange::SetFloor {
+                floor: Some(Quorum { signers: 2, executors: 1 }),
+                reason: reason(),
+            }),
         ),
     ]
 }

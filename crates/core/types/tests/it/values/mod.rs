@@ -78,6 +78,7 @@ pub fn genesis() -> Genesis {
             governors: vec!["bank".to_owned(), "board".to_owned()],
             threshold: 2,
             measurements: vec![cluster::measurement()],
+            ..Cluster::default()
         },
         users: vec![user("bank", bank()), user("alice", alice()), user("board", board())],
         tokens: vec![GenesisToken {
@@ -255,6 +256,7 @@ pub fn header() -> Header {
         receipts_root: filled(0xa2),
         state_root: filled(0xa3),
         history_root: filled(0xa4),
+        membership_hash: filled(0xa5),
         fees: vec![TokenAmount { token, amount: Amount(5) }],
         supply: vec![SupplyChange { token, issued, redeemed }],
     }

@@ -106,6 +106,7 @@ fn block(height: u64, records: &[Record]) -> Block {
         receipts_root: Hash::ZERO,
         state_root: Hash::ZERO,
         history_root: Hash::ZERO,
+        membership_hash: Hash::ZERO,
         fees: vec![],
         supply: vec![],
     };

@@ -1,0 +1,156 @@
+//! The command-line forms of row keys and of a proof's expected subject.
+
+use crate::args::{ArgError, parse_role};
+use crate::error::{CliError, CliResult};
+use crate::home::AddressBook;
+use kanjo_client::table_name;
+use kanjo_proof::Subject;
+use kanjo_types::id::ParseIdError;
+use kanjo_types::money::{FreezeTarget, Role, Scope};
+use kanjo_types::record::RowKey;
+use kanjo_types::{
+    ActionId, BundleId, ClaimId, Genesis, Hash, NettingId, PendingId, RelationId, ScheduleId,
+    Table, TokenId,
+};
+use std::num::ParseIntError;
+use std::str::FromStr;
+
+/// The names that keys may use.
+pub(super) struct Names<'a> {
+    /// Local names of users and wallets.
+    pub book: &'a AddressBook,
+    /// Resolves a token's symbol or number.
+    pub token: &'a dyn Fn(&str) -> CliResult<TokenId>,
+}
+
+/// Resolves a token without a node: a number, or the symbol of a token in the genesis.
+pub(super) fn genesis_token(genesis: &Genesis, text: &str) -> CliResult<TokenId> {
+    let mut tokens = (1..).zip(&genesis.tokens);
+    let named = tokens.find(|(_, token)| token.symbol.eq_ignore_ascii_case(text));
+    let number = named.map(|(number, _)| number).or_else(|| text.parse().ok());
+    number.map(TokenId).ok_or_else(|| {
+        CliError::new("unknown_token", format!("the genesis has no token '{text}'"))
+            .hint("give the token's number instead")
+    })
+}
+
+/// Parses `--expect KIND:KEY`.
+pub(super) fn parse_subject(names: &Names<'_>, text: &str) -> CliResult<Subject> {
+    let usage = || {
+        CliError::usage(format!("--expect '{text}' is not understood"))
+            .hint("the forms are listed in 'kanjo help proof check'")
+    };
+    let (kind, key) = text.split_once(':').ok_or_else(usage)?;
+    let table = match kind {
+        "wallet" => return Ok(Subject::Wallet { wallet: names.book.wallet(key)? }),
+        "tx" => {
+            let id = key.parse().map_err(|error| CliError::new("bad_id", error))?;
+            return Ok(Subject::Transaction { id });
+        }
+        "block" => return Ok(Subject::Block { height: number(key)? }),
+        "extends" => {
+            let (from, to) = key.split_once("..").ok_or_else(usage)?;
+            return Ok(Subject::Extends { from: number(from)?, to: number(to)? });
+        }
+        "state" => Table::WalletStates,
+        "user" => Table::Users,
+        "token" => Table::Tokens,
+        "reversal" => Table::Reversals,
+        table => parse_table(table).map_err(|_| usage())?,
+    };
+    let row = |key| row_key(names, table, key);
+    Ok(match (key.split_once(".."), key.rsplit_once('@')) {
+        (Some((from, to)), _) => Subject::Range { table, from: row(from)?, to: row(to)? },
+        (_, Some((key, version))) => {
+            Subject::Version { table, key: row(key)?, version: number(version)? }
+        }
+        (None, None) => Subject::Row { table, key: row(key)? },
+    })
+}
+
+pub(super) fn parse_table(text: &str) -> Result<Table, ArgError> {
+    let found = Table::ALL.into_iter().find(|table| table_name(*table) == text);
+    found.ok_or(ArgError::Table)
+}
+
+fn number<T: FromStr<Err = ParseIntError>>(text: &str) -> CliResult<T> {
+    text.parse().map_err(|error| CliError::usage(format!("'{text}': {error}")))
+}
+
+/// Parses the command-line form of a row key for `table`.
+pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<RowKey> {
+    if text.len() == 64
+        && let Ok(key) = text.parse::<Hash>()
+    {
+        return Ok(RowKey(key));
+    }
+    let Names { book, token } = names;
+    let item = |id: Result<[u8; 16], ParseIdError>| {
+        id.map(RowKey::item).map_err(|error| CliError::new("bad_id", error))
+    };
+    let parts = || {
+        text.split_once('/').ok_or_else(|| {
+            CliError::usage(format!(
+                "a key of {} has two parts, such as alice/JPY: see 'kanjo help proof record'",
+                table_name(table)
+            ))
+        })
+    };
+    match table {
+        Table::Users => Ok(RowKey::user(book.user(text)?)),
+        Table::Wallets => Ok(RowKey::wallet(book.wallet(text)?)),
+        Table::Tokens => Ok(RowKey::token(token(text)?)),
+        Table::PendingPayments => item(text.parse::<PendingId>().map(|id| id.0)),
+        Table::Bundles => item(text.parse::<BundleId>().map(|id| id.0)),
+        Table::Schedules => item(text.parse::<ScheduleId>().map(|id| id.0)),
+        Table::Actions => item(text.parse::<ActionId>().map(|id| id.0)),
+        Table::Claims => item(text.parse::<ClaimId>().map(|id| id.0)),
+        Table::Nettings => item(text.parse::<NettingId>().map(|id| id.0)),
+        Table::NettingAccounts => {
+            let (netting, member) = parts()?;
+            let netting = netting.parse().map_err(|error| CliError::new("bad_id", error))?;
+            Ok(RowKey::netting_account(netting, number(member)?))
+        }
+        Table::Memberships => Ok(RowKey::epoch(number(text)?)),
+        Table::Relations => Ok(RowKey::relation(RelationId(number(text)?))),
+        Table::Rows | Table::NettingLimits => {
+            let table = table_name(table);
+            Err(CliError::usage(format!("a key of {table} must be 64 hexadecimal digits")))
+        }
+        Table::WalletStates | Table::Terms => {
+            let (wallet, symbol) = parts()?;
+            Ok(RowKey::wallet_state(book.wallet(wallet)?, token(symbol)?))
+        }
+        Table::Authorities => match parts()? {
+            (user, "guardian") => {
+                Ok(RowKey::authority(Scope::User(book.user(user)?), Role::Guardian))
+            }
+            (symbol, role) => {
+                let role = parse_role(role)
+                    .ok_or_else(|| CliError::usage(format!("'{role}' is not a token role")))?;
+                Ok(RowKey::authority(Scope::Token(token(symbol)?), role))
+            }
+        },
+        Table::Freezes => {
+            let (symbol, target) = parts()?;
+            let target = match target {
+                "*" => FreezeTarget::Token,
+                name => match (book.wallet(name), book.user(name)) {
+                    (Ok(wallet), _) => FreezeTarget::Wallet(wallet),
+                    (_, Ok(user)) => FreezeTarget::User(user),
+                    (Err(error), _) => return Err(error.hint("name a wallet, a user, or *")),
+                },
+            };
+            Ok(RowKey::freeze(token(symbol)?, target))
+        }
+        Table::Reversals => {
+            let (tx, symbol) = parts()?;
+            let tx = tx.parse().map_err(|error| CliError::new("bad_id", error))?;
+            Ok(RowKey::reversal(tx, token(symbol)?))
+        }
+        Table::Attributes => {
+            let (user, name) = parts()?;
+            Ok(RowKey::attribute(book.user(user)?, name))
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! The quorum floor on the command line: the options that set it in a genesis, and `kanjo cluster
+//! floor`, which changes it.
+
+use super::govern::{GovernArgs, change_membership};
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::text::note;
+use clap::{Args, ValueEnum};
+use kanjo_api::cluster::ClusterStatus;
+use kanjo_types::Membership;
+use kanjo_types::membership::{MemberKind, MemberStatus, MembershipChange};
+use kanjo_types::quorum::{FinalityMode, Quorum, QuorumRules};
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum FinalityArg {
+    /// A majority signs each block. Safe as long as no vote key signs twice.
+    Majority,
+    /// More than two thirds of the executors sign each block. Safe even if f of 3f+1 keys are
+    /// stolen.
+    Byzantine,
+}
+
+/// Options that set the quorum rules of a new cluster.
+#[derive(Debug, Args)]
+pub struct QuorumArgs {
+    /// Who must sign a block to make it final; fixed for the life of the ledger. Default: majority.
+    #[arg(long, value_name = "MODE")]
+    finality: Option<FinalityArg>,
+    /// Quorum floor: the minimum number of signers of every block. Default: what the finality mode
+    /// needs of all members, growing with the cluster.
+    #[arg(long, value_name = "N", requires = "floor_executors")]
+    floor_signers: Option<u16>,
+    /// The minimum number of executors among those signers.
+    #[arg(long, value_name = "N", requires = "floor_signers")]
+    floor_executors: Option<u16>,
+}
+
+impl QuorumArgs {
+    /// Returns the finality mode.
+    pub fn finality(&self) -> FinalityMode {
+        match self.finality {
+            None | Some(FinalityArg::Majority) => FinalityMode::Majority,
+            Some(FinalityArg::Byzantine) => FinalityMode::Byzantine,
+        }
+    }
+
+    /// Returns the floor, if one was given.
+    pub fn floor(&self) -> Option<Quorum> {
+        Some(Quorum { signers: self.floor_signers?, executors: self.floor_executors? })
+    }
+
+    /// Checks that the options that were given agree with the genesis of an existing cluster.
+    pub fn check_unchanged(&self, genesis: QuorumRules) -> CliResult {
+        if (self.finality.is_none() || self.finality() == genesis.finality)
+            && self.floor().is_none_or(|floor| floor == genesis.floor)
+        {
+            return Ok(());
+        }
+        let what = format!("this cluster was created with {}", rules_text(genesis));
+        Err(CliError::usage(what).hint("omit these options, or create a new cluster with --dir"))
+    }
+}
+
+/// Describes the finality mode and the floor.
+pub fn rules_text(rules: QuorumRules) -> String {
+    let fixed = if rules.base.is_none() { "fixed " } else { "" };
+    format!("{} finality and a {fixed}floor of {}", rules.finality.name(), rules.floor)
+}
+
+/// Warns about a genesis that protects less than its reader may expect.
+pub fn warn_about(genesis: &Membership) {
+    if genesis.rules.base.is_none() {
+        let floor = genesis.rules.floor;
+        note(&format!("warning: with this floor, {floor} may come to be enough to forge proofs"));
+    }
+    if genesis.rules.finality == FinalityMode::Byzantine && genesis.size().executors < 4 {
+        note("warning: with fewer than 4 executors, byzantine finality needs all of them to sign");
+    }
+}
+
+/// Options of `kanjo cluster floor`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  \
+    kanjo cluster floor --signers 1 --executors 1 --reason \"power test on two sites\"\n  \
+    kanjo cluster floor --restore --reason \"test finished\"\n\n\
+    A floor below the default lets members leave or be ejected until that few remain. Their keys\n\
+    can then forge proofs for ever, so verifiers refuse all later proofs unless they opt in or\n\
+    trust a later header. 'kanjo cluster status' shows the current floor.")]
+pub struct FloorArgs {
+    /// Minimum number of signers of every block.
+    #[arg(long, value_name = "N", required_unless_present = "restore", requires = "executors")]
+    signers: Option<u16>,
+    /// Minimum number of executors among them.
+    #[arg(long, value_name = "N", requires = "signers")]
+    executors: Option<u16>,
+    /// Return to the floor that the genesis defines.
+    #[arg(long, conflicts_with_all = ["signers", "executors"])]
+    restore: bool,
+    /// Reason for the change, recorded on the ledger.
+    #[arg(long)]
+    reason: String,
+    #[command(flatten)]
+    govern: GovernArgs,
+}
+
+/// Runs `kanjo cluster floor`.
+pub fn run(ctx: &Context, args: &FloorArgs) -> CliResult {
+    let floor = args.signers.zip(args.executors);
+    let floor = floor.map(|(signers, executors)| Quorum { signers, executors });
+    let done = match floor {
+        Some(floor) if !floor.is_valid_floor() => {
+            return Err(CliError::usage("--executors must be from 1 to the number of --signers"));
+        }
+        Some(floor) => {
+            check(&ctx.client()?.cluster()?, floor)?;
+            format!("The quorum floor is {floor}")
+        }
+        None => "The quorum floor follows the genesis".to_owned(),
+    };
+    let change = MembershipChange::SetFloor { floor, reason: args.reason.clone() };
+    change_membership(ctx, change, &args.govern, &done)
+}
+
+/// Warns about a lower floor, and refuses a higher one that would stall the cluster, because not
+/// even a transaction that lowers it again could become final.
+fn check(status: &ClusterStatus, floor: Quorum) -> CliResult {
+    let current = status.quorum_rules.floor;
+    if !floor.meets(current) {
+        note(&format!(
+            "warning: this lowers the quorum floor from {current} to {floor}. Once so few have \
+                signed a block, their keys can forge proofs for ever, and verifiers refuse all \
+                later proofs that fall below the genesis floor unless they opt in."
+        ));
+    }
+    let voters = status.nodes.iter().filter(|node| node.status == MemberStatus::Voting);
+    let up = count(voters.filter(|node| node.connected != Some(false)).map(|node| node.kind));
+    if up.meets(floor) {
+        return Ok(());
+    }
+    Err(CliError::new("too_few_voters", format!("the reachable voters are only {up}"))
+        .hint("start or add members first"))
+}
+
+/// Warns if removing a member lowers the floor, or leaves no voter to spare.
+pub fn warn_about_removal(status: &ClusterStatus, member: u16) {
+    let rest = || status.nodes.iter().filter(|node| node.number != member);
+    let mut rules = status.quorum_rules;
+    let members = rest().filter(|node| node.status != MemberStatus::Removed);
+    rules.shrink(count(members.map(|node| node.kind)));
+    let (before, after) = (status.quorum_rules.floor, rules.floor);
+    if after != before {
+        note(&format!("warning: this removal lowers the quorum floor from {before} to {after}"));
+    }
+    let voters = rest().filter(|node| node.status == MemberStatus::Voting);
+    if count(voters.map(|node| node.kind)).signers == after.signers {
+        note(&format!("warning: the floor of {after} will need every remaining voter"));
+    }
+}
+
+fn count(kinds: impl Iterator<Item = MemberKind>) -> Quorum {
+    kinds.fold(Quorum { signers: 0, executors: 0 }, |count, kind| Quorum {
+        signers: count.signers.saturating_add(1),
+        executors: count.executors.saturating_add(u16::from(kind == MemberKind::Executor)),
+    })
+}
