@@ -66,6 +66,12 @@ pub enum ArgError {
     /// Not the limits of a wallet class.
     #[error("expected limits, such as \"balance=5000,payment=100,day=300\", or \"none\"")]
     ClassLimits,
+    /// Not a resource with a limit.
+    #[error(
+        "expected RESOURCE=LIMIT, where LIMIT is a number, 'unlimited' or 'default'; the resources are {}",
+        kanjo_types::quota::Resource::ALL.map(kanjo_types::quota::Resource::name).join(", ")
+    )]
+    Quota,
     /// Not the name of a ledger table.
     #[error("unknown table; the tables are {}", Table::ALL.map(table_name).join(", "))]
     Table,

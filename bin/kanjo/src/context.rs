@@ -263,12 +263,15 @@ impl Session {
     /// Looks up a token by symbol or number. Its number, symbol and decimals are proven; the other
     /// fields are as the node reports them.
     pub fn token(&self, text: &str) -> CliResult<TokenView> {
-        let tokens = self.client.tokens()?;
         let wanted = text.to_ascii_uppercase();
         let number = text.parse::<u32>().ok().map(TokenId);
-        if let Some(token) =
-            tokens.iter().find(|token| token.symbol == wanted || Some(token.id) == number)
-        {
+        // Look it up directly, because anyone may have created thousands of other tokens.
+        let found = match number.map(|number| self.client.token(number)) {
+            Some(Err(error)) if !error.is_not_found() => return Err(error.into()),
+            Some(Ok(token)) => Some(token).filter(|token| Some(token.id) == number),
+            _ => self.client.token_by_symbol(&wanted)?,
+        };
+        if let Some(token) = found {
             let proven = self.proven.denomination(token.id)?;
             if (&proven.symbol, proven.decimals) != (&token.symbol, token.decimals) {
                 return Err(untrusted(format!(
@@ -276,8 +279,9 @@ impl Session {
                     token.id, token.symbol, token.decimals, proven.symbol, proven.decimals
                 )));
             }
-            return Ok(token.clone());
+            return Ok(token);
         }
+        let tokens = self.client.tokens()?;
         let known: Vec<&str> = tokens.iter().take(12).map(|token| token.symbol.as_str()).collect();
         let text: String = text.chars().take(40).collect();
         Err(CliError::new(

@@ -46,6 +46,8 @@ pub(crate) struct Metrics {
     pub log_bytes: AtomicU64,
     pub groups: AtomicU64,
     pub requests: AtomicU64,
+    /// The work of the blocks that this node produced, in units.
+    pub work: AtomicU64,
     /// The height up to which checkpoints cover every partition.
     pub checkpointed: AtomicU64,
 }
@@ -119,6 +121,7 @@ impl Metrics {
             load(&self.groups),
         );
         count(&mut registry, "requests", "HTTP requests", load(&self.requests));
+        count(&mut registry, "work_units", "Work of the blocks produced here", load(&self.work));
         self.render_cpu(&mut registry);
         let set = |registry: &mut Registry, name: &str, help: &str, value: u64| {
             let gauge: Gauge = Gauge::default();

@@ -8,7 +8,7 @@ use kanjo_proof::light_client::VerifiedHeader;
 use kanjo_proof::{Fact, ProofBundle, ProofFile, Statement, check_bytes};
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Block, genesis_receipt};
-use kanjo_types::{Receipt, Record, Table, TokenId, codec};
+use kanjo_types::{Receipt, Record, Table, codec};
 
 /// Fuzzes the binary form of a proof.
 pub fn proof_bytes(data: &[u8]) {
@@ -91,9 +91,9 @@ fn is_true(sample: &Sample, statement: &Statement) -> Option<bool> {
         Fact::Ranges { ranges } => {
             ranges.iter().all(|list| listed(list.table, list.from, list.to) == list.records)
         }
-        Fact::Wallet { wallet, states } => {
-            let from = RowKey::wallet_state(wallet.id, TokenId(0));
-            let to = RowKey::wallet_state(wallet.id, TokenId(u32::MAX));
+        Fact::Wallet { wallet, tokens, states } => {
+            let from = RowKey::wallet_state(wallet.id, tokens.first);
+            let to = RowKey::wallet_state(wallet.id, tokens.last);
             let states: Vec<Record> = states.iter().cloned().map(Record::WalletState).collect();
             let row = rows.get(&(Table::Wallets, RowKey::wallet(wallet.id)));
             row == Some(&Record::Wallet(wallet.clone()))

@@ -93,6 +93,7 @@ fn genesis() -> Option<Genesis> {
             open_registration: true,
             open_tokens: false,
             operators: vec!["alice".to_owned()],
+            quotas: kanjo_types::quota::Quotas::DEFAULT,
         },
         voters: vec![Voter::standalone("voter", voter)],
         cluster: Cluster {

@@ -104,6 +104,7 @@ pub fn genesis(executors: u16, witnesses: u16, accounts: u64) -> Genesis {
             open_registration: false,
             open_tokens: false,
             operators: Vec::new(),
+            quotas: kanjo_types::quota::Quotas::DEFAULT,
         },
         voters: (0..executors + witnesses).map(|number| voter(number, kind(number))).collect(),
         cluster: Cluster {

@@ -71,6 +71,7 @@ pub fn check_wallet(
     let proof = WalletProof {
         at: at.clone(),
         wallet: builder.row(Wallets, ledger.wallets(), slot)?,
+        tokens: kanjo_proof::proof::TokenRange::ALL,
         low: builder.leaf(WalletStates, table, low)?,
         states,
     };

@@ -166,6 +166,11 @@ fn reference_suffix(reference: &str) -> String {
     if reference.is_empty() { String::new() } else { format!(", \"{reference}\"") }
 }
 
+/// Formats a reason as its code, followed by its reference if it has one.
+pub fn reason_text(reason: &kanjo_types::money::Reason) -> String {
+    format!("{}{}", reason.code, reference_suffix(&reason.reference))
+}
+
 /// Describes one operation in a sentence.
 pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
     let wallet = |id: &WalletId| labels.wallet(*id);
@@ -314,6 +319,23 @@ fn admin_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             format!("release expired pending payment {pending}")
         }
         Operation::RunSchedule { schedule, .. } => format!("make scheduled payment {schedule}"),
+        Operation::CancelSchedules { payer } => {
+            format!("cancel all scheduled payments of {}", labels.user(*payer))
+        }
+        Operation::SetQuota { user, resource, limit } => {
+            let limit = limit
+                .map_or_else(|| "the default".to_owned(), |limit| group_digits(&limit.to_string()));
+            format!("set the quota of {} for {} to {limit}", labels.user(*user), resource.name())
+        }
+        Operation::SuspendUser { user, reason } => {
+            format!("suspend {} ({})", labels.user(*user), reason_text(reason))
+        }
+        Operation::ResumeUser { user, reason } => {
+            format!("resume {} ({})", labels.user(*user), reason_text(reason))
+        }
+        Operation::PurgeRelation { relation, .. } => {
+            format!("delete rows of the dropped table {relation}")
+        }
         Operation::ChangeMembership { change } => format!("cluster: {}", change_text(change)),
         Operation::ApplyNotice { notice, .. } => format!("cluster: {}", notice_text(notice)),
         Operation::Define { relation, change, .. } => define_text(*relation, change),

@@ -16,6 +16,7 @@ use kanjo_store::faults::SeededRng;
 use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
+use kanjo_types::quota::{QUOTA_MAX, Quotas};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
     Access, Amount, ChainId, Genesis, Hash, Operation, Policy, PublicKey, ResultCode,
@@ -101,6 +102,8 @@ fn new_genesis(name: &str) -> Genesis {
             open_registration: true,
             open_tokens: false,
             operators: vec!["u0".to_owned()],
+            // A long run registers any number of users.
+            quotas: Quotas { users: QUOTA_MAX, ..Quotas::DEFAULT },
         },
         voters: vec![Voter::standalone("node-1", vote)],
         cluster: Cluster::default(),

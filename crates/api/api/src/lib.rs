@@ -19,6 +19,7 @@ use kanjo_types::block::TokenAmount;
 use kanjo_types::money::{Direction, Role};
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::policy::{Policy, ScheduledPolicy};
+use kanjo_types::quota::{Quotas, SuspensionRecord};
 use kanjo_types::record::Record;
 use kanjo_types::record::auxiliary::Freeze;
 use kanjo_types::transaction::SignedTransaction;
@@ -255,8 +256,12 @@ pub struct WalletView {
     /// Hash of the wallet's record.
     #[schema(value_type = String)]
     pub record: Hash,
-    /// Balances, in ascending order of token id.
+    /// Balances, in ascending order of token id. A response has at most [`PAGE_MAX`].
     pub balances: Vec<BalanceView>,
+    /// If the wallet has further balances, pass this as `from_token` to get them.
+    #[schema(value_type = Option<u32>)]
+    #[serde(default)]
+    pub next_token: Option<TokenId>,
     /// The response reflects at least this block height.
     pub height: u64,
 }
@@ -272,6 +277,22 @@ pub struct UserView {
     /// The user's wallets in ascending order of id; at most [`PAGE_MAX`].
     #[schema(value_type = Vec<String>)]
     pub wallets: Vec<WalletId>,
+    /// The user's usage and limits; absent for an operator, who has none.
+    pub quotas: Option<QuotasView>,
+    /// The suspension in force, if any.
+    #[schema(value_type = Option<Object>)]
+    pub suspension: Option<SuspensionRecord>,
+}
+
+/// A user's usage and limits, each by resource.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct QuotasView {
+    /// The current usage.
+    #[schema(value_type = Object)]
+    pub used: Quotas,
+    /// The limits in force: those that an operator set, and otherwise those of the genesis.
+    #[schema(value_type = Object)]
+    pub limits: Quotas,
 }
 
 /// A token.

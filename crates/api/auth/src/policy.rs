@@ -119,7 +119,9 @@ impl Viewer<'_> {
             }
             _ if self.reads_ledger() => true,
             Table::Tokens | Table::Memberships => true,
-            Table::Users | Table::Attributes => id.is_some_and(|id| self.is(UserId(id))),
+            Table::Users | Table::Attributes | Table::Quotas | Table::Suspensions => {
+                id.is_some_and(|id| self.is(UserId(id)))
+            }
             Table::Wallets | Table::WalletStates | Table::Terms => {
                 id.is_some_and(|id| self.owns(rows, WalletId(id)))
             }
@@ -145,6 +147,8 @@ impl Viewer<'_> {
             Record::Token(_) | Record::Membership(_) => true,
             Record::Authority(it) if matches!(it.scope, Scope::Token(_)) => true,
             Record::Freeze(it) if it.target == FreezeTarget::Token => true,
+            // Others' transactions change it, but that gives no right to know of them.
+            Record::Quota(it) => self.is(it.user),
             Record::Relation(it) => {
                 let is_granted = |to: Option<UserId>| to.is_none_or(|to| self.is(to));
                 self.is(it.owner) || it.grants.iter().any(|grant| is_granted(grant.to))
@@ -182,6 +186,7 @@ impl Viewer<'_> {
             Record::Netting(it) => self.is_member(rows, it.id),
             Record::NettingAccount(it) => self.is_member(rows, it.netting),
             Record::NettingLimit(it) => owns(it.from),
+            Record::Suspension(it) => self.is(it.user),
             _ => false,
         }
     }
@@ -302,6 +307,9 @@ impl Viewer<'_> {
             Operation::CreateWallet { owner: user, .. }
             | Operation::RotateKeys { user, .. }
             | Operation::SetAttribute { user, .. }
+            | Operation::SuspendUser { user, .. }
+            | Operation::ResumeUser { user, .. }
+            | Operation::CancelSchedules { payer: user }
             | Operation::EraseAttribute { user, .. } => self.is(*user),
             Operation::ProposeBundle { parties, .. } => parties.iter().any(|it| self.is(*it)),
             Operation::Post { pending, .. }

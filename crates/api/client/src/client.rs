@@ -3,12 +3,15 @@
 use crate::error::ClientError;
 use crate::transport::{Limits, Transport};
 use kanjo_api::{
-    BatchSubmitResponse, BlockPage, BlockView, HistoryPage, OUTCOMES_MAX, RecordView, Status,
-    SubmitOutcome, TokenView, TransactionView, UserView, WalletView, outcomes_path,
+    BatchSubmitResponse, BlockPage, BlockView, HistoryPage, OUTCOMES_MAX, PAGE_MAX, RecordView,
+    Status, SubmitOutcome, TokenView, TransactionView, UserView, WalletView, outcomes_path,
 };
 use kanjo_auth::ClientAuth;
 use kanjo_types::{Genesis, TokenId, TransactionId, UserId, WalletId};
 use std::collections::BTreeMap;
+
+/// Maximum number of pages of balances or tokens that one call fetches.
+const PAGES_MAX: usize = 64;
 
 /// Selects a page of a listing that is ordered newest first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -112,12 +115,28 @@ impl Client {
         Ok(all)
     }
 
-    /// Fetches a wallet and its balances.
+    /// Fetches a wallet and its balances, up to 64,000. If it has more, the result has a
+    /// `next_token` for [`Client::wallet_page`]. Each page of 1,000 may be from a later height.
     ///
     /// # Errors
     /// Any [`ClientError`].
     pub fn wallet(&self, id: WalletId) -> Result<WalletView, ClientError> {
-        self.transport.get_json(&format!("/v1/wallets/{id}"))
+        let mut view: WalletView = self.transport.get_json(&format!("/v1/wallets/{id}"))?;
+        for _ in 1..PAGES_MAX {
+            let Some(from) = view.next_token else { break };
+            let page = self.wallet_page(id, from)?;
+            view.balances.extend(page.balances);
+            view.next_token = page.next_token;
+        }
+        Ok(view)
+    }
+
+    /// Fetches a wallet and one page of its balances, starting at token `from`.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn wallet_page(&self, id: WalletId, from: TokenId) -> Result<WalletView, ClientError> {
+        self.transport.get_json(&format!("/v1/wallets/{id}?from_token={from}"))
     }
 
     /// Fetches versions of a wallet's balance in one token, newest first.
@@ -156,12 +175,34 @@ impl Client {
         self.transport.get_json(&format!("/v1/users/{id}"))
     }
 
-    /// Fetches all tokens.
+    /// Fetches the tokens in ascending order, up to 64,000.
     ///
     /// # Errors
     /// Any [`ClientError`].
     pub fn tokens(&self) -> Result<Vec<TokenView>, ClientError> {
-        self.transport.get_json("/v1/tokens")
+        let mut tokens: Vec<TokenView> = self.transport.get_json("/v1/tokens")?;
+        for pages in 1..PAGES_MAX {
+            if tokens.len() != pages * PAGE_MAX {
+                break;
+            }
+            // Tokens are numbered from 1 without gaps.
+            let path = format!("/v1/tokens?from={}", tokens.len() + 1);
+            tokens.extend(self.transport.get_json::<Vec<TokenView>>(&path)?);
+        }
+        Ok(tokens)
+    }
+
+    /// Fetches the token with this symbol, or `None` if there is none.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn token_by_symbol(&self, symbol: &str) -> Result<Option<TokenView>, ClientError> {
+        if !symbol.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return Ok(None);
+        }
+        let found: Vec<TokenView> =
+            self.transport.get_json(&format!("/v1/tokens?symbol={symbol}"))?;
+        Ok(found.into_iter().find(|token| token.symbol == symbol))
     }
 
     /// Fetches a token.
@@ -202,12 +243,22 @@ impl Client {
 /// Proof requests. Each returns a proof file as JSON text; verify it with `kanjo-proof` against a
 /// genesis that you trust.
 impl Client {
-    /// Fetches a proof of a wallet's existence or absence.
+    /// Fetches a proof of a wallet and its balances, or of its absence. If the wallet has more than
+    /// 1,000 balances, the proof covers a range of tokens; see [`Client::proof_of_wallet_page`].
     ///
     /// # Errors
     /// Any [`ClientError`].
     pub fn proof_of_wallet(&self, id: WalletId) -> Result<String, ClientError> {
         self.proof(&format!("wallets/{id}"))
+    }
+
+    /// Fetches a proof of a wallet and of all its balances in a range of tokens that starts at
+    /// `from`. The proof states where the range ends.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn proof_of_wallet_page(&self, id: WalletId, from: TokenId) -> Result<String, ClientError> {
+        self.proof(&format!("wallets/{id}?from_token={from}"))
     }
 
     /// Fetches a proof of a wallet's balance in one token (the latest version if `version` is

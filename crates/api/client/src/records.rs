@@ -53,6 +53,8 @@ pub fn table_name(table: Table) -> &'static str {
         Table::Nettings => "nettings",
         Table::NettingAccounts => "netting_accounts",
         Table::NettingLimits => "netting_limits",
+        Table::Quotas => "quotas",
+        Table::Suspensions => "suspensions",
     }
 }
 

@@ -74,6 +74,7 @@ fn genesis(accounts: usize, step: usize) -> Genesis {
             open_registration: true,
             open_tokens: false,
             operators: Vec::new(),
+            quotas: kanjo_types::quota::Quotas::DEFAULT,
         },
         voters: vec![Voter::standalone("v", [1; 32])],
         cluster: Cluster::default(),

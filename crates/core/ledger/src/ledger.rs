@@ -2,11 +2,12 @@
 //! block.
 
 use crate::admission::resolved::Generation;
+use crate::block::timers::{TimerKeys, TimerQueue};
 use crate::block::undo::UndoLog;
 use crate::execute::prefetch;
 use crate::execute::write_set::WriteSet;
 use crate::ops::tables::RelationIndex;
-use crate::state::dedup::{DedupSnapshot, DedupWindow};
+use crate::state::dedup::{DedupKey, DedupSnapshot, DedupWindow};
 use crate::state::rows::{AuxiliaryRow, PackedLocation, StateRow, TokenRow, UserRow, WalletRow};
 use crate::state::spill::lazy::{RowFile, RowReader};
 use crate::state::spill::{Spill, SpillableRows};
@@ -17,7 +18,8 @@ use kanjo_proof::state::{Leaf, LeafUpdate, leaf_group_size};
 use kanjo_proof::{BaseLevel, BuiltTree};
 use kanjo_types::block::{SupplyChange, TokenAmount};
 use kanjo_types::membership::Membership;
-use kanjo_types::record::{self, PARTITIONS, Record, RowKey, WalletStateRecord};
+use kanjo_types::quota::Quotas;
+use kanjo_types::record::{self, PARTITIONS, Record, WalletStateRecord};
 use kanjo_types::signature::KeyHint;
 use kanjo_types::stored::{Block, Entry, Location, Row as StoredRow};
 use kanjo_types::transaction::LEDGER;
@@ -201,6 +203,9 @@ pub struct Ledger {
     open_registration: bool,
     pub(crate) open_tokens: bool,
     operators: BTreeSet<UserId>,
+    pub(crate) default_quotas: Quotas,
+    /// The number of tokens that the genesis created.
+    pub(crate) genesis_tokens: usize,
     /// The users who may change the membership. `governors_needed` of them must sign together.
     pub(crate) governors: BTreeSet<UserId>,
     pub(crate) governors_needed: usize,
@@ -217,7 +222,7 @@ pub struct Ledger {
     /// One entry per auxiliary table, in the order of [`record::Table::AUXILIARY`].
     auxiliary: Vec<Table<AuxiliaryRow>>,
     /// The timer queue, ordered by due time. Derived from the rows.
-    pub(crate) timers: BTreeSet<(u64, record::Table, RowKey)>,
+    pub(crate) timers: TimerQueue,
     /// Indexes of the names and keys of user-defined tables. Derived from the rows.
     pub(crate) relation_index: RelationIndex,
     pub(crate) symbols: BTreeMap<String, TokenId>,
@@ -232,6 +237,8 @@ pub struct Ledger {
     touched_tokens: Vec<TokenId>,
     /// The fees collected in the current block.
     fees: BTreeMap<TokenId, Amount>,
+    /// The work done in the current block, in units.
+    pub(crate) block_work: u64,
     pub(crate) write_set: WriteSet,
     /// The undo log, or `None` if this ledger never rolls blocks back.
     pub(crate) undo: Option<UndoLog>,
@@ -252,6 +259,8 @@ impl Ledger {
             open_registration: genesis.rules.open_registration,
             open_tokens: genesis.rules.open_tokens,
             operators: ids(&genesis.rules.operators),
+            default_quotas: genesis.rules.quotas,
+            genesis_tokens: genesis.tokens.len(),
             governors: ids(&genesis.cluster.governors),
             governors_needed: usize::from(genesis.cluster.threshold),
             membership: Arc::clone(&genesis_membership),
@@ -262,7 +271,7 @@ impl Ledger {
             tokens: Table::default(),
             states: Table::default(),
             auxiliary: record::Table::AUXILIARY.iter().map(|_| Table::default()).collect(),
-            timers: BTreeSet::new(),
+            timers: TimerQueue::default(),
             relation_index: RelationIndex::default(),
             symbols: BTreeMap::new(),
             dedup_window: DedupWindow::default(),
@@ -272,6 +281,7 @@ impl Ledger {
             supply_changed: BTreeSet::new(),
             touched_tokens: Vec::new(),
             fees: BTreeMap::new(),
+            block_work: 0,
             write_set: WriteSet::default(),
             undo: None,
             spill: None,
@@ -296,7 +306,9 @@ impl Ledger {
         self.replay_window_ms
     }
 
-    pub(crate) fn is_operator(&self, user: &UserId) -> bool {
+    /// Returns `true` if the user is one of the operators that the genesis names.
+    #[must_use]
+    pub fn is_operator(&self, user: &UserId) -> bool {
         self.operators.contains(user)
     }
 
@@ -316,6 +328,12 @@ impl Ledger {
     #[must_use]
     pub fn tokens(&self) -> &Table<TokenRow> {
         &self.tokens
+    }
+
+    /// Returns the token with this symbol.
+    #[must_use]
+    pub fn token_by_symbol(&self, symbol: &str) -> Option<TokenId> {
+        self.symbols.get(symbol).copied()
     }
 
     /// Returns the table of current wallet states.
@@ -423,16 +441,8 @@ impl Ledger {
 
     fn install_auxiliary(&mut self, record: &Record, hash: Hash, at: PackedLocation) {
         let Some((table, key)) = record.table_and_key() else { return };
-        let old = self
-            .auxiliary(table)
-            .get(&key)
-            .and_then(|row| crate::block::timers::due_ms(&row.record));
-        if let Some(due_ms) = old {
-            self.timers.remove(&(due_ms, table, key));
-        }
-        if let Some(due_ms) = crate::block::timers::due_ms(record) {
-            self.timers.insert((due_ms, table, key));
-        }
+        let old = self.auxiliary(table).get(&key).map(|row| TimerKeys::of(&row.record));
+        self.timers.replace(table, key, old.unwrap_or_default(), TimerKeys::of(record));
         if let Record::Membership(membership) = record {
             self.update_membership(membership);
         }
@@ -537,6 +547,8 @@ impl Ledger {
         let supply = changed.into_iter().filter_map(|token| self.supply_of(token)).collect();
         let fees = std::mem::take(&mut self.fees).into_iter();
         let fees = fees.map(|(token, amount)| TokenAmount { token, amount }).collect();
+        self.block_work = 0;
+        self.relation_index.free_retired();
         self.undo.iter_mut().for_each(UndoLog::end);
         BlockEffects { leaves, supply, fees }
     }
@@ -591,6 +603,7 @@ impl Ledger {
         self.supply_changed.clear();
         self.touched_tokens.clear();
         self.fees.clear();
+        self.block_work = 0;
     }
 
     /// Rebuilds the index of token symbols from the rows.
@@ -707,11 +720,8 @@ impl Ledger {
                 let rows = next.flat_map(|entry| &entry.rows);
                 self.prefetch_replaced_states(rows.filter(|row| needs_redo(row, &applies)));
             }
-            let id = entry.record.id;
-            if applies(record::RowKey(id.0).partition())
-                && let Some(valid_until_ms) = valid_until_of(entry)
-            {
-                self.dedup_window.insert(&id, valid_until_ms);
+            if let Some(key) = dedup_key_of(entry).filter(|key| applies(key.partition())) {
+                self.dedup_window.insert(key);
             }
             entry.rows.iter().for_each(|row| self.redo_row(row, at(position), &applies));
         }
@@ -773,12 +783,12 @@ impl Ledger {
         for row in ready.states.rows() {
             self.adjust_circulating(row.token, 0, row.worth());
         }
-        self.timers.retain(|(_, _, key)| key.partition() != partition);
+        self.timers.clear_partition(partition);
         for (table, rows) in record::Table::AUXILIARY.into_iter().zip(ready.auxiliary) {
-            let due = rows.rows().filter_map(|row| {
-                crate::block::timers::due_ms(&row.record).map(|due_ms| (due_ms, table, row.key))
-            });
-            self.timers.extend(due);
+            for row in rows.rows() {
+                let keys = TimerKeys::of(&row.record);
+                self.timers.replace(table, row.key, TimerKeys::default(), keys);
+            }
             for (token, held) in rows.rows().filter_map(|row| held_by_netting(&row.record)) {
                 self.adjust_circulating(token, 0, held);
             }
@@ -839,15 +849,13 @@ pub(crate) fn held_by_netting(record: &Record) -> Option<(TokenId, u128)> {
     }
 }
 
-/// Returns the time until which an entry's id must be remembered, or `None` for a system
-/// transaction, which nobody can submit and which never runs twice.
-fn valid_until_of(entry: &Entry) -> Option<u64> {
+/// Returns the key under which an entry's id is remembered, or `None` for a system transaction,
+/// which nobody can submit and which never runs twice.
+fn dedup_key_of(entry: &Entry) -> Option<DedupKey> {
     // Body layout in bytes: version 1, chain 32, author 16, valid_until 8.
-    if entry.raw.get(33..49)? == LEDGER.0 {
-        return None;
-    }
-    let bytes = entry.raw.get(49..57)?.first_chunk::<8>()?;
-    Some(u64::from_le_bytes(*bytes))
+    let (author, rest) = entry.raw.get(33..)?.split_first_chunk::<16>()?;
+    let (author, valid_until_ms) = (UserId(*author), u64::from_le_bytes(*rest.first_chunk()?));
+    (author != LEDGER).then(|| DedupKey::new(&entry.record.id, author, valid_until_ms))
 }
 
 fn auxiliary_index(table: record::Table) -> Option<usize> {

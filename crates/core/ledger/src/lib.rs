@@ -18,6 +18,8 @@
 //!   produced it.
 //! - Every membership epoch has at least one voter that is an executor. A block starts at most one
 //!   epoch.
+//! - The work of a transaction and of a block is bounded, and so is what one user can make the
+//!   ledger keep or do later.
 //! - An id is recorded at most once. It is remembered until its `valid_until` has passed, after
 //!   which the transaction is refused as expired.
 #![forbid(unsafe_code)]
@@ -37,6 +39,7 @@ pub use admission::{
     decode_all, prepare, prepare_value, verify, verify_one,
 };
 pub use block::undo::RollbackEffects;
+pub use execute::work::{BLOCK_WORK_MAX, DUE_WORK_MAX, TRANSACTION_WORK_MAX};
 pub use genesis::genesis_rows;
 pub use ledger::{
     ACCOUNT_TABLES, AccountRows, BlockContext, BlockEffects, CheckpointAccounts, Ledger, OtherRows,

@@ -72,6 +72,7 @@ impl TestLedger {
                 open_registration: false,
                 open_tokens: true,
                 operators: Vec::new(),
+                quotas: kanjo_types::quota::Quotas::DEFAULT,
             },
             voters: vec![Voter::standalone("v", [1; 32])],
             cluster: Cluster::default(),

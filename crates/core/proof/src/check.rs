@@ -14,9 +14,9 @@ use crate::state::Leaf;
 use crate::statement::{Fact, Statement};
 use crate::trust::{HistoryLink, TrustPolicy};
 use kanjo_types::money::AdminAction;
+use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, ReversalKind, ReversalRecord};
-use kanjo_types::record::{RowKey, WalletRecord};
-use kanjo_types::{Genesis, Hash, Header, Record, Table, TokenId, codec};
+use kanjo_types::{Genesis, Hash, Header, Record, Table, codec};
 
 /// Decodes a Borsh-encoded [`ProofBundle`] and verifies it. Never panics on any input; this is the
 /// entry point for fuzzing.
@@ -155,6 +155,8 @@ fn kind(record: &Record) -> &'static str {
         Record::Netting(_) => "nettings",
         Record::NettingAccount(_) => "netting accounts",
         Record::NettingLimit(_) => "netting limits",
+        Record::Quota(_) => "quotas",
+        Record::Suspension(_) => "suspensions",
     }
 }
 
@@ -240,20 +242,16 @@ impl WalletProof {
             return Err(ProofError::WrongRecord { expected: "a wallet", found });
         };
         self.wallet.check(&self.at.header)?;
-        let range = wallet_range(wallet);
+        let tokens = self.tokens;
+        let key = |token| RowKey::wallet_state(wallet.id, token);
+        let range = (key(tokens.first), key(tokens.last));
         check_range(&self.at.header, Table::WalletStates, range, &self.low, &self.states)?;
         let states = self.states.iter().filter_map(|row| match &row.record {
             Record::WalletState(state) => Some(state.clone()),
             _ => None,
         });
-        Ok((at, Fact::Wallet { wallet: wallet.clone(), states: states.collect() }))
+        Ok((at, Fact::Wallet { wallet: wallet.clone(), tokens, states: states.collect() }))
     }
-}
-
-/// Returns the key range that covers all possible states of a wallet.
-fn wallet_range(wallet: &WalletRecord) -> (RowKey, RowKey) {
-    let key = |token| RowKey::wallet_state(wallet.id, TokenId(token));
-    (key(0), key(u32::MAX))
 }
 
 fn tree_error(tree: &'static str) -> impl Fn(MerkleError) -> ProofError {

@@ -5,6 +5,7 @@ use kanjo_types::membership::{MemberStatus, Membership};
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget, Reason, Recurrence, Role, Scope};
 use kanjo_types::netting::{NettingAccount, NettingLimit, NettingRecord};
 use kanjo_types::policy::{ClawbackPolicy, Policy, TokenRules};
+use kanjo_types::quota::{QuotaRecord, Resource, SuspensionRecord};
 use kanjo_types::record::auxiliary::{
     ActionRecord, ActionStatus, AttributeRecord, AuthorityRecord, BundleRecord, BundleStatus,
     ClaimRecord, Freeze, FreezeRecord, PendingRecord, PendingStatus, ReversalKind, ReversalRecord,
@@ -48,6 +49,8 @@ impl Display for RecordLine<'_> {
             Record::Netting(netting) => write_netting(f, netting)?,
             Record::NettingAccount(account) => write_netting_account(f, account)?,
             Record::NettingLimit(limit) => write_netting_limit(f, limit)?,
+            Record::Quota(quota) => write_quota(f, quota)?,
+            Record::Suspension(suspension) => write_suspension(f, suspension)?,
         }
         write!(f, " (version {})", self.0.version())
     }
@@ -441,6 +444,24 @@ fn write_netting_limit(f: &mut Formatter<'_>, limit: &NettingLimit) -> fmt::Resu
     }
 }
 
+// ---- Quotas and suspensions ----
+
+fn write_quota(f: &mut Formatter<'_>, quota: &QuotaRecord) -> fmt::Result {
+    write!(f, "quotas of user {}", quota.user)?;
+    for resource in Resource::ALL.into_iter().filter(|resource| quota.used.get(*resource) > 0) {
+        write!(f, ", uses {} {}", quota.used.get(resource), resource.name())?;
+    }
+    let mut overrides = quota.overrides.iter();
+    overrides.try_for_each(|one| write!(f, ", may use {} {}", one.limit, one.resource.name()))
+}
+
+fn write_suspension(f: &mut Formatter<'_>, suspension: &SuspensionRecord) -> fmt::Result {
+    let SuspensionRecord { user, suspended, since_ms, operator, reason, .. } = suspension;
+    let change = if *suspended { "suspended" } else { "resumed" };
+    write!(f, "user {user} {change} at {} by operator {operator}", Utc(*since_ms))?;
+    write!(f, ", reason {}", ReasonLine(reason))
+}
+
 // ---- Keys ----
 
 /// Displays the row that a key identifies.
@@ -456,6 +477,8 @@ impl Display for RowKeyLine {
         let is_item = is(RowKey::item(id));
         match self.0 {
             Table::Users if is(RowKey::user(user)) => write!(f, "user {user}"),
+            Table::Quotas if is(RowKey::user(user)) => write!(f, "quota record of user {user}"),
+            Table::Suspensions if is(RowKey::user(user)) => write!(f, "suspension of user {user}"),
             Table::Wallets if is(RowKey::wallet(wallet)) => write!(f, "wallet {wallet}"),
             Table::Tokens if is(RowKey::token(first)) => write!(f, "token {first}"),
             Table::WalletStates if is(RowKey::wallet_state(wallet, suffix_token)) => {

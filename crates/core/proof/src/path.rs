@@ -20,7 +20,7 @@ pub struct StatePath {
     pub leaves: u64,
     /// BLAKE3 sibling digests up to the root of the partition's tree, one per level, lowest first.
     pub siblings: Vec<Hash>,
-    /// RFC 6962 path of the partition root among the 2,048 of all tables, lowest first: 11 hashes.
+    /// RFC 6962 path of the partition root among the 4,096 of all tables, lowest first: 12 hashes.
     pub partitions: Vec<Hash>,
 }
 

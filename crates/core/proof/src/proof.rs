@@ -21,7 +21,7 @@ use crate::state::Leaf;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::membership::Membership;
 use kanjo_types::record::{RowKey, TransactionRecord};
-use kanjo_types::{Hash, Receipt, Record, SignedTransaction, Table};
+use kanjo_types::{Hash, Receipt, Record, SignedTransaction, Table, TokenId};
 use serde::{Deserialize, Serialize};
 
 /// A row and its Merkle path to the state root. Its leaf is (record key, `next`, record hash).
@@ -83,16 +83,41 @@ pub struct RangeProof {
     pub rows: Vec<ProvenRow>,
 }
 
-/// Proof of a wallet and all its balances. For a wallet that does not exist, see [`AbsenceProof`].
+/// An inclusive range of token ids.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+pub struct TokenRange {
+    /// The first token id.
+    pub first: TokenId,
+    /// The last token id.
+    pub last: TokenId,
+}
+
+impl TokenRange {
+    /// The range of all tokens.
+    pub const ALL: Self = Self { first: TokenId(0), last: TokenId(u32::MAX) };
+
+    /// Returns the token id at which the following range starts, if there is one.
+    #[must_use]
+    pub fn next(self) -> Option<TokenId> {
+        self.last.0.checked_add(1).map(TokenId)
+    }
+}
+
+/// Proof of a wallet and all its balances in a range of tokens. For a wallet that does not exist,
+/// see [`AbsenceProof`].
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct WalletProof {
     /// The header at which the proof holds.
     pub at: SignedHeader,
     /// The wallet's record.
     pub wallet: ProvenRow,
-    /// The leaf that precedes the wallet's first state in the wallet states table.
+    /// The tokens covered: [`TokenRange::ALL`], unless the proof is one page of a large wallet.
+    pub tokens: TokenRange,
+    /// The leaf that precedes the range in the wallet states table.
     pub low: ProvenLeaf,
-    /// The wallet's state in every token that it has ever held, in ascending order of token id.
+    /// The wallet's state in each of those tokens that it has ever held, in ascending order.
     pub states: Vec<ProvenRow>,
 }
 

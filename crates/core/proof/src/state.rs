@@ -1,9 +1,9 @@
-//! The state commitment: 20 tables × 64 partitions, each an *indexed Merkle tree*.
+//! The state commitment: 22 tables × 64 partitions, each an *indexed Merkle tree*.
 //!
 //! ```text
-//! state root       SHA-256("kanjo/state/1" ‖ RFC 6962 root over 2,048 partition roots)
-//!                     order: (table, partition) = (0,0) (0,1) … (0,63) (1,0) … (31,63);
-//!                     tables 20 … 31 are unused: their roots are 32 zero bytes
+//! state root       SHA-256("kanjo/state/1" ‖ RFC 6962 root over 4,096 partition roots)
+//!                     order: (table, partition) = (0,0) (0,1) … (0,63) (1,0) … (63,63);
+//!                     tables 22 … 63 are unused: their roots are 32 zero bytes
 //! partition root   SHA-256("kanjo/part/1" ‖ table u8 ‖ partition u16 ‖ leaves u64 ‖ tree root)
 //! tree root        depth = smallest d with 2^d ≥ leaves;  absent leaves are 32 zero bytes
 //!                        ·
@@ -44,13 +44,13 @@ use crate::tree::{BaseLevel, Tree, leaf_digests, lowest_stored_level};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::hash::{TAG_PARTITION, TAG_STATE, digest};
 use kanjo_types::invariant::{guaranteed, narrow};
-use kanjo_types::record::{PARTITIONS, RowKey};
+use kanjo_types::record::{PARTITIONS, RowKey, TABLES_MAX};
 use kanjo_types::{Hash, Table};
 use serde::{Deserialize, Serialize};
 
-/// Number of tree positions in the state: one per partition of 32 tables. Partitions of the unused
-/// tables (20 … 31) have the zero root.
-pub const TREES: usize = 32 * PARTITIONS;
+/// Number of tree positions in the state: one per partition of 64 tables. Partitions of the unused
+/// tables have the zero root. A block hashes only the paths above the partitions that it changes.
+pub const TREES: usize = TABLES_MAX * PARTITIONS;
 /// Maximum number of leaves in a partition, because slots are 32-bit.
 pub const LEAVES_MAX: u64 = 1 << 32;
 

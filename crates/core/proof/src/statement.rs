@@ -2,6 +2,7 @@
 
 use crate::display::{ReasonLine, RecordLine, RowKeyLine, reversal_name, write_extra};
 use crate::light_client::VerifiedHeader;
+use crate::proof::TokenRange;
 use crate::ranges::VerifiedRange;
 use crate::table_display::RangesDisplay;
 use crate::trust::TrustReport;
@@ -57,11 +58,13 @@ pub enum Fact {
         /// The rows in ascending key order.
         records: Vec<Record>,
     },
-    /// The wallet exists and has exactly these balances.
+    /// The wallet exists and has exactly these balances in a range of tokens.
     Wallet {
         /// The wallet.
         wallet: WalletRecord,
-        /// The wallet's state in every token that it has ever held, in ascending order of token id.
+        /// The tokens covered. Nothing is proven about others.
+        tokens: TokenRange,
+        /// The wallet's state in each of those tokens that it has ever held, in ascending order.
         states: Vec<WalletStateRecord>,
     },
     /// The record was created in this block.
@@ -145,8 +148,11 @@ impl fmt::Display for Fact {
                 write_lines(f, records.iter())
             }
             Self::Ranges { ranges } => write!(f, "{}", RangesDisplay(ranges)),
-            Self::Wallet { wallet, states } => {
+            Self::Wallet { wallet, tokens, states } => {
                 write!(f, "wallet {} of user {} holds", wallet.id, wallet.owner)?;
+                if *tokens != TokenRange::ALL {
+                    write!(f, ", of tokens {} to {} only,", tokens.first, tokens.last)?;
+                }
                 if states.is_empty() {
                     write!(f, " nothing")?;
                 }

@@ -2,6 +2,7 @@
 //! of the right row, must not pass as the answer to a question.
 
 use crate::display::RowKeyLine;
+use crate::proof::TokenRange;
 use crate::statement::{Fact, Statement};
 use kanjo_types::record::RowKey;
 use kanjo_types::{Table, TokenId, TransactionId, WalletId};
@@ -16,6 +17,14 @@ pub enum Subject {
     Wallet {
         /// The wallet.
         wallet: WalletId,
+    },
+    /// All balances of a wallet in a range of tokens that starts at `from`, or that it does not
+    /// exist. The statement says where the range ends.
+    WalletPage {
+        /// The wallet.
+        wallet: WalletId,
+        /// The first token.
+        from: TokenId,
     },
     /// Any current fact about a wallet: its record, one or all of its balances, or their absence.
     AboutWallet {
@@ -78,12 +87,19 @@ impl Subject {
         match (self, fact) {
             (Self::Row { table, key }, _) => covers(*table, *key, *key),
             (Self::Range { table, from, to }, _) => from <= to && covers(*table, *from, *to),
-            (Self::Wallet { wallet }, Fact::Wallet { wallet: found, .. }) => *wallet == found.id,
-            (Self::Wallet { wallet }, Fact::Absence { table, key }) => {
-                (*table, *key) == (Table::Wallets, RowKey::wallet(*wallet))
+            (Self::Wallet { wallet }, Fact::Wallet { wallet: found, tokens, .. }) => {
+                *wallet == found.id && *tokens == TokenRange::ALL
             }
+            (Self::WalletPage { wallet, from }, Fact::Wallet { wallet: found, tokens, .. }) => {
+                *wallet == found.id && tokens.first == *from
+            }
+            (
+                Self::Wallet { wallet } | Self::WalletPage { wallet, .. },
+                Fact::Absence { table, key },
+            ) => (*table, *key) == (Table::Wallets, RowKey::wallet(*wallet)),
             (Self::AboutWallet { wallet }, _) => {
-                let (key, (_, from, to)) = (RowKey::wallet(*wallet), balances(*wallet));
+                let (key, (_, from, to)) =
+                    (RowKey::wallet(*wallet), balances(*wallet, TokenRange::ALL));
                 let is_balance = |(table, first, last): &KeyRange| {
                     *table == Table::WalletStates && from <= *first && *last <= to
                 };
@@ -105,9 +121,9 @@ impl Subject {
 
 type KeyRange = (Table, RowKey, RowKey);
 
-fn balances(wallet: WalletId) -> KeyRange {
-    let key = |token| RowKey::wallet_state(wallet, TokenId(token));
-    (Table::WalletStates, key(0), key(u32::MAX))
+fn balances(wallet: WalletId, tokens: TokenRange) -> KeyRange {
+    let key = |token| RowKey::wallet_state(wallet, token);
+    (Table::WalletStates, key(tokens.first), key(tokens.last))
 }
 
 /// Returns the key ranges whose current rows `fact` shows completely.
@@ -118,8 +134,8 @@ fn current_ranges(fact: &Fact) -> Vec<KeyRange> {
         Fact::Absence { table, key } => vec![row((*table, *key))],
         Fact::Range { rows, from, to, .. } => vec![(*rows, *from, *to)],
         Fact::Ranges { ranges } => ranges.iter().map(|one| (one.table, one.from, one.to)).collect(),
-        Fact::Wallet { wallet, .. } => {
-            vec![row((Table::Wallets, RowKey::wallet(wallet.id))), balances(wallet.id)]
+        Fact::Wallet { wallet, tokens, .. } => {
+            vec![row((Table::Wallets, RowKey::wallet(wallet.id))), balances(wallet.id, *tokens)]
         }
         Fact::Reversal { reversal, .. } => {
             vec![row((Table::Reversals, RowKey::reversal(reversal.original, reversal.token)))]
@@ -135,6 +151,9 @@ impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Wallet { wallet } => write!(f, "all balances of wallet {wallet}"),
+            Self::WalletPage { wallet, from } => {
+                write!(f, "the balances of wallet {wallet} from token {from} on")
+            }
             Self::AboutWallet { wallet } => write!(f, "the current state of wallet {wallet}"),
             Self::Row { table, key } => write!(f, "the current {}", RowKeyLine(*table, *key)),
             Self::Version { table, key, version } => {

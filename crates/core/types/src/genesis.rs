@@ -13,6 +13,7 @@ use crate::membership::{
 };
 use crate::policy::Policy;
 use crate::quorum::{FinalityMode, Quorum};
+use crate::quota::{QUOTA_MAX, Quotas, Resource};
 use crate::transaction::check_token;
 use borsh::io::{Error, ErrorKind, Read, Result as IoResult};
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -34,8 +35,11 @@ pub struct Rules {
     pub open_registration: bool,
     /// Whether any user may create tokens. Otherwise only operators may.
     pub open_tokens: bool,
-    /// Names of the genesis users who may always register users and create tokens.
+    /// Names of the genesis users who may always register users and create tokens. They have no
+    /// quotas, set those of others, and may suspend users.
     pub operators: Vec<String>,
+    /// The limits of each user for whom no operator has set others.
+    pub quotas: Quotas,
 }
 
 /// A voter of the genesis membership.
@@ -218,6 +222,9 @@ pub enum GenesisError {
     /// The replay window is outside 1 s … 7 days.
     #[error("rules.replay_window_ms is {0}; it must be 1,000 (1 s) to 604,800,000 (7 days)")]
     ReplayWindow(u64),
+    /// A default quota is too large.
+    #[error("rules.quotas.{0} must be at most 9007199254740991, which in effect means no limit")]
+    Quota(&'static str),
     /// There are no voters, or too many.
     #[error("the genesis has {0} voters; it must have 1 to 1,024")]
     VoterCount(usize),
@@ -327,6 +334,10 @@ impl Genesis {
         }
         if !(1_000..=604_800_000).contains(&self.rules.replay_window_ms) {
             return Err(GenesisError::ReplayWindow(self.rules.replay_window_ms));
+        }
+        let is_too_large = |resource: &Resource| self.rules.quotas.get(*resource) > QUOTA_MAX;
+        if let Some(resource) = Resource::ALL.into_iter().find(is_too_large) {
+            return Err(GenesisError::Quota(resource.name()));
         }
         if !(1..=MEMBERS_MAX).contains(&self.voters.len()) {
             return Err(GenesisError::VoterCount(self.voters.len()));
@@ -471,6 +482,7 @@ mod tests {
             open_registration: false,
             open_tokens: false,
             operators: Vec::new(),
+            quotas: Quotas::DEFAULT,
         };
         Genesis {
             version: GENESIS_VERSION,

@@ -2,8 +2,9 @@
 //!
 //! A user or wallet id is the first 16 bytes of a digest over the chain id and the defining fields.
 //! A client can therefore compute an id before the ledger creates it, and ids are not valid across
-//! chains. The text form is bech32m (BIP 350) with the prefixes `kju` and `kjw`, whose checksum
-//! catches typos before money moves.
+//! chains. A wallet id takes its first six bits, which are its partition, from its owner. The text
+//! form is bech32m (BIP 350) with the prefixes `kju` and `kjw`, whose checksum catches typos before
+//! money moves.
 
 use crate::access::Access;
 use crate::codec;
@@ -250,10 +251,15 @@ impl UserId {
 }
 
 impl WalletId {
-    /// Derives the id of wallet `number` of `owner` on `chain`.
+    /// Derives the id of wallet `number` of `owner` on `chain`. It is in the owner's partition, so
+    /// that a user's keys, wallets and balances are in one place.
     #[must_use]
     pub fn derive(chain: ChainId, owner: UserId, number: u64) -> Self {
-        Self(first_16(hash::digest(TAG_WALLET, &[&chain.0.0, &owner.0, &number.to_le_bytes()])))
+        const PARTITION_BITS: u8 = 0b1111_1100;
+        let digest = hash::digest(TAG_WALLET, &[&chain.0.0, &owner.0, &number.to_le_bytes()]);
+        let mut id = first_16(digest);
+        id[0] = owner.0[0] & PARTITION_BITS | id[0] & !PARTITION_BITS;
+        Self(id)
     }
 }
 
@@ -290,6 +296,18 @@ mod tests {
         wrong.push(if last == 'q' { 'p' } else { 'q' });
         assert!(matches!(wrong.parse::<WalletId>(), Err(ParseIdError::Mistyped { .. })));
         assert!(matches!(text.parse::<UserId>(), Err(ParseIdError::WrongKind { .. })));
+    }
+
+    #[test]
+    fn wallets_are_in_the_partition_of_their_owner() {
+        use crate::record::RowKey;
+        for byte in 0..=u8::MAX {
+            let owner = UserId([byte; 16]);
+            let wallet = WalletId::derive(ChainId::default(), owner, u64::from(byte));
+            let partition = RowKey::user(owner).partition();
+            assert_eq!(RowKey::wallet(wallet).partition(), partition);
+            assert_eq!(RowKey::wallet_state(wallet, TokenId(1)).partition(), partition);
+        }
     }
 
     #[test]

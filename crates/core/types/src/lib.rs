@@ -43,6 +43,7 @@ pub mod netting;
 pub mod outcome;
 pub mod policy;
 pub mod quorum;
+pub mod quota;
 pub mod record;
 pub mod relation;
 pub mod row;

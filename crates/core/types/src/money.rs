@@ -32,6 +32,10 @@ pub const INTEREST_WALLETS_MAX: usize = 1_000;
 /// Minimum interval between two due dates or two retries of a scheduled payment. The ledger runs
 /// these on its own, so their rate must be limited.
 pub const INTERVAL_MIN_MS: u64 = 60_000;
+/// Number of consecutive failed attempts after which a schedule stops.
+pub const SCHEDULE_FAILURES_MAX: u8 = 16;
+/// Maximum number of schedules that one `cancel_schedules` operation cancels.
+pub const CANCELLED_SCHEDULES_MAX: usize = 4_096;
 /// Maximum length of a reason code, in characters.
 pub const REASON_CODE_MAX: usize = 16;
 /// Maximum length of an attribute name, in bytes.
@@ -570,16 +574,22 @@ impl Grant {
     }
 }
 
-impl ActionRequest {
+impl Reason {
     pub(crate) fn check(&self) -> ValidationResult {
-        let code = self.reason.code.as_bytes();
+        let code = self.code.as_bytes();
         let is_valid = (1..=REASON_CODE_MAX).contains(&code.len())
             && code.iter().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || *c == b'_');
         if !is_valid {
             return Err(ValidationError::new(Refusal::InvalidReason, "reason.code"));
         }
-        check_reference(&self.reason.reference)
-            .map_err(|wrong| ValidationError::from(wrong).within("reason"))?;
+        check_reference(&self.reference)
+            .map_err(|wrong| ValidationError::from(wrong).within("reason"))
+    }
+}
+
+impl ActionRequest {
+    pub(crate) fn check(&self) -> ValidationResult {
+        self.reason.check()?;
         self.action.validate().map_err(|error| error.within("action"))
     }
 }

@@ -5,7 +5,7 @@
 //! - A **result** is recorded permanently in a block under the transaction's id. A failed id can
 //!   never succeed later.
 //!
-//! If several refusals apply, the first one in [`Refusal`] is returned. Within a transaction, the
+//! If several refusals apply, the first in `spec/codes.md` is returned. Within a transaction, the
 //! first failing operation determines the result. Within an operation, the order of checks is:
 //! existence of the referenced objects, authorization, policy, times and states, freezes, approval,
 //! claims, limits, funds, and the receiver's balance limit (`docs/concepts/transactions.md`).
@@ -82,7 +82,7 @@ codes! {
         NotHolder = 23, "not_holder", "No signer has the role that this action requires.";
         NotAgent = 24, "not_agent", "Only the agent of the pending payment (by default the receiver's owner) may do this.";
         NotParty = 25, "not_party", "Only a party to the bundle may do this.";
-        NotScheduleOwner = 26, "not_schedule_owner", "Only the owner of the paying wallet may cancel a scheduled payment.";
+        NotScheduleOwner = 26, "not_schedule_owner", "Only the payer, the payee or an operator may cancel a scheduled payment.";
         NotCustodian = 27, "not_custodian", "Only the user, its sponsor or the attribute's custodian may do this.";
         ApprovalNeeded = 28, "approval_needed", "This role requires several holders: propose an action and have them approve it.";
         PolicyForbids = 29, "policy_forbids", "The token's policy does not permit this.";
@@ -133,7 +133,8 @@ codes! {
         WalletNotApproved = 69, "wallet_not_approved", "Condition not met: the wallet is not approved for the token.";
         TooEarly = 70, "too_early", "Condition not met: the earliest allowed time has not been reached.";
         TooLate = 71, "too_late", "Condition not met: the latest allowed time has passed.";
-        WorkLimit = 72, "work_limit", "The operations up to this one exceed the work limit of one transaction; split it.";
+        WorkLimit = 72, "work_limit", "The operations up to this one exceed the work limit of one transaction; split it, \
+            or read fewer rows.";
         UnknownMember = 73, "unknown_member", "The cluster has no member with this number.";
         MemberExists = 74, "member_exists", "A current or former member already has this name, vote key or transport key.";
         WrongMemberStatus = 75, "wrong_member_status", "The member's current status does not allow this change.";
@@ -184,6 +185,11 @@ codes! {
             netting limits.";
         QuorumFloor = 117, "quorum_floor", "The voters would be fewer than the quorum floor; add a member or lower the floor.";
         FloorTooLow = 118, "floor_too_low", "Byzantine finality needs a floor of more than two thirds of the executors.";
+        QuotaExceeded = 119, "quota_exceeded", "The operation would exceed a signer's quota; close or delete something, or ask \
+            an operator to raise the quota.";
+        UserSuspended = 120, "user_suspended", "The user is suspended; an operator must resume it first.";
+        NotSuspended = 121, "not_suspended", "The user is not suspended.";
+        ProtectedUser = 122, "protected_user", "Operators have no quotas, and neither operators nor governors can be suspended.";
     }
 }
 
@@ -237,6 +243,7 @@ codes! {
         NoLeader = 37, "no_leader", "The cluster currently has no leader; resend the same transaction shortly.";
         NumberTooLarge = 38, "number_too_large", "A time, duration or counter exceeds 253,402,300,799,999. Times are in \
             milliseconds, up to the end of the year 9999.";
+        SignerSuspended = 39, "signer_suspended", "An operator has suspended the author or a party; ask the ledger's operators.";
     }
 }
 

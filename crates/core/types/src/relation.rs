@@ -7,14 +7,17 @@
 use crate::expression::Expression;
 use crate::id::{RelationId, UserId};
 use crate::outcome::ResultCode;
+use crate::record::RowKey;
 use crate::record::auxiliary::Links;
 use crate::row::Value;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Maximum number of relations in a ledger, including dropped ones.
+/// Maximum number of relations in a ledger, not counting dropped ones.
 pub const RELATIONS_MAX: u32 = 4_096;
+/// The highest relation id. The id of a dropped relation is never used again.
+pub const RELATION_ID_MAX: u32 = 65_536;
 /// Maximum number of columns in a table.
 pub const COLUMNS_MAX: usize = 256;
 /// Maximum number of columns in a primary, unique or foreign key.
@@ -331,14 +334,29 @@ pub struct RelationRecord {
     pub name: String,
     /// The owner, who may alter the relation and has all permissions.
     pub owner: UserId,
+    /// The user who created the relation, whose quota holds it.
+    pub creator: UserId,
     /// Table or view.
     pub kind: RelationKind,
     /// Grants in ascending order of user, with the grant to all users first.
     pub grants: Vec<TableGrant>,
     /// The declared indexes.
     pub indexes: Vec<Index>,
-    /// Whether the relation was dropped. Its rows remain in the state but are ignored.
+    /// Whether the relation was dropped. Its definition and indexes are then empty.
     pub dropped: bool,
+    /// For a dropped table whose rows are still being deleted, the progress of that.
+    pub purge: Option<Purge>,
+}
+
+/// The progress of deleting the rows of a dropped table, which the ledger does in steps.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+pub struct Purge {
+    /// All rows below this key are deleted.
+    pub from: RowKey,
+    /// Ledger time from which the next step is due.
+    pub due_ms: u64,
 }
 
 impl RelationRecord {

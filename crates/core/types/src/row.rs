@@ -8,7 +8,7 @@
 
 use crate::codec;
 use crate::hash::{self, Hash, TAG_RANGE, TAG_ROW_KEY};
-use crate::id::RelationId;
+use crate::id::{RelationId, UserId};
 use crate::json;
 use crate::outcome::ResultCode;
 use crate::record::RowKey;
@@ -83,6 +83,8 @@ pub struct RowRecord {
     pub key: RowKey,
     /// Version and hash links.
     pub links: Links,
+    /// The author of this version, whose storage quota holds its values.
+    pub writer: UserId,
     /// Values by column, without the columns that were added later. `None` marks a deleted row.
     pub values: Option<Vec<Value>>,
     /// Hash links: the table's record, then the row that each foreign key references, in constraint

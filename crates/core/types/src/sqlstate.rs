@@ -15,6 +15,7 @@ impl ResultCode {
             | Self::RowChanged
             | Self::MembershipChanged => "40001",
             Self::WorkLimit | Self::RowTooLarge | Self::LimitExceeded => "54000",
+            Self::QuotaExceeded => "53400",
             Self::BalanceOverflow
             | Self::SupplyOverflow
             | Self::OutOfRange

@@ -10,12 +10,13 @@ use crate::id::{
 };
 use crate::membership::{MembershipChange, Notice, NoticeSignature};
 use crate::money::{
-    ActionRequest, AdminAction, Condition, Grant, Leg, ORIGINALS_MAX, OnInsufficientFunds,
+    ActionRequest, AdminAction, Condition, Grant, Leg, ORIGINALS_MAX, OnInsufficientFunds, Reason,
     Recurrence, ReversalEvidence,
 };
 use crate::netting::{NettingMember, NettingTimeouts};
 use crate::outcome::Refusal;
 use crate::policy::Policy;
+use crate::quota::Resource;
 use crate::relation::RelationChange;
 use crate::row::RowChange;
 use crate::signature::{self, SecretKey};
@@ -224,7 +225,7 @@ pub enum Operation {
         #[serde(default)]
         reference: String,
     },
-    /// Cancels a scheduled payment. Signed by the owner of the paying wallet.
+    /// Cancels a scheduled payment. Signed by the payer, the payee or an operator.
     CancelSchedule {
         /// The schedule.
         schedule: ScheduleId,
@@ -442,6 +443,44 @@ pub enum Operation {
         /// The limit; absent to lift it.
         #[serde(default)]
         max_amount: Option<Amount>,
+    },
+    /// Sets one of a user's limits. Signed by an operator.
+    SetQuota {
+        /// The user.
+        user: UserId,
+        /// The resource.
+        resource: Resource,
+        /// The limit, at most [`crate::quota::QUOTA_MAX`]; absent for the default of the genesis.
+        #[serde(default)]
+        limit: Option<u64>,
+    },
+    /// Suspends a user, who can then sign no transaction. Signed by an operator.
+    SuspendUser {
+        /// The user, who must be neither an operator nor a governor of the cluster.
+        user: UserId,
+        /// The justification.
+        reason: Reason,
+    },
+    /// Ends the suspension of a user. Signed by an operator.
+    ResumeUser {
+        /// The user.
+        user: UserId,
+        /// The justification.
+        reason: Reason,
+    },
+    /// Cancels the active and waiting schedules of one payer, at most
+    /// [`crate::money::CANCELLED_SCHEDULES_MAX`]. Signed by that user or an operator.
+    CancelSchedules {
+        /// The owner of the paying wallets.
+        payer: UserId,
+    },
+    /// System operation: deletes the next rows of a dropped table.
+    PurgeRelation {
+        /// The table.
+        relation: RelationId,
+        /// Version of the relation record that this step starts from, which gives each step a
+        /// unique transaction id.
+        version: u64,
     },
 }
 

@@ -114,6 +114,7 @@ impl Operation {
             | Self::AgreeBundle { .. }
             | Self::DeclineBundle { .. }
             | Self::CancelSchedule { .. }
+            | Self::CancelSchedules { .. }
             | Self::RejectAction { .. }
             | Self::FinishAction { .. }
             | Self::SettleClaim { .. }
@@ -133,10 +134,12 @@ impl Operation {
             Self::LimitNetting { from, to, .. } if *to == Some(*from) => {
                 Err(ValidationError::new(Refusal::SameWallet, "to"))
             }
-            Self::LimitNetting { .. } => Ok(()),
-            Self::ExpirePending { .. } | Self::RunSchedule { .. } | Self::ApplyNotice { .. } => {
-                Err(ValidationError::new(Refusal::SystemOnly, "type"))
-            }
+            Self::LimitNetting { .. } | Self::SetQuota { .. } => Ok(()),
+            Self::SuspendUser { reason, .. } | Self::ResumeUser { reason, .. } => reason.check(),
+            Self::ExpirePending { .. }
+            | Self::RunSchedule { .. }
+            | Self::ApplyNotice { .. }
+            | Self::PurgeRelation { .. } => Err(ValidationError::new(Refusal::SystemOnly, "type")),
         }
     }
 }
@@ -178,6 +181,7 @@ impl Operation {
                 check_each(evidence, "evidence", check_evidence_numbers)
             }
             Self::PostToNetting { round, .. } => Ok(check_number(*round, "round")?),
+            Self::SetQuota { limit: Some(limit), .. } => Ok(check_number(*limit, "limit")?),
             _ => Ok(()),
         }
     }

@@ -182,12 +182,21 @@ pub(super) fn index_error(error: &IndexError) -> ApiError {
     ApiError::new(status, "index_error", error.to_string())
 }
 
-/// Returns a wallet and its balances.
-#[utoipa::path(get, path = "/v1/wallets/{id}", tag = "wallets", params(("id" = String, Path)),
+#[derive(Debug, Deserialize)]
+pub(super) struct BalancesQuery {
+    #[serde(default)]
+    pub from_token: u32,
+}
+
+/// Returns a wallet and up to 1,000 of its balances, starting at token `from_token`. Continue with
+/// the response's `next_token`.
+#[utoipa::path(get, path = "/v1/wallets/{id}", tag = "wallets",
+    params(("id" = String, Path), ("from_token" = Option<u32>, Query)),
     responses((status = 200, body = WalletView), (status = 404, body = ErrorBody)))]
 pub(super) async fn wallet(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
+    Query(query): Query<BalancesQuery>,
 ) -> ApiResult<WalletView> {
     let id: WalletId = parse(&id, "wallet")?;
     let (view, newest) = {
@@ -196,21 +205,26 @@ pub(super) async fn wallet(
         let row = ledger.wallets().get(&id).ok_or_else(unknown_wallet)?;
         let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
         reader.track(row.location());
-        let mut balances = Vec::new();
+        let (mut balances, mut next_token) = (Vec::new(), None);
         let partition = RowKey::wallet(id).partition();
-        let mut slot = Some(ledger.states().floor(partition, &(id, TokenId(0))));
+        let before = TokenId(query.from_token.saturating_sub(1));
+        let mut slot = Some(ledger.states().floor(partition, &(id, before)));
         while let Some(next) = slot.and_then(|slot| ledger.states().successor(slot))
             && let Some(state) = ledger.states().at(next)
             && state.wallet == id
-            && balances.len() < PAGE_MAX
         {
+            if balances.len() == PAGE_MAX {
+                next_token = Some(state.token);
+                break;
+            }
             balances.push(reader.balance(state, row.owner));
             slot = Some(next);
         }
         // Report the tip, not the height of the newest state, whose block may be only partly
         // executed.
         let height = tip.height;
-        (WalletView { id, owner: row.owner, record: row.hash, balances, height }, reader.newest)
+        let (owner, record) = (row.owner, row.hash);
+        (WalletView { id, owner, record, balances, next_token, height }, reader.newest)
     };
     wait_final(&api, newest).await?;
     Ok(Json(view))
@@ -356,7 +370,7 @@ pub(super) async fn find_version(
     .await
 }
 
-/// Returns a user with their keys and wallets.
+/// Returns a user with their keys, wallets, quotas and suspension.
 #[utoipa::path(get, path = "/v1/users/{id}", tag = "users", params(("id" = String, Path)),
     responses((status = 200, body = UserView), (status = 404, body = ErrorBody)))]
 pub(super) async fn user(
@@ -366,9 +380,14 @@ pub(super) async fn user(
     let id: UserId = parse(&id, "user")?;
     let unknown =
         || ApiError::not_found("unknown_user", "There is no such user in the ledger.", "user");
-    let at = api.reader.ledger.read().users().get(&id).map(|row| row.location());
-    let at = at.ok_or_else(unknown)?;
-    wait_final(&api, at.height).await?;
+    let (at, quotas, suspension, newest) = {
+        let ledger = api.reader.ledger.read();
+        let at = ledger.users().get(&id).ok_or_else(unknown)?.location();
+        let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
+        reader.track(at);
+        (at, reader.quotas(id), reader.suspension(id), reader.newest)
+    };
+    wait_final(&api, newest).await?;
     wait_indexed(&api).await?;
     let view = blocking(move || {
         let mut block_cursor = api.reader.cursor();
@@ -376,18 +395,34 @@ pub(super) async fn user(
             history::version_at(&mut block_cursor, Table::Users, RowKey::user(id), at)?;
         let wallets = api.reader.store.index.wallets_of(&id.0, PAGE_MAX, None);
         let wallets = wallets.map_err(|error| index_error(&error))?;
-        Ok(UserView { id, current, wallets: wallets.into_iter().map(WalletId).collect() })
+        let wallets = wallets.into_iter().map(WalletId).collect();
+        Ok(UserView { id, current, wallets, quotas, suspension })
     });
     Ok(Json(view.await?))
 }
 
-/// Lists the tokens by number, at most 1,000.
+#[derive(Debug, Deserialize)]
+pub(super) struct TokensQuery {
+    from: Option<u32>,
+    symbol: Option<String>,
+}
+
+/// Lists up to 1,000 tokens by number, starting at `from` (by default 1). With `symbol`, lists only
+/// the token that has it.
 #[utoipa::path(get, path = "/v1/tokens", tag = "tokens",
+    params(("from" = Option<u32>, Query), ("symbol" = Option<String>, Query)),
     responses((status = 200, body = Vec<TokenView>)))]
-pub(super) async fn tokens(State(api): State<Arc<Api>>) -> ApiResult<Vec<TokenView>> {
+pub(super) async fn tokens(
+    State(api): State<Arc<Api>>,
+    Query(query): Query<TokensQuery>,
+) -> ApiResult<Vec<TokenView>> {
     let (tokens, newest) = {
         let ledger = api.reader.ledger.read();
-        let rows = (1u32..).take(PAGE_MAX).map_while(|id| ledger.tokens().get(&TokenId(id)));
+        let (first, count) = match &query.symbol {
+            Some(symbol) => ledger.token_by_symbol(symbol).map_or((1, 0), |token| (token.0, 1)),
+            None => (query.from.unwrap_or(1).max(1), PAGE_MAX),
+        };
+        let rows = (first..=u32::MAX).take(count).map_while(|id| ledger.tokens().get(&TokenId(id)));
         let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
         let tokens = rows.map(|row| reader.token(row)).collect();
         (tokens, reader.newest)

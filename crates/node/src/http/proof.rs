@@ -3,7 +3,8 @@
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{
-    VersionQuery, blocking, find_version, newest_state, parse, unknown_block, unknown_state,
+    BalancesQuery, VersionQuery, blocking, find_version, newest_state, parse, unknown_block,
+    unknown_state,
 };
 use super::record::{parse_key, parse_table};
 use super::transaction::locate;
@@ -11,8 +12,9 @@ use super::{Api, ApiResult};
 use crate::persist::blocks::HistoryError;
 use crate::pipeline::sequencer::ToSequencer;
 use crate::query::history::{self, BlockCursor, rows_at};
-use crate::query::proofs::{LeafWithPath, ProofAnswer, ProofQuery, ProofTarget, STATES_MAX};
+use crate::query::proofs::{LeafWithPath, ProofAnswer, ProofQuery, ProofTarget};
 use crate::query::reader::Reader;
+use crate::query::rows::split_key;
 use axum::Json;
 use axum::extract::State;
 use crossbeam_channel::TrySendError;
@@ -23,8 +25,8 @@ use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle;
 use kanjo_proof::proof::{
     AbsenceProof, BlockProof, ExtendsProof, LaterHeader, Proof, ProvenLeaf, ProvenReceipt,
-    ProvenRow, ProvenTransaction, ReversalProof, StateProof, TransactionProof, VersionProof,
-    WalletProof,
+    ProvenRow, ProvenTransaction, ReversalProof, StateProof, TokenRange, TransactionProof,
+    VersionProof, WalletProof,
 };
 use kanjo_types::outcome::Refusal;
 use kanjo_types::record::RowKey;
@@ -141,25 +143,31 @@ pub(super) async fn token(
     row_proof(api, ProofTarget::Token(id)).await
 }
 
-/// Returns a proof of a wallet and all its balances, or of its absence.
-#[utoipa::path(get, path = "/v1/proofs/wallets/{id}", tag = "proofs", params(("id" = String, Path)),
+/// Returns a proof of a wallet and all its balances, or of its absence. If it has more than 1,000,
+/// the proof is complete for a range of tokens that it states; continue with `from_token`.
+#[utoipa::path(get, path = "/v1/proofs/wallets/{id}", tag = "proofs",
+    params(("id" = String, Path), ("from_token" = Option<u32>, Query)),
     responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
 pub(super) async fn wallet(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
+    Query(query): Query<BalancesQuery>,
 ) -> ApiResult<ProofFile> {
     let id: WalletId = parse(&id, "wallet")?;
-    let answer = query_state(&api, ProofTarget::Wallet(id)).await?;
+    let first = TokenId(query.from_token);
+    let answer = query_state(&api, ProofTarget::Wallet(id, first)).await?;
     blocking(move || {
         let reader = &api.reader;
         if answer.floor.leaf.key != answer.key {
             return file(reader, state_proof(reader, answer)?);
         }
-        if answer.states.len() >= STATES_MAX {
-            let message =
-                "The wallet holds too many tokens for one proof; prove its states one by one.";
-            return Err(ApiError::bad_request(message, "wallet"));
-        }
+        // The page ends just below the wallet's next state, if it has one.
+        let next = answer.states.last().map(|state| state.leaf.next);
+        let last = match next.filter(|next| *next != RowKey::MAX).map(split_key) {
+            Some((wallet, token)) if wallet == id.0 => TokenId(token.0.saturating_sub(1)),
+            _ => TokenRange::ALL.last,
+        };
+        let tokens = TokenRange { first, last };
         let mut cursor = reader.cursor();
         let wallet = row(&mut cursor, Table::Wallets, answer.floor)?;
         let states = answer.states.into_iter();
@@ -167,7 +175,7 @@ pub(super) async fn wallet(
             .map(|state| row(&mut cursor, Table::WalletStates, state))
             .collect::<Result<Vec<_>, _>>()?;
         let low = leaf(answer.low.ok_or_else(|| damaged(0))?);
-        file(reader, Proof::Wallet(WalletProof { at: answer.at, wallet, low, states }))
+        file(reader, Proof::Wallet(WalletProof { at: answer.at, wallet, tokens, low, states }))
     })
     .await
 }

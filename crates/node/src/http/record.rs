@@ -42,7 +42,7 @@ pub(super) fn parse_key(table: Table, text: &str) -> Result<RowKey, ApiError> {
         return Ok(key);
     }
     Ok(match table {
-        Table::Users => RowKey::user(parse(text, "key")?),
+        Table::Users | Table::Quotas | Table::Suspensions => RowKey::user(parse(text, "key")?),
         Table::Wallets => RowKey::wallet(parse(text, "key")?),
         Table::Tokens => RowKey::token(TokenId(parse(text, "key")?)),
         Table::PendingPayments => RowKey::item(parse::<PendingId>(text, "key")?.0),
@@ -89,7 +89,9 @@ fn unknown_row(table: Table) -> ApiError {
         | Table::Reversals
         | Table::Memberships
         | Table::Rows
-        | Table::NettingLimits => {
+        | Table::NettingLimits
+        | Table::Quotas
+        | Table::Suspensions => {
             let message = "There is no row with this key in the table.";
             ApiError::not_found("unknown_record", message, "key")
         }
@@ -180,7 +182,7 @@ fn parse_row_cursor(text: &str) -> Result<RowLocation, ApiError> {
 /// Lists the rows that involve a user, wallet or token, newest first, each in its newest version.
 /// Supported tables: `pending_payments`, `bundles`, `schedules`, `authorities`, `actions`, `terms`,
 /// `freezes`, `reversals`, `claims`, `attributes`, `nettings`, `netting_accounts`,
-/// `netting_limits`. A page may be short; continue with its `next_cursor`.
+/// `netting_limits`, `quotas`, `suspensions`. A page may be short; continue with its `next_cursor`.
 #[utoipa::path(get, path = "/v1/records/{table}", tag = "records",
     params(("table" = String, Path), ("of" = String, Query), ("cursor" = Option<String>, Query),
         ("limit" = Option<usize>, Query)),

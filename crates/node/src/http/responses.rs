@@ -1,11 +1,12 @@
 //! API representations of wallets and tokens, under the rules currently in force.
 
-use kanjo_api::{AuthorityView, BalanceView, TermsView, TokenView};
+use kanjo_api::{AuthorityView, BalanceView, QuotasView, TermsView, TokenView};
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::rows::{StateRow, TokenRow};
 use kanjo_ledger::state::table::Row as _;
 use kanjo_types::money::{Direction, FreezeTarget, Role, Scope};
 use kanjo_types::policy::Policy;
+use kanjo_types::quota::{QuotaRecord, SuspensionRecord};
 use kanjo_types::record::auxiliary::Freeze;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
@@ -40,6 +41,25 @@ impl<'a> TrackedReader<'a> {
         let row = self.ledger.auxiliary(table).get(&key)?;
         self.track(row.location());
         Some(&row.record)
+    }
+
+    /// Returns a user's usage and limits, or `None` for an operator.
+    pub(super) fn quotas(&mut self, user: UserId) -> Option<QuotasView> {
+        let unused = QuotaRecord::unused(user);
+        let record = match self.auxiliary_record(Table::Quotas, RowKey::user(user)) {
+            Some(Record::Quota(record)) => record,
+            _ => &unused,
+        };
+        let limits = record.limits(self.ledger.default_quotas());
+        (!self.ledger.is_operator(&user)).then_some(QuotasView { used: record.used, limits })
+    }
+
+    /// Returns the suspension of a user that is in force.
+    pub(super) fn suspension(&mut self, user: UserId) -> Option<SuspensionRecord> {
+        match self.auxiliary_record(Table::Suspensions, RowKey::user(user))? {
+            Record::Suspension(record) if record.suspended => Some(record.as_ref().clone()),
+            _ => None,
+        }
     }
 
     fn freeze(&mut self, token: TokenId, target: FreezeTarget) -> Option<Freeze> {

@@ -91,6 +91,8 @@ fn record_subjects(record: &Record) -> Vec<Subject> {
             let wallets = [Some(limit.from), limit.to].into_iter().flatten().map(wallet);
             std::iter::once(token(limit.token)).chain(wallets).collect()
         }
+        Record::Quota(quota) => vec![user(quota.user)],
+        Record::Suspension(suspension) => vec![user(suspension.user)],
         // These are looked up by epoch, name or key.
         Record::Membership(_)
         | Record::Relation(_)

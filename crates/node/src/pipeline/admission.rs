@@ -17,6 +17,7 @@ use crate::pipeline::submission::Submission;
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use kanjo_ledger::admission::{AuthorKeys, VerificationBatch, verify_lists};
+use kanjo_ledger::state::dedup::DedupKey;
 use kanjo_ledger::{
     DecodedTransaction, Ledger, PreparedTransaction, VerifiedTransaction, decode_all, verify_one,
 };
@@ -271,9 +272,9 @@ impl Workers {
     }
 }
 
-/// Refuses expired and duplicate transactions before their signatures are verified. That is
-/// cheaper, and yields the refusal that comes first in the documented order. The block's time will
-/// be `now_ms` or slightly later.
+/// Refuses expired and duplicate transactions, and those of suspended users, before their
+/// signatures are verified. That is cheaper, and yields the refusal that comes first in the
+/// documented order. The block's time will be `now_ms` or slightly later.
 fn check_time_and_id(
     ledger: &Ledger,
     now_ms: u64,
@@ -287,10 +288,10 @@ fn check_time_and_id(
     if valid_until_ms - now_ms > ledger.replay_window_ms() {
         return refuse(Refusal::ValidTooLong, "body.valid_until_ms");
     }
-    if ledger.dedup_window().contains(&item.id(), valid_until_ms) {
+    if ledger.dedup_window().contains(DedupKey::of(item)) {
         return refuse(Refusal::AlreadyUsed, "id");
     }
-    Ok(())
+    ledger.check_not_suspended(&item.transaction().body)
 }
 
 /// The jobs whose keys are looked up together; one part of a signature batch.

@@ -11,7 +11,7 @@ use crate::persist::store::BlockStore;
 use crate::pipeline::admission::{CheckedJob, Item};
 use crate::pipeline::entry_pool::{Entries, EntryPool};
 use crate::pipeline::in_flight::InFlightCount;
-use crate::pipeline::submission::{Reply, recorded};
+use crate::pipeline::submission::{Reply, Submission, recorded};
 use crate::query::proofs::{ProofQuery, ResolvedQuery};
 use crate::query::reversal_proof::HeaderSource;
 use crate::query::tables::TableQuery;
@@ -182,6 +182,8 @@ struct OpenBlock {
     context: Option<BlockContext>,
     entries: Entries,
     bytes: usize,
+    /// Whether the block has used its work budget.
+    is_out_of_work: bool,
     replies: Vec<Reply>,
     queries: Vec<ProofQuery>,
     tables: Vec<TableQuery>,
@@ -255,7 +257,12 @@ impl Sequencer {
         let interval = self.limits.interval;
         loop {
             match self.next_message() {
-                Ok(Some(message)) => self.handle(message),
+                Ok(Some(message)) => {
+                    self.handle(message);
+                    if self.is_due() && !self.stopping && !self.must_stop {
+                        self.context();
+                    }
+                }
                 Ok(None) if self.is_due() => {
                     self.context();
                 }
@@ -299,7 +306,9 @@ impl Sequencer {
         }
         let ahead_ms = self.due_ms.map_or(0, |due_ms| due_ms.saturating_sub(self.now_ms()));
         if ahead_ms == 0 {
-            return Ok(None);
+            // Timers run in every block anyway, so a backlog of them must not keep messages
+            // waiting.
+            return Ok(self.messages.try_recv().ok());
         }
         match self.messages.recv_timeout(TIMER_POLL.min(Duration::from_millis(ahead_ms))) {
             Ok(message) => Ok(Some(message)),
@@ -330,6 +339,7 @@ impl Sequencer {
         }
         self.open.entries.len() >= self.limits.transactions_max
             || self.open.bytes >= self.limits.bytes_max
+            || self.open.is_out_of_work
             // Checkpoint one partition at a time: together they are as large as the state.
             || !self.open.snapshots.is_empty()
             || self.stopping
@@ -558,15 +568,37 @@ impl Sequencer {
         context
     }
 
+    /// Executes a job. If it uses up the work budget of the block, it continues in the next.
     fn execute(&mut self, checked: CheckedJob) {
-        let context = self.context();
         let mut items = checked.items.unwrap_or_default().into_iter();
+        let end = checked.first + items.len();
+        loop {
+            if self.open.is_out_of_work && !self.flush() {
+                self.must_stop = true;
+                return;
+            }
+            self.execute_in_open_block(&checked.submission, end - items.len(), &mut items);
+            if items.as_slice().is_empty() {
+                return;
+            }
+        }
+    }
+
+    /// Executes items until none is left or the block is out of work. `first` is the position of
+    /// the next one in its request.
+    fn execute_in_open_block(
+        &mut self,
+        submission: &Arc<Submission>,
+        first: usize,
+        items: &mut std::vec::IntoIter<Item>,
+    ) {
+        let context = self.context();
         let mut outcomes = Vec::with_capacity(items.len());
         let before = self.open.entries.len();
         self.open.entries.reserve_pooled(items.len(), &self.entry_pool);
         let mut ledger = self.handles.ledger.write();
         let (mut recheck_spent, mut since_yield) = (0, 0);
-        while !items.as_slice().is_empty() {
+        while !items.as_slice().is_empty() && !ledger.is_block_full() {
             if since_yield >= YIELD_INTERVAL {
                 since_yield = 0;
                 RwLockWriteGuard::bump(&mut ledger);
@@ -605,12 +637,13 @@ impl Sequencer {
             });
             outcomes.push(self.open.record(entry));
         }
-        let outcomes = (checked.first..).zip(outcomes).collect();
+        let outcomes = (first..).zip(outcomes).collect();
+        self.open.is_out_of_work = ledger.is_block_full();
         drop(ledger);
-        checked.submission.detach(self.open.entries.get_mut(before..).unwrap_or_default());
+        submission.detach(self.open.entries.get_mut(before..).unwrap_or_default());
         // Refusals also wait until everything before them is final, so that "already used" is true
         // when it is reported.
-        self.open.replies.push(Reply { submission: checked.submission, outcomes });
+        self.open.replies.push(Reply { submission: Arc::clone(submission), outcomes });
     }
 
     /// Closes the open block.
@@ -624,6 +657,7 @@ impl Sequencer {
                 let final_height = self.handles.store.tip().height;
                 let mut ledger = self.handles.ledger.write();
                 ledger.prune_undo(final_height);
+                self.handles.metrics.work.fetch_add(ledger.block_work(), Ordering::Relaxed);
                 // Call this only for a block that is really produced. Ids expired at a time that no
                 // block records could be accepted twice if the clock is set back.
                 ledger.begin_block(context);

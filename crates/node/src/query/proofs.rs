@@ -2,6 +2,7 @@
 //! rows, trees and header all have the same height, and is answered once that height is final.
 
 use crate::query::rows;
+use kanjo_api::PAGE_MAX;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::{LeafGroup, Row, Slot, Table};
 use kanjo_proof::light_client::SignedHeader;
@@ -12,7 +13,7 @@ use kanjo_types::stored::Location;
 use kanjo_types::{Record, TokenId, TransactionId, UserId, WalletId};
 use tokio::sync::oneshot;
 
-/// Maximum number of wallet states or range rows in one proof.
+/// Maximum number of range rows in one proof.
 pub(crate) const STATES_MAX: usize = 4_096;
 
 /// An inclusive key range within one partition of a table.
@@ -29,8 +30,8 @@ pub(crate) enum ProofTarget {
     User(UserId),
     Token(TokenId),
     State(WalletId, TokenId),
-    /// The wallet and all of its states.
-    Wallet(WalletId),
+    /// The wallet and a page of its states, starting at a token.
+    Wallet(WalletId, TokenId),
     /// A row of any table.
     Row(record::Table, RowKey),
     /// The reversal of a transaction in a token, and the action that ordered it.
@@ -46,7 +47,7 @@ impl ProofTarget {
             Self::User(id) => RowKey::user(*id),
             Self::Token(id) => RowKey::token(*id),
             Self::State(wallet, token) => RowKey::wallet_state(*wallet, *token),
-            Self::Wallet(id) => RowKey::wallet(*id),
+            Self::Wallet(id, _) => RowKey::wallet(*id),
             Self::Row(_, key) => *key,
             Self::Reversal(original, token) => RowKey::reversal(*original, *token),
             Self::Ranges(ranges) => ranges.first().map_or(RowKey::MIN, |range| range.from),
@@ -213,13 +214,14 @@ impl ProofQuery {
                 let key = RowKey::wallet_state(wallet, token);
                 (T::WalletStates, key, floor(ledger.states(), &(wallet, token)))
             }
-            ProofTarget::Wallet(id) => {
+            ProofTarget::Wallet(id, first) => {
                 let table = ledger.states();
-                low = floor(table, &(id, TokenId(0)));
+                // No token has the number 0, so this leaf is below `first` in every case.
+                low = floor(table, &(id, TokenId(first.0.saturating_sub(1))));
                 let mut slot = low.as_ref().map(|low| low.slot);
                 while let Some(next) = slot.and_then(|slot| table.successor(slot))
                     && table.at(next).is_some_and(|row| row.wallet == id)
-                    && states.len() < STATES_MAX
+                    && states.len() < PAGE_MAX
                 {
                     states.extend(resolved(table, next));
                     slot = Some(next);

@@ -17,6 +17,7 @@ mod faults;
 mod forward;
 mod integrity;
 mod money;
+mod quotas;
 mod records;
 mod slow_lane;
 mod timers;

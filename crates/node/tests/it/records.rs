@@ -194,10 +194,12 @@ fn rows_of_every_table_can_be_read_traced_listed_and_proven() {
     let rows = make_rows(&ledger, address, &client);
     let sample_keys = sample_keys(&ledger, &rows);
     // The remaining tables are tested elsewhere: memberships in `cluster_api`, user tables and
-    // netting limits in the ledger's tests, and nettings in the terminal's.
+    // netting limits in the ledger's tests, nettings in the terminal's, and quotas and suspensions
+    // in `quotas`.
     let mut tables: Vec<_> = sample_keys.iter().map(|(table, _, _)| *table).collect();
     tables.extend([Table::Memberships, Table::Relations, Table::Rows]);
     tables.extend([Table::Nettings, Table::NettingAccounts, Table::NettingLimits]);
+    tables.extend([Table::Quotas, Table::Suspensions]);
     assert_eq!(tables, Table::ALL);
     for (table, text, key) in &sample_keys {
         let table_name = name(*table);

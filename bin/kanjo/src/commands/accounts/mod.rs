@@ -1,7 +1,8 @@
-//! Commands for keys, users, wallets, attributes and key recovery.
+//! Commands for keys, users, wallets, attributes, quotas and key recovery.
 
 pub(crate) mod attribute;
 pub(crate) mod key;
+pub(crate) mod quota;
 pub(crate) mod recovery;
 pub(crate) mod user;
 pub(crate) mod wallet;

@@ -1,9 +1,11 @@
-//! `kanjo user`: register, show, change keys.
+//! `kanjo user`: register, show, change keys, limit, suspend.
 
 use crate::args::ArgError;
+use crate::commands::accounts::quota::{self, QuotaArgs, SuspensionArgs};
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
 use crate::home::check_name;
+use crate::output::describe::reason_text;
 use crate::output::text::{bold, dim, utc};
 use crate::say;
 use crate::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, send};
@@ -12,7 +14,7 @@ use kanjo_types::record::Record;
 use kanjo_types::{Access, Operation, UserId, WalletId};
 use serde_json::json;
 
-/// Users: register, show, change keys.
+/// Users: register, show, change keys, limit, suspend.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
     /// Register a user with a single key, or with several keys and a signature threshold.
@@ -30,6 +32,19 @@ pub enum UserCommand {
     #[command(after_help = "Example:\n  kanjo key new alice-2\n  \
         kanjo user rotate-keys alice --new-key alice-2")]
     RotateKeys(RotateArgs),
+    /// Show a user's usage and limits, or set limits. An operator signs changes.
+    #[command(after_help = "Example:\n  kanjo user quota alice\n  \
+        kanjo user quota alice --set schedules=5000 --set storage_bytes=unlimited")]
+    Quota(QuotaArgs),
+    /// Suspend a user, who can then sign nothing. An operator signs.
+    ///
+    /// The user's schedules stop as they fall due. It keeps its money and can still be paid.
+    /// Operators and governors cannot be suspended.
+    #[command(after_help = "Example:\n  kanjo user suspend mallory --reason FLOODING")]
+    Suspend(SuspensionArgs),
+    /// End the suspension of a user. An operator signs.
+    #[command(after_help = "Example:\n  kanjo user resume mallory --reason RESOLVED")]
+    Resume(SuspensionArgs),
     /// Assign a local name to a user id.
     #[command(after_help = "Example:\n  kanjo user name bob kju1…")]
     Name {
@@ -130,6 +145,9 @@ pub fn user(ctx: &Context, command: UserCommand) -> CliResult {
         UserCommand::Create(args) => create(ctx, &args),
         UserCommand::Show { user } => show(ctx, &user),
         UserCommand::RotateKeys(args) => rotate(ctx, &args),
+        UserCommand::Quota(args) => quota::quota(ctx, &args),
+        UserCommand::Suspend(args) => quota::set_suspended(ctx, &args, true),
+        UserCommand::Resume(args) => quota::set_suspended(ctx, &args, false),
         UserCommand::Name { name, id } => {
             check_name(&name)?;
             let mut session = ctx.session()?;
@@ -236,6 +254,14 @@ fn show(ctx: &Context, user: &str) -> CliResult {
             say!("  version   {}", record.version);
         }
         say!("  since     block {}, {}", view.current.height, utc(view.current.time_ms));
+        if let Some(suspension) = &view.suspension {
+            let (since, by) = (utc(suspension.since_ms), session.user_label(suspension.operator));
+            say!(
+                "  {} since {since}, by {by} ({})",
+                bold("suspended"),
+                reason_text(&suspension.reason)
+            );
+        }
         for (position, wallet) in view.wallets.iter().enumerate() {
             let title = if position == 0 { "wallets" } else { "" };
             let name = session.book.wallet_name(*wallet).unwrap_or_default();

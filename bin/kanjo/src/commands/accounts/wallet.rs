@@ -196,6 +196,9 @@ fn show(ctx: &Context, wallet: &str) -> CliResult {
         for held in &view.balances {
             balance_details(held).iter().for_each(|line| say!("  {}: {line}", held.symbol));
         }
+        if let Some(token) = view.next_token {
+            say!("  … and more from token {token} on; see: kanjo proof state {wallet} SYMBOL");
+        }
     })
 }
 

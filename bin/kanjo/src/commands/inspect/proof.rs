@@ -18,10 +18,16 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Subcommand)]
 pub enum ProofCommand {
     /// Prove a wallet's existence and balances, or its absence.
+    ///
+    /// A proof holds up to 1,000 balances. For a wallet with more, it states the range of tokens
+    /// for which it is complete; continue after that range with --from-token.
     #[command(after_help = "Example:\n  kanjo proof wallet alice --out alice.proof")]
     Wallet {
         /// Wallet id or local name.
         wallet: String,
+        /// Prove only the balances from this token number on.
+        #[arg(long, value_name = "N", default_value_t = 0)]
+        from_token: u32,
         #[command(flatten)]
         out: OutputArgs,
     },
@@ -230,9 +236,9 @@ fn fetch<'a>(
     let token = |text: &str| session.token(text).map(|token| token.id);
     let row = |table, key| Subject::Row { table, key };
     let (text, subject, out) = match command {
-        ProofCommand::Wallet { wallet, out } => {
-            let wallet = book.wallet(wallet)?;
-            (client.proof_of_wallet(wallet), Subject::Wallet { wallet }, out)
+        ProofCommand::Wallet { wallet, from_token, out } => {
+            let (wallet, from) = (book.wallet(wallet)?, TokenId(*from_token));
+            (client.proof_of_wallet_page(wallet, from), Subject::WalletPage { wallet, from }, out)
         }
         ProofCommand::State { wallet, token: symbol, version, out } => {
             let (wallet, token) = (book.wallet(wallet)?, token(symbol)?);

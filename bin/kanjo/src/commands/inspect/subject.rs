@@ -97,7 +97,7 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
         })
     };
     match table {
-        Table::Users => Ok(RowKey::user(book.user(text)?)),
+        Table::Users | Table::Quotas | Table::Suspensions => Ok(RowKey::user(book.user(text)?)),
         Table::Wallets => Ok(RowKey::wallet(book.wallet(text)?)),
         Table::Tokens => Ok(RowKey::token(token(text)?)),
         Table::PendingPayments => item(text.parse::<PendingId>().map(|id| id.0)),

@@ -2,7 +2,7 @@
 //! netting of those that are queued for lack of funds.
 
 use crate::args::{parse_on_insufficient_funds, parse_recurrence};
-use crate::commands::accounts::wallet;
+use crate::commands::accounts::{quota, wallet};
 use crate::commands::listing::{self, ListArgs};
 use crate::commands::parse_amount;
 use crate::context::{Context, Session};
@@ -13,12 +13,15 @@ use crate::say;
 use crate::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
 use clap::{Args, Subcommand};
 use kanjo_client::{Subject, now_ms};
-use kanjo_types::money::{OnInsufficientFunds, Recurrence};
+use kanjo_types::money::{CANCELLED_SCHEDULES_MAX, OnInsufficientFunds, Recurrence};
 use kanjo_types::netting::NETTED_MAX;
 use kanjo_types::record::auxiliary::{ScheduleRecord, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
-use kanjo_types::{Amount, Operation, ResultCode, ScheduleId, TokenId};
+use kanjo_types::{Amount, Operation, ResultCode, ScheduleId, TokenId, UserId};
 use serde_json::json;
+
+/// Maximum number of transactions that one `kanjo schedule cancel --all-of` sends.
+const CANCEL_TRANSACTIONS_MAX: usize = 256;
 
 /// Scheduled and recurring payments.
 #[derive(Debug, Subcommand)]
@@ -49,8 +52,10 @@ pub enum ScheduleCommand {
         kanjo schedule limit alice 300 --token JPY --to bob\n  \
         kanjo schedule limit alice none --token JPY --to bob")]
     Limit(LimitArgs),
-    /// Cancel a scheduled payment. The owner of the paying wallet signs.
-    #[command(after_help = "Example:\n  kanjo schedule cancel kjs1…")]
+    /// Cancel a scheduled payment, or all of one payer's. The payer or an operator signs, or for a
+    /// single one the payee.
+    #[command(after_help = "Example:\n  kanjo schedule cancel kjs1…\n  \
+        kanjo schedule cancel --all-of mallory --as operator")]
     Cancel(CancelArgs),
     /// Show a scheduled payment and the result of its latest attempt.
     #[command(after_help = "Example:\n  kanjo schedule show kjs1…")]
@@ -101,7 +106,14 @@ pub struct NewArgs {
 #[derive(Debug, Args)]
 pub struct CancelArgs {
     /// Schedule id.
-    schedule: ScheduleId,
+    #[arg(required_unless_present = "all_of")]
+    schedule: Option<ScheduleId>,
+    /// Cancel all active and queued payments from the wallets of this user.
+    #[arg(long, value_name = "USER", conflicts_with = "schedule")]
+    all_of: Option<String>,
+    /// The signer. Default: the first of payer, payee and operators with a local key.
+    #[arg(long = "as", value_name = "USER")]
+    author: Option<String>,
     #[command(flatten)]
     sign: SignArgs,
 }
@@ -200,11 +212,77 @@ fn read(session: &Session, id: ScheduleId) -> CliResult<ScheduleRecord> {
 
 fn cancel(ctx: &Context, args: &CancelArgs) -> CliResult {
     let session = ctx.session()?;
-    let record = read(&session, args.schedule)?;
-    let owner = wallet::find(&session, record.from)?.owner;
-    let operation = Operation::CancelSchedule { schedule: args.schedule };
-    let sent = send_cosigned(ctx, &session, &[owner], vec![operation], &args.sign)?;
-    ctx.output(&json!({ "schedule": args.schedule, "sent": sent }), || {
+    match (args.schedule, &args.all_of) {
+        (Some(schedule), _) => cancel_one(ctx, &session, schedule, args),
+        (None, Some(payer)) => cancel_all(ctx, &session, session.book.user(payer)?, args),
+        (None, None) => Err(CliError::usage("name a schedule, or pass --all-of USER")),
+    }
+}
+
+/// Picks the signer of a cancellation from `parties` and the operators.
+fn canceller(
+    ctx: &Context,
+    session: &Session,
+    parties: &[UserId],
+    args: &CancelArgs,
+) -> CliResult<UserId> {
+    // A suspended user cannot sign, even if its key is here.
+    let mut candidates = Vec::new();
+    for user in parties {
+        if !session.client.user(*user).is_ok_and(|view| view.suspension.is_some()) {
+            candidates.push(*user);
+        }
+    }
+    candidates.extend(quota::operators(session)?);
+    pick_signer(ctx, session, &candidates, args.author.as_ref(), &args.sign)
+}
+
+fn cancel_all(ctx: &Context, session: &Session, payer: UserId, args: &CancelArgs) -> CliResult {
+    let signer = canceller(ctx, session, &[payer], args)?;
+    let (mut cancelled, mut all_sent) = (0, Vec::new());
+    for _ in 0..CANCEL_TRANSACTIONS_MAX {
+        let operations = vec![Operation::CancelSchedules { payer }];
+        let sent = match send_cosigned(ctx, session, &[signer], operations, &args.sign) {
+            Err(error) if error.code == ResultCode::ScheduleEnded.code() => break,
+            sent => sent?,
+        };
+        let rows = match sent {
+            SendOutcome::Recorded { id, .. } => session.client.transaction(id)?.rows,
+            SendOutcome::Drafted { .. } => Vec::new(),
+        };
+        let count = rows.iter().filter(|row| matches!(row, Record::Schedule(_))).count();
+        cancelled += count;
+        all_sent.push(sent);
+        if count < CANCELLED_SCHEDULES_MAX {
+            break;
+        }
+    }
+    ctx.output(&json!({ "payer": payer, "cancelled": cancelled, "sent": all_sent }), || {
+        if args.sign.draft.is_none() {
+            let noun = if cancelled == 1 { "schedule" } else { "schedules" };
+            say!("{} {cancelled} {noun} of {}.", bold("Cancelled"), session.user_label(payer));
+        }
+        all_sent.iter().for_each(|sent| say!("  {}", dim(&sent.summary())));
+        if cancelled == CANCEL_TRANSACTIONS_MAX * CANCELLED_SCHEDULES_MAX {
+            say!("There may be more; run this command again.");
+        }
+    })
+}
+
+fn cancel_one(
+    ctx: &Context,
+    session: &Session,
+    schedule: ScheduleId,
+    args: &CancelArgs,
+) -> CliResult {
+    let record = read(session, schedule)?;
+    // A payer may not be allowed to read the payee's wallet.
+    let payee = session.client.wallet(record.to).ok().map(|view| view.owner);
+    let parties: Vec<UserId> = std::iter::once(record.payer).chain(payee).collect();
+    let signer = canceller(ctx, session, &parties, args)?;
+    let operation = Operation::CancelSchedule { schedule };
+    let sent = send_cosigned(ctx, session, &[signer], vec![operation], &args.sign)?;
+    ctx.output(&json!({ "schedule": schedule, "sent": sent }), || {
         if matches!(sent, SendOutcome::Recorded { .. }) {
             let count = if record.paid == 1 { "payment" } else { "payments" };
             say!("{} after {} {count}.", bold("Cancelled"), record.paid);

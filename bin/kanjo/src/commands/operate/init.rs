@@ -2,6 +2,7 @@
 
 use crate::args::millis;
 use crate::commands::accounts::key::new_key;
+use crate::commands::accounts::quota::{QuotaArg, parse_quota};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim, parse_duration};
@@ -12,6 +13,7 @@ use kanjo_client::now_ms;
 use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
+use kanjo_types::quota::Quotas;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{Access, Amount, Genesis, Policy, PublicKey};
 use serde_json::json;
@@ -53,6 +55,10 @@ pub struct InitArgs {
     /// Let anyone create tokens. By default only operators can.
     #[arg(long)]
     open_tokens: bool,
+    /// Change a default limit per user, such as schedules=1000 or wallets=unlimited. Can be
+    /// repeated.
+    #[arg(long = "quota", value_name = "RESOURCE=LIMIT", value_parser = parse_quota)]
+    quotas: Vec<QuotaArg>,
     /// The operator's initial balance of VSM, the ledger's first token, in tokens.
     #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
     vsm_supply: String,
@@ -72,6 +78,8 @@ pub struct GenesisPlan {
     pub open_registration: bool,
     /// Whether anyone may create tokens.
     pub open_tokens: bool,
+    /// Default limits per user.
+    pub quotas: Quotas,
     /// Maximum validity period of a transaction.
     pub replay_window: Duration,
     /// Initial tokens.
@@ -96,6 +104,7 @@ impl GenesisPlan {
             operators,
             open_registration: false,
             open_tokens: false,
+            quotas: Quotas::DEFAULT,
             replay_window: Duration::from_secs(86_400),
             tokens: Vec::new(),
             wallets: Vec::new(),
@@ -124,6 +133,7 @@ impl GenesisPlan {
                 open_registration: self.open_registration,
                 open_tokens: self.open_tokens,
                 operators: self.operators.iter().map(|(name, _)| name.clone()).collect(),
+                quotas: self.quotas,
             },
             voters: vec![Voter::standalone("node-1", key)],
             cluster: Cluster::default(),
@@ -202,6 +212,9 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     let mut plan = GenesisPlan::new(&args.name, operators)?;
     plan.open_registration = args.open_registration;
     plan.open_tokens = args.open_tokens;
+    for QuotaArg { resource, limit } in &args.quotas {
+        *plan.quotas.get_mut(*resource) = limit.unwrap_or_else(|| Quotas::DEFAULT.get(*resource));
+    }
     plan.replay_window = args.replay_window;
     plan.tokens = vsm_and_jpy(&first);
     plan.wallets = vec![wallet_with_vsm(&first, supply)];

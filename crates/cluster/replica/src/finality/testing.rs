@@ -46,6 +46,7 @@ pub(crate) fn genesis(kinds: &[MemberKind]) -> Genesis {
             open_registration: false,
             open_tokens: false,
             operators: Vec::new(),
+            quotas: kanjo_types::quota::Quotas::DEFAULT,
         },
         voters: (0..).zip(kinds).map(voter).collect(),
         cluster: Cluster::default(),

@@ -1,4 +1,5 @@
-//! Timers and system transactions: expiry of pending payments and execution of scheduled payments.
+//! Timers and system transactions: expiry of pending payments, execution of scheduled payments, and
+//! the purge of dropped tables.
 //!
 //! System transactions have the author [`LEDGER`] and no signatures. Those fired by timers come
 //! first in their block (member notices, which are submitted from outside, may appear anywhere; see
@@ -7,22 +8,24 @@
 
 use crate::execute::TransactionParts;
 use crate::execute::context::ExecutionContext;
-use crate::execute::write_set::WEIGHT_MAX;
+use crate::execute::work::{self, DUE_WORK_MAX};
 use crate::ledger::{BlockContext, Ledger};
+use crate::ops::money::schedule::is_open;
 use bytes::Bytes;
 use kanjo_types::record::auxiliary::{PendingStatus, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::{BODY_VERSION, LEDGER, RefusalError};
-use kanjo_types::{Hash, Operation, ResultCode, SignedTransaction, TransactionBody, codec};
+use kanjo_types::{Hash, Operation, ResultCode, SignedTransaction, TransactionBody, UserId, codec};
+use std::collections::BTreeSet;
 
 /// Limit on the timers that fire in one block. The rest fire in later blocks, as they do once the
-/// block's timers have changed 16,384 rows.
+/// block's timers have used [`DUE_WORK_MAX`].
 pub const TIMERS_PER_BLOCK_MAX: usize = 1_024;
 
 /// Returns the ledger time, in milliseconds, at which the record's timer fires, or `None` if it has
 /// no timer.
-pub(crate) fn due_ms(record: &Record) -> Option<u64> {
+fn due_ms(record: &Record) -> Option<u64> {
     match record {
         // The first payment of a linked chain carries the timer for the whole chain.
         Record::Pending(pending)
@@ -33,7 +36,58 @@ pub(crate) fn due_ms(record: &Record) -> Option<u64> {
         Record::Schedule(schedule) if schedule.status == ScheduleStatus::Active => {
             Some(schedule.next_ms)
         }
+        Record::Relation(relation) => relation.purge.map(|purge| purge.due_ms),
         _ => None,
+    }
+}
+
+/// The keys under which one version of a row is in the [`TimerQueue`].
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct TimerKeys {
+    due_ms: Option<u64>,
+    /// For a schedule that is active or waiting, its payer.
+    payer: Option<UserId>,
+}
+
+impl TimerKeys {
+    pub(crate) fn of(record: &Record) -> Self {
+        let payer = match record {
+            Record::Schedule(schedule) if is_open(schedule) => Some(schedule.payer),
+            _ => None,
+        };
+        Self { due_ms: due_ms(record), payer }
+    }
+}
+
+/// The timers in order of due time, and the open schedules of each payer. Derived from the rows.
+#[derive(Default)]
+pub(crate) struct TimerQueue {
+    due: BTreeSet<(u64, Table, RowKey)>,
+    schedules: BTreeSet<(UserId, RowKey)>,
+}
+
+impl TimerQueue {
+    /// Replaces the entries of a row's `old` version by those of its `new` one.
+    pub(crate) fn replace(&mut self, table: Table, key: RowKey, old: TimerKeys, new: TimerKeys) {
+        if let Some(due_ms) = old.due_ms {
+            self.due.remove(&(due_ms, table, key));
+        }
+        if let Some(payer) = old.payer {
+            self.schedules.remove(&(payer, key));
+        }
+        self.due.extend(new.due_ms.map(|due_ms| (due_ms, table, key)));
+        self.schedules.extend(new.payer.map(|payer| (payer, key)));
+    }
+
+    /// Removes the entries of all rows in a partition.
+    pub(crate) fn clear_partition(&mut self, partition: u16) {
+        self.due.retain(|(_, _, key)| key.partition() != partition);
+        self.schedules.retain(|(_, key)| key.partition() != partition);
+    }
+
+    /// Returns the keys of a payer's active and waiting schedules, in ascending order.
+    pub(crate) fn schedules_of(&self, payer: UserId) -> impl Iterator<Item = RowKey> + '_ {
+        self.schedules.range((payer, RowKey::MIN)..=(payer, RowKey::MAX)).map(|(_, key)| *key)
     }
 }
 
@@ -41,7 +95,7 @@ impl Ledger {
     /// Returns the time of the earliest timer, in milliseconds.
     #[must_use]
     pub fn next_due_ms(&self) -> Option<u64> {
-        self.timers.first().map(|(due_ms, _, _)| *due_ms)
+        self.timers.due.first().map(|(due_ms, _, _)| *due_ms)
     }
 
     /// Runs up to [`TIMERS_PER_BLOCK_MAX`] timers that are due at the time of `block`, as its first
@@ -50,18 +104,14 @@ impl Ledger {
     /// # Errors
     /// A refusal if an entry cannot be recorded, which does not happen in a consistent ledger.
     pub fn run_timers(&mut self, block: BlockContext) -> Result<Vec<Entry>, RefusalError> {
-        let due = self.timers.iter().take_while(|(due_ms, _, _)| *due_ms <= block.time_ms);
+        let due = self.timers.due.iter().take_while(|(due_ms, _, _)| *due_ms <= block.time_ms);
         let due: Vec<(Table, RowKey)> =
             due.take(TIMERS_PER_BLOCK_MAX).map(|(_, table, key)| (*table, *key)).collect();
         let mut entries = Vec::with_capacity(due.len());
-        let mut weight = 0usize;
         for (position, (table, key)) in (0u32..).zip(due) {
             let Some(operation) = self.timer_operation(table, key) else { continue };
-            let entry = self.run_timer(block, position, operation)?;
-            // Linked chains can be long: limit their total to the weight of one transaction.
-            weight = weight.saturating_add(entry.rows.len());
-            entries.push(entry);
-            if weight >= WEIGHT_MAX {
+            entries.push(self.run_timer(block, position, operation)?);
+            if self.block_work >= DUE_WORK_MAX {
                 break;
             }
         }
@@ -74,6 +124,10 @@ impl Ledger {
             Record::Schedule(schedule) => Some(Operation::RunSchedule {
                 schedule: schedule.id,
                 version: schedule.links.version,
+            }),
+            Record::Relation(relation) => Some(Operation::PurgeRelation {
+                relation: relation.number,
+                version: relation.links.version,
             }),
             _ => None,
         }
@@ -96,12 +150,16 @@ impl Ledger {
             headers: &[],
         };
         self.write_set.clear();
+        let bytes = codec::length(&transaction);
+        self.write_set.work.add(work::of_transaction(&transaction, bytes) + work::OPERATION);
         let result = match body.operations.first() {
             Some(Operation::ExpirePending { pending }) => self.expire_pending(&ctx, *pending),
             Some(Operation::RunSchedule { schedule, .. }) => self.run_schedule(&ctx, *schedule),
+            Some(Operation::PurgeRelation { relation, .. }) => self.purge_relation(&ctx, *relation),
             _ => Err(ResultCode::NotPermitted),
         };
         assert_eq!(result, Ok(()), "a due timer always succeeds");
+        self.block_work += self.transaction_work();
         self.record_system_transaction(block, position, &transaction)
     }
 
@@ -172,14 +230,15 @@ mod tests {
         }
         let time_ms = expires_ms + 1;
         let mut result = Vec::new();
-        for height in 4..7 {
-            let block = BlockContext { height, time_ms };
+        while bench.ledger.next_due_ms().is_some() {
+            let block = BlockContext { height: 4 + result.len() as u64, time_ms };
             bench.ledger.begin_block(block);
             result.push(bench.ledger.run_timers(block).expect("sound").len());
+            assert!(bench.ledger.block_work() < DUE_WORK_MAX + bench.ledger.transaction_work());
+            assert!(!bench.ledger.is_block_full(), "payments fit into the same block");
             bench.ledger.end_block();
         }
-        // Each chain changes 64 pending payments and one wallet state.
-        assert_eq!(result, [253, 1, 0]);
+        assert_eq!(result, [61, 61, 61, 61, 10]);
         assert_eq!(bench.balance("ann"), 20_000);
     }
 }

@@ -13,12 +13,12 @@
 //!   rows.
 
 use crate::admission::resolved::Generation;
+use crate::block::timers::TimerKeys;
 use crate::ledger::{Ledger, held_by_netting};
-use crate::state::dedup::EvictedBucket;
+use crate::state::dedup::{DedupKey, EvictedBucket};
 use crate::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
 use crate::state::table::{Slot, TableUndo};
 use kanjo_proof::state::LeafUpdate;
-use kanjo_types::TransactionId;
 use kanjo_types::record::{RowKey, Table};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -33,8 +33,8 @@ pub(crate) struct BlockUndo {
     pub tokens: TableUndo<TokenRow>,
     pub states: TableUndo<StateRow>,
     pub auxiliary: BTreeMap<Table, TableUndo<AuxiliaryRow>>,
-    /// The ids recorded, with their `valid_until_ms`.
-    pub ids: Vec<(TransactionId, u64)>,
+    /// The ids recorded.
+    pub ids: Vec<DedupKey>,
     evicted: Vec<EvictedBucket>,
 }
 
@@ -148,12 +148,12 @@ impl Ledger {
             sums.push((new.token, new.worth(), old.map_or(0, StateRow::worth)));
         });
         touch(Table::WalletStates, slots);
-        let due = |row: &AuxiliaryRow| crate::block::timers::due_ms(&row.record);
+        let keys = |row: &AuxiliaryRow| TimerKeys::of(&row.record);
         for (table, changes) in auxiliary {
-            let mut timers: Vec<(RowKey, Option<u64>, Option<u64>)> = Vec::new();
+            let mut timers: Vec<(RowKey, TimerKeys, TimerKeys)> = Vec::new();
             let Some(rows) = self.auxiliary_mut(table) else { continue };
             let slots = rows.rollback(changes, |new, old| {
-                timers.push((new.key, due(new), old.and_then(due)));
+                timers.push((new.key, keys(new), old.map(keys).unwrap_or_default()));
                 if let Some((token, held)) = held_by_netting(&new.record) {
                     let old = old.and_then(|old| held_by_netting(&old.record));
                     sums.push((token, held, old.map_or(0, |(_, held)| held)));
@@ -161,15 +161,12 @@ impl Ledger {
             });
             touch(table, slots);
             for (key, new, old) in timers {
-                if let Some(due_ms) = new {
-                    self.timers.remove(&(due_ms, table, key));
-                }
-                self.timers.extend(old.map(|due_ms| (due_ms, table, key)));
+                self.timers.replace(table, key, new, old);
             }
         }
         sums.into_iter().for_each(|(token, new, old)| self.adjust_circulating(token, new, old));
         changes.evicted.into_iter().for_each(|evicted| self.dedup_window.restore(evicted));
-        changes.ids.iter().for_each(|(id, valid_until)| self.dedup_window.remove(id, *valid_until));
+        changes.ids.iter().for_each(|key| self.dedup_window.remove(*key));
         time_ms.into_iter().for_each(|time_ms| self.set_time(time_ms));
         touched
     }

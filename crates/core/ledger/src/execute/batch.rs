@@ -35,7 +35,7 @@ type StateLocations = SmallVec<[(StateLocation, Location); 2 * BATCH_MAX]>;
 
 impl Ledger {
     /// Executes the longest prefix of `transactions`, up to the batch size, that consists of simple
-    /// transfers between distinct wallets.
+    /// transfers between distinct wallets. It ends early if the block becomes full.
     ///
     /// Returns the result of [`Ledger::execute`] for each. Positions are assigned from `position`
     /// onwards, skipping refused transactions. Returns an empty list if the first transaction must
@@ -54,6 +54,9 @@ impl Ledger {
         let mut locations = SmallVec::new();
         let mut next = position;
         for transaction in batch {
+            if self.is_block_full() {
+                break;
+            }
             entries.push(self.attempt(block, transaction).map(|attempt| {
                 let at = Location { height: block.height, position: next };
                 next = next.saturating_add(1);
@@ -129,7 +132,9 @@ impl Ledger {
                 rows.push(row);
                 locations.push((location, at));
             }
-            let is_plain = rows.len() == 2 && rows.iter().all(|row| row.implied);
+            let is_plain = rows.len() == 2
+                && rows.iter().all(|row| row.implied)
+                && self.write_set.quotas.is_empty();
             assert!(is_plain, "a simple transfer changes exactly its two wallet states");
         }
         let record = parts.record(block, at.position, spent);

@@ -9,6 +9,7 @@ pub(crate) mod commit;
 pub(crate) mod context;
 pub(crate) mod delta;
 pub(crate) mod prefetch;
+pub(crate) mod work;
 pub(crate) mod write_set;
 
 use crate::admission::resolved::StateSlots;
@@ -20,14 +21,16 @@ use crate::execute::write_set::{
     PreviousState, UserWrite, WEIGHT_MAX, WalletWrite, WriteKey, weight,
 };
 use crate::ledger::{BlockContext, Ledger};
+use crate::state::dedup::DedupKey;
 use crate::state::table::Row as _;
 use bytes::Bytes;
 use kanjo_types::fast_path::FastPath;
 use kanjo_types::outcome::{Refusal, ResultCode};
-use kanjo_types::record::{Record, SpentState, StateExtra, TransactionRecord};
+use kanjo_types::quota::Resource;
+use kanjo_types::record::{Record, RowKey, SpentState, StateExtra, Table, TransactionRecord};
 use kanjo_types::stored::{Entry, ImpliedKeys, Location, spent_states};
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Hash, Operation, TransactionId, UserId, WalletId};
+use kanjo_types::{Hash, Operation, TransactionId, UserId, WalletId, codec};
 
 /// For each written wallet state, whether it is the next one that the operations name.
 type NamedRows = smallvec::SmallVec<[bool; 2]>;
@@ -98,8 +101,9 @@ impl Ledger {
     ///
     /// # Errors
     /// A refusal, which changes nothing and must not be recorded: the transaction is for another
-    /// chain, has expired or is valid for too long, its id is already used, its author is unknown,
-    /// or its signatures no longer match the signers' keys.
+    /// chain, has expired or is valid for too long, its id is already used, a signer is unknown or
+    /// suspended, its signatures no longer match the signers' keys, or the block
+    /// [is full](Ledger::is_block_full).
     pub fn execute(
         &mut self,
         block: BlockContext,
@@ -130,11 +134,14 @@ impl Ledger {
         self.rebuild_stale_indexes();
         let body = &prepared.transaction().body;
         let author_record = self.author_record(transaction)?;
-        self.dedup_window.insert(&prepared.id(), body.valid_until_ms);
+        let key = DedupKey::of(prepared);
+        self.dedup_window.insert(key);
         if let Some(undo) = &mut self.undo {
-            undo.current().ids.push((prepared.id(), body.valid_until_ms));
+            undo.current().ids.push(key);
         }
         self.write_set.clear();
+        self.write_set.author = body.author;
+        self.write_set.work.add(work::of_transaction(prepared.transaction(), prepared.raw().len()));
         self.load_resolved_reads(transaction);
         let mut ctx = ExecutionContext {
             block,
@@ -155,8 +162,7 @@ impl Ledger {
                 }
                 self.write_set.state_slots = ahead.pop().unwrap_or_default();
             }
-            let result = self.apply(&ctx, operation).and_then(|()| self.check_weight());
-            if let Err(code) = result {
+            if let Err(code) = self.apply_within_limits(&ctx, operation) {
                 failure = Some((code, number));
                 break;
             }
@@ -164,6 +170,7 @@ impl Ledger {
         if failure.is_none() && !self.write_set.relations.is_untouched() {
             failure = self.finish_relations().err();
         }
+        self.block_work += self.transaction_work();
         Ok(Attempt { author_record, failure })
     }
 
@@ -195,6 +202,7 @@ impl Ledger {
         let record = parts.record(block, position, spent);
         let hash = record.hash();
         let rows = if failure.is_none() {
+            self.stage_quota_records();
             self.commit(Location { height: block.height, position }, hash, &named)
         } else {
             Vec::new()
@@ -219,8 +227,15 @@ impl Ledger {
         if body.valid_until_ms - block.time_ms > self.replay_window_ms {
             return Err(RefusalError::new(Refusal::ValidTooLong, "body.valid_until_ms"));
         }
-        if self.dedup_window.contains(&prepared.id(), body.valid_until_ms) {
+        if self.dedup_window.contains(DedupKey::of(prepared)) {
             return Err(RefusalError::new(Refusal::AlreadyUsed, "id"));
+        }
+        self.check_not_suspended(body)?;
+        if self.is_block_full() {
+            return Err(RefusalError::new(
+                Refusal::Overloaded,
+                "block: its work budget is used up",
+            ));
         }
         Ok(())
     }
@@ -306,6 +321,17 @@ impl Ledger {
         plain.then(|| (spent(), smallvec::smallvec![true, true]))
     }
 
+    /// Charges for an operation, applies it, and checks the transaction's limits.
+    fn apply_within_limits(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        operation: &Operation,
+    ) -> OperationResult {
+        self.write_set.work.charge(self.operation_work(operation))?;
+        self.apply(ctx, operation)?;
+        self.check_limits()
+    }
+
     fn apply(&mut self, ctx: &ExecutionContext<'_>, operation: &Operation) -> OperationResult {
         match operation {
             Operation::CreateUser { access, number } => {
@@ -315,6 +341,9 @@ impl Ledger {
                 let id = UserId::derive(self.chain(), access, *number);
                 if self.user_known(&id) {
                     return Err(ResultCode::UserExists);
+                }
+                if id != ctx.author {
+                    self.use_quota(ctx.author, Resource::Users, 1);
                 }
                 self.stage_user(id, UserWrite { access: access.clone(), sponsor: ctx.author });
                 Ok(())
@@ -334,6 +363,11 @@ impl Ledger {
                 self.stage_user(*user, UserWrite { access: access.clone(), sponsor });
                 Ok(())
             }
+            Operation::SetQuota { user, resource, limit } => {
+                self.set_quota(ctx, *user, *resource, *limit)
+            }
+            Operation::SuspendUser { user, reason } => self.set_suspended(ctx, *user, true, reason),
+            Operation::ResumeUser { user, reason } => self.set_suspended(ctx, *user, false, reason),
             _ => self.apply_extended(ctx, operation),
         }
     }
@@ -357,6 +391,7 @@ impl Ledger {
             Operation::DeclineBundle { bundle } => self.decline_bundle(ctx, *bundle),
             Operation::Schedule { .. } => self.schedule(ctx, operation),
             Operation::CancelSchedule { schedule } => self.cancel_schedule(ctx, *schedule),
+            Operation::CancelSchedules { payer } => self.cancel_schedules(ctx, *payer),
             Operation::SetAttribute { user, name, commitment } => {
                 self.set_attribute(ctx, *user, name, *commitment)
             }
@@ -411,9 +446,14 @@ impl Ledger {
         }
     }
 
-    /// Checks that the transaction's writes are still within the weight limit.
-    fn check_weight(&self) -> OperationResult {
-        if self.write_set.weight > WEIGHT_MAX { Err(ResultCode::WorkLimit) } else { Ok(()) }
+    /// Checks that the transaction is still within its work budget, the weight limit and the
+    /// quotas.
+    pub(crate) fn check_limits(&self) -> OperationResult {
+        self.write_set.work.check()?;
+        if self.write_set.weight > WEIGHT_MAX {
+            return Err(ResultCode::WorkLimit);
+        }
+        if self.write_set.is_over_quota { Err(ResultCode::QuotaExceeded) } else { Ok(()) }
     }
 
     pub(crate) fn user_known(&self, id: &UserId) -> bool {
@@ -449,17 +489,17 @@ impl Ledger {
         if self.write_set.wallets.position(&id).is_some() || self.wallets.find(&id).is_some() {
             return Err(ResultCode::WalletExists);
         }
+        if number != 0 {
+            let signer = if ctx.signed_by(&owner) { owner } else { sponsor };
+            self.use_quota(signer, Resource::Wallets, 1);
+        }
         self.write_set.wallets.push(id, WalletWrite { owner, number });
         self.write_set.order.push(WriteKey::Wallet(id));
         Ok(())
     }
 
     /// Returns the latest version of an auxiliary row, including this transaction's pending writes.
-    pub(crate) fn auxiliary_record(
-        &self,
-        table: kanjo_types::Table,
-        key: kanjo_types::record::RowKey,
-    ) -> Option<&Record> {
+    pub(crate) fn auxiliary_record(&self, table: Table, key: RowKey) -> Option<&Record> {
         if !self.write_set.auxiliary.is_empty()
             && let Some(write) = self.write_set.auxiliary.get(&(table, key))
         {
@@ -474,19 +514,22 @@ impl Ledger {
 
     /// Returns the hash of the latest recorded version of an auxiliary row, or zero if there is
     /// none.
-    pub(crate) fn auxiliary_hash(
-        &self,
-        table: kanjo_types::Table,
-        key: kanjo_types::record::RowKey,
-    ) -> Hash {
+    pub(crate) fn auxiliary_hash(&self, table: Table, key: RowKey) -> Hash {
         self.auxiliary(table).get(&key).map_or(Hash::ZERO, |row| row.hash())
     }
 
-    /// Stages a new version of an auxiliary row. Sets its version number and the link to the
-    /// previous version; the link to the transaction is set on commit.
-    pub(crate) fn stage_auxiliary(&mut self, mut record: Record) {
+    /// Stages a new version of an auxiliary row, and charges its weight, work and quotas.
+    pub(crate) fn stage_auxiliary(&mut self, record: Record) {
         let Some((table, key)) = record.table_and_key() else { return };
         self.write_set.weight = self.write_set.weight.saturating_add(weight(&record));
+        self.write_set.work.add(work::of_record(codec::length(&record)));
+        self.account_for(table, key, &record);
+        self.stage_version(table, key, record);
+    }
+
+    /// Stages a new version of an auxiliary row free of charge. Sets its version number and the
+    /// link to the previous version; the link to the transaction is set on commit.
+    pub(crate) fn stage_version(&mut self, table: Table, key: RowKey, mut record: Record) {
         let old = self.auxiliary(table).get(&key);
         let version = old.map_or(0, |row| row.record.version()) + 1;
         let previous = old.map_or(Hash::ZERO, |row| row.hash());

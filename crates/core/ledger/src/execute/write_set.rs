@@ -1,13 +1,21 @@
 //! Write set: the uncommitted changes of one transaction, buffered until all of its operations have
-//! succeeded.
+//! succeeded, with nested savepoints.
+//!
+//! A savepoint notes the length of every list. Writes that existed then are journalled before they
+//! change, so rolling back restores those and truncates the rest. Without a savepoint nothing is
+//! journalled. Work is the one thing that a rollback does not undo.
 
 use crate::admission::resolved::{ResolvedWallet, StateSlots};
+use crate::execute::work::WorkBudget;
 use crate::ops::tables::RelationWrites;
 use crate::state::table::Slot;
 use hashbrown::HashMap;
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::money::AdminAction;
+use kanjo_types::quota::{QuotaRecord, Quotas};
 use kanjo_types::record::{Record, RowKey, StateExtra, Table, TokenRecord};
 use kanjo_types::stored::Location;
+use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Access, Amount, Hash, PendingId, TokenId, UserId, WalletId, codec};
 use std::collections::BTreeSet;
 
@@ -17,16 +25,62 @@ const LINEAR_MAX: usize = 8;
 /// The pending writes of one kind, in order of first access.
 pub(crate) struct WriteMap<K, D> {
     items: Vec<(K, D)>,
+    /// The position of each key. Empty for up to [`LINEAR_MAX`] items.
     index: HashMap<K, usize>,
+    /// The number of items at the innermost savepoint.
+    saved_len: usize,
+    /// Earlier values of items below `saved_len`, with their positions, oldest first.
+    journal: Vec<(usize, D)>,
+}
+
+/// The state of a [`WriteMap`] at a savepoint.
+#[derive(Clone, Copy)]
+struct MapMark {
+    len: usize,
+    journal_len: usize,
+    /// The number of items at the enclosing savepoint.
+    outer_len: usize,
+}
+
+/// The savepoint operations of a [`WriteMap`], independent of its types.
+trait Journalled {
+    fn mark(&mut self) -> MapMark;
+    fn rollback_to(&mut self, mark: MapMark);
+    fn release(&mut self, mark: MapMark);
+}
+
+impl<K: Eq + std::hash::Hash, D> Journalled for WriteMap<K, D> {
+    fn mark(&mut self) -> MapMark {
+        let len = self.items.len();
+        let outer_len = std::mem::replace(&mut self.saved_len, len);
+        MapMark { len, journal_len: self.journal.len(), outer_len }
+    }
+
+    fn rollback_to(&mut self, mark: MapMark) {
+        for (position, old) in self.journal.drain(mark.journal_len..).rev() {
+            guaranteed(self.items.get_mut(position), "a journalled write exists").1 = old;
+        }
+        for (key, _) in self.items.drain(mark.len..) {
+            self.index.remove(&key);
+        }
+        if mark.len <= LINEAR_MAX {
+            self.index.clear();
+        }
+        self.saved_len = mark.len;
+    }
+
+    fn release(&mut self, mark: MapMark) {
+        self.saved_len = mark.outer_len;
+    }
 }
 
 impl<K, D> Default for WriteMap<K, D> {
     fn default() -> Self {
-        Self { items: Vec::new(), index: HashMap::new() }
+        Self { items: Vec::new(), index: HashMap::new(), saved_len: 0, journal: Vec::new() }
     }
 }
 
-impl<K: Copy + Eq + std::hash::Hash, D> WriteMap<K, D> {
+impl<K: Copy + Eq + std::hash::Hash, D: Clone> WriteMap<K, D> {
     pub(crate) fn position(&self, key: &K) -> Option<usize> {
         if self.items.len() <= LINEAR_MAX {
             self.items.iter().position(|(other, _)| other == key)
@@ -45,7 +99,11 @@ impl<K: Copy + Eq + std::hash::Hash, D> WriteMap<K, D> {
     }
 
     pub(crate) fn at_mut(&mut self, position: usize) -> Option<&mut D> {
-        self.items.get_mut(position).map(|(_, write)| write)
+        let (_, write) = self.items.get_mut(position)?;
+        if position < self.saved_len {
+            self.journal.push((position, write.clone()));
+        }
+        Some(write)
     }
 
     pub(crate) fn push(&mut self, key: K, write: D) -> usize {
@@ -71,6 +129,8 @@ impl<K: Copy + Eq + std::hash::Hash, D> WriteMap<K, D> {
     fn clear(&mut self) {
         self.items.clear();
         self.index.clear();
+        self.saved_len = 0;
+        self.journal.clear();
     }
 }
 
@@ -102,19 +162,21 @@ pub(crate) fn weight(record: &Record) -> usize {
 }
 
 /// A pending write of a user.
+#[derive(Debug, Clone)]
 pub(crate) struct UserWrite {
     pub access: Access,
     pub sponsor: UserId,
 }
 
 /// A pending write of a new wallet.
+#[derive(Debug, Clone)]
 pub(crate) struct WalletWrite {
     pub owner: UserId,
     pub number: u64,
 }
 
 /// The previous version of a wallet state, which the new version links to.
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct PreviousState {
     pub hash: Hash,
     pub version: u64,
@@ -124,19 +186,48 @@ pub(crate) struct PreviousState {
 }
 
 /// A pending write of a wallet state.
+#[derive(Debug, Clone)]
 pub(crate) struct StateWrite {
     pub before: Option<PreviousState>,
     pub balance: Amount,
     pub extra: StateExtra,
 }
 
+/// A pending write of a user's quota record.
+#[derive(Debug, Clone)]
+pub(crate) struct QuotaWrite {
+    /// The usage before the transaction.
+    pub before: Quotas,
+    pub record: QuotaRecord,
+}
+
 /// The key of a pending write other than a wallet state.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WriteKey {
     User(UserId),
     Wallet(WalletId),
     Token(TokenId),
     Auxiliary(Table, RowKey),
+}
+
+/// A savepoint of the write set, identified by its nesting depth from 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Savepoint(usize);
+
+/// The number of [`WriteMap`]s that hold effects.
+const MAPS: usize = 6;
+
+/// What is needed to restore the write set to a savepoint.
+struct SavedState {
+    maps: [MapMark; MAPS],
+    order_len: usize,
+    fees_len: usize,
+    weight: usize,
+    is_over_quota: bool,
+    chain: Option<PendingId>,
+    // These two are copied. They are empty unless the transaction creates tokens or changes tables.
+    new_symbols: BTreeSet<String>,
+    relations: RelationWrites,
 }
 
 /// The uncommitted changes of the current transaction.
@@ -163,6 +254,16 @@ pub(crate) struct WriteSet {
     pub state_slots: StateSlots,
     /// Bookkeeping for user-defined tables.
     pub relations: RelationWrites,
+    /// The quota records of the users whose usage or limits were touched.
+    pub quotas: WriteMap<UserId, QuotaWrite>,
+    /// Whether a user has exceeded a quota.
+    pub is_over_quota: bool,
+    /// The user whose quota new rows are charged to.
+    pub author: UserId,
+    /// The work done so far.
+    pub work: WorkBudget,
+    /// The open savepoints, outermost first.
+    savepoints: Vec<SavedState>,
 }
 
 impl WriteSet {
@@ -185,5 +286,78 @@ impl WriteSet {
         if self.relations.is_used() {
             self.relations = RelationWrites::default();
         }
+        self.quotas.clear();
+        self.is_over_quota = false;
+        self.author = LEDGER;
+        self.work = WorkBudget::default();
+        self.savepoints.clear();
+    }
+
+    fn maps(&mut self) -> [&mut dyn Journalled; MAPS] {
+        // No `..`, so that a new field does not compile until it is saved or listed as no effect.
+        let Self {
+            users,
+            wallets,
+            tokens,
+            states,
+            auxiliary,
+            quotas,
+            // In `SavedState`:
+            order: _,
+            fees: _,
+            weight: _,
+            chain: _,
+            new_symbols: _,
+            relations: _,
+            is_over_quota: _,
+            // Not effects:
+            resolved_wallets: _,
+            state_slots: _,
+            author: _,
+            work: _,
+            savepoints: _,
+        } = self;
+        [users, wallets, tokens, states, auxiliary, quotas]
+    }
+
+    /// Opens a savepoint inside those that are open.
+    pub(crate) fn savepoint(&mut self) -> Savepoint {
+        let saved = SavedState {
+            maps: self.maps().map(Journalled::mark),
+            order_len: self.order.len(),
+            fees_len: self.fees.len(),
+            weight: self.weight,
+            is_over_quota: self.is_over_quota,
+            chain: self.chain,
+            new_symbols: self.new_symbols.clone(),
+            relations: self.relations.clone(),
+        };
+        self.savepoints.push(saved);
+        Savepoint(self.savepoints.len() - 1)
+    }
+
+    /// Discards every effect since `savepoint` and closes the savepoints inside it. It stays open.
+    pub(crate) fn rollback_to(&mut self, Savepoint(depth): Savepoint) {
+        self.savepoints.truncate(depth + 1);
+        let saved = guaranteed(self.savepoints.get(depth), "the savepoint is open");
+        self.order.truncate(saved.order_len);
+        self.fees.truncate(saved.fees_len);
+        self.weight = saved.weight;
+        self.is_over_quota = saved.is_over_quota;
+        self.chain = saved.chain;
+        self.new_symbols.clone_from(&saved.new_symbols);
+        self.relations.clone_from(&saved.relations);
+        let marks = saved.maps;
+        self.maps().into_iter().zip(marks).for_each(|(map, mark)| map.rollback_to(mark));
+    }
+
+    /// Closes `savepoint` and those inside it. Their effects become part of the enclosing one.
+    pub(crate) fn release(&mut self, Savepoint(depth): Savepoint) {
+        let marks = guaranteed(self.savepoints.get(depth), "the savepoint is open").maps;
+        self.savepoints.truncate(depth);
+        self.maps().into_iter().zip(marks).for_each(|(map, mark)| map.release(mark));
     }
 }
+
+#[cfg(test)]
+mod tests;

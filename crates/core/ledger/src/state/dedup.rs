@@ -1,5 +1,8 @@
 //! Deduplication (replay protection): remembers transaction ids so that none is recorded twice.
 //!
+//! An id belongs to the partition of its author, where the author's keys and balances are too. It
+//! is a digest of the author and of `valid_until`, so one id always maps to the same place.
+//!
 //! An id is kept until its `valid_until` has passed. Ids are bucketed by the minute of
 //! `valid_until`, so eviction drops whole buckets. Only the first 16 bytes of an id are stored:
 //! finding a collision takes 2⁶⁴ work and only gets the attacker's own second transaction refused.
@@ -7,8 +10,8 @@
 use crate::PreparedTransaction;
 use borsh::{BorshDeserialize, BorshSerialize};
 use hashbrown::HashSet;
-use kanjo_types::TransactionId;
 use kanjo_types::record::{PARTITIONS, RowKey};
+use kanjo_types::{TransactionId, UserId};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
@@ -17,14 +20,36 @@ const BUCKET_MS: u64 = 60_000;
 
 type ShortId = [u8; 16];
 
-fn short(id: &TransactionId) -> ShortId {
-    let mut short = [0u8; 16];
-    short.iter_mut().zip(id.0.0).for_each(|(to, from)| *to = from);
-    short
+/// A transaction id with the place where it is remembered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DedupKey {
+    partition: u16,
+    bucket: u64,
+    id: ShortId,
 }
 
-/// The checkpoint of one partition's remembered ids. The top six bits of an id determine its
-/// partition.
+impl DedupKey {
+    /// Creates the key of transaction `id`, whose body has this author and this expiry.
+    pub(crate) fn new(id: &TransactionId, author: UserId, valid_until_ms: u64) -> Self {
+        let mut short = [0u8; 16];
+        short.iter_mut().zip(id.0.0).for_each(|(to, from)| *to = from);
+        let partition = RowKey::user(author).partition();
+        Self { partition, bucket: valid_until_ms / BUCKET_MS, id: short }
+    }
+
+    /// Returns the key of a transaction.
+    #[must_use]
+    pub fn of(transaction: &PreparedTransaction) -> Self {
+        let body = &transaction.transaction().body;
+        Self::new(&transaction.id(), body.author, body.valid_until_ms)
+    }
+
+    pub(crate) fn partition(self) -> u16 {
+        self.partition
+    }
+}
+
+/// The checkpoint of one partition's remembered ids.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct DedupSnapshot {
     buckets: Vec<(u64, Vec<ShortId>)>,
@@ -48,34 +73,28 @@ impl Default for DedupWindow {
     }
 }
 
-fn partition_of(id: &TransactionId) -> usize {
-    usize::from(RowKey(id.0).partition())
-}
-
 impl DedupWindow {
-    /// Returns `true` if the id was recorded with this `valid_until_ms`.
+    /// Returns `true` if the id was recorded.
     #[must_use]
-    pub fn contains(&self, id: &TransactionId, valid_until_ms: u64) -> bool {
-        self.bucket(id, valid_until_ms).is_some_and(|bucket| bucket.contains(&short(id)))
+    pub fn contains(&self, key: DedupKey) -> bool {
+        self.bucket(key).is_some_and(|bucket| bucket.contains(&key.id))
     }
 
-    fn bucket(&self, id: &TransactionId, valid_until_ms: u64) -> Option<&HashSet<ShortId>> {
-        self.partitions.get(partition_of(id))?.get(&(valid_until_ms / BUCKET_MS))
+    fn bucket(&self, key: DedupKey) -> Option<&HashSet<ShortId>> {
+        self.partitions.get(usize::from(key.partition))?.get(&key.bucket)
     }
 
     /// Prefetches the memory that [`contains`](Self::contains) will read for these transactions.
     pub fn prefetch<'a>(&self, transactions: impl Iterator<Item = &'a PreparedTransaction>) {
-        let probe = |it: &PreparedTransaction| {
-            Some((self.bucket(&it.id(), it.transaction().body.valid_until_ms)?, short(&it.id())))
-        };
-        let probes: SmallVec<[_; 16]> = transactions.filter_map(probe).collect();
+        let probe = |key: DedupKey| Some((self.bucket(key)?, key.id));
+        let probes: SmallVec<[_; 16]> = transactions.map(DedupKey::of).filter_map(probe).collect();
         std::hint::black_box(probes.iter().filter(|(bucket, id)| bucket.contains(id)).count());
     }
 
     /// Remembers an id.
-    pub fn insert(&mut self, id: &TransactionId, valid_until_ms: u64) {
-        if let Some(buckets) = self.partitions.get_mut(partition_of(id)) {
-            buckets.entry(valid_until_ms / BUCKET_MS).or_default().insert(short(id));
+    pub(crate) fn insert(&mut self, key: DedupKey) {
+        if let Some(buckets) = self.partitions.get_mut(usize::from(key.partition)) {
+            buckets.entry(key.bucket).or_default().insert(key.id);
         }
     }
 
@@ -101,11 +120,10 @@ impl DedupWindow {
     }
 
     /// Removes the id of a transaction that is rolled back.
-    pub(crate) fn remove(&mut self, id: &TransactionId, valid_until_ms: u64) {
-        let bucket = valid_until_ms / BUCKET_MS;
-        let Some(buckets) = self.partitions.get_mut(partition_of(id)) else { return };
+    pub(crate) fn remove(&mut self, DedupKey { partition, bucket, id }: DedupKey) {
+        let Some(buckets) = self.partitions.get_mut(usize::from(partition)) else { return };
         let Some(ids) = buckets.get_mut(&bucket) else { return };
-        ids.remove(&short(id));
+        ids.remove(&id);
         if ids.is_empty() {
             buckets.remove(&bucket);
         }
@@ -155,19 +173,27 @@ mod tests {
     use super::*;
     use kanjo_types::Hash;
 
-    fn id(n: u8) -> TransactionId {
-        TransactionId(Hash([n; 32]))
+    fn key(n: u8, valid_until_ms: u64) -> DedupKey {
+        DedupKey::new(&TransactionId(Hash([n; 32])), UserId([!n; 16]), valid_until_ms)
+    }
+
+    #[test]
+    fn an_id_is_in_the_checkpoint_of_its_authors_partition() {
+        let mut window = DedupWindow::default();
+        window.insert(key(0, 1));
+        assert_ne!(window.snapshot(63), DedupSnapshot::default());
+        assert!((0..63).all(|partition| window.snapshot(partition) == DedupSnapshot::default()));
     }
 
     #[test]
     fn an_id_is_remembered_until_it_is_expired() {
         let mut window = DedupWindow::default();
-        window.insert(&id(200), 120_001);
+        window.insert(key(200, 120_001));
         window.evict_before(120_001);
-        assert!(window.contains(&id(200), 120_001));
-        assert!(!window.contains(&id(201), 120_001));
+        assert!(window.contains(key(200, 120_001)));
+        assert!(!window.contains(key(201, 120_001)));
         window.evict_before(179_999);
-        assert!(window.contains(&id(200), 120_001), "the bucket still holds valid ids");
+        assert!(window.contains(key(200, 120_001)), "the bucket still holds valid ids");
         window.evict_before(180_000);
         assert!(window.is_empty());
     }
@@ -175,10 +201,10 @@ mod tests {
     #[test]
     fn a_snapshot_restores_the_window() {
         let mut window = DedupWindow::default();
-        (0..250).for_each(|n| window.insert(&id(n), u64::from(n) * 1_000));
+        (0..250).for_each(|n| window.insert(key(n, u64::from(n) * 1_000)));
         let mut other = DedupWindow::default();
         (0..64).for_each(|p| other.load(p, window.snapshot(p)));
         assert_eq!(other.len(), 250);
-        (0..250).for_each(|n| assert!(other.contains(&id(n), u64::from(n) * 1_000)));
+        (0..250).for_each(|n| assert!(other.contains(key(n, u64::from(n) * 1_000))));
     }
 }

@@ -15,3 +15,4 @@ mod random;
 mod rules;
 mod scenarios;
 mod tables;
+mod work;

@@ -41,6 +41,7 @@ fn play_again(run: &Run, ledger: &mut Ledger, first: usize) {
             assert!(outcome == *before, "the same transaction, the same entry");
             position += u32::from(outcome.is_ok());
         }
+        assert_eq!(ledger.block_work(), executed.work, "the same work with and without batching");
         ledger.end_block();
         assert_eq!(ledger.next_due_ms(), executed.next_due_ms);
     }
@@ -140,7 +141,7 @@ fn random_histories_keep_all_invariants() {
     );
     println!("{:?}\n{:?}", coverage.done, coverage.codes);
     result.unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(coverage.done.len(), 32, "every kind of operation succeeded: {:?}", coverage.done);
+    assert_eq!(coverage.done.len(), 34, "every kind of operation succeeded: {:?}", coverage.done);
     assert!(coverage.codes.len() > 40, "many ways to fail: {:?}", coverage.codes);
     assert!(coverage.loss_checks > 1_000, "enough entries were checked for losses");
     assert!(coverage.due as u64 > cases, "enough timers fired");

@@ -26,10 +26,11 @@ fn all_scenarios_pass_and_cover_every_result_code() {
     // tests, the refusals from `Overloaded` onwards come from the node, and netting needs proofs
     // that tables cannot express.
     let results = ResultCode::ALL.iter().filter(|code| !NOT_COVERED_BY_SCENARIOS.contains(code));
-    let results = results.filter(|code| **code < ResultCode::UnknownNetting);
+    let netting = ResultCode::UnknownNetting..ResultCode::QuotaExceeded;
+    let results = results.filter(|code| !netting.contains(*code));
     let in_tables = |code: &&Refusal| **code != Refusal::InvalidNetting;
     let refusals = Refusal::ALL.iter().filter(|code| **code < Refusal::Overloaded);
-    let refusals = refusals.filter(in_tables);
+    let refusals = refusals.filter(in_tables).chain([&Refusal::SignerSuspended]);
     let codes = results.map(|code| code.code()).chain(refusals.map(|code| code.code()));
     let missing: Vec<&str> = codes.filter(|code| !seen.contains(*code)).collect();
     assert!(missing.is_empty(), "no scenario covers {missing:?}");

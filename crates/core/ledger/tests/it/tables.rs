@@ -13,21 +13,21 @@ use kanjo_types::relation::*;
 use kanjo_types::row::{RowChange, Value, row_key};
 use kanjo_types::stored::Entry;
 use kanjo_types::{
-    Hash, Operation, Record, RelationId, ResultCode, SignedTransaction, Table, UserId,
+    Genesis, Hash, Operation, Record, RelationId, ResultCode, SignedTransaction, Table, UserId,
 };
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::collections::{BTreeMap, BTreeSet};
 
-const TABLE: RelationId = RelationId(1);
+pub const TABLE: RelationId = RelationId(1);
 
-struct Fixture {
-    chain: Chain,
+pub struct Fixture {
+    pub chain: Chain,
     keys: KeySet,
     salt: u64,
 }
 
-fn column(name: &str, kind: ColumnType) -> Column {
+pub fn column(name: &str, kind: ColumnType) -> Column {
     Column {
         name: name.to_owned(),
         kind,
@@ -52,7 +52,7 @@ fn foreign(name: &str, column: u16) -> Constraint {
 }
 
 /// Returns a table with the primary key `id`, a unique `code`, and a self-referencing `parent`.
-fn definition() -> Definition {
+pub fn definition() -> Definition {
     let names = ["id", "code", "parent"];
     Definition {
         columns: names.map(|name| column(name, ColumnType::Bigint)).to_vec(),
@@ -61,7 +61,7 @@ fn definition() -> Definition {
     }
 }
 
-fn create(name: &str, definition: Definition) -> Operation {
+pub fn create(name: &str, definition: Definition) -> Operation {
     let change = RelationChange::Create {
         schema: "public".to_owned(),
         name: name.to_owned(),
@@ -71,22 +71,27 @@ fn create(name: &str, definition: Definition) -> Operation {
 }
 
 impl Fixture {
-    fn new() -> Self {
-        let keys = KeySet::single("owner");
+    pub fn new() -> Self {
         let mut genesis = empty_genesis();
         genesis.rules.operators.push("owner".to_owned());
+        Self::with(genesis)
+    }
+
+    /// Adds the user `owner`, who signs everything, to `genesis`.
+    pub fn with(mut genesis: Genesis) -> Self {
+        let keys = KeySet::single("owner");
         genesis.users.push(genesis_user("owner", &keys));
         Self { chain: Chain::new(genesis), keys, salt: 0 }
     }
 
-    fn sign(&mut self, operations: Vec<Operation>) -> SignedTransaction {
+    pub fn sign(&mut self, operations: Vec<Operation>) -> SignedTransaction {
         self.salt += 1;
         let chain = self.chain.chain();
         let author = UserId::derive(chain, &self.keys.access, 0);
         self.keys.sign(body(chain, author, START_MS + 60_000, self.salt, operations))
     }
 
-    fn run(&mut self, operations: Vec<Operation>) -> Entry {
+    pub fn run(&mut self, operations: Vec<Operation>) -> Entry {
         let signed = self.sign(operations);
         let verified = self.chain.admit(&signed).expect("well formed");
         self.chain.block(START_MS, &[verified]).pop().unwrap().expect("recorded")
@@ -103,12 +108,12 @@ impl Fixture {
         }
     }
 
-    fn write(&self, changes: Vec<RowChange>) -> Operation {
+    pub fn write(&self, changes: Vec<RowChange>) -> Operation {
         let definition = self.hash(Table::Relations, RowKey::relation(TABLE));
         Operation::Write { relation: TABLE, definition, changes }
     }
 
-    fn define(&self, change: RelationChange) -> Operation {
+    pub fn define(&self, change: RelationChange) -> Operation {
         let expected = self.hash(Table::Relations, RowKey::relation(TABLE));
         Operation::Define { relation: Some(TABLE), expected, change: Box::new(change) }
     }
@@ -130,7 +135,7 @@ fn change() -> impl Strategy<Value = Change> {
     ]
 }
 
-fn values(id: i64, code: Option<i64>, parent: Option<i64>) -> Vec<Value> {
+pub fn values(id: i64, code: Option<i64>, parent: Option<i64>) -> Vec<Value> {
     [Some(id), code, parent].map(|value| value.map_or(Value::Null, Value::Integer)).to_vec()
 }
 

@@ -47,6 +47,7 @@ pub fn genesis(voters: u8) -> Genesis {
             open_registration: true,
             open_tokens: true,
             operators: vec![],
+            quotas: kanjo_types::quota::Quotas::DEFAULT,
         },
         voters: (0..voters).map(voter).collect(),
         cluster: Cluster::default(),
@@ -399,12 +400,17 @@ impl Ledger {
     }
 
     pub fn wallet(&self, id: WalletId) -> Proof {
-        let key = |token| RowKey::wallet_state(id, TokenId(token));
+        self.wallet_page(id, TokenRange::ALL)
+    }
+
+    pub fn wallet_page(&self, id: WalletId, tokens: TokenRange) -> Proof {
+        let key = |token| RowKey::wallet_state(id, token);
         Proof::Wallet(WalletProof {
             at: self.at(),
             wallet: self.row(Table::Wallets, RowKey::wallet(id)),
-            low: self.low(Table::WalletStates, key(0)),
-            states: self.between(Table::WalletStates, key(0), key(u32::MAX)),
+            tokens,
+            low: self.low(Table::WalletStates, key(tokens.first)),
+            states: self.between(Table::WalletStates, key(tokens.first), key(tokens.last)),
         })
     }
 

@@ -81,6 +81,9 @@ fn an_absent_row_of_every_table_is_named() {
     let text = "there is no freeze of user kj… in token 700";
     assert_eq!(freeze(FreezeTarget::User(user)), text);
     assert_eq!(freeze(FreezeTarget::Token), "there is no freeze of token 700");
+    let key = RowKey::user(user);
+    assert_eq!(absent(Table::Quotas, key), "there is no quota record of user kj…");
+    assert_eq!(absent(Table::Suspensions, key), "there is no suspension of user kj…");
     let text = absent(Table::Memberships, RowKey::epoch(70_000));
     assert_eq!(text, "there is no membership of epoch 70000");
     let reversal = RowKey::reversal(TransactionId(Hash([7; 32])), token);

@@ -4,8 +4,8 @@
 use crate::common;
 
 use common::*;
-use kanjo_proof::proof::Proof;
-use kanjo_proof::{Fact, ProofBundle, ProofError, ProofFile, Statement, check_bytes};
+use kanjo_proof::proof::{Proof, TokenRange};
+use kanjo_proof::{Fact, ProofBundle, ProofError, ProofFile, Statement, Subject, check_bytes};
 use kanjo_types::membership::CertificateError;
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::{Amount, Genesis, Hash, Record, Table, TokenId, WalletId, codec};
@@ -50,6 +50,30 @@ fn a_wallet_shows_all_it_holds() {
     let expected = [(1, 93), (2, 107), (9, 5)].map(|(t, a)| (TokenId(t), Amount(a)));
     assert_eq!(held, expected);
     assert!(statement.to_string().contains("107 of token 2"));
+}
+
+#[test]
+fn a_page_of_a_wallet_proves_only_its_own_tokens() {
+    let ledger = sample(1);
+    let tokens = TokenRange { first: TokenId(2), last: TokenId(8) };
+    let page = ledger.wallet_page(WalletId(spread(1)), tokens);
+    let statement = check(&page, &ledger.genesis).expect("checks");
+    let wallet = WalletId(spread(1));
+    let key = |token| RowKey::wallet_state(wallet, TokenId(token));
+    let balance = |token| Subject::Row { table: Table::WalletStates, key: key(token) };
+    let from = |token| Subject::WalletPage { wallet, from: TokenId(token) };
+    assert!([from(2), balance(8)].iter().all(|subject| subject.is_answered_by(&statement)));
+    for subject in [Subject::Wallet { wallet }, from(0), balance(1), balance(9)] {
+        assert!(!subject.is_answered_by(&statement), "{subject}");
+    }
+    let text = statement.to_string();
+    assert!(text.contains("of tokens 2 to 8 only") && text.contains("107 of token 2"), "{text}");
+    let Proof::Wallet(page) = page else { panic!("a wallet") };
+    for (first, last) in [(1, 8), (2, 9), (3, 8), (2, 1), (0, u32::MAX)] {
+        let mut forged = page.clone();
+        forged.tokens = TokenRange { first: TokenId(first), last: TokenId(last) };
+        assert!(Proof::Wallet(forged).check(&ledger.genesis).is_err(), "{first} to {last}");
+    }
 }
 
 #[test]
@@ -182,6 +206,13 @@ fn is_other_true_statement(ledger: &Ledger, statement: &Statement) -> bool {
         Fact::Range { rows, from, to, records } => keys(*rows, *from, *to) == *records,
         Fact::Ranges { ranges } => {
             ranges.iter().all(|list| keys(list.table, list.from, list.to) == list.records)
+        }
+        Fact::Wallet { wallet, tokens, states } => {
+            let key = |token| RowKey::wallet_state(wallet.id, token);
+            let states: Vec<Record> = states.iter().cloned().map(Record::WalletState).collect();
+            let own = RowKey::wallet(wallet.id);
+            keys(Table::Wallets, own, own) == [Record::Wallet(wallet.clone())]
+                && keys(Table::WalletStates, key(tokens.first), key(tokens.last)) == states
         }
         _ => false,
     }

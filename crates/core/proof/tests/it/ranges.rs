@@ -38,10 +38,12 @@ fn shop() -> Record {
         schema: "public".to_owned(),
         name: "shop".to_owned(),
         owner: UserId([1; 16]),
+        creator: UserId([1; 16]),
         kind: RelationKind::Table(definition),
         grants: Vec::<TableGrant>::new(),
         indexes: vec![],
         dropped: false,
+        purge: None,
     }))
 }
 
@@ -51,7 +53,14 @@ fn item(id: i64, values: Option<(&str, i128)>) -> Record {
         vec![Value::Integer(id), Value::Text(name.to_owned()), Value::Numeric(price)]
     });
     let references = vec![Hash::ZERO];
-    let row = RowRecord { relation: SHOP, key, links: links(), values, references };
+    let row = RowRecord {
+        relation: SHOP,
+        key,
+        links: links(),
+        writer: UserId([1; 16]),
+        values,
+        references,
+    };
     Record::Row(Box::new(row))
 }
 

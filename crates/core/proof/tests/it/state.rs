@@ -48,7 +48,7 @@ fn naive_root(leaves: &Leaves) -> Hash {
         }
     }
     // Positions of the unused tables.
-    roots.resize(2_048, Hash::ZERO);
+    roots.resize(4_096, Hash::ZERO);
     digest(TAG_STATE, &[&merkle::root(&roots).0])
 }
 
@@ -69,7 +69,7 @@ fn a_leaf(number: u64) -> Leaf {
 fn the_empty_state_is_pinned() {
     let empty = StateTree::new();
     assert_eq!(empty.root(), naive_root(&BTreeMap::new()));
-    let pinned = "d0d9c238069fdf575da2aa8dd1fdaacd00c32f4b3111178363b4cbf144330758";
+    let pinned = "b8b59af35d7763f571c69bcc86c0cff1d629514f0b6a648c9ce127bf3c1ace4d";
     assert_eq!(empty.root().to_string(), pinned);
 }
 
@@ -81,7 +81,7 @@ fn a_fixed_sequence_is_pinned() {
     ledger.put((0..300).map(|number| balance(number, 1, 7, zero)).collect());
     ledger.put((100..700).map(|number| balance(number, 1, 8, zero)).collect());
     assert_eq!(ledger.tree.root(), naive_root(&ledger.leaves));
-    let pinned = "a9145a4c153d8ac8ec6676ecd9d90366d843c914e854453d22418f08d95ddbbd";
+    let pinned = "7654f7ece66abce585ef9f48ea0d943cb070f46760292e9c78957da7e37b4471";
     assert_eq!(ledger.tree.root().to_string(), pinned);
 }
 
@@ -106,7 +106,7 @@ fn incremental_growth_matches_bulk_load_at_every_size() {
                 let leaves = &leaves[&location];
                 let path = grown.path(table, 5, slot, state::leaf_group(table, slot, leaves));
                 let path = path.expect("a slot");
-                assert_eq!(path.partitions.len(), 11);
+                assert_eq!(path.partitions.len(), 12);
                 assert_eq!(path.root(&leaves[slot as usize]), Ok(grown.root()));
                 let other = leaves[(slot as usize + 1) % leaves.len()];
                 assert_ne!(path.root(&other), Ok(grown.root()));

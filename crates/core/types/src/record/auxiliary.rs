@@ -120,6 +120,8 @@ pub struct BundleRecord {
     pub id: BundleId,
     /// Version and hash links.
     pub links: Links,
+    /// The user who proposed the bundle.
+    pub proposer: UserId,
     /// All parties, including the proposer, in ascending order of id.
     pub parties: Vec<BundleParty>,
     /// The conditions that must hold when the last party agrees.
@@ -142,9 +144,9 @@ pub enum ScheduleStatus {
     Active,
     /// All due dates have been processed.
     Ended,
-    /// Ended because a payment failed.
+    /// Ended because a payment failed, too many in a row did, or the payer was suspended.
     Stopped,
-    /// Cancelled by the payer.
+    /// Cancelled by the payer, the payee or an operator.
     Cancelled,
     /// Could not be paid when due and is queued for netting.
     Waiting,
@@ -170,6 +172,8 @@ pub struct ScheduleRecord {
     pub id: ScheduleId,
     /// Version and hash links.
     pub links: Links,
+    /// The owner of the paying wallet.
+    pub payer: UserId,
     /// The token.
     pub token: TokenId,
     /// Paying wallet.
@@ -192,6 +196,8 @@ pub struct ScheduleRecord {
     pub date: u32,
     /// Number of attempts made for the current due date.
     pub tries: u8,
+    /// Number of failed attempts since the last successful payment.
+    pub failures: u8,
     /// Ledger time of the next attempt.
     pub next_ms: u64,
     /// Number of successful payments.

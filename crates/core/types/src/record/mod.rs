@@ -15,6 +15,7 @@ use crate::membership::Membership;
 use crate::money::{FreezeTarget, Role, Scope};
 use crate::netting::{NettingAccount, NettingLimit, NettingRecord};
 use crate::policy::TokenRules;
+use crate::quota::{QuotaRecord, SuspensionRecord};
 use crate::record::auxiliary::{
     ActionRecord, AttributeRecord, AuthorityRecord, BundleRecord, ClaimRecord, FreezeRecord, Links,
     PendingRecord, ReversalRecord, ScheduleRecord, TermsRecord,
@@ -83,11 +84,15 @@ pub enum Table {
     NettingAccounts = 18,
     /// Netting limits, by a digest of both wallets and the token.
     NettingLimits = 19,
+    /// Usage and individual limits by user id.
+    Quotas = 20,
+    /// Suspensions by user id.
+    Suspensions = 21,
 }
 
 impl Table {
     /// Every table, in the order of the state root.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 22] = [
         Self::Users,
         Self::Wallets,
         Self::Tokens,
@@ -108,10 +113,12 @@ impl Table {
         Self::Nettings,
         Self::NettingAccounts,
         Self::NettingLimits,
+        Self::Quotas,
+        Self::Suspensions,
     ];
 
     /// The auxiliary tables ([`crate::record::auxiliary`]), in the order of the state root.
-    pub const AUXILIARY: [Self; 16] = [
+    pub const AUXILIARY: [Self; 18] = [
         Self::PendingPayments,
         Self::Bundles,
         Self::Schedules,
@@ -128,9 +135,13 @@ impl Table {
         Self::Nettings,
         Self::NettingAccounts,
         Self::NettingLimits,
+        Self::Quotas,
+        Self::Suspensions,
     ];
 }
 
+/// Number of tables for which the state root has room.
+pub const TABLES_MAX: usize = 64;
 /// Number of partitions per table. A row's partition is the top six bits of its key.
 pub const PARTITIONS: usize = 64;
 
@@ -173,7 +184,7 @@ impl RowKey {
         Self(crate::hash::Hash(key))
     }
 
-    /// Returns the key of a user.
+    /// Returns the key of a user, and of its quota and suspension records.
     #[inline]
     #[must_use]
     pub fn user(id: UserId) -> Self {
@@ -477,6 +488,10 @@ pub enum Record {
     NettingAccount(Box<NettingAccount>),
     /// A row of `netting_limits`.
     NettingLimit(Box<NettingLimit>),
+    /// A row of `quotas`.
+    Quota(Box<QuotaRecord>),
+    /// A row of `suspensions`.
+    Suspension(Box<SuspensionRecord>),
 }
 
 crate::compiled_once!(Record);
@@ -584,6 +599,8 @@ impl Record {
             Self::NettingLimit(record) => {
                 (Table::NettingLimits, RowKey::netting_limit(record.token, record.from, record.to))
             }
+            Self::Quota(record) => (Table::Quotas, RowKey::user(record.user)),
+            Self::Suspension(record) => (Table::Suspensions, RowKey::user(record.user)),
         })
     }
 
@@ -607,6 +624,8 @@ impl Record {
             Self::Netting(record) => &record.links,
             Self::NettingAccount(record) => &record.links,
             Self::NettingLimit(record) => &record.links,
+            Self::Quota(record) => &record.links,
+            Self::Suspension(record) => &record.links,
             Self::User(_)
             | Self::Wallet(_)
             | Self::Token(_)
@@ -634,6 +653,8 @@ impl Record {
             Self::Netting(record) => &mut record.links,
             Self::NettingAccount(record) => &mut record.links,
             Self::NettingLimit(record) => &mut record.links,
+            Self::Quota(record) => &mut record.links,
+            Self::Suspension(record) => &mut record.links,
             Self::User(_)
             | Self::Wallet(_)
             | Self::Token(_)

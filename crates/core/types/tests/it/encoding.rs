@@ -100,7 +100,7 @@ fn generate_vectors() -> Vec<Vector> {
     let parties = [("parties", Operation::Parties { users: money::others() })];
     let user_operations = operations().into_iter().chain(parties).chain(money::operations());
     let user_operations = user_operations.chain(cluster::operations()).chain(tables::operations());
-    let user_operations = user_operations.chain(netting::operations());
+    let user_operations = user_operations.chain(netting::operations()).chain(quota::operations());
     for (name, operation) in user_operations.chain(money::of_the_ledger()).chain(cluster::notices())
     {
         all.push(vector("Operation", name, &operation, &[]));
@@ -119,7 +119,7 @@ fn generate_vectors() -> Vec<Vector> {
     }
     row_vectors(&mut all);
     let auxiliary_records = auxiliary::records().into_iter().chain(cluster::records());
-    let auxiliary_records = auxiliary_records.chain(netting::records());
+    let auxiliary_records = auxiliary_records.chain(netting::records()).chain(quota::records());
     for (name, record) in records().into_iter().chain(auxiliary_records).chain(tables::records()) {
         let mut derived = vec![("hash", record.hash().to_string())];
         if let Some((table, key)) = record.table_and_key() {
@@ -374,8 +374,8 @@ fn vectors_cover_every_operation_record_and_table() {
         let of_kind = vectors.iter().filter(|vector| vector.r#type == kind);
         of_kind.map(|vector| vector.bytes[..2].to_owned()).collect()
     };
-    assert_eq!(tags("Operation").len(), 40);
-    assert_eq!(tags("Record").len(), 21);
+    assert_eq!(tags("Operation").len(), 45);
+    assert_eq!(tags("Record").len(), 23);
     assert_eq!(tags("Value").len(), 10);
     let defined = vectors.iter().filter(|vector| vector.name.starts_with("define: "));
     let changes: BTreeSet<&str> = defined

@@ -96,6 +96,7 @@ pub fn genesis(name: &str, accounts: u64, vote_secret: [u8; 32]) -> Genesis {
             open_registration: true,
             open_tokens: false,
             operators: vec!["u0".to_owned()],
+            quotas: kanjo_types::quota::Quotas::DEFAULT,
         },
         voters: vec![Voter::standalone("node-1", vote)],
         cluster: Cluster::default(),

@@ -49,6 +49,7 @@ fn node(dir: &TempDir) -> (Genesis, RunningNode) {
             open_registration: true,
             open_tokens: false,
             operators: vec!["bank".to_owned()],
+            quotas: kanjo_types::quota::Quotas::DEFAULT,
         },
         voters: vec![Voter::standalone("node-1", vote)],
         cluster: Cluster::default(),

@@ -119,7 +119,7 @@ pub(super) fn is_constant(expression: &Expression) -> bool {
 fn value_as(expression: &Expression, kind: ColumnType, given: &DefaultInputs) -> Result<Value> {
     let mut steps = expression.0.clone();
     steps.push(Step::Cast(kind));
-    let value = evaluate(&Expression(steps), None, given, &mut WorkBudget::default());
+    let value = evaluate(&Expression(steps), None, given, &WorkBudget::default());
     value.map_err(|result| literal::evaluation_error(result, kind))
 }
 

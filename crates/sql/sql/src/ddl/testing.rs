@@ -142,10 +142,12 @@ impl TestCatalog {
                 schema,
                 name,
                 owner: OWNER,
+                creator: OWNER,
                 kind,
                 grants: Vec::new(),
                 indexes: Vec::new(),
                 dropped: false,
+                purge: None,
             };
             resolve(&mut record);
             self.relations.push(record);

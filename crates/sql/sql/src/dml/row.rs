@@ -82,7 +82,7 @@ impl DmlContext<'_> {
         }
         for constraint in &definition.constraints {
             let Constraint::Check { name, expression } = constraint else { continue };
-            let is_satisfied = holds(expression, definition, values, &mut WorkBudget::default());
+            let is_satisfied = holds(expression, definition, values, &WorkBudget::default());
             let is_satisfied = is_satisfied
                 .map_err(|result| result_error(result, &format!("constraint \"{name}\"")))?;
             if !is_satisfied {

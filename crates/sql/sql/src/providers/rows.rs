@@ -5,6 +5,7 @@ use super::values::{Kind, Value};
 use crate::error::{SqlError, code};
 use kanjo_mvcc::{Content, Version};
 use kanjo_types::money::{FreezeTarget, Scope};
+use kanjo_types::quota::Resource;
 use kanjo_types::record::auxiliary::PendingStatus;
 use kanjo_types::record::{Record, RowKey, StateExtra, Table};
 use kanjo_types::stored::Row as Stored;
@@ -172,6 +173,8 @@ pub(crate) fn tables() -> Vec<Arc<RowTable>> {
         nettings(),
         netting_accounts(),
         netting_limits(),
+        quotas(),
+        suspensions(),
     ];
     tables.into_iter().map(Arc::new).collect()
 }
@@ -343,6 +346,7 @@ fn bundles() -> RowTable {
         column("parties", Kind::Text, of!(Bundle, bundle => Value::json(&bundle.parties))),
         column("conditions", Kind::Text, of!(Bundle, bundle => Value::json(&bundle.conditions))),
         column("legs", Kind::Text, of!(Bundle, bundle => Value::json(&bundle.legs))),
+        column("proposer", Kind::Text, of!(Bundle, bundle => Value::text(bundle.proposer))),
         optional("expires", Kind::Time, of!(Bundle, bundle => Value::Time(bundle.expires_ms))),
     ];
     RowTable {
@@ -391,6 +395,12 @@ fn schedules() -> RowTable {
             }),
         ),
         column("reference", Kind::Text, of!(Schedule, order => Value::text(&order.reference))),
+        column("payer", Kind::Text, of!(Schedule, order => Value::text(order.payer))),
+        column(
+            "failures",
+            Kind::Bigint,
+            of!(Schedule, order => Value::Bigint(order.failures.into())),
+        ),
     ];
     RowTable {
         name: "schedules",
@@ -762,6 +772,72 @@ fn netting_limits() -> RowTable {
         name: "netting_limits",
         table: Table::NettingLimits,
         key: &[],
+        columns: with_links(columns, false),
+    }
+}
+
+/// Builds the two columns of a resource: the usage, and the individual limit if there is one.
+macro_rules! resource_columns {
+    ($name:literal, $resource:ident) => {
+        [
+            column(
+                concat!($name, "_used"),
+                Kind::Bigint,
+                of!(Quota, quota => Value::Bigint(quota.used.get(Resource::$resource))),
+            ),
+            optional(
+                concat!($name, "_limit"),
+                Kind::Bigint,
+                of!(Quota, quota => {
+                    let found = quota.overrides.iter().find(|one| one.resource == Resource::$resource);
+                    Value::option(found, |one| Value::Bigint(one.limit))
+                }),
+            ),
+        ]
+    };
+}
+
+fn quotas() -> RowTable {
+    let resources: [_; Resource::ALL.len()] = [
+        resource_columns!("users", Users),
+        resource_columns!("wallets", Wallets),
+        resource_columns!("tokens", Tokens),
+        resource_columns!("attributes", Attributes),
+        resource_columns!("schedules", Schedules),
+        resource_columns!("pending_payments", PendingPayments),
+        resource_columns!("bundles", Bundles),
+        resource_columns!("proposals", Proposals),
+        resource_columns!("relations", Relations),
+        resource_columns!("storage_bytes", StorageBytes),
+    ];
+    let mut columns =
+        vec![column("user_id", Kind::Text, of!(Quota, quota => Value::text(quota.user)))];
+    columns.extend(resources.into_iter().flatten());
+    RowTable {
+        name: "quotas",
+        table: Table::Quotas,
+        key: &[KeyPart { column: "user_id", encoding: KeyEncoding::User }],
+        columns: with_links(columns, false),
+    }
+}
+
+fn suspensions() -> RowTable {
+    let columns = vec![
+        column("user_id", Kind::Text, of!(Suspension, it => Value::text(it.user))),
+        column("suspended", Kind::Boolean, of!(Suspension, it => Value::Boolean(it.suspended))),
+        optional("since", Kind::Time, of!(Suspension, it => Value::Time(it.since_ms))),
+        column("operator", Kind::Text, of!(Suspension, it => Value::text(it.operator))),
+        column("reason_code", Kind::Text, of!(Suspension, it => Value::text(&it.reason.code))),
+        column(
+            "reason_reference",
+            Kind::Text,
+            of!(Suspension, it => Value::text(&it.reason.reference)),
+        ),
+    ];
+    RowTable {
+        name: "suspensions",
+        table: Table::Suspensions,
+        key: &[KeyPart { column: "user_id", encoding: KeyEncoding::User }],
         columns: with_links(columns, false),
     }
 }

@@ -67,6 +67,7 @@ fn state_proofs(sample: &Sample) -> Vec<Proof> {
             proofs.push(Proof::Wallet(WalletProof {
                 at: sample.latest_header().expect("a header"),
                 wallet: row(sample, record),
+                tokens: kanjo_proof::proof::TokenRange::ALL,
                 low: floor(sample, Table::WalletStates, predecessor(from)),
                 states: listed(sample, Table::WalletStates, from, to),
             }));

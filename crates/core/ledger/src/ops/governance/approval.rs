@@ -203,8 +203,10 @@ impl Ledger {
         }
         // If the user has replaced its guardians meanwhile, the former ones cannot set its keys.
         let holders = self.holders(record.action.scope(), record.action.role());
-        if !holders.is_some_and(|holders| holders.meets_threshold(&record.approved_by)) {
-            return Err(ResultCode::ActionNotReady);
+        let holders = holders.filter(|holders| holders.meets_threshold(&record.approved_by));
+        let delay_ms = holders.ok_or(ResultCode::ActionNotReady)?.delay_ms;
+        if let Scope::User(user) = record.action.scope() {
+            self.check_could_veto(user, delay_ms, ctx.time_ms())?;
         }
         record.status = ActionStatus::Done;
         self.stage_action(record.clone());

@@ -1,7 +1,9 @@
-//! Administrative operations: maker-checker approvals, roles and freezes, attributes and cluster
-//! membership.
+//! Administrative operations: maker-checker approvals, roles and freezes, attributes, quotas,
+//! suspensions and cluster membership.
 
 pub(crate) mod admin;
 pub(crate) mod approval;
 pub(crate) mod attribute;
 pub mod membership;
+pub(crate) mod quota;
+pub(crate) mod suspension;

@@ -3,6 +3,7 @@
 
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
+use crate::execute::work::{OPERATION, ROW_SCANNED};
 use crate::ledger::Ledger;
 use kanjo_types::money::{Condition, Leg};
 use kanjo_types::outcome::ResultCode;
@@ -75,6 +76,7 @@ impl Ledger {
         legs: &[Leg],
         expires_ms: u64,
     ) -> OperationResult {
+        self.write_set.work.charge(ROW_SCANNED * (conditions.len() + legs.len()))?;
         if parties.iter().any(|party| !self.user_known(party)) {
             return Err(ResultCode::UnknownUser);
         }
@@ -99,6 +101,7 @@ impl Ledger {
             BundleRecord {
                 id: BundleId::derive(ctx.id, ctx.number, 0),
                 links: Links::default(),
+                proposer: ctx.author,
                 parties: users.into_iter().map(party).collect(),
                 conditions: conditions.to_vec(),
                 legs: legs.to_vec(),
@@ -164,6 +167,8 @@ impl Ledger {
         mut bundle: BundleRecord,
     ) -> OperationResult {
         if bundle.parties.iter().all(|party| party.agreed) {
+            let steps = bundle.conditions.len() + bundle.legs.len();
+            self.write_set.work.charge(OPERATION * steps)?;
             for condition in &bundle.conditions {
                 self.require(ctx, condition)?;
             }

@@ -161,7 +161,10 @@ impl Ledger {
                 };
                 match self.write_set.states.position(&key) {
                     Some(position) => position,
-                    None => self.write_set.states.push(key, new),
+                    None => {
+                        self.account_for_new_state(token);
+                        self.write_set.states.push(key, new)
+                    }
                 }
             }
         };

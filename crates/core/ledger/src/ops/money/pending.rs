@@ -7,6 +7,7 @@
 
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
+use crate::execute::work::OPERATION;
 use crate::ledger::Ledger;
 use crate::ops::money::payment::Payment;
 use kanjo_types::money::CHAIN_MAX;
@@ -106,6 +107,7 @@ impl Ledger {
     ) -> OperationResult {
         let chain = self.open_chain(ctx, pending)?;
         let is_single = chain.len() == 1;
+        self.write_set.work.charge(OPERATION * (chain.len() - 1))?;
         for (number, pending) in chain.into_iter().enumerate() {
             if number == 0 {
                 check_post(&pending, is_single, amount, ctx.time_ms())?;

@@ -111,7 +111,9 @@ impl Ledger {
             record.last_attempt = Some(ScheduleAttempt { due_ms, at_ms, result: ResultCode::Ok });
             record.paid = record.paid.saturating_add(1);
             record.status = ScheduleStatus::Ended;
+            record.failures = 0;
             self.stage_schedule(record);
+            self.write_set.work.check()?;
         }
         Ok(())
     }
@@ -129,7 +131,7 @@ impl Ledger {
                 Some(Record::Schedule(record)) if record.token == token => record,
                 _ => return Err(ResultCode::UnknownSchedule),
             };
-            if record.status != ScheduleStatus::Waiting {
+            if record.status != ScheduleStatus::Waiting || self.is_suspended(record.payer) {
                 continue;
             }
             let ScheduleRecord { from, to, amount, .. } = **record;

@@ -5,17 +5,36 @@
 //! was down over several dates, it catches up with one run per block: each run sets `next_ms` to
 //! the following date, and if that has passed too, the schedule is due again in the next block. No
 //! date is skipped silently.
+//!
+//! # Failures
+//! Every attempt writes a record, and failing costs the payer nothing. A schedule that keeps
+//! failing therefore backs off exponentially, passes over the dates that fall into its pause, and
+//! stops after [`SCHEDULE_FAILURES_MAX`] failures in a row.
 
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
+use crate::execute::work::ROW_SCANNED;
 use crate::ledger::Ledger;
-use kanjo_types::money::{OnInsufficientFunds, Recurrence};
+use kanjo_types::money::{
+    CANCELLED_SCHEDULES_MAX, INTERVAL_MIN_MS, OnInsufficientFunds, Recurrence,
+    SCHEDULE_FAILURES_MAX,
+};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::record::auxiliary::{Links, ScheduleAttempt, ScheduleRecord, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Operation, ScheduleId, UserId};
 use time::{Date, Month, OffsetDateTime};
+
+/// Number of failures in a row after which a schedule does not pause yet.
+const FAILURES_WITHOUT_PAUSE: u8 = 2;
+/// The longest pause, in milliseconds. A daily schedule thus never passes over a date.
+const PAUSE_MAX_MS: u64 = 256 * INTERVAL_MIN_MS;
+
+/// Returns `true` if the schedule can still pay.
+pub(crate) fn is_open(schedule: &ScheduleRecord) -> bool {
+    matches!(schedule.status, ScheduleStatus::Active | ScheduleStatus::Waiting)
+}
 
 impl Ledger {
     pub(crate) fn schedule(
@@ -48,6 +67,7 @@ impl Ledger {
         self.stage_schedule(ScheduleRecord {
             id: ScheduleId::derive(ctx.id, ctx.number, 0),
             links: Links::default(),
+            payer: payment.from_owner,
             token: *token,
             from: *from,
             to: *to,
@@ -59,6 +79,7 @@ impl Ledger {
             reference: reference.clone(),
             date: 0,
             tries: 0,
+            failures: 0,
             next_ms: *first_ms,
             paid: 0,
             last_attempt: None,
@@ -72,15 +93,45 @@ impl Ledger {
         ctx: &ExecutionContext<'_>,
         schedule: ScheduleId,
     ) -> OperationResult {
-        let (mut record, owner) = self.schedule_with_owner(schedule)?;
-        if !ctx.signed_by(&owner) {
+        let record = self.schedule_at(RowKey::item(schedule.0))?;
+        let is_signed = ctx.signed_by(&record.payer)
+            || self.owner_of(record.to).is_some_and(|payee| ctx.signed_by(&payee))
+            || self.signing_operator(ctx).is_some();
+        if !is_signed {
             return Err(ResultCode::NotScheduleOwner);
         }
-        if !matches!(record.status, ScheduleStatus::Active | ScheduleStatus::Waiting) {
+        if !is_open(record) {
             return Err(ResultCode::ScheduleEnded);
         }
-        record.status = ScheduleStatus::Cancelled;
-        self.stage_schedule(record);
+        self.stage_schedule(ScheduleRecord { status: ScheduleStatus::Cancelled, ..record.clone() });
+        Ok(())
+    }
+
+    /// Cancels open schedules that `payer` had before this transaction, in the order of their ids.
+    pub(crate) fn cancel_schedules(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        payer: UserId,
+    ) -> OperationResult {
+        self.check_users_known(&[payer])?;
+        if !ctx.signed_by(&payer) && self.signing_operator(ctx).is_none() {
+            return Err(ResultCode::NotScheduleOwner);
+        }
+        let mut open = Vec::new();
+        for key in self.timers.schedules_of(payer) {
+            self.write_set.work.charge(ROW_SCANNED)?;
+            open.extend(Some(self.schedule_at(key)?).filter(|record| is_open(record)).cloned());
+            if open.len() == CANCELLED_SCHEDULES_MAX {
+                break;
+            }
+        }
+        if open.is_empty() {
+            return Err(ResultCode::ScheduleEnded);
+        }
+        for record in open {
+            self.stage_schedule(ScheduleRecord { status: ScheduleStatus::Cancelled, ..record });
+            self.check_limits()?;
+        }
         Ok(())
     }
 
@@ -92,25 +143,37 @@ impl Ledger {
         ctx: &ExecutionContext<'_>,
         schedule: ScheduleId,
     ) -> OperationResult {
-        let (mut record, owner) = self.schedule_with_owner(schedule)?;
-        let ctx = ExecutionContext { author: owner, ..*ctx };
-        let result = self.transfer(&ctx, record.token, record.from, record.to, record.amount);
+        let mut record = self.schedule_at(RowKey::item(schedule.0))?.clone();
+        let ctx = ExecutionContext { author: record.payer, ..*ctx };
+        self.write_set.author = record.payer;
+        let before_payment = self.write_set.savepoint();
+        let result = self.pay_scheduled(&ctx, &record);
         if result.is_err() {
-            self.write_set.clear();
+            self.write_set.rollback_to(before_payment);
         }
+        self.write_set.release(before_payment);
         record_run(&mut record, result.err().unwrap_or(ResultCode::Ok), ctx.time_ms());
         self.stage_schedule(record);
         Ok(())
     }
 
-    /// Returns a schedule and the owner of its paying wallet.
-    fn schedule_with_owner(&self, id: ScheduleId) -> Result<(ScheduleRecord, UserId), ResultCode> {
-        let record = self.auxiliary_record(Table::Schedules, RowKey::item(id.0));
-        let Some(Record::Schedule(schedule)) = record else {
-            return Err(ResultCode::UnknownSchedule);
-        };
-        let owner = self.owner_of(schedule.from).ok_or(ResultCode::UnknownSourceWallet)?;
-        Ok((ScheduleRecord::clone(schedule), owner))
+    fn pay_scheduled(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        record: &ScheduleRecord,
+    ) -> OperationResult {
+        if self.is_suspended(record.payer) {
+            return Err(ResultCode::UserSuspended);
+        }
+        self.transfer(ctx, record.token, record.from, record.to, record.amount)?;
+        self.check_limits()
+    }
+
+    fn schedule_at(&self, key: RowKey) -> Result<&ScheduleRecord, ResultCode> {
+        match self.auxiliary_record(Table::Schedules, key) {
+            Some(Record::Schedule(schedule)) => Ok(schedule),
+            _ => Err(ResultCode::UnknownSchedule),
+        }
     }
 
     pub(crate) fn stage_schedule(&mut self, schedule: ScheduleRecord) {
@@ -124,22 +187,28 @@ fn record_run(record: &mut ScheduleRecord, result: ResultCode, now_ms: u64) {
     record.last_attempt = Some(ScheduleAttempt { due_ms, at_ms: now_ms, result });
     let retries = record.tries;
     record.tries = retries.saturating_add(1);
-    let next_date = next_date(record);
+    record.failures = if result.is_ok() { 0 } else { record.failures.saturating_add(1) };
+    let resume_ms = pause_ms(record.failures).map_or(0, |pause| now_ms.saturating_add(pause));
+    let next_date = next_date(record, resume_ms);
     if result.is_ok() {
         record.paid = record.paid.saturating_add(1);
     } else {
+        let must_stop = result == ResultCode::UserSuspended
+            || record.failures >= SCHEDULE_FAILURES_MAX
+            || record.on_insufficient_funds == OnInsufficientFunds::Stop;
         match record.on_insufficient_funds {
-            OnInsufficientFunds::Skip => {}
-            OnInsufficientFunds::Stop => {
+            _ if must_stop => {
                 record.status = ScheduleStatus::Stopped;
                 return;
             }
+            OnInsufficientFunds::Skip | OnInsufficientFunds::Stop => {}
             OnInsufficientFunds::Wait { .. } => {
                 record.status = ScheduleStatus::Waiting;
                 return;
             }
             OnInsufficientFunds::Retry { after_ms, times } => {
                 let retry_ms = now_ms.checked_add(after_ms).filter(|_| retries < times);
+                let retry_ms = retry_ms.map(|at| at.max(resume_ms));
                 let retry_ms = retry_ms.filter(|at| next_date.is_none_or(|(_, next)| *at <= next));
                 if let Some(next_ms) = retry_ms {
                     record.next_ms = next_ms;
@@ -150,15 +219,26 @@ fn record_run(record: &mut ScheduleRecord, result: ResultCode, now_ms: u64) {
     }
     match next_date {
         Some((date, next_ms)) => {
-            (record.date, record.tries, record.next_ms) = (date, 0, next_ms);
+            (record.date, record.tries, record.next_ms) = (date, 0, next_ms.max(resume_ms));
         }
         None => record.status = ScheduleStatus::Ended,
     }
 }
 
-/// Returns the index and time of the schedule's next due date, or `None` after the last one.
-fn next_date(record: &ScheduleRecord) -> Option<(u32, u64)> {
-    let date = record.date.checked_add(1)?;
+/// Returns the pause after this many failures in a row: none at first, then 2, 4, 8 … minutes.
+fn pause_ms(failures: u8) -> Option<u64> {
+    let doublings = failures.checked_sub(FAILURES_WITHOUT_PAUSE).filter(|count| *count > 0)?;
+    Some(INTERVAL_MIN_MS.saturating_mul(2u64.saturating_pow(doublings.into())).min(PAUSE_MAX_MS))
+}
+
+/// Returns the index and time of the schedule's next due date, or `None` after the last one. A
+/// schedule with a fixed interval passes over the dates before `resume_ms`.
+fn next_date(record: &ScheduleRecord, resume_ms: u64) -> Option<(u32, u64)> {
+    let mut date = record.date.checked_add(1)?;
+    if let Some(Recurrence::Milliseconds(length @ 1..)) = record.every {
+        let first_after_pause = resume_ms.saturating_sub(record.first_ms).div_ceil(length);
+        date = date.max(u32::try_from(first_after_pause).ok()?);
+    }
     if record.times.is_some_and(|times| date >= times) {
         return None;
     }
@@ -218,6 +298,7 @@ mod tests {
         ScheduleRecord {
             id: ScheduleId::default(),
             links: Links::default(),
+            payer: UserId([3; 16]),
             token: TokenId(1),
             from: WalletId([1; 16]),
             to: WalletId([2; 16]),
@@ -229,6 +310,7 @@ mod tests {
             reference: String::new(),
             date: 0,
             tries: 0,
+            failures: 0,
             next_ms: first_ms,
             paid: 0,
             last_attempt: None,
@@ -268,18 +350,39 @@ mod tests {
         let first = at(2024, 1, 31, 9);
         let mut record =
             schedule(first, Some(Recurrence::Milliseconds(HOUR_MS)), OnInsufficientFunds::Skip);
-        assert_eq!(next_date(&record), Some((1, first + HOUR_MS)));
+        assert_eq!(next_date(&record, 0), Some((1, first + HOUR_MS)));
         record.times = Some(2);
         record.date = 1;
-        assert_eq!(next_date(&record), None);
+        assert_eq!(next_date(&record, 0), None);
         record.times = None;
         record.date = u32::MAX;
-        assert_eq!(next_date(&record), None);
+        assert_eq!(next_date(&record, 0), None);
         record.date = 0;
         record.every = Some(Recurrence::Milliseconds(u64::MAX));
-        assert_eq!(next_date(&record), None);
+        assert_eq!(next_date(&record, 0), None);
         record.every = None;
-        assert_eq!(next_date(&record), None);
+        assert_eq!(next_date(&record, 0), None);
+    }
+
+    #[test]
+    fn a_failing_schedule_backs_off_and_stops() {
+        let first = at(2024, 1, 31, 9);
+        let minutely = Some(Recurrence::Milliseconds(INTERVAL_MIN_MS));
+        let retry = OnInsufficientFunds::Retry { after_ms: INTERVAL_MIN_MS, times: u8::MAX };
+        for (every, mode) in
+            [(minutely, OnInsufficientFunds::Skip), (minutely, retry), (None, retry)]
+        {
+            let mut record = schedule(first, every, mode);
+            let mut gaps = Vec::new();
+            while record.status == ScheduleStatus::Active {
+                let now_ms = record.next_ms;
+                record_run(&mut record, ResultCode::InsufficientFunds, now_ms);
+                gaps.push((record.next_ms - now_ms) / INTERVAL_MIN_MS);
+                assert!(gaps.len() <= usize::from(SCHEDULE_FAILURES_MAX), "{mode:?}");
+            }
+            assert_eq!(record.status, ScheduleStatus::Stopped);
+            assert_eq!(gaps[2..], [2, 4, 8, 16, 32, 64, 128, 256, 256, 256, 256, 256, 256, 0]);
+        }
     }
 
     #[test]

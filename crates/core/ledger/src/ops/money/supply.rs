@@ -8,6 +8,7 @@ use crate::state::table::Row as _;
 use kanjo_types::money::{Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::TokenRules;
+use kanjo_types::quota::Resource;
 use kanjo_types::record::TokenRecord;
 use kanjo_types::{Amount, Hash, Operation, TokenId, WalletId};
 
@@ -200,6 +201,7 @@ impl Ledger {
             transaction: Hash::ZERO,
             issuer_record: Hash::ZERO,
         };
+        self.use_quota(ctx.author, Resource::Tokens, 1);
         self.write_set.tokens.push(id, record);
         self.write_set.new_symbols.insert(symbol.clone());
         self.write_set.order.push(WriteKey::Token(id));

@@ -3,6 +3,7 @@
 
 use super::{READ_ROWS_MAX, live};
 use crate::execute::OperationResult;
+use crate::execute::work::{ROW_SCANNED, WorkBudget};
 use crate::ledger::Ledger;
 use crate::state::table::Row as _;
 use kanjo_types::money::Condition;
@@ -45,7 +46,9 @@ impl Ledger {
         from: RowKey,
         to: RowKey,
     ) -> Result<Hash, ResultCode> {
-        let (digest, scanned) = self.digest_within(relation, (from, to), READ_ROWS_MAX + 1);
+        let limit = READ_ROWS_MAX.saturating_sub(self.write_set.relations.read) + 1;
+        let work = &self.write_set.work;
+        let (digest, scanned) = self.digest_within(relation, (from, to), limit, work);
         self.write_set.relations.read(scanned)?;
         digest
     }
@@ -53,14 +56,15 @@ impl Ledger {
     /// Returns the digest that [`Condition::RangeIs`] must carry for the current rows of the range.
     ///
     /// # Errors
-    /// [`ResultCode::LimitExceeded`] if the range has more than [`RANGE_ROWS_MAX`] live rows.
+    /// [`ResultCode::LimitExceeded`] if the range has more than [`RANGE_ROWS_MAX`] live rows, or
+    /// [`ResultCode::WorkLimit`] if it has too many deleted ones.
     pub fn range_digest(
         &self,
         relation: RelationId,
         from: RowKey,
         to: RowKey,
     ) -> Result<Hash, ResultCode> {
-        self.digest_within(relation, (from, to), usize::MAX).0
+        self.digest_within(relation, (from, to), usize::MAX, &WorkBudget::default()).0
     }
 
     /// Returns the digest of a range, scanning at most `limit` rows, and the number of rows
@@ -70,11 +74,16 @@ impl Ledger {
         relation: RelationId,
         (from, to): (RowKey, RowKey),
         limit: usize,
+        work: &WorkBudget,
     ) -> (Result<Hash, ResultCode>, usize) {
         let mut scanned = 0usize;
         let rows = self.rows_between(relation, from, to).take(limit).inspect(|_| scanned += 1);
+        let rows = rows.take_while(|_| work.charge(ROW_SCANNED).is_ok());
         let found = rows.filter(|row| live(&row.record).is_some());
         let found: Vec<_> = found.take(RANGE_ROWS_MAX + 1).map(|row| (row.key, row.hash)).collect();
+        if let Err(code) = work.check() {
+            return (Err(code), scanned);
+        }
         if found.len() > RANGE_ROWS_MAX {
             return (Err(ResultCode::LimitExceeded), scanned);
         }

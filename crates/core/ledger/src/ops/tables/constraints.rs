@@ -5,11 +5,11 @@
 //! and rows that are still referenced. Within each, the order is by table, constraint (as defined)
 //! and key.
 
-use super::index::{KeyBytes, constraint_key, key_of};
+use super::index::{KeyBytes, constraint_key, key_bytes, key_of};
 use super::write::check_constraint;
 use super::{LinkTarget, Origin, Violation, foreign_keys, live};
+use crate::execute::work::{self, CONSTRAINT_KEY, ROW_SCANNED};
 use crate::ledger::Ledger;
-use crate::ops::tables::expression::WorkBudget;
 use kanjo_types::RelationId;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
@@ -41,8 +41,7 @@ impl Ledger {
     /// commit. On failure returns the code and the index of the operation responsible.
     pub(crate) fn finish_relations(&mut self) -> Result<(), (ResultCode, u32)> {
         let read = self.count_rows_for_new_constraints()?;
-        let mut work = self.write_set.relations.work;
-        let found = ConstraintChecker::new(self).and_then(|mut checker| checker.check(&mut work));
+        let found = ConstraintChecker::new(self).and_then(|mut checker| checker.check());
         match found {
             Ok(links) => {
                 self.write_set.relations.read = read;
@@ -78,8 +77,11 @@ impl Ledger {
         let mut read = self.write_set.relations.read;
         for ((relation, _), operation) in &self.write_set.relations.constraints {
             let limit = CHECKED_ROWS_MAX + 1;
-            let rows = self.rows_of(*relation).filter(|row| live(&row.record).is_some());
-            let rows = rows.take(limit).count();
+            // The price covers deleted rows too, and the scans that check and index the others.
+            let work = &self.write_set.work;
+            let rows = self.rows_of(*relation).take_while(|_| work.charge(2 * ROW_SCANNED).is_ok());
+            let rows = rows.filter(|row| live(&row.record).is_some()).take(limit).count();
+            work.check().map_err(|code| (code, *operation))?;
             read = read.saturating_add(rows);
             if rows == limit {
                 return Err((ResultCode::LimitExceeded, *operation));
@@ -135,10 +137,21 @@ impl<'a> ConstraintChecker<'a> {
         self.ledger.write_set.relations.constraints.contains_key(&key)
     }
 
-    fn check(
-        &mut self,
-        work: &mut WorkBudget,
-    ) -> Result<BTreeMap<RowKey, Vec<LinkTarget>>, ConstraintFailure> {
+    /// Charges for checking and indexing one row for a constraint over `columns`.
+    fn charge_key(
+        &self,
+        (relation, name): (RelationId, &str),
+        (definition, columns): (&Definition, &[u16]),
+        row: &RowRecord,
+    ) -> Result<(), ConstraintFailure> {
+        let key = work::of_key(definition.values(values_of(row), columns));
+        let charged = self.ledger.write_set.work.charge(CONSTRAINT_KEY + key);
+        charged
+            .map_err(|code| (code, Violation::constraint(relation, name), self.if_written(row.key)))
+    }
+
+    fn check(&mut self) -> Result<BTreeMap<RowKey, Vec<LinkTarget>>, ConstraintFailure> {
+        let work = &self.ledger.write_set.work;
         let tables: Vec<(RelationId, &'a Definition)> = self
             .written
             .keys()
@@ -151,7 +164,8 @@ impl<'a> ConstraintChecker<'a> {
         }
         for (relation, definition) in &tables {
             for constraint in &definition.constraints {
-                if self.is_new(*relation, constraint.name()) {
+                let is_check = matches!(constraint, Constraint::Check { .. });
+                if is_check && self.is_new(*relation, constraint.name()) {
                     for row in self.rows_to_check(*relation, constraint) {
                         check_constraint(*relation, definition, constraint, values_of(row), work)
                             .map_err(|(code, violation)| (code, violation, self.if_written(row.key)))?;
@@ -190,11 +204,12 @@ impl<'a> ConstraintChecker<'a> {
         definition: &'a Definition,
         constraint: &'a Constraint,
     ) -> Result<(), ConstraintFailure> {
-        let Constraint::Unique { name, .. } = constraint else { return Ok(()) };
+        let Constraint::Unique { name, columns, .. } = constraint else { return Ok(()) };
         let mut keys: BTreeMap<KeyBytes, RowKey> = BTreeMap::new();
         let is_new = self.is_new(relation, name);
         let written = self.written.get(&relation);
         for row in self.rows_to_check(relation, constraint) {
+            self.charge_key((relation, name), (definition, columns), row)?;
             let Some(key) = constraint_key(definition, constraint, values_of(row)) else {
                 continue;
             };
@@ -219,7 +234,7 @@ impl<'a> ConstraintChecker<'a> {
             return self.ledger.current_row(key).map(|row| row.key);
         }
         let constraint = definition.unique_over(columns)?;
-        let bytes = kanjo_types::codec::to_bytes(&values);
+        let bytes = key_bytes(values);
         let written = self.keys.get(&(relation, constraint.name()));
         if let Some(row) = written.and_then(|keys| keys.get(&bytes)) {
             return Some(*row);
@@ -241,6 +256,7 @@ impl<'a> ConstraintChecker<'a> {
     ) -> Result<(), ConstraintFailure> {
         let Constraint::Foreign { name, columns, target, .. } = constraint else { return Ok(()) };
         for row in self.rows_to_check(relation, constraint) {
+            self.charge_key((relation, name), (definition, columns), row)?;
             let values: Vec<&Value> = definition.values(values_of(row), columns).collect();
             let link = if values.iter().any(|value| value.is_null()) {
                 Some(LinkTarget::Null)
@@ -273,7 +289,8 @@ impl<'a> ConstraintChecker<'a> {
         relation: RelationId,
         definition: &Definition,
     ) -> Result<(), ConstraintFailure> {
-        for other in self.ledger.referencing_tables(relation) {
+        let others = self.ledger.referencing_tables(relation);
+        for other in others.map_err(|code| (code, Violation::of(relation), None))? {
             let Some(of_other) = self.ledger.current_table(other) else { continue };
             let recorded = foreign_keys(of_other, relation);
             for (name, _, columns) in recorded.filter(|(name, ..)| !self.is_new(other, name)) {
@@ -292,8 +309,11 @@ impl<'a> ConstraintChecker<'a> {
     ) -> Result<(), ConstraintFailure> {
         let written_there = self.written.get(&other);
         for row in self.written.get(&relation).into_iter().flatten() {
+            let charged = self.ledger.write_set.work.charge(ROW_SCANNED);
+            charged.map_err(|code| (code, Violation::constraint(other, name), Some(*row)))?;
             let before = self.ledger.row_before(*row).and_then(|row| live(&row.record));
             let Some(before) = before else { continue };
+            self.charge_key((other, name), (definition, columns), before)?;
             let Some(key) = key_of(definition, values_of(before), columns, false) else { continue };
             let values: Vec<&Value> = definition.values(values_of(before), columns).collect();
             if self.find(relation, columns, &values).is_some() {

@@ -7,6 +7,7 @@
 use super::{Violation, foreign_keys};
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
+use crate::execute::work::{CONSTRAINT_KEY, ROW_SCANNED};
 use crate::ledger::Ledger;
 use crate::ops::tables::expression::{check_condition, check_default};
 use kanjo_types::invariant::narrow;
@@ -15,8 +16,8 @@ use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, Table};
 use kanjo_types::relation::{
     CONSTRAINTS_MAX, Column, Constraint, DEFINITION_BYTES_MAX, Definition, ForeignKeyTarget, Index,
-    QUERY_BYTES_MAX, RELATIONS_MAX, RIGHT_REFERENCE, RelationChange, RelationKind, RelationRecord,
-    check_relation_name, check_table_grants,
+    QUERY_BYTES_MAX, RELATION_ID_MAX, RELATIONS_MAX, RIGHT_REFERENCE, RelationChange, RelationKind,
+    RelationRecord, check_relation_name, check_table_grants,
 };
 use kanjo_types::row::Value;
 use kanjo_types::{Hash, RelationId, codec};
@@ -58,7 +59,11 @@ impl Ledger {
         if !expected.is_zero() || wanted.is_some_and(|wanted| wanted != number) {
             return Err(ResultCode::DefinitionChanged);
         }
-        if next > RELATIONS_MAX {
+        // The last quarter of both limits is reserved, so that users cannot lock operators out.
+        let quarters = if self.is_operator(&ctx.author) { 4 } else { 3 };
+        let live = self.relation_index.names.len() + self.write_set.relations.created as usize;
+        if next > RELATION_ID_MAX / 4 * quarters || live >= (RELATIONS_MAX / 4 * quarters) as usize
+        {
             return Err(ResultCode::LimitExceeded);
         }
         self.check_name_free(schema, name)?;
@@ -86,10 +91,12 @@ impl Ledger {
             schema: schema.to_owned(),
             name: name.to_owned(),
             owner: ctx.author,
+            creator: ctx.author,
             kind,
             grants: Vec::new(),
             indexes: Vec::new(),
             dropped: false,
+            purge: None,
         });
         Ok(())
     }
@@ -138,12 +145,7 @@ impl Ledger {
                 self.check_users_known(&[*owner])?;
                 record.owner = *owner;
             }
-            RelationChange::Drop => {
-                if self.referencing_tables(number).iter().any(|other| *other != number) {
-                    return Err(ResultCode::RelationInUse);
-                }
-                record.dropped = true;
-            }
+            RelationChange::Drop => self.drop_relation(ctx, &mut record)?,
             RelationChange::Create { .. } => return Err(ResultCode::BadDefinition),
         }
         self.stage_relation(record);
@@ -179,17 +181,21 @@ impl Ledger {
     }
 
     /// Returns the tables with a foreign key to table `number`, including pending writes.
-    pub(super) fn referencing_tables(&self, number: RelationId) -> Vec<RelationId> {
+    pub(super) fn referencing_tables(
+        &self,
+        number: RelationId,
+    ) -> Result<Vec<RelationId>, ResultCode> {
         let written = self.write_set.relations.relations.iter().copied();
         let mut found: Vec<_> =
             self.relation_index.referencing_tables(number).chain(written).collect();
+        self.write_set.work.charge(CONSTRAINT_KEY * found.len())?;
         found.sort_unstable();
         found.dedup();
         found.retain(|other| {
             let definition = self.current_table(*other);
             definition.is_some_and(|of| foreign_keys(of, number).next().is_some())
         });
-        found
+        Ok(found)
     }
 
     fn add_column(&self, record: &mut RelationRecord, column: &Column) -> OperationResult {
@@ -198,17 +204,22 @@ impl Ledger {
         let is_null = column.added.as_ref().is_none_or(Value::is_null);
         definition.columns.push(column.clone());
         check_definition(definition)?;
-        if column.not_null && is_null && self.has_rows(number) {
+        if column.not_null && is_null && self.has_rows(number)? {
             return Err(ResultCode::NullValue);
         }
         Ok(())
     }
 
-    fn has_rows(&self, number: RelationId) -> bool {
+    fn has_rows(&self, number: RelationId) -> Result<bool, ResultCode> {
         let written = self.write_set.relations.rows.keys().copied();
         let recorded = self.rows_of(number).map(|row| row.key);
-        let mut keys = written.chain(recorded).filter_map(|key| self.current_row(key));
-        keys.any(|row| row.relation == number)
+        for key in written.chain(recorded) {
+            self.write_set.work.charge(ROW_SCANNED)?;
+            if self.current_row(key).is_some_and(|row| row.relation == number) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn add_constraint(
@@ -235,7 +246,7 @@ impl Ledger {
         let definition = table_mut(record)?;
         let position = definition.constraints.iter().position(|of| of.name() == name);
         definition.constraints.remove(position.ok_or(ResultCode::UnknownConstraint)?);
-        for other in self.referencing_tables(number) {
+        for other in self.referencing_tables(number)? {
             let of_other =
                 if other == number { Some(&*definition) } else { self.current_table(other) };
             let mut keys = of_other.into_iter().flat_map(|of| foreign_keys(of, number));

@@ -10,14 +10,30 @@
 
 use super::{live, relation_of};
 use crate::ledger::Ledger;
+use kanjo_types::hash::{self, TAG_ROW_KEY};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{Constraint, Definition, ForeignKeyTarget, RelationRecord};
 use kanjo_types::row::Value;
 use kanjo_types::{RelationId, codec};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The encoded values of a row's key columns.
+/// The encoded values of a row's key columns, or their digest if they are long.
 pub(super) type KeyBytes = Vec<u8>;
+
+/// Maximum length of a key that is stored as it is. A digest takes one byte more.
+const PLAIN_KEY_BYTES_MAX: usize = 32;
+/// Number of entries of dropped indexes that are freed per block.
+const FREED_PER_BLOCK_MAX: usize = 16_384;
+
+/// Returns the index key of these values. Indexes only test for equality, so a digest serves for a
+/// long key, and the size of an index does not depend on the size of the values.
+pub(super) fn key_bytes(values: &[&Value]) -> KeyBytes {
+    let bytes = codec::to_bytes(&values);
+    if bytes.len() <= PLAIN_KEY_BYTES_MAX {
+        return bytes;
+    }
+    [&hash::digest(TAG_ROW_KEY, &[b"index", &bytes]).0[..], &[0]].concat()
+}
 
 /// An index of rows by the values in a constraint's columns.
 pub(super) enum ConstraintIndex {
@@ -41,6 +57,8 @@ pub(crate) struct RelationIndex {
     tables: BTreeMap<RelationId, BTreeMap<String, ConstraintIndex>>,
     /// For each table, the tables that reference it.
     referencing_tables: BTreeMap<RelationId, BTreeSet<RelationId>>,
+    /// Indexes of dropped tables and constraints. Freeing a large one at once would stall a block.
+    retired: Vec<ConstraintIndex>,
 }
 
 /// Encodes the values in `columns`. Returns `None` if one is null and `nulls_count` is false, in
@@ -53,7 +71,7 @@ pub(super) fn key_of(
 ) -> Option<KeyBytes> {
     let values: Vec<&Value> = definition.values(values, columns).collect();
     let applies = nulls_count || !values.iter().any(|value| value.is_null());
-    applies.then(|| codec::to_bytes(&values))
+    applies.then(|| key_bytes(&values))
 }
 
 impl ConstraintIndex {
@@ -97,6 +115,20 @@ pub(super) fn constraint_key(
 }
 
 impl RelationIndex {
+    /// Frees a bounded part of the dropped indexes.
+    pub(crate) fn free_retired(&mut self) {
+        for _ in 0..FREED_PER_BLOCK_MAX {
+            let is_empty = match self.retired.last_mut() {
+                Some(ConstraintIndex::Unique(rows)) => rows.pop_last().is_none(),
+                Some(ConstraintIndex::Foreign(rows)) => rows.pop_last().is_none(),
+                None => return,
+            };
+            if is_empty {
+                self.retired.pop();
+            }
+        }
+    }
+
     /// Returns the row that has `key` in a unique constraint.
     pub(super) fn unique(&self, of: RelationId, constraint: &str, key: &[u8]) -> Option<RowKey> {
         match self.tables.get(&of)?.get(constraint)? {
@@ -148,7 +180,7 @@ impl RelationIndex {
         new: &RelationRecord,
         rows: impl Iterator<Item = &'a Record>,
     ) {
-        if let Some(old) = old {
+        if let Some(old) = old.filter(|old| !old.dropped) {
             self.remove_relation(old);
         }
         let number = new.number;
@@ -156,7 +188,7 @@ impl RelationIndex {
             self.names.insert((new.schema.clone(), new.name.clone()), number);
         }
         let Some(definition) = new.table() else {
-            self.tables.remove(&number);
+            self.retired.extend(self.tables.remove(&number).unwrap_or_default().into_values());
             return;
         };
         for constraint in &definition.constraints {
@@ -174,6 +206,7 @@ impl RelationIndex {
         let (kept, new): (Vec<_>, Vec<_>) = definition.constraints.iter().partition(is_old);
         let kept = kept.into_iter().filter_map(|of| before.remove_entry(of.name()));
         let mut indexes: BTreeMap<String, ConstraintIndex> = kept.collect();
+        self.retired.extend(before.into_values());
         let mut created: Vec<(&Constraint, ConstraintIndex)> =
             new.into_iter().filter_map(|of| Some((of, ConstraintIndex::empty(of)?))).collect();
         if !created.is_empty() {

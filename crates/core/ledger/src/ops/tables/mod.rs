@@ -15,13 +15,13 @@ mod define;
 pub mod expression;
 mod index;
 mod links;
+mod purge;
 mod write;
 
 pub(crate) use index::RelationIndex;
 pub(crate) use links::LinkTarget;
 
 use crate::ledger::Ledger;
-use crate::ops::tables::expression::WorkBudget;
 use crate::state::rows::AuxiliaryRow;
 use crate::state::table::Row as _;
 use kanjo_types::record::{Record, RowKey, Table};
@@ -70,7 +70,7 @@ pub(crate) struct Origin {
 
 /// The bookkeeping for a transaction's changes to user-defined tables. The records themselves are
 /// in the write set.
-#[derive(Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct RelationWrites {
     /// The relations written.
     pub relations: BTreeSet<RelationId>,
@@ -84,8 +84,6 @@ pub(crate) struct RelationWrites {
     pub links: BTreeMap<RowKey, Vec<LinkTarget>>,
     /// The number of rows scanned.
     pub read: usize,
-    /// The remaining work budget for expressions.
-    pub work: WorkBudget,
     /// The location of the failure, if the transaction failed.
     pub violation: Option<Violation>,
 }

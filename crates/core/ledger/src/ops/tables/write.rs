@@ -5,11 +5,12 @@
 //! each change: the row has the expected version; types and NOT NULL by column; the row size; CHECK
 //! by constraint; and for an insert, that its key is free.
 
-use super::{Origin, Violation, ViolationResult};
+use super::{Origin, Violation, ViolationResult, live};
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
+use crate::execute::work::{self, ROW_SCANNED, WorkBudget};
 use crate::ledger::Ledger;
-use crate::ops::tables::expression::{WorkBudget, holds};
+use crate::ops::tables::expression::holds;
 use crate::state::table::Row as _;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
@@ -39,20 +40,18 @@ impl Ledger {
         self.check_write(ctx, relation, definition, changes).inspect_err(|_| {
             self.write_set.relations.violation = Some(Violation::of(relation));
         })?;
-        let mut work = self.write_set.relations.work;
         for (change, number) in changes.iter().zip(0u32..) {
-            let row = self.new_row_version(relation, change, &mut work).map_err(
-                |(code, violation)| {
+            let row =
+                self.new_row_version(ctx, relation, change).map_err(|(code, violation)| {
                     let violation = Violation { change: Some(number), ..violation };
                     self.write_set.relations.violation = Some(violation);
                     code
-                },
-            )?;
+                })?;
             let origin = Origin { operation: ctx.number, change: number };
             self.write_set.relations.rows.insert(row.key, origin);
             self.stage_auxiliary(Record::Row(Box::new(row)));
+            self.check_limits()?;
         }
-        self.write_set.relations.work = work;
         Ok(())
     }
 
@@ -82,10 +81,11 @@ impl Ledger {
     /// Validates a change and returns the row version that it produces.
     fn new_row_version(
         &self,
+        ctx: &ExecutionContext<'_>,
         relation: RelationId,
         change: &RowChange,
-        work: &mut WorkBudget,
     ) -> ViolationResult<RowRecord> {
+        let work = &self.write_set.work;
         let at_table = |code| (code, Violation::of(relation));
         let definition = self.current_relation(relation).and_then(RelationRecord::table);
         let definition = definition.ok_or(at_table(ResultCode::NoSuchRelation))?;
@@ -93,6 +93,7 @@ impl Ledger {
             relation,
             key,
             links: Links::default(),
+            writer: ctx.author,
             values,
             references: Vec::new(),
         };
@@ -106,6 +107,7 @@ impl Ledger {
             }
             RowChange::Update { key, expected, values } => {
                 self.check_expected(relation, *key, *expected).map_err(at_table)?;
+                self.charge_unindexing(definition, *key).map_err(at_table)?;
                 if validate_row(relation, definition, values, work)? != *key {
                     return Err(at_table(ResultCode::KeyChanged));
                 }
@@ -113,9 +115,23 @@ impl Ledger {
             }
             RowChange::Delete { key, expected } => {
                 self.check_expected(relation, *key, *expected).map_err(at_table)?;
+                self.charge_unindexing(definition, *key).map_err(at_table)?;
                 Ok(version(*key, None))
             }
         }
+    }
+
+    /// Charges for removing the recorded version of a row from the indexes, which commit does.
+    fn charge_unindexing(&self, definition: &Definition, key: RowKey) -> OperationResult {
+        let before = self.row_before(key).and_then(|row| live(&row.record)?.values.as_deref());
+        let Some(values) = before else { return Ok(()) };
+        definition.constraints.iter().try_for_each(|constraint| match constraint {
+            Constraint::Unique { columns, .. } | Constraint::Foreign { columns, .. } => {
+                let key = work::of_key(definition.values(values, columns));
+                self.write_set.work.charge(ROW_SCANNED + key)
+            }
+            Constraint::Check { .. } => Ok(()),
+        })
     }
 
     /// Checks that the row exists and that its version before this transaction is the one that the
@@ -132,7 +148,7 @@ fn validate_row(
     relation: RelationId,
     definition: &Definition,
     values: &[Value],
-    work: &mut WorkBudget,
+    work: &WorkBudget,
 ) -> ViolationResult<RowKey> {
     let at_table = |code| (code, Violation::of(relation));
     if values.len() != definition.columns.len() {
@@ -169,7 +185,7 @@ pub(super) fn check_constraint(
     definition: &Definition,
     constraint: &Constraint,
     values: &[Value],
-    work: &mut WorkBudget,
+    work: &WorkBudget,
 ) -> ViolationResult<()> {
     let Constraint::Check { name, expression } = constraint else { return Ok(()) };
     let violated = |code| (code, Violation::constraint(relation, name));

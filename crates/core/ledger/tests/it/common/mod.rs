@@ -96,6 +96,7 @@ pub fn empty_genesis() -> Genesis {
         open_registration: false,
         open_tokens: false,
         operators: Vec::new(),
+        quotas: kanjo_types::quota::Quotas::DEFAULT,
     };
     Genesis {
         version: 1,
@@ -152,6 +153,8 @@ pub struct Chain {
     pub blocks: Vec<Block>,
     /// The number of timer transactions in the last block.
     pub due: usize,
+    /// The work of the last block.
+    pub work: u64,
     /// The interval, in blocks, of the expensive comparison of the trees and the redone ledger.
     pub compared_every: u64,
     /// Overdrafts by wallet-state key.
@@ -176,6 +179,7 @@ impl Chain {
             redone,
             blocks: Vec::new(),
             due: 0,
+            work: 0,
             compared_every: 1,
             overdrafts: BTreeMap::new(),
             credits: BTreeMap::new(),
@@ -267,6 +271,7 @@ impl Chain {
     fn finish(&mut self, context: BlockContext, entries: Vec<Entry>) {
         let time_ms = context.time_ms;
         let roots = roots(&entries);
+        self.work = self.ledger.block_work();
         let effects = self.ledger.end_block();
         self.tree.update(&effects.leaves);
         let header = Header {

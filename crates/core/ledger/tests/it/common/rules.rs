@@ -2,10 +2,13 @@
 
 use super::Chain;
 use kanjo_ledger::Ledger;
-use kanjo_types::record::auxiliary::{ClaimRecord, PendingRecord, PendingStatus};
+use kanjo_types::quota::{Quotas, Resource};
+use kanjo_types::record::auxiliary::{
+    ActionStatus, BundleStatus, ClaimRecord, PendingRecord, PendingStatus, ScheduleStatus,
+};
 use kanjo_types::record::{RowKey, StateExtra};
 use kanjo_types::stored::Row;
-use kanjo_types::{Record, Table, TokenId, WalletId};
+use kanjo_types::{Record, Table, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
 
 type Sums = BTreeMap<(WalletId, TokenId), u128>;
@@ -67,6 +70,53 @@ fn check_chains(ledger: &Ledger) {
     }
 }
 
+/// Returns a user's recorded usage.
+pub fn used(ledger: &Ledger, user: UserId) -> Quotas {
+    match ledger.auxiliary(Table::Quotas).get(&RowKey::user(user)).map(|row| &row.record) {
+        Some(Record::Quota(quota)) => quota.used,
+        _ => Quotas::ZERO,
+    }
+}
+
+/// Asserts that each user's usage of a releasable resource equals the number of its open rows.
+fn check_quotas(ledger: &Ledger) {
+    let holder = |record: &Record| match record {
+        Record::Pending(one) if one.status == PendingStatus::Open => {
+            Some(ledger.wallets().get(&one.from).unwrap().owner)
+        }
+        Record::Schedule(one) if one.status == ScheduleStatus::Active => Some(one.payer),
+        Record::Bundle(one) if one.status == BundleStatus::Open => Some(one.proposer),
+        Record::Action(one) => {
+            matches!(one.status, ActionStatus::Proposed | ActionStatus::Waiting(_))
+                .then_some(one.maker)
+        }
+        Record::Relation(one) if !one.dropped => Some(one.creator),
+        _ => None,
+    };
+    for (table, resource) in [
+        (Table::PendingPayments, Resource::PendingPayments),
+        (Table::Schedules, Resource::Schedules),
+        (Table::Bundles, Resource::Bundles),
+        (Table::Actions, Resource::Proposals),
+        (Table::Relations, Resource::Relations),
+    ] {
+        let mut open: BTreeMap<UserId, u64> = BTreeMap::new();
+        let holders = records(ledger, table).filter_map(holder);
+        holders
+            .filter(|user| !ledger.is_operator(user))
+            .for_each(|user| *open.entry(user).or_default() += 1);
+        let recorded = records(ledger, Table::Quotas).map(|record| match record {
+            Record::Quota(quota) => (quota.user, quota.used.get(resource)),
+            other => panic!("{other:?} among the quotas"),
+        });
+        assert_eq!(
+            recorded.filter(|(_, used)| *used > 0).collect::<BTreeMap<_, _>>(),
+            open,
+            "{resource:?}"
+        );
+    }
+}
+
 /// Asserts that reserved amounts and claims match their tables, and that overdrafts and extra
 /// fields are canonical.
 pub fn check(ledger: &Ledger) {
@@ -84,6 +134,7 @@ pub fn check(ledger: &Ledger) {
         "every reservation and claim has a wallet state"
     );
     check_chains(ledger);
+    check_quotas(ledger);
     super::cluster::check(ledger);
 }
 

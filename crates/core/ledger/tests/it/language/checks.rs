@@ -36,6 +36,7 @@ impl ScenarioState {
                 };
                 assert_eq!(found, number.parse::<u64>().unwrap(), "{location}: {what}");
             }
+            ("used", [user, amount, name]) => self.check_used(user, amount, name),
             ("supply", [value, symbol]) => {
                 let token = self.token(symbol);
                 let supply = self.chain().ledger.circulating(token);

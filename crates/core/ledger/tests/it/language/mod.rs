@@ -5,6 +5,7 @@ mod actions;
 mod checks;
 mod cluster;
 mod operations;
+mod quotas;
 mod start;
 mod state;
 mod tables;

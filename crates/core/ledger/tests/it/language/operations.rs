@@ -24,6 +24,8 @@ impl ScenarioState {
             "creates" if text.starts_with("creates table") || text.starts_with("creates view") => {
                 self.table_operation(text)
             }
+            "sets" if text.starts_with("sets quota") => self.quota_operation(text),
+            "suspends" | "resumes" => self.quota_operation(text),
             "creates" | "opens" | "changes" => self.registration(who, text),
             "issues" | "redeems" | "pays" => self.payment(who, text),
             "reserves" | "posts" | "voids" | "expires" => self.pending(who, text),
@@ -287,6 +289,9 @@ impl ScenarioState {
                 on_insufficient_funds,
                 reference: if long { LONG.to_owned() } else { String::new() },
             },
+            ["cancels", "all", "of", payer] => {
+                Operation::CancelSchedules { payer: self.user(payer) }
+            }
             ["cancels", schedule] => {
                 Operation::CancelSchedule { schedule: self.schedule_id(schedule) }
             }

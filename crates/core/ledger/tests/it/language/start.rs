@@ -1,5 +1,6 @@
 //! Scenario setup: rules, keys, policies and the genesis.
 
+use super::quotas::resource;
 use super::state::ScenarioState;
 use super::words::{amount, kind, seconds, wallet_ref};
 use crate::common::{self, Chain, KeySet, START_MS};
@@ -24,6 +25,9 @@ impl ScenarioState {
             ["registration", "open"] => rules.open_registration = true,
             ["tokens", "open"] => rules.open_tokens = true,
             ["registration" | "tokens", "closed"] => {}
+            ["quota", name, limit] => {
+                *rules.quotas.get_mut(resource(name)) = limit.parse().unwrap()
+            }
             ["window", seconds, "s"] => {
                 rules.replay_window_ms = seconds.parse::<u64>().unwrap() * 1_000;
             }

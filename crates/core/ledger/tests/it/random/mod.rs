@@ -54,6 +54,8 @@ pub enum Kind {
     Interest,
     Net,
     Limit,
+    Quota,
+    Suspension,
 }
 
 /// The plan of an operation. Its numbers select among the objects that exist at execution time.
@@ -104,7 +106,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
         3 => Just(Kind::Unfreeze), 3 => Just(Kind::Terms), 1 => Just(Kind::SetPolicy),
         2 => Just(Kind::SetRole), 7 => Just(Kind::Reverse), 2 => Just(Kind::Order),
         6 => Just(Kind::Approve), 1 => Just(Kind::Reject), 3 => Just(Kind::Finish),
-        6 => Just(Kind::Settle),
+        6 => Just(Kind::Settle), 1 => Just(Kind::Quota), 1 => Just(Kind::Suspension),
     ];
     prop_oneof![5 => money, 3 => actions]
 }

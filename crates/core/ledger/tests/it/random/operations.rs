@@ -3,7 +3,8 @@
 use super::run::Run;
 use super::{Kind, Plan, SECOND_MS, USERS};
 use crate::common::rules::{claims, pending_payments, records};
-use kanjo_types::money::{Condition, Grant, Leg, OnInsufficientFunds, Recurrence, Role};
+use kanjo_types::money::{Condition, Grant, Leg, OnInsufficientFunds, Reason, Recurrence, Role};
+use kanjo_types::quota::Resource;
 use kanjo_types::record::Table;
 use kanjo_types::record::auxiliary::{BundleStatus, PendingStatus, ScheduleStatus};
 use kanjo_types::{
@@ -57,6 +58,7 @@ impl Run {
             Kind::Cancel => return self.cancel(plan),
             Kind::Net => return self.net(plan, token),
             Kind::Limit => return self.limit(plan, token),
+            Kind::Quota | Kind::Suspension => (self.restriction(plan), vec![issuer]),
             Kind::SetAttribute => {
                 let (user, name) = (self.user(from), format!("name_{}", pick % 3));
                 let commitment = Hash([pick; 32]);
@@ -181,7 +183,30 @@ impl Run {
             })
             .collect();
         let (schedule, from) = one_of(&found, pick)?;
-        Some((Operation::CancelSchedule { schedule }, vec![self.owner(from)]))
+        let payer = self.owner(from);
+        Some(match pick % 3 {
+            0 => (Operation::CancelSchedules { payer }, vec![self.user(0)]),
+            _ => (Operation::CancelSchedule { schedule }, vec![payer]),
+        })
+    }
+
+    /// Sets a low quota, or suspends or resumes the same user each time, so that others carry on.
+    fn restriction(&self, plan: &Plan) -> Operation {
+        let Plan { kind, from, pick, flag, .. } = *plan;
+        let reason = Reason { code: "FLOODING".to_owned(), reference: String::new() };
+        if kind == Kind::Quota {
+            let resource = Resource::ALL[usize::from(pick) % Resource::ALL.len()];
+            let limit = flag.then_some(u64::from(pick % 3));
+            return Operation::SetQuota { user: self.user(from), resource, limit };
+        }
+        let user = self.user(4);
+        let mut suspensions = records(&self.chain.ledger, Table::Suspensions);
+        match suspensions.next() {
+            Some(Record::Suspension(one)) if one.suspended => {
+                Operation::ResumeUser { user, reason }
+            }
+            _ => Operation::SuspendUser { user, reason },
+        }
     }
 
     fn erase(&self, plan: &Plan) -> OperationWithSigners {

@@ -21,6 +21,7 @@ pub struct ExecutedBlock {
     pub items: Vec<(VerifiedTransaction, Result<Entry, RefusalError>)>,
     pub due: Vec<Entry>,
     pub next_due_ms: Option<u64>,
+    pub work: u64,
 }
 
 pub struct Run {
@@ -225,7 +226,13 @@ impl Run {
         let context = BlockContext { height: self.chain.height(), time_ms };
         let items = transactions.into_iter().zip(outcomes).collect();
         let next_due_ms = self.chain.ledger.next_due_ms();
-        self.executed.push(ExecutedBlock { context, items, due, next_due_ms });
+        self.executed.push(ExecutedBlock {
+            context,
+            items,
+            due,
+            next_due_ms,
+            work: self.chain.work,
+        });
     }
 
     /// Builds, signs and admits a planned transaction.

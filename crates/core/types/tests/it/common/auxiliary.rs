@@ -41,7 +41,8 @@ pub fn record() -> impl Strategy<Value = Record> {
         payments().boxed(),
         agreements().boxed(),
         administration().boxed(),
-        netting::record().boxed()
+        netting::record().boxed(),
+        quota::record().boxed()
     ]
 }
 
@@ -100,12 +101,12 @@ fn schedule() -> impl Strategy<Value = Record> {
     let run = (any::<(u64, u64)>(), select(ResultCode::ALL))
         .prop_map(|((due_ms, at_ms), result)| ScheduleAttempt { due_ms, at_ms, result });
     let payment = (token(), wallet(), wallet(), amount(), text(20));
-    let plan = (of(every()), any::<Option<u32>>(), on_insufficient_funds());
-    let progress = (any::<(u64, u32, u8, u64, u32)>(), of(run), status);
+    let plan = (user(), of(every()), any::<Option<u32>>(), on_insufficient_funds());
+    let progress = (any::<(u64, u32, u8, u8, u64, u32)>(), of(run), status);
     (schedule_id(), links(), payment, plan, progress).prop_map(
         |(id, links, (token, from, to, amount, reference), plan, progress)| {
-            let (every, times, on_insufficient_funds) = plan;
-            let ((first_ms, date, tries, next_ms, paid), last_attempt, status) = progress;
+            let (payer, every, times, on_insufficient_funds) = plan;
+            let ((first_ms, date, tries, failures, next_ms, paid), last_attempt, status) = progress;
             Record::Schedule(Box::new(ScheduleRecord {
                 id,
                 links,
@@ -120,6 +121,8 @@ fn schedule() -> impl Strategy<Value = Record> {
                 reference,
                 date,
                 tries,
+                failures,
+                payer,
                 next_ms,
                 paid,
                 last_attempt,
@@ -143,9 +146,10 @@ fn bundle() -> impl Strategy<Value = Record> {
     let status = select(vec![BundleStatus::Open, BundleStatus::Done, BundleStatus::Declined]);
     let party = (user(), any::<bool>()).prop_map(|(user, agreed)| BundleParty { user, agreed });
     let lists = (vec(party, 0..3), vec(condition(), 0..3), vec(leg(), 0..3));
-    (bundle_id(), links(), lists, any::<u64>(), status).prop_map(
-        |(id, links, (parties, conditions, legs), expires_ms, status)| {
-            let record = BundleRecord { id, links, parties, conditions, legs, expires_ms, status };
+    (bundle_id(), links(), user(), lists, any::<u64>(), status).prop_map(
+        |(id, links, proposer, (parties, conditions, legs), expires_ms, status)| {
+            let record =
+                BundleRecord { id, links, proposer, parties, conditions, legs, expires_ms, status };
             Record::Bundle(Box::new(record))
         },
     )

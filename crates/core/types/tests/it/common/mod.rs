@@ -5,6 +5,7 @@ pub mod auxiliary;
 pub mod cluster;
 pub mod money;
 pub mod netting;
+pub mod quota;
 
 use kanjo_types::access::{Access, KeySignature, PublicKey};
 use kanjo_types::block::{Certificate, Header, Receipt, SupplyChange, TokenAmount, Vote};
@@ -306,14 +307,14 @@ pub fn certificate() -> impl Strategy<Value = Certificate> {
 }
 
 pub fn genesis() -> impl Strategy<Value = Genesis> {
-    let rules = (any::<u64>(), any::<bool>(), any::<bool>(), vec(text(8), 0..3)).prop_map(
-        |(replay_window_ms, open_registration, open_tokens, operators)| Rules {
+    let rules = (any::<u64>(), any::<bool>(), any::<bool>(), vec(text(8), 0..3), quota::quotas())
+        .prop_map(|(replay_window_ms, open_registration, open_tokens, operators, quotas)| Rules {
             replay_window_ms,
             open_registration,
             open_tokens,
             operators,
-        },
-    );
+            quotas,
+        });
     let voter = (text(8), bytes::<32>(), cluster::kind(), option::of(cluster::link()))
         .prop_map(|(name, key, kind, link)| Voter { name, key, kind, endpoint: link });
     let user = (text(8), access()).prop_map(|(name, access)| GenesisUser { name, access });

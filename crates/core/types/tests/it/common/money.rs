@@ -215,7 +215,8 @@ pub fn operation() -> impl Strategy<Value = Operation> {
         bundles_and_schedules().boxed(),
         admin_operations().boxed(),
         system_operation().boxed(),
-        netting::operation().boxed()
+        netting::operation().boxed(),
+        quota::operation().boxed()
     ]
 }
 

@@ -49,6 +49,7 @@ fn schedule(
     Record::Schedule(Box::new(ScheduleRecord {
         id: schedule_id(),
         links: links(3),
+        payer: ids().1,
         token: TokenId(1),
         from,
         to,
@@ -60,6 +61,7 @@ fn schedule(
         reference: "rent".to_owned(),
         date: 1,
         tries: 2,
+        failures: 2,
         next_ms: LATER_MS + 3_600_000,
         paid: 1,
         last_attempt: every.map(|_| run),
@@ -101,6 +103,7 @@ fn bundles() -> Vec<(&'static str, Record)> {
     let record = BundleRecord {
         id: bundle_id(),
         links: links(1),
+        proposer: bank,
         parties: all_users().into_iter().map(party).collect(),
         conditions: conditions(),
         legs: legs(),

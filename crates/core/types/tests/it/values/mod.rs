@@ -5,6 +5,7 @@ pub mod auxiliary;
 pub mod cluster;
 pub mod money;
 pub mod netting;
+pub mod quota;
 pub mod tables;
 
 use kanjo_types::access::{Access, KeySignature, PublicKey};
@@ -60,6 +61,7 @@ pub fn genesis() -> Genesis {
             open_registration: true,
             open_tokens: false,
             operators: vec!["bank".to_owned()],
+            quotas: kanjo_types::quota::Quotas::DEFAULT,
         },
         voters: (1..=3u8)
             .map(|n| Voter {

@@ -98,17 +98,19 @@ pub fn key() -> RowKey {
 pub fn records() -> Vec<(&'static str, Record)> {
     let (_, owner, _, _) = ids();
     let links = Links { version: 2, previous: filled(0x11), transaction: filled(0x22) };
-    let relation = |number, kind, dropped| {
+    let relation = |number, kind, dropped, purge| {
         Record::Relation(Box::new(RelationRecord {
             number,
             links,
             schema: "public".to_owned(),
             name: "invoices".to_owned(),
             owner,
+            creator: owner,
             kind,
             grants: grants(),
             indexes: vec![index()],
             dropped,
+            purge,
         }))
     };
     let row = |values, references| {
@@ -116,15 +118,19 @@ pub fn records() -> Vec<(&'static str, Record)> {
             relation: INVOICES,
             key: key(),
             links,
+            writer: owner,
             values,
             references,
         }))
     };
     let all = values().into_iter().map(|(_, value)| value).collect();
+    let empty = Definition { columns: Vec::new(), primary: Vec::new(), constraints: Vec::new() };
+    let purge = kanjo_types::relation::Purge { from: key(), due_ms: super::money::LATER_MS };
     let view = RelationKind::View("select 1".to_owned());
     vec![
-        ("table", relation(INVOICES, RelationKind::Table(definition()), false)),
-        ("view, dropped", relation(RelationId(4), view, true)),
+        ("table", relation(INVOICES, RelationKind::Table(definition()), false, None)),
+        ("table, being purged", relation(INVOICES, RelationKind::Table(empty), true, Some(purge))),
+        ("view, dropped", relation(RelationId(4), view, true, None)),
         ("row", row(Some(all), vec![filled(0x66), filled(0x77), Hash::ZERO, filled(0x78)])),
         ("row, deleted", row(None, vec![filled(0x66)])),
     ]

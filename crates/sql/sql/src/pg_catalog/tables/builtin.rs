@@ -57,4 +57,6 @@ pub(crate) const BUILTIN_TABLES: &[BuiltinTable] = &[
         &[("netting", "nettings"), ("user_id", "users")],
     ),
     builtin("netting_limits", &[], &[("token", "tokens"), ("from_wallet", "wallets")]),
+    builtin("quotas", &["user_id"], &[("user_id", "users")]),
+    builtin("suspensions", &["user_id"], &[("user_id", "users"), ("operator", "users")]),
 ];

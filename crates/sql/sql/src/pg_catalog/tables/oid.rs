@@ -11,7 +11,7 @@
 //! In each range of 1,024, offset 0 is the table. Its indexes start at 1, its constraints at 256,
 //! and its column defaults at 512.
 
-use kanjo_types::relation::{COLUMNS_MAX, CONSTRAINTS_MAX, RELATIONS_MAX};
+use kanjo_types::relation::{COLUMNS_MAX, CONSTRAINTS_MAX, RELATION_ID_MAX};
 use kanjo_types::{RelationId, UserId};
 
 const OIDS_PER_TABLE: u32 = 1_024;
@@ -30,7 +30,7 @@ const ROLES: u32 = 7 << 28;
 const _: () = assert!(1 + 2 * CONSTRAINTS_MAX < (CONSTRAINTS - INDEXES) as usize);
 const _: () = assert!(1 + CONSTRAINTS_MAX < (DEFAULTS - CONSTRAINTS) as usize);
 const _: () = assert!(COLUMNS_MAX <= (OIDS_PER_TABLE - DEFAULTS) as usize);
-const _: () = assert!(USERS + (RELATIONS_MAX + 1) * OIDS_PER_TABLE < OTHERS);
+const _: () = assert!(USERS + (RELATION_ID_MAX + 1) * OIDS_PER_TABLE < OTHERS);
 
 /// The role that owns all built-in objects.
 pub(crate) const LEDGER_ROLE: u32 = 10;
@@ -55,7 +55,7 @@ pub(crate) fn builtin(number: usize) -> u32 {
 
 /// Returns the OID of a user table or view.
 pub(crate) fn relation(number: RelationId) -> u32 {
-    USERS + number.0.min(RELATIONS_MAX) * OIDS_PER_TABLE
+    USERS + number.0.min(RELATION_ID_MAX) * OIDS_PER_TABLE
 }
 
 /// Returns the OID of any other table.

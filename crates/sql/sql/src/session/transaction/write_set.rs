@@ -106,10 +106,12 @@ impl WriteSet {
                     schema: schema.clone(),
                     name: name.clone(),
                     owner: author,
+                    creator: author,
                     kind: resolved(kind.clone(), number),
                     grants: Vec::new(),
                     indexes: Vec::new(),
                     dropped: false,
+                    purge: None,
                 };
                 (number, Relation { record, hash: Hash::ZERO })
             }

@@ -50,6 +50,7 @@ fn genesis() -> Genesis {
             open_registration: true,
             open_tokens: true,
             operators: vec!["alice".to_owned()],
+            quotas: kanjo_types::quota::Quotas::DEFAULT,
         },
         voters: vec![Voter::standalone("node-1", vote)],
         cluster: Cluster::default(),

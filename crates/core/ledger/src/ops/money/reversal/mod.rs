@@ -143,18 +143,23 @@ impl Ledger {
             .filter(|change| change.delta.gain() > 0)
             .map(|change| (change, 0))
             .collect();
+        // The receivers fill up in order. Skipping the full ones keeps this linear.
+        let mut first_open = 0;
         for payer in payment.changes.iter().filter(|change| change.delta.loss() > 0) {
             let (balance, _) = self.current_state(payer.wallet, token);
             let owed = net.get(&payer.wallet).copied().unwrap_or_default().gain();
             let got = held.get(&payer.wallet).copied().unwrap_or_default();
             let passable = owed.saturating_sub(balance.0).min(payer.delta.loss()).min(got);
             let mut left = passable;
-            for (receiver, passed) in &mut receivers {
-                let part = left.min(receiver.delta.gain().saturating_sub(*passed));
-                if part > 0 {
-                    left -= part;
-                    *passed = passed.saturating_add(part);
-                    transfer_obligation(net, held, payer.wallet, receiver.wallet, part)?;
+            while left > 0
+                && let Some((receiver, passed)) = receivers.get_mut(first_open)
+            {
+                let part = left.min(receiver.delta.gain() - *passed);
+                left -= part;
+                *passed += part;
+                transfer_obligation(net, held, payer.wallet, receiver.wallet, part)?;
+                if *passed == receiver.delta.gain() {
+                    first_open += 1;
                 }
             }
             let given = passable - left;

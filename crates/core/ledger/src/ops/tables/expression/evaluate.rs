@@ -4,6 +4,7 @@ use super::WorkBudget;
 use super::number::{Number, bounded};
 use super::pattern::is_like;
 use super::typing::{arity, result_type, scale_of};
+use crate::execute::work::{DIVISION, EXPRESSION_STEP, variable_bytes};
 use kanjo_types::expression::{Expression, Step};
 use kanjo_types::invariant::narrow;
 use kanjo_types::outcome::ResultCode;
@@ -44,7 +45,7 @@ pub fn holds(
     expression: &Expression,
     definition: &Definition,
     values: &[Value],
-    work: &mut WorkBudget,
+    work: &WorkBudget,
 ) -> Result<bool, ResultCode> {
     let value = evaluate(expression, Some((definition, values)), &DefaultInputs::default(), work)?;
     Ok(value != Value::Boolean(false))
@@ -61,12 +62,17 @@ pub fn evaluate(
     expression: &Expression,
     row: Option<(&Definition, &[Value])>,
     inputs: &DefaultInputs,
-    work: &mut WorkBudget,
+    work: &WorkBudget,
 ) -> Result<Value, ResultCode> {
     let ill_typed = ResultCode::BadDefinition;
     let mut stack: Vec<Operand<'_>> = Vec::new();
     for step in &expression.0 {
-        work.charge(1)?;
+        work.charge(match step {
+            // The type of a constant is checked each time, which reads all of it.
+            Step::Constant { value, .. } => EXPRESSION_STEP + variable_bytes(value),
+            Step::Divide => EXPRESSION_STEP + DIVISION,
+            _ => EXPRESSION_STEP,
+        })?;
         let operands = stack.len().checked_sub(arity(step)).ok_or(ill_typed)?;
         let operands = stack.split_off(operands);
         let operand = match step {
@@ -91,7 +97,7 @@ fn apply<'a>(
     mut operands: Vec<Operand<'a>>,
     kind: ColumnType,
     inputs: &DefaultInputs,
-    work: &mut WorkBudget,
+    work: &WorkBudget,
 ) -> EvalResult<'a> {
     match step {
         Step::Constant { value, .. } => return Ok(Cow::Borrowed(value)),
@@ -113,7 +119,10 @@ fn apply<'a>(
         return owned(Value::Null);
     }
     match (step, &mut operands[..]) {
-        (Step::Cast(_), [operand]) => cast(operand, kind).map(Cow::Owned),
+        (Step::Cast(_), [operand]) => {
+            work.charge(variable_bytes(&operand.value))?;
+            cast(operand, kind).map(Cow::Owned)
+        }
         (Step::Negate, [operand]) => {
             let zero = Number { digits: 0, scale: 0 };
             let number = number(operand)?;
@@ -182,10 +191,10 @@ fn logic(step: &Step, operands: &[Operand<'_>]) -> Value {
 fn membership(
     step: &Step,
     operands: &[Operand<'_>],
-    work: &mut WorkBudget,
+    work: &WorkBudget,
 ) -> Result<Value, ResultCode> {
     let [first, others @ ..] = operands else { return Err(ResultCode::BadDefinition) };
-    let mut order = |other: &Operand<'_>| -> Result<Option<Ordering>, ResultCode> {
+    let order = |other: &Operand<'_>| -> Result<Option<Ordering>, ResultCode> {
         if first.value.is_null() || other.value.is_null() {
             return Ok(None);
         }
@@ -215,11 +224,7 @@ fn comparison_result(step: &Step, order: Ordering) -> Option<bool> {
     })
 }
 
-fn compare(
-    a: &Operand<'_>,
-    b: &Operand<'_>,
-    work: &mut WorkBudget,
-) -> Result<Ordering, ResultCode> {
+fn compare(a: &Operand<'_>, b: &Operand<'_>, work: &WorkBudget) -> Result<Ordering, ResultCode> {
     Ok(match (&*a.value, &*b.value) {
         (Value::Integer(a), Value::Integer(b)) => a.cmp(b),
         (Value::Integer(_) | Value::Numeric(_), _) => number(a)?.compare(number(b)?),
@@ -272,7 +277,7 @@ fn arithmetic(step: &Step, a: Number, b: Number, kind: ColumnType) -> Result<i12
     }
 }
 
-fn text_function(step: &Step, value: &Value, work: &mut WorkBudget) -> Result<Value, ResultCode> {
+fn text_function(step: &Step, value: &Value, work: &WorkBudget) -> Result<Value, ResultCode> {
     let Value::Text(text) = value else { return Err(ResultCode::BadDefinition) };
     work.charge(text.len())?;
     Ok(match step {

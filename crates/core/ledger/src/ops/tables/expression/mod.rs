@@ -21,32 +21,9 @@ mod number;
 mod pattern;
 mod typing;
 
+pub use crate::execute::work::WorkBudget;
 pub use evaluate::{DefaultInputs, evaluate, holds};
 pub use typing::{arity, check_condition, check_default};
-
-use kanjo_types::outcome::ResultCode;
-
-/// Work budget for all expressions of one transaction. Each step costs one unit, and so does each
-/// byte of text that it reads.
-pub const WORK_MAX: u64 = 1 << 22;
-
-/// The remaining work budget of a transaction.
-#[derive(Debug, Clone, Copy)]
-pub struct WorkBudget(u64);
-
-impl Default for WorkBudget {
-    fn default() -> Self {
-        Self(WORK_MAX)
-    }
-}
-
-impl WorkBudget {
-    pub(crate) fn charge(&mut self, units: usize) -> Result<(), ResultCode> {
-        let left = self.0.checked_sub(units as u64);
-        self.0 = left.unwrap_or(0);
-        if left.is_some() { Ok(()) } else { Err(ResultCode::WorkLimit) }
-    }
-}
 
 #[cfg(test)]
 mod tests;

@@ -32,11 +32,7 @@ fn parts(pattern: &str) -> Vec<Part> {
 /// Returns whether the whole text matches the pattern. On a mismatch it backtracks only to the last
 /// `%`, which then consumes one more character; earlier ones never need to. Each comparison costs
 /// one unit of work.
-pub(super) fn is_like(
-    text: &str,
-    pattern: &str,
-    work: &mut WorkBudget,
-) -> Result<bool, ResultCode> {
+pub(super) fn is_like(text: &str, pattern: &str, work: &WorkBudget) -> Result<bool, ResultCode> {
     work.charge(text.len() + pattern.len())?;
     let text: Vec<char> = text.chars().collect();
     let parts = parts(pattern);

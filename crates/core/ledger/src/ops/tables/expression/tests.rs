@@ -28,7 +28,7 @@ fn text(value: &str) -> Step {
 }
 
 fn value_of(steps: Vec<Step>) -> Result<Value, ResultCode> {
-    evaluate(&Expression(steps), None, &DefaultInputs::default(), &mut WorkBudget::default())
+    evaluate(&Expression(steps), None, &DefaultInputs::default(), &WorkBudget::default())
 }
 
 /// Reference result of a binary step on two integers.
@@ -112,7 +112,7 @@ proptest! {
     fn like_matches_the_reference(text in "[ab%_]{0,8}", pattern in "[ab%_\\\\]{0,6}") {
         let chars = |text: &str| text.chars().collect::<Vec<_>>();
         let expected = reference_like(&chars(&text), &chars(&pattern));
-        prop_assert_eq!(is_like(&text, &pattern, &mut WorkBudget::default()), Ok(expected));
+        prop_assert_eq!(is_like(&text, &pattern, &WorkBudget::default()), Ok(expected));
     }
 }
 
@@ -205,10 +205,10 @@ fn ill_typed_expressions_are_rejected() {
 fn work_budget_is_enforced() {
     let pattern = format!("{}b", "%a".repeat(60));
     let text = "a".repeat(60_000);
-    let mut work = WorkBudget(1_000_000);
+    let work = WorkBudget::default();
     let mut found = Ok(false);
     for _ in 0..1_000 {
-        found = is_like(&text, &pattern, &mut work);
+        found = is_like(&text, &pattern, &work);
         if found.is_err() {
             break;
         }

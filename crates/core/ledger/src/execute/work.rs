@@ -1,0 +1,141 @@
+//! Work budget: a deterministic bound on the execution time of a transaction and of a block.
+//!
+//! A unit of work stands for roughly 10 ns. Work depends only on the transaction and the state, so
+//! every replica counts the same on every execution path. Loops charge before each step, or for all
+//! steps in advance. `docs/concepts/quotas.md` lists the prices.
+//!
+//! # Invariants
+//! - A transaction that needs more than [`TRANSACTION_WORK_MAX`] stops there and fails.
+//! - Failed transactions and work that was rolled back count in full.
+//! - A transaction starts only while its block has used less than [`BLOCK_WORK_MAX`].
+
+use crate::ledger::Ledger;
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::row::Value;
+use kanjo_types::{Operation, SignedTransaction};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The work budget of a transaction, in units.
+pub const TRANSACTION_WORK_MAX: u64 = 1 << 24;
+/// The work after which a block takes no further transaction, in units.
+pub const BLOCK_WORK_MAX: u64 = 1 << 24;
+/// The work after which no further timer fires in a block, in units. The rest of the block's budget
+/// is for submitted transactions.
+pub const DUE_WORK_MAX: u64 = 1 << 20;
+
+/// The price of a transaction, apart from its bytes and signatures.
+const TRANSACTION: usize = 50;
+const SIGNATURE: usize = 50;
+/// The price of an operation, and of each further payment that it makes.
+pub(crate) const OPERATION: usize = 200;
+/// The price of writing a row, apart from its bytes.
+const ROW_WRITTEN: usize = 200;
+/// The price of reading a row in a scan.
+pub(crate) const ROW_SCANNED: usize = 16;
+/// The price of checking and indexing a row for one constraint, apart from the key's values.
+pub(crate) const CONSTRAINT_KEY: usize = 64;
+/// The price of one step of an expression, apart from the bytes that it reads.
+pub(crate) const EXPRESSION_STEP: usize = 3;
+/// The additional price of a division.
+pub(crate) const DIVISION: usize = 100;
+/// The price of an operation on elliptic curve points.
+const CURVE_OPERATION: usize = 5_000;
+
+/// The work that the current transaction has done.
+///
+/// It is charged through a shared reference, because most work is done while rows are borrowed. The
+/// counter is atomic only so that the ledger is `Sync`: one thread uses it.
+#[derive(Debug, Default)]
+pub struct WorkBudget(AtomicU64);
+
+impl WorkBudget {
+    /// Counts work that is bounded by a constant. The next [`WorkBudget::charge`] enforces it.
+    pub(crate) fn add(&self, units: usize) {
+        let spent = self.0.load(Ordering::Relaxed);
+        self.0.store(spent.saturating_add(units as u64), Ordering::Relaxed);
+    }
+
+    /// Counts work that is about to be done, and fails if the budget does not cover it.
+    pub(crate) fn charge(&self, units: usize) -> Result<(), ResultCode> {
+        self.add(units);
+        self.check()
+    }
+
+    /// Fails if the budget is exceeded.
+    pub(crate) fn check(&self) -> Result<(), ResultCode> {
+        let is_exceeded = self.0.load(Ordering::Relaxed) > TRANSACTION_WORK_MAX;
+        if is_exceeded { Err(ResultCode::WorkLimit) } else { Ok(()) }
+    }
+
+    /// Returns the work done. Work beyond the budget was refused, so it does not count.
+    pub(crate) fn spent(&self) -> u64 {
+        self.0.load(Ordering::Relaxed).min(TRANSACTION_WORK_MAX)
+    }
+}
+
+/// Returns the price of recording a transaction of `bytes` bytes, whatever its result.
+pub(crate) fn of_transaction(transaction: &SignedTransaction, bytes: usize) -> usize {
+    TRANSACTION + SIGNATURE * transaction.signatures.len() + bytes / 8
+}
+
+/// Returns the price of writing a record of `bytes` bytes.
+pub(crate) fn of_record(bytes: usize) -> usize {
+    ROW_WRITTEN + bytes / 4
+}
+
+/// Returns the length in bytes of a variable-size value, or 0 for a value of fixed size.
+pub(crate) fn variable_bytes(value: &Value) -> usize {
+    match value {
+        Value::Text(text) | Value::Json(text) => text.len(),
+        Value::Bytes(bytes) => bytes.len(),
+        _ => 0,
+    }
+}
+
+/// Returns the price of encoding values as an index key.
+pub(crate) fn of_key<'a>(values: impl Iterator<Item = &'a Value>) -> usize {
+    values.map(|value| 2 + variable_bytes(value) / 8).sum()
+}
+
+impl Ledger {
+    /// Returns the part of an operation's price that is known before it runs.
+    pub(crate) fn operation_work(&self, operation: &Operation) -> usize {
+        let additional = match operation {
+            Operation::CreateUser { .. }
+            | Operation::RotateKeys { .. }
+            | Operation::CreateToken { .. } => 2 * ROW_WRITTEN,
+            Operation::PayInterest { to, .. } => OPERATION / 2 * to.len(),
+            Operation::NetPayments { schedules, .. } => OPERATION * schedules.len(),
+            Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
+                evidence.iter().map(|proof| 64 * (proof.rows.len() + proof.before.len())).sum()
+            }
+            Operation::ChangeMembership { .. } => 64 * self.membership.members.len(),
+            Operation::Define { .. } => 10_000,
+            Operation::CreateNetting { members, .. } => 1_000 * members.len(),
+            Operation::PayIntoNetting { .. } | Operation::PayOutOfNetting { .. } => CURVE_OPERATION,
+            // Each member's part has a signature to verify, and at least 800 bytes.
+            Operation::SettleNetting { settlement, .. } => CURVE_OPERATION + 4 * settlement.len(),
+            _ => 0,
+        };
+        OPERATION + additional
+    }
+
+    /// Returns the work of the transaction that was recorded last, in units.
+    #[must_use]
+    pub fn transaction_work(&self) -> u64 {
+        self.write_set.work.spent()
+    }
+
+    /// Returns the work of the current block so far, in units.
+    #[must_use]
+    pub fn block_work(&self) -> u64 {
+        self.block_work
+    }
+
+    /// Returns `true` if the current block has used its budget. [`Ledger::execute`] then refuses
+    /// every transaction, so a block that contains another one is invalid.
+    #[must_use]
+    pub fn is_block_full(&self) -> bool {
+        self.block_work >= BLOCK_WORK_MAX
+    }
+}

@@ -1,0 +1,196 @@
+//! Per-user quotas: accounting of what each user makes the ledger keep or do later.
+//!
+//! Every auxiliary record passes through [`Ledger::account_for`], so a new kind of record is
+//! covered by the storage quota without further code. The usage itself is a row of `quotas`, which
+//! makes it provable and restores it after a crash or rollback like any other row.
+//!
+//! # Invariants
+//! - Only a user who signed is charged, so nobody can use up the quota of another. The one
+//!   exception is the bounded growth of a relation's definition after a change of owner.
+//! - A user's usage of a releasable resource equals the sum of the [`Holding`]s of all rows.
+//! - A transaction that only closes or deletes is never over quota.
+//! - Operators are not counted. Neither is a user's own record, its wallet number 0, or a balance
+//!   in a token that only operators could have created, so a plain user has no row in `quotas`.
+
+use crate::execute::OperationResult;
+use crate::execute::context::ExecutionContext;
+use crate::execute::work;
+use crate::execute::write_set::QuotaWrite;
+use crate::ledger::Ledger;
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::quota::{QuotaOverride, QuotaRecord, Quotas, Resource};
+use kanjo_types::record::auxiliary::{ActionStatus, BundleStatus, PendingStatus, ScheduleStatus};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::row::Value;
+use kanjo_types::transaction::LEDGER;
+use kanjo_types::{TokenId, UserId, codec};
+
+/// The memory that a row takes for ever, apart from its content: its slot, links, index entries and
+/// state tree nodes. In bytes.
+const ROW_BYTES: usize = 512;
+/// The memory of a wallet state, in bytes.
+const BALANCE_BYTES: u64 = 160;
+/// The memory of a value in a user-defined table, apart from its text or bytes.
+const VALUE_BYTES: usize = 32;
+/// The storage that a relation id counts for, in bytes. Ids are few and are never used again.
+const RELATION_ID_BYTES: usize = 64 << 10;
+
+/// The share of a user's quotas that a row holds until a later version releases it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Holding {
+    user: UserId,
+    /// The resource of which it holds one.
+    counted: Option<Resource>,
+    storage_bytes: u64,
+}
+
+/// Returns the storage that a new row takes for ever.
+fn permanent_bytes(record: &Record) -> u64 {
+    let bytes = match record {
+        Record::Row(_) => ROW_BYTES,
+        Record::Relation(_) => RELATION_ID_BYTES,
+        _ => ROW_BYTES + codec::length(record),
+    };
+    bytes as u64
+}
+
+fn values_bytes(values: &[Value]) -> usize {
+    values.iter().map(|value| VALUE_BYTES + work::variable_bytes(value)).sum()
+}
+
+impl Ledger {
+    /// Returns the limits of users for whom no operator has set others.
+    #[must_use]
+    pub fn default_quotas(&self) -> Quotas {
+        self.default_quotas
+    }
+
+    /// Sets or removes an individual limit. Usage above a new limit stays, but cannot grow.
+    pub(crate) fn set_quota(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        user: UserId,
+        resource: Resource,
+        limit: Option<u64>,
+    ) -> OperationResult {
+        self.check_users_known(&[user])?;
+        self.signing_operator(ctx).ok_or(ResultCode::NotPermitted)?;
+        let write = self.stage_quota(user).ok_or(ResultCode::ProtectedUser)?;
+        let overrides = &mut write.record.overrides;
+        overrides.retain(|one| one.resource != resource);
+        overrides.extend(limit.map(|limit| QuotaOverride { resource, limit }));
+        overrides.sort_unstable_by_key(|one| one.resource);
+        Ok(())
+    }
+
+    fn recorded_quota(&self, user: UserId) -> QuotaRecord {
+        match self.auxiliary(Table::Quotas).get(&RowKey::user(user)).map(|row| &row.record) {
+            Some(Record::Quota(record)) => QuotaRecord::clone(record),
+            _ => QuotaRecord::unused(user),
+        }
+    }
+
+    /// Returns the pending write of a user's quota record, or `None` if the user has no quotas.
+    fn stage_quota(&mut self, user: UserId) -> Option<&mut QuotaWrite> {
+        if user == LEDGER || self.is_operator(&user) {
+            return None;
+        }
+        if self.write_set.quotas.position(&user).is_none() {
+            let record = self.recorded_quota(user);
+            self.write_set.work.add(work::of_record(codec::length(&record)));
+            self.write_set.quotas.push(user, QuotaWrite { before: record.used, record });
+        }
+        self.write_set.quotas.get_mut(&user)
+    }
+
+    /// Adds to a user's usage. If that is then above both the limit and the usage before this
+    /// transaction, the current operation fails when it ends.
+    pub(crate) fn use_quota(&mut self, user: UserId, resource: Resource, amount: u64) {
+        let defaults = self.default_quotas;
+        let Some(QuotaWrite { before, record }) = self.stage_quota(user) else { return };
+        let allowed = record.limits(defaults).get(resource).max(before.get(resource));
+        let used = record.used.get_mut(resource);
+        *used = used.saturating_add(amount);
+        if *used > allowed {
+            self.write_set.is_over_quota = true;
+        }
+    }
+
+    fn release_quota(&mut self, user: UserId, resource: Resource, amount: u64) {
+        let Some(write) = self.stage_quota(user) else { return };
+        let used = write.record.used.get_mut(resource);
+        assert!(*used >= amount, "a row releases only what it holds");
+        *used -= amount;
+    }
+
+    /// Charges the author for a wallet's first state in a token, if anyone could have created that
+    /// token. The receiver is never charged, so dust cannot keep real money out of a wallet.
+    pub(crate) fn account_for_new_state(&mut self, token: TokenId) {
+        if self.open_tokens && token.0 as usize > self.genesis_tokens {
+            self.use_quota(self.write_set.author, Resource::StorageBytes, BALANCE_BYTES);
+        }
+    }
+
+    /// Updates the usage for a version of an auxiliary row that is about to be staged.
+    pub(crate) fn account_for(&mut self, table: Table, key: RowKey, record: &Record) {
+        let old = self.auxiliary_record(table, key);
+        let is_new = old.is_none();
+        let (before, after) = (old.and_then(|old| self.holding(old)), self.holding(record));
+        if before != after {
+            if let Some(Holding { user, counted, storage_bytes }) = before {
+                counted.into_iter().for_each(|resource| self.release_quota(user, resource, 1));
+                self.release_quota(user, Resource::StorageBytes, storage_bytes);
+            }
+            if let Some(Holding { user, counted, storage_bytes }) = after {
+                counted.into_iter().for_each(|resource| self.use_quota(user, resource, 1));
+                self.use_quota(user, Resource::StorageBytes, storage_bytes);
+            }
+        }
+        // Governors must always be able to change the membership.
+        if is_new && table != Table::Memberships {
+            let author = self.write_set.author;
+            self.use_quota(author, Resource::StorageBytes, permanent_bytes(record));
+            if table == Table::Attributes {
+                self.use_quota(author, Resource::Attributes, 1);
+            }
+        }
+    }
+
+    fn holding(&self, record: &Record) -> Option<Holding> {
+        let (user, counted, bytes) = match record {
+            Record::Pending(pending) if pending.status == PendingStatus::Open => {
+                (self.owner_of(pending.from)?, Some(Resource::PendingPayments), 0)
+            }
+            Record::Schedule(schedule) if schedule.status == ScheduleStatus::Active => {
+                (schedule.payer, Some(Resource::Schedules), 0)
+            }
+            Record::Bundle(bundle) if bundle.status == BundleStatus::Open => {
+                (bundle.proposer, Some(Resource::Bundles), 0)
+            }
+            Record::Action(action)
+                if matches!(action.status, ActionStatus::Proposed | ActionStatus::Waiting(_)) =>
+            {
+                (action.maker, Some(Resource::Proposals), 0)
+            }
+            Record::Relation(relation) if !relation.dropped => {
+                (relation.creator, Some(Resource::Relations), codec::length(&relation.kind))
+            }
+            Record::Row(row) => (row.writer, None, values_bytes(row.values.as_deref()?)),
+            _ => return None,
+        };
+        Some(Holding { user, counted, storage_bytes: bytes as u64 })
+    }
+
+    /// Stages the quota records that the transaction has changed. They follow its other records.
+    pub(crate) fn stage_quota_records(&mut self) {
+        if self.write_set.quotas.is_empty() {
+            return;
+        }
+        let writes = self.write_set.quotas.iter().map(|(_, write)| &write.record);
+        let changed = writes.filter(|record| **record != self.recorded_quota(record.user));
+        for record in changed.cloned().collect::<Vec<_>>() {
+            let key = RowKey::user(record.user);
+            self.stage_version(Table::Quotas, key, Record::Quota(Box::new(record)));
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Tests of the work budgets, and of work that the ledger does later: due schedules and the purge
+//! of dropped tables.
+
+use crate::common::checkpoints::Checkpoints;
+use crate::common::rules::used;
+use crate::common::{START_MS, empty_genesis, genesis_token, genesis_wallet, snapshots};
+use crate::tables::{Fixture, TABLE, column, create, definition, values};
+use bytes::Bytes;
+use kanjo_ledger::block::validate::{BlockMismatch, check_block, reexecute};
+use kanjo_ledger::{
+    BLOCK_WORK_MAX, BlockContext, Ledger, TRANSACTION_WORK_MAX, VerifiedTransaction,
+};
+use kanjo_types::expression::{Expression, Step};
+use kanjo_types::money::{Condition, OnInsufficientFunds, Recurrence, SCHEDULE_FAILURES_MAX};
+use kanjo_types::outcome::Refusal;
+use kanjo_types::record::RowKey;
+use kanjo_types::relation::{ColumnType, Constraint, Definition, RelationChange};
+use kanjo_types::row::{RowChange, Value, relation_bounds};
+use kanjo_types::{
+    Amount, Operation, Record, RelationId, ResultCode, SignedTransaction, Table, TokenId, codec,
+};
+
+fn inserts(count: i64) -> Vec<RowChange> {
+    (0..count).map(|id| RowChange::Insert { values: values(id, None, None) }).collect()
+}
+
+fn fill(fixture: &mut Fixture, rows: i64) {
+    assert_eq!(fixture.run(vec![create("t", definition())]).result, ResultCode::Ok);
+    assert_eq!(fixture.run(vec![fixture.write(inserts(rows))]).result, ResultCode::Ok);
+}
+
+fn admitted(fixture: &Fixture, all: &[SignedTransaction]) -> Vec<VerifiedTransaction> {
+    all.iter().map(|one| fixture.chain.admit(one).expect("well formed")).collect()
+}
+
+/// Returns the ledger as a restart would recover it, and the context of the next block.
+fn restarted(fixture: &Fixture) -> (Ledger, BlockContext) {
+    let ledger = Checkpoints::none().restart(&fixture.chain, fixture.chain.blocks.len() - 1);
+    (ledger, BlockContext { height: fixture.chain.height() + 1, time_ms: START_MS })
+}
+
+#[test]
+fn range_conditions_fill_a_block_and_followers_reject_a_longer_one() {
+    let mut fixture = Fixture::new();
+    fill(&mut fixture, 1_024);
+    let (from, to) = relation_bounds(TABLE);
+    let digest = fixture.chain.ledger.range_digest(TABLE, from, to).unwrap();
+    let scan =
+        Operation::Require { condition: Condition::RangeIs { relation: TABLE, from, to, digest } };
+    let flood: Vec<_> = (0..9).map(|_| fixture.sign(vec![scan.clone(); 129])).collect();
+
+    let (mut follower, context) = restarted(&fixture);
+    let raws = flood.iter().map(|one| Bytes::from(codec::to_bytes(one))).collect();
+    let block = check_block(fixture.chain.chain(), raws, |batch| follower.look_up(batch)).unwrap();
+    let mismatch = reexecute(&mut follower, context, block, &mut |_| Vec::new()).err();
+    assert!(
+        matches!(mismatch, Some(BlockMismatch::Transaction { position: 8, .. })),
+        "{mismatch:?}"
+    );
+
+    // They fail, but their work counts.
+    let mut outcomes = fixture.chain.block(START_MS, &admitted(&fixture, &flood));
+    assert_eq!(outcomes.pop().unwrap().unwrap_err().refusal, Refusal::Overloaded);
+    assert!(outcomes.into_iter().all(|one| one.unwrap().result == ResultCode::WorkLimit));
+    assert!(fixture.chain.work >= BLOCK_WORK_MAX);
+    assert_eq!(fixture.chain.work, follower.block_work());
+    assert_eq!(fixture.run(vec![scan]).result, ResultCode::Ok, "the next block has a new budget");
+}
+
+#[test]
+fn a_transaction_stops_when_its_budget_is_used() {
+    let mut fixture = Fixture::new();
+    let text =
+        Step::Constant { kind: ColumnType::Text(None), value: Value::Text("x".repeat(60_000)) };
+    let zero = Step::Constant { kind: ColumnType::Bigint, value: Value::Integer(0) };
+    let expression = Expression(vec![text, Step::CharLength, zero, Step::GreaterEqual]);
+    let slow = Definition {
+        columns: vec![column("id", ColumnType::Bigint)],
+        primary: vec![0],
+        constraints: vec![Constraint::Check { name: "slow".to_owned(), expression }],
+    };
+    assert_eq!(fixture.run(vec![create("t", slow)]).result, ResultCode::Ok);
+    let insert = |id| RowChange::Insert { values: vec![Value::Integer(id)] };
+    let entry = fixture.run(vec![fixture.write((0..1_000).map(insert).collect())]);
+    assert_eq!((entry.result, fixture.chain.work), (ResultCode::WorkLimit, TRANSACTION_WORK_MAX));
+    let entry = fixture.run(vec![fixture.write((0..100).map(insert).collect())]);
+    assert_eq!(entry.result, ResultCode::Ok);
+}
+
+/// The value of an added column is stored once, but is part of the key of every row.
+#[test]
+fn a_constraint_pays_for_the_size_of_its_keys() {
+    let mut fixture = Fixture::new();
+    fill(&mut fixture, 2_400);
+    let mut wide = column("wide", ColumnType::Text(None));
+    wide.added = Some(Value::Text("x".repeat(60_000)));
+    let add = fixture.define(RelationChange::AddColumn { column: wide });
+    assert_eq!(fixture.run(vec![add]).result, ResultCode::Ok);
+    let constraint =
+        Constraint::Unique { name: "u".to_owned(), columns: vec![0, 3], nulls_distinct: true };
+    let add = fixture.define(RelationChange::AddConstraint { constraint });
+    assert_eq!(fixture.run(vec![add]).result, ResultCode::WorkLimit);
+}
+
+#[test]
+fn a_dropped_table_is_purged_in_steps_and_its_slots_stay_charged() {
+    const ROWS: u64 = 2_100;
+    let mut genesis = empty_genesis();
+    genesis.rules.open_tokens = true;
+    genesis.rules.quotas.storage_bytes = 2 << 20;
+    let mut fixture = Fixture::with(genesis);
+    let owner = fixture.chain.genesis.user_id("owner").unwrap();
+    fill(&mut fixture, ROWS as i64);
+    assert_eq!(fixture.run(vec![fixture.define(RelationChange::Drop)]).result, ResultCode::Ok);
+
+    // A step that is rolled back, or follows a restart, has the same result.
+    while fixture.chain.ledger.next_due_ms().is_some() {
+        let (mut ledger, context) = restarted(&fixture);
+        ledger.enable_undo(context.height - 1);
+        fixture.chain.block(START_MS, &[]);
+        let entries = &fixture.chain.blocks.last().unwrap().entries;
+        assert!(entries.len() == 1 && entries[0].result.is_ok() && entries[0].rows.len() <= 1_026);
+        for _ in 0..2 {
+            ledger.rollback(context.height - 1).expect("in the undo log");
+            ledger.begin_block(context);
+            assert!(ledger.run_timers(context).unwrap() == *entries);
+            ledger.end_block();
+        }
+        assert!(snapshots(&ledger) == snapshots(&fixture.chain.ledger));
+    }
+    assert_eq!(fixture.chain.height(), 3 + 3);
+    let ledger = &fixture.chain.ledger;
+    let mut rows = ledger.rows_between(TABLE, RowKey::MIN, RowKey::MAX);
+    assert!(rows.all(|row| matches!(&row.record, Record::Row(row) if row.values.is_none())));
+    drop(rows);
+    assert_eq!(used(ledger, owner).storage_bytes, (64 << 10) + 512 * ROWS);
+
+    assert_eq!(fixture.run(vec![create("t", definition())]).result, ResultCode::Ok);
+    let relation = RelationId(2);
+    let relations = fixture.chain.ledger.auxiliary(Table::Relations);
+    let definition = relations.get(&RowKey::relation(relation)).unwrap().hash;
+    let again = Operation::Write { relation, definition, changes: inserts(ROWS as i64) };
+    assert_eq!(fixture.run(vec![again]).result, ResultCode::QuotaExceeded);
+}
+
+#[test]
+fn unfunded_schedules_are_bounded_in_number_and_in_records() {
+    let mut genesis = empty_genesis();
+    genesis.rules.quotas.schedules = 8;
+    genesis.tokens.push(genesis_token("JPY", "owner"));
+    genesis.wallets.extend([0, 1].map(|number| genesis_wallet("owner", number, &[])));
+    let mut fixture = Fixture::with(genesis);
+    let [from, to] = [0, 1].map(|number| fixture.chain.genesis.wallet_id("owner", number).unwrap());
+    let schedule = Operation::Schedule {
+        token: TokenId(1),
+        from,
+        to,
+        amount: Amount(1),
+        first_ms: START_MS + 1,
+        every: Some(Recurrence::Milliseconds(60_000)),
+        times: None,
+        on_insufficient_funds: OnInsufficientFunds::Skip,
+        reference: String::new(),
+    };
+    assert_eq!(fixture.run(vec![schedule.clone(); 8_190]).result, ResultCode::QuotaExceeded);
+    assert_eq!(fixture.run(vec![schedule; 8]).result, ResultCode::Ok);
+    for _ in 0..SCHEDULE_FAILURES_MAX {
+        let due_ms = fixture.chain.ledger.next_due_ms().expect("still active");
+        fixture.chain.block(due_ms, &[]);
+        assert_eq!(fixture.chain.due, 8);
+    }
+    assert_eq!(fixture.chain.ledger.next_due_ms(), None);
+}

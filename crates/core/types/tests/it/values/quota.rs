@@ -1,0 +1,45 @@
+//! Fixed test values: quotas and suspensions.
+
+use super::money::{LATER_MS, reason};
+use super::{alice, filled, ids};
+use kanjo_types::quota::*;
+use kanjo_types::record::auxiliary::Links;
+use kanjo_types::{Operation, Record, RelationId, UserId};
+
+fn user() -> UserId {
+    UserId::derive(ids().0, &alice(), 0)
+}
+
+pub fn operations() -> Vec<(&'static str, Operation)> {
+    let (user, resource) = (user(), Resource::Schedules);
+    vec![
+        ("set quota", Operation::SetQuota { user, resource, limit: Some(5_000) }),
+        ("reset quota", Operation::SetQuota { user, resource, limit: None }),
+        ("suspend user", Operation::SuspendUser { user, reason: reason() }),
+        ("resume user", Operation::ResumeUser { user, reason: reason() }),
+        ("cancel schedules", Operation::CancelSchedules { payer: user }),
+        ("purge relation", Operation::PurgeRelation { relation: RelationId(4), version: 2 }),
+    ]
+}
+
+pub fn records() -> Vec<(&'static str, Record)> {
+    let links = Links { version: 2, previous: filled(0x11), transaction: filled(0x22) };
+    let quota = QuotaRecord {
+        user: user(),
+        links,
+        used: Quotas { schedules: 300, storage_bytes: 219_000, ..Quotas::ZERO },
+        overrides: vec![QuotaOverride { resource: Resource::Schedules, limit: 5_000 }],
+    };
+    let suspension = SuspensionRecord {
+        user: user(),
+        links,
+        suspended: true,
+        since_ms: LATER_MS,
+        operator: ids().1,
+        reason: reason(),
+    };
+    vec![
+        ("quota", Record::Quota(Box::new(quota))),
+        ("suspension", Record::Suspension(Box::new(suspension))),
+    ]
+}
