@@ -4,7 +4,7 @@ use kanjo_auth::AuthError;
 use kanjo_client::keys::KeyError;
 use kanjo_client::{BuildError, ClientError, CosignError};
 use kanjo_node::StartError;
-use kanjo_node::member::MemberError;
+use kanjo_node::member::{MemberError, OperatorError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::fmt::Display;
@@ -214,6 +214,25 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
     })
 }
 
+const FORK_HINT: &str = "back up every member's directory and decide which history stands; see \
+    'The history has forked' in docs/operating/failures.md";
+
+impl From<OperatorError> for CliError {
+    fn from(error: OperatorError) -> Self {
+        let new = |code| Self::new(code, &error);
+        match error {
+            OperatorError::Io { .. } => new("file"),
+            OperatorError::NotRunning(_) => {
+                new("not_running").hint("start its sentinel and its node first")
+            }
+            OperatorError::TimedOut(_) => {
+                new("timeout").hint("start those members, then try again")
+            }
+            OperatorError::Refused(_) => new("refused").hint("see: kanjo cluster status"),
+        }
+    }
+}
+
 impl From<MemberError> for CliError {
     fn from(error: MemberError) -> Self {
         let message = error.to_string();
@@ -242,6 +261,8 @@ impl From<MemberError> for CliError {
             MemberError::Start { dir, source } => match *source {
                 StartError::Access(error) => error.into(),
                 StartError::NoMember(_) => new("start").hint(admit(&dir)),
+                StartError::Forked(_) => new("forked").hint(FORK_HINT),
+                StartError::Open(_) | StartError::Watermark(_) => new("start"),
                 _ => new("start")
                     .hint("check whether another node is using the addresses in member.json"),
             },
@@ -251,6 +272,7 @@ impl From<MemberError> for CliError {
             ),
             MemberError::Failed(_) => new("node_stopped")
                 .hint("no acknowledged data was lost; check the disk, then restart the node"),
+            MemberError::Forked(_) => new("forked").hint(FORK_HINT),
             MemberError::TooManyRollbacks(_) => new("too_many_rollbacks")
                 .hint("no acknowledged data was lost; compare the nodes: kanjo cluster compare"),
         }

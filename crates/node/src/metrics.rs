@@ -83,6 +83,7 @@ pub(crate) struct Gauges {
     pub height: u64,
     pub in_flight: u64,
     pub index_lag: u64,
+    pub recovering: bool,
     pub running: bool,
     pub membership: Arc<Membership>,
 }
@@ -153,6 +154,12 @@ impl Metrics {
         ] {
             set(&mut registry, name, help, u64::from(count));
         }
+        set(
+            &mut registry,
+            "recovering",
+            "1 while a member is held back because its state may not be current",
+            u64::from(gauges.recovering),
+        );
         let mut process = Registry::with_prefix("process");
         set(&mut process, "resident_memory_bytes", "Resident memory", resident_bytes());
         let mut text = String::new();

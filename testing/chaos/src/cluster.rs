@@ -128,6 +128,19 @@ impl Cluster {
         }
     }
 
+    /// Founds the cluster, whose members have been started.
+    pub(crate) fn found(&self) -> Result<(), HarnessError> {
+        let Some(Node { member, .. }) = self.nodes.first() else { return Ok(()) };
+        // Through the wrapper, because the directory may exist only in the member's namespace.
+        let mut command = member.command(&member.binaries.kanjo);
+        command.args(["cluster", "found", "--timeout", "90", "--data"]).arg(&member.dir);
+        let output = command.output().map_err(|error| HarnessError::new("found", error))?;
+        if output.status.success() {
+            return Ok(());
+        }
+        Err(HarnessError::new("found", String::from_utf8_lossy(&output.stderr)))
+    }
+
     /// Sends SIGKILL. The process stays down until it is started explicitly.
     pub(crate) fn kill(&mut self, index: usize, component: Component) {
         let Some(node) = self.nodes.get_mut(index) else { return };

@@ -106,6 +106,7 @@ impl<'a> Run<'a> {
             report.not_run.push(format!("full disks: {error}"));
         }
         cluster.start_all();
+        cluster.found()?;
         let apis: Vec<String> = cluster
             .nodes
             .iter()

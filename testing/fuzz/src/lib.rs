@@ -19,6 +19,7 @@ pub mod api;
 pub mod binary;
 pub mod netting;
 pub mod proofs;
+pub mod recovery;
 pub mod sample;
 pub mod sentinel;
 pub mod signatures;
@@ -35,6 +36,7 @@ pub use binary::{
 };
 pub use netting::netting_message;
 pub use proofs::{proof_bytes, proof_json};
+pub use recovery::recovery_message;
 pub use sentinel::{guard_record, sentinel_claims, sentinel_message, tpm_response};
 pub use signatures::verify_signatures;
 pub use storage::{checkpoint, log_frame, partition_snapshot, slot_file};
@@ -77,6 +79,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("proof_bytes", proof_bytes),
     ("proof_json", proof_json),
     ("record_json", record_json),
+    ("recovery_message", recovery_message),
     ("sentinel_claims", sentinel_claims),
     ("sentinel_message", sentinel_message),
     ("slot_file", slot_file),

@@ -1,5 +1,7 @@
 //! The simulated cluster: node life cycles, disks that outlive processes, and fault injection.
 
+mod disk_loss;
+
 use crate::clients::Clients;
 use crate::context::{NodeSettings, SimContext};
 use crate::error::RequestError;
@@ -48,6 +50,7 @@ pub struct Cluster {
     clients: Option<Arc<Clients>>,
     heals_at: Option<Duration>,
     admitted: u16,
+    disk_loss: disk_loss::DiskLoss,
 }
 
 impl Cluster {
@@ -55,8 +58,9 @@ impl Cluster {
     #[must_use]
     pub fn new(sim: Arc<SimContext>, plan: Plan) -> Self {
         let rng = sim.rng.fork();
+        let (nodes, disk_loss) = Default::default();
         let mut cluster =
-            Self { sim, nodes: Vec::new(), clients: None, heals_at: None, admitted: 0, plan, rng };
+            Self { sim, nodes, clients: None, heals_at: None, admitted: 0, disk_loss, plan, rng };
         (0..cluster.plan.executors + cluster.plan.witnesses).for_each(|n| cluster.add(n));
         cluster
     }
@@ -87,6 +91,12 @@ impl Cluster {
         self.nodes.iter().filter_map(|node| node.member.as_ref()).filter(|member| member.is_alive())
     }
 
+    /// Returns the number of disks that were wiped or restored.
+    #[must_use]
+    pub fn disks_lost(&self) -> u64 {
+        self.disk_loss.count
+    }
+
     // ---- Processes ----
 
     /// Supervises all nodes: takes down those that have ended and starts those that are due.
@@ -95,6 +105,7 @@ impl Cluster {
         if self.heals_at.is_some_and(|at| at <= now) {
             self.heal_partitions();
         }
+        self.return_stale_node();
         for index in 0..self.nodes.len() {
             let Some(node) = self.nodes.get_mut(index) else { continue };
             if node.dies_at.is_some_and(|at| at <= now) {
@@ -187,6 +198,8 @@ impl Cluster {
             Fault::SentinelOutage => self.suspend_sentinel(index),
             Fault::TransferLeadership => self.transfer_leadership(),
             Fault::Admit => self.admit(),
+            Fault::DiskLoss => self.lose_disk(index),
+            Fault::DiskLossWithStaleNode => self.make_stale(index),
         }
     }
 
@@ -324,6 +337,7 @@ impl Cluster {
         self.sim.net.set_conditions(crate::net::NetworkConditions::default());
         self.sim.clear_machine_faults();
         self.sim.stop_adversary();
+        self.disk_loss.end();
         let now = since_start();
         for node in &mut self.nodes {
             node.disk.set_space(None);
@@ -354,6 +368,9 @@ impl Cluster {
             }
             if status != Some(MemberStatus::Voting) {
                 return Some(format!("n{number} is {status:?}"));
+            }
+            if member.is_recovering() {
+                return Some(format!("n{number} is recovering"));
             }
             let next = member.next_final();
             if next + 4 < top {

@@ -26,15 +26,18 @@ pub enum InjectedBug {
     AcknowledgeEarly,
     /// A node that executed uncommitted blocks continues without rolling back.
     NoRollback,
+    /// A node that has lost its disk takes part at once.
+    NoRecovery,
 }
 
 impl InjectedBug {
     /// All bugs, with their command-line names.
-    pub const ALL: [(Self, &str); 4] = [
+    pub const ALL: [(Self, &str); 5] = [
         (Self::GuardOff, "guard-off"),
         (Self::QuorumOfOne, "quorum-of-one"),
         (Self::AcknowledgeEarly, "acknowledge-early"),
         (Self::NoRollback, "no-rollback"),
+        (Self::NoRecovery, "no-recovery"),
     ];
 }
 

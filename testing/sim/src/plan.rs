@@ -34,10 +34,14 @@ pub enum Fault {
     TransferLeadership,
     /// Governors admit a node.
     Admit,
+    /// A node's disk, or a part of it, is wiped or restored from a backup.
+    DiskLoss,
+    /// The same, after which only that node and one that missed recent blocks are up.
+    DiskLossWithStaleNode,
 }
 
 impl Fault {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 14] = [
         Self::Crash,
         Self::TornCrash,
         Self::LongCrash,
@@ -50,6 +54,8 @@ impl Fault {
         Self::SentinelOutage,
         Self::TransferLeadership,
         Self::Admit,
+        Self::DiskLoss,
+        Self::DiskLossWithStaleNode,
     ];
 }
 
@@ -113,6 +119,12 @@ impl Plan {
             faults_ms: faults_ms.unwrap_or_else(|| rng.between(2_000, 6_000)),
             skew_ms: rng.pick(&[0, 5, 200]).unwrap_or(0),
         };
+        if bug == Some(InjectedBug::NoRecovery) {
+            // A stale and a damaged node are a majority only of three voters.
+            let faults =
+                vec![Fault::DiskLoss, Fault::DiskLossWithStaleNode, Fault::DiskLossWithStaleNode];
+            return Self { executors: 3, witnesses: 0, faults, ..plan };
+        }
         if bug != Some(InjectedBug::GuardOff) {
             return plan;
         }

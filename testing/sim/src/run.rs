@@ -66,6 +66,8 @@ pub struct Report {
     pub acknowledged: u64,
     /// Number of wallet proofs verified.
     pub proofs: u64,
+    /// Number of disks that were wiped or restored.
+    pub disks_lost: u64,
     /// The final membership epoch.
     pub epoch: u64,
     /// Total simulated time.
@@ -92,6 +94,7 @@ impl Report {
             heights: 0,
             acknowledged: 0,
             proofs: 0,
+            disks_lost: 0,
             epoch: 0,
             simulated: Duration::ZERO,
             recovery: None,
@@ -143,6 +146,7 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
         heights: sim.checker.next_final(),
         acknowledged,
         proofs,
+        disks_lost: cluster.disks_lost(),
         epoch: sim.checker.membership().map_or(0, |membership| membership.epoch),
         simulated,
         recovery,

@@ -4,7 +4,7 @@ use super::process::{Process, node_command, sentinel_command};
 use crate::commands::{ClusterPlan, wait_ready};
 use crate::error::{CliError, CliResult};
 use crate::external::Binary;
-use kanjo_node::member::{self, MemberFile};
+use kanjo_node::member::{self, MemberFile, OperatorError, OperatorRequest};
 use kanjo_types::Genesis;
 use kanjo_types::membership::MemberKind;
 use std::ffi::OsString;
@@ -15,6 +15,9 @@ use std::time::Duration;
 
 /// Timeout for a node to start, which includes loading its whole state.
 const START_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// Timeout for running nodes to connect to each other and found their cluster.
+const FOUND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The binaries that a member runs.
 #[derive(Debug, Clone)]
@@ -208,7 +211,8 @@ impl Cluster {
         self.members.iter().filter(|member| member.is_executor())
     }
 
-    /// Starts all members and waits until each knows a leader and a final block.
+    /// Starts all members, founds the cluster if none of them has a history, and waits until each
+    /// knows a leader and a final block.
     ///
     /// # Errors
     /// Fails if a process does not start, or no block becomes final in time.
@@ -217,6 +221,13 @@ impl Cluster {
             self.members.iter_mut().try_for_each(|member| member.start(component))?;
         }
         self.members.iter_mut().try_for_each(Member::wait_ready)?;
+        if let Some(first) = self.members.first() {
+            match member::request(&first.dir, OperatorRequest::Found, FOUND_TIMEOUT) {
+                // It is refused if the cluster has run before.
+                Ok(_) | Err(OperatorError::Refused(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
         wait_ready(&self.apis())
     }
 

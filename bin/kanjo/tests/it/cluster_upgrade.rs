@@ -85,6 +85,7 @@ fn start(temporary: &Path) -> Nodes {
     let mut nodes = Nodes { harness, members };
     (0..3).for_each(|at| nodes.start(at, &program()));
     let harness = &nodes.harness;
+    harness.run(&["cluster", "found", "--data", &format!("{dir}/{}", NAMES[0])]);
     wait("a leader is known", || harness.status(0)["leader"].is_u64());
     harness.cli(0, &["key", "new", "alice", "--no-passphrase"]);
     let register = ["user", "create", "alice", "--key", "alice", "--with-wallet"];

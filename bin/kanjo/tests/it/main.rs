@@ -5,6 +5,7 @@
 mod attestor;
 mod cluster;
 mod cluster_catch_up;
+mod cluster_disk_loss;
 mod cluster_growth;
 mod cluster_upgrade;
 mod crash;

@@ -27,6 +27,9 @@ pub struct ClusterStatus {
     /// The reason why Raft has stopped or stalled, if it has.
     #[serde(default)]
     pub stopped: Option<String>,
+    /// Present while the responding node is held back because its state may not be current.
+    #[serde(default)]
+    pub recovery: Option<RecoveryView>,
     /// Current Raft term.
     pub term: u64,
     /// Member number of the Raft leader, if known.
@@ -78,6 +81,23 @@ impl ClusterStatus {
     #[must_use]
     pub fn has_left_quorum(&self, number: u16) -> bool {
         self.voting_rights(number) == (false, false) && self.heights.certified >= self.epoch_height
+    }
+}
+
+/// The state of a member that cannot show that its state is current.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecoveryView {
+    /// `unfounded`, `recovering` (it waits for other members) or `catching_up`.
+    pub state: String,
+    /// Why its state may not be current.
+    pub reason: String,
+    /// What it waits for.
+    pub waiting_for: String,
+}
+
+impl std::fmt::Display for RecoveryView {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: {}; waiting for {}", self.state, self.reason, self.waiting_for)
     }
 }
 
@@ -134,6 +154,9 @@ pub struct NodeView {
     pub api: String,
     /// `host:port` for connections from other members.
     pub address: String,
+    /// Whether the member reports that it is recovering. Absent if it has not answered.
+    #[serde(default)]
+    pub recovering: Option<bool>,
     /// Whether the connection to this member is up. Absent for the responding node and for removed
     /// members.
     pub connected: Option<bool>,

@@ -31,6 +31,7 @@ pub mod aggregator;
 pub mod entry;
 pub mod log;
 mod network;
+pub mod participation;
 pub mod raft;
 mod reconfiguration;
 mod state_machine;

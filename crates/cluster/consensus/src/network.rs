@@ -9,6 +9,7 @@
 
 use crate::entry::Entry;
 use crate::log::LogReader;
+use crate::participation::{Participation, check_against_applied};
 use crate::state_machine::StateMachine;
 use crate::traits::{ProposalCheck, ProposalError, ProposalSigner};
 use crate::types::{LeaderVote, Types};
@@ -30,6 +31,7 @@ use openraft::vote::RaftLeaderId;
 use openraft::{
     AsyncRuntime, EmptyNode, OptionalSend, RPCTypes, Raft, RaftNetworkFactory, RaftNetworkV2,
 };
+use parking_lot::Mutex;
 use std::future::Future;
 use std::io;
 use std::marker::PhantomData;
@@ -206,6 +208,7 @@ pub(crate) struct Server<R: AsyncRuntime> {
     pub(crate) log: LogReader,
     /// Maximum time for which a catch-up append is delayed; well below the leader's timeout.
     pub(crate) throttle_max: Duration,
+    pub(crate) participation: Mutex<Participation>,
 }
 
 impl<R: AsyncRuntime> Server<R> {
@@ -219,6 +222,9 @@ impl<R: AsyncRuntime> Server<R> {
         if self.signer.is_blocked() {
             return Err(RpcError::SignerBlocked);
         }
+        let participation = *self.participation.lock();
+        let allow = |is_allowed: bool| is_allowed.then_some(()).ok_or(RpcError::Recovering);
+        allow(participation != Participation::Suspended)?;
         match topic {
             Topic::Append => self.append(from, body).await,
             Topic::Elect => {
@@ -228,12 +234,14 @@ impl<R: AsyncRuntime> Server<R> {
                     ElectKind::Vote => {
                         let request = wire::decode_vote_request(body)?;
                         check_sender(from, &request.vote)?;
+                        allow(participation.may_vote_for(request.last_log_id))?;
                         let response = self.raft.vote(request).await.map_err(stopped)?;
                         Ok(wire::encode_vote_response(&response))
                     }
                     ElectKind::PreVote => {
                         let request = wire::decode_vote_request(body)?;
                         check_sender(from, &request.vote)?;
+                        allow(participation.may_vote_for(request.last_log_id))?;
                         let response = self.raft.pre_vote(request).await.map_err(stopped)?;
                         Ok(wire::encode_vote_response(&response))
                     }
@@ -242,6 +250,8 @@ impl<R: AsyncRuntime> Server<R> {
             Topic::Transfer => {
                 let request = wire::decode_transfer(body)?;
                 check_sender(from, request.from_leader())?;
+                // The target of a transfer campaigns at once.
+                allow(participation == Participation::Full)?;
                 let response = self.raft.handle_transfer_leader(request).await.map_err(stopped)?;
                 Ok(wire::encode_transfer_response(&response))
             }
@@ -268,6 +278,7 @@ impl<R: AsyncRuntime> Server<R> {
     async fn append(&self, from: u16, body: Bytes) -> Result<Bytes, RpcError> {
         let mut request = wire::decode_append::<R>(body)?;
         check_sender(from, &request.vote)?;
+        check_against_applied(&self.log, &request)?;
         self.throttle_catch_up(&request).await;
         let term = request.vote.leader_id().term();
         let checked = request.entries.iter().map(|entry| self.check(from, term, entry));
@@ -317,6 +328,12 @@ pub enum RpcError {
     /// Raft is stalled until the sentinel is reachable again.
     #[error("Raft is waiting for this node's sentinel")]
     SignerBlocked,
+    /// The node's [`Participation`] does not cover the request.
+    #[error("this node cannot show yet that its state is current")]
+    Recovering,
+    /// The leader's log differs from an entry that this node has applied.
+    #[error("the leader's log contradicts the committed entry at height {0}")]
+    ContradictsApplied(u64),
     /// The topic does not belong to Raft.
     #[error("Raft does not handle requests on topic {0}")]
     Topic(Topic),

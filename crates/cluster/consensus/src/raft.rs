@@ -19,15 +19,16 @@ use crate::entry::{ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES, Entry, Proposal};
 use crate::log::{Log, LogParts, LogReader, WriteMode};
 use crate::network::RpcError;
 use crate::network::{Network, Server};
+use crate::participation::Participation;
 use crate::reconfiguration::{Reconfigurator, TargetConfig, finish_interrupted};
 use crate::state_machine::StateMachine;
 use crate::traits::{ProposalCheck, ProposalSigner, Sink};
-use crate::types::{Leader, Types};
+use crate::types::{Leader, LeaderVote, Types, entry_id};
 use bytes::Bytes;
 use kanjo_transport::bus::{BoxFuture, Bus, Topic};
 use openraft::alias::{SerdeInstantOf, WatchReceiverOf, WatchSenderOf};
 use openraft::async_runtime::watch::{WatchReceiver, WatchSender};
-use openraft::raft::TransferLeaderRequest;
+use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use openraft::type_config::TypeConfigExt;
 use openraft::vote::RaftLeaderId;
 use openraft::{AsyncRuntime, Raft, RaftMetrics, ServerState, SnapshotPolicy};
@@ -113,6 +114,10 @@ impl RaftConfig {
             // The sentinel may have signed a proposal that never reached the disk, so a restarted
             // leader must not resume its old term.
             enable_leader_restore: Some(false),
+            // See `set_participation`.
+            enable_elect: false,
+            // A follower that has lost its disk catches up under the same leader.
+            allow_log_reversion: Some(true),
             ..openraft::Config::default()
         }
         .validate()
@@ -246,7 +251,7 @@ fn start_error(error: impl std::fmt::Display) -> ConsensusError {
 }
 
 impl<R: AsyncRuntime> RaftNode<R> {
-    /// Starts Raft on the current runtime.
+    /// Starts Raft on the current runtime, [suspended](Self::set_participation).
     ///
     /// # Errors
     /// Returns [`ConsensusError::Stopped`] if the log cannot be opened or the configuration is
@@ -268,8 +273,16 @@ impl<R: AsyncRuntime> RaftNode<R> {
         let raft = Raft::new(u64::from(id), Arc::new(to_openraft), network, log, machine);
         let raft = raft.await.map_err(start_error)?;
         let (log, hold_max) = (reader.clone(), append_timeout / 2);
-        let server =
-            Server { raft: raft.clone(), check, signer, genesis, log, throttle_max: hold_max };
+        let participation = Mutex::new(Participation::Suspended);
+        let server = Server {
+            raft: raft.clone(),
+            check,
+            signer,
+            genesis,
+            log,
+            throttle_max: hold_max,
+            participation,
+        };
         let (sender, state) =
             Types::<R>::watch_channel(status_from_metrics(&raft.metrics().borrow_watched()));
         let changes = Arc::new(Reconfigurator::new(raft.clone()));
@@ -287,6 +300,25 @@ impl<R: AsyncRuntime> RaftNode<R> {
             shutdown: end,
         };
         Ok(Self { inner: Arc::new(inner) })
+    }
+
+    /// Sets how far this node takes part in Raft. A node that leads already stays the leader.
+    pub fn set_participation(&self, participation: Participation) {
+        *self.inner.server.participation.lock() = participation;
+        self.inner.raft.runtime_config().elect(participation == Participation::Full);
+    }
+
+    /// Durably gives up this node's vote in `term` and all earlier terms, in which it may have
+    /// voted before it lost its disk. It can still follow the leader of `term`.
+    ///
+    /// # Errors
+    /// Returns [`ConsensusError::Stopped`] if Raft has stopped.
+    pub async fn raise_term(&self, term: u64) -> Result<(), ConsensusError> {
+        // A vote for a candidate that does not exist, which no lease or log can outweigh.
+        let vote = LeaderVote::new(term, u64::from(u16::MAX));
+        let last_log_id = Some(entry_id(u64::MAX, 0));
+        let request = VoteRequest { vote, last_log_id, leadership_transfer: true };
+        self.inner.raft.vote(request).await.map(drop).map_err(start_error)
     }
 
     /// Returns whether appends are blocked by a full disk. They resume when space is available.
@@ -434,7 +466,7 @@ impl<R: AsyncRuntime> RaftNode<R> {
         let nobody = u64::MAX;
         let left = TransferLeaderRequest::new(vote, nobody, None);
         let _ = raft.handle_transfer_leader(left).await.map_err(start_error)?;
-        if campaign {
+        if campaign && *self.inner.server.participation.lock() == Participation::Full {
             raft.trigger().elect(true).await.map_err(start_error)?;
         }
         Ok(())

@@ -7,6 +7,8 @@
 //! | `production` | whether this replica produces blocks |
 //! | `finality` | how a committed Raft entry becomes a final block |
 //! | `effective_membership` | which members are in the log but not yet in the ledger |
+//! | `recovery` | when a member that may have lost state takes part again; founding |
+//! | `fork` | whether two certificates prove a fork |
 //! | `witness` | how a replica that executes nothing tracks the membership |
 //!
 //! The node (on threads) and the simulator (on tasks) drive the same rules, so a simulation seed
@@ -21,5 +23,7 @@ pub mod departure;
 pub mod effective_membership;
 pub mod failover;
 pub mod finality;
+pub mod fork;
 pub mod production;
+pub mod recovery;
 pub mod witness;

@@ -57,11 +57,13 @@ pub enum Topic {
     Ring = 11,
     /// Liveness probe: an empty request that gets an empty response at once.
     Ping = 12,
+    /// Reports of a member's own state, and conflicting certificates.
+    Recovery = 13,
 }
 
 impl Topic {
     /// All topics, indexed by number.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Append,
         Self::Elect,
         Self::Transfer,
@@ -75,6 +77,7 @@ impl Topic {
         Self::Netting,
         Self::Ring,
         Self::Ping,
+        Self::Recovery,
     ];
 
     /// Returns the topic's name, as used in metrics and broker topics.
@@ -94,6 +97,7 @@ impl Topic {
             Self::Netting => "netting",
             Self::Ring => "ring",
             Self::Ping => "ping",
+            Self::Recovery => "recovery",
         }
     }
 

@@ -63,6 +63,8 @@ pub(crate) enum RequestError {
     History(#[from] HistoryError),
     #[error(transparent)]
     Sign(#[from] SignError),
+    #[error("cannot read the Raft log: {0}")]
+    Log(#[from] std::io::Error),
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
 }

@@ -6,6 +6,7 @@ use crate::cluster::commit::finality::Event;
 use crate::cluster::commit::signing::ToSign;
 use crate::cluster::control::attestation;
 use crate::cluster::control::manager::ToManager;
+use crate::cluster::control::recovery;
 use crate::cluster::error::RequestError;
 use crate::persist::store::BlockStore;
 use bytes::Bytes;
@@ -130,6 +131,13 @@ impl Handler for Router {
                 let store = routes.store.clone();
                 respond(routes.read(move || match store.upgrade() {
                     Some(store) => fetch::answer(&store.log, &body),
+                    None => Err(RequestError::Starting),
+                }))
+            }
+            Topic::Recovery => {
+                let (store, cluster) = (routes.store.clone(), routes.cluster.clone());
+                respond(routes.read(move || match store.upgrade() {
+                    Some(store) => recovery::answer(&cluster, &store, from, &body),
                     None => Err(RequestError::Starting),
                 }))
             }

@@ -14,6 +14,7 @@ pub(crate) mod catch_up;
 pub(crate) mod commit;
 pub(crate) mod control;
 mod error;
+pub(crate) mod fork;
 pub(crate) mod handler;
 mod options;
 pub(crate) mod raft;

@@ -3,6 +3,7 @@
 use crate::cluster::commit::finality_gossip::Announcements;
 use crate::cluster::control::attestation::Attestations;
 use crate::cluster::control::manager::ToManager;
+use crate::cluster::control::recovery::RecoveryState;
 use crate::cluster::control::telemetry::Telemetry;
 use crate::cluster::error::LeaveError;
 use crate::persist::blocks::UnpersistedCertificates;
@@ -142,6 +143,7 @@ pub(crate) struct ClusterState {
     manager: OnceLock<mpsc::UnboundedSender<ToManager>>,
     local: OnceLock<LocalInfo>,
     pub telemetry: Telemetry,
+    pub recovery: RecoveryState,
     /// Attestation results of the other members.
     pub attestations: Attestations,
     /// The final heights that other members have announced.
@@ -183,6 +185,7 @@ impl ClusterState {
             manager: OnceLock::new(),
             local: OnceLock::new(),
             telemetry: Telemetry::default(),
+            recovery: RecoveryState::default(),
             attestations: Attestations::default(),
             announcements: Announcements::default(),
         }
@@ -311,7 +314,7 @@ impl ClusterState {
     /// Returns the leader if it is this node or was heard from recently. Raft itself keeps naming a
     /// dead leader until a new one is elected.
     pub(crate) fn live_leader(&self) -> Option<u16> {
-        let leader = self.raft()?.status().leader?;
+        let leader = self.raft()?.status().leader.filter(|_| !self.recovery.is_suspended())?;
         let is_heard = |at: &Instant| at.elapsed() < LEADER_SILENT_MAX;
         let leads = leader == self.me
             && self.leading_term.load(Ordering::Acquire) != 0
@@ -402,6 +405,7 @@ impl ClusterState {
         if votes.is_empty() {
             return;
         }
+        self.recovery.record_votes(votes);
         self.bus.publish(Topic::Votes, encode_votes(votes));
         let mut history = self.votes.lock();
         history.extend(votes.iter().copied());

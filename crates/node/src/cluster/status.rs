@@ -33,6 +33,7 @@ fn view(number: u16, member: &Member) -> NodeView {
         reason: member.reason.clone(),
         api: certificate.api.clone(),
         address: certificate.address.clone(),
+        recovering: None,
         connected: None,
         disconnect_reason: None,
         round_trip_us: None,
@@ -85,6 +86,7 @@ fn single_node_status(reader: &Reader) -> ClusterStatus {
         name,
         role: RaftRole::Standalone,
         stopped: None,
+        recovery: None,
         term: 0,
         leader: Some(0),
         epoch: membership.epoch,
@@ -145,6 +147,7 @@ fn member_status(reader: &Reader, cluster: &ClusterState) -> ClusterStatus {
             .filter(|_| !is_blocked)
             .map_or(RaftRole::Stopped, |raft| role(raft.role)),
         stopped,
+        recovery: cluster.recovery.view(&membership),
         term: raft.as_ref().map_or(0, |raft| raft.term),
         leader: cluster.live_leader(),
         epoch: membership.epoch,
@@ -225,6 +228,10 @@ fn nodes(
         }
         let share = own.and_then(|own| own.in_time.iter().find(|(of, _)| *of == number));
         view.on_time_permille = share.map(|(_, share)| *share);
+        view.recovering = match is_me {
+            true => Some(cluster.recovery.view(membership).is_some()),
+            false => cluster.recovery.is_peer_recovering(number),
+        };
         view.attestation = evidence(cluster, number);
         view.allowed = view.binary_hash.map(|program| membership.allows(&program));
         view

@@ -15,7 +15,9 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use crossbeam_channel::TrySendError;
 use kanjo_api::ErrorBody;
-use kanjo_api::cluster::{ClusterStatus, LeaveRequest, LeaveResponse, TablesResponse};
+use kanjo_api::cluster::{
+    ClusterStatus, LeaveRequest, LeaveResponse, RecoveryView, TablesResponse,
+};
 use kanjo_proof::proof::MembershipProof;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
@@ -28,6 +30,14 @@ use tokio::sync::oneshot;
 const TABLES_WAIT: Duration = Duration::from_secs(10);
 /// Maximum number of memberships in a response.
 const MEMBERSHIPS_MAX: usize = 256;
+
+impl Api {
+    /// Describes this member's recovery, if it cannot show that its state is current.
+    pub(super) fn recovery(&self) -> Option<RecoveryView> {
+        let cluster = self.cluster.as_ref()?;
+        cluster.recovery.view(&cluster.membership())
+    }
+}
 
 /// Returns this node's current view of the cluster: members, connections, leader, heights, and
 /// roles with their reasons.

@@ -249,7 +249,10 @@ async fn live() -> &'static str {
     responses((status = 200), (status = 503)))]
 async fn ready(State(api): State<Arc<Api>>) -> Response {
     match api.health.current() {
-        Health::Running => (StatusCode::OK, "ready\n").into_response(),
+        Health::Running => match api.recovery() {
+            Some(view) => (StatusCode::SERVICE_UNAVAILABLE, format!("{view}\n")).into_response(),
+            None => (StatusCode::OK, "ready\n").into_response(),
+        },
         Health::Stopped(reason) => {
             (StatusCode::SERVICE_UNAVAILABLE, format!("stopped: {reason}\n")).into_response()
         }
@@ -265,6 +268,7 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
         height,
         in_flight: api.pipeline.admission.in_flight() as u64,
         index_lag: (height + 1).saturating_sub(api.reader.store.index.next_height().unwrap_or(0)),
+        recovering: api.recovery().is_some(),
         running: api.health.current() == Health::Running,
         membership: match &api.cluster {
             Some(cluster) => cluster.membership(),

@@ -5,6 +5,8 @@
 //! DIR/transport.key     secret transport key, for connections to other nodes
 //! DIR/member.json       the node's certificate, addresses and sentinel
 //! DIR/memberships.json  membership proofs, for a node that joined after the genesis
+//! DIR/watermark/        how far the member had come, to detect a lost or restored disk
+//! DIR/fork.json         two conflicting certificates, if the node has seen any
 //! DIR/sentinel/         the sentinel's vote key, double-sign guard and socket
 //! ```
 //! The sentinel is a separate process whose directory can be anywhere. By default it is inside the

@@ -100,6 +100,9 @@ pub enum MemberError {
     /// The node failed for a reason that a restart does not fix, such as a disk error.
     #[error("the node stopped unexpectedly: {0}")]
     Failed(String),
+    /// The node has seen two certificates for one height. Holds a description.
+    #[error("{0}")]
+    Forked(String),
     /// Rollbacks repeat, which indicates a persistent fault. Holds the reason of the last one.
     #[error("the ledger was rolled back {ROLLBACKS_MAX} times within a minute: {0}")]
     TooManyRollbacks(String),

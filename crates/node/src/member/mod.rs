@@ -22,9 +22,11 @@ mod discovery;
 mod error;
 mod supervisor;
 
+pub use crate::persist::operator::{OperatorError, request};
 pub use directory::{
     Endpoints, MemberFile, NewMember, SentinelLocation, is_member, new, read, store_proofs,
 };
 pub use discovery::fetch_proofs;
 pub use error::MemberError;
+pub use kanjo_replica::recovery::OperatorRequest;
 pub use supervisor::{Environment, SignerFactory, Supervisor};

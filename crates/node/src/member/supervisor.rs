@@ -10,7 +10,7 @@
 //! - The API's address stays bound during a restart, so clients wait instead of being refused.
 
 use crate::clock::{Clock, SystemClock};
-use crate::cluster::MemberOptions;
+use crate::cluster::{MemberOptions, fork};
 use crate::config::Config;
 use crate::member::discovery::MembershipDiscovery;
 use crate::member::{MemberError, directory};
@@ -124,7 +124,10 @@ impl Supervisor {
             None => return Ok(node),
             Some(StopReason::Rollback { reason, void }) => (reason, void),
             Some(StopReason::Failed(reason)) => {
-                let error = failure(&node, reason);
+                let error = match fork::evidence_path(&self.config.data).exists() {
+                    true => MemberError::Forked(reason),
+                    false => failure(&node, reason),
+                };
                 // Stopping a failed node only reports the same failure again.
                 let _ = node.stop();
                 return Err(error);

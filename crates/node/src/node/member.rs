@@ -9,7 +9,9 @@ use crate::cluster::commit::finality_gossip::{self, CertificateFetcher};
 use crate::cluster::commit::signing::{SentinelProposalSigner, SigningThread, ToSign};
 use crate::cluster::control::attestation::Appraiser;
 use crate::cluster::control::manager::{Manager, ManagerState, ToManager};
+use crate::cluster::control::recovery::RecoveryTask;
 use crate::cluster::control::telemetry::{self, LocalResources};
+use crate::cluster::fork::{self, ForkDetector};
 use crate::cluster::handler::{Router, Routes};
 use crate::cluster::raft::{FinalitySink, SentinelSignatureCheck, propose, watch_role};
 use crate::cluster::state::{LocalInfo, peers, reachable};
@@ -22,6 +24,7 @@ use crate::node::{Carryover, RunningNode, StartError, bind};
 use crate::persist::blocks::UnpersistedCertificates;
 use crate::persist::data;
 use crate::persist::recovery::{self, MemberWriteLogs, OpenLedgerError, RecoveredLedger};
+use crate::persist::watermark::WatermarkFile;
 use crate::pipeline::in_flight::InFlightLimiter;
 use crate::pipeline::publish::{WriteBehind, WriteBehindQueues};
 use crate::pipeline::sealer::CertifyMode;
@@ -31,6 +34,7 @@ use kanjo_consensus::raft::{RaftNode, RaftParts};
 use kanjo_proof::merkle::Frontier;
 use kanjo_replica::departure::Departure;
 use kanjo_replica::finality::{Finality, InitialState};
+use kanjo_replica::recovery::SentinelMarks;
 use kanjo_sentinel::client::Signer;
 use kanjo_store::disk::{Disk, create_dir_durably};
 use kanjo_store::log::BlockLog;
@@ -83,6 +87,13 @@ pub(crate) fn start_member(
     void: BTreeSet<(u64, Hash)>,
     carryover: Carryover,
 ) -> Result<RunningNode, StartError> {
+    let evidence = fork::evidence_path(&config.data);
+    if evidence.exists() {
+        return Err(StartError::Forked(evidence));
+    }
+    let signed = signer.status().map_err(StartError::Sentinel)?;
+    let proposed_term = signed.highest_proposal.map_or(0, |(term, _)| term);
+    let marks = SentinelMarks { voted: signed.highest_vote, proposed_term };
     let listener = carryover.listener.map_or_else(|| bind(&config), Ok)?;
     let (unpersisted, vote_key) = (UnpersistedCertificates::default(), signer.vote_key());
     let is_witness = |genesis: &Genesis| {
@@ -98,6 +109,7 @@ pub(crate) fn start_member(
         carryover.state,
     )?;
     let gate = super::open_gate(&config, &listener)?;
+    let watermark = WatermarkFile::open(&config.data).map_err(StartError::Watermark)?;
     let (to_notices, notices) = mpsc::unbounded_channel();
     let (transport, cluster) =
         start_transport(&config, options, &mut *signer, &opened, unpersisted, to_notices)?;
@@ -132,6 +144,7 @@ pub(crate) fn start_member(
 
     let (manager, inbox) = mpsc::unbounded_channel();
     let member = MemberThreads { raft, raft_runtime, transport, commit, manager };
+    member.start_recovery(&builder, &cluster, watermark, vote_key, marks)?;
     member.connect_raft(&builder, &cluster, proposals);
     member.start_control_plane(&builder, cluster, options, inbox, notices);
     builder.finish(listener, gate, Some(member))
@@ -288,6 +301,7 @@ impl CommitPath {
         let finality = FinalityThread {
             health: builder.health.clone(),
             metrics: builder.metrics.clone(),
+            data: builder.config.data.clone(),
             pending_headers: builder.pending_headers.clone(),
             cluster: cluster.clone(),
             events,
@@ -359,6 +373,27 @@ impl MemberThreads {
         self.raft_runtime.spawn(watch_role(raft.clone(), cluster.clone(), finality.clone()));
         cluster.set_raft(raft.clone());
         cluster.set_manager(self.manager.clone());
+    }
+
+    /// Starts the task that decides how far Raft, which is still suspended, takes part.
+    fn start_recovery(
+        &self,
+        builder: &NodeBuilder,
+        cluster: &Arc<ClusterState>,
+        watermark: WatermarkFile,
+        vote_key: [u8; 32],
+        marks: SentinelMarks,
+    ) -> Result<(), StartError> {
+        let forks = ForkDetector {
+            store: builder.reader.store.clone(),
+            cluster: cluster.clone(),
+            health: builder.health.clone(),
+            genesis: Arc::new(Membership::from_genesis(&builder.reader.genesis)),
+            data: builder.config.data.clone(),
+        };
+        let task = RecoveryTask::new(forks, self.raft.clone(), watermark, vote_key, marks);
+        self.transport.runtime.spawn(task.map_err(StartError::Watermark)?.run());
+        Ok(())
     }
 
     /// Starts attestation, finality gossip and the manager.

@@ -14,6 +14,7 @@ use crate::binary_hash::measurement;
 use crate::clock::{Clock, SystemClock};
 use crate::config::Config;
 use crate::persist::recovery::{self, OpenLedgerError};
+use crate::persist::watermark;
 use crate::pipeline::publish::WriteBehind;
 use crate::pipeline::sealer::CertifyMode;
 use crate::pipeline::writer::Writer;
@@ -21,6 +22,7 @@ use builder::{NodeBuilder, STAGE_QUEUE};
 use crossbeam_channel::bounded;
 use kanjo_auth::{AuthError, Gate};
 use kanjo_consensus::raft::ConsensusError;
+use kanjo_sentinel::client::SignerError;
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_transport::ConnectionError;
 use std::io;
@@ -70,6 +72,15 @@ pub enum StartError {
         /// The cause.
         source: io::Error,
     },
+    /// The sentinel did not report what it has signed.
+    #[error(transparent)]
+    Sentinel(SignerError),
+    /// The member's watermark cannot be read or written.
+    #[error("cannot check whether this member's state is current: {0}")]
+    Watermark(io::Error),
+    /// The member has seen two certificates for one height, which are in this file.
+    #[error("this node has seen the history fork; the two certificates are in {0}")]
+    Forked(PathBuf),
     /// Raft could not start.
     #[error(transparent)]
     Raft(ConsensusError),
@@ -121,6 +132,7 @@ pub fn start_with(
     let listener = bind(&config)?;
     let (opened, log, voter) = recovery::open(&config, disk)?;
     let gate = open_gate(&config, &listener)?;
+    watermark::warn_if_copied(&config.data, opened.tip.height);
     let certify_mode = CertifyMode::SingleNode { voter, measurement: measurement() };
     let (to_writer, sealed) = bounded(STAGE_QUEUE);
     let next = Box::new(move |batch| to_writer.send(batch).is_ok());

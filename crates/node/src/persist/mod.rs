@@ -8,10 +8,12 @@ pub(crate) mod checkpointer;
 pub mod data;
 pub(crate) mod index_keys;
 pub(crate) mod indexer;
+pub(crate) mod operator;
 pub(crate) mod pacing;
 pub(crate) mod recovery;
 pub(crate) mod spill;
 pub(crate) mod store;
+pub(crate) mod watermark;
 pub(crate) mod witness;
 
 pub use blocks::HistoryError;

@@ -35,7 +35,7 @@ use kanjo_types::stored::{Block, encode_block};
 use kanjo_types::{Access, Certificate, ChainId, Genesis, Hash};
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The ledger in a directory can't be opened.
@@ -103,11 +103,18 @@ pub enum OpenLedgerError {
     LostBlocks {
         /// The newest height in the log; `None` if it is empty.
         log_end: Option<u64>,
-        /// The data that shows the loss: a checkpoint, a certificate or the index.
+        /// The data that shows the loss: a checkpoint or the index.
         evidence: &'static str,
         /// The height of that data.
         height: u64,
     },
+    /// A member's logs end below a height that was already final.
+    #[error(
+        "final blocks or certificates are missing from the end of the logs in {0}. Move 'log', \
+            'certificates', 'checkpoints', 'index' and 'engine' out of that directory; the member \
+            then recovers from the others"
+    )]
+    MemberLostBlocks(PathBuf),
     /// The genesis has several voters, so the ledger cannot run as a single node.
     #[error("the genesis names {0} voters; a single node can only run a ledger with one voter")]
     NeedsCluster(usize),
@@ -223,13 +230,11 @@ pub(crate) fn open_member(
         Some(retained) => Arc::clone(&retained.index),
         None => open_index(&data::index_path(dir))?,
     };
-    check_nothing_lost(certificates.next_height(), &checkpoints, index.indexed_height())?;
-    if log.next_height() < certificates.next_height() {
-        return Err(OpenLedgerError::LostBlocks {
-            log_end: log.next_height().checked_sub(1),
-            evidence: "a certificate",
-            height: certificates.next_height() - 1,
-        });
+    if log.next_height() < certificates.next_height()
+        || check_nothing_lost(certificates.next_height(), &checkpoints, index.indexed_height())
+            .is_err()
+    {
+        return Err(OpenLedgerError::MemberLostBlocks(dir.clone()));
     }
     if genesis_log.next_height() == 0 {
         append_block(&mut genesis_log, &genesis_block(&genesis).0)?;

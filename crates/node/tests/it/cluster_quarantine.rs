@@ -92,11 +92,13 @@ fn a_member_with_different_results_is_quarantined_and_the_others_continue() {
     let mut cluster = Cluster::new(3, 0, 4);
     // Prevent ejection for being unreachable.
     cluster.options.eject_after = Duration::from_secs(3_600);
+    // Founding takes every member.
+    cluster.start_all();
+    cluster.stop(2);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let signer = Mutex::new(cluster.signer(2));
     let faulty = Arc::new(FaultyVoter { signer, bus: Mutex::default() });
     let mesh = runtime.block_on(link(&cluster, faulty.clone()));
-    (0..2).for_each(|n| cluster.start(n));
     let leader = cluster.wait_leader();
     cluster.pay_rounds(leader, 10);
     wait_for(&mut cluster, leader, MemberStatus::Quarantined);

@@ -214,6 +214,7 @@ impl FinalityTask {
             Action::Drained(barriers) => barriers.into_iter().for_each(|barrier| {
                 let _ = barrier.send(());
             }),
+            Action::SignVote { height, .. } if self.member.skips_vote(height) => {}
             Action::SignVote { epoch, height, header, challenge } => {
                 let vote = SignRequest::Vote { epoch, height, header, challenge };
                 let _ = self.member.inboxes.signer.send(vote);

@@ -251,7 +251,8 @@ impl Manager {
     /// newly admitted member may be leading. Models the real node's discovery, without the proofs.
     async fn discover_membership(&mut self, raft: &RaftStatus) {
         let now = since_start();
-        if raft.leader.is_some_and(|leader| self.member.heard_recently(leader)) {
+        let leader = raft.leader.filter(|_| !self.member.is_suspended());
+        if leader.is_some_and(|leader| self.member.heard_recently(leader)) {
             self.discovery_at = now;
         }
         if now.saturating_sub(self.discovery_at) < DISCOVERY_AFTER {

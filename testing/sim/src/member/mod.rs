@@ -17,6 +17,7 @@ mod block_verifier;
 mod certificate_writer;
 pub(crate) mod finality;
 mod manager;
+mod recovery;
 mod sealer;
 mod sequencer;
 mod signer;
@@ -24,6 +25,7 @@ mod start;
 
 pub(crate) use finality::Event;
 pub(crate) use manager::ManagerMessage;
+pub(crate) use recovery::COPY_MARK;
 pub(crate) use sequencer::{Outcome, SequencerMessage};
 pub use start::start;
 
@@ -40,6 +42,7 @@ use kanjo_consensus::vote::{SignedVote, decode_votes, encode_votes};
 use kanjo_ledger::Ledger;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::state::StateTree;
+use kanjo_replica::recovery::{Recovery, SentinelMarks};
 use kanjo_store::faults::FaultyDisk;
 use kanjo_transport::bus::{BoxFuture, Topic};
 use kanjo_types::membership::{Membership, Notice};
@@ -141,6 +144,8 @@ pub struct Member {
     last_heard: Mutex<BTreeMap<u16, Duration>>,
     votes: Mutex<VecDeque<SignedVote>>,
     raft: Mutex<Option<RaftNode<Rt>>>,
+    recovery: Mutex<Option<Recovery>>,
+    sentinel_marks: Mutex<SentinelMarks>,
     /// Backpressure: permits for locally proposed blocks that are not final yet.
     pub(crate) in_flight: Arc<tokio::sync::Semaphore>,
     alive: AtomicBool,
@@ -328,6 +333,9 @@ impl Member {
             return;
         }
         self.sim.checker.record_votes(votes);
+        let highest =
+            votes.iter().map(|vote| vote.height).max().max(self.sentinel_marks.lock().voted);
+        self.sentinel_marks.lock().voted = highest;
         self.send_votes(votes);
         let mut kept = self.votes.lock();
         kept.extend(votes.iter().copied());
@@ -405,6 +413,7 @@ impl Member {
                 })
             }
             Topic::Fetch => Box::pin(async move { self.certificates_from(&body) }),
+            Topic::Recovery => Box::pin(async move { self.report() }),
             Topic::Notices => Box::pin(async move {
                 let (reply, answer) = oneshot::channel();
                 let asked = ManagerMessage::Request { from, body, reply };

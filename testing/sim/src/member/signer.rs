@@ -9,6 +9,7 @@ use crate::fixtures;
 use crate::time::{ms, sleep, timeout};
 use kanjo_consensus::traits::{self, ProposalRequest, ProposalSignerError};
 use kanjo_consensus::vote::SignedVote;
+use kanjo_replica::recovery::SentinelMarks;
 use kanjo_sentinel::client::{LocalParts, LocalSigner, Signer, SignerError};
 use kanjo_sentinel::rules::{self, VoteRequest};
 use kanjo_store::disk::Disk;
@@ -109,6 +110,14 @@ impl Sentinel {
         };
         let signer = LocalSigner::open(parts, sim.chain, &certificate, fixtures::BINARY_HASH);
         signer.map(|signer| Self::Guarded(Box::new(signer))).map_err(cannot_open)
+    }
+
+    /// Returns what has been signed. A key without a guard remembers nothing.
+    pub(crate) fn marks(&mut self) -> Result<SentinelMarks, StartError> {
+        let Self::Guarded(signer) = self else { return Ok(SentinelMarks::default()) };
+        let status = signer.status().map_err(cannot_open)?;
+        let proposed_term = status.highest_proposal.map_or(0, |(term, _)| term);
+        Ok(SentinelMarks { voted: status.highest_vote, proposed_term })
     }
 
     fn votes(&mut self, me: u16, requests: &[VoteRequest]) -> Result<Vec<Vote>, SignerError> {

@@ -5,6 +5,7 @@ use super::block_verifier::BlockVerifier;
 use super::certificate_writer::CertificateWriter;
 use super::finality::{FinalityTask, Proposal};
 use super::manager::Manager;
+use super::recovery::RecoveryTask;
 use super::sealer::Sealer;
 use super::sequencer::Sequencer;
 use super::signer::{Sentinel, SigningTask};
@@ -145,7 +146,7 @@ pub async fn start(
             last.header.state_root
         ));
     }
-    let sentinel = Sentinel::open(sim, me, disk, settings)?;
+    let mut sentinel = Sentinel::open(sim, me, disk, settings)?;
     let (finality_in, finality_out) = unbounded_channel();
     let (sequencer_in, sequencer_out) = unbounded_channel();
     let (verifier_in, verifier_out) = unbounded_channel();
@@ -191,6 +192,8 @@ pub async fn start(
         last_heard: Mutex::default(),
         votes: Mutex::default(),
         raft: Mutex::default(),
+        recovery: Mutex::default(),
+        sentinel_marks: Mutex::new(sentinel.marks()?),
         in_flight: Arc::new(tokio::sync::Semaphore::new(IN_FLIGHT_BLOCKS_MAX)),
         alive: AtomicBool::new(true),
         ended: Mutex::default(),
@@ -237,6 +240,8 @@ pub async fn start(
         member.kill();
         StartError::Raft(error.into())
     })?;
+    let vote_key = fixtures::certificate(me, settings.kind).vote_key;
+    spawn(RecoveryTask::open(&member, &raft, vote_key).inspect_err(|_| member.kill())?.run());
     *member.raft.lock() = Some(raft.clone());
     spawn(propose(member.clone(), raft.clone(), proposals_out));
     spawn(watch_role(member.clone(), raft.clone()));

@@ -87,3 +87,21 @@ fn acknowledging_before_the_certificate_is_detected() {
 fn a_missing_rollback_is_detected() {
     assert_detected(InjectedBug::NoRollback, 20, "state differs from the header it released");
 }
+
+#[test]
+fn a_fork_is_detected_when_a_wiped_member_takes_part_at_once() {
+    assert_detected(InjectedBug::NoRecovery, 8, "two final headers at height");
+}
+
+#[test]
+fn wiped_and_restored_disks_lose_nothing_and_the_cluster_resumes() {
+    let (bug, faults_ms) = (Some(InjectedBug::NoRecovery), Some(4_000));
+    let options = Options { injected_bug: bug, faults_ms, is_control: true, ..Options::default() };
+    let mut disks_lost = 0;
+    for seed in 0..seeds() / 6 {
+        let report = simulate(seed, options);
+        assert!(report.violations.is_empty(), "{}", show(&report));
+        disks_lost += report.disks_lost;
+    }
+    assert!(disks_lost >= seeds() / 6, "only {disks_lost} disks were lost");
+}

@@ -23,6 +23,7 @@ pub(crate) use voters::VoterHistory;
 pub use writer::WriteMode;
 
 use crate::entry::{ENTRY_BYTES_MAX, Entry};
+use crate::participation::{HardState, LogPosition};
 use crate::traits::{ProposalRequest, ProposalSigner};
 use crate::types::{EntryId, LeaderVote, Types};
 use crate::wire::{append_vote, take_vote};
@@ -34,6 +35,7 @@ use kanjo_store::log::BlockLog;
 use kanjo_store::slots::SlotFile;
 use kanjo_types::invariant::narrow;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
+use openraft::vote::RaftLeaderId as _;
 use openraft::{AsyncRuntime, OptionalSend};
 use parking_lot::Mutex;
 use std::fmt::Debug;
@@ -122,6 +124,35 @@ impl LogReader {
     #[must_use]
     pub fn next_index(&self) -> u64 {
         self.shared.state.lock().next
+    }
+
+    /// Returns the term and the ends of the log.
+    ///
+    /// # Errors
+    /// See [`Self::entry`].
+    pub fn hard_state(&self) -> io::Result<HardState> {
+        let (term, _) = self.term_and_applied();
+        let last = self.shared.state.lock().last;
+        let on_disk = self.shared.disk.next_height();
+        let durable = match on_disk.checked_sub(1) {
+            Some(end) if last.is_some_and(|last| end < last.index) => self.id_at(end)?,
+            Some(_) => last,
+            None => None,
+        };
+        Ok(HardState { term, last: LogPosition::of(last), durable: LogPosition::of(durable) })
+    }
+
+    /// Returns the term of the durable vote, and the index after the last applied entry.
+    pub(crate) fn term_and_applied(&self) -> (u64, u64) {
+        let state = self.shared.state.lock();
+        (state.vote.map_or(0, |vote| vote.leader_id().term()), state.applied_to)
+    }
+
+    /// Returns the id of the entry at `index`. The last one, which every heartbeat names, is never
+    /// read from disk.
+    pub(crate) fn id_at(&self, index: u64) -> io::Result<Option<EntryId>> {
+        let last = self.shared.state.lock().last.filter(|last| last.index == index);
+        if last.is_some() { Ok(last) } else { Ok(self.entry(index)?.map(|entry| entry.id())) }
     }
 
     /// Records that the node has applied all entries up to and including `index`.

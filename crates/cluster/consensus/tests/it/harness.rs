@@ -275,6 +275,7 @@ impl Cluster {
             sink: node.ledger.clone(),
         };
         let engine = RaftNode::start(config(), parts).await.unwrap();
+        engine.set_participation(kanjo_consensus::participation::Participation::Full);
         node.engine = Some(engine.clone());
         self.net.nodes.lock().unwrap().insert(id, engine);
     }

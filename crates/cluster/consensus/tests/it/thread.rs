@@ -120,7 +120,9 @@ fn start(dir: &Path, applied: Option<u64>) -> (RaftNode<TokioRuntime>, Arc<Ledge
         check: Arc::new(NoPeers),
         sink: ledger.clone(),
     };
-    (RaftNode::start_thread(RaftConfig::default(), parts).unwrap(), ledger)
+    let engine = RaftNode::start_thread(RaftConfig::default(), parts).unwrap();
+    engine.set_participation(kanjo_consensus::participation::Participation::Full);
+    (engine, ledger)
 }
 
 #[test]

@@ -253,10 +253,7 @@ pub enum Failure {
         ours: Hash,
     },
     /// Two different headers are certified at one height.
-    #[error(
-        "two certificates at height {height}: voters signed twice; both certificates are \
-            in this process's log output"
-    )]
+    #[error("two certificates at height {height}: voters signed twice")]
     Equivocation {
         /// The height.
         height: u64,

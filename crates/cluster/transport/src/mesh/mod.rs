@@ -81,7 +81,8 @@ impl TrafficClass {
             | Topic::Final
             | Topic::Telemetry
             | Topic::Attestation
-            | Topic::Ping => Self::Control,
+            | Topic::Ping
+            | Topic::Recovery => Self::Control,
         }
     }
 

@@ -12,6 +12,7 @@
 use crate::cluster::ClusterState;
 use crate::cluster::commit::block_verifier::ToVerifier;
 use crate::cluster::commit::signing::ToSign;
+use crate::cluster::fork;
 use crate::health::HealthMonitor;
 use crate::metrics::{Metrics, Stage};
 use crate::pipeline::in_flight::InFlightLimiter;
@@ -27,7 +28,9 @@ use kanjo_proof::light_client::SignedHeader;
 use kanjo_replica::finality::{
     Action, Batch, ExecutedBlock, Failure, Finality, Input, StepContext, VOTES_AHEAD,
 };
-use kanjo_types::Hash;
+use kanjo_replica::fork::CertifiedHash;
+use kanjo_types::{Certificate, Hash};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -100,6 +103,8 @@ type FinalityAction = Action<SealedBatch, OwnedSemaphorePermit>;
 /// The state and channels of the finality thread.
 pub(crate) struct FinalityThread {
     pub health: HealthMonitor,
+    /// The data directory, which receives the evidence of a fork.
+    pub data: PathBuf,
     pub metrics: Arc<Metrics>,
     pub pending_headers: PendingHeaders,
     pub cluster: Arc<ClusterState>,
@@ -207,6 +212,7 @@ impl FinalityThread {
             Action::Drained(barriers) => barriers.into_iter().for_each(|barrier| {
                 let _ = barrier.send(());
             }),
+            Action::SignVote { height, .. } if self.cluster.recovery.skips_vote(height) => {}
             Action::SignVote { epoch, height, header, challenge } => {
                 let _ = self.signer.send(ToSign::Vote { epoch, height, header, challenge });
             }
@@ -269,7 +275,12 @@ impl FinalityThread {
 
     fn fail(&self, failure: &Failure) {
         if let Failure::Equivocation { height, first, second } = failure {
-            tracing::error!(height, ?first, ?second, "two certificates at one height");
+            let side = |(header, certificate): &(Hash, Certificate)| CertifiedHash {
+                height: *height,
+                header: *header,
+                certificate: certificate.clone(),
+            };
+            return self.health.fail(fork::record(&self.data, &side(first), &side(second)));
         }
         self.health.fail(failure.to_string());
     }

@@ -164,7 +164,8 @@ impl CertificateFetcher {
         let me = membership.member(self.cluster.me)?;
         let may_vote =
             me.executes() && has_vote(&membership, self.cluster.me, &self.cluster.binary_hash());
-        let has_no_vote_pending = !may_vote || self.cluster.has_voted(next);
+        let has_no_vote_pending =
+            !may_vote || self.cluster.has_voted(next) || self.cluster.recovery.skips_vote(next);
         (announced >= next && is_committed && has_no_vote_pending).then_some((next, from))
     }
 

@@ -5,5 +5,6 @@ pub(crate) mod attestation;
 pub(crate) mod leader_probe;
 pub(crate) mod lifecycle;
 pub(crate) mod manager;
+pub(crate) mod recovery;
 pub(crate) mod roles;
 pub(crate) mod telemetry;

@@ -4,7 +4,7 @@ use super::*;
 use kanjo_api::cluster::NodeView;
 use kanjo_node::MemberOptions;
 use kanjo_node::clock::SystemClock;
-use kanjo_node::member::{Environment, Supervisor};
+use kanjo_node::member::{Environment, OperatorError, OperatorRequest, Supervisor, request};
 use kanjo_sentinel::client::{LocalParts, LocalSigner, Signer, SignerError};
 use kanjo_sentinel::rules::{ProposalRequest, VoteRequest};
 use kanjo_sentinel::signing::Status;
@@ -286,8 +286,12 @@ impl Cluster {
             Some(member.supervisor.insert(supervisor).start().expect("the member starts"));
     }
 
+    /// Starts all members, and founds the cluster unless it has run before.
     pub fn start_all(&mut self) {
         (0..self.members.len()).for_each(|n| self.start(n));
+        let founded =
+            request(&self.members[0].dir, OperatorRequest::Found, Duration::from_secs(60));
+        assert!(matches!(founded, Ok(_) | Err(OperatorError::Refused(_))), "{founded:?}");
     }
 
     /// Restarts the members that need a rollback, and panics if one has failed.

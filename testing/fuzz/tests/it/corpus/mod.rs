@@ -6,6 +6,8 @@ mod sentinel;
 
 use kanjo_api::{BatchSubmitResponse, SubmitOutcome, frames};
 use kanjo_fuzz::sample::sample;
+use kanjo_replica::fork::CertifiedHash;
+use kanjo_replica::recovery::{PeerRequest, Report, Watermark};
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::Disk;
 use kanjo_store::faults::FaultyDisk;
@@ -82,10 +84,23 @@ pub fn corpus() -> Corpus {
     storage(&mut corpus);
     links(&mut corpus);
     wire(&mut corpus);
+    recovery(&mut corpus);
     sentinel::sentinel(&mut corpus);
     netting::netting(&mut corpus);
     proofs::proofs(&mut corpus);
     corpus
+}
+
+/// Adds a report, a conflicting certificate and a watermark.
+fn recovery(corpus: &mut Corpus) {
+    let vote = kanjo_types::block::Vote { voter: 0, answer: Hash::ZERO, signature: [2; 64] };
+    let certificate = kanjo_types::Certificate { epoch: 1, votes: vec![vote] };
+    let tip = CertifiedHash { height: 9, header: Hash([3; 32]), certificate };
+    let conflict = codec::to_bytes(&PeerRequest::Conflict(tip.clone()));
+    let voters = vec![[0, 1, 2].into()];
+    let report = Report { is_intact: true, term: 2, voters, tip: Some(tip), ..Report::default() };
+    let messages = [conflict, codec::to_bytes(&report), codec::to_bytes(&Watermark::default())];
+    corpus.extend(messages.map(|bytes| ("recovery_message", bytes)));
 }
 
 /// Adds PostgreSQL client messages: a type byte followed by the body.

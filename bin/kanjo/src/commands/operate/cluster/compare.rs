@@ -1,12 +1,14 @@
-//! `kanjo cluster compare`: compares the table roots of all nodes at one height.
+//! `kanjo cluster compare`: compares the histories of all nodes, and their table roots at one
+//! height.
 
 use crate::context::Context;
 use crate::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
 use crate::output::text::{bold, dim, green, grouped, red};
 use crate::say;
 use clap::Args;
-use kanjo_api::cluster::{ClusterStatus, TableRoots, TablesResponse};
+use kanjo_api::cluster::{NodeView, TableRoots, TablesResponse};
 use kanjo_client::{Client, table_name};
+use kanjo_types::Hash;
 use kanjo_types::membership::{MemberKind, MemberStatus};
 use serde_json::{Value, json};
 
@@ -18,8 +20,9 @@ const INITIAL_LOOKAHEAD: u64 = 8;
 /// Options of `kanjo cluster compare`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo cluster compare\n\n\
-    Requests every node's table roots at the same height. Exits with 0 if they are identical,\n\
-    and with 1 if they differ or a node does not respond.")]
+    Compares the nodes' histories, and their table roots at the same height. Exits with 0 if they\n\
+    are identical, and with 1 if the history has forked, they differ, or a node does not respond\n\
+    or does not reach that height.")]
 pub struct CompareArgs {
     /// Exclude a node by name. Can be repeated.
     #[arg(long, value_name = "NAME")]
@@ -30,13 +33,38 @@ pub struct CompareArgs {
 enum NodeResponse {
     Roots(Box<TableRoots>),
     Witness,
+    /// The node is at this height, below the one that is compared.
+    Behind(u64),
     Unavailable(String),
 }
 
 /// Runs `kanjo cluster compare`.
 pub fn run(ctx: &Context, args: &CompareArgs) -> CliResult {
     let status = ctx.client()?.cluster()?;
-    let (height, reply) = query_all(&status, &args.without)?;
+    if let Some(name) =
+        args.without.iter().find(|name| status.nodes.iter().all(|it| it.name != **name))
+    {
+        return Err(CliError::usage(format!("--without: there is no node named '{name}'")));
+    }
+    let counts = |node: &&NodeView| {
+        node.status != MemberStatus::Removed && !args.without.contains(&node.name)
+    };
+    let nodes: Vec<&NodeView> = status.nodes.iter().filter(counts).collect();
+    let tips = tips(&nodes)?;
+    let (forks, unchecked) = compare_histories(&tips);
+    if !forks.is_empty() {
+        return report_forks(ctx, &forks);
+    }
+    let (height, mut reply) =
+        query_all(&nodes, tips.iter().map(|tip| tip.height).max().unwrap_or(0))?;
+    for (name, response) in &mut reply {
+        // Equal roots at one height imply equal histories, but a witness has no roots.
+        if matches!(response, NodeResponse::Witness)
+            && (unchecked.contains(&name.as_str()) || tips.iter().all(|tip| tip.name != name))
+        {
+            *response = NodeResponse::Unavailable("its history could not be compared".to_owned());
+        }
+    }
     let answered: Vec<(&str, &TableRoots)> = reply
         .iter()
         .filter_map(|(name, reply)| match reply {
@@ -44,32 +72,107 @@ pub fn run(ctx: &Context, args: &CompareArgs) -> CliResult {
             _ => None,
         })
         .collect();
-    let unavailable: Vec<(&str, &str)> = reply
-        .iter()
-        .filter_map(|(name, reply)| match reply {
-            NodeResponse::Unavailable(why) => Some((name.as_str(), why.as_str())),
-            _ => None,
-        })
-        .collect();
     let differences = differences(&answered);
-    let ok = differences.is_empty() && unavailable.is_empty() && !answered.is_empty();
+    let result = if !differences.is_empty() {
+        "different"
+    } else if answered.is_empty() || reply.iter().any(|(_, response)| response.is_missing()) {
+        "incomplete"
+    } else {
+        "identical"
+    };
+    let ok = result == "identical";
     let json = json!({
         "height": height,
-        "identical": differences.is_empty() && !answered.is_empty(),
+        "result": result,
+        "identical": ok,
         "nodes": reply.iter().map(|(name, reply)| node_json(name, reply)).collect::<Vec<_>>(),
         "differences": differences.iter().map(|one| json!({
             "node": one.node, "other": one.other, "table": one.table, "partitions": one.partitions,
         })).collect::<Vec<_>>(),
     });
     ctx.output(&json, || print_report(height, &reply, &answered, &differences))?;
-    if ok {
-        return Ok(());
+    if ok { Ok(()) } else { Err(already_reported("the nodes differ or did not respond")) }
+}
+
+fn already_reported(message: &str) -> CliError {
+    CliError { exit: EXIT_FAILED, ..CliError::new(ALREADY_REPORTED, message) }
+}
+
+/// The newest final block of a node.
+struct Tip<'a> {
+    name: &'a str,
+    client: Client,
+    height: u64,
+    header: Hash,
+}
+
+/// Two nodes that have different final headers at one height.
+struct Fork<'a> {
+    height: u64,
+    sides: [(&'a str, Hash); 2],
+}
+
+/// Returns the tips of the nodes that respond.
+fn tips<'a>(nodes: &[&'a NodeView]) -> CliResult<Vec<Tip<'a>>> {
+    let mut tips = Vec::new();
+    for node in nodes {
+        let client = Client::new(&node.api)?;
+        if let Ok(status) = client.status() {
+            tips.push(Tip {
+                name: &node.name,
+                client,
+                height: status.height,
+                header: status.header_hash,
+            });
+        }
     }
-    // The details have already been printed.
-    Err(CliError {
-        exit: EXIT_FAILED,
-        ..CliError::new(ALREADY_REPORTED, "the nodes differ or did not respond")
-    })
+    Ok(tips)
+}
+
+/// Compares each pair of nodes at the lower one's tip, whose header commits to all earlier ones.
+/// Also returns the nodes of the pairs that could not be compared.
+fn compare_histories<'a>(tips: &[Tip<'a>]) -> (Vec<Fork<'a>>, Vec<&'a str>) {
+    let (mut forks, mut unchecked) = (Vec::new(), Vec::new());
+    for (at, one) in tips.iter().enumerate() {
+        for other in tips.iter().skip(at + 1) {
+            let height = one.height.min(other.height);
+            let side = |tip: &Tip<'a>| match tip.height == height {
+                true => Some((tip.name, tip.header)),
+                false => tip.client.block(height).ok().map(|block| (tip.name, block.hash)),
+            };
+            match side(one).zip(side(other)) {
+                Some((first, second)) if first.1 == second.1 => {}
+                Some(sides) => forks.push(Fork { height, sides: sides.into() }),
+                None => unchecked.extend([one.name, other.name]),
+            }
+        }
+    }
+    (forks, unchecked)
+}
+
+fn report_forks(ctx: &Context, forks: &[Fork<'_>]) -> CliResult {
+    let fork_json = |fork: &Fork<'_>| {
+        let nodes = fork.sides.map(|(name, header)| json!({ "name": name, "header": header }));
+        json!({ "height": fork.height, "nodes": nodes })
+    };
+    let all: Vec<Value> = forks.iter().map(fork_json).collect();
+    ctx.output(&json!({ "result": "forked", "identical": false, "forks": all }), || {
+        say!("{} {}", red("✗"), bold("the history has forked"));
+        for Fork { height, sides: [(one, first), (other, second)] } in forks {
+            say!("  at height {}, {one} has {first} and {other} has {second}", grouped(*height));
+        }
+        say!(
+            "  {}",
+            dim("Stop all payments; see 'The history has forked' in docs/operating/failures.md.")
+        );
+    })?;
+    Err(already_reported("the history has forked"))
+}
+
+impl NodeResponse {
+    fn is_missing(&self) -> bool {
+        matches!(self, Self::Behind(_) | Self::Unavailable(_))
+    }
 }
 
 fn node_json(name: &str, reply: &NodeResponse) -> Value {
@@ -78,31 +181,20 @@ fn node_json(name: &str, reply: &NodeResponse) -> Value {
             "name": name, "result": "roots", "header": roots.header, "state_root": roots.state_root,
         }),
         NodeResponse::Witness => json!({ "name": name, "result": "no_tables" }),
+        NodeResponse::Behind(height) => {
+            json!({ "name": name, "result": "behind", "height": height })
+        }
         NodeResponse::Unavailable(why) => {
             json!({ "name": name, "result": "unreachable", "reason": why })
         }
     }
 }
 
-/// Requests the table roots of all members, except removed and excluded ones, at a height that none
-/// of them has passed yet.
+/// Requests the table roots of `nodes` at `height`, or at a later one if a node has passed it.
 fn query_all(
-    status: &ClusterStatus,
-    without: &[String],
+    nodes: &[&NodeView],
+    mut height: u64,
 ) -> CliResult<(u64, Vec<(String, NodeResponse)>)> {
-    let counts = |status: MemberStatus| status != MemberStatus::Removed;
-    let nodes: Vec<_> = status
-        .nodes
-        .iter()
-        .filter(|node| counts(node.status) && !without.contains(&node.name))
-        .collect();
-    let mut height = 0;
-    for node in &nodes {
-        // Unreachable nodes are reported by the request below.
-        if let Ok(node_status) = Client::new(&node.api)?.status() {
-            height = height.max(node_status.height);
-        }
-    }
     let mut ahead = INITIAL_LOOKAHEAD;
     // True if `height` was extrapolated rather than reported by a node.
     let mut is_guess = false;
@@ -128,9 +220,7 @@ fn query_all(
                 }
                 Ok(Ok(TablesResponse::NotReached { height: now })) => {
                     behind = behind.max(Some(now));
-                    NodeResponse::Unavailable(format!(
-                        "it is at height {now} and did not reach {height}"
-                    ))
+                    NodeResponse::Behind(now)
                 }
                 Ok(Err(_)) if node.kind == MemberKind::Witness => {
                     NodeResponse::Unavailable("the witness did not respond".to_owned())
@@ -192,12 +282,12 @@ fn print_report(
 ) {
     let names: Vec<&str> = answered.iter().map(|(name, _)| *name).collect();
     let at = grouped(height);
-    let is_unavailable = |(_, reply): &(_, _)| matches!(reply, NodeResponse::Unavailable(_));
+    let is_unavailable = |(_, reply): &(_, NodeResponse)| reply.is_missing();
     match answered.first() {
         None => say!("{} no node responded", red("✗")),
         Some(_) if differences.is_empty() && reply.iter().any(is_unavailable) => {
             say!("{} {}", red("✗"), bold(&format!("incomplete at height {at}")));
-            say!("  identical   {}", names.join(", "));
+            say!("  compared    {}", names.join(", "));
         }
         Some((_, first)) if differences.is_empty() => {
             let rows: u64 = first.tables.iter().map(|table| table.rows).sum();
@@ -235,6 +325,9 @@ fn print_report(
                 say!("  {}", dim(&format!("{name} is a witness: it holds no tables")))
             }
             NodeResponse::Unavailable(why) => say!("  {} {name}: {why}", red("unreachable")),
+            NodeResponse::Behind(now) => {
+                say!("  {} {name}: it is at height {}", red("behind"), grouped(*now))
+            }
             NodeResponse::Roots(_) => {}
         }
     }

@@ -167,7 +167,8 @@ fn voter(new: &NewMember) -> Voter {
     kanjo cluster init ./trial --executor a --executor b --executor c --witness w\n\n\
     PEER is the address for other nodes and API the address for clients; both default to free\n\
     loopback ports. Each node gets a directory DIR/NAME with everything that it and its sentinel\n\
-    need, including secret keys. Move that directory to the node's machine.")]
+    need, including secret keys. Move that directory to the node's machine. Once all nodes\n\
+    run, found the cluster with 'kanjo cluster found'.")]
 pub struct InitArgs {
     /// Parent directory for the nodes' directories.
     dir: PathBuf,
@@ -274,6 +275,13 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
         for (dir, file) in &files {
             say!("  {}", file.sentinel_command(dir));
             say!("  {} node --data {}", ctx.program(), dir.display());
+        }
+        if let Some((dir, _)) = files.first() {
+            say!(
+                "{}",
+                dim("Once all of them run, found the cluster, on one machine and only once:")
+            );
+            say!("  {} cluster found --data {}", ctx.program(), dir.display());
         }
     })
 }

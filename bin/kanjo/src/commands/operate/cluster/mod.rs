@@ -5,6 +5,7 @@ mod dev;
 mod floor;
 mod govern;
 mod init;
+mod recover;
 mod status;
 
 pub use init::{ClusterPlan, measure};
@@ -21,6 +22,11 @@ pub enum ClusterCommand {
     Dev(dev::DevArgs),
     /// Create the genesis and node directories of a new cluster, without starting it.
     Init(init::InitArgs),
+    /// Found a new cluster, once all of its members are running. Needed exactly once.
+    Found(recover::FoundArgs),
+    /// Let a wiped or restored member continue although too few intact members remain. Can lose
+    /// acknowledged payments.
+    Recover(recover::RecoverArgs),
     /// Show members, leader, heights, lag, roles, integrity and suspected faults, as seen by the
     /// node at --node.
     Status(status::StatusArgs),
@@ -45,6 +51,8 @@ pub fn cluster(ctx: &Context, command: &ClusterCommand) -> CliResult {
     match command {
         ClusterCommand::Dev(args) => dev::run(ctx, args),
         ClusterCommand::Init(args) => init::run(ctx, args),
+        ClusterCommand::Found(args) => recover::found(ctx, args),
+        ClusterCommand::Recover(args) => recover::recover(ctx, args),
         ClusterCommand::Status(args) => status::run(ctx, args),
         ClusterCommand::Compare(args) => compare::run(ctx, args),
         ClusterCommand::Add(args) => govern::add(ctx, args),

@@ -63,7 +63,7 @@ pub fn wait_ready(apis: &[String]) -> CliResult {
                 let is_certified = status.heights.committed.is_some_and(|committed| {
                     committed > 0 && status.heights.certified >= committed
                 });
-                status.leader.is_some() && is_certified
+                status.leader.is_some() && is_certified && status.recovery.is_none()
             })
         });
         if is_ready {
@@ -121,6 +121,9 @@ fn status_label(status: MemberStatus) -> &'static str {
 }
 
 fn raft_role_label(status: &ClusterStatus, node: &NodeView) -> &'static str {
+    if node.recovering == Some(true) {
+        return "recovering";
+    }
     if status.leader == Some(node.number) {
         return "leader";
     }
@@ -164,6 +167,10 @@ fn print_self(status: &ClusterStatus) {
     say!("  role       {role}, term {}", status.term);
     if let Some(why) = &status.stopped {
         say!("  {}", red(why));
+    }
+    if let Some(recovery) = &status.recovery {
+        say!("  state      {}: {}", red(&recovery.state.replace('_', " ")), recovery.reason);
+        say!("             waiting for {}", recovery.waiting_for);
     }
     let leader = status.nodes.iter().find(|node| Some(node.number) == status.leader);
     say!("  leader     {}", leader.map_or_else(|| red("none"), |node| node.name.clone()));

@@ -1,0 +1,204 @@
+use super::*;
+use kanjo_consensus::participation::LogPosition;
+use kanjo_types::block::Vote;
+use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::{Certificate, Hash};
+use proptest::prelude::*;
+
+const LATE: Duration = CHECK_WINDOW;
+
+fn key(seed: u8) -> SecretKey {
+    SecretKey::from_seed(KeyKind::Ed25519, [seed; 32]).unwrap()
+}
+
+/// Returns a member of `voters` with a log up to `height` in `term`, all of which it voted for.
+fn local(voters: u16, term: u64, height: u64) -> LocalState {
+    let last = LogPosition { term, height };
+    LocalState {
+        log: HardState { term, last, durable: last },
+        sentinel: SentinelMarks { voted: (height > 0).then_some(height), proposed_term: 0 },
+        voters: vec![(0..voters).collect()],
+        is_leader: false,
+        persisted_to: height,
+    }
+}
+
+/// Starts member 0.
+fn start(stored: Option<Watermark>, is_copy: bool, local: &LocalState) -> Recovery {
+    let PublicKey::Ed25519(vote_key) = key(1).public() else { unreachable!() };
+    Recovery::new((0, vote_key), stored, is_copy, local)
+}
+
+fn intact(local: &LocalState) -> Report {
+    Report { is_intact: true, ..wiped(local) }
+}
+
+fn wiped(local: &LocalState) -> Report {
+    start(None, false, local).report(local, None)
+}
+
+fn watermark(term: u64, height: u64) -> Watermark {
+    Watermark { term, height, voted: Some(height), ..Watermark::default() }
+}
+
+#[test]
+fn the_loss_of_each_part_of_the_state_is_detected() {
+    let loss = |stored, is_copy, change: fn(&mut LocalState)| {
+        let mut local = local(3, 4, 20);
+        change(&mut local);
+        let recovery = start(stored, is_copy, &local);
+        let loss = recovery.watermark().loss;
+        assert_eq!(recovery.participation() == Participation::Suspended, loss.is_some());
+        loss
+    };
+    let stored = Some(watermark(3, 15));
+    assert_eq!(loss(stored, false, |_| {}), None);
+    assert_eq!(loss(None, false, |_| {}), Some(Loss::NoState));
+    assert_eq!(loss(stored, true, |_| {}), Some(Loss::Copied));
+    let term = |found, expected| Some(Loss::TermBehind { found, expected });
+    assert_eq!(loss(stored, false, |it| it.log.term = 0), term(0, 4));
+    assert_eq!(loss(stored, false, |it| it.sentinel.proposed_term = 5), term(4, 5));
+    assert_eq!(loss(Some(watermark(6, 15)), false, |_| {}), term(4, 6));
+    let log = |found, expected| Some(Loss::LogBehind { found, expected });
+    assert_eq!(loss(stored, false, |it| it.log.last.height = 19), log(19, 20));
+    assert_eq!(loss(stored, false, |it| *it = local(3, 4, 9)), log(9, 15));
+    let forgotten = Some(Loss::ForgottenVote { height: 15 });
+    assert_eq!(loss(stored, false, |it| it.sentinel.voted = None), forgotten);
+    assert_eq!(loss(stored, false, |it| it.sentinel.voted = Some(14)), forgotten);
+    let unfinished = Some(Watermark { loss: Some(Loss::Copied), ..watermark(3, 15) });
+    assert_eq!(loss(unfinished, false, |_| {}), Some(Loss::Copied), "a restart does not clear it");
+}
+
+#[test]
+fn a_wiped_member_waits_for_both_others_and_then_for_a_durable_log() {
+    let (blank, stale, newest) = (local(3, 0, 0), local(3, 1, 5), local(3, 2, 9));
+    let mut recovery = start(None, false, &blank);
+    recovery.step(&blank, &[(1, intact(&stale))].into(), LATE);
+    let waiting = Waiting::IntactVoters { count: 1, among: [2].into() };
+    assert_eq!(recovery.progress(), Some((Loss::NoState, waiting)));
+    recovery.step(&blank, &[(1, intact(&stale)), (2, wiped(&newest))].into(), LATE);
+    assert_eq!(recovery.participation(), Participation::Suspended);
+
+    let reports = [(1, intact(&stale)), (2, intact(&newest))].into();
+    recovery.step(&blank, &reports, LATE);
+    assert_eq!(recovery.participation(), Participation::CatchingUp(newest.log.last));
+    assert_eq!((recovery.term_floor(), recovery.watermark().votes_from), (2, 5));
+    let mut unsynced = newest.clone();
+    unsynced.log.durable.height = 8;
+    recovery.step(&unsynced, &reports, LATE);
+    assert_eq!(recovery.progress(), Some((Loss::NoState, Waiting::Log(9))));
+    recovery.step(&newest, &reports, LATE);
+    assert_eq!(recovery.participation(), Participation::Full);
+    assert_eq!(start(Some(recovery.watermark()), false, &newest).progress(), None);
+}
+
+#[test]
+fn the_leader_must_answer_unless_every_voter_does() {
+    let (blank, other) = (local(5, 0, 0), local(5, 2, 9));
+    let mut reports: Reports = (1..4).map(|number| (number, intact(&other))).collect();
+    let mut recovery = start(None, false, &blank);
+    recovery.step(&blank, &reports, LATE);
+    assert_eq!(recovery.progress(), Some((Loss::NoState, Waiting::LeaderOr([4].into()))));
+    reports.get_mut(&1).unwrap().is_leader = true;
+    recovery.step(&blank, &reports, LATE);
+    assert_eq!(recovery.participation(), Participation::CatchingUp(other.log.last));
+}
+
+#[test]
+fn the_voters_of_the_newest_log_count_and_not_those_of_the_genesis() {
+    let (blank, old) = (local(3, 0, 0), local(3, 1, 5));
+    let voters = vec![[0, 1, 2].into(), [0, 3, 4].into()];
+    let joint = LocalState { voters, is_leader: true, ..local(3, 2, 9) };
+    let mut recovery = start(None, false, &blank);
+    recovery.step(&blank, &[(1, intact(&old)), (2, intact(&joint))].into(), LATE);
+    let waiting = Waiting::IntactVoters { count: 2, among: [3, 4].into() };
+    assert_eq!(recovery.progress(), Some((Loss::NoState, waiting)));
+}
+
+#[test]
+fn founding_takes_a_request_and_every_member_blank() {
+    let blank = local(3, 0, 0);
+    let all: Reports = [(1, wiped(&blank)), (2, wiped(&blank))].into();
+    let found = |local: &LocalState, reports: &Reports| {
+        let mut recovery = start(None, false, local);
+        (recovery.request(OperatorRequest::Found, local, reports), recovery.participation())
+    };
+    let mut recovery = start(None, false, &blank);
+    recovery.step(&blank, &all, LATE);
+    assert_eq!(recovery.progress(), Some((Loss::NoState, Waiting::Founding)));
+
+    let waiting =
+        |members: &[u16]| Answer::Waiting(Waiting::Answers(members.iter().copied().collect()));
+    let refused = (Answer::Refused(Refusal::AlreadyFounded), Participation::Suspended);
+    assert_eq!(
+        found(&blank, &[(1, wiped(&blank))].into()),
+        (waiting(&[2]), Participation::Suspended)
+    );
+    assert_eq!(found(&blank, &[(1, wiped(&blank)), (2, wiped(&local(3, 1, 1)))].into()), refused);
+    let signed = SentinelMarks { voted: Some(0), proposed_term: 0 };
+    assert_eq!(found(&LocalState { sentinel: signed, ..blank.clone() }, &all), refused);
+    assert_eq!(found(&blank, &all), (waiting(&[1, 2]), Participation::Full));
+
+    let founder = Report { is_founder: true, ..intact(&blank) };
+    recovery.step(&blank, &[(1, founder.clone())].into(), LATE);
+    assert_eq!(recovery.participation(), Participation::Suspended, "member 2 may have a history");
+    recovery.step(&blank, &[(1, founder), (2, wiped(&blank))].into(), LATE);
+    assert_eq!(recovery.participation(), Participation::Full);
+}
+
+#[test]
+fn the_override_continues_from_the_newest_log_that_answers() {
+    let force = |local: &LocalState, reports: Reports| {
+        let mut recovery = start(None, false, local);
+        (recovery.request(OperatorRequest::AcceptLoss, local, &reports), recovery.participation())
+    };
+    let (blank, newest) = (local(3, 0, 0), local(3, 2, 9));
+    let catching_up = (Answer::Done(9), Participation::CatchingUp(newest.log.last));
+    assert_eq!(force(&blank, [(1, wiped(&blank)), (2, wiped(&newest))].into()), catching_up);
+    assert_eq!(force(&newest, [(1, wiped(&blank))].into()), catching_up);
+    assert_eq!(force(&newest, [].into()).0, Answer::Waiting(Waiting::Answers([1, 2].into())));
+    assert_eq!(force(&blank, [(1, wiped(&blank))].into()).0, Answer::Refused(Refusal::NoHistory));
+    let ahead = LocalState { sentinel: local(3, 2, 12).sentinel, ..blank };
+    let refusal = Refusal::SentinelAhead { voted: 12, available: 9 };
+    assert_eq!(force(&ahead, [(1, intact(&newest))].into()).0, Answer::Refused(refusal));
+}
+
+#[test]
+fn only_its_own_signature_convinces_a_member_that_it_was_rolled_back() {
+    let own = local(3, 1, 5);
+    let after = |signer: u8, height: u64| {
+        let (header, answer) = (Hash([7; 32]), Hash::ZERO);
+        let signature = key(signer).sign(&vote_digest(0, height, &header, &answer));
+        let certificate =
+            Certificate { epoch: 0, votes: vec![Vote { voter: 0, answer, signature }] };
+        let tip = Some(CertifiedHash { height, header, certificate });
+        let mut recovery = start(Some(watermark(1, 5)), false, &own);
+        recovery.step(&own, &[(1, Report { tip, ..intact(&own) })].into(), Duration::ZERO);
+        (recovery.watermark().loss, recovery.participation())
+    };
+    assert_eq!(after(1, 6), (Some(Loss::ForgottenVote { height: 6 }), Participation::Suspended));
+    assert_eq!(after(2, 6), (None, Participation::LogOnly));
+    assert_eq!(after(1, 5), (None, Participation::LogOnly));
+}
+
+proptest! {
+    /// Whichever majority held an entry, a floor is never below it.
+    #[test]
+    fn a_floor_covers_every_quorum(
+        others in proptest::collection::vec((any::<bool>(), 0..3u8, any::<bool>()), 1..7),
+    ) {
+        let voters = u16::try_from(others.len() + 1).unwrap();
+        let holders = 1 + others.iter().filter(|(holds, ..)| *holds).count();
+        let reports = (1..).zip(&others).filter_map(|(number, (holds, state, leads))| {
+            let state_of = LocalState { is_leader: *leads, ..local(voters, 1, 5 + u64::from(*holds)) };
+            [None, Some(wiped(&local(voters, 0, 0))), Some(intact(&state_of))][usize::from(*state)]
+                .clone()
+                .map(|report| (number, report))
+        });
+        if let Ok(floor) = survey::floor(0, &[], &reports.collect())
+            && holders > usize::from(voters) / 2
+        {
+            prop_assert_eq!(floor.log.height, 6);
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! The watermark file, which also tells whether the data directory has been copied or restored.
+//!
+//! ```text
+//! DIR/watermark/record    slot file: the watermark, and the number and change time of a stamp
+//! DIR/watermark/stamp-N   an empty file
+//! ```
+//! Each write creates a new stamp and deletes the previous one. The kernel sets a file's change
+//! time (`ctime`) and no tool can preserve it, so a record that `cp`, `rsync` or `tar` has put back
+//! names a stamp that is missing or has another time. Renaming the directory changes nothing, and
+//! neither does a snapshot of the whole file system.
+//!
+//! # Invariants
+//! - The stamp that the record names is durable before the record, so a crash is not a copy.
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_replica::recovery::Watermark;
+use kanjo_store::disk::{Disk, RealDisk};
+use kanjo_store::slots::SlotFile;
+use kanjo_types::codec;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+const STAMP_PREFIX: &str = "stamp-";
+
+#[derive(BorshSerialize, BorshDeserialize)]
+struct Record {
+    stamp: u64,
+    /// Seconds and nanoseconds.
+    changed_at: (i64, i64),
+    watermark: Watermark,
+}
+
+fn changed_at(metadata: &Metadata) -> (i64, i64) {
+    (metadata.ctime(), metadata.ctime_nsec())
+}
+
+/// The open watermark file of a data directory.
+pub(crate) struct WatermarkFile {
+    dir: PathBuf,
+    slot: SlotFile,
+    stamp: u64,
+    /// The watermark on disk.
+    pub stored: Option<Watermark>,
+    /// Whether the directory had been copied or restored when it was opened.
+    pub is_copy: bool,
+}
+
+impl WatermarkFile {
+    pub(crate) fn open(data: &Path) -> io::Result<Self> {
+        let dir = data.join("watermark");
+        let opened = SlotFile::open(Arc::new(RealDisk), &dir.join("record"));
+        let (slot, bytes) = opened.map_err(io::Error::other)?;
+        let mut file = Self { dir, slot, stamp: 0, stored: None, is_copy: false };
+        if let Some(bytes) = bytes {
+            let record: Record = codec::from_bytes(&bytes).map_err(io::Error::other)?;
+            let stamp = fs::metadata(file.dir.join(format!("{STAMP_PREFIX}{}", record.stamp)));
+            file.is_copy = !stamp.is_ok_and(|stamp| changed_at(&stamp) == record.changed_at);
+            (file.stamp, file.stored) = (record.stamp, Some(record.watermark));
+        }
+        Ok(file)
+    }
+
+    /// Durably replaces the watermark.
+    pub(crate) fn write(&mut self, watermark: Watermark) -> io::Result<()> {
+        // Never reused: after a failed write, the record may name either stamp.
+        self.stamp = self.stamp.wrapping_add(1);
+        let name = format!("{STAMP_PREFIX}{}", self.stamp);
+        let file = File::create(self.dir.join(&name))?;
+        file.sync_all()?;
+        RealDisk.sync_dir(&self.dir)?;
+        let record =
+            Record { stamp: self.stamp, changed_at: changed_at(&file.metadata()?), watermark };
+        self.slot.write(&codec::to_bytes(&record)).map_err(io::Error::other)?;
+        self.stored = Some(watermark);
+        let names = RealDisk.list(&self.dir).unwrap_or_default();
+        for old in names.iter().filter(|old| old.starts_with(STAMP_PREFIX) && **old != name) {
+            // The next write tries again.
+            let _ = fs::remove_file(self.dir.join(old));
+        }
+        Ok(())
+    }
+}
+
+/// Warns if a standalone node starts from a copy. It has nobody to ask whether the copy is current,
+/// and restoring a backup is legitimate, so it starts anyway.
+pub(crate) fn warn_if_copied(data: &Path, height: u64) {
+    let checked = WatermarkFile::open(data).and_then(|mut file| {
+        if file.is_copy {
+            tracing::warn!(
+                "this directory is a copy, or has been restored from a backup. It continues after \
+                block {height}: if the original went further, those payments are lost and this \
+                node now signs a second history. Never run both"
+            );
+        }
+        file.write(Watermark::default())
+    });
+    if let Err(error) = checked {
+        tracing::warn!(%error, "cannot tell whether this directory is a copy");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::process::Command;
+
+    #[test]
+    fn a_restore_is_detected_even_in_place_and_a_rename_is_not() {
+        let root = tempfile::tempdir().unwrap();
+        let shell = |script: &str| {
+            // File times are as coarse as the kernel's tick.
+            let script = format!("sleep 0.05 && {script}");
+            assert!(
+                Command::new("sh")
+                    .args(["-c", &script])
+                    .current_dir(&root)
+                    .status()
+                    .unwrap()
+                    .success()
+            );
+        };
+        let open = |name: &str| WatermarkFile::open(&root.path().join(name)).unwrap();
+        let at = |height| Watermark { height, ..Watermark::default() };
+        assert_eq!((open("a").stored, open("a").is_copy), (None, false));
+        open("a").write(at(1)).unwrap();
+        shell("cp -a a backup && mv a b");
+        assert_eq!((open("b").stored, open("b").is_copy), (Some(at(1)), false));
+        assert!(open("backup").is_copy);
+        for restore in
+            ["cp -a backup/. b", "cp -r backup/. b", "cp backup/watermark/record b/watermark"]
+        {
+            open("b").write(at(2)).unwrap();
+            assert!(!open("b").is_copy);
+            shell(restore);
+            assert_eq!((open("b").stored, open("b").is_copy), (Some(at(1)), true), "{restore}");
+        }
+    }
+}
