@@ -9,8 +9,9 @@ use std::process::Command;
 const CARGO_DENY: &str = "cargo-deny@0.19.0";
 
 /// Binaries that tests start, and the Debian packages that provide them.
-const TEST_TOOLS: [(&str, &str); 10] = [
+const TEST_TOOLS: [(&str, &str); 11] = [
     ("swtpm", "swtpm"),
+    ("faketime", "faketime"),
     ("curl", "curl"),
     ("jq", "jq"),
     ("psql", "postgresql-client"),

@@ -157,7 +157,7 @@ pub fn hint_for_code(code: &str) -> Option<&'static str> {
         "forbidden" => "ask the operator for a credential with this right (kanjo api-key create)",
         "wrong_chain" => "draft and sign it again for this ledger",
         "overloaded" | "storage_full" | "stopping" | "no_leader" | "no_node" | "behind"
-        | "index_behind" => "try again shortly; see 'kanjo status'",
+        | "index_behind" | "not_ready" => "try again shortly; see 'kanjo status'",
         "user_exists" => "a second user with the same keys needs a different --number",
         "wallet_exists" => "a second wallet of the same user needs a different --number",
         "symbol_taken" => "list the tokens: kanjo token list",

@@ -57,6 +57,12 @@ pub struct Config {
     /// The retention policy applied while the node runs. If `None`, all blocks stay in the data
     /// directory.
     pub archiving: Option<RetentionPolicy>,
+    /// The longest downtime across a reboot that the wall clock may claim without a confirmation,
+    /// in milliseconds. The default is below the smallest error of a time zone.
+    pub downtime_max_ms: u64,
+    /// The current time according to the operator, in milliseconds since 1970-01-01 UTC. It
+    /// confirms the wall clock if that agrees.
+    pub confirmed_time_ms: Option<u64>,
 }
 
 /// The retention policy: which blocks leave the data directory, and where they go.
@@ -86,6 +92,8 @@ impl Config {
             sql_planner: None,
             in_flight_max: 262_144,
             archiving: None,
+            downtime_max_ms: 30 * 60_000,
+            confirmed_time_ms: None,
         }
     }
 

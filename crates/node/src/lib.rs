@@ -18,7 +18,7 @@
 //! | module | contents | handle |
 //! |---|---|---|
 //! | `binary_hash`, `narrow`, `parallel`, `priority` | small helpers | |
-//! | `config`, `clock`, `metrics` | settings, time, counters | `Metrics` |
+//! | `config`, `clock`, `metrics` | settings, time, counters | `NodeClock`, `Metrics` |
 //! | `health` | failure, rollback and the stop signal | `HealthMonitor` |
 //! | `persist` | data directory, recovery, indexer, checkpointer | `BlockStore`, `Pacing` |
 //! | `audit` | offline re-execution of a stopped node's log | |

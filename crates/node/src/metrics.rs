@@ -86,6 +86,8 @@ pub(crate) struct Gauges {
     pub recovering: bool,
     pub running: bool,
     pub membership: Arc<Membership>,
+    pub ready: bool,
+    pub clock: kanjo_api::health::ClockStatus,
 }
 
 impl Metrics {
@@ -160,6 +162,12 @@ impl Metrics {
             "1 while a member is held back because its state may not be current",
             u64::from(gauges.recovering),
         );
+        let ready = "1 while the node serves current data and transactions can become final";
+        set(&mut registry, "ready", ready, u64::from(gauges.ready));
+        let (clock, alert) = (&gauges.clock, "1 while the node does not trust its system clock");
+        set(&mut registry, "clock_alert", alert, u64::from(clock.alert.is_some()));
+        let error_ms = clock.time_ms.abs_diff(clock.system_time_ms);
+        set(&mut registry, "clock_error_ms", "System clock's distance from ledger clock", error_ms);
         let mut process = Registry::with_prefix("process");
         set(&mut process, "resident_memory_bytes", "Resident memory", resident_bytes());
         let mut text = String::new();

@@ -7,7 +7,8 @@
 //!   with invalid signatures;
 //! - **replayer**: resends old votes and proposals, its own and those of others;
 //! - **withholder**: sends no votes and serves no certificates;
-//! - **liar**: reports a wrong state root.
+//! - **liar**: reports a wrong state root;
+//! - **postdater**: as leader, dates its blocks a day ahead.
 
 use crate::equivocator::{self, Equivocations};
 use crate::member::Member;
@@ -40,12 +41,20 @@ pub enum ByzantineBehaviour {
     Withholder,
     /// Reports a wrong state root.
     Liar,
+    /// Dates its blocks in the future.
+    Postdater,
 }
 
 impl ByzantineBehaviour {
     /// All behaviours.
-    pub const ALL: [Self; 5] =
-        [Self::Equivocator, Self::Forger, Self::Replayer, Self::Withholder, Self::Liar];
+    pub const ALL: [Self; 6] = [
+        Self::Equivocator,
+        Self::Forger,
+        Self::Replayer,
+        Self::Withholder,
+        Self::Liar,
+        Self::Postdater,
+    ];
 }
 
 /// Counts of Byzantine attempts by result.
@@ -167,7 +176,8 @@ pub(crate) async fn run(member: Arc<Member>, behaviour: ByzantineBehaviour) {
             // These are implemented at the points where a correct member would act.
             ByzantineBehaviour::Equivocator
             | ByzantineBehaviour::Withholder
-            | ByzantineBehaviour::Liar => {}
+            | ByzantineBehaviour::Liar
+            | ByzantineBehaviour::Postdater => {}
         }
     }
 }

@@ -9,6 +9,7 @@
 //! - Replicas are identical: each member's own state root equals that of the certified header.
 //! - Balances add up to the amount issued.
 //! - A wallet proof verifies from the genesis alone.
+//! - The invariants about [time](crate::clocks).
 
 use crate::fixtures::{INITIAL_BALANCE, TOKEN};
 use crate::member::Member;
@@ -287,6 +288,9 @@ impl State {
 
     fn record_block(&mut self, trace: &Trace, block: &Block) {
         let height = block.header.height;
+        if let Some(text) = crate::clocks::violation(block) {
+            self.report_violation(trace, text);
+        }
         for (position, entry) in (0u32..).zip(&block.entries) {
             let inclusion = (height, position, entry.result);
             if self.recorded.insert(entry.record.id, inclusion).is_some() {

@@ -61,6 +61,9 @@ impl Clients {
     }
 
     async fn pay(&self, number: u64, rng: &SimRng) {
+        if let Some(schedule) = fixtures::schedule(&self.sim.genesis).filter(|_| number == 0) {
+            self.send(&schedule, rng).await;
+        }
         while !self.is_stopped() {
             sleep(rng.micros(1_000, 30_000)).await;
             let from = number % self.accounts.max(1);

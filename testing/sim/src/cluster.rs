@@ -3,6 +3,7 @@
 mod disk_loss;
 
 use crate::clients::Clients;
+use crate::clocks;
 use crate::context::{NodeSettings, SimContext};
 use crate::error::RequestError;
 use crate::fixtures;
@@ -165,6 +166,7 @@ impl Cluster {
         node.leave_result = None;
         node.take_down(&self.sim);
         node.disk = node.disk.crash(seed);
+        self.sim.clocks.reboot(node.number);
         node.start_at = restart_after.map(|restart_after| since_start() + restart_after);
     }
 
@@ -200,7 +202,38 @@ impl Cluster {
             Fault::Admit => self.admit(),
             Fault::DiskLoss => self.lose_disk(index),
             Fault::DiskLossWithStaleNode => self.make_stale(index),
+            Fault::ClockJump | Fault::ClockReboot => {
+                let number = self.plan.wrong_clock.unwrap_or(self.number(index));
+                let error_ms = self.sim.clocks.jump(number, &self.rng);
+                self.sim.trace.record(format!("the clock of n{number} is off by {error_ms} ms"));
+                if fault == Fault::ClockReboot && up.contains(&usize::from(number)) {
+                    self.crash(usize::from(number), Some(ms(self.rng.between(30, 800))));
+                }
+            }
+            Fault::IsolateLeader => self.isolate_leader(),
         }
+    }
+
+    fn isolate_leader(&mut self) {
+        let leader = self.running().find(|member| member.is_leader()).cloned();
+        let Some(leader) = leader.filter(|_| self.heals_at.is_none()) else { return };
+        let (me, (sends, receives)) = (
+            leader.me,
+            self.rng.pick(&[(false, false), (true, false), (false, true)]).unwrap_or_default(),
+        );
+        self.sim
+            .trace
+            .record(format!("leader n{me} is cut off: sends {sends}, receives {receives}"));
+        for other in self.sim.net.others(me) {
+            if !sends {
+                self.sim.net.block(me, other);
+            }
+            if !receives {
+                self.sim.net.block(other, me);
+            }
+        }
+        self.heals_at = Some(since_start() + ms(self.rng.between(2_400, 3_000)));
+        spawn(clocks::check_isolated(self.sim.clone(), leader));
     }
 
     fn up(&self) -> Vec<usize> {
@@ -348,7 +381,7 @@ impl Cluster {
     }
 
     /// Describes why the cluster has not recovered yet. Returns `None` once every node that can
-    /// recover is voting and has caught up.
+    /// recover is voting, has caught up and is ready.
     #[must_use]
     pub fn recovery_blocker(&self) -> Option<String> {
         let top = self.sim.checker.next_final();
@@ -375,6 +408,9 @@ impl Cluster {
             let next = member.next_final();
             if next + 4 < top {
                 return Some(format!("n{number} is final up to {next} of {top}"));
+            }
+            if !member.is_ready() {
+                return Some(format!("n{number} is not ready"));
             }
         }
         None

@@ -3,6 +3,7 @@
 
 use crate::byzantine::{Adversary, ByzantineBehaviour};
 use crate::checker::InvariantChecker;
+use crate::clocks::Clocks;
 use crate::net::Net;
 use crate::rng::SimRng;
 use crate::time::since_start;
@@ -28,16 +29,22 @@ pub enum InjectedBug {
     NoRollback,
     /// A node that has lost its disk takes part at once.
     NoRecovery,
+    /// Leaders date blocks by their wall clock, and followers accept any time.
+    TrustWallClock,
+    /// A leader never steps down by itself.
+    NoStepDown,
 }
 
 impl InjectedBug {
     /// All bugs, with their command-line names.
-    pub const ALL: [(Self, &str); 5] = [
+    pub const ALL: [(Self, &str); 7] = [
         (Self::GuardOff, "guard-off"),
         (Self::QuorumOfOne, "quorum-of-one"),
         (Self::AcknowledgeEarly, "acknowledge-early"),
         (Self::NoRollback, "no-rollback"),
         (Self::NoRecovery, "no-recovery"),
+        (Self::TrustWallClock, "trust-wall-clock"),
+        (Self::NoStepDown, "no-step-down"),
     ];
 }
 
@@ -70,6 +77,8 @@ pub struct SimContext {
     pub checker: InvariantChecker,
     /// The state of the Byzantine adversary.
     pub adversary: Adversary,
+    /// The machines' clocks.
+    pub clocks: Clocks,
     /// Maximum write latency of each slow disk, in microseconds.
     slow_disks: Mutex<BTreeMap<u16, u64>>,
     /// The end of the outage of each unavailable sentinel.
@@ -95,6 +104,7 @@ impl SimContext {
             trace: checker.trace(),
             checker,
             adversary: Adversary::default(),
+            clocks: Clocks::default(),
             slow_disks: Mutex::default(),
             sentinel_outages: Mutex::default(),
             is_adversary_active: AtomicBool::new(true),

@@ -178,3 +178,20 @@ pub fn payment(
     };
     signed(genesis, &account(from), valid_until_ms, salt, vec![transfer])
 }
+
+/// Returns a signed order for a payment that falls due only after the run.
+#[must_use]
+pub fn schedule(genesis: &Genesis) -> Option<SignedTransaction> {
+    let schedule = Operation::Schedule {
+        token: TOKEN,
+        from: wallet(genesis, 0)?,
+        to: wallet(genesis, 1)?,
+        amount: Amount(1),
+        first_ms: crate::clocks::SCHEDULE_DUE_MS,
+        every: None,
+        times: None,
+        on_insufficient_funds: kanjo_types::money::OnInsufficientFunds::Skip,
+        reference: String::new(),
+    };
+    signed(genesis, &account(0), START_MS + 60_000, u64::MAX, vec![schedule])
+}

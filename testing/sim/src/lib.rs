@@ -23,6 +23,7 @@
 pub mod byzantine;
 pub mod checker;
 pub mod clients;
+pub mod clocks;
 pub mod cluster;
 pub mod context;
 mod equivocator;

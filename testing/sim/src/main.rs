@@ -18,7 +18,8 @@ struct Arguments {
     /// Duration of the fault phase in simulated milliseconds (default: derived from the seed).
     #[arg(long)]
     faults_ms: Option<u64>,
-    /// Inject a deliberate bug: guard-off, quorum-of-one, acknowledge-early or no-rollback.
+    /// Inject a deliberate bug: guard-off, quorum-of-one, acknowledge-early, no-rollback,
+    /// no-recovery, trust-wall-clock or no-step-down.
     #[arg(long)]
     inject_bug: Option<String>,
     /// Run the scenario for --inject-bug without the bug, as a control.

@@ -38,10 +38,32 @@ pub enum Fault {
     DiskLoss,
     /// The same, after which only that node and one that missed recent blocks are up.
     DiskLossWithStaleNode,
+    /// A wall clock jumps ahead or back.
+    ClockJump,
+    /// A node reboots with a wrong wall clock.
+    ClockReboot,
+    /// The leader cannot send, cannot receive, or neither, for long enough to step down.
+    IsolateLeader,
 }
 
 impl Fault {
-    const ALL: [Self; 14] = [
+    /// Returns whether every machine keeps running, and with it its ledger clock.
+    fn spares_clocks(self) -> bool {
+        use Fault::{Admit, ClockReboot, Crash, LongCrash, PowerCut, TornCrash};
+        !matches!(
+            self,
+            Crash
+                | TornCrash
+                | LongCrash
+                | PowerCut
+                | ClockReboot
+                | Admit
+                | Self::DiskLoss
+                | Self::DiskLossWithStaleNode
+        )
+    }
+
+    const ALL: [Self; 17] = [
         Self::Crash,
         Self::TornCrash,
         Self::LongCrash,
@@ -56,6 +78,9 @@ impl Fault {
         Self::Admit,
         Self::DiskLoss,
         Self::DiskLossWithStaleNode,
+        Self::ClockJump,
+        Self::ClockReboot,
+        Self::IsolateLeader,
     ];
 }
 
@@ -80,6 +105,8 @@ pub struct Plan {
     pub faults_ms: u64,
     /// Maximum clock skew, in milliseconds.
     pub skew_ms: u64,
+    /// The node whose wall clock may be wrong. If `None`, all may be, and none reboots.
+    pub wrong_clock: Option<u16>,
 }
 
 impl Plan {
@@ -108,12 +135,29 @@ impl Plan {
         if faults.is_empty() || bug == Some(InjectedBug::NoRollback) {
             faults.extend([Fault::Crash, Fault::Partition]);
         }
+        match bug {
+            Some(InjectedBug::TrustWallClock) => {
+                faults = vec![Fault::ClockJump, Fault::ClockReboot, Fault::TransferLeadership];
+            }
+            Some(InjectedBug::NoStepDown) => faults = vec![Fault::IsolateLeader],
+            _ => {}
+        }
+        let reboots = faults.iter().any(|fault| !fault.spares_clocks());
         let plan = Self {
             executors,
             witnesses,
             accounts: rng.between(3, 6),
             byzantine_node: byzantine.map(|byzantine| (number, byzantine)),
             network,
+            wrong_clock: (reboots || byzantine.is_some() || rng.below(2) == 0)
+                // The clock of a Byzantine node is faulty anyway.
+                .then(|| {
+                    if byzantine.is_some() {
+                        number
+                    } else {
+                        rng.below_as(u64::from(executors + witnesses))
+                    }
+                }),
             faults,
             pause_ms: rng.between(100, 800),
             faults_ms: faults_ms.unwrap_or_else(|| rng.between(2_000, 6_000)),

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod attestor;
+mod clock;
 mod cluster;
 mod cluster_catch_up;
 mod cluster_disk_loss;

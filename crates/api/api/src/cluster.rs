@@ -30,6 +30,10 @@ pub struct ClusterStatus {
     /// Present while the responding node is held back because its state may not be current.
     #[serde(default)]
     pub recovery: Option<RecoveryView>,
+    /// The reason why the responding node is not ready, if it is not.
+    pub not_ready: Option<crate::health::Problem>,
+    /// The clocks of the responding node.
+    pub clock: crate::health::ClockStatus,
     /// Current Raft term.
     pub term: u64,
     /// Member number of the Raft leader, if known.

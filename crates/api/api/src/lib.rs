@@ -12,6 +12,7 @@
 pub mod cluster;
 pub mod feed;
 pub mod frames;
+pub mod health;
 pub mod sql;
 
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -147,6 +148,10 @@ pub struct Status {
     pub replay_window_ms: u64,
     /// `running`, `storage_full`, or `stopped` after a disk error.
     pub state: String,
+    /// The reason why the node is not ready, if it is not. `height` may then be out of date.
+    pub not_ready: Option<health::Problem>,
+    /// The node's clocks.
+    pub clock: health::ClockStatus,
 }
 
 /// The number of rows in each table.

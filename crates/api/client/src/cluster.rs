@@ -4,6 +4,7 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::transport::{Accept, RequestBody, TransportError};
 use kanjo_api::cluster::{ClusterStatus, LeaveRequest, LeaveResponse, TablesResponse};
+use kanjo_api::health::{ClockStatus, ConfirmClockRequest};
 use kanjo_types::membership::Membership;
 use serde::de::DeserializeOwned;
 
@@ -43,6 +44,18 @@ impl Client {
         after: u64,
     ) -> Result<Vec<T>, ClientError> {
         self.transport.get_json(&format!("/v1/proofs/memberships?after={after}"))
+    }
+
+    /// Confirms to the node that the time is `time_ms`, so that it adopts a jump of its wall clock.
+    ///
+    /// # Errors
+    /// Any [`ClientError`]; `clock_mismatch` if the node's wall clock shows another time.
+    pub fn confirm_clock(&self, time_ms: u64) -> Result<ClockStatus, ClientError> {
+        let bytes = serde_json::to_vec(&ConfirmClockRequest { time_ms })
+            .map_err(|error| self.transport.bad_response(&format!("can't write JSON: {error}")))?;
+        let content = RequestBody { media_type: "application/json", bytes: &bytes };
+        let response = self.transport.post_once("/v1/admin/clock", content, Accept::Json);
+        self.transport.parse_json(&response.map_err(TransportError::into_error)?)
     }
 
     /// Makes the named node leave the quorum. It must be the node that this client talks to, and

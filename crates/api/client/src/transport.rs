@@ -259,10 +259,9 @@ impl Transport {
                     attempt < self.attempts()
                 }
                 TransportError::NotSent(_) | TransportError::Unknown(_) => attempt <= others,
-                // The node or its index lags behind a height that this client has seen, and will
-                // catch up.
+                // The node or its index lags behind, or a leader is being elected.
                 TransportError::Final(error)
-                    if matches!(error.code(), Some("behind" | "index_behind")) =>
+                    if matches!(error.code(), Some("behind" | "index_behind" | "not_ready")) =>
                 {
                     attempt < self.attempts()
                 }

@@ -21,7 +21,7 @@ pub trait Directory: Send + Sync + 'static {
 pub struct NodeHealth {
     /// Whether the node responded.
     pub is_up: bool,
-    /// Whether the node participates in the cluster and is not shutting down.
+    /// Whether the node reports that it serves current data.
     pub is_ready: bool,
     /// Whether the node is an executor and so holds the ledger state.
     pub executes: bool,
@@ -78,6 +78,13 @@ impl Nodes {
     /// Returns the number of nodes that can serve queries.
     pub(crate) fn healthy(&self) -> usize {
         self.known.read().nodes.iter().filter(|(_, health)| is_reader(health)).count()
+    }
+
+    /// Returns whether `node` failed its last poll while another node can serve queries.
+    pub(crate) fn has_better_than(&self, node: &str) -> bool {
+        let known = self.known.read();
+        known.nodes.iter().any(|(url, health)| &**url == node && !health.is_up)
+            && known.nodes.iter().any(|(_, health)| is_reader(health))
     }
 
     /// Applies poll results. The node with the highest term determines the leader.

@@ -17,6 +17,8 @@ use tokio::time::Instant;
 
 /// Timeout for receiving the response headers, across all nodes tried.
 const RESPONSE_HEADER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Interval for checking that the node with the in-flight query still responds to polls.
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Hop-by-hop headers, which a proxy must not forward.
 const HOP_BY_HOP_HEADERS: [&str; 9] = [
     "connection",
@@ -48,14 +50,28 @@ pub(crate) async fn read(
     gateway.forwarder.upstream.name_client(&client, &mut headers);
     let deadline = Instant::now() + RESPONSE_HEADER_TIMEOUT;
     let mut refused = None;
-    for (position, node) in gateway.readers().into_iter().enumerate() {
+    let readers = gateway.readers();
+    let mut untried = readers.len();
+    for (position, node) in readers.into_iter().enumerate() {
+        untried -= 1;
         if position > 0 {
             gateway.counts.failovers.fetch_add(1, Ordering::Relaxed);
         }
         let (method, url) = (parts.method.clone(), format!("{node}{path}"));
         let asked =
             gateway.forwarder.upstream.send(method, &url, headers.clone(), Bytes::new(), deadline);
-        match asked.await {
+        // A node that is cut off from the gateway neither responds nor closes the connection.
+        let replaced = async {
+            tokio::time::sleep(HEALTH_CHECK_INTERVAL).await;
+            while !gateway.nodes.has_better_than(&node) {
+                tokio::time::sleep(HEALTH_CHECK_INTERVAL).await;
+            }
+        };
+        let answer = tokio::select! {
+            answer = asked => answer,
+            () = replaced, if untried > 0 => continue,
+        };
+        match answer {
             Ok(response) if is_temporary(response.status()) => refused = Some(response),
             Ok(response) => return stream(response),
             Err(error) => {

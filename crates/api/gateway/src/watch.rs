@@ -1,4 +1,5 @@
-//! Leader discovery: polls all nodes every second, or every 250 ms while no leader is known.
+//! Leader discovery: polls all nodes every second, or every 250 ms while no leader is known or no
+//! node is ready.
 
 use crate::nodes::{Directory, Leader, NodeHealth, Nodes};
 use crate::upstream::{Upstream, UpstreamError};
@@ -25,6 +26,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 struct Cluster {
     member: u16,
     role: String,
+    not_ready: Option<serde::de::IgnoredAny>,
     term: u64,
     leader: Option<u16>,
     nodes: Vec<Member>,
@@ -50,15 +52,15 @@ impl Cluster {
             };
             Some(Leader { number, api })
         });
-        let is_ready = self.role != "stopped";
+        let is_running = self.role != "stopped";
         NodeHealth {
             is_up: true,
-            is_ready,
+            is_ready: is_running && self.not_ready.is_none(),
             executes: of(self.member).is_none_or(|member| member.kind != "witness"),
             number: Some(self.member),
             term: self.term,
             // A node whose Raft instance has stopped reports a stale leader.
-            leader: leader.filter(|_| is_ready),
+            leader: leader.filter(|_| is_running),
         }
     }
 }
@@ -74,7 +76,8 @@ pub(crate) async fn watch(nodes: Arc<Nodes>, upstream: Upstream) {
             nodes.update(vec![health]);
         }
         loop {
-            let interval = if nodes.leader().is_some() { KNOWN_INTERVAL } else { UNKNOWN_INTERVAL };
+            let is_settled = nodes.leader().is_some() && nodes.healthy() > 0;
+            let interval = if is_settled { KNOWN_INTERVAL } else { UNKNOWN_INTERVAL };
             if started.elapsed() >= interval {
                 break;
             }

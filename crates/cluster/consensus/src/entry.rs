@@ -93,6 +93,14 @@ impl Content {
         Ok(content)
     }
 
+    /// Returns the time of the block, unless there is none or its header is unreadable, which makes
+    /// it void.
+    #[must_use]
+    pub fn time_ms(&self) -> Option<u64> {
+        let Self::Block(bytes) = self else { return None };
+        kanjo_types::stored::decode_head(bytes).ok().map(|(header, _)| header.time_ms)
+    }
+
     /// Returns the digest that a proposal's signature covers: BLAKE3 of the kind and the entire
     /// content, so that no byte can be swapped under a signed header.
     ///

@@ -281,7 +281,10 @@ impl<R: AsyncRuntime> Server<R> {
         check_against_applied(&self.log, &request)?;
         self.throttle_catch_up(&request).await;
         let term = request.vote.leader_id().term();
-        let checked = request.entries.iter().map(|entry| self.check(from, term, entry));
+        let checked = request.entries.iter().map(|entry| {
+            self.check(from, term, entry)?;
+            self.check_time(entry, request.leader_commit >= Some(entry.id()))
+        });
         let refused = checked.enumerate().find_map(|(at, check)| Some((at, check.err()?)));
         // Accept the entries before a rejected one: they may contain the membership that introduces
         // its proposer.
@@ -297,6 +300,15 @@ impl<R: AsyncRuntime> Server<R> {
             }
             (response, _) => response,
         }))
+    }
+
+    fn check_time(&self, entry: &Entry, is_committed: bool) -> Result<(), RpcError> {
+        match entry.content().time_ms() {
+            Some(time_ms) if !self.check.accepts_time(time_ms, is_committed) => {
+                Err(ProposalError::FutureTime(entry.index()).into())
+            }
+            _ => Ok(()),
+        }
     }
 
     fn check(&self, from: u16, term: u64, entry: &Entry) -> Result<(), RpcError> {

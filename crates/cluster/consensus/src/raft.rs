@@ -91,6 +91,13 @@ impl RaftConfig {
         Self { election_min_ms: self.election_max_ms.saturating_sub(1), ..self }
     }
 
+    /// Returns the silence of its quorum after which a leader steps down. Its lease has expired by
+    /// then, so Raft has stopped accepting proposals.
+    #[must_use]
+    pub fn quorum_timeout(&self) -> Duration {
+        Duration::from_millis(self.election_max_ms.saturating_mul(3) / 2)
+    }
+
     fn to_openraft(&self) -> Result<openraft::Config, openraft::ConfigError> {
         openraft::Config {
             cluster_name: "kanjo".to_owned(),
@@ -232,6 +239,8 @@ struct Inner<R: AsyncRuntime> {
     changes: Arc<Reconfigurator<R>>,
     reader: LogReader,
     state: StatusReceiver<R>,
+    /// See [`RaftNode::allow_campaigns`].
+    allows_campaigns: Mutex<bool>,
     /// Resolves once the state machine has been dropped and has released its files.
     machine_dropped: Mutex<Option<oneshot::Receiver<()>>>,
     /// Threads to join on shutdown.
@@ -295,6 +304,7 @@ impl<R: AsyncRuntime> RaftNode<R> {
             changes,
             reader,
             state,
+            allows_campaigns: Mutex::new(true),
             machine_dropped,
             threads,
             shutdown: end,
@@ -305,7 +315,7 @@ impl<R: AsyncRuntime> RaftNode<R> {
     /// Sets how far this node takes part in Raft. A node that leads already stays the leader.
     pub fn set_participation(&self, participation: Participation) {
         *self.inner.server.participation.lock() = participation;
-        self.inner.raft.runtime_config().elect(participation == Participation::Full);
+        self.update_campaigning(|_| {});
     }
 
     /// Durably gives up this node's vote in `term` and all earlier terms, in which it may have
@@ -364,6 +374,55 @@ impl<R: AsyncRuntime> RaftNode<R> {
             Some((node, at.as_ref().map(|at| now - **at)))
         };
         heartbeats.filter_map(silence).collect()
+    }
+
+    /// Returns the time since a quorum last acknowledged this leader, or `None` if this node does
+    /// not lead or has not been acknowledged yet.
+    #[must_use]
+    pub fn quorum_silence(&self) -> Option<Duration> {
+        let metrics = self.inner.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        if metrics.membership_config.membership().voter_ids().eq([u64::from(self.inner.id)]) {
+            return (metrics.state == ServerState::Leader).then_some(Duration::ZERO);
+        }
+        metrics.last_quorum_acked.as_ref().map(|at| Types::<R>::now() - **at)
+    }
+
+    /// Ends this node's leadership in `term`. openraft never does that without a successor.
+    ///
+    /// # Errors
+    /// Returns [`ConsensusError::Stopped`] if Raft has stopped.
+    pub async fn step_down(&self, term: u64) -> Result<(), ConsensusError> {
+        self.raise_term(term.saturating_add(1)).await
+    }
+
+    /// Allows or forbids this node to start elections. It still votes for others.
+    pub fn allow_campaigns(&self, is_allowed: bool) {
+        self.update_campaigning(|allows_campaigns| *allows_campaigns = is_allowed);
+    }
+
+    /// Applies `change`, and returns whether this node may now start elections.
+    fn update_campaigning(&self, change: impl FnOnce(&mut bool)) -> bool {
+        let mut is_allowed = self.inner.allows_campaigns.lock();
+        change(&mut is_allowed);
+        let may = *is_allowed && *self.inner.server.participation.lock() == Participation::Full;
+        self.inner.raft.runtime_config().elect(may);
+        may
+    }
+
+    /// Returns the height and time of the last block in the log, unless that is committed.
+    ///
+    /// # Errors
+    /// Fails if the log cannot be read.
+    pub fn last_uncommitted_block(&self) -> std::io::Result<Option<(u64, u64)>> {
+        let RaftStatus { committed, last_log, .. } = self.status();
+        for height in (committed.map_or(0, |height| height + 1)..=last_log.unwrap_or(0)).rev() {
+            let entry = self.inner.reader.entry(height)?;
+            if let Some(time_ms) = entry.and_then(|entry| entry.content().time_ms()) {
+                return Ok(Some((height, time_ms)));
+            }
+        }
+        Ok(None)
     }
 
     /// Handles an RPC from another node on the `append`, `elect`, `transfer` or `snapshot` topic.
@@ -466,7 +525,7 @@ impl<R: AsyncRuntime> RaftNode<R> {
         let nobody = u64::MAX;
         let left = TransferLeaderRequest::new(vote, nobody, None);
         let _ = raft.handle_transfer_leader(left).await.map_err(start_error)?;
-        if campaign && *self.inner.server.participation.lock() == Participation::Full {
+        if campaign && self.update_campaigning(|_| {}) {
             raft.trigger().elect(true).await.map_err(start_error)?;
         }
         Ok(())

@@ -61,6 +61,9 @@ pub enum ProposalError {
         /// The claimed proposer.
         proposer: u16,
     },
+    /// The block is dated too far ahead of this node's clock.
+    #[error("entry {0} is dated ahead of this node's clock")]
+    FutureTime(u64),
     /// This node is shutting down and can no longer check entries.
     #[error("this node is stopping")]
     Stopping,
@@ -73,6 +76,10 @@ pub trait ProposalCheck: Send + Sync {
     /// # Errors
     /// Returns the reason why the entry must not be appended.
     fn check(&self, from: u16, entry: &EntryHead) -> Result<(), ProposalError>;
+
+    /// Returns whether a block dated `time_ms` may be appended. `is_committed` is the leader's
+    /// claim.
+    fn accepts_time(&self, time_ms: u64, is_committed: bool) -> bool;
 }
 
 /// A log entry that Raft has committed and that can no longer change.

@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `failover` | failover, leadership transfer, rejoining and ejection |
 //! | `departure` | whether a member that stops leaves the quorum, and how |
+//! | `clock` | the time of a block, and which jumps of the wall clock to follow |
+//! | `watchdog` | when a leader steps down, and whether a member is ready |
 //! | `production` | whether this replica produces blocks |
 //! | `finality` | how a committed Raft entry becomes a final block |
 //! | `effective_membership` | which members are in the log but not yet in the ledger |
@@ -19,6 +21,7 @@
 //! - Input from other members is verified against the ledger's membership, never trusted.
 #![forbid(unsafe_code)]
 
+pub mod clock;
 pub mod departure;
 pub mod effective_membership;
 pub mod failover;
@@ -26,4 +29,5 @@ pub mod finality;
 pub mod fork;
 pub mod production;
 pub mod recovery;
+pub mod watchdog;
 pub mod witness;

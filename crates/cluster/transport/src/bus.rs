@@ -55,7 +55,8 @@ pub enum Topic {
     Netting = 10,
     /// The ring protocol between netting terminals.
     Ring = 11,
-    /// Liveness probe: an empty request that gets an empty response at once.
+    /// Liveness probe: an empty request that is answered at once with the member's clock and
+    /// readiness.
     Ping = 12,
     /// Reports of a member's own state, and conflicting certificates.
     Recovery = 13,

@@ -1,14 +1,16 @@
 //! Message router: dispatches Raft RPCs, votes, notices and other requests from peers.
 
+use crate::clock::NodeClock;
 use crate::cluster::ClusterState;
 use crate::cluster::commit::fetch;
 use crate::cluster::commit::finality::Event;
 use crate::cluster::commit::signing::ToSign;
-use crate::cluster::control::attestation;
 use crate::cluster::control::manager::ToManager;
 use crate::cluster::control::recovery;
+use crate::cluster::control::{attestation, watchdog};
 use crate::cluster::error::RequestError;
 use crate::persist::store::BlockStore;
+use crate::query::reader::Reader;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use futures_util::TryFutureExt as _;
@@ -39,20 +41,31 @@ pub(crate) struct Routes {
     pub finality: Sender<Event>,
     pub manager: mpsc::UnboundedSender<ToManager>,
     pub signer: Sender<ToSign>,
+    clock: Arc<NodeClock>,
     readers: Arc<Semaphore>,
 }
 
 impl Routes {
     pub(crate) fn new(
-        store: &Arc<BlockStore>,
+        reader: &Reader,
         cluster: Arc<ClusterState>,
         raft: RaftNode<TokioRuntime>,
         finality: Sender<Event>,
         manager: mpsc::UnboundedSender<ToManager>,
         signer: Sender<ToSign>,
     ) -> Self {
-        let (store, readers) = (Arc::downgrade(store), Arc::new(Semaphore::new(READERS_MAX)));
-        Self { store, cluster, raft, finality, manager, signer, readers }
+        let (store, readers) =
+            (Arc::downgrade(&reader.store), Arc::new(Semaphore::new(READERS_MAX)));
+        Self {
+            store,
+            cluster,
+            raft,
+            finality,
+            manager,
+            signer,
+            clock: reader.clock.clone(),
+            readers,
+        }
     }
 
     /// Runs a disk read on a blocking thread, within the concurrency limit.
@@ -141,7 +154,11 @@ impl Handler for Router {
                     None => Err(RequestError::Starting),
                 }))
             }
-            Topic::Ping => Box::pin(async { Ok(Bytes::new()) }),
+            Topic::Ping => {
+                let store = routes.store.upgrade().ok_or(RequestError::Stopping);
+                let report = store.map(|it| watchdog::answer(&routes.cluster, &routes.clock, &it));
+                respond(async { report })
+            }
             Topic::Notices => {
                 let (reply, answer) = oneshot::channel();
                 let sent = routes.manager.send(ToManager::Request { from, body, reply });

@@ -1,6 +1,7 @@
 //! The adapters between Raft and the finality thread: proposals go in, and committed entries and
 //! leadership changes come out.
 
+use crate::clock::NodeClock;
 use crate::cluster::ClusterState;
 use crate::cluster::commit::finality::{Event, Proposal};
 use crossbeam_channel::Sender;
@@ -61,9 +62,14 @@ pub(crate) struct SentinelSignatureCheck {
     pub chain: ChainId,
     /// Weak to avoid a reference cycle: the cluster state owns Raft, which owns this check.
     pub cluster: Weak<ClusterState>,
+    pub clock: Arc<NodeClock>,
 }
 
 impl ProposalCheck for SentinelSignatureCheck {
+    fn accepts_time(&self, time_ms: u64, is_committed: bool) -> bool {
+        self.clock.now().accepts(time_ms, is_committed)
+    }
+
     fn check(&self, _from: u16, entry: &EntryHead) -> Result<(), ProposalError> {
         if entry.index == 0 {
             return Ok(());

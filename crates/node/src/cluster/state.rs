@@ -11,6 +11,7 @@ use kanjo_consensus::raft::RaftNode;
 use kanjo_consensus::vote::{SignedVote, encode_votes};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_replica::departure::Departure;
+use kanjo_replica::watchdog::Watchdog;
 use kanjo_transport::bus::{Bus, Topic};
 use kanjo_transport::mesh::{Mesh, Peer};
 use kanjo_types::membership::{Member, MemberStatus, Membership, Notice};
@@ -144,6 +145,8 @@ pub(crate) struct ClusterState {
     local: OnceLock<LocalInfo>,
     pub telemetry: Telemetry,
     pub recovery: RecoveryState,
+    /// The evidence for this member's readiness.
+    pub watchdog: Mutex<Watchdog>,
     /// Attestation results of the other members.
     pub attestations: Attestations,
     /// The final heights that other members have announced.
@@ -186,6 +189,7 @@ impl ClusterState {
             local: OnceLock::new(),
             telemetry: Telemetry::default(),
             recovery: RecoveryState::default(),
+            watchdog: Mutex::default(),
             attestations: Attestations::default(),
             announcements: Announcements::default(),
         }

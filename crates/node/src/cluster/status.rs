@@ -14,7 +14,7 @@ use kanjo_transport::mesh::PeerStatus;
 use kanjo_types::membership::{Member, MemberStatus, Membership};
 
 /// Returns the cluster status as this node sees it. A single-node ledger is reported as a cluster
-/// of one.
+/// of one. The caller fills in `not_ready`.
 pub(crate) fn status(reader: &Reader, cluster: Option<&ClusterState>) -> ClusterStatus {
     match cluster {
         Some(cluster) => member_status(reader, cluster),
@@ -87,6 +87,8 @@ fn single_node_status(reader: &Reader) -> ClusterStatus {
         role: RaftRole::Standalone,
         stopped: None,
         recovery: None,
+        not_ready: None,
+        clock: reader.clock_status(),
         term: 0,
         leader: Some(0),
         epoch: membership.epoch,
@@ -148,6 +150,8 @@ fn member_status(reader: &Reader, cluster: &ClusterState) -> ClusterStatus {
             .map_or(RaftRole::Stopped, |raft| role(raft.role)),
         stopped,
         recovery: cluster.recovery.view(&membership),
+        not_ready: None,
+        clock: reader.clock_status(),
         term: raft.as_ref().map_or(0, |raft| raft.term),
         leader: cluster.live_leader(),
         epoch: membership.epoch,

@@ -44,7 +44,8 @@ impl Api {
 #[utoipa::path(get, path = "/v1/cluster", tag = "cluster",
     responses((status = 200, body = ClusterStatus)))]
 pub(super) async fn cluster(State(api): State<Arc<Api>>) -> Json<ClusterStatus> {
-    Json(status::status(&api.reader, api.cluster.as_deref()))
+    let not_ready = super::readiness::not_ready(&api);
+    Json(ClusterStatus { not_ready, ..status::status(&api.reader, api.cluster.as_deref()) })
 }
 
 #[derive(Debug, Deserialize)]
@@ -164,7 +165,7 @@ pub(super) async fn membership(
 /// Returns whether a witness can serve `path`. It stores the log but holds no balances.
 fn is_served_by_witness(path: &str) -> bool {
     let is = |prefix: &str| path == prefix || path.starts_with(&format!("{prefix}/"));
-    ["/status", "/genesis", "/cluster", "/openapi.json", "/blocks"].into_iter().any(is)
+    ["/status", "/genesis", "/cluster", "/openapi.json", "/blocks", "/admin"].into_iter().any(is)
 }
 
 /// Rejects requests that a witness cannot serve, and names the executors that can.

@@ -147,6 +147,8 @@ pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
         rows,
         replay_window_ms: api.reader.genesis.rules.replay_window_ms,
         state: api.health.current().name().to_owned(),
+        not_ready: super::readiness::not_ready(&api),
+        clock: api.reader.clock_status(),
     }))
 }
 

@@ -11,6 +11,7 @@ mod lookup;
 mod openapi;
 mod proof;
 mod ranges;
+mod readiness;
 mod record;
 mod responses;
 mod sql;
@@ -198,12 +199,14 @@ fn router(api: Arc<Api>) -> Router {
         .route("/feed/blocks", get(feed::blocks))
         .route("/stream/blocks", get(stream::blocks))
         .route("/stream/wallets/{id}", get(stream::wallet))
+        .route("/admin/clock", post(readiness::confirm_clock))
         .route("/openapi.json", get(openapi::document))
+        .layer(middleware::from_fn_with_state(api.clone(), readiness::require_ready))
         .layer(middleware::from_fn_with_state(api.clone(), cluster::restrict_witness));
     Router::new()
         .nest("/v1", v1)
         .route("/health/live", get(live))
-        .route("/health/ready", get(ready))
+        .route("/health/ready", get(readiness::ready))
         .route("/metrics", get(metrics))
         .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)
@@ -244,22 +247,6 @@ async fn live() -> &'static str {
     "live\n"
 }
 
-/// Readiness probe: 200 if the node accepts transactions, otherwise 503 with the reason.
-#[utoipa::path(get, path = "/health/ready", tag = "operation",
-    responses((status = 200), (status = 503)))]
-async fn ready(State(api): State<Arc<Api>>) -> Response {
-    match api.health.current() {
-        Health::Running => match api.recovery() {
-            Some(view) => (StatusCode::SERVICE_UNAVAILABLE, format!("{view}\n")).into_response(),
-            None => (StatusCode::OK, "ready\n").into_response(),
-        },
-        Health::Stopped(reason) => {
-            (StatusCode::SERVICE_UNAVAILABLE, format!("stopped: {reason}\n")).into_response()
-        }
-        health => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", health.name())).into_response(),
-    }
-}
-
 /// Returns metrics in the Prometheus text format.
 #[utoipa::path(get, path = "/metrics", tag = "operation", responses((status = 200)))]
 async fn metrics(State(api): State<Arc<Api>>) -> Response {
@@ -275,6 +262,8 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
             // A single node's quorum never changes, and the ledger's lock may be held for a block.
             None => Arc::new(kanjo_types::Membership::from_genesis(&api.reader.genesis)),
         },
+        ready: readiness::not_ready(&api).is_none(),
+        clock: api.reader.clock_status(),
     };
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     ([(header::CONTENT_TYPE, kind)], api.metrics.render(&gauges)).into_response()

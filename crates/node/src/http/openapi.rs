@@ -53,7 +53,8 @@ use utoipa::OpenApi;
         stream::wallet,
         document,
         super::live,
-        super::ready,
+        super::readiness::ready,
+        super::readiness::confirm_clock,
         super::metrics,
     )
 )]

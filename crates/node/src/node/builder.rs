@@ -1,6 +1,6 @@
 //! Startup of the parts that single nodes and cluster members have in common.
 
-use crate::clock::Clock;
+use crate::clock::{Clock, NodeClock};
 use crate::cluster::ClusterState;
 use crate::cluster::catch_up::CatchUpDetector;
 use crate::config::Config;
@@ -92,6 +92,9 @@ impl NodeBuilder {
         certify_mode: CertifyMode,
         next: NextStage,
     ) -> Result<Self, StartError> {
+        let membership = cluster.as_ref().map(|cluster| cluster.membership());
+        let voters = membership.map_or(1, |membership| membership.voters().count());
+        let clock = Arc::new(NodeClock::open(&config, clock, &opened.last.header, voters));
         let RecoveredLedger { genesis, mut ledger, trees, history, blocks, index, tip, .. } =
             opened;
         if cluster.as_ref().is_some_and(|cluster| !cluster.is_witness) {
@@ -164,7 +167,7 @@ impl NodeBuilder {
     ) -> Result<(), StartError> {
         let context = AdmissionContext {
             chain: self.reader.chain(),
-            clock: self.reader.clock.clone(),
+            reader: self.reader.clone(),
             ledger: self.reader.ledger.clone(),
             metrics: self.metrics.clone(),
         };
@@ -230,6 +233,7 @@ impl NodeBuilder {
         log: &BlockLog,
     ) -> Result<WriteBehindQueues, StartError> {
         self.prepare_segments_of(log.preparer())?;
+        self.start_clock_monitor()?;
         let (index, index_queue) = bounded(INDEX_QUEUE);
         let indexer = Indexer {
             is_witness: self.is_witness(),
@@ -275,6 +279,14 @@ impl NodeBuilder {
             self.threads.spawn(Group::Background, "scheduler", move || scheduler.run(request))?;
         }
         Ok(WriteBehindQueues { index, checkpoints, health: self.health.clone() })
+    }
+
+    fn start_clock_monitor(&mut self) -> Result<(), StartError> {
+        let (reader, health) = (self.reader.clone(), self.health.clone());
+        let dir = self.config.data.clone();
+        self.threads.spawn(Group::Background, "clock", move || {
+            reader.clock.monitor(&dir, || (!health.stopping()).then(|| reader.tip().time_ms));
+        })
     }
 
     /// Starts a thread that preallocates the next segment of a log.

@@ -11,6 +11,7 @@ use crate::cluster::control::attestation::Appraiser;
 use crate::cluster::control::manager::{Manager, ManagerState, ToManager};
 use crate::cluster::control::recovery::RecoveryTask;
 use crate::cluster::control::telemetry::{self, LocalResources};
+use crate::cluster::control::watchdog::WatchdogTask;
 use crate::cluster::fork::{self, ForkDetector};
 use crate::cluster::handler::{Router, Routes};
 use crate::cluster::raft::{FinalitySink, SentinelSignatureCheck, propose, watch_role};
@@ -341,7 +342,11 @@ impl CommitPath {
                 health: builder.health.clone(),
                 cluster: Arc::downgrade(cluster),
             }),
-            check: Arc::new(SentinelSignatureCheck { chain, cluster: Arc::downgrade(cluster) }),
+            check: Arc::new(SentinelSignatureCheck {
+                chain,
+                cluster: Arc::downgrade(cluster),
+                clock: builder.reader.clock.clone(),
+            }),
             sink: Arc::new(FinalitySink::new(self.finality.clone())),
         }
     }
@@ -357,7 +362,7 @@ impl MemberThreads {
     ) {
         let (raft, finality) = (&self.raft, &self.commit.finality);
         self.transport.router.open(Routes::new(
-            &builder.reader.store,
+            &builder.reader,
             cluster.clone(),
             raft.clone(),
             finality.clone(),
@@ -396,7 +401,7 @@ impl MemberThreads {
         Ok(())
     }
 
-    /// Starts attestation, finality gossip and the manager.
+    /// Starts attestation, finality gossip, the watchdog and the manager.
     fn start_control_plane(
         &self,
         builder: &NodeBuilder,
@@ -420,6 +425,14 @@ impl MemberThreads {
             finality: self.commit.finality.clone(),
         };
         runtime.spawn(fetcher.run());
+        let watchdog = WatchdogTask {
+            cluster: cluster.clone(),
+            clock: builder.reader.clock.clone(),
+            store: store.clone(),
+            raft: self.raft.clone(),
+            quorum_timeout: options.raft.quorum_timeout(),
+        };
+        runtime.spawn(watchdog.run());
         let manager = Manager {
             store: store.clone(),
             health: builder.health.clone(),

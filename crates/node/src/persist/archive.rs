@@ -5,7 +5,7 @@
 //! checkpoints of all partitions and the index cover them. Balances, proofs of the current state
 //! and the header history do not depend on them.
 
-use crate::clock::Clock;
+use crate::clock::NodeClock;
 use crate::config::RetentionPolicy;
 use crate::health::HealthMonitor;
 use crate::persist::blocks::{BlockReader, HistoryError, MemberLogs};
@@ -122,7 +122,7 @@ pub(crate) struct Archiver {
     pub log: Preparer,
     pub checkpoints: Arc<CheckpointStore>,
     pub store: Arc<BlockStore>,
-    pub clock: Arc<dyn Clock>,
+    pub clock: Arc<NodeClock>,
     pub health: HealthMonitor,
 }
 
@@ -150,7 +150,7 @@ impl Archiver {
     }
 
     fn archive_once(&self) -> Result<ArchiveReport, ArchiveLedgerError> {
-        let before_ms = self.store.time_ms(&*self.clock).saturating_sub(self.policy.older_than_ms);
+        let before_ms = self.store.time_ms(&self.clock).saturating_sub(self.policy.older_than_ms);
         let indexed = self.store.index.indexed_height();
         let below = archivable_below(&self.store.log, &self.checkpoints, indexed, before_ms)?;
         Ok(self.log.archive(below, self.policy.to.as_deref(), &|| !self.health.stopping())?)

@@ -4,6 +4,7 @@
 //! DIR/genesis.json   the genesis (public)
 //! DIR/vote.key       the node's vote key, 64 hexadecimal digits, mode 0600
 //! DIR/log/           the block log: the source of truth
+//! DIR/clock          the time at which the node last ran; see `clock`
 //! DIR/checkpoints/   state by partition, for fast recovery
 //! DIR/index/         secondary index, rebuilt from the log when damaged
 //! DIR/auth/          credentials, certificates and logs of the API ([`kanjo_auth::files`])

@@ -4,7 +4,7 @@
 //! - Only the publisher advances the tip, and only to a block that is final.
 //! - The index may lag behind the tip, but never contains a block that is not final.
 
-use crate::clock::Clock;
+use crate::clock::NodeClock;
 use crate::persist::blocks::BlockReader;
 use kanjo_store::index::Index;
 use kanjo_types::{Hash, Header};
@@ -53,8 +53,10 @@ impl BlockStore {
         });
     }
 
-    /// Returns the ledger's time: the clock, but never earlier than the newest final block.
-    pub(crate) fn time_ms(&self, clock: &dyn Clock) -> u64 {
-        clock.now_ms().max(self.tip().time_ms)
+    /// Returns the ledger's time: that of the next block or, while the clock is not trusted, that
+    /// of the newest final one.
+    pub(crate) fn time_ms(&self, clock: &NodeClock) -> u64 {
+        let last_ms = self.tip().time_ms;
+        clock.now().block_time_ms(last_ms).unwrap_or(last_ms)
     }
 }

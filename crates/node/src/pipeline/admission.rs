@@ -8,12 +8,12 @@
 //! Some signatures are a hundred times as expensive as others, and anyone can send invalid ones.
 //! Jobs with many of them go to the slow lane (`slow_lane.rs`), where they delay no other request.
 
-use crate::clock::Clock;
 use crate::metrics::{Metrics, Stage};
 use crate::pipeline::in_flight::InFlightCount;
 use crate::pipeline::sequencer::ToSequencer;
 use crate::pipeline::slow_lane::{self, SlowLane, SlowLaneWorker};
 use crate::pipeline::submission::Submission;
+use crate::query::reader::Reader;
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use kanjo_ledger::admission::{AuthorKeys, VerificationBatch, verify_lists};
@@ -230,7 +230,8 @@ impl Admission {
 #[derive(Clone)]
 pub(crate) struct AdmissionContext {
     pub chain: ChainId,
-    pub clock: Arc<dyn Clock>,
+    /// The source of the block time.
+    pub reader: Arc<Reader>,
     /// The source of the authors' keys and of the deduplication window.
     pub ledger: Arc<RwLock<Ledger>>,
     pub metrics: Arc<Metrics>,
@@ -274,14 +275,16 @@ impl Workers {
 
 /// Refuses expired and duplicate transactions, and those of suspended users, before their
 /// signatures are verified. That is cheaper, and yields the refusal that comes first in the
-/// documented order. The block's time will be `now_ms` or slightly later.
+/// documented order. The block's time will be `now_ms` or slightly later; a node that cannot date a
+/// block cannot judge validity either.
 fn check_time_and_id(
     ledger: &Ledger,
-    now_ms: u64,
+    now_ms: Option<u64>,
     item: &PreparedTransaction,
 ) -> Result<(), RefusalError> {
     let valid_until_ms = item.transaction().body.valid_until_ms;
     let refuse = |refusal, field: &str| Err(RefusalError::new(refusal, field));
+    let Some(now_ms) = now_ms else { return refuse(Refusal::NoLeader, "node") };
     if valid_until_ms < now_ms {
         return refuse(Refusal::Expired, "body.valid_until_ms");
     }
@@ -310,7 +313,7 @@ impl LookupGroup {
     fn add(
         &mut self,
         ledger: &Ledger,
-        now_ms: u64,
+        now_ms: Option<u64>,
         items: Vec<Result<PreparedTransaction, RefusalError>>,
         is_bounded: bool,
     ) -> Option<Vec<EarlyRefusal>> {
@@ -382,7 +385,7 @@ pub(crate) fn check(
             to_verify: Vec::with_capacity(count),
             records: Vec::with_capacity(count),
         };
-        let (now_ms, ledger) = (context.clock.now_ms(), context.ledger.read());
+        let (now_ms, ledger) = (context.reader.block_time_ms().ok(), context.ledger.read());
         for (items, job) in prepared {
             let early_refusals =
                 items.and_then(|items| group.add(&ledger, now_ms, items, is_bounded));

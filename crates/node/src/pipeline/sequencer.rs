@@ -2,7 +2,7 @@
 //! block starts with the system transactions that are due at its time; on an idle ledger they get a
 //! block of their own.
 
-use crate::clock::Clock;
+use crate::clock::NodeClock;
 use crate::health::HealthMonitor;
 use crate::metrics::{Metrics, Stage};
 use crate::narrow::narrow;
@@ -139,7 +139,7 @@ pub(crate) struct SequencerHandles {
     /// The bases for incremental checkpoints; `None` on a single-node ledger.
     pub bases: Option<Arc<CheckpointBases>>,
     pub in_flight: InFlightCount,
-    pub clock: Arc<dyn Clock>,
+    pub clock: Arc<NodeClock>,
     pub health: HealthMonitor,
     pub metrics: Arc<Metrics>,
 }
@@ -304,7 +304,8 @@ impl Sequencer {
         if self.due_ms.is_none() || self.stopping || self.production.mode() != Mode::Leading {
             return self.messages.recv().map(Some);
         }
-        let ahead_ms = self.due_ms.map_or(0, |due_ms| due_ms.saturating_sub(self.now_ms()));
+        let times = self.due_ms.zip(self.now_ms());
+        let ahead_ms = times.map_or(u64::MAX, |(due_ms, now_ms)| due_ms.saturating_sub(now_ms));
         if ahead_ms == 0 {
             // Timers run in every block anyway, so a backlog of them must not keep messages
             // waiting.
@@ -317,14 +318,14 @@ impl Sequencer {
         }
     }
 
-    /// Returns the timestamp for a block opened now.
-    fn now_ms(&self) -> u64 {
-        self.handles.clock.now_ms().max(self.last_time_ms)
+    /// Returns the timestamp for a block opened now, or `None` while the clock is not trusted.
+    fn now_ms(&self) -> Option<u64> {
+        self.handles.clock.now().block_time_ms(self.last_time_ms).ok()
     }
 
     fn is_due(&self) -> bool {
         self.production.mode() == Mode::Leading
-            && self.due_ms.is_some_and(|due_ms| due_ms <= self.now_ms())
+            && self.due_ms.is_some_and(|due_ms| Some(due_ms) <= self.now_ms())
     }
 
     fn handle_one_more(&mut self) {
@@ -455,10 +456,15 @@ impl Sequencer {
 
     /// Refuses a job immediately. The reason must not depend on earlier transactions.
     fn refuse(&self, checked: &CheckedJob, refusal: Refusal) {
-        let outcome = || SubmitOutcome::Refused { refusal, field: "node".to_owned() };
         let count = checked.items.as_ref().map_or(0, Vec::len);
+        self.refuse_range(&checked.submission, checked.first, count, refusal);
+    }
+
+    /// Refuses `count` transactions of a request, starting at position `first`.
+    fn refuse_range(&self, submission: &Submission, first: usize, count: usize, refusal: Refusal) {
+        let outcome = || SubmitOutcome::Refused { refusal, field: "node".to_owned() };
         self.handles.in_flight.fetch_sub(count, Ordering::AcqRel);
-        checked.submission.complete((0..count).map(|offset| (checked.first + offset, outcome())));
+        submission.complete((0..count).map(|offset| (first + offset, outcome())));
     }
 
     /// Records a membership notice. A notice is valid for one epoch only, so a stale one is
@@ -467,7 +473,7 @@ impl Sequencer {
         if self.production.mode() != Mode::Leading {
             return;
         }
-        let context = self.context();
+        let Some(context) = self.context() else { return };
         let position = narrow(self.open.entries.len());
         let mut ledger = self.handles.ledger.write();
         match ledger.apply_notice(context, position, notice, statements) {
@@ -549,12 +555,12 @@ impl Sequencer {
     }
 
     /// Returns the context of the open block. If none is open, opens one and runs the system
-    /// transactions that are due.
-    fn context(&mut self) -> BlockContext {
-        if let Some(context) = self.open.context {
-            return context;
+    /// transactions that are due. Returns `None` if no block can be dated.
+    fn context(&mut self) -> Option<BlockContext> {
+        if self.open.context.is_some() {
+            return self.open.context;
         }
-        let context = BlockContext { height: self.next_height, time_ms: self.now_ms() };
+        let context = BlockContext { height: self.next_height, time_ms: self.now_ms()? };
         self.open.context = Some(context);
         if self.due_ms.is_some_and(|due_ms| due_ms <= context.time_ms) {
             let due = self.handles.ledger.write().run_timers(context);
@@ -565,7 +571,7 @@ impl Sequencer {
             self.open.bytes += entries.iter().map(estimated_bytes).sum::<usize>();
             self.open.entries.extend(entries);
         }
-        context
+        Some(context)
     }
 
     /// Executes a job. If it uses up the work budget of the block, it continues in the next.
@@ -592,7 +598,9 @@ impl Sequencer {
         first: usize,
         items: &mut std::vec::IntoIter<Item>,
     ) {
-        let context = self.context();
+        let Some(context) = self.context() else {
+            return self.refuse_range(submission, first, items.count(), Refusal::NoLeader);
+        };
         let mut outcomes = Vec::with_capacity(items.len());
         let before = self.open.entries.len();
         self.open.entries.reserve_pooled(items.len(), &self.entry_pool);
@@ -649,6 +657,8 @@ impl Sequencer {
     /// Closes the open block.
     fn close_block(&mut self) -> Option<Batch> {
         if self.open.is_empty() {
+            // A rejected notice leaves a context behind, whose time the next block must not get.
+            self.open.context = None;
             return None;
         }
         let open = std::mem::take(&mut self.open);

@@ -1,13 +1,15 @@
 //! The entry point of the read path.
 
-use crate::clock::Clock;
+use crate::clock::NodeClock;
 use crate::persist::blocks::HistoryError;
 use crate::persist::store::{BlockStore, Tip};
 use crate::query::history::BlockCursor;
 use crate::query::memberships::MembershipProofCache;
+use kanjo_api::health::ClockStatus;
 use kanjo_ledger::Ledger;
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::proof::MembershipProof;
+use kanjo_replica::clock::ClockProblem;
 use kanjo_types::{ChainId, Genesis};
 use parking_lot::RwLock;
 use std::sync::Arc;
@@ -20,7 +22,7 @@ pub(crate) struct Reader {
     /// The tree over all header hashes, including sealed headers that are not final yet.
     pub history: Arc<RwLock<AppendTree>>,
     pub store: Arc<BlockStore>,
-    pub clock: Arc<dyn Clock>,
+    pub clock: Arc<NodeClock>,
     pub memberships: MembershipProofCache,
 }
 
@@ -35,7 +37,17 @@ impl Reader {
 
     /// Returns the ledger's current time.
     pub(crate) fn time_ms(&self) -> u64 {
-        self.store.time_ms(&*self.clock)
+        self.store.time_ms(&self.clock)
+    }
+
+    /// Returns the time that a block would get now, or why none can be made.
+    pub(crate) fn block_time_ms(&self) -> Result<u64, ClockProblem> {
+        let last_ms = self.tip().time_ms;
+        self.clock.now().block_time_ms(last_ms)
+    }
+
+    pub(crate) fn clock_status(&self) -> ClockStatus {
+        self.clock.status(self.tip().time_ms)
     }
 
     pub(crate) fn cursor(&self) -> BlockCursor<'_> {

@@ -1038,7 +1038,7 @@ fn the_validity_window_is_exact_to_the_millisecond() {
     assert_eq!(code(NOON + window), "");
     assert_eq!(code(NOON + window + 1), "valid_too_long");
     // The ledger's time never goes back, whatever the clock does.
-    clock.set(NOON - 500_000);
+    clock.set_error(-500_000);
     assert_eq!(code(NOON - 1), "expired");
     assert_eq!(code(NOON), "");
     let block = client.block(node.height()).expect("a block");

@@ -151,7 +151,10 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
             let error = client(&node).submit(&ledger.pay(0, 1, 1)).expect_err("the disk is full");
             assert_eq!(code(&error), "storage_full", "{error}");
             let ready = get(address, "/health/ready");
-            assert_eq!((ready.status, ready.text().trim()), (503, "storage_full"));
+            assert_eq!(
+                (ready.status, ready.text().trim()),
+                (503, "storage_full: the disk is full")
+            );
             assert_eq!(look_up(&client(&node), quiet.0.body.id()), Some(quiet.1.clone()));
             assert!(!client(&node).blocks(Default::default()).expect("blocks").blocks.is_empty());
             stop_flag.store(true, Ordering::Relaxed);

@@ -8,10 +8,12 @@
 mod api;
 mod archive;
 mod audit;
+mod clock;
 mod cluster;
 mod cluster_api;
 mod cluster_faults;
 mod cluster_quarantine;
+mod cluster_readiness;
 mod common;
 mod faults;
 mod forward;

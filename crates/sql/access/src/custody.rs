@@ -66,24 +66,14 @@ pub fn paid(operations: &[Operation]) -> Vec<TokenAmount> {
 /// A function that returns a token's symbol and number of decimal places.
 pub type TokenLookup<'a> = &'a dyn Fn(TokenId) -> Option<(String, u8)>;
 
-/// The amounts signed for today, by role and token.
+/// The amounts signed for, by day, role and token. Each day has its own totals, so a clock that
+/// jumps to another day and back neither resets today's nor keeps tomorrow from starting.
 #[derive(Debug, Default)]
-pub struct DailySpending(Mutex<Day>);
+pub struct DailySpending(Mutex<BTreeMap<u64, Day>>);
 
 #[derive(Debug, Default)]
 struct Day {
-    number: u64,
     sums: BTreeMap<(String, TokenId), u128>,
-}
-
-impl Day {
-    /// Resets the totals if a new day has started.
-    fn roll_over(&mut self, now_ms: u64) {
-        // A clock that moves backwards must not reset the totals.
-        if now_ms / DAY_MS > self.number {
-            (self.number, self.sums) = (now_ms / DAY_MS, BTreeMap::new());
-        }
-    }
 }
 
 impl DailySpending {
@@ -124,8 +114,8 @@ impl DailySpending {
                 ));
             }
         }
-        let mut day = self.0.lock();
-        day.roll_over(now_ms);
+        let mut days = self.0.lock();
+        let day = days.entry(now_ms / DAY_MS).or_default();
         let paid = paid(operations);
         for TokenAmount { token, amount } in &paid {
             let before = day.sums.get(&(role.to_owned(), *token)).copied().unwrap_or(0);
@@ -141,19 +131,13 @@ impl DailySpending {
 
     /// Adds payments that were signed before a restart.
     pub fn add(&self, role: &str, paid: &[TokenAmount], time_ms: u64) {
-        let mut day = self.0.lock();
-        day.roll_over(time_ms);
-        if time_ms / DAY_MS == day.number {
-            day.add(role, paid);
-        }
+        self.0.lock().entry(time_ms / DAY_MS).or_default().add(role, paid);
     }
 
     /// Subtracts the payments of a transaction that was signed at `time_ms` but had no effect.
     pub fn refund(&self, role: &str, paid: &[TokenAmount], time_ms: u64) {
-        let mut day = self.0.lock();
-        if time_ms / DAY_MS != day.number {
-            return;
-        }
+        let mut days = self.0.lock();
+        let Some(day) = days.get_mut(&(time_ms / DAY_MS)) else { return };
         for TokenAmount { token, amount } in paid {
             if let Some(sum) = day.sums.get_mut(&(role.to_owned(), *token)) {
                 *sum = sum.saturating_sub(amount.0);
@@ -242,6 +226,9 @@ mod tests {
         assert!(!allow(&[1_000], 5), "a clock that moves backwards does not reset the total");
         spent.refund("till", &paid(&[pay(1_000)]), DAY_MS + 1);
         assert!(allow(&[1_000], DAY_MS + 2), "a refunded amount is available again");
+        assert!(allow(&[1], 365 * DAY_MS), "the clock jumps ahead");
+        assert!(!allow(&[1_000], DAY_MS + 3), "today's total survives the jump");
+        assert!(allow(&[1_000], 2 * DAY_MS) && allow(&[1_000], 3 * DAY_MS), "later days start");
     }
 
     #[test]

@@ -22,6 +22,7 @@ mod sealer;
 mod sequencer;
 mod signer;
 mod start;
+mod watchdog;
 
 pub(crate) use finality::Event;
 pub(crate) use manager::ManagerMessage;
@@ -43,6 +44,7 @@ use kanjo_ledger::Ledger;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::state::StateTree;
 use kanjo_replica::recovery::{Recovery, SentinelMarks};
+use kanjo_replica::watchdog::Watchdog;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_transport::bus::{BoxFuture, Topic};
 use kanjo_types::membership::{Membership, Notice};
@@ -146,6 +148,7 @@ pub struct Member {
     raft: Mutex<Option<RaftNode<Rt>>>,
     recovery: Mutex<Option<Recovery>>,
     sentinel_marks: Mutex<SentinelMarks>,
+    watchdog: Mutex<Watchdog>,
     /// Backpressure: permits for locally proposed blocks that are not final yet.
     pub(crate) in_flight: Arc<tokio::sync::Semaphore>,
     alive: AtomicBool,
@@ -291,12 +294,6 @@ impl Member {
         self.next_release.load(Ordering::Acquire)
     }
 
-    /// Returns the member's skewed clock, in milliseconds.
-    #[must_use]
-    pub fn clock_ms(&self) -> u64 {
-        time::clock_ms(self.skew_ms)
-    }
-
     /// Returns the members that it is connected to.
     #[must_use]
     pub fn reachable(&self) -> BTreeSet<u16> {
@@ -412,6 +409,7 @@ impl Member {
                         .map_err(|error| RequestError::Raft(error.into()))
                 })
             }
+            Topic::Ping => Box::pin(async move { Ok(self.answer_ping()) }),
             Topic::Fetch => Box::pin(async move { self.certificates_from(&body) }),
             Topic::Recovery => Box::pin(async move { self.report() }),
             Topic::Notices => Box::pin(async move {

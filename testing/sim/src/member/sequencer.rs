@@ -324,7 +324,7 @@ impl Sequencer {
         if let Some(context) = self.open.context {
             return Some(context);
         }
-        let time_ms = self.member.clock_ms().max(self.last_time_ms);
+        let time_ms = self.member.block_time_ms(self.last_time_ms)?;
         let context = BlockContext { height: self.next_height, time_ms };
         self.open.context = Some(context);
         replica.is_open = true;
@@ -344,7 +344,7 @@ impl Sequencer {
     fn execute(&mut self, (raw, reply): Submission) {
         let member = self.member.clone();
         let mut replica = member.replica.lock();
-        let Some(context) = self.context(&mut replica) else { return };
+        let Some(context) = self.context(&mut replica) else { return refuse(reply) };
         let position: u32 =
             narrow(self.open.entries.len(), "a block holds a bounded number of transactions");
         let recorded = run_one(&mut replica, &member, context, position, raw);

@@ -194,11 +194,13 @@ pub async fn start(
         raft: Mutex::default(),
         recovery: Mutex::default(),
         sentinel_marks: Mutex::new(sentinel.marks()?),
+        watchdog: Mutex::default(),
         in_flight: Arc::new(tokio::sync::Semaphore::new(IN_FLIGHT_BLOCKS_MAX)),
         alive: AtomicBool::new(true),
         ended: Mutex::default(),
     });
     member.log(format!("starts above height {:?}", next_height.checked_sub(1)));
+    member.with_clock(|clock| clock.set_voters(membership.voters().count()));
     let (next_block, time_ms) = (height + 1, last.header.time_ms);
     let rules = Finality::new(InitialState {
         me,
@@ -245,6 +247,8 @@ pub async fn start(
     *member.raft.lock() = Some(raft.clone());
     spawn(propose(member.clone(), raft.clone(), proposals_out));
     spawn(watch_role(member.clone(), raft.clone()));
+    let quorum_timeout = raft_config(is_witness).quorum_timeout();
+    spawn(super::watchdog::run(member.clone(), raft.clone(), quorum_timeout));
     spawn(Manager::new(member.clone(), raft).run(manager_out));
     sim.net.join(member.clone());
     if let Some(crime) = settings.byzantine {
@@ -291,6 +295,11 @@ struct ProposalSignatureCheck {
 }
 
 impl ProposalCheck for ProposalSignatureCheck {
+    fn accepts_time(&self, time_ms: u64, is_committed: bool) -> bool {
+        has_bug(&self.member, InjectedBug::TrustWallClock)
+            || self.member.with_clock(|clock| clock.accepts(time_ms, is_committed))
+    }
+
     fn check(&self, _from: u16, entry: &EntryHead) -> Result<(), ProposalError> {
         if entry.index == 0 {
             return Ok(());

@@ -105,3 +105,25 @@ fn wiped_and_restored_disks_lose_nothing_and_the_cluster_resumes() {
     }
     assert!(disks_lost >= seeds() / 6, "only {disks_lost} disks were lost");
 }
+
+#[test]
+fn a_block_dated_by_a_wrong_clock_is_detected() {
+    assert_detected(InjectedBug::TrustWallClock, 20, "ms in the future and pays a schedule early");
+}
+
+#[test]
+fn a_leader_that_does_not_step_down_is_detected() {
+    assert_detected(InjectedBug::NoStepDown, 4, "while cut off");
+}
+
+#[test]
+fn wrong_clocks_and_cut_off_leaders_do_no_harm() {
+    for bug in [InjectedBug::TrustWallClock, InjectedBug::NoStepDown] {
+        let (injected_bug, faults_ms) = (Some(bug), Some(4_000));
+        let options = Options { injected_bug, faults_ms, is_control: true, ..Options::default() };
+        for seed in 0..seeds().div_ceil(12) {
+            let report = simulate(seed, options);
+            assert!(report.violations.is_empty(), "{}", show(&report));
+        }
+    }
+}

@@ -1,5 +1,6 @@
 //! `kanjo status` and `kanjo genesis`: show a node's status and fetch its genesis.
 
+use crate::commands::operate::clock::print_health;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim, green, grouped, red, utc};
@@ -27,6 +28,7 @@ pub fn status(ctx: &Context) -> CliResult {
         say!("{} at {}", bold(&status.ledger), client.url());
         let state = if status.state == "running" { green("running") } else { red(&status.state) };
         say!("  state         {state}, kanjo {}", status.version);
+        print_health(status.not_ready.as_ref(), &status.clock, 14);
         say!("  chain         {}", status.chain);
         say!("  height        {}, {}", grouped(status.height), utc(status.time_ms));
         say!("  header        {}", status.header_hash);

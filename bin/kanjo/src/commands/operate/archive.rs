@@ -6,7 +6,6 @@ use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, green, grouped, parse_duration};
 use crate::say;
 use clap::Args;
-use kanjo_client::now_ms;
 use kanjo_node::RetentionPolicy;
 use kanjo_node::persist::archive::ArchiveLedgerError;
 use serde_json::json;
@@ -64,8 +63,9 @@ fn absolute_path(path: &Path) -> CliResult<PathBuf> {
 pub fn archive(ctx: &Context, args: &ArchiveArgs) -> CliResult {
     let to = args.to.as_deref().map(absolute_path).transpose()?;
     let archiving = RetentionPolicy { older_than_ms: millis(args.older_than), to };
-    let done = kanjo_node::persist::archive::archive(&args.data, &archiving, now_ms()).map_err(
-        |error| {
+    let now_ms = kanjo_node::clock::offline_time_ms(&args.data);
+    let done =
+        kanjo_node::persist::archive::archive(&args.data, &archiving, now_ms).map_err(|error| {
             let next = match &error {
                 ArchiveLedgerError::Log(_) => {
                     "stop the node first, or let it archive automatically: kanjo node --keep"
@@ -74,8 +74,7 @@ pub fn archive(ctx: &Context, args: &ArchiveArgs) -> CliResult {
                 _ => "no blocks were lost; fix the cause and run the command again",
             };
             CliError::new("archive", error).hint(next)
-        },
-    )?;
+        })?;
     if ctx.json {
         print_json(&json!({
             "segments": done.segments,

@@ -16,6 +16,9 @@ use kanjo_node::{Config, RunningNode};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
+/// The downtime that needs no confirmation of the clock: a development ledger often rests for days.
+const DOWNTIME_MAX_MS: u64 = 90 * 86_400_000;
+
 /// Options of `kanjo dev`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo dev\n\n\
@@ -50,6 +53,7 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     args.crypto.select()?;
     let mut config = Config::new(&args.data);
     config.listen = listen;
+    config.downtime_max_ms = DOWNTIME_MAX_MS;
     config.sql_planner = sql.planner();
     let node = start(config, &mut sql)?;
     // Install the signal handlers before announcing readiness, so that an immediate signal still

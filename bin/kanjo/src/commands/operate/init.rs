@@ -149,6 +149,7 @@ impl GenesisPlan {
         genesis.check().map_err(|error| CliError::new("genesis", error))?;
         kanjo_node::persist::data::create(dir, &genesis, *self.vote_secret)
             .map_err(|error| CliError::new("data", error))?;
+        kanjo_node::clock::initialize(dir).map_err(|error| CliError::file(dir, error))?;
         Ok(genesis)
     }
 }

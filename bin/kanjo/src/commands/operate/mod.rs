@@ -1,6 +1,7 @@
 //! Commands that create and run nodes, gateways and clusters.
 
 pub(crate) mod archive;
+pub(crate) mod clock;
 pub(crate) mod cluster;
 mod crypto;
 pub(crate) mod dev;

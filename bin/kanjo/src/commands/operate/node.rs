@@ -1,12 +1,13 @@
 //! `kanjo node`: runs a node until shutdown is requested.
 
 use super::archive::RetentionArgs;
+use super::clock::{self, ConfirmClockArgs};
 use super::crypto::CryptoArgs;
 use super::node_member::{self, JoinArgs, LeaveArgs};
-use crate::args::ArgError;
+use crate::args::{ArgError, millis};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim, note};
+use crate::output::text::{bold, dim, note, parse_duration, parse_time};
 use crate::say;
 use crate::sql::{ServeArgs, Sql};
 use clap::{Args, Subcommand};
@@ -62,6 +63,14 @@ pub struct NodeArgs {
     /// payments then wait for disk reads.
     #[arg(long)]
     spill_rows: bool,
+    /// Confirm the system clock, after a jump or a long downtime, by giving the current time in UTC
+    /// from an independent source. See 'kanjo node confirm-clock --help'.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    confirm_clock: Option<u64>,
+    /// Longest downtime across a reboot after which the system clock needs no confirmation
+    /// (default: 30m).
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    downtime_max: Option<Duration>,
     /// Size of a block log segment, in bytes. For tests.
     #[arg(long, hide = true)]
     segment_bytes: Option<u64>,
@@ -81,6 +90,8 @@ enum NodeCommand {
     Join(JoinArgs),
     /// Make a running member leave the quorum before it is stopped.
     Leave(LeaveArgs),
+    /// Confirm that a running node's system clock is right, after a jump or a long downtime.
+    ConfirmClock(ConfirmClockArgs),
 }
 
 /// Default listen address of the HTTP API.
@@ -126,6 +137,7 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
     match &args.command {
         Some(NodeCommand::Join(join)) => return node_member::join(ctx, join),
         Some(NodeCommand::Leave(leave)) => return node_member::leave(ctx, leave),
+        Some(NodeCommand::ConfirmClock(confirm)) => return clock::confirm(ctx, confirm),
         None => {}
     }
     let data = args
@@ -205,6 +217,8 @@ impl NodeArgs {
         if let Some(threads) = args.verify_threads {
             config.verify_threads = threads;
         }
+        config.confirmed_time_ms = args.confirm_clock;
+        config.downtime_max_ms = args.downtime_max.map_or(config.downtime_max_ms, millis);
         config.spill_rows |= args.spill_rows;
         if let Some(bytes) = args.segment_bytes {
             config.segment_bytes = bytes;

@@ -43,6 +43,8 @@ pub enum Fault {
 
 #[derive(Default)]
 pub struct ClusterState {
+    /// A node that accepts queries but never responds.
+    pub silent: Option<u16>,
     pub leader: Option<u16>,
     pub term: u64,
     pub recorded: BTreeMap<TransactionId, (SignedTransaction, u64)>,
@@ -153,6 +155,9 @@ async fn handle(
             Some(done) => return Ok(done),
             None => std::future::pending::<()>().await,
         }
+    }
+    if state.lock().expect("lock").silent == Some(number) {
+        std::future::pending::<()>().await;
     }
     let mut state = state.lock().expect("lock");
     if path == "/v1/cluster" {

@@ -191,6 +191,16 @@ async fn submission_without_a_leader_is_refused_with_no_leader() {
     assert!(pay(&url, &payment()).await.is_ok());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_query_to_a_node_that_falls_silent_is_answered_by_another() {
+    let cluster = Cluster::start(2).await;
+    let (_gateway, url) = gateway(&cluster, 700).await;
+    cluster.state().silent = Some(1);
+    for _ in 0..2 {
+        assert_eq!(Http::new().get(format!("{url}/v1/tokens")).await.0, 200);
+    }
+}
+
 async fn pay_all(url: &str, all: &[SignedTransaction]) -> Vec<SubmitOutcome> {
     let path = format!("{url}/v1/transactions");
     let (status, body) = Http::new().call("POST", path, FRAMES, framed(all)).await;

@@ -173,6 +173,10 @@ impl ProposalSigner for Sentinel {
 pub struct Members(Arc<Net>);
 
 impl ProposalCheck for Members {
+    fn accepts_time(&self, _time_ms: u64, _is_committed: bool) -> bool {
+        true
+    }
+
     fn check(&self, _from: u16, entry: &EntryHead) -> Result<(), ProposalError> {
         if self.0.unknown_from.lock().unwrap().is_some_and(|height| entry.index >= height) {
             return Err(ProposalError::UnknownProposer(entry.proposer));

@@ -57,6 +57,10 @@ impl ProposalSigner for NoPeers {
 }
 
 impl ProposalCheck for NoPeers {
+    fn accepts_time(&self, _time_ms: u64, _is_committed: bool) -> bool {
+        true
+    }
+
     fn check(&self, from: u16, _entry: &EntryHead) -> Result<(), ProposalError> {
         Err(ProposalError::UnknownProposer(from))
     }

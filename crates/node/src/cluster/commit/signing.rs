@@ -2,8 +2,8 @@
 //! during one request are batched into the next, so that the sentinel writes its durable
 //! double-sign guard once for many.
 
-use crate::cluster::ClusterState;
 use crate::cluster::commit::finality::Event;
+use crate::cluster::{ClusterState, SentinelState};
 use crate::health::HealthMonitor;
 use crate::metrics::{Metrics, Stage};
 use crossbeam_channel::{Receiver, Sender};
@@ -22,6 +22,8 @@ use tokio::sync::oneshot;
 const BATCH_MAX: usize = 64;
 /// Delay before retrying an unreachable sentinel.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Idle time after which the sentinel is probed.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Initial backoff before retrying a proposal; it doubles up to [`RETRY_DELAY`].
 const BACKOFF_INITIAL: Duration = Duration::from_millis(20);
 
@@ -65,8 +67,12 @@ impl SigningThread {
         let mut entered: Option<(u64, Vec<oneshot::Sender<()>>)> = None;
         loop {
             let first = if votes.is_empty() && entered.is_none() {
-                match self.requests.recv() {
+                match self.requests.recv_timeout(PROBE_INTERVAL) {
                     Ok(request) => Some(request),
+                    Err(error) if error.is_timeout() => {
+                        self.probe();
+                        None
+                    }
                     Err(_) => return,
                 }
             } else {
@@ -99,6 +105,16 @@ impl SigningThread {
                 std::thread::sleep(RETRY_DELAY);
             }
             cpu.lap();
+        }
+    }
+
+    /// Checks an idle sentinel, so that readiness does not depend on traffic.
+    fn probe(&mut self) {
+        let stopped = |why| SignerError::Refused(Refusal::Stopped(why));
+        match self.signer.status().and_then(|it| it.stopped.map(stopped).map_or(Ok(()), Err)) {
+            Err(error) => self.report_unavailable(&error),
+            Ok(()) if matches!(self.cluster.sentinel(), SentinelState::Refusing(_)) => {}
+            Ok(()) => self.cluster.mark_sentinel_available(),
         }
     }
 

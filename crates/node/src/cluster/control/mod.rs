@@ -8,3 +8,4 @@ pub(crate) mod manager;
 pub(crate) mod recovery;
 pub(crate) mod roles;
 pub(crate) mod telemetry;
+pub(crate) mod watchdog;

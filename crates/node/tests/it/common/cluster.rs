@@ -289,6 +289,11 @@ impl Cluster {
     /// Starts all members, and founds the cluster unless it has run before.
     pub fn start_all(&mut self) {
         (0..self.members.len()).for_each(|n| self.start(n));
+        self.found();
+    }
+
+    /// Founds the cluster, whose members must all run, unless it has run before.
+    pub fn found(&mut self) {
         let founded =
             request(&self.members[0].dir, OperatorRequest::Found, Duration::from_secs(60));
         assert!(matches!(founded, Ok(_) | Err(OperatorError::Refused(_))), "{founded:?}");

@@ -5,7 +5,7 @@
 
 use kanjo_api::{BatchSubmitResponse, SubmitOutcome, frames};
 use kanjo_client::{Client, ClientError, Limits, TransactionBuilder};
-use kanjo_node::clock::{Clock, SystemClock};
+use kanjo_node::clock::{Clock, Reading, SystemClock};
 use kanjo_node::{Config, RunningNode, StartError, audit};
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_types::genesis::{
@@ -21,7 +21,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 pub mod cluster;
@@ -37,22 +37,42 @@ pub const VOTE_SECRET: [u8; 32] = [77; 32];
 /// The start time of tests that use a manual clock.
 pub const NOON: u64 = 1_800_000_000_000;
 
-/// A clock that is set by the test.
-pub struct ManualClock(AtomicU64);
+/// Clocks that are set by the test.
+pub struct ManualClock {
+    time_ms: AtomicU64,
+    error_ms: AtomicI64,
+    boot: AtomicU64,
+}
 
 impl ManualClock {
     pub fn at(now_ms: u64) -> Arc<Self> {
-        Arc::new(Self(AtomicU64::new(now_ms)))
+        Arc::new(Self { time_ms: now_ms.into(), error_ms: 0.into(), boot: 0.into() })
     }
 
+    /// Sets the true time, which both the wall clock and the monotonic clock follow.
     pub fn set(&self, now_ms: u64) {
-        self.0.store(now_ms, Ordering::Relaxed);
+        self.time_ms.store(now_ms, Ordering::Relaxed);
+    }
+
+    /// Makes the wall clock wrong by `error_ms`.
+    pub fn set_error(&self, error_ms: i64) {
+        self.error_ms.store(error_ms, Ordering::Relaxed);
+    }
+
+    pub fn reboot(&self) {
+        self.boot.fetch_add(1, Ordering::Relaxed);
     }
 }
 
 impl Clock for ManualClock {
-    fn now_ms(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+    fn read(&self) -> Reading {
+        let monotonic_ms = self.time_ms.load(Ordering::Relaxed);
+        let wall_ms = monotonic_ms.saturating_add_signed(self.error_ms.load(Ordering::Relaxed));
+        Reading { wall_ms, monotonic_ms }
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        Some(self.boot.load(Ordering::Relaxed).to_string())
     }
 }
 

@@ -1,5 +1,6 @@
 //! `kanjo cluster status`: shows the state of the cluster as one node sees it.
 
+use crate::commands::operate::clock::print_health;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{Align, Table, bold, dim, green, grouped, red};
@@ -51,7 +52,7 @@ pub fn run(ctx: &Context, args: &StatusArgs) -> CliResult {
     }
 }
 
-/// Waits until every node in `apis` knows a leader and has certified all of its committed blocks
+/// Waits until every node in `apis` is ready, knows a leader and has certified all of its committed blocks
 /// (at least one).
 pub fn wait_ready(apis: &[String]) -> CliResult {
     let deadline = Instant::now() + READY_TIMEOUT;
@@ -63,7 +64,7 @@ pub fn wait_ready(apis: &[String]) -> CliResult {
                 let is_certified = status.heights.committed.is_some_and(|committed| {
                     committed > 0 && status.heights.certified >= committed
                 });
-                status.leader.is_some() && is_certified && status.recovery.is_none()
+                status.leader.is_some() && is_certified && status.not_ready.is_none()
             })
         });
         if is_ready {
@@ -172,6 +173,7 @@ fn print_self(status: &ClusterStatus) {
         say!("  state      {}: {}", red(&recovery.state.replace('_', " ")), recovery.reason);
         say!("             waiting for {}", recovery.waiting_for);
     }
+    print_health(status.not_ready.as_ref(), &status.clock, 11);
     let leader = status.nodes.iter().find(|node| Some(node.number) == status.leader);
     say!("  leader     {}", leader.map_or_else(|| red("none"), |node| node.name.clone()));
     let voters = status.nodes.iter().filter(|node| node.status == MemberStatus::Voting).count();

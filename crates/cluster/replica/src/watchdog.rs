@@ -1,0 +1,337 @@
+//! Watchdog: decides when a leader steps down (check-quorum), whether a member may campaign, and
+//! whether it is ready to serve current data.
+//!
+//! ```text
+//!  every member ── ping ──▶ every other member ──▶ PeerReport: clocks, sentinel, and from the
+//!                                                  leader its final height or why it is not ready
+//! ```
+//! A leader's data is current as of its quorum's last acknowledgement, provided that it has
+//! finalised the start of its term and finality is not stalled. A follower's data is current as of
+//! the last ping whose answer, from such a leader, named a height that it has reached.
+//!
+//! # Invariants
+//! - Readiness expires by itself: a member that is suspended, or whose watchdog is, is not ready.
+//! - No block is needed to stay ready, so an idle cluster is ready.
+//!
+//! Times are those of the ledger clock's last [reading](LedgerClock::reading).
+
+use crate::clock::{ClockProblem, ClockReport, LedgerClock};
+use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_consensus::raft::{RaftStatus, Role};
+use kanjo_types::membership::{MemberStatus, Membership};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+/// Interval at which a member pings each peer.
+pub const PING_INTERVAL: Duration = Duration::from_millis(200);
+/// Time for which a member stays ready after its data was last known to be current.
+pub const STALENESS_MAX_MS: u64 = 2_000;
+/// Time without a new final block, while one is pending, after which finality has stalled.
+const STALL_MS: u64 = 3_000;
+/// Time for which a leader may lack a trusted time: long enough for a round of pings.
+const CLOCK_GRACE_MS: u64 = 1_500;
+
+/// The reason why a member cannot serve current data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize, thiserror::Error)]
+pub enum NotReady {
+    /// No leader with a quorum has been heard from.
+    #[error("this node is not in contact with a leader that has a quorum")]
+    NoLeader,
+    /// The member lacks final blocks.
+    #[error("this node is catching up with the cluster")]
+    CatchingUp,
+    /// Too few voters could sign a certificate.
+    #[error("too few voters can sign blocks; check their sentinels and binaries")]
+    NoCertificateQuorum,
+    /// Blocks are pending, but none becomes final.
+    #[error("blocks are not becoming final")]
+    Stalled,
+    /// No block can be dated.
+    #[error(transparent)]
+    Clock(ClockProblem),
+}
+
+impl NotReady {
+    /// Returns the stable name of the reason.
+    #[must_use]
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::NoLeader => "no_leader",
+            Self::CatchingUp => "catching_up",
+            Self::NoCertificateQuorum => "no_certificate_quorum",
+            Self::Stalled => "stalled",
+            Self::Clock(_) => "clock",
+        }
+    }
+}
+
+/// The response to a ping.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct PeerReport {
+    /// The member's clocks.
+    pub clock: ClockReport,
+    /// Whether it can sign votes that count.
+    pub can_sign: bool,
+    /// The lowest height that is not final on it, if it is a leader that is ready.
+    pub leadership: Result<u64, NotReady>,
+}
+
+/// The reason why a leader steps down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum StepDown {
+    /// No quorum has acknowledged it for too long.
+    #[error("no quorum responds")]
+    QuorumLost,
+    /// It has no trusted time.
+    #[error(transparent)]
+    Clock(ClockProblem),
+    /// Followers refuse a block in its log, and so everything after it.
+    #[error("its log holds an uncommitted block that is dated in the future")]
+    FutureBlock,
+}
+
+/// A member's state at one tick.
+#[derive(Debug, Clone, Copy)]
+pub struct Observation<'a> {
+    /// This member's number.
+    pub me: u16,
+    /// Raft's status.
+    pub raft: &'a RaftStatus,
+    /// On a leader, the time since a quorum acknowledged it, if one has.
+    pub quorum_silence: Option<Duration>,
+    /// The silence after which a leader steps down.
+    pub quorum_timeout: Duration,
+    /// The newest membership.
+    pub membership: &'a Membership,
+    /// The lowest height that is not final on this member.
+    pub next_final: u64,
+    /// The time of the newest final block.
+    pub last_block_ms: u64,
+    /// Whether a block that this member has executed is not committed yet.
+    pub has_uncommitted: bool,
+    /// Whether its sentinel is reachable and its binary allowed.
+    pub can_sign: bool,
+}
+
+/// What the driver must do after a tick.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Decision {
+    /// Give up leadership, for this reason.
+    pub step_down: Option<StepDown>,
+    /// Whether the member may start elections.
+    pub may_campaign: bool,
+}
+
+/// This member's term as leader.
+#[derive(Debug, Clone, Copy)]
+struct Term {
+    number: u64,
+    since_ms: u64,
+    /// A height above everything that earlier leaders have finalised.
+    first_height: u64,
+    /// When finality last advanced or had nothing to do.
+    progress_ms: u64,
+    /// When the time was last trusted.
+    trusted_ms: u64,
+}
+
+/// The watchdog's state; see the [module](self).
+#[derive(Debug, Clone, Default)]
+pub struct Watchdog {
+    term: Option<Term>,
+    /// The other member that Raft names as leader.
+    leader: Option<u16>,
+    next_final: u64,
+    can_sign: bool,
+    started_ms: Option<u64>,
+    /// The latest time at which this member's data is known to have been current.
+    current_ms: Option<u64>,
+    /// The times of recent pings with the leader's answers, for heights not reached yet.
+    targets: VecDeque<(u64, u64)>,
+    /// The latest obstacle, and when it was seen.
+    obstacle: Option<(u64, NotReady)>,
+    /// When each peer last reported that it can sign.
+    signers: BTreeMap<u16, u64>,
+    /// The term, commit index and end of the log at the last tick, and whether they were examined.
+    tail: ((u64, Option<u64>, Option<u64>), bool),
+    /// The height and time of the last uncommitted block that was examined.
+    uncommitted: Option<(u64, u64)>,
+}
+
+/// Returns whether evidence from `at_ms` still counts.
+fn is_fresh(at_ms: u64, now_ms: u64) -> bool {
+    at_ms.abs_diff(now_ms) <= STALENESS_MAX_MS
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Returns the members that `me` pings.
+pub fn peers(membership: &Membership, me: u16) -> impl Iterator<Item = u16> {
+    let present = membership.numbered().filter(|(_, it)| it.status != MemberStatus::Removed);
+    present.map(|(number, _)| number).filter(move |number| *number != me)
+}
+
+impl Watchdog {
+    /// Returns `true` if the driver should now look up the log's last uncommitted block and pass it
+    /// to [`Self::set_uncommitted`]. That is once whenever the log stands still. Call it each tick.
+    pub fn should_examine_log(&mut self, raft: &RaftStatus) -> bool {
+        let tail = (raft.term, raft.committed, raft.last_log);
+        let is_still = self.tail.0 == tail;
+        let (_, was_examined) = std::mem::replace(&mut self.tail, (tail, is_still));
+        is_still && !was_examined
+    }
+
+    /// Records the height and time of the log's last uncommitted block.
+    pub fn set_uncommitted(&mut self, block: Option<(u64, u64)>) {
+        self.uncommitted = block;
+    }
+
+    /// Evaluates the member's state. Call it several times per [`STALENESS_MAX_MS`].
+    pub fn tick(&mut self, clock: &mut LedgerClock, seen: &Observation<'_>) -> Decision {
+        let (raft, now_ms) = (seen.raft, clock.reading().monotonic_ms);
+        if let Some(voters) = raft.voters.iter().map(BTreeSet::len).max().filter(|it| *it > 0) {
+            clock.set_voters(voters);
+        }
+        self.started_ms.get_or_insert(now_ms);
+        self.leader = raft.leader.filter(|leader| *leader != seen.me);
+        self.can_sign = seen.can_sign;
+        let has_advanced =
+            std::mem::replace(&mut self.next_final, seen.next_final) < seen.next_final;
+        self.reach_targets();
+        self.uncommitted.take_if(|(height, _)| raft.committed >= Some(*height));
+        // With such a block a member would win elections, since its log is longest, and then
+        // commit nothing.
+        let has_future_block = self.uncommitted.is_some_and(|(_, at_ms)| clock.is_future(at_ms));
+        let distrust = clock.block_time_ms(0).err();
+        let may_campaign = distrust.is_none() && !has_future_block;
+        if raft.role != Role::Leader {
+            self.term = None;
+            if let Some(problem) = distrust.filter(|_| clock.is_disputed()) {
+                // This may be why there is no leader. A leader's own report takes precedence.
+                self.obstacle
+                    .take_if(|(at_ms, _)| !is_fresh(*at_ms, now_ms + STALENESS_MAX_MS / 2));
+                self.obstacle.get_or_insert((now_ms, NotReady::Clock(problem)));
+            }
+            return Decision { step_down: None, may_campaign };
+        }
+        let mut term = self.term.filter(|term| term.number == raft.term).unwrap_or(Term {
+            number: raft.term,
+            since_ms: now_ms,
+            first_height: raft.last_log.unwrap_or(0),
+            progress_ms: now_ms,
+            trusted_ms: now_ms,
+        });
+        if has_advanced || (raft.last_log < Some(seen.next_final) && !seen.has_uncommitted) {
+            term.progress_ms = now_ms;
+        }
+        if distrust.is_none() {
+            term.trusted_ms = now_ms;
+        }
+        self.term = Some(term);
+        match self.leader_currency(clock, seen, &term) {
+            Ok(at_ms) => (self.current_ms, self.obstacle) = (Some(at_ms), None),
+            Err(obstacle) => self.obstacle = Some((now_ms, obstacle)),
+        }
+        let silence_ms = seen.quorum_silence.map_or(now_ms.abs_diff(term.since_ms), millis);
+        let step_down = if silence_ms > millis(seen.quorum_timeout) {
+            Some(StepDown::QuorumLost)
+        } else if has_future_block {
+            Some(StepDown::FutureBlock)
+        } else {
+            let is_overdue = now_ms.abs_diff(term.trusted_ms) > CLOCK_GRACE_MS;
+            distrust.filter(|_| is_overdue).map(StepDown::Clock)
+        };
+        Decision { step_down, may_campaign }
+    }
+
+    /// Returns the time as of which the leader's data is current.
+    fn leader_currency(
+        &self,
+        clock: &LedgerClock,
+        seen: &Observation<'_>,
+        term: &Term,
+    ) -> Result<u64, NotReady> {
+        let now_ms = clock.reading().monotonic_ms;
+        let executes = seen.membership.member(seen.me).is_some_and(|me| me.executes());
+        let silence = seen.quorum_silence.filter(|_| executes).ok_or(NotReady::NoLeader)?;
+        let can_sign = |number: u16| match number == seen.me {
+            true => seen.can_sign,
+            false => self.signers.get(&number).is_some_and(|at_ms| is_fresh(*at_ms, now_ms)),
+        };
+        clock.block_time_ms(seen.last_block_ms).map_err(NotReady::Clock)?;
+        if !seen.membership.is_quorum(can_sign) {
+            Err(NotReady::NoCertificateQuorum)
+        } else if now_ms.abs_diff(term.progress_ms) > STALL_MS {
+            Err(NotReady::Stalled)
+        } else if seen.next_final <= term.first_height {
+            Err(NotReady::CatchingUp)
+        } else {
+            Ok(now_ms.saturating_sub(millis(silence)))
+        }
+    }
+
+    /// Returns the response to a ping. `next_final` is the lowest height that is not final here.
+    #[must_use]
+    pub fn report(&self, clock: &LedgerClock, next_final: u64) -> PeerReport {
+        let now_ms = clock.reading().monotonic_ms;
+        // Readiness is passed on only while it is young, because each hop adds to the staleness.
+        let is_young = |at_ms: u64| at_ms.abs_diff(now_ms) <= STALENESS_MAX_MS / 2;
+        let leadership = match (self.term, self.obstacle) {
+            (Some(_), None) if self.current_ms.is_some_and(is_young) => Ok(next_final),
+            (Some(_), Some((_, obstacle))) if obstacle != NotReady::CatchingUp => Err(obstacle),
+            _ => Err(NotReady::NoLeader),
+        };
+        PeerReport { clock: clock.report(), can_sign: self.can_sign, leadership }
+    }
+
+    /// Takes a peer's response to a ping that was sent at the monotonic time `sent_ms`.
+    pub fn receive(
+        &mut self,
+        clock: &mut LedgerClock,
+        from: u16,
+        sent_ms: u64,
+        report: PeerReport,
+    ) {
+        clock.observe_peer(from, sent_ms, report.clock);
+        let now_ms = clock.reading().monotonic_ms;
+        match report.can_sign {
+            true => self.signers.insert(from, now_ms),
+            false => self.signers.remove(&from),
+        };
+        if self.leader != Some(from) {
+            return;
+        }
+        self.obstacle = Some((now_ms, report.leadership.err().unwrap_or(NotReady::CatchingUp)));
+        self.targets.retain(|(at_ms, _)| is_fresh(*at_ms, now_ms));
+        self.targets.extend(report.leadership.ok().map(|height| (sent_ms, height)));
+        self.reach_targets();
+    }
+
+    fn reach_targets(&mut self) {
+        let is_reached = |(_, height): &(u64, u64)| *height <= self.next_final;
+        let Some(newest) = self.targets.iter().rposition(is_reached) else { return };
+        self.current_ms = self.targets.drain(..=newest).next_back().map(|(at_ms, _)| at_ms);
+        if self.targets.is_empty() {
+            self.obstacle.take_if(|(_, obstacle)| *obstacle == NotReady::CatchingUp);
+        }
+    }
+
+    /// Returns why the member is not ready at the monotonic time `now_ms`, and for how long it has
+    /// not been; `None` if it is ready.
+    #[must_use]
+    pub fn not_ready(&self, now_ms: u64) -> Option<(NotReady, Duration)> {
+        let since_ms = match self.current_ms {
+            Some(at_ms) if is_fresh(at_ms, now_ms) => return None,
+            Some(at_ms) => at_ms.saturating_add(STALENESS_MAX_MS),
+            None => self.started_ms.unwrap_or(now_ms),
+        };
+        let obstacle = self.obstacle.filter(|(at_ms, _)| is_fresh(*at_ms, now_ms));
+        let reason = obstacle.map_or(NotReady::NoLeader, |(_, obstacle)| obstacle);
+        Some((reason, Duration::from_millis(now_ms.abs_diff(since_ms))))
+    }
+}
+
+#[cfg(test)]
+mod tests;
