@@ -582,3 +582,33 @@ fn commits_do_not_wait_until_a_voter_has_applied() {
         cluster.stop().await;
     });
 }
+
+#[test]
+fn a_node_that_is_catching_up_elects_only_a_candidate_that_has_reached_its_floor() {
+    use kanjo_consensus::participation::{LogPosition, Participation};
+    simulate(1, async {
+        let mut cluster = Cluster::start(3, 0).await;
+        let done = propose(&cluster, 5, &mut 0).await;
+        cluster.converged(done.len() as u64).await;
+        sleep(ms(500)).await;
+        let (leader, term) = cluster.leader().await;
+        let (held, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        let last = cluster.engine(other).log().hard_state().unwrap().last;
+        cluster.crash(leader, 0).await;
+        let beyond = LogPosition { height: last.height + 1, ..last };
+        for participation in
+            [Participation::Suspended, Participation::LogOnly, Participation::CatchingUp(beyond)]
+        {
+            cluster.engine(held).set_participation(participation);
+            cluster.engine(held).release_leader(leader, true).await.unwrap();
+            sleep(ms(5_000)).await;
+            let terms = [held, other].map(|id| cluster.engine(id).status().term);
+            assert_eq!(terms, [term, term], "{participation:?}");
+        }
+        cluster.engine(held).raise_term(term + 3).await.unwrap();
+        cluster.engine(held).set_participation(Participation::CatchingUp(last));
+        let (elected, later) = cluster.leader().await;
+        assert!(elected == other && later > term + 3, "{elected} leads term {later}");
+        cluster.stop().await;
+    });
+}
