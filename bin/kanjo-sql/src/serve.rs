@@ -18,7 +18,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug, Args)]
 #[command(mut_arg("sql", |address| address.required(true)))]
 #[command(after_help = "Example:\n  \
-    kanjo sql serve --node http://10.0.0.1:8480 --data ./reports --sql 127.0.0.1:5433\n\n\
+    kanjo sql serve --node https://10.0.0.1:8480 --tls-ca ca.crt --api-key-file reports.key \\\n    \
+    --data ./reports --sql 127.0.0.1:5433\n\n\
+    The key needs the scope 'replicate', and 'submit' for writes.\n\
     The server loads the node's current rows into memory, follows its final blocks, and is\n\
     restarted if it dies. It trusts that node. 'kanjo sql --sign-with' needs a node that was\n\
     itself started with --sql.")]
@@ -41,9 +43,12 @@ pub fn serve(ctx: &Context, args: &ServeCommand) -> CliResult {
     let (client, node) = (ctx.client()?, ctx.node_url());
     // Fails on a witness, which has no rows.
     let chain = client.feed_tip()?.chain;
+    // Fails without the scope `replicate`.
+    client.feed_rows(u64::MAX)?;
+    kanjo_auth::files::private_dir(&args.data)?;
     pin_genesis(&args.data, &client.genesis()?)?;
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
-    sql.follow(node, chain)?;
+    sql.follow(node, ctx.auth()?, chain)?;
     let url = sql.url().unwrap_or_default();
     if ctx.json {
         line(&json!({ "sql": url, "node": node, "chain": chain }).to_string());
@@ -64,7 +69,7 @@ fn pin_genesis(data: &Path, genesis: &Genesis) -> CliResult {
     let path = data.join("genesis.json");
     if !path.exists() {
         let json = serde_json::to_vec_pretty(genesis).map_err(std::io::Error::from);
-        let written = std::fs::create_dir_all(data).and_then(|()| std::fs::write(&path, json?));
+        let written = json.and_then(|json| std::fs::write(&path, json));
         return written.map_err(|error| CliError::file(&path, error));
     }
     if read_genesis(&path)?.chain_id() == genesis.chain_id() {

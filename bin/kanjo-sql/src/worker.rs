@@ -10,9 +10,10 @@ use crate::memory;
 use kanjo::error::{CliError, CliResult};
 use kanjo::output::text::note;
 use kanjo::sql::control::{self, WorkerConfig, WorkerStatus};
+use kanjo::sql::{anonymous_client, is_served};
 use kanjo_access::handshake::Authenticator;
 use kanjo_access::tls::Tls;
-use kanjo_client::Client;
+use kanjo_client::{ApiKey, Client, ClientAuth};
 use kanjo_sql::{Follower, Limits, Role, Roles, Service, SqlServer};
 use kanjo_types::ChainId;
 use std::fs::{File, TryLockError};
@@ -65,7 +66,8 @@ fn serve() -> CliResult {
         Err(error) => return control::send(&control, &WorkerStatus::Failed(error)).map_err(failed),
     };
     let planner = prepared.planner.local_addr().map_err(failed)?;
-    control::send(&control, &WorkerStatus::Started { planner }).map_err(failed)?;
+    let secret = prepared.secret.clone();
+    control::send(&control, &WorkerStatus::Started { planner, secret }).map_err(failed)?;
 
     // Loading can take long, or wait for the node, and must not delay the exit.
     let (loaded, events) = channel();
@@ -93,9 +95,12 @@ fn serve() -> CliResult {
 /// A checked configuration, with everything that does not need the node.
 struct Prepared {
     node: String,
+    auth: ClientAuth,
     chain: ChainId,
     listener: TcpListener,
     planner: TcpListener,
+    /// The secret that requests to `planner` must carry.
+    secret: ApiKey,
     authenticator: Authenticator,
     roles: Roles,
     limits: Limits,
@@ -129,26 +134,34 @@ impl Prepared {
         }
         let listener = io::stdout().as_fd().try_clone_to_owned().map_err(failed)?.into();
         let planner = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
-        let (node, chain) = (config.node, config.chain);
-        Ok((Self { node, chain, listener, planner, authenticator, roles, limits }, lock))
+        let (node, auth, chain) = (config.node, config.auth, config.chain);
+        let secret = ApiKey::generate()?;
+        Ok((
+            Self { node, auth, chain, listener, planner, secret, authenticator, roles, limits },
+            lock,
+        ))
     }
 
     /// Loads the node's rows and starts serving.
     fn load(self) -> CliResult<(Follower, SqlServer)> {
-        let Self { node, chain, listener, planner, authenticator, roles, limits } = self;
-        let follower = Follower::start(&node, chain).map_err(failed)?;
-        let client = Client::new(&node)?;
+        let Self { node, auth, chain, listener, planner, secret, authenticator, roles, limits } =
+            self;
+        let follower = Follower::start(&node, &auth, chain).map_err(failed)?;
+        let client = Client::with_auth(&node, kanjo_client::Limits::default(), &auth)?;
         let genesis = client.genesis()?;
         if genesis.chain_id() != chain {
             return Err(failed(format!("{node} sent the genesis of another ledger")));
         }
         let operators = genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name));
+        // The node's first credential may be created while this server runs.
+        let anonymous = anonymous_client(&node, &auth)?;
+        let authenticator = authenticator.open_while(move || is_served(&anonymous));
         let authenticator = Arc::new(authenticator.with_operators(operators));
         let (store, log, client) = (follower.store(), follower.log(), Some(Arc::new(client)));
         let service = Service { store, log, chain, client, roles, limits };
         let server =
             kanjo_sql::serve_with_auth(listener, service, authenticator).map_err(failed)?;
-        server.serve_plans(planner).map_err(failed)?;
+        server.serve_plans(planner, &secret).map_err(failed)?;
         Ok((follower, server))
     }
 }
@@ -156,8 +169,8 @@ impl Prepared {
 /// Locks the access directory. Two processes would break the hash chain of its audit log, and each
 /// would allow a role its whole daily limit.
 fn lock(directory: &Path) -> CliResult<File> {
-    let file = std::fs::create_dir_all(directory).and_then(|()| File::open(directory));
-    let file = file.map_err(|error| CliError::file(directory, error))?;
+    kanjo_auth::files::private_dir(directory)?;
+    let file = File::open(directory).map_err(|error| CliError::file(directory, error))?;
     let deadline = Instant::now() + LOCK_WAIT;
     loop {
         match file.try_lock() {

@@ -7,6 +7,7 @@ use crate::commands::{
     ReverseArgs, ScheduleCommand, TerminalCommand, TermsCommand, TokenCommand, TxCommand,
     UnfreezeArgs, UserCommand, VerifyArgs, WalletCommand,
 };
+use crate::commands::{ApiKeyCommand, TlsCommand};
 use crate::connect::ConnectArgs;
 use crate::demo::DemoArgs;
 use crate::external::ExternalArgs;
@@ -74,6 +75,12 @@ pub enum Command {
     Cluster(ClusterCommand),
     /// Run a gateway: one API address for a cluster, with automatic failover.
     Gateway(GatewayArgs),
+    /// Credentials for the API of nodes and gateways: create, list, revoke, audit.
+    #[command(subcommand)]
+    ApiKey(ApiKeyCommand),
+    /// TLS certificates for nodes, gateways and clients.
+    #[command(subcommand)]
+    Tls(TlsCommand),
     /// Show the status of the node and its ledger.
     #[command(after_help = "Example:\n  kanjo status")]
     Status,

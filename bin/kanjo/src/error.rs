@@ -99,7 +99,7 @@ impl From<AuthError> for CliError {
             }
             _ => return Self::new("access", error),
         };
-        Self::new("access", error).hint(hint)
+        Self { exit: EXIT_USAGE, ..Self::new("access", error).hint(hint) }
     }
 }
 

@@ -17,7 +17,7 @@ const TOPICS: &[(&str, &[&str])] = &[
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "claim"]),
     ("Inspect", &["status", "tx", "block", "proof", "genesis", "verify"]),
     ("Netting", &["netting", "terminal"]),
-    ("Operate", &["init", "node", "cluster", "gateway", "archive"]),
+    ("Operate", &["init", "node", "cluster", "gateway", "api-key", "tls", "archive"]),
     ("SQL (runs kanjo-sql)", &["sql", "access"]),
     ("Lab (runs kanjo-lab)", &["bench", "drill"]),
 ];

@@ -15,6 +15,7 @@ use kanjo_types::{ChainId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 /// The directory that holds keys and address books.
@@ -111,7 +112,7 @@ fn save_atomically(path: &Path, value: &impl Serialize) -> CliResult {
     let failed = |error: std::io::Error| CliError::file(path, error);
     let json = serde_json::to_vec_pretty(value).map_err(|error| CliError::file(path, error))?;
     if let Some(directory) = path.parent() {
-        fs::create_dir_all(directory).map_err(failed)?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(failed)?;
     }
     let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
     fs::write(&temporary, json).map_err(failed)?;

@@ -83,6 +83,8 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Node(args) => commands::node(ctx, &args),
         Command::Gateway(args) => commands::gateway(ctx, &args),
         Command::Cluster(command) => commands::cluster(ctx, &command),
+        Command::ApiKey(command) => commands::api_key(ctx, &command),
+        Command::Tls(command) => commands::tls(ctx, &command),
         Command::Status => commands::status(ctx),
         Command::Genesis(args) => commands::genesis(ctx, &args),
         Command::Key(command) => commands::key(ctx, command),

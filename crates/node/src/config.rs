@@ -1,24 +1,24 @@
 //! Node configuration.
 
-use kanjo_auth::AccessConfig;
+use kanjo_auth::{AccessConfig, ApiKey};
 use parking_lot::RwLock;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The address at which the SQL process plans statements. Clones share it, so that the process's
-/// supervisor can update it after each restart.
+/// The address at which the SQL process plans statements, and the secret that it expects. Clones
+/// share both, so that the process's supervisor can update them after each restart.
 #[derive(Debug, Clone, Default)]
-pub struct PlannerAddress(Arc<RwLock<Option<SocketAddr>>>);
+pub struct PlannerAddress(Arc<RwLock<Option<(SocketAddr, ApiKey)>>>);
 
 impl PlannerAddress {
-    /// Sets the address, or `None` while the SQL process is down.
-    pub fn set(&self, address: Option<SocketAddr>) {
+    /// Sets the address and the secret, or `None` while the SQL process is down.
+    pub fn set(&self, address: Option<(SocketAddr, ApiKey)>) {
         *self.0.write() = address;
     }
 
-    pub(crate) fn get(&self) -> Option<SocketAddr> {
-        *self.0.read()
+    pub(crate) fn get(&self) -> Option<(SocketAddr, ApiKey)> {
+        self.0.read().clone()
     }
 }
 

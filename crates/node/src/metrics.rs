@@ -85,6 +85,9 @@ pub(crate) struct Gauges {
     pub index_lag: u64,
     pub recovering: bool,
     pub running: bool,
+    pub access_denied: u64,
+    /// 0 without TLS.
+    pub tls_expires_ms: u64,
     pub membership: Arc<Membership>,
     pub ready: bool,
     pub clock: kanjo_api::health::ClockStatus,
@@ -125,6 +128,8 @@ impl Metrics {
         );
         count(&mut registry, "requests", "HTTP requests", load(&self.requests));
         count(&mut registry, "work_units", "Work of the blocks produced here", load(&self.work));
+        let help = "Requests refused by access control";
+        count(&mut registry, "access_denied", help, gauges.access_denied);
         self.render_cpu(&mut registry);
         let set = |registry: &mut Registry, name: &str, help: &str, value: u64| {
             let gauge: Gauge = Gauge::default();
@@ -147,6 +152,8 @@ impl Metrics {
             "1 while the node accepts transactions",
             u64::from(gauges.running),
         );
+        let help = "Time at which the TLS certificate expires; 0 without TLS";
+        set(&mut registry, "tls_expiry_timestamp_seconds", help, gauges.tls_expires_ms / 1_000);
         let membership = &gauges.membership;
         let (voters, quorum) = (membership.count_voters(|_| true), membership.quorum());
         for (name, help, count) in [

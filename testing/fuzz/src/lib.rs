@@ -16,6 +16,7 @@
 #![forbid(unsafe_code)]
 
 pub mod api;
+mod auth;
 pub mod binary;
 pub mod netting;
 pub mod proofs;
@@ -29,6 +30,7 @@ pub mod transport;
 pub mod wire;
 
 pub use api::{http_frames, submit_answer};
+pub use auth::api_access;
 pub use binary::{
     decode_access, decode_block, decode_block_head, decode_certificate, decode_compact,
     decode_evidence, decode_genesis, decode_header, decode_notice, decode_receipt, decode_record,
@@ -52,6 +54,7 @@ pub type Target = fn(&[u8]);
 /// Every entry point by name. Names are the file names in `libfuzzer/fuzz_targets/`.
 pub const TARGETS: &[(&str, Target)] = &[
     ("amount_text", amount_text),
+    ("api_access", api_access),
     ("checkpoint", checkpoint),
     ("decode_access", decode_access),
     ("decode_block", decode_block),

@@ -8,7 +8,7 @@ use kanjo::output::text::{bold, dim, note, utc};
 use kanjo::say;
 use kanjo::sql::KeyArg;
 use kanjo::submit;
-use kanjo_api::sql::{SqlPlan, SqlPlanRequest};
+use kanjo_api::sql::{AUTHORIZATION_MS_MAX, SqlPlan, SqlPlanRequest};
 use kanjo_types::{Access, ChainId, UserId};
 use serde_json::json;
 use std::io::{BufRead as _, IsTerminal as _};
@@ -22,7 +22,10 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) ->
     let (client, chain) = (&session.client, session.status.chain);
     let derived = || UserId::derive(chain, &Access::Single(file.public()), 0);
     let user = user.unwrap_or_else(derived);
-    let plan = client.plan_sql(&SqlPlanRequest { user, sql: statements.join(";\n") })?;
+    let key = ctx.unlock(&file)?;
+    let request = SqlPlanRequest { user, sql: statements.join(";\n"), authorization: None };
+    let valid_until_ms = kanjo_client::now_ms() + AUTHORIZATION_MS_MAX / 2;
+    let plan = client.plan_sql(&request.signed(chain, valid_until_ms, &[&key]))?;
     let words = check_plan(&plan, chain, user, &Labels::of(&session)?)?;
     if !ctx.json {
         say!("{}", bold("To be signed"));
@@ -36,7 +39,6 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) ->
     if !confirmed {
         confirm()?;
     }
-    let key = ctx.unlock(&file)?;
     let sent = submit(client, &plan.body.sign(&key))?;
     let json = json!({ "signed": words, "results": plan.results, "sent": sent });
     ctx.output(&json, || {

@@ -191,6 +191,7 @@ fn a_server_runs_by_itself_and_outlives_a_restart_of_its_node() {
         let args = ["sql", "serve", "--stop-with-stdin", "--sql", "127.0.0.1:0", "--data"];
         let mut command = ledger.harness.command_to(&api, &args);
         command.arg(ledger.dir.path().join("reports"));
+        command.arg("--api-key-file").arg(ledger.dir.path().join("ledger/auth/sql.key"));
         command
     };
     let node = start_node();
@@ -232,4 +233,71 @@ fn without_the_sql_binary_dev_runs_on_and_prints_the_build_command() {
     let output = command(&["node", "--sql", "127.0.0.1:0"]).output().unwrap();
     let json: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(json["error"]["code"], "not_built", "{json}");
+}
+
+#[test]
+fn a_plan_needs_proof_of_its_user_and_sql_is_no_way_round_credentials() {
+    use kanjo_api::sql::SqlPlanRequest;
+    let ledger = Ledger::create();
+    let data = ledger.dir.path().join("ledger");
+    let run =
+        |args: &[&str]| ledger.harness.run(&[args, &["--data", data.to_str().unwrap()]].concat());
+    run(&["tls", "init"]);
+    let node = RunningProcess::start(ledger.node_command(&[]));
+    let url = announced(&node, "sql");
+    assert_eq!(query(&url, ALICE_HAS), "1", "the SQL server follows a node that has TLS");
+
+    let client = |api_key| {
+        let auth = kanjo_client::ClientAuth {
+            api_key,
+            ca: Some(data.join("auth/ca.crt")),
+            ..Default::default()
+        };
+        kanjo_client::Client::with_auth(&announced(&node, "api"), Default::default(), &auth)
+            .unwrap()
+    };
+    let anonymous = client(None);
+    let genesis = anonymous.genesis().unwrap();
+    let (chain, user, now) =
+        (genesis.chain_id(), genesis.user_id("operator").unwrap(), kanjo_client::now_ms());
+    let keys = kanjo_client::keys::KeyStore::new(ledger.harness.home.join("keys"));
+    let own = keys.load("operator").unwrap().unlock(None).unwrap();
+    let other = kanjo_types::signature::SecretKey::from_seed(
+        kanjo_types::signature::KeyKind::Ed25519,
+        [1; 32],
+    )
+    .unwrap();
+    let sql_text = "CREATE TABLE notes (id integer PRIMARY KEY)".to_owned();
+    let request = SqlPlanRequest { user, sql: sql_text, authorization: None };
+    let signed = |key, until_ms| request.clone().signed(chain, until_ms, &[key]);
+    let valid = signed(&own, now + 240_000);
+    for forged in [
+        request.clone(),
+        signed(&other, now + 240_000),
+        signed(&own, now - 1),
+        signed(&own, now + 3_600_000),
+        SqlPlanRequest {
+            sql: "CREATE TABLE other (id integer PRIMARY KEY)".to_owned(),
+            ..valid.clone()
+        },
+    ] {
+        assert_eq!(
+            anonymous.plan_sql(&forged).unwrap_err().code(),
+            Some("forbidden"),
+            "{forged:?}"
+        );
+    }
+    anonymous.plan_sql(&valid).unwrap();
+    for (name, is_permitted) in [("alice", false), ("operator", true)] {
+        let created =
+            run(&["api-key", "create", name, "--scope", "submit,read-all", "--user", name]);
+        let client = client(Some(created["key"].as_str().unwrap().parse().unwrap()));
+        assert_eq!(client.plan_sql(&request).is_ok(), is_permitted, "{name}");
+    }
+
+    let refused = sql(&url, ALICE_HAS);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("requires passwords"), "{refused:?}");
+    node.stop();
+    let output = ledger.node_command(&[]).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("requires passwords"), "{output:?}");
 }

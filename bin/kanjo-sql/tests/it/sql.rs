@@ -235,7 +235,7 @@ fn sql_is_loopback_only_by_default_and_can_be_disabled() {
     let output = command.stdin(Stdio::null()).output().expect("it runs");
     assert_eq!(output.status.code(), Some(2));
     let stderr = text(&output.stderr);
-    assert!(stderr.contains("no password") && stderr.contains("--sql-allow-remote"), "{stderr}");
+    assert!(stderr.contains("no password") && stderr.contains("--sql-tls-cert"), "{stderr}");
     assert!(!dir.path().join("ledger").exists(), "nothing was created");
 
     let mut command = Command::new(program());

@@ -107,6 +107,14 @@ impl Member {
         &self.file.certificate.api
     }
 
+    /// Returns a client for the running node, with its local admin key.
+    ///
+    /// # Errors
+    /// Fails if the node has never run.
+    pub fn client(&self) -> CliResult<kanjo_client::Client> {
+        crate::connect::admin_client(&self.dir)
+    }
+
     /// Returns whether the member is an executor rather than a witness.
     pub fn is_executor(&self) -> bool {
         self.file.certificate.kind == MemberKind::Executor
@@ -228,7 +236,7 @@ impl Cluster {
                 Err(error) => return Err(error.into()),
             }
         }
-        wait_ready(&self.apis())
+        wait_ready(&self.members.iter().map(Member::client).collect::<CliResult<Vec<_>>>()?)
     }
 
     /// Stops all nodes at once, so that none has to leave the others' quorum, and then all

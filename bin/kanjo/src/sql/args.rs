@@ -6,7 +6,6 @@ use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::external::Binary;
 use crate::home::Home;
-use crate::output::text::note;
 use clap::Args;
 use kanjo_client::keys::KeyStore;
 use kanjo_types::{ChainId, UserId};
@@ -26,13 +25,10 @@ const PORTS_TRIED: u16 = 16;
 /// SQL options of `kanjo node`.
 #[derive(Debug, Default, Args)]
 pub struct ServeArgs {
-    /// Serve SQL over the PostgreSQL wire protocol at this address; port 0 picks a free port.
+    /// Serve SQL over the PostgreSQL wire protocol at this address; port 0 picks a free port. An
+    /// address that other machines can reach needs TLS and passwords.
     #[arg(long, value_name = "ADDR")]
     sql: Option<SocketAddr>,
-    /// Allow a SQL address that other machines can reach even without TLS or without passwords. Not
-    /// possible with custodial keys.
-    #[arg(long, requires = "sql")]
-    sql_allow_remote: bool,
     /// TLS certificate chain for SQL (PEM), server certificate first. Connections from other
     /// machines must then use TLS. Needs --sql.
     #[arg(long, value_name = "FILE", requires = "sql", requires = "sql_tls_key")]
@@ -147,7 +143,7 @@ impl ServeArgs {
     /// Binds the SQL address, if one was given, and decrypts the custodial keys.
     ///
     /// # Errors
-    /// Fails if the address is in use, or unsafe and not explicitly allowed; if a key cannot be
+    /// Fails if the address is in use, or not loopback and without TLS or passwords; if a key cannot be
     /// decrypted; or if `kanjo-sql` has not been built.
     pub fn listen(&self, ctx: &Context, data: &Path) -> CliResult<Sql> {
         if self.sql.is_none() {
@@ -169,7 +165,7 @@ impl ServeArgs {
         data: &Path,
         roles: Option<&RoleFile>,
     ) -> CliResult<Sql> {
-        sql.access = access_path(data);
+        sql.data = data.to_owned();
         sql.requires_passwords = roles.is_some();
         sql.tls = self.sql_tls_cert.clone().zip(self.sql_tls_key.clone());
         sql.memory_mib = self.sql_memory_mib.unwrap_or(MEMORY_MIB_DEFAULT);
@@ -203,8 +199,7 @@ impl ServeArgs {
         Ok(Sql { listener: Some(listener), ..Sql::default() })
     }
 
-    /// Checks a non-loopback address. It is always accepted with both TLS and passwords; otherwise
-    /// it needs `--sql-allow-remote` and no custodial keys.
+    /// Checks that a non-loopback address has both TLS and passwords.
     fn check_remote(&self, address: SocketAddr, roles: Option<&RoleFile>) -> CliResult {
         let missing = match (self.sql_tls_cert.is_some(), roles.is_some()) {
             (true, true) => return Ok(()),
@@ -216,21 +211,7 @@ impl ServeArgs {
             format!("{address} is reachable from other machines, and SQL has {missing}");
         let hint =
             "pass --sql-tls-cert and --sql-tls-key, and set passwords with 'kanjo access add'";
-        let signs = roles.iter().flat_map(|roles| roles.roles.values());
-        if !self.sql_role.is_empty() || signs.into_iter().any(|role| role.key.is_some()) {
-            return Err(CliError::usage(format!(
-                "{reachable}: custodial keys are not allowed on such an address"
-            ))
-            .hint(hint));
-        }
-        if !self.sql_allow_remote {
-            return Err(CliError::usage(format!(
-                "{reachable}: others could read the whole ledger"
-            ))
-            .hint(format!("{hint}; or add --sql-allow-remote behind a firewall")));
-        }
-        note(&format!("warning: {reachable}"));
-        Ok(())
+        Err(CliError::usage(reachable).hint(hint))
     }
 }
 
@@ -293,45 +274,36 @@ impl ClusterServeArgs {
 mod tests {
     use super::*;
 
-    fn serve(address: &str, sql_allow_remote: bool) -> ServeArgs {
-        let sql = Some(address.parse().expect("an address"));
-        ServeArgs { sql, sql_allow_remote, ..ServeArgs::default() }
+    fn serve(address: &str) -> ServeArgs {
+        ServeArgs { sql: Some(address.parse().expect("an address")), ..ServeArgs::default() }
     }
 
     #[test]
-    fn remote_access_with_custodial_keys_needs_tls_and_passwords() {
+    fn remote_access_needs_tls_and_passwords() {
         let roles = RoleFile::default();
-        let with = |tls: bool, keys: bool, passwords: bool, allowed: bool| {
-            let mut args = serve("0.0.0.0:0", allowed);
+        for (tls, passwords) in [(true, true), (true, false), (false, true), (false, false)] {
+            let mut args = serve("0.0.0.0:0");
             args.sql_tls_cert = tls.then(|| PathBuf::from("sql.crt"));
-            args.sql_role = keys.then(|| role("a=b").expect("a role")).into_iter().collect();
-            args.bind(passwords.then_some(&roles)).is_ok()
-        };
-        assert!(with(true, true, true, false), "encrypted, and with passwords");
-        for (tls, passwords) in [(true, false), (false, true), (false, false)] {
-            assert!(!with(tls, true, passwords, true), "custodial keys are never allowed");
-            assert!(!with(tls, false, passwords, false), "read access is refused by default");
-            assert!(with(tls, false, passwords, true), "read access can be allowed explicitly");
+            assert_eq!(args.bind(passwords.then_some(&roles)).is_ok(), tls && passwords);
         }
     }
 
     #[test]
-    fn only_loopback_unless_allowed() {
-        let sql = serve("127.0.0.1:0", false).bind(None).expect("taken");
+    fn loopback_needs_neither() {
+        let sql = serve("127.0.0.1:0").bind(None).expect("taken");
         let url = sql.url().expect("an address");
         assert!(url.starts_with("postgresql://127.0.0.1:") && !url.contains(":0/"), "{url}");
-        let fail = serve("0.0.0.0:0", false).bind(None).err().expect("refused");
+        let fail = serve("0.0.0.0:0").bind(None).err().expect("refused");
         assert_eq!(fail.exit, crate::error::EXIT_USAGE);
-        assert!(serve("0.0.0.0:0", true).bind(None).is_ok());
         assert!(!ServeArgs::default().bind(None).expect("nothing to do").is_wanted());
     }
 
     #[test]
     fn an_address_in_use_is_reported() {
-        let sql = serve("127.0.0.1:0", false).bind(None).expect("taken");
+        let sql = serve("127.0.0.1:0").bind(None).expect("taken");
         let url = sql.url().expect("an address");
         let address = url.trim_start_matches("postgresql://").trim_end_matches("/kanjo");
-        let fail = serve(address, false).bind(None).err().expect("refused");
+        let fail = serve(address).bind(None).err().expect("refused");
         assert!(fail.message.contains(address), "{}", fail.message);
     }
 

@@ -6,10 +6,12 @@
 //! which the kernel does however the supervisor ends.
 //!
 //! # Invariants
-//! - Custodial keys travel only over the socket pair: never in arguments, the environment or files.
+//! - Custodial keys and API keys travel only over the socket pair: never in arguments, the
+//!   environment or files.
 
 use crate::error::CliError;
 use kanjo_client::keys::KeyFile;
+use kanjo_client::{ApiKey, ClientAuth};
 use kanjo_types::{ChainId, UserId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -28,6 +30,8 @@ const MESSAGE_BYTES_MAX: u64 = 16 << 20;
 pub struct WorkerConfig {
     /// URL of the node to follow.
     pub node: String,
+    /// The credential for that node, which needs the scopes `replicate` and `submit`.
+    pub auth: ClientAuth,
     /// The chain id that the node must have.
     pub chain: ChainId,
     /// Directory of the login roles and the audit log.
@@ -64,6 +68,8 @@ pub enum WorkerStatus {
     Started {
         /// The loopback address to which the node relays planning requests.
         planner: SocketAddr,
+        /// The secret that those requests must carry.
+        secret: ApiKey,
     },
     /// The process cannot start, and exits.
     Failed(CliError),

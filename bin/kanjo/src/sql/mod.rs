@@ -20,10 +20,12 @@ use crate::error::{CliError, CliResult};
 use crate::external::Binary;
 use crate::home::Home;
 use control::{WorkerConfig, WorkerRole};
+use kanjo_auth::{AuthDir, LocalApi};
 use kanjo_client::keys::KeyFile;
+use kanjo_client::{Client, ClientAuth, ClientError, Limits};
 use kanjo_node::{PlannerAddress, RunningNode};
 use kanjo_types::{Access, ChainId, UserId};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use supervisor::{Launcher, Supervisor};
 
@@ -31,6 +33,27 @@ use supervisor::{Launcher, Supervisor};
 #[must_use]
 pub fn access_path(data: &Path) -> PathBuf {
     data.join("access")
+}
+
+/// Returns a client without a credential that trusts the same servers as `auth`.
+///
+/// # Errors
+/// Fails if the URL or a certificate is unusable.
+pub fn anonymous_client(url: &str, auth: &ClientAuth) -> CliResult<Client> {
+    let anonymous = ClientAuth { api_key: None, certificate: None, ..auth.clone() };
+    Ok(Client::with_auth(url, Limits { attempts: 2, ..Limits::default() }, &anonymous)?)
+}
+
+/// Returns whether the node's access control admits `client`, or `None` if the node is unreachable.
+#[must_use]
+pub fn is_served(client: &Client) -> Option<bool> {
+    match client.status() {
+        Ok(_) => Some(true),
+        Err(ClientError::Refused { body, .. }) => {
+            Some(!matches!(&*body.code, "unauthenticated" | "credentials_unavailable"))
+        }
+        Err(_) => None,
+    }
 }
 
 /// A custodial key: a decrypted key that the SQL server holds for a role.
@@ -50,8 +73,8 @@ pub struct Sql {
     keys: Vec<CustodialKey>,
     /// Home directory whose users become roles, for a development ledger.
     home: Option<Home>,
-    /// Directory of the login roles and the audit log.
-    access: PathBuf,
+    /// The data directory, which holds the login roles and the audit log.
+    data: PathBuf,
     requires_passwords: bool,
     tls: Option<(PathBuf, PathBuf)>,
     memory_mib: u32,
@@ -136,29 +159,36 @@ impl Sql {
     /// # Errors
     /// See [`Sql::follow`].
     pub fn open(&mut self, node: &RunningNode) -> CliResult {
-        let mut address = node.address();
-        if address.ip().is_unspecified() {
-            let (v4, v6) = (Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into());
-            address.set_ip(if address.is_ipv4() { v4 } else { v6 });
+        if !self.is_wanted() {
+            return Ok(());
         }
-        self.follow(&format!("http://{address}"), node.chain())
+        let dir = AuthDir::of(&self.data);
+        let local = LocalApi::read(&dir)?;
+        self.follow(&local.url, local.auth(&dir.sql_key())?, node.chain())
     }
 
     /// Starts the SQL server for the node at `url`, if SQL is enabled. Clients that connect before
-    /// it has loaded the rows wait.
+    /// it has loaded the rows wait. A node that refuses anonymous clients needs SQL passwords, or
+    /// SQL would show them what it hides.
     ///
     /// # Errors
     /// Fails if `kanjo-sql` is missing, or if it cannot use the TLS files, the login roles or the
     /// audit log.
-    pub fn follow(&mut self, url: &str, chain: ChainId) -> CliResult {
+    pub fn follow(&mut self, url: &str, auth: ClientAuth, chain: ChainId) -> CliResult {
         let Some(listener) = &self.listener else { return Ok(()) };
+        if !self.requires_passwords && is_served(&anonymous_client(url, &auth)?) == Some(false) {
+            let message = "the node's API requires credentials, so SQL requires passwords";
+            return Err(CliError::new("access", message)
+                .hint(format!("set one: kanjo access add ROLE --data {}", self.data.display())));
+        }
         self.supervisor = Some(Supervisor::start(Launcher {
             binary: Binary::Sql.path()?,
             listener: listener.try_clone().map_err(|error| CliError::new("sql", error))?,
             config: WorkerConfig {
                 node: url.to_owned(),
+                auth,
                 chain,
-                access: self.access.clone(),
+                access: access_path(&self.data),
                 requires_passwords: self.requires_passwords,
                 tls: self.tls.clone(),
                 roles: self.roles(chain)?,

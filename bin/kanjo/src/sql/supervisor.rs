@@ -55,7 +55,7 @@ impl Launcher {
         let worker = self.spawn().map_err(failed)?;
         control::send(&worker.control, &self.config).map_err(failed)?;
         match control::receive(&worker.control).map_err(failed)? {
-            WorkerStatus::Started { planner } => self.planner.set(Some(planner)),
+            WorkerStatus::Started { planner, secret } => self.planner.set(Some((planner, secret))),
             WorkerStatus::Failed(error) => return Err(error),
         }
         Ok(worker)
@@ -68,6 +68,7 @@ impl Launcher {
         let child = Command::new(&self.binary)
             .arg("worker")
             .env_remove("KANJO_PASSPHRASE")
+            .env_remove(crate::connect::API_KEY_VARIABLE)
             .stdin(OwnedFd::from(theirs))
             .stdout(OwnedFd::from(self.listener.try_clone()?))
             // Only the supervisor receives Ctrl-C, so it does not mistake it for a crash.

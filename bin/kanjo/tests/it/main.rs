@@ -13,3 +13,4 @@ mod crash;
 mod first_steps;
 mod lying_node;
 mod money;
+mod security;

@@ -405,12 +405,16 @@ pub struct TransactionView {
     /// The signed transaction.
     #[schema(value_type = Object)]
     pub transaction: SignedTransaction,
-    /// The transaction record, which holds its hash links.
+    /// The transaction record, which holds its hash links. `spent` needs the scope `read-all`.
     #[schema(value_type = Object)]
     pub record: Record,
-    /// The record versions that the transaction created.
+    /// The record versions that the transaction created, as far as the client may read them.
     #[schema(value_type = Vec<Object>)]
     pub rows: Vec<Record>,
+    /// Zero-based indexes of the operations that the client may not read. If there are any, they
+    /// and the salt are missing from `transaction`, whose signatures then do not verify.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub withheld_operations: Vec<u32>,
 }
 
 impl TransactionView {
@@ -469,7 +473,7 @@ pub struct BlockView {
     /// The block's quorum certificate.
     #[schema(value_type = Object)]
     pub certificate: Certificate,
-    /// Ids of the block's transactions, in order.
+    /// Ids of the block's transactions, in order; empty without the scope `read-all`.
     #[schema(value_type = Vec<String>)]
     pub transactions: Vec<TransactionId>,
 }

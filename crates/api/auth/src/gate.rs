@@ -7,11 +7,13 @@
 //! # Invariants
 //! - Anonymous requests are admitted only by a server that listens on loopback and has never had a
 //!   client's credential. They never administer and have no user.
-//! - A credential that is presented but not accepted is refused, never treated as anonymous.
+//! - A credential that is presented but not accepted is refused, not treated as anonymous. The
+//!   exception is described at [`SERVICE_HEADER`].
 
 use crate::client::LocalApi;
 use crate::credentials::{Credential, Fingerprint, LOCAL_PREFIX};
 use crate::journal::{Journal, request_line};
+use crate::principal::{SERVICE_HEADER, names_anonymous};
 use crate::routes::{self, ADMINISTER, NoRoute, Right};
 use crate::store::{CredentialStore, Index};
 use crate::tls::{ServerTls, certificate_fingerprint};
@@ -320,7 +322,14 @@ impl Gate {
         if right == Ok(Right::Open) {
             return Ok((Right::Open, None));
         }
-        let claim = Claim::of(request, peer)?;
+        let mut claim = Claim::of(request, peer)?;
+        if request.headers.contains_key(SERVICE_HEADER)
+            && self.admits_anonymous()
+            && self.caller(&claim) == Err(Denial::UnknownCredential)
+            && claim.on_behalf_of.as_ref().is_none_or(names_anonymous)
+        {
+            (claim.fingerprint, claim.on_behalf_of) = (None, None);
+        }
         *who = self.caller(&claim)?;
         *who = self.client(who, &claim)?;
         match right {

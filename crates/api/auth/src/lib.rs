@@ -43,7 +43,7 @@ pub use files::AuthDir;
 pub use gate::{AccessConfig, Gate, Pass, Peer};
 pub use key::ApiKey;
 pub use origin::is_safe_for_secrets;
-pub use principal::{ON_BEHALF_OF_HEADER, Principal};
+pub use principal::{ON_BEHALF_OF_HEADER, Principal, SERVICE_HEADER};
 pub use rustls;
 
 /// Returns the milliseconds since the Unix epoch.

@@ -12,6 +12,11 @@ use std::sync::Arc;
 /// credential with the scope `proxy` may send it.
 pub const ON_BEHALF_OF_HEADER: &str = "kanjo-on-behalf-of";
 
+/// Request header: the sender is a member or a gateway. A server that admits anonymous requests
+/// treats one whose key it does not know as anonymous, so that a node can join such a cluster
+/// without its credentials.
+pub const SERVICE_HEADER: &str = "kanjo-service";
+
 /// The client behind a request. Every handler finds one in the request's extensions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Principal {
@@ -30,6 +35,11 @@ struct OnBehalfOf {
     scopes: Scopes,
     users: Vec<UserId>,
     address: IpAddr,
+}
+
+/// Returns whether the value of [`ON_BEHALF_OF_HEADER`] names the anonymous client.
+pub(crate) fn names_anonymous(header: &HeaderValue) -> bool {
+    serde_json::from_slice::<OnBehalfOf>(header.as_bytes()).is_ok_and(|it| it.name.is_none())
 }
 
 impl Principal {

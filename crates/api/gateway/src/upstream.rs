@@ -89,6 +89,7 @@ impl Upstream {
                 return Err(UpstreamError::NotSent(why.to_owned()));
             }
             request.headers_mut().insert(header::AUTHORIZATION, authorization.clone());
+            request.headers_mut().insert(kanjo_auth::SERVICE_HEADER, HeaderValue::from_static("1"));
         }
         match tokio::time::timeout_at(deadline, self.client.request(request)).await {
             Ok(Ok(response)) => Ok(response),

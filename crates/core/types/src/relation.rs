@@ -360,6 +360,15 @@ pub struct Purge {
 }
 
 impl RelationRecord {
+    /// Transfers ownership. A view loses its grants: it reads with its owner's permissions, which
+    /// the previous owner cannot pass on.
+    pub fn give_to(&mut self, owner: UserId) {
+        if matches!(self.kind, RelationKind::View(_)) && owner != self.owner {
+            self.grants.clear();
+        }
+        self.owner = owner;
+    }
+
     /// Returns the definition, or `None` for a view or a dropped table.
     #[must_use]
     pub fn table(&self) -> Option<&Definition> {
@@ -429,7 +438,7 @@ pub enum RelationChange {
         /// The new name.
         name: String,
     },
-    /// Transfers ownership.
+    /// Transfers ownership. A view loses its grants.
     SetOwner {
         /// The new owner.
         owner: UserId,

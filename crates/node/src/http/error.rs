@@ -14,17 +14,23 @@ use kanjo_types::transaction::RefusalError;
 pub(crate) struct ApiError {
     status: StatusCode,
     body: ErrorBody,
+    is_withheld: bool,
 }
 
 impl ApiError {
     pub(crate) fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
         let body = ErrorBody { code: code.to_owned(), message: message.into(), field: None };
-        Self { status, body }
+        Self { status, body, is_withheld: false }
     }
 
     pub(crate) fn field(mut self, field: impl Into<String>) -> Self {
         self.body.field = Some(field.into());
         self
+    }
+
+    /// Marks the error as due to a missing right, for the audit log. The client sees no difference.
+    pub(crate) fn withheld(self) -> Self {
+        Self { is_withheld: true, ..self }
     }
 
     pub(crate) fn bad_request(message: impl Into<String>, field: &str) -> Self {
@@ -99,6 +105,9 @@ impl IntoResponse for ApiError {
                 | StatusCode::INSUFFICIENT_STORAGE
         );
         let mut response = (self.status, Json(self.body)).into_response();
+        if self.is_withheld {
+            response.extensions_mut().insert(kanjo_gateway::Withheld);
+        }
         if retry {
             response
                 .headers_mut()

@@ -1,6 +1,7 @@
 //! Lookup endpoints. Responses contain only final data: a handler reads the tables, then waits
 //! until the newest version it saw is final.
 
+use super::access::Caller;
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::responses::TrackedReader;
@@ -197,10 +198,12 @@ pub(super) struct BalancesQuery {
     responses((status = 200, body = WalletView), (status = 404, body = ErrorBody)))]
 pub(super) async fn wallet(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
     Query(query): Query<BalancesQuery>,
 ) -> ApiResult<WalletView> {
     let id: WalletId = parse(&id, "wallet")?;
+    caller.check_wallet(&api, id)?;
     let (view, newest) = {
         let ledger = api.reader.ledger.read();
         let tip = api.reader.tip();
@@ -277,10 +280,12 @@ pub(super) async fn newest_state(
     responses((status = 200, body = HistoryPage), (status = 404, body = ErrorBody)))]
 pub(super) async fn wallet_history(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
     Query(query): Query<HistoryQuery>,
 ) -> ApiResult<HistoryPage> {
     let id: WalletId = parse(&id, "wallet")?;
+    caller.check_wallet(&api, id)?;
     let token = TokenId(query.token.unwrap_or(1));
     let newest = newest_state(&api, id, token).await?;
     let key = RowKey::wallet_state(id, token);
@@ -333,10 +338,12 @@ pub(super) struct VersionQuery {
     responses((status = 200, body = RecordView), (status = 404, body = ErrorBody)))]
 pub(super) async fn wallet_state(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path((id, token)): Path<(String, String)>,
     Query(query): Query<VersionQuery>,
 ) -> ApiResult<RecordView> {
     let id: WalletId = parse(&id, "wallet")?;
+    caller.check_wallet(&api, id)?;
     let token = TokenId(parse(&token, "token")?);
     let at = newest_state(&api, id, token).await?;
     Ok(Json(find_version(api, id, token, at, query.version).await?))
@@ -377,11 +384,15 @@ pub(super) async fn find_version(
     responses((status = 200, body = UserView), (status = 404, body = ErrorBody)))]
 pub(super) async fn user(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
 ) -> ApiResult<UserView> {
     let id: UserId = parse(&id, "user")?;
     let unknown =
         || ApiError::not_found("unknown_user", "There is no such user in the ledger.", "user");
+    if !caller.0.viewer().may_read_user(id) {
+        return Err(unknown().withheld());
+    }
     let (at, quotas, suspension, newest) = {
         let ledger = api.reader.ledger.read();
         let at = ledger.users().get(&id).ok_or_else(unknown)?.location();
@@ -506,11 +517,12 @@ pub(super) fn unknown_block(height: u64, tip: u64) -> ApiError {
     ApiError::not_found("unknown_block", message, "height")
 }
 
-/// Returns a block's header, certificate and transaction ids.
+/// Returns a block's header and certificate and, with the scope `read-all`, its transaction ids.
 #[utoipa::path(get, path = "/v1/blocks/{height}", tag = "blocks", params(("height" = u64, Path)),
     responses((status = 200, body = BlockView), (status = 404, body = ErrorBody)))]
 pub(super) async fn block(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(height): Path<String>,
 ) -> ApiResult<BlockView> {
     let height: u64 = parse(&height, "height")?;
@@ -520,7 +532,8 @@ pub(super) async fn block(
     }
     let view = blocking(move || {
         let block = api.reader.store.log.read(height)?;
-        let transactions = block.entries.iter().map(|entry| entry.record.id).collect();
+        let listed = if caller.reads_ledger() { block.entries.as_slice() } else { &[] };
+        let transactions = listed.iter().map(|entry| entry.record.id).collect();
         let hash = block.header.hash();
         Ok(BlockView { hash, header: block.header, certificate: block.certificate, transactions })
     });

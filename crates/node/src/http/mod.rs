@@ -2,6 +2,7 @@
 //!
 //! A new route must also be listed in [`kanjo_auth::routes`], unless it is under `/v1/admin/`.
 
+mod access;
 mod cluster;
 mod error;
 mod extract;
@@ -257,6 +258,8 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
         index_lag: (height + 1).saturating_sub(api.reader.store.index.next_height().unwrap_or(0)),
         recovering: api.recovery().is_some(),
         running: api.health.current() == Health::Running,
+        access_denied: api.gate.refusals(),
+        tls_expires_ms: api.gate.certificate_expires_ms().unwrap_or(0),
         membership: match &api.cluster {
             Some(cluster) => cluster.membership(),
             // A single node's quorum never changes, and the ledger's lock may be held for a block.

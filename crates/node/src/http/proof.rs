@@ -1,5 +1,6 @@
 //! Proof endpoints. Each returns a proof file.
 
+use super::access::{Caller, Visible, forbidden, no_select};
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{
@@ -7,7 +8,7 @@ use super::lookup::{
     unknown_state,
 };
 use super::record::{parse_key, parse_table};
-use super::transaction::locate;
+use super::transaction::{locate, unknown_transaction};
 use super::{Api, ApiResult};
 use crate::persist::blocks::HistoryError;
 use crate::pipeline::sequencer::ToSequencer;
@@ -109,9 +110,11 @@ async fn row_proof(api: Arc<Api>, target: ProofTarget) -> ApiResult<ProofFile> {
     responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
 pub(super) async fn user(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
 ) -> ApiResult<ProofFile> {
     let id: UserId = parse(&id, "user")?;
+    caller.check_key(&api, Table::Users, RowKey::user(id))?;
     row_proof(api, ProofTarget::User(id)).await
 }
 
@@ -122,10 +125,12 @@ pub(super) async fn user(
     responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
 pub(super) async fn record(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path((table, key)): Path<(String, String)>,
 ) -> ApiResult<ProofFile> {
     let table = parse_table(&table)?;
     let key = parse_key(table, &key)?;
+    caller.check_key(&api, table, key)?;
     row_proof(api, ProofTarget::Row(table, key)).await
 }
 
@@ -150,10 +155,12 @@ pub(super) async fn token(
     responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
 pub(super) async fn wallet(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
     Query(query): Query<BalancesQuery>,
 ) -> ApiResult<ProofFile> {
     let id: WalletId = parse(&id, "wallet")?;
+    caller.check_wallet(&api, id)?;
     let first = TokenId(query.from_token);
     let answer = query_state(&api, ProofTarget::Wallet(id, first)).await?;
     blocking(move || {
@@ -187,10 +194,12 @@ pub(super) async fn wallet(
     responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
 pub(super) async fn state(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path((id, token)): Path<(String, String)>,
     Query(query): Query<VersionQuery>,
 ) -> ApiResult<ProofFile> {
     let id: WalletId = parse(&id, "wallet")?;
+    caller.check_wallet(&api, id)?;
     let token = TokenId(parse(&token, "token")?);
     if token == TokenId(0) || token == TokenId(u32::MAX) {
         return Err(ApiError::bad_request("Token numbers are 1 to 4,294,967,294.", "token"));
@@ -204,8 +213,12 @@ pub(super) async fn state(
     let key = RowKey::wallet_state(id, token);
     blocking(move || {
         let block = api.reader.store.log.read(at.height)?;
-        let proof =
+        let mut proof =
             version_proof(&block, Table::WalletStates, key, at).ok_or_else(unknown_state)?;
+        // The version is proven without its transaction too.
+        proof.transaction.take_if(|proven| {
+            !visible(&api, &caller, &block, proven).is_some_and(|it| it.has_all_operations())
+        });
         file(&api.reader, Proof::Version(proof))
     })
     .await
@@ -254,19 +267,30 @@ fn proven_transaction(block: &Block, position: u32) -> Option<ProvenTransaction>
     responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
 pub(super) async fn transaction(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
 ) -> ApiResult<ProofFile> {
     let id: TransactionId = parse(&id, "id")?;
     let at = locate(&api, id).await?;
     blocking(move || {
-        let proof = transaction_proof(&api.reader, at)?;
+        let proof = transaction_proof(&api, &caller, at)?;
         file(&api.reader, Proof::Transaction(proof))
     })
     .await
 }
 
-fn transaction_proof(reader: &Reader, at: Location) -> Result<TransactionProof, ApiError> {
-    let block = reader.store.log.read(at.height)?;
+fn visible(api: &Api, caller: &Caller, block: &Block, of: &ProvenTransaction) -> Option<Visible> {
+    caller.visible(api, block.entries.get(of.record.position as usize)?, &of.signed.body)
+}
+
+/// Builds the proof of a transaction. It holds the signed transaction as a whole, so the client
+/// must be allowed to read every operation.
+fn transaction_proof(
+    api: &Api,
+    caller: &Caller,
+    at: Location,
+) -> Result<TransactionProof, ApiError> {
+    let block = api.reader.store.log.read(at.height)?;
     let build = || {
         Some(TransactionProof {
             at: signed_header(&block),
@@ -274,7 +298,16 @@ fn transaction_proof(reader: &Reader, at: Location) -> Result<TransactionProof, 
             receipt: proven_receipt(&block, at.position)?,
         })
     };
-    build().ok_or_else(|| damaged(at.height))
+    let proof = build().ok_or_else(|| damaged(at.height))?;
+    match visible(api, caller, &block, &proof.transaction) {
+        Some(visible) if visible.has_all_operations() => Ok(proof),
+        Some(_) if caller.reads_ledger() => Err(no_select()),
+        Some(_) => Err(forbidden(
+            "The transaction has operations that this credential may not read; prove the version \
+             of your own wallet's state instead.",
+        )),
+        None => Err(unknown_transaction().withheld()),
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -290,6 +323,7 @@ pub(super) struct TokenQuery {
     responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
 pub(super) async fn reversal(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
     Query(query): Query<TokenQuery>,
 ) -> ApiResult<ProofFile> {
@@ -304,7 +338,7 @@ pub(super) async fn reversal(
         };
         let mut cursor = reader.cursor();
         let proof = ReversalProof {
-            original: transaction_proof(reader, at)?,
+            original: transaction_proof(&api, &caller, at)?,
             reversal: StateProof { at: header.clone(), row: row(&mut cursor, table, floor)? },
             action: StateProof { at: header, row: row(&mut cursor, Table::Actions, action)? },
         };

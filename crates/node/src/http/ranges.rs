@@ -1,5 +1,6 @@
 //! Range proofs: show that a list of rows is complete. Verified SQL queries rely on them.
 
+use super::access::{Caller, forbidden, no_select};
 use super::error::ApiError;
 use super::extract::Query;
 use super::proof::{blocking_file, leaf, query_state, row};
@@ -37,9 +38,19 @@ pub(super) struct RangesQuery {
     responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
 pub(super) async fn ranges(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Query(query): Query<RangesQuery>,
 ) -> ApiResult<ProofFile> {
-    let answer = query_state(&api, ProofTarget::Ranges(parse(&query.of)?)).await?;
+    let ranges = parse(&query.of)?;
+    let hidden = caller.ask(&api, |viewer, rows| {
+        ranges.iter().find(|it| !viewer.may_read_range(rows, it.table, it.from, it.to)).copied()
+    });
+    match hidden {
+        Some(KeyRange { table: Table::Rows, .. }) => return Err(no_select()),
+        Some(_) => return Err(forbidden("A range may hold only rows of this credential's users.")),
+        None => {}
+    }
+    let answer = query_state(&api, ProofTarget::Ranges(ranges)).await?;
     blocking_file(api, move |reader| {
         let rows: usize = answer.lists.iter().map(|list| list.rows.len()).sum();
         if rows > STATES_MAX {

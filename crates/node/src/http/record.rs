@@ -1,6 +1,7 @@
 //! Record endpoints for any table: a row's newest version, its history, and the rows that involve a
 //! user, wallet or token.
 
+use super::access::{Caller, forbidden, no_select};
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{
@@ -69,7 +70,7 @@ fn unknown(code: ResultCode) -> ApiError {
     ApiError::not_found(code.code(), code.message(), "key")
 }
 
-fn unknown_row(table: Table) -> ApiError {
+pub(super) fn unknown_row(table: Table) -> ApiError {
     match table {
         Table::Users => unknown(ResultCode::UnknownUser),
         Table::Wallets => unknown_wallet(),
@@ -100,9 +101,15 @@ fn unknown_row(table: Table) -> ApiError {
 
 /// Resolves the path parameters to a row and the location of its newest version, once that is
 /// final.
-async fn find(api: &Api, table: &str, key: &str) -> Result<(Table, RowKey, Location), ApiError> {
+async fn find(
+    api: &Api,
+    caller: &Caller,
+    table: &str,
+    key: &str,
+) -> Result<(Table, RowKey, Location), ApiError> {
     let table = parse_table(table)?;
     let key = parse_key(table, key)?;
+    caller.check_key(api, table, key)?;
     let at = rows::newest_location(&api.reader.ledger.read(), table, key);
     let at = at.ok_or_else(|| unknown_row(table))?;
     wait_final(api, at.height).await?;
@@ -118,9 +125,10 @@ async fn find(api: &Api, table: &str, key: &str) -> Result<(Table, RowKey, Locat
         (status = 404, body = ErrorBody)))]
 pub(super) async fn record(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path((table, key)): Path<(String, String)>,
 ) -> ApiResult<RecordView> {
-    let (table, key, at) = find(&api, &table, &key).await?;
+    let (table, key, at) = find(&api, &caller, &table, &key).await?;
     let view = blocking(move || {
         let mut block_cursor = api.reader.cursor();
         Ok(history::version_at(&mut block_cursor, table, key, at)?.0)
@@ -137,10 +145,11 @@ pub(super) async fn record(
         (status = 404, body = ErrorBody)))]
 pub(super) async fn record_history(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path((table, key)): Path<(String, String)>,
     Query(query): Query<HistoryQuery>,
 ) -> ApiResult<HistoryPage> {
-    let (table, key, at) = find(&api, &table, &key).await?;
+    let (table, key, at) = find(&api, &caller, &table, &key).await?;
     Ok(Json(history_page(api, table, key, at, query).await?))
 }
 
@@ -151,16 +160,24 @@ pub(super) struct ListQuery {
     limit: Option<usize>,
 }
 
-/// Parses the user, wallet or token to list rows for.
-fn parse_subject(text: &str) -> Result<Subject, ApiError> {
+/// Parses the user, wallet or token to list rows for, and checks that the client may list them.
+/// Filtering the rows is not enough, because the cursors would show where others' rows are.
+fn subject(api: &Api, caller: &Caller, table: Table, text: &str) -> Result<Subject, ApiError> {
+    let permitted = |subject, is_permitted: bool| {
+        let message = "This credential lists only the rows of its own users and their wallets.";
+        is_permitted.then_some(subject).ok_or_else(|| forbidden(message))
+    };
     if let Ok(number) = text.parse() {
-        return Ok(index_keys::token(TokenId(number)));
+        let is_permitted = caller.reads_ledger() || table == Table::Authorities;
+        return permitted(index_keys::token(TokenId(number)), is_permitted);
     }
     if text.starts_with("kju1") {
-        return Ok(index_keys::user(parse::<UserId>(text, "of")?));
+        let user: UserId = parse(text, "of")?;
+        return permitted(index_keys::user(user), caller.0.viewer().may_read_user(user));
     }
     if text.starts_with("kjw1") {
-        return Ok(index_keys::wallet(parse::<WalletId>(text, "of")?));
+        let wallet: WalletId = parse(text, "of")?;
+        return permitted(index_keys::wallet(wallet), caller.check_wallet(api, wallet).is_ok());
     }
     let message = "Specify a user (kju1…), a wallet (kjw1…) or a token (its number).";
     Err(ApiError::bad_request(message, "of"))
@@ -189,6 +206,7 @@ fn parse_row_cursor(text: &str) -> Result<RowLocation, ApiError> {
     responses((status = 200, body = RecordPage), (status = 400, body = ErrorBody)))]
 pub(super) async fn records(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(table): Path<String>,
     Query(query): Query<ListQuery>,
 ) -> ApiResult<RecordPage> {
@@ -198,7 +216,7 @@ pub(super) async fn records(
         let message = format!("Only these tables can be listed: {names}.");
         return Err(ApiError::bad_request(message, "table"));
     }
-    let subject = parse_subject(&query.of)?;
+    let subject = subject(&api, &caller, table, &query.of)?;
     let after = query.cursor.as_deref().map(parse_row_cursor).transpose()?;
     // Each row costs at most one block read.
     let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
@@ -212,7 +230,8 @@ pub(super) async fn records(
     let more = found.len() > limit;
     found.truncate(limit);
     let last = found.last().map(|(place, _)| *place).filter(|_| more);
-    let keys: Vec<RowKey> = found.into_iter().map(|(_, key)| RowKey(Hash(key))).collect();
+    let mut keys: Vec<RowKey> = found.into_iter().map(|(_, key)| RowKey(Hash(key))).collect();
+    caller.ask(&api, |viewer, rows| keys.retain(|key| viewer.may_read_key(rows, table, *key)));
     Ok(Json(RecordPage {
         records: newest_versions(api, table, keys).await?,
         next_cursor: last.map(|at| format!("{}.{}.{}", at.height, at.position, at.row)),
@@ -247,12 +266,13 @@ async fn newest_versions(
         (status = 404, body = ErrorBody)))]
 pub(super) async fn evidence_of(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
 ) -> ApiResult<ReversalEvidence> {
     let id: TransactionId = parse(&id, "id")?;
     let at = super::transaction::locate(&api, id).await?;
     let built = blocking(move || {
-        reversal_proof(&api.reader.store.log, at).map_err(|error| match error {
+        let evidence = reversal_proof(&api.reader.store.log, at).map_err(|error| match error {
             ReversalProofError::History(error) => error.into(),
             ReversalProofError::TooManyBlocks => {
                 let message = format!(
@@ -261,7 +281,9 @@ pub(super) async fn evidence_of(
                 );
                 ApiError::bad_request(message, "id")
             }
-        })
+        })?;
+        let is_readable = caller.ask(&api, |it, rows| it.may_read_evidence(rows, &evidence));
+        is_readable.then_some(evidence).ok_or_else(no_select)
     });
     Ok(Json(built.await?))
 }

@@ -1,13 +1,17 @@
 //! The SQL planning endpoint, for clients that hold their own keys. The node does not parse SQL: it
 //! relays the request to the SQL process, within limits on concurrency, size and time.
 
+use super::access::{Caller, forbidden};
 use super::error::ApiError;
+use super::lookup::blocking;
 use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::{FromRequest as _, Request, State};
 use axum::http::StatusCode;
 use kanjo_api::ErrorBody;
-use kanjo_api::sql::{PLAN_MESSAGE_BYTES_MAX, PlanResponse, SqlPlan, SqlPlanRequest};
+use kanjo_api::sql::{PLAN_MESSAGE_BYTES_MAX, PlanResponse, RelayedPlanRequest};
+use kanjo_api::sql::{SqlPlan, SqlPlanRequest};
+use kanjo_auth::{Scope, now_ms};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,13 +23,18 @@ use tokio::sync::Semaphore;
 static RELAYS: Semaphore = Semaphore::const_new(16);
 
 /// Plans SQL statements into one unsigned transaction. Review it, sign its digest and submit it
-/// like any other. The code of an error is its SQLSTATE.
+/// like any other. The client must be the named user, by its credential or by a signature. The code
+/// of an error in a statement is its SQLSTATE.
 #[utoipa::path(post, path = "/v1/sql/plan", tag = "transactions", request_body = SqlPlanRequest,
     responses((status = 200, body = SqlPlan), (status = 400, body = ErrorBody),
         (status = 404, body = ErrorBody), (status = 422, body = ErrorBody),
         (status = 503, body = ErrorBody)))]
-pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> ApiResult<SqlPlan> {
-    let Some(planner) = &api.planner else {
+pub(super) async fn plan(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    request: Request,
+) -> ApiResult<SqlPlan> {
+    let Some(planner) = api.planner.clone() else {
         let message = "This node does not serve SQL: start it with --sql.";
         return Err(ApiError::not_found("no_sql", message, "path"));
     };
@@ -36,8 +45,12 @@ pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> ApiRe
     let Json(request) = Json::<SqlPlanRequest>::from_request(request, &())
         .await
         .map_err(|rejection| ApiError::bad_request(rejection.body_text(), "body"))?;
+    let reads_ledger = caller.reads_ledger();
+    let SqlPlanRequest { user, sql, .. } =
+        blocking(move || authorize(&api, &caller, request)).await?;
     let unavailable = |why| sql_error("57P03", format!("the SQL server {why}; try again"));
-    let address = planner.get().ok_or_else(|| unavailable("is starting".to_owned()))?;
+    let (address, secret) = planner.get().ok_or_else(|| unavailable("is starting".to_owned()))?;
+    let request = RelayedPlanRequest { secret: secret.into(), user, reads_ledger, sql };
     match relay(address, &request).await {
         Ok(Ok(plan)) => Ok(Json(plan)),
         Ok(Err(error)) => Err(sql_error(&error.code, error.message)),
@@ -45,7 +58,27 @@ pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> ApiRe
     }
 }
 
-async fn relay(address: SocketAddr, request: &SqlPlanRequest) -> io::Result<PlanResponse> {
+/// Checks that the client may read, and has proved to be the user of the request.
+fn authorize(
+    api: &Api,
+    caller: &Caller,
+    request: SqlPlanRequest,
+) -> Result<SqlPlanRequest, ApiError> {
+    if !caller.0.has(Scope::ReadOwn) {
+        return Err(forbidden("Planning reads rows, which needs the scope 'read-own' as well."));
+    }
+    let access = api.reader.ledger.read().users().get(&request.user).map(|row| row.access.clone());
+    let is_signed = |access| request.is_signed_by(&access, api.reader.chain(), now_ms());
+    if caller.0.users().contains(&request.user) || access.is_some_and(is_signed) {
+        return Ok(request);
+    }
+    Err(forbidden(
+        "Planning for a user needs a credential that lists it, or an unexpired authorization \
+         signed with its keys.",
+    ))
+}
+
+async fn relay(address: SocketAddr, request: &RelayedPlanRequest) -> io::Result<PlanResponse> {
     let mut socket = TcpStream::connect(address).await?;
     socket.write_all(&serde_json::to_vec(request)?).await?;
     socket.shutdown().await?;

@@ -1,6 +1,7 @@
 //! Streams of server-sent events: final blocks, and the changes of one wallet.
 
 use super::Api;
+use super::access::Caller;
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{parse, summary, unknown_wallet};
@@ -149,9 +150,11 @@ async fn changes(api: &Api, block: Arc<FinalBlock>, wallet: WalletId) -> Vec<Rec
     responses((status = 200, content_type = "text/event-stream"), (status = 404, body = ErrorBody)))]
 pub(super) async fn wallet(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
     let id: WalletId = parse(&id, "wallet")?;
+    caller.check_wallet(&api, id)?;
     if api.reader.ledger.read().wallets().find(&id).is_none() {
         return Err(unknown_wallet());
     }

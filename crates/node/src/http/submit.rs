@@ -1,6 +1,7 @@
 //! The submit endpoint. It responds once the transactions are final.
 
 use super::Api;
+use super::access::check_conditions;
 use super::error::ApiError;
 use super::forward;
 use crate::health::Health;
@@ -70,7 +71,7 @@ pub(super) async fn submit(
     let media_type = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
     let sent = media_type(header::CONTENT_TYPE);
     if sent.starts_with(BINARY_MEDIA_TYPE) {
-        let answer = submit_frames(&api, &body, permit).await?;
+        let answer = submit_frames(&api, &client, &body, permit).await?;
         if media_type(header::ACCEPT).contains("application/json") {
             return Ok(Json(answer).into_response());
         }
@@ -86,7 +87,7 @@ pub(super) async fn submit(
     let transaction: SignedTransaction = serde_json::from_slice(&body)
         .map_err(|error| RefusalError::new(Refusal::Malformed, error.to_string()))?;
     let raw = Bytes::from(codec::to_bytes(&transaction));
-    let mut outcomes = run(&api, vec![raw], permit).await?;
+    let mut outcomes = run(&api, &client, vec![raw], permit).await?;
     match outcomes.pop() {
         Some(SubmitOutcome::Refused { refusal, field }) => {
             Err(RefusalError::new(refusal, field).into())
@@ -147,6 +148,7 @@ fn check_health(api: &Api, headers: &HeaderMap) -> Result<(), ApiError> {
 
 async fn submit_frames(
     api: &Api,
+    client: &Principal,
     body: &Bytes,
     permit: Option<OwnedSemaphorePermit>,
 ) -> Result<BatchSubmitResponse, ApiError> {
@@ -165,14 +167,16 @@ async fn submit_frames(
     if raws.is_empty() {
         return Ok(BatchSubmitResponse { outcomes: Vec::new() });
     }
-    Ok(BatchSubmitResponse { outcomes: run(api, raws, permit).await? })
+    Ok(BatchSubmitResponse { outcomes: run(api, client, raws, permit).await? })
 }
 
 async fn run(
     api: &Api,
+    client: &Principal,
     raws: Vec<Bytes>,
     permit: Option<OwnedSemaphorePermit>,
 ) -> Result<Vec<SubmitOutcome>, ApiError> {
+    check_conditions(api, client, &raws).await?;
     let (submission, outcomes) = Submission::new(&raws, permit);
     api.pipeline
         .admission

@@ -1,5 +1,6 @@
 //! Transaction lookups by id: the details of one, or the outcomes of many.
 
+use super::access::Caller;
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{blocking, index_error, parse, wait_indexed};
@@ -8,7 +9,7 @@ use crate::pipeline::submission::recorded;
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::{BatchSubmitResponse, ErrorBody, OUTCOMES_MAX, TransactionView};
-use kanjo_types::stored::{Block, Location, decode_signed};
+use kanjo_types::stored::{Block, Entry, Location, decode_signed};
 use kanjo_types::{Record, TransactionId};
 use serde::Deserialize;
 use std::sync::Arc;
@@ -42,33 +43,53 @@ async fn locations(api: &Api, ids: Vec<TransactionId>) -> Result<Vec<Option<Loca
 /// Returns the location of one transaction; see [`locations`].
 pub(super) async fn locate(api: &Api, id: TransactionId) -> Result<Location, ApiError> {
     let found = locations(api, vec![id]).await?.pop().flatten();
-    found.ok_or_else(|| {
-        let message = "No final block holds a transaction with this id.";
-        ApiError::not_found("unknown_transaction", message, "id")
-    })
+    found.ok_or_else(unknown_transaction)
 }
 
-/// Returns a transaction and its outcome.
+pub(super) fn unknown_transaction() -> ApiError {
+    let message = "No final block holds a transaction with this id.";
+    ApiError::not_found("unknown_transaction", message, "id")
+}
+
+/// Returns a transaction and its outcome, without the operations and rows that the client may not
+/// read.
 #[utoipa::path(get, path = "/v1/transactions/{id}", tag = "transactions", params(("id" = String, Path)),
     responses((status = 200, body = TransactionView), (status = 404, body = ErrorBody)))]
 pub(super) async fn transaction(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
 ) -> ApiResult<TransactionView> {
     let id: TransactionId = parse(&id, "id")?;
     let at = locate(&api, id).await?;
     let view = blocking(move || {
         let block = api.reader.store.log.read(at.height)?;
-        view(&block, at).ok_or_else(|| {
-            ApiError::not_found("unknown_transaction", "The index points to another block.", "id")
-        })
+        view(&api, &caller, &block, at).ok_or_else(|| unknown_transaction().withheld())
     });
     Ok(Json(view.await?))
 }
 
-fn view(block: &Block, at: Location) -> Option<TransactionView> {
+/// Returns the items for which `is_visible` says so.
+fn only<T>(items: impl IntoIterator<Item = T>, is_visible: &[bool]) -> Vec<T> {
+    items.into_iter().zip(is_visible).filter_map(|(item, is)| is.then_some(item)).collect()
+}
+
+fn view(api: &Api, caller: &Caller, block: &Block, at: Location) -> Option<TransactionView> {
     let entry = block.entries.get(at.position as usize)?;
-    let (transaction, _) = decode_signed(&entry.raw).ok()?;
+    let (mut transaction, _) = decode_signed(&entry.raw).ok()?;
+    let visible = caller.visible(api, entry, &transaction.body)?;
+    let mut record = entry.record.clone();
+    if !visible.has_all_operations() {
+        let body = &mut transaction.body;
+        body.operations = only(std::mem::take(&mut body.operations), &visible.operations);
+        // With the salt, the id would confirm a guess of what is missing.
+        body.salt = 0;
+    }
+    if !caller.reads_ledger() {
+        // These hashes would confirm a guess of a counterparty's balance.
+        record.spent.clear();
+    }
+    let withheld = (0u32..).zip(&visible.operations).filter(|(_, is_visible)| !**is_visible);
     Some(TransactionView {
         id: entry.record.id,
         hash: entry.hash,
@@ -78,8 +99,9 @@ fn view(block: &Block, at: Location) -> Option<TransactionView> {
         result: entry.result,
         failed_operation: entry.failed_operation,
         transaction,
-        record: Record::Transaction(entry.record.clone().into()),
-        rows: entry.rows.iter().map(|row| row.record.clone()).collect(),
+        record: Record::Transaction(record.into()),
+        rows: only(entry.rows.iter().map(|row| row.record.clone()), &visible.rows),
+        withheld_operations: withheld.map(|(index, _)| index).collect(),
     })
 }
 
@@ -89,12 +111,13 @@ pub(super) struct OutcomesQuery {
 }
 
 /// Returns the outcomes of up to 100 transactions, given as comma-separated ids, in ledger order.
-/// Transactions that are not in a final block are omitted. Use it after a large request has timed
+/// Transactions that are not in a final block, or that the client may not know of, are omitted. Use it after a large request has timed
 /// out: it is much cheaper than single lookups, because transactions of one request share blocks.
 #[utoipa::path(get, path = "/v1/transactions", tag = "transactions", params(("ids" = String, Query)),
     responses((status = 200, body = BatchSubmitResponse), (status = 400, body = ErrorBody)))]
 pub(super) async fn outcomes(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Query(query): Query<OutcomesQuery>,
 ) -> ApiResult<BatchSubmitResponse> {
     let ids = query.ids.split(',').take(OUTCOMES_MAX + 1).map(|id| parse(id, "ids"));
@@ -108,10 +131,17 @@ pub(super) async fn outcomes(
     locations.dedup();
     let outcomes = blocking(move || {
         let mut cursor = api.reader.cursor();
+        let may_know_of = |entry: &&Entry| {
+            let written = entry.rows.iter().map(|row| &row.record);
+            caller.reads_ledger()
+                || decode_signed(&entry.raw).is_ok_and(|(signed, _)| {
+                    caller.ask(&api, |viewer, rows| viewer.may_know_of(rows, &signed.body, written))
+                })
+        };
         let mut outcomes = Vec::with_capacity(locations.len());
         for at in locations {
             let entry = cursor.block(at.height)?.entries.get(at.position as usize);
-            outcomes.extend(entry.map(recorded));
+            outcomes.extend(entry.filter(may_know_of).map(recorded));
         }
         Ok(outcomes)
     });

@@ -88,10 +88,18 @@ impl MembershipDiscovery {
         let apis: Vec<String> = others.map(|other| other.api).chain(self.contact.clone()).collect();
         let before = self.light_client.epoch();
         for api in apis {
-            let Ok(client) = Client::with_auth(&api, limits(), &self.auth) else { continue };
-            // Ignore errors: the proofs verified before the error still count.
             let mut advanced = self.light_client.clone();
-            let _ = fetch_proofs(&client, &mut advanced, Vec::new());
+            // A node that joined a cluster without credentials knows no keys, and needs none.
+            for auth in [self.auth.clone(), ClientAuth { api_key: None, ..self.auth.clone() }] {
+                let Ok(client) = Client::with_auth(&api, limits(), &auth) else { break };
+                // Ignore other errors: the proofs verified before the error still count.
+                let fetched = fetch_proofs(&client, &mut advanced, Vec::new());
+                let is_refused = matches!(&fetched,
+                    Err(MemberError::Contact(error)) if error.code() == Some("unauthenticated"));
+                if !is_refused {
+                    break;
+                }
+            }
             // The voters of an epoch that this node has seen end could invent another succession.
             let follows = advanced.membership(known.epoch).is_some_and(|same| **same == *known);
             if advanced.epoch() > before && follows {

@@ -1,13 +1,36 @@
 //! Row lookup by table and key, for any table.
 
+use kanjo_auth::policy::Rows;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
-use kanjo_types::{Hash, TokenId, UserId, WalletId};
+use kanjo_types::{Hash, Record, RelationId, TokenId, UserId, WalletId};
 use serde::Deserialize;
 use serde::de::IntoDeserializer as _;
 use serde::de::value::{Error, StrDeserializer};
+use std::borrow::Cow;
+
+/// The ledger's current rows, for the authorisation rule.
+pub(crate) struct LedgerRows<'a>(pub &'a Ledger);
+
+impl LedgerRows<'_> {
+    /// Returns whether no user table or view was ever created. They are numbered from 1.
+    pub(crate) fn has_no_relations(&self) -> bool {
+        self.record(Table::Relations, RowKey::relation(RelationId(1))).is_none()
+    }
+}
+
+impl Rows for LedgerRows<'_> {
+    fn owner(&self, wallet: WalletId) -> Option<UserId> {
+        self.0.wallets().get(&wallet).map(|row| row.owner)
+    }
+
+    fn record(&self, table: Table, key: RowKey) -> Option<Cow<'_, Record>> {
+        let rows = Table::AUXILIARY.contains(&table).then(|| self.0.auxiliary(table))?;
+        rows.get(&key).map(|row| Cow::Borrowed(&row.record))
+    }
+}
 
 /// Splits a key into the leading id and the token number that follows it.
 pub(crate) fn split_key(key: RowKey) -> ([u8; 16], TokenId) {

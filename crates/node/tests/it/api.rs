@@ -710,9 +710,10 @@ fn example_path(path: &str, ledger: &TestLedger, payment: &SignedTransaction) ->
 }
 
 /// Returns the status of a GET whose response may be an endless stream.
-fn status_of(address: SocketAddr, path: &str) -> u16 {
+fn status_of(address: SocketAddr, key: &str, path: &str) -> u16 {
     let mut stream = TcpStream::connect(address).expect("a connection");
-    write!(stream, "GET {path} HTTP/1.1\r\nhost: {address}\r\n\r\n").expect("sent");
+    let headers = format!("host: {address}\r\nauthorization: Bearer {key}");
+    write!(stream, "GET {path} HTTP/1.1\r\n{headers}\r\n\r\n").expect("sent");
     let mut start = [0u8; 12];
     stream.read_exact(&mut start).expect("a status line");
     String::from_utf8_lossy(&start[9..12]).parse().expect("a status")
@@ -750,6 +751,8 @@ fn the_openapi_document_and_the_router_agree() {
         let pointer = reference.strip_prefix('#').expect("a reference inside the document");
         assert!(document.pointer(pointer).is_some(), "{reference} does not resolve");
     }
+    let key = kanjo_auth::AuthDir::of(&ledger.data()).admin_key();
+    let key = kanjo_auth::ApiKey::read(&key).expect("an admin key");
     let paths = document["paths"].as_object().expect("paths");
     let mut ids = BTreeSet::new();
     for (path, item) in paths {
@@ -764,7 +767,7 @@ fn the_openapi_document_and_the_router_agree() {
         }
         if item.get("get").is_some() {
             let path = example_path(path, &ledger, &payment);
-            assert_eq!(status_of(address, &path), 200, "{path}");
+            assert_eq!(status_of(address, key.expose(), &path), 200, "{path}");
         } else {
             let answer = get(address, path);
             assert_refused(&answer, 405, "method_not_allowed", "method");

@@ -168,6 +168,17 @@ pub struct Authenticator {
     pub spent: DailySpending,
     /// The users who may read the audit log.
     operators: BTreeSet<UserId>,
+    is_open: Option<OpenProbe>,
+}
+
+/// Tells whether logins without a password are admitted. It may block.
+#[derive(Clone)]
+struct OpenProbe(Arc<dyn Fn() -> Option<bool> + Send + Sync>);
+
+impl std::fmt::Debug for OpenProbe {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("OpenProbe")
+    }
 }
 
 impl Authenticator {
@@ -196,6 +207,26 @@ impl Authenticator {
     #[must_use]
     pub fn with_operators(self, operators: impl IntoIterator<Item = UserId>) -> Self {
         Self { operators: operators.into_iter().collect(), ..self }
+    }
+
+    /// Admits logins without a password only while the node admits anonymous clients. `is_open`
+    /// asks it, on a blocking thread for each such login, and returns `None` if it does not respond.
+    #[must_use]
+    pub fn open_while(self, is_open: impl Fn() -> Option<bool> + Send + Sync + 'static) -> Self {
+        Self { is_open: Some(OpenProbe(Arc::new(is_open))), ..self }
+    }
+
+    async fn check_open(&self) -> Result<(), Refusal> {
+        let Some(probe) = self.is_open.clone().filter(|_| self.roles.is_none()) else {
+            return Ok(());
+        };
+        let is_open = tokio::task::spawn_blocking(move || (probe.0)()).await.ok().flatten();
+        if !is_open.ok_or_else(|| Refusal::new("57P03", "the node is unreachable; try again"))? {
+            let message = "the node's API requires credentials, so SQL requires passwords: set one \
+                with 'kanjo access add', and restart";
+            return Err(Refusal::new("28000", message));
+        }
+        Ok(())
     }
 
     /// Returns whether a user may read the audit log.
@@ -339,6 +370,7 @@ impl Authenticator {
             let message = "remote connections must be encrypted: use sslmode=require";
             return Err(Refusal { is_failure: true, ..Refusal::new("28000", message) });
         }
+        self.check_open().await?;
         let audit_error = self.audit_log.as_ref().and_then(AuditLog::write_error);
         if let Some(audit_error) = audit_error.filter(|_| has_key(&client.name)) {
             let message = format!(

@@ -194,7 +194,7 @@ impl RoleFile {
         let io = |error| RolesError::Io { path: path.to_owned(), error };
         let json = serde_json::to_vec_pretty(self).map_err(|error| io(error.into()))?;
         if let Some(directory) = path.parent() {
-            fs::create_dir_all(directory).map_err(io)?;
+            kanjo_auth::files::private_dir(directory).map_err(std::io::Error::other).map_err(io)?;
         }
         let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
         let write = || {

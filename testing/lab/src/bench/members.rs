@@ -132,7 +132,7 @@ impl TestCluster {
     pub fn halt(&mut self, index: usize, planned: bool) -> CliResult {
         let member = self.member(index)?;
         if planned {
-            kanjo::connect::admin_client(&member.dir)?.leave(member.name())?;
+            member.client()?.leave(member.name())?;
         }
         for component in [Component::Node, Component::Sentinel] {
             match member.process(component).take() {

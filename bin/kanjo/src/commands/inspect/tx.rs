@@ -197,6 +197,9 @@ fn show(ctx: &Context, id: TransactionId) -> CliResult {
         say!("  block     {}, position {}", view.height, view.position);
         say!("  time      {}", utc(view.time_ms));
         describe(&view.transaction.body, &labels, OPERATIONS_SHOWN_MAX);
+        if let hidden @ 1.. = view.withheld_operations.len() {
+            say!("  withheld  {hidden} operations that this credential may not read");
+        }
         say!("  record    {}", view.hash);
         say!("  wrote     {} record versions", view.rows.len());
     })

@@ -12,7 +12,7 @@ use crate::output::text::{bold, dim, grouped};
 use crate::say;
 use crate::sql::{DevServeArgs, Sql};
 use clap::Args;
-use kanjo_node::{Config, RunningNode};
+use kanjo_node::RunningNode;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -38,7 +38,7 @@ pub struct DevArgs {
 
 /// Runs `kanjo dev`.
 pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
-    let listen = args.listen.checked()?;
+    let mut config = args.listen.config(&args.data, args.listen.listen)?;
     let mut sql = args.sql.listen(ctx, &args.data)?;
     let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.data.join("home")) };
     let ctx = &ctx.with_home(home);
@@ -51,8 +51,6 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     }
     log_to_stderr();
     args.crypto.select()?;
-    let mut config = Config::new(&args.data);
-    config.listen = listen;
     config.downtime_max_ms = DOWNTIME_MAX_MS;
     config.sql_planner = sql.planner();
     let node = start(config, &mut sql)?;
@@ -82,7 +80,7 @@ fn announce(
     book: &AddressBook,
     is_new: bool,
 ) {
-    let api = format!("http://{}", node.address());
+    let api = node.url().to_owned();
     if ctx.json {
         let json = json!({
             "address": node.address().to_string(), "api": api, "chain": node.chain(),

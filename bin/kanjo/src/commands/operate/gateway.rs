@@ -1,14 +1,16 @@
 //! `kanjo gateway`: runs a proxy that serves the node API and routes submissions to the leader.
 
-use crate::commands::operate::node::{ListenArgs, ShutdownSignal};
+use crate::commands::operate::node::ShutdownSignal;
+use crate::commands::operate::tls::AccessArgs;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim};
 use crate::say;
 use clap::Args;
-use kanjo_gateway::{Config, StartError};
+use kanjo_gateway::{Config, GatewayHandle, StartError};
 use serde_json::json;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Interval between checks for a shutdown request.
@@ -17,9 +19,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Options of `kanjo gateway`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
-    kanjo gateway --nodes http://10.0.0.1:8480,http://10.0.0.2:8480,http://10.0.0.3:8480\n\n\
+    kanjo gateway --data ./bank/gateway --nodes https://10.0.0.1:8480,https://10.0.0.2:8480\n\n\
     Submissions go to the leader and are retried after a failover, taking effect exactly once.\n\
-    Queries go to the nodes round-robin. The gateway holds no keys and no data. It logs to\n\
+    Queries go to the nodes round-robin. The gateway holds no ledger data. It logs to\n\
     standard error: KANJO_LOG sets the level, and --json logs one JSON object per line. Ctrl-C\n\
     stops it.")]
 pub struct GatewayArgs {
@@ -29,9 +31,12 @@ pub struct GatewayArgs {
     /// Listen address; port 0 picks a free port.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8470")]
     listen: SocketAddr,
-    /// Allow a listen address that other machines can reach. The API has no access control.
-    #[arg(long)]
-    allow_remote: bool,
+    /// Directory that 'kanjo cluster enroll' created: the gateway's key, credentials, certificate
+    /// and logs. Without it, the gateway serves only anonymous clients on loopback.
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    #[command(flatten)]
+    access: AccessArgs,
     /// Timeout for one submission, in seconds. Clients should use a longer one.
     #[arg(long, value_name = "SECONDS", default_value_t = 30,
         value_parser = clap::value_parser!(u64).range(1..=3_600))]
@@ -49,8 +54,12 @@ pub struct GatewayArgs {
 /// Runs `kanjo gateway`.
 pub fn gateway(ctx: &Context, args: &GatewayArgs) -> CliResult {
     let mut config = Config::new(args.nodes.clone());
-    let listen = ListenArgs { listen: args.listen, allow_remote: args.allow_remote };
-    config.listen = listen.checked()?;
+    if let Some(data) = &args.data {
+        // A mistyped directory must not become a gateway without credentials.
+        super::api_key::server_dirs(data)?;
+    }
+    (config.listen, config.data) = (args.listen, args.data.clone());
+    config.access = args.access.config();
     config.deadline = Duration::from_secs(args.deadline);
     config.connections_max = args.connections;
     init_logging(ctx);
@@ -62,7 +71,7 @@ pub fn gateway(ctx: &Context, args: &GatewayArgs) -> CliResult {
         .map_err(|error| CliError::new("start", error))?;
     runtime.block_on(async {
         let gateway = kanjo_gateway::start(config).await.map_err(start_error)?;
-        announce(ctx, args, gateway.address());
+        announce(ctx, args, &gateway);
         while !shutdown.is_requested() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -85,8 +94,8 @@ fn start_error(error: StartError) -> CliError {
     }
 }
 
-fn announce(ctx: &Context, args: &GatewayArgs, address: SocketAddr) {
-    let api = format!("http://{address}");
+fn announce(ctx: &Context, args: &GatewayArgs, gateway: &GatewayHandle) {
+    let (api, address) = (gateway.url(), gateway.address());
     if ctx.json {
         let json = json!({ "api": api, "address": address.to_string(), "nodes": args.nodes });
         crate::output::text::line(&json.to_string());

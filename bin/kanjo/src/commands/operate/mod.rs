@@ -1,5 +1,6 @@
 //! Commands that create and run nodes, gateways and clusters.
 
+pub(crate) mod api_key;
 pub(crate) mod archive;
 pub(crate) mod clock;
 pub(crate) mod cluster;
@@ -9,3 +10,4 @@ pub(crate) mod gateway;
 pub(crate) mod init;
 pub(crate) mod node;
 pub(crate) mod node_member;
+pub(crate) mod tls;

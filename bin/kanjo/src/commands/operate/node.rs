@@ -4,13 +4,15 @@ use super::archive::RetentionArgs;
 use super::clock::{self, ConfirmClockArgs};
 use super::crypto::CryptoArgs;
 use super::node_member::{self, JoinArgs, LeaveArgs};
+use super::tls::AccessArgs;
 use crate::args::{ArgError, millis};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim, note, parse_duration, parse_time};
+use crate::output::text::{bold, dim, parse_duration, parse_time};
 use crate::say;
 use crate::sql::{ServeArgs, Sql};
 use clap::{Args, Subcommand};
+use kanjo_auth::Gate;
 use kanjo_node::{Config, OpenLedgerError, RunningNode, StartError, StopReason};
 use kanjo_store::log::OpenError;
 use serde_json::json;
@@ -100,35 +102,21 @@ const LISTEN_DEFAULT: &str = "127.0.0.1:8480";
 /// Listen options of the HTTP API.
 #[derive(Debug, Args)]
 pub struct ListenArgs {
-    /// Listen address of the HTTP API; port 0 picks a free port.
+    /// Listen address of the HTTP API; port 0 picks a free port. An address that other machines can
+    /// reach needs TLS and credentials: see 'kanjo tls init' and 'kanjo api-key create'.
     #[arg(long, value_name = "ADDR", default_value = LISTEN_DEFAULT)]
     pub listen: SocketAddr,
-    /// Allow a listen address that other machines can reach. The API has no access control.
-    #[arg(long)]
-    pub allow_remote: bool,
+    #[command(flatten)]
+    access: AccessArgs,
 }
 
 impl ListenArgs {
-    /// Returns the address if it is a loopback address or `--allow-remote` was given, and a usage
-    /// error otherwise.
-    pub fn checked(&self) -> CliResult<SocketAddr> {
-        if self.listen.ip().is_loopback() {
-            return Ok(self.listen);
-        }
-        if !self.allow_remote {
-            return Err(CliError::usage(format!(
-                "{} is reachable from other machines, and the API has no access control or \
-                 encryption of its own",
-                self.listen
-            ))
-            .hint("listen on 127.0.0.1, or add --allow-remote behind a firewall and a TLS proxy"));
-        }
-        note(&format!(
-            "warning: {} is reachable from other machines; the API has no access control and no \
-             encryption",
-            self.listen
-        ));
-        Ok(self.listen)
+    /// Returns the default configuration of a node in `data` that listens on `listen`, if its
+    /// certificate and credentials permit that.
+    pub fn config(&self, data: &Path, listen: SocketAddr) -> CliResult<Config> {
+        let access = self.access.config();
+        Gate::check(Some(data), listen, &access)?;
+        Ok(Config { listen, access, ..Config::new(data) })
     }
 }
 
@@ -150,7 +138,7 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
         return node_member::run(ctx, data, args);
     }
     let mut sql = args.sql.listen(ctx, data)?;
-    let mut config = args.config(data, args.listen.checked()?)?;
+    let mut config = args.config(data, args.listen.listen)?;
     config.sql_planner = sql.planner();
     let node = start(config, &mut sql)?;
     // Install the signal handlers before announcing readiness, so that an immediate signal still
@@ -191,16 +179,14 @@ impl NodeArgs {
 
     /// Returns a member's API listen address: `listen` from its member file, unless `--listen`
     /// overrides it.
-    pub fn member_listen(&self, listen: SocketAddr) -> CliResult<SocketAddr> {
+    pub fn member_listen(&self, listen: SocketAddr) -> SocketAddr {
         let is_default = LISTEN_DEFAULT.parse() == Ok(self.listen.listen);
-        let listen = if is_default { listen } else { self.listen.listen };
-        ListenArgs { listen, allow_remote: self.listen.allow_remote }.checked()
+        if is_default { listen } else { self.listen.listen }
     }
 
     /// Builds the node's configuration.
     pub fn config(&self, data: &Path, listen: SocketAddr) -> CliResult<Config> {
-        let mut config = Config::new(data);
-        config.listen = listen;
+        let mut config = self.listen.config(data, listen)?;
         config.archiving = self.keep.archiving()?;
         self.apply_overrides(&mut config);
         Ok(config)
@@ -232,7 +218,7 @@ impl NodeArgs {
 /// Prints the running node's addresses, chain id and height.
 pub fn announce(ctx: &Context, node: &RunningNode, data: &Path, sql: &Sql) {
     let (address, chain, height) = (node.address(), node.chain(), node.height());
-    let api = format!("http://{address}");
+    let api = node.url();
     if ctx.json {
         let json = json!({
             "address": address.to_string(), "api": api, "chain": chain, "height": height,
@@ -262,7 +248,8 @@ pub fn start(config: Config, sql: &mut Sql) -> CliResult<RunningNode> {
         .hint(format!("create one: kanjo init {data}")));
     }
     let node = kanjo_node::start(config).map_err(|error| {
-        let next = match &error {
+        let next = match error {
+            StartError::Access(error) => return error.into(),
             StartError::Listen { .. } => "choose another address: --listen 127.0.0.1:0".to_owned(),
             StartError::Open(OpenLedgerError::Log(OpenError::Locked { .. })) => {
                 format!("stop the node that uses {data}, or choose another directory with --data")
@@ -400,15 +387,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_loopback_unless_allowed() {
-        let listen = |text: &str, allow_remote| ListenArgs {
-            listen: text.parse().expect("an address"),
-            allow_remote,
+    fn only_loopback_needs_no_certificate_and_no_credentials() {
+        let listen = |text: &str| {
+            let args = ListenArgs {
+                listen: text.parse().expect("an address"),
+                access: AccessArgs::default(),
+            };
+            args.config(Path::new("no-such-directory"), args.listen)
         };
-        assert!(listen("127.0.0.1:1", false).checked().is_ok());
-        assert!(listen("[::1]:1", false).checked().is_ok());
-        let fail = listen("0.0.0.0:1", false).checked().expect_err("refused");
-        assert_eq!(fail.exit, crate::error::EXIT_USAGE);
-        assert!(listen("192.168.0.1:1", true).checked().is_ok());
+        assert!(listen("127.0.0.1:1").is_ok() && listen("[::1]:1").is_ok());
+        assert_eq!(listen("0.0.0.0:1").expect_err("refused").exit, crate::error::EXIT_USAGE);
+        assert!(listen("192.168.0.1:1").is_err());
     }
 }

@@ -10,7 +10,8 @@ use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim, note};
 use crate::say;
 use clap::Args;
-use kanjo_client::Client;
+use kanjo_auth::{AuthDir, ClientAuth};
+use kanjo_client::{Client, Limits};
 use kanjo_node::RunningNode;
 use kanjo_node::member::{self, Endpoints, Supervisor};
 use kanjo_proof::LightClient;
@@ -32,7 +33,7 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
         return Err(CliError::usage("a witness stores no state, so it cannot serve SQL")
             .hint("serve SQL from an executor node, and run this one without --sql"));
     }
-    let mut config = args.config(data, args.member_listen(file.listen)?)?;
+    let mut config = args.config(data, args.member_listen(file.listen))?;
     config.sql_planner = sql.planner();
     let mut supervisor = Supervisor::open(config)?;
     supervisor.options.peer_via = args.peer_via();
@@ -87,8 +88,9 @@ fn prepare_stop(node: &RunningNode, shutdown: &ShutdownSignal) {
 /// Options of `kanjo node join`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example:\n  kanjo node join --contact http://10.0.0.1:8480 --data ./bank-4 \
-    --name node-4 \\\n    --address 10.0.0.4:8490 --api http://10.0.0.4:8480\n\n\
+    after_help = "Example:\n  kanjo node join --contact https://10.0.0.1:8480 --data ./bank-4 \
+    --name node-4 \\\n    --address 10.0.0.4:8490 --api https://10.0.0.4:8480\n\n\
+    If the cluster has credentials, 'kanjo cluster enroll' must have prepared the directory.\n\
     Creates the directory, the sentinel's keys and DIR/certificate.json. After a governor\n\
     admits the node with 'kanjo cluster add', start its sentinel and run\n\
     'kanjo node --data DIR'. The node catches up and then starts voting."
@@ -133,7 +135,15 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
         let what = format!("{} already contains a node", dir.display());
         return Err(CliError::new("already_exists", what).hint("choose another directory"));
     }
-    let client = Client::new(&args.contact)?;
+    // The node will use only what is in its directory, so find out now whether that is enough.
+    let auth = ClientAuth::service(&AuthDir::of(dir))?;
+    let client = Client::with_auth(&args.contact, Limits::default(), &auth)?;
+    if auth.api_key.is_none() && crate::sql::is_served(&client) == Some(false) {
+        let message =
+            format!("{} requires a credential, but {} has none", args.contact, dir.display());
+        return Err(CliError::new("unauthenticated", message)
+            .hint("create the directory with 'kanjo cluster enroll' first"));
+    }
     let genesis = match &args.genesis {
         Some(file) => crate::commands::read_genesis(file)?,
         None => client.genesis()?,
@@ -150,14 +160,19 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     let memberships = member::fetch_proofs(&client, &mut light_client, Vec::new())?;
     let listen = match args.listen {
         Some(listen) => listen,
-        None => {
-            args.api.trim_start_matches("http://").trim_end_matches('/').parse().map_err(|_| {
+        None => args
+            .api
+            .rsplit("://")
+            .next()
+            .unwrap_or_default()
+            .trim_end_matches('/')
+            .parse()
+            .map_err(|_| {
                 CliError::usage(format!(
                     "cannot derive a listen address from {}; pass --listen as well",
                     args.api
                 ))
-            })?
-        }
+            })?,
     };
     let endpoints = Endpoints {
         address: args.address.clone(),

@@ -136,8 +136,7 @@ fn io(path: &Path) -> impl FnOnce(std::io::Error) -> KeyError + '_ {
 
 #[cfg(unix)]
 fn create_private_dir(path: &Path) -> std::io::Result<()> {
-    use std::os::unix::fs::DirBuilderExt;
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
+    kanjo_auth::files::private_dir(path).map_err(std::io::Error::other)
 }
 
 #[cfg(not(unix))]

@@ -179,7 +179,7 @@ async fn handle(
     if path == "/v1/stream/blocks" {
         return Ok(events());
     }
-    if path == "/v1/behind" && number == 0 {
+    if path == "/v1/wallets/behind" && number == 0 {
         return Ok(error(503, "behind"));
     }
     if path != "/v1/transactions" {

@@ -249,7 +249,7 @@ async fn queries_are_round_robin_and_skip_dead_nodes() {
     cluster.kill(1);
     for _ in 0..9 {
         assert_eq!(Http::new().get(format!("{url}/v1/tokens")).await.0, 200);
-        assert_eq!(Http::new().get(format!("{url}/v1/behind")).await.0, 200);
+        assert_eq!(Http::new().get(format!("{url}/v1/wallets/behind")).await.0, 200);
     }
 }
 

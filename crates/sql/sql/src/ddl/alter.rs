@@ -233,7 +233,7 @@ impl AlterPlanner<'_> {
         let role = fold(role);
         let owner = self.names.user(&role).ok_or_else(|| grant::no_role(&role))?;
         if owner != self.record.owner {
-            self.record.owner = owner;
+            self.record.give_to(owner);
             self.push(RelationChange::SetOwner { owner });
         }
         Ok(())

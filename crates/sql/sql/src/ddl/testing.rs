@@ -195,7 +195,7 @@ impl TestCatalog {
                 record.schema = schema;
                 record.name = name;
             }
-            RelationChange::SetOwner { owner } => record.owner = owner,
+            RelationChange::SetOwner { owner } => record.give_to(owner),
             RelationChange::Drop => record.dropped = true,
             RelationChange::Create { .. } => {}
         }

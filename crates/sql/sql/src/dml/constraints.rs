@@ -7,9 +7,10 @@ use super::row::format_values;
 use super::{DmlContext, definition};
 use crate::ddl::Relation;
 use crate::error::SqlError;
+use crate::query::catalog::check_privilege;
 use kanjo_mvcc::Content;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::relation::{Constraint, ForeignKeyTarget, LedgerTable};
+use kanjo_types::relation::{Constraint, ForeignKeyTarget, LedgerTable, RIGHT_SELECT};
 use kanjo_types::row::Value;
 use kanjo_types::{ActionId, BundleId, ClaimId, PendingId, ScheduleId, TokenId, UserId, WalletId};
 use std::ops::Bound;
@@ -61,7 +62,8 @@ impl DmlContext<'_> {
                     let found = self.find_rows(relation, columns, &wanted, 2).await?;
                     if let Some((other, _, _)) = found.iter().find(|(other, _, _)| *other != key) {
                         self.record_read(relation, *other);
-                        let detail = format_values(of, columns, new);
+                        let detail =
+                            self.key_detail(relation, columns, old.map(Vec::as_slice), new)?;
                         return Err(unique_violation(relation, name, &detail));
                     }
                 }
@@ -72,13 +74,29 @@ impl DmlContext<'_> {
                     {
                         continue;
                     }
-                    let detail = format_values(of, columns, new);
+                    let detail = self.key_detail(relation, columns, old.map(Vec::as_slice), new)?;
                     return Err(self.foreign_key_violation(relation, name, target, &detail));
                 }
                 _ => {}
             }
         }
         Ok(())
+    }
+
+    /// Formats a key for an error. The values of a row that existed before the statement, as `old`
+    /// says, are shown only with SELECT: a cascade can reach tables that the author may not read.
+    fn key_detail(
+        &self,
+        relation: &Relation,
+        columns: &[u16],
+        old: Option<&[Value]>,
+        values: &[Value],
+    ) -> Result<String, SqlError> {
+        let may_read = check_privilege(&relation.record, Some(self.author.user), RIGHT_SELECT);
+        Ok(match old.is_none() || may_read.is_ok() {
+            true => format_values(definition(relation)?, columns, values),
+            false => "(not shown)".to_owned(),
+        })
     }
 
     /// Adds a row to the read set, since the client may act on the outcome even after an error.
@@ -199,7 +217,7 @@ impl DmlContext<'_> {
                      on table \"{by}\"",
                     key.name
                 );
-                let detail = format_values(of, &key.to, old);
+                let detail = self.key_detail(relation, &key.to, Some(old), old)?;
                 return Err(SqlError::new("23503", message)
                     .detail(format!("Key {detail} is still referenced from table \"{by}\"."))
                     .subject(&key.relation, Some(&key.name), None));

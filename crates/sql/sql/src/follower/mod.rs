@@ -17,7 +17,7 @@
 mod remote_log;
 
 use kanjo_api::feed::{BATCH_BLOCKS_MAX, FeedRow, FeedTip, RowContent};
-use kanjo_client::{Client, ClientError};
+use kanjo_client::{Client, ClientAuth, ClientError};
 use kanjo_mvcc::{Content, LogSource, MvccStore, Version};
 use kanjo_types::codec::DecodeError;
 use kanjo_types::record::{RowKey, Table};
@@ -76,11 +76,11 @@ pub struct Follower {
 impl Follower {
     /// Loads the current rows of the ledger `chain` from the node at `url`, and then follows its
     /// final blocks on a new thread. Blocks until the rows are loaded, and waits for as long as the
-    /// node is unreachable.
+    /// node is unreachable. The credential in `auth` needs the scope `replicate`.
     ///
     /// # Errors
     /// Returns [`FollowError`] if the node serves another ledger or refuses the feed.
-    pub fn start(url: &str, chain: ChainId) -> Result<Self, FollowError> {
+    pub fn start(url: &str, auth: &ClientAuth, chain: ChainId) -> Result<Self, FollowError> {
         let limits = kanjo_client::Limits {
             // Enough to replace a stale pooled connection. A statement should fail soon.
             attempts: 3,
@@ -88,7 +88,7 @@ impl Follower {
             ..kanjo_client::Limits::default()
         };
         let feed = Arc::new(Feed {
-            client: Client::with_limits(url, limits)?,
+            client: Client::with_auth(url, limits, auth)?,
             chain,
             applied: Mutex::default(),
             failure: OnceLock::new(),

@@ -38,6 +38,7 @@ pub(super) fn of(
     function: ProofFunction,
     values: &[ScalarValue],
 ) -> Result<ProofRequest, SqlError> {
+    scope.check_reads_ledger(function.name())?;
     if function == ProofFunction::Digest {
         return Ok(ProofRequest::Block(scope.as_of.unwrap_or_else(|| scope.snapshot.height())));
     }

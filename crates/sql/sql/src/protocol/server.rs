@@ -9,6 +9,7 @@ use crate::query::engine::{Engine, EngineConfig};
 use crate::session::planner::Planner;
 use crate::session::roles::Roles;
 use kanjo_access::handshake::Authenticator;
+use kanjo_auth::ApiKey;
 use kanjo_client::Client;
 use kanjo_mvcc::{LogSource, MvccStore};
 use kanjo_types::ChainId;
@@ -66,16 +67,16 @@ impl SqlServer {
         self.planner.clone()
     }
 
-    /// Serves the planning requests that a node relays, on `listener`. There is no authentication,
-    /// as on the node's API, so bind it to loopback.
+    /// Serves the planning requests that a node relays, on `listener`. A request may name any
+    /// user, so only those that carry `secret` are served. They are not encrypted: bind to loopback.
     ///
     /// # Errors
     /// Returns [`ServeError`] if the listener cannot be used.
-    pub fn serve_plans(&self, listener: TcpListener) -> Result<(), ServeError> {
+    pub fn serve_plans(&self, listener: TcpListener, secret: &ApiKey) -> Result<(), ServeError> {
         listener.set_nonblocking(true)?;
         let _inside = self.runtime.enter();
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        self.runtime.spawn(plan_relay::accept(listener, self.planner()));
+        self.runtime.spawn(plan_relay::accept(listener, self.planner(), secret.fingerprint()));
         Ok(())
     }
 

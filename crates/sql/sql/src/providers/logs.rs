@@ -1,5 +1,6 @@
 //! Definitions of the SQL tables that are derived from the log of final blocks.
 
+use super::scan::{Scope, SnapshotRows};
 use super::values::{Kind, Value};
 use crate::error::{SqlError, code};
 use kanjo_types::block::Vote;
@@ -10,6 +11,8 @@ use std::sync::Arc;
 
 /// The data from which the columns of one row are computed.
 pub(crate) struct LogCell<'a> {
+    /// The statement's scope, whose privileges decide which rows of user tables show.
+    pub scope: &'a Scope,
     pub block: &'a Block,
     pub entry: Option<&'a Entry>,
     /// The entry's decoded transaction.
@@ -60,6 +63,27 @@ impl LogCell<'_> {
 
     fn vote(&self) -> Result<&Vote, SqlError> {
         self.block.certificate.votes.get(self.part).ok_or_else(malformed_block)
+    }
+
+    /// Returns the operations as JSON, with a placeholder for each that the client may not read.
+    fn body(&self) -> Result<Value, SqlError> {
+        let (body, rows) = (&self.signed()?.body, SnapshotRows(&self.scope.snapshot));
+        let transaction = (body, self.entry()?.result.is_ok());
+        let shown = |it| match self.scope.viewer().may_read_operation(&rows, transaction, it) {
+            true => serde_json::to_string(it).map_err(|_| malformed_block()),
+            false => Ok(r#"{"type":"withheld"}"#.to_owned()),
+        };
+        let operations = body.operations.iter().map(shown).collect::<Result<Vec<_>, _>>()?;
+        Ok(Value::Text(format!("[{}]", operations.join(","))))
+    }
+
+    /// Returns the hashes of the rows written as JSON, with null for each row that the client may
+    /// not read: its hash would confirm a guess of its values.
+    fn row_hashes(&self) -> Result<Value, SqlError> {
+        let (viewer, rows) = (self.scope.viewer(), SnapshotRows(&self.scope.snapshot));
+        let written = self.entry()?.rows.iter();
+        let hashes = written.map(|row| viewer.may_read(&rows, &row.record).then_some(row.hash));
+        Ok(Value::json(&hashes.collect::<Vec<_>>()))
     }
 
     fn movement(&self) -> Result<Movement<'_>, SqlError> {
@@ -195,7 +219,7 @@ fn transactions() -> LogTable {
         column("operations", Kind::Bigint, |cell| {
             Ok(Value::Bigint(cell.signed()?.body.operations.len() as u64))
         }),
-        column("body", Kind::Text, |cell| Ok(Value::json(&cell.signed()?.body.operations))),
+        column("body", Kind::Text, |cell| cell.body()),
         optional("valid_until", Kind::Time, |cell| {
             Ok(Value::Time(cell.signed()?.body.valid_until_ms))
         }),
@@ -251,10 +275,7 @@ fn receipts() -> LogTable {
         result(),
         failed_operation(),
         column("rows", Kind::Bigint, |cell| Ok(Value::Bigint(cell.entry()?.rows.len() as u64))),
-        column("row_hashes", Kind::Text, |cell| {
-            let hashes: Vec<_> = cell.entry()?.rows.iter().map(|row| row.hash).collect();
-            Ok(Value::json(&hashes))
-        }),
+        column("row_hashes", Kind::Text, |cell| cell.row_hashes()),
     ];
     LogTable {
         name: "receipts",

@@ -84,6 +84,7 @@ impl CatalogProvider for Database {
         let fixed = self.fixed.schema(name);
         if let Some(name) = pg_catalog::SCHEMAS.into_iter().find(|known| *known == name) {
             let (scope, base) = (self.source.scope().ok()?, self.source.base()?);
+            scope.check_reads_ledger(name).ok()?;
             let worlds = Arc::new(ScopeCatalog { scope, base, fixed: Arc::clone(&self.fixed) });
             return Some(Arc::new(CatalogSchema { name, source: worlds }));
         }
@@ -164,6 +165,9 @@ impl Schema {
         if let Some(fixed) = &self.fixed
             && let Some(found) = fixed.table(name).await?
         {
+            if name != "tokens" {
+                scope.check_reads_ledger(name)?;
+            }
             return Ok(Some(temporal::provider_as_of(found, scope.as_of)));
         }
         if self.name == "public" && name.starts_with("pg_") {

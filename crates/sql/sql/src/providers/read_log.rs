@@ -252,6 +252,7 @@ struct LogReader {
 
 /// A builder for a record batch of a log table.
 struct LogBatchBuilder<'a> {
+    scope: &'a Scope,
     columns: Vec<(&'a LogColumn, LedgerColumnBuilder)>,
     rows: usize,
 }
@@ -266,10 +267,13 @@ impl LogBatchBuilder<'_> {
     }
 
     fn push_block(&mut self, granularity: Granularity, block: &Block) -> Result<(), SqlError> {
+        let scope = self.scope;
         match granularity {
-            Granularity::Block => self.push(&LogCell { block, entry: None, signed: None, part: 0 }),
+            Granularity::Block => {
+                self.push(&LogCell { scope, block, entry: None, signed: None, part: 0 })
+            }
             Granularity::Vote => (0..block.certificate.votes.len()).try_for_each(|part| {
-                self.push(&LogCell { block, entry: None, signed: None, part })
+                self.push(&LogCell { scope, block, entry: None, signed: None, part })
             }),
             Granularity::Transaction | Granularity::Movement => block
                 .entries
@@ -287,14 +291,14 @@ impl LogBatchBuilder<'_> {
         let (signed, _) = decode_signed(&entry.raw).map_err(|error| {
             SqlError::new(code::IO, format!("cannot decode a transaction: {error}"))
         })?;
-        let (entry, signed) = (Some(entry), Some(&signed));
+        let (scope, entry, signed) = (self.scope, Some(entry), Some(&signed));
         if granularity == Granularity::Transaction {
-            return self.push(&LogCell { block, entry, signed, part: 0 });
+            return self.push(&LogCell { scope, block, entry, signed, part: 0 });
         }
         let operations = signed.iter().flat_map(|signed| signed.body.operations.iter().enumerate());
         for (part, operation) in operations {
             if movement(operation).is_some() {
-                self.push(&LogCell { block, entry, signed, part })?;
+                self.push(&LogCell { scope, block, entry, signed, part })?;
             }
         }
         Ok(())
@@ -332,7 +336,8 @@ impl BatchReader for LogReader {
         let columns = self.part.columns.iter().filter_map(|at| table.columns.get(*at));
         let columns =
             columns.map(|column| (column, LedgerColumnBuilder::new(column.kind))).collect();
-        let mut builder = LogBatchBuilder { columns, rows: 0 };
+        let scope = Arc::clone(&self.part.scope);
+        let mut builder = LogBatchBuilder { scope: &scope, columns, rows: 0 };
         while builder.rows < BATCH_ROWS {
             self.part.scope.snapshot.check()?;
             if let Some(ids) = &mut self.ids {

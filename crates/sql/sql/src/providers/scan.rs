@@ -23,10 +23,12 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
 };
 use futures_util::stream;
-use kanjo_mvcc::{LogSource, Snapshot};
-use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{Hash, RelationId, UserId};
+use kanjo_auth::policy::{Reach, Rows, Viewer};
+use kanjo_mvcc::{Content, LogSource, Snapshot};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::{Hash, RelationId, UserId, WalletId};
 use parking_lot::Mutex;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::AtomicUsize;
@@ -81,6 +83,8 @@ pub(crate) struct Scope {
     pub catalog: Arc<Catalog>,
     /// The user on whose behalf the statement reads.
     pub user: Option<UserId>,
+    /// How much of the built-in tables the client reads. A view does not widen it.
+    pub reach: Reach,
     /// Whether privileges are checked. They are not when tables are only being described.
     pub enforce_privileges: bool,
     /// Statement-local tables, by name.
@@ -99,7 +103,41 @@ pub(crate) struct Scope {
 #[derive(Debug, Default)]
 pub(crate) struct ScannedRanges(pub Vec<(Table, RowKey, RowKey)>);
 
+/// The current rows of a snapshot, for the authorisation rule. A row that cannot be read counts as
+/// absent, which grants nothing.
+pub(crate) struct SnapshotRows<'a>(pub &'a Snapshot);
+
+impl Rows for SnapshotRows<'_> {
+    fn owner(&self, wallet: WalletId) -> Option<UserId> {
+        match self.0.get(Table::Wallets, &RowKey::wallet(wallet)).ok()??.content {
+            Content::Wallet(owner) => Some(owner),
+            _ => None,
+        }
+    }
+
+    fn record(&self, table: Table, key: RowKey) -> Option<Cow<'_, Record>> {
+        match &self.0.get(table, &key).ok()??.content {
+            Content::Record(record) => Some(Cow::Owned(record.as_ref().clone())),
+            _ => None,
+        }
+    }
+}
+
 impl Scope {
+    /// Returns the client's right to read.
+    pub(crate) fn viewer(&self) -> Viewer<'_> {
+        Viewer { reach: self.reach, users: self.user.as_slice() }
+    }
+
+    /// Checks that the client may use `name`, which reads the built-in tables of all users.
+    pub(crate) fn check_reads_ledger(&self, name: &str) -> Result<(), SqlError> {
+        if self.viewer().reads_ledger() || !self.enforce_privileges {
+            return Ok(());
+        }
+        let message = format!("permission denied for {name}: it needs the scope read-all");
+        Err(SqlError::new(crate::error::code::NOT_PERMITTED, message))
+    }
+
     /// Records ranges that are about to be scanned.
     pub(crate) fn record_ranges(&self, table: Table, ranges: &[(RowKey, RowKey)]) {
         if let Some(scanned) = &self.scanned {

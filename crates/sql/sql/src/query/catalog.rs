@@ -142,11 +142,7 @@ pub(crate) fn check_privilege(
     user: Option<UserId>,
     right: u8,
 ) -> Result<(), SqlError> {
-    let public_rights = record.grants.iter().filter(|grant| grant.to.is_none());
-    let public_rights = public_rights.fold(0, |all, grant| all | grant.rights);
-    let is_permitted =
-        public_rights & right == right || user.is_some_and(|user| record.permits(&user, right));
-    if is_permitted {
+    if kanjo_auth::policy::has_rights(record, user.as_slice(), right) {
         return Ok(());
     }
     let message = format!("permission denied for {} {}", record.kind.label(), record.name);

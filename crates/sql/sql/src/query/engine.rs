@@ -199,6 +199,7 @@ impl Engine {
             reads,
             catalog,
             user,
+            reach: kanjo_auth::policy::Reach::Ledger,
             enforce_privileges: true,
             local_tables: brought,
             resolved,

@@ -25,6 +25,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use kanjo_access::incoming::MemoryPermit;
 use kanjo_api::SubmitOutcome;
+use kanjo_auth::policy::Reach;
 use kanjo_client::{ClientError, now_ms};
 use kanjo_mvcc::Snapshot;
 use kanjo_types::outcome::ResultCode;
@@ -59,8 +60,9 @@ pub(crate) struct Session {
     pub prepared: Mutex<BTreeMap<String, MemoryPermit>>,
     /// The role name.
     pub role: Mutex<String>,
-    /// The user who signs on the client side, if the session only plans statements.
-    signer: Option<UserId>,
+    /// The user who signs on the client side and the reach of its credential, if the session only
+    /// plans statements.
+    signer: Option<(UserId, Reach)>,
     /// The height of the session's last committed transaction. Later statements read at least this
     /// height (read-your-writes).
     height: AtomicU64,
@@ -83,8 +85,8 @@ pub(crate) struct Session {
 
 impl Session {
     /// Creates a planning-only session for a user who signs on the client side.
-    pub(crate) fn for_signer(signer: UserId) -> Self {
-        Self { signer: Some(signer), ..Self::default() }
+    pub(crate) fn for_signer(signer: UserId, reach: Reach) -> Self {
+        Self { signer: Some((signer, reach)), ..Self::default() }
     }
 
     /// Returns the id of the session's last ledger transaction.
@@ -151,7 +153,13 @@ impl Session {
     }
 
     pub(crate) fn user(&self, engine: &Engine) -> Option<UserId> {
-        self.signer.or_else(|| self.role(engine).map(|role| role.user))
+        let signer = self.signer.map(|(user, _)| user);
+        signer.or_else(|| self.role(engine).map(|role| role.user))
+    }
+
+    /// Returns how much of the ledger the session reads. A login reads all built-in tables.
+    fn reach(&self) -> Reach {
+        self.signer.map_or(Reach::Ledger, |(_, reach)| reach)
     }
 
     /// Returns the AS OF height of the transaction or session, if one is set.
@@ -187,6 +195,7 @@ impl Session {
             None => (Arc::default(), None),
         };
         let scope = engine.scope(snapshot, writes, reads, self.user(engine))?;
+        let scope = Scope { reach: self.reach(), ..scope };
         match self.as_of() {
             Some(height) => Ok(Arc::new(temporal::at(&scope, height).await?)),
             None => Ok(Arc::new(scope)),
@@ -257,6 +266,7 @@ impl Session {
         let snapshot = snapshot.ok_or_else(|| SqlError::new(code::INTERNAL, "no snapshot"))?;
         let reads = Some(Arc::clone(&open.reads));
         let scope = engine.scope(snapshot, Arc::clone(&open.writes), reads, Some(user))?;
+        let scope = Scope { reach: self.reach(), ..scope };
         let known = CatalogResolver { catalog: &scope.catalog, roles: &engine.roles };
         if let WriteRequest::Statement(statement) = request
             && let Some(defined) = ddl::plan(statement, &known)

@@ -2,10 +2,12 @@
 //! the custodial keys is used.
 
 use crate::error::{SqlError, code};
+use crate::providers::scan::SnapshotRows;
 use crate::query::engine::Engine;
 use crate::query::statement::{self, Command};
 use crate::session::deadline::StatementDeadline;
 use crate::session::{Session, WriteRequest};
+use kanjo_auth::policy::{Reach, Rows as _, Viewer};
 use kanjo_client::{BuildError, TransactionBuilder};
 use kanjo_mvcc::{Content, Snapshot};
 use kanjo_types::record::{Record, RowKey, Table};
@@ -52,12 +54,13 @@ impl Planner {
         Self { engine, runtime, permits: Arc::new(Semaphore::new(CONCURRENT_PLANS_MAX)) }
     }
 
-    /// Plans write statements as one transaction, for `user` to sign.
+    /// Plans write statements as one transaction, for `user` to sign. They read with that user's
+    /// privileges, and the built-in tables only if `reach` covers them.
     ///
     /// # Errors
     /// Returns [`SqlError`] if a statement fails or is not a write, if nothing would change, or if
     /// too many plans are in progress.
-    pub async fn plan(&self, user: UserId, sql: String) -> Result<Plan, SqlError> {
+    pub async fn plan(&self, user: UserId, reach: Reach, sql: String) -> Result<Plan, SqlError> {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             let message =
                 format!("{CONCURRENT_PLANS_MAX} plans are already in progress; try again");
@@ -65,7 +68,7 @@ impl Planner {
         };
         let engine = Arc::clone(&self.engine);
         let planned = self.runtime.spawn(async move {
-            let planned = plan(&engine, user, &sql).await;
+            let planned = plan(&engine, user, reach, &sql).await;
             drop(permit);
             planned
         });
@@ -74,8 +77,13 @@ impl Planner {
     }
 }
 
-async fn plan(engine: &Arc<Engine>, user: UserId, sql: &str) -> Result<Plan, SqlError> {
-    let session = Session::for_signer(user);
+async fn plan(
+    engine: &Arc<Engine>,
+    user: UserId,
+    reach: Reach,
+    sql: &str,
+) -> Result<Plan, SqlError> {
+    let session = Session::for_signer(user, reach);
     let commands = statement::parse(sql, &engine.limits, "")?;
     session.begin_explicit(None);
     *session.deadline.lock() = Some(Instant::now() + engine.limits.statement_timeout);
@@ -104,6 +112,7 @@ async fn plan(engine: &Arc<Engine>, user: UserId, sql: &str) -> Result<Plan, Sql
         let message = "the statements change nothing: there is nothing to sign";
         return Err(SqlError::new("02000", message));
     };
+    check_readable(user, &assembled.operations, &assembled.snapshot)?;
     let records = referenced_records(&assembled.operations, &assembled.snapshot)?;
     let builder = TransactionBuilder::new(engine.chain, user).operations(assembled.operations);
     let body = builder.body().map_err(|error| match error {
@@ -114,6 +123,33 @@ async fn plan(engine: &Arc<Engine>, user: UserId, sql: &str) -> Result<Plan, Sql
         BuildError::NoRandomness(_) => SqlError::new(code::IO, error.to_string()),
     })?;
     Ok(Plan { body, records, results })
+}
+
+/// Refuses a plan that would show its signer existing rows that it may not read, as a cascade into
+/// another user's table does.
+fn check_readable(
+    user: UserId,
+    operations: &[Operation],
+    snapshot: &Snapshot,
+) -> Result<(), SqlError> {
+    let (viewer, rows) = (Viewer { reach: Reach::Own, users: &[user] }, SnapshotRows(snapshot));
+    // A table that is not in the snapshot is created by this plan, so all its rows are the signer's.
+    let is_hidden = |relation| {
+        let exists = rows.record(Table::Relations, RowKey::relation(relation)).is_some();
+        exists && !viewer.may_select(&rows, relation)
+    };
+    let shows_rows = |operation: &Operation| match operation {
+        Operation::Write { relation, changes, .. } => {
+            changes.iter().any(|it| !matches!(it, RowChange::Insert { .. })) && is_hidden(*relation)
+        }
+        _ => false,
+    };
+    if operations.iter().any(shows_rows) {
+        let message = "permission denied: the statements change rows that the signer may not read";
+        return Err(SqlError::new(code::NOT_PERMITTED, message)
+            .hint("the owner of the referencing table can GRANT SELECT on it"));
+    }
+    Ok(())
 }
 
 /// Returns the records that the operations reference by hash.

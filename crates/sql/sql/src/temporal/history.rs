@@ -75,7 +75,7 @@ impl SchemaProvider for HistorySchema {
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
         let scope = self.source.scope()?;
         let history_table = match rows::tables().into_iter().find(|table| table.name == name) {
-            Some(table) => HistoryTable::ledger(table),
+            Some(table) => scope.check_reads_ledger(name).map(|()| HistoryTable::ledger(table))?,
             None => {
                 let relation = scope.catalog.all().find(|relation| name_of(relation) == name);
                 let Some(relation) = relation else { return Ok(None) };

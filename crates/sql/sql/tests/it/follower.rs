@@ -1,6 +1,6 @@
 //! The follower against a real node: snapshots under load, read-your-writes, and node restarts.
 
-use crate::common::node::{FIRST_BALANCE, Node, VOTE_SECRET, key};
+use crate::common::node::{FIRST_BALANCE, Node, VOTE_SECRET, key, replica_auth};
 use crate::common::text;
 use kanjo_api::SubmitOutcome;
 use kanjo_api::feed::{BATCH_BLOCKS_MAX, PAGE_ROWS_MAX};
@@ -35,6 +35,18 @@ fn pay(client: &Client, genesis: &Genesis, wallets: impl Iterator<Item = WalletI
 
 fn pay_bob(node: &Node) -> u64 {
     pay(&Client::new(&node.url()).unwrap(), node.genesis(), [node.wallet("bob")].into_iter())
+}
+
+/// Starts a ledger in `data` at the address of `node`, which is stopped, with its SQL server's key.
+fn start_in_place_of(
+    node: &Node,
+    data: &std::path::Path,
+    genesis: &Genesis,
+    listen: &str,
+) -> kanjo_node::RunningNode {
+    let key = kanjo_auth::AuthDir::create(data).unwrap().sql_key();
+    replica_auth(&node.data()).api_key.unwrap().write(&key).unwrap();
+    start(data, genesis, listen)
 }
 
 /// Creates a ledger in `data`, and starts its node at `listen`.
@@ -98,6 +110,7 @@ fn a_snapshot_taken_under_load_equals_the_ledger() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(&dir.path().join("data"), &genesis, "127.0.0.1:0");
     let url = format!("http://{}", node.address());
+    let auth = replica_auth(&dir.path().join("data"));
     let (client, is_done) = (Client::new(&url).unwrap(), AtomicBool::new(false));
     let (copies, last) = std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -111,7 +124,7 @@ fn a_snapshot_taken_under_load_equals_the_ledger() {
         let (mut copies, mut last) = (Vec::new(), None);
         for _ in 0..100 {
             let before = node.height();
-            let Ok(follower) = Follower::start(&url, chain) else { break };
+            let Ok(follower) = Follower::start(&url, &auth, chain) else { break };
             let copy = rows_of(&follower);
             copies.extend((copy.0 > before + 1).then_some(copy));
             last = Some(follower);
@@ -133,7 +146,8 @@ fn a_snapshot_taken_under_load_equals_the_ledger() {
 #[test]
 fn the_feed_is_bounded_whatever_a_client_asks_for() {
     let node = Node::start();
-    let client = Client::new(&node.url()).unwrap();
+    let (limits, auth) = (kanjo_client::Limits::default(), replica_auth(&node.data()));
+    let client = Client::with_auth(&node.url(), limits, &auth).unwrap();
     while pay_bob(&node) <= BATCH_BLOCKS_MAX as u64 {}
     assert_eq!(client.feed_blocks(0, usize::MAX).unwrap().blocks.len(), BATCH_BLOCKS_MAX);
     assert_eq!(client.feed_blocks(1, 2).unwrap().blocks.len(), 2);
@@ -178,10 +192,11 @@ async fn a_node_of_another_ledger_stops_the_follower() {
     let listen = node.stop_node().listen.to_string();
     let other = Genesis { name: "Another".to_owned(), ..node.genesis().clone() };
     let dir = tempfile::tempdir().unwrap();
-    let impostor = start(&dir.path().join("data"), &other, &listen);
+    let impostor = start_in_place_of(&node, &dir.path().join("data"), &other, &listen);
     assert_eq!(text::code(&session, "SELECT count(*) FROM users").await, "57P03");
     assert!(matches!(wait_for_failure(&node.follower), FollowError::OtherChain { .. }));
-    let refused = Follower::start(&format!("http://{listen}"), node.genesis().chain_id());
+    let auth = replica_auth(&node.data());
+    let refused = Follower::start(&format!("http://{listen}"), &auth, node.genesis().chain_id());
     assert!(matches!(refused, Err(FollowError::OtherChain { .. })));
     impostor.stop().unwrap();
 }
@@ -194,7 +209,7 @@ async fn a_node_with_another_history_stops_the_follower() {
     assert_eq!(node.balance(&session, "bob").await, FIRST_BALANCE + 1);
     let listen = node.stop_node().listen.to_string();
     let dir = tempfile::tempdir().unwrap();
-    let restored = start(&dir.path().join("data"), node.genesis(), &listen);
+    let restored = start_in_place_of(&node, &dir.path().join("data"), node.genesis(), &listen);
     assert_eq!(text::code(&session, "SELECT count(*) FROM users").await, "57P03");
     let client = Client::new(&format!("http://{listen}")).unwrap();
     while pay(&client, node.genesis(), [node.wallet("carol")].into_iter()) <= height {}

@@ -10,6 +10,7 @@ mod edges;
 mod follower;
 #[path = "common/histories.rs"]
 mod histories;
+mod privileges;
 mod proofs;
 mod protocol;
 mod serializable;

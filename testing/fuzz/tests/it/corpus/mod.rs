@@ -196,6 +196,16 @@ fn api(corpus: &mut Corpus) {
     outcomes = Refusal::ALL.iter().map(refused).collect();
     corpus.push(("submit_answer", codec::to_bytes(&BatchSubmitResponse { outcomes })));
     corpus.push(("submit_answer", codec::to_bytes(&BatchSubmitResponse { outcomes: Vec::new() })));
+    let (user, hash) = (kanjo_types::UserId([1; 16]), "ab".repeat(32));
+    let rights = format!(r#""name":"shop","scopes":["submit","read-own"],"users":["{user}"]"#);
+    let fingerprint = format!(r#""fingerprint":{{"key_sha256":"{hash}"}}"#);
+    for seed in [
+        format!("kanjo_sk_{hash}"),
+        format!(r#"{{{rights},"address":"192.0.2.1"}}"#),
+        format!(r#"{{"credentials":[{{{rights},{fingerprint},"created_ms":1}}]}}"#),
+    ] {
+        corpus.push(("api_access", seed.into_bytes()));
+    }
 }
 
 fn storage(corpus: &mut Corpus) {

@@ -76,6 +76,10 @@ impl Image {
         for entry in fs::read_dir(root.join(below))? {
             let entry = entry?;
             let path = below.join(entry.file_name());
+            // The API's keys and logs are no part of the ledger, and a node creates them anew.
+            if path == Path::new("auth") {
+                continue;
+            }
             if entry.file_type()?.is_dir() {
                 self.dirs.push(path.clone());
                 self.read_below(root, &path)?;

@@ -50,13 +50,13 @@ pub fn run(ctx: &Context, args: &CompareArgs) -> CliResult {
         node.status != MemberStatus::Removed && !args.without.contains(&node.name)
     };
     let nodes: Vec<&NodeView> = status.nodes.iter().filter(counts).collect();
-    let tips = tips(&nodes)?;
+    let tips = tips(ctx, &nodes)?;
     let (forks, unchecked) = compare_histories(&tips);
     if !forks.is_empty() {
         return report_forks(ctx, &forks);
     }
     let (height, mut reply) =
-        query_all(&nodes, tips.iter().map(|tip| tip.height).max().unwrap_or(0))?;
+        query_all(ctx, &nodes, tips.iter().map(|tip| tip.height).max().unwrap_or(0))?;
     for (name, response) in &mut reply {
         // Equal roots at one height imply equal histories, but a witness has no roots.
         if matches!(response, NodeResponse::Witness)
@@ -113,10 +113,10 @@ struct Fork<'a> {
 }
 
 /// Returns the tips of the nodes that respond.
-fn tips<'a>(nodes: &[&'a NodeView]) -> CliResult<Vec<Tip<'a>>> {
+fn tips<'a>(ctx: &Context, nodes: &[&'a NodeView]) -> CliResult<Vec<Tip<'a>>> {
     let mut tips = Vec::new();
     for node in nodes {
-        let client = Client::new(&node.api)?;
+        let client = ctx.client_of(&node.api)?;
         if let Ok(status) = client.status() {
             tips.push(Tip {
                 name: &node.name,
@@ -192,9 +192,12 @@ fn node_json(name: &str, reply: &NodeResponse) -> Value {
 
 /// Requests the table roots of `nodes` at `height`, or at a later one if a node has passed it.
 fn query_all(
+    ctx: &Context,
     nodes: &[&NodeView],
     mut height: u64,
 ) -> CliResult<(u64, Vec<(String, NodeResponse)>)> {
+    let clients = nodes.iter().map(|node| ctx.client_of(&node.api));
+    let clients = clients.collect::<CliResult<Vec<Client>>>()?;
     let mut ahead = INITIAL_LOOKAHEAD;
     // True if `height` was extrapolated rather than reported by a node.
     let mut is_guess = false;
@@ -202,11 +205,8 @@ fn query_all(
         let mut reply = Vec::new();
         let mut passed = None;
         let answers: Vec<_> = std::thread::scope(|scope| {
-            let query = |api: &str| {
-                let api = api.to_owned();
-                scope.spawn(move || Client::new(&api).and_then(|client| client.tables(height)))
-            };
-            let threads: Vec<_> = nodes.iter().map(|node| query(&node.api)).collect();
+            let threads: Vec<_> =
+                clients.iter().map(|client| scope.spawn(move || client.tables(height))).collect();
             threads.into_iter().map(std::thread::ScopedJoinHandle::join).collect()
         });
         let mut behind = None;

@@ -116,8 +116,13 @@ fn start_gateway(args: &DevArgs, kanjo: &Path, apis: &[String]) -> CliResult<Opt
     if args.no_gateway {
         return Ok(None);
     }
+    let data = args.dir.join("gateway");
+    if !data.exists() {
+        super::enroll::enroll(&args.dir, "gateway", &[])?;
+    }
     let start = |listen| {
-        let command = gateway_command(Command::new(kanjo), apis, listen);
+        let mut command = gateway_command(Command::new(kanjo), apis, listen);
+        command.arg("--data").arg(&data);
         let log = args.dir.join("gateway.log");
         let mut gateway = Process::spawn("the gateway", command, Some(&log))?;
         gateway.wait_ready(GATEWAY_TIMEOUT).map(|()| Some(gateway))
@@ -192,7 +197,7 @@ fn announce(
     let first =
         running.first().ok_or_else(|| CliError::usage("a cluster needs at least one node"))?;
     let api = first.api();
-    let client = kanjo_client::Client::new(api)?;
+    let client = first.client()?;
     let status = client.cluster()?;
     if ctx.json {
         let node = |one: &Member| {

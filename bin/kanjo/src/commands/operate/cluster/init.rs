@@ -1,5 +1,6 @@
 //! `kanjo cluster init`: creates a cluster's genesis and each node's directory.
 
+use super::enroll::{enroll_founders, operator_key};
 use super::floor::{self, QuorumArgs};
 use crate::attestor::{AttestorArgs, AttestorChoice};
 use crate::commands::operate::init::{
@@ -139,6 +140,7 @@ impl ClusterPlan {
         };
         genesis.check().map_err(|error| CliError::new("genesis", error))?;
         created.iter().try_for_each(|(node_dir, new)| new.create(node_dir, &genesis))?;
+        enroll_founders(dir, &self.nodes, &genesis)?;
         Ok(genesis)
     }
 }
@@ -168,7 +170,8 @@ fn voter(new: &NewMember) -> Voter {
     PEER is the address for other nodes and API the address for clients; both default to free\n\
     loopback ports. Each node gets a directory DIR/NAME with everything that it and its sentinel\n\
     need, including secret keys. Move that directory to the node's machine. Once all nodes\n\
-    run, found the cluster with 'kanjo cluster found'.")]
+    run, found the cluster with 'kanjo cluster found'. If an API is not on loopback, all get TLS:\n\
+    DIR/auth then holds the certificate authority and the operator's API key.")]
 pub struct InitArgs {
     /// Parent directory for the nodes' directories.
     dir: PathBuf,
@@ -192,6 +195,9 @@ pub struct InitArgs {
     /// Do not encrypt a newly generated operator key. For development only.
     #[arg(long, conflicts_with = "operators")]
     no_passphrase: bool,
+    /// Use TLS and credentials even if all APIs are on loopback.
+    #[arg(long)]
+    tls: bool,
     /// Allow nodes to run any binary.
     #[arg(long)]
     any_binary: bool,
@@ -220,6 +226,11 @@ pub fn run(ctx: &Context, args: &InitArgs) -> CliResult {
     let nodes = all.iter().zip(free).map(|((text, kind), free)| parse_node(text, *kind, free));
     let mut nodes = nodes.collect::<CliResult<Vec<NodePlan>>>()?;
     assign_attestors(&mut nodes, &args.attestors)?;
+    if args.tls || nodes.iter().any(|node| !node.endpoints.listen.ip().is_loopback()) {
+        for node in &mut nodes {
+            node.endpoints.api = node.endpoints.api.replacen("http://", "https://", 1);
+        }
+    }
     let plan = ClusterPlan {
         ledger,
         nodes,
@@ -251,9 +262,13 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
     }
     let nodes: Vec<_> =
         files.iter().map(|(dir, file)| json!({ "data": dir, "member": file })).collect();
+    let (key, ca) = (operator_key(dir), kanjo_auth::AuthDir::of(dir).ca());
+    let client = key.exists().then(|| json!({ "api_key_file": key, "tls_ca": ca }));
     let membership = Membership::from_genesis(genesis);
     floor::warn_about(&membership);
-    ctx.output(&json!({ "chain": chain, "quorum_rules": membership.rules, "nodes": nodes }), || {
+    let rules = membership.rules;
+    let json = json!({ "chain": chain, "quorum_rules": rules, "nodes": nodes, "client": client });
+    ctx.output(&json, || {
         say!("Created cluster {} in {}.", bold(&genesis.name), dir.display());
         say!("  chain  {chain}");
         say!("  rules  {}", floor::rules_text(membership.rules));
@@ -283,6 +298,10 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
             );
             say!("  {} cluster found --data {}", ctx.program(), dir.display());
         }
+        if client.is_some() {
+            say!("{}", dim("The API needs TLS and a credential. For the operator's commands:"));
+            say!("  export KANJO_TLS_CA={} KANJO_API_KEY_FILE={}", ca.display(), key.display());
+        }
     })
 }
 
@@ -293,7 +312,7 @@ fn parse_node(text: &str, kind: MemberKind, free: Endpoints) -> CliResult<NodePl
         return Ok(NodePlan { name, kind, endpoints: free, attestor });
     };
     let (address, api) = addresses.split_once(',').ok_or_else(usage)?;
-    let listen: SocketAddr = api.parse().map_err(|_| usage())?;
+    let listen = listen_address(api).ok_or_else(usage)?;
     let endpoints = Endpoints {
         address: address.to_owned(),
         api: format!("http://{api}"),
@@ -303,12 +322,29 @@ fn parse_node(text: &str, kind: MemberKind, free: Endpoints) -> CliResult<NodePl
     Ok(NodePlan { name: validate_name(name)?, kind, endpoints, attestor: AttestorChoice::SOFTWARE })
 }
 
+/// Returns the address on which an API at `host:port` listens: all interfaces for a DNS name.
+fn listen_address(api: &str) -> Option<SocketAddr> {
+    if let Ok(address) = api.parse::<SocketAddr>() {
+        // Other members and clients must be able to connect to it.
+        return Some(address).filter(|address| !address.ip().is_unspecified());
+    }
+    let (host, port) = api.split_once(':')?;
+    kanjo_auth::pki::check_hosts(&[host.to_owned()]).ok()?;
+    let ip = if host == "localhost" { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+    Some(SocketAddr::from((ip, port.parse().ok()?)))
+}
+
 /// Validates a node name, which is also used as a directory name.
 fn validate_name(name: &str) -> CliResult<String> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    if name.is_empty() || !name.chars().all(is_allowed) {
+    if name == "auth" {
+        return Err(CliError::usage(
+            "'auth' is the directory of the credentials; choose another name",
+        ));
+    }
+    if !(1..=48).contains(&name.len()) || !name.chars().all(is_allowed) {
         return Err(CliError::usage(format!(
-            "'{name}': a name may contain only letters, digits, - and _"
+            "'{name}': a name has 1 to 48 letters, digits, - and _"
         )));
     }
     Ok(name.to_owned())

@@ -2,6 +2,7 @@
 
 mod compare;
 mod dev;
+mod enroll;
 mod floor;
 mod govern;
 mod init;
@@ -32,6 +33,8 @@ pub enum ClusterCommand {
     Status(status::StatusArgs),
     /// Compare the state of all nodes at one height, table by table.
     Compare(compare::CompareArgs),
+    /// Prepare the directory of a gateway or a joining node: its key, credentials and certificate.
+    Enroll(enroll::EnrollArgs),
     /// Admit a node, given its certificate.
     Add(govern::AddArgs),
     /// Remove a node permanently.
@@ -55,6 +58,7 @@ pub fn cluster(ctx: &Context, command: &ClusterCommand) -> CliResult {
         ClusterCommand::Recover(args) => recover::recover(ctx, args),
         ClusterCommand::Status(args) => status::run(ctx, args),
         ClusterCommand::Compare(args) => compare::run(ctx, args),
+        ClusterCommand::Enroll(args) => enroll::run(ctx, args),
         ClusterCommand::Add(args) => govern::add(ctx, args),
         ClusterCommand::Remove(args) => govern::remove(ctx, args),
         ClusterCommand::Readmit(args) => govern::readmit(ctx, args),

@@ -52,12 +52,10 @@ pub fn run(ctx: &Context, args: &StatusArgs) -> CliResult {
     }
 }
 
-/// Waits until every node in `apis` is ready, knows a leader and has certified all of its committed blocks
-/// (at least one).
-pub fn wait_ready(apis: &[String]) -> CliResult {
+/// Waits until the node of every client is ready, knows a leader and has certified all of its
+/// committed blocks (at least one).
+pub fn wait_ready(clients: &[Client]) -> CliResult {
     let deadline = Instant::now() + READY_TIMEOUT;
-    let clients =
-        apis.iter().map(|api| Ok(Client::new(api)?)).collect::<CliResult<Vec<Client>>>()?;
     loop {
         let is_ready = clients.iter().all(|client| {
             client.cluster().is_ok_and(|status| {

@@ -143,7 +143,7 @@ impl Ledger {
             }
             RelationChange::SetOwner { owner } => {
                 self.check_users_known(&[*owner])?;
-                record.owner = *owner;
+                record.give_to(*owner);
             }
             RelationChange::Drop => self.drop_relation(ctx, &mut record)?,
             RelationChange::Create { .. } => return Err(ResultCode::BadDefinition),

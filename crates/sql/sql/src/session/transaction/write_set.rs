@@ -243,7 +243,7 @@ fn apply(record: &mut RelationRecord, change: &RelationChange) {
             record.schema.clone_from(schema);
             record.name.clone_from(name);
         }
-        RelationChange::SetOwner { owner } => record.owner = *owner,
+        RelationChange::SetOwner { owner } => record.give_to(*owner),
         RelationChange::Drop => record.dropped = true,
         _ => {}
     }

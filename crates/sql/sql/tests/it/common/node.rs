@@ -1,7 +1,8 @@
 //! Test fixture: a real single-node ledger with a few users and an SQL server.
 
 use super::super::common::text;
-use kanjo_client::Client;
+use kanjo_auth::{AuthDir, LocalApi};
+use kanjo_client::{Client, ClientAuth};
 use kanjo_node::{Config, RunningNode};
 use kanjo_sql::{Follower, Limits, Role, Roles, Service, SqlServer, serve};
 use kanjo_types::genesis::{
@@ -60,6 +61,12 @@ fn genesis() -> Genesis {
     }
 }
 
+/// Returns the credential of the SQL server of the node in `data`.
+pub fn replica_auth(data: &std::path::Path) -> ClientAuth {
+    let dir = AuthDir::of(data);
+    LocalApi::read(&dir).unwrap().auth(&dir.sql_key()).unwrap()
+}
+
 /// A node and its SQL server, both stopped on drop.
 pub struct Node {
     _dir: Option<Arc<tempfile::TempDir>>,
@@ -97,8 +104,9 @@ impl Node {
         config.listen = "127.0.0.1:0".parse().unwrap();
         let node = kanjo_node::start(config).unwrap();
         let url = format!("http://{}", node.address());
-        let client = Client::new(&url).unwrap();
-        let follower = Follower::start(&url, node.chain()).unwrap();
+        let auth = replica_auth(&dir.path().join("data"));
+        let client = Client::with_auth(&url, kanjo_client::Limits::default(), &auth).unwrap();
+        let follower = Follower::start(&url, &auth, node.chain()).unwrap();
         let mut roles = Roles::default();
         for (seed, name) in (1u8..).zip(USERS) {
             let user = genesis.user_id(name).unwrap();
@@ -132,6 +140,11 @@ impl Node {
         config.listen = node.address();
         node.stop().unwrap();
         config
+    }
+
+    /// Returns the node's data directory.
+    pub fn data(&self) -> std::path::PathBuf {
+        self._dir.as_ref().unwrap().path().join("data")
     }
 
     /// Returns the URL of the node's API.

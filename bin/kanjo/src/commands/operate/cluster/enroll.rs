@@ -1,0 +1,109 @@
+//! `kanjo cluster enroll`: gives a member or gateway its key, the cluster's credentials and, if
+//! the cluster uses TLS, a certificate. Also the same for the members of a new cluster.
+
+use super::init::NodePlan;
+use crate::commands::operate::api_key::{Files, server_dirs};
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::text::{bold, dim};
+use crate::say;
+use clap::Args;
+use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
+use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes};
+use kanjo_types::Genesis;
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+/// Options of `kanjo cluster enroll`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo cluster enroll ./bank gateway --host ledger.example\n  \
+    kanjo gateway --data ./bank/gateway --listen 0.0.0.0:8470 --nodes https://10.0.0.1:8480\n\n\
+    Creates DIR/NAME, which is then the --data of 'kanjo gateway' or of 'kanjo node join'. The\n\
+    nodes accept its key once they have the updated credentials.json.")]
+pub struct EnrollArgs {
+    /// Directory that 'kanjo cluster init' created, or that of a single node.
+    dir: PathBuf,
+    /// Name of the new gateway or member, of its credential and of its directory.
+    name: String,
+    /// A DNS name or IP address by which clients reach it, for its certificate. Can be repeated.
+    #[arg(long = "host", value_name = "HOST")]
+    hosts: Vec<String>,
+}
+
+/// Runs `kanjo cluster enroll`.
+pub fn run(ctx: &Context, args: &EnrollArgs) -> CliResult {
+    let (data, files) = enroll(&args.dir, &args.name, &args.hosts)?;
+    let has_tls = AuthDir::of(&data).certificate().exists();
+    ctx.output(&json!({ "name": args.name, "data": data, "tls": has_tls }), || {
+        say!("Enrolled {} in {}.", bold(&args.name), data.display());
+        files.print_paths();
+        say!("{}", dim("Move the directory to its machine, and pass it with --data."));
+    })
+}
+
+/// Creates the directory `name` in `dir`, and registers its key with all servers there.
+pub(super) fn enroll(dir: &Path, name: &str, hosts: &[String]) -> CliResult<(PathBuf, Files)> {
+    pki::check_hosts(hosts)?;
+    let mut files = Files::open(&server_dirs(dir)?, &[])?;
+    let key = ApiKey::generate()?;
+    // This also validates the name, before it becomes a path.
+    files.add(&Credential::new(name, key.fingerprint(), Scopes::service()))?;
+    let (root, data) = (AuthDir::of(dir), dir.join(name));
+    if data.exists() {
+        let message = format!("{} exists already", data.display());
+        return Err(CliError::new("already_exists", message).hint("choose another name"));
+    }
+    let has_authority = root.ca().exists();
+    if !has_authority && !hosts.is_empty() {
+        let message =
+            format!("--host needs a certificate authority, but {} has none", dir.display());
+        return Err(CliError::usage(message).hint("create one with 'kanjo tls init --data DIR'"));
+    }
+    let authority = has_authority.then(|| Authority::open(&root)).transpose()?;
+    let own = AuthDir::create(&data)?;
+    authority.map_or(Ok(()), |authority| authority.issue(&own, hosts, CERTIFICATE_DAYS))?;
+    key.write(&own.service_key())?;
+    files.write()?;
+    Credentials::read(&root.credentials())?.write(&own.credentials())?;
+    Ok((data, files))
+}
+
+/// Returns the file of the key that a new cluster with TLS has for its operator.
+pub(super) fn operator_key(dir: &Path) -> PathBuf {
+    AuthDir::of(dir).path().join("operator.key")
+}
+
+/// Returns the host of a member's API if that uses TLS.
+fn tls_host(node: &NodePlan) -> Option<String> {
+    let (host, _port) = node.endpoints.api.strip_prefix("https://")?.rsplit_once(':')?;
+    Some(host.trim_matches(['[', ']']).to_owned())
+}
+
+/// Gives each member of the new cluster in `dir` a key and the credentials of all. A cluster with
+/// TLS also gets an authority, the members' certificates and a key for its operator.
+pub(super) fn enroll_founders(dir: &Path, nodes: &[NodePlan], genesis: &Genesis) -> CliResult {
+    let (root, mut credentials) = (AuthDir::create(dir)?, Credentials::default());
+    let has_tls = nodes.iter().any(|node| tls_host(node).is_some());
+    let authority = has_tls.then(|| Authority::open(&root)).transpose()?;
+    let mut dirs = vec![root];
+    for node in nodes {
+        let (own, key) = (AuthDir::create(&dir.join(&node.name))?, ApiKey::generate()?);
+        let name = format!("member-{}", node.name);
+        credentials.add(Credential::new(&name, key.fingerprint(), Scopes::service()))?;
+        key.write(&own.service_key())?;
+        if let Some((authority, host)) = authority.as_ref().zip(tls_host(node)) {
+            authority.issue(&own, &[host], CERTIFICATE_DAYS)?;
+        }
+        dirs.push(own);
+    }
+    if has_tls {
+        let key = ApiKey::generate()?;
+        let scopes =
+            Scopes::of(&[Scope::Submit, Scope::ReadAll, Scope::Monitor, Scope::Administer]);
+        let users = genesis.rules.operators.iter().filter_map(|it| genesis.user_id(it)).collect();
+        credentials
+            .add(Credential { users, ..Credential::new("operator", key.fingerprint(), scopes) })?;
+        key.write(&operator_key(dir))?;
+    }
+    Ok(dirs.iter().try_for_each(|dir| credentials.write(&dir.credentials()))?)
+}

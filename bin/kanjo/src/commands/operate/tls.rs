@@ -1,0 +1,128 @@
+//! `kanjo tls`: certificates for nodes, gateways and clients. Also the options of a server's access
+//! control.
+
+use super::api_key::check_new;
+use crate::context::Context;
+use crate::error::CliResult;
+use crate::output::text::{bold, dim, utc};
+use crate::say;
+use clap::{Args, Subcommand};
+use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
+use kanjo_auth::{AccessConfig, AuthDir};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+/// Options of a node's or gateway's access control.
+#[derive(Debug, Default, Args)]
+pub struct AccessArgs {
+    /// TLS certificate chain of the API (PEM), server certificate first [default: auth/tls.crt in
+    /// the data directory, if it exists].
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    tls_cert: Option<PathBuf>,
+    /// Private key of the certificate (PEM).
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_key: Option<PathBuf>,
+    /// Credentials file of the API [default: auth/credentials.json in the data directory].
+    #[arg(long, value_name = "FILE")]
+    credentials: Option<PathBuf>,
+    /// Accept this name in the Host header, besides localhost and the certificate's names. Can be
+    /// repeated.
+    #[arg(long, value_name = "NAME")]
+    allow_host: Vec<String>,
+}
+
+impl AccessArgs {
+    /// Returns the settings.
+    pub fn config(&self) -> AccessConfig {
+        AccessConfig {
+            credentials: self.credentials.clone(),
+            tls: self.tls_cert.clone().zip(self.tls_key.clone()),
+            hosts: self.allow_host.clone(),
+        }
+    }
+}
+
+/// Commands for certificates.
+#[derive(Debug, Subcommand)]
+pub enum TlsCommand {
+    /// Issue or renew the certificate of a node or gateway, from a private certificate authority.
+    #[command(after_help = "Example:\n  kanjo tls init --data ./bank --host ledger.example\n  \
+        kanjo tls init --data ./cluster/a --ca ./cluster --host 10.0.0.1\n\n\
+        The server uses TLS from its next start, and a renewed certificate at once. Clients need\n\
+        the authority's certificate, auth/ca.crt, for --tls-ca.")]
+    Init {
+        /// Directory of the node or gateway.
+        #[arg(long, value_name = "DIR")]
+        data: PathBuf,
+        /// A DNS name or IP address by which clients reach the server. Can be repeated. Loopback
+        /// is always included.
+        #[arg(long = "host", value_name = "HOST")]
+        hosts: Vec<String>,
+        /// Directory that holds the authority, such as a cluster's. Default: --data, where one is
+        /// created if there is none.
+        #[arg(long, value_name = "DIR")]
+        ca: Option<PathBuf>,
+        #[command(flatten)]
+        validity: Validity,
+    },
+    /// Create a client certificate and its key for mutual TLS, as NAME.crt and NAME.key.
+    #[command(after_help = "Example:\n  kanjo tls client auditor\n\n\
+        Give NAME.crt to the operator, who registers it with 'kanjo api-key create --certificate'.\n\
+        NAME.key stays with the client.")]
+    Client {
+        /// Name of the client, and path of the two files without their extensions.
+        name: PathBuf,
+        #[command(flatten)]
+        validity: Validity,
+    },
+}
+
+/// The validity of a new certificate.
+#[derive(Debug, Args)]
+pub struct Validity {
+    /// Days until the certificate expires.
+    #[arg(long, value_name = "N", default_value_t = CERTIFICATE_DAYS,
+        value_parser = clap::value_parser!(u32).range(1..=3_650))]
+    days: u32,
+}
+
+/// Runs `kanjo tls`.
+pub fn tls(ctx: &Context, command: &TlsCommand) -> CliResult {
+    match command {
+        TlsCommand::Init { data, hosts, ca, validity } => {
+            init(ctx, data, hosts, ca.as_deref(), validity.days)
+        }
+        TlsCommand::Client { name, validity } => client(ctx, name, validity.days),
+    }
+}
+
+fn init(ctx: &Context, data: &Path, hosts: &[String], ca: Option<&Path>, days: u32) -> CliResult {
+    pki::check_hosts(hosts)?;
+    // A mistyped directory must not get an authority of its own.
+    super::api_key::server_dirs(ca.unwrap_or(data))?;
+    let dir = AuthDir::create(data)?;
+    Authority::open(&AuthDir::create(ca.unwrap_or(data))?)?.issue(&dir, hosts, days)?;
+    let (certificate, ca) = (dir.certificate(), dir.ca());
+    let (_, expires_ms) = pki::inspect(&certificate)?;
+    let json = json!({ "certificate": certificate, "ca": ca, "expires_ms": expires_ms });
+    ctx.output(&json, || {
+        say!("Issued {}.", bold(&certificate.display().to_string()));
+        say!("  hosts      {}", [hosts, &["loopback".to_owned()]].concat().join(", "));
+        say!("  expires    {}", utc(expires_ms));
+        say!("  authority  {}", ca.display());
+        say!("{}", dim("Clients need the authority's file: --tls-ca FILE, or curl --cacert FILE."));
+    })
+}
+
+fn client(ctx: &Context, name: &Path, days: u32) -> CliResult {
+    let [certificate, key] = ["crt", "key"].map(|extension| name.with_added_extension(extension));
+    check_new(&certificate).and_then(|()| check_new(&key))?;
+    let subject = name.file_name().unwrap_or_default().to_string_lossy();
+    pki::client_certificate(&subject, days, (&certificate, &key))?;
+    ctx.output(&json!({ "certificate": certificate, "key": key }), || {
+        say!("Created {} and {}.", bold(&certificate.display().to_string()), key.display());
+        let file = certificate.display();
+        say!("{}", dim("Next, have the operator run:"));
+        say!("  kanjo api-key create {subject} --certificate {file} --data DIR --scope SCOPES");
+    })
+}

@@ -1,0 +1,208 @@
+//! TLS and credentials on the shipped binaries, with curl as an outside client.
+
+use kanjo_harness::{Harness, RunningProcess, TestMember, balance, find, wait};
+use serde_json::Value;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// A working directory, in which commands use relative paths.
+struct Shell {
+    dir: tempfile::TempDir,
+    harness: Harness,
+}
+
+impl Shell {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        Self { harness: Harness::new(dir.path()), dir }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = self.harness.command(&line.split_whitespace().collect::<Vec<_>>());
+        command.current_dir(self.dir.path());
+        command
+    }
+
+    fn try_run(&self, line: &str) -> Result<Value, String> {
+        let output = self.command(line).output().unwrap();
+        let json: Value =
+            serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+        if output.status.success() { Ok(json) } else { Err(json["error"].to_string()) }
+    }
+
+    fn run(&self, line: &str) -> Value {
+        self.try_run(line).unwrap_or_else(|error| panic!("{line}: {error}"))
+    }
+
+    fn fails(&self, line: &str, expected: &str) {
+        let error = self.try_run(line).expect_err(line);
+        assert!(error.contains(expected), "{line}: {error}");
+    }
+
+    /// Starts a server, and returns it with its URL on loopback.
+    fn serve(&self, line: &str) -> (RunningProcess, String) {
+        let server = RunningProcess::start(self.command(&format!("{line} --stop-with-stdin")));
+        let url = server.announcement["api"].as_str().unwrap().replace("0.0.0.0", "127.0.0.1");
+        (server, url)
+    }
+
+    /// Returns the status of curl's request, which is 0 without a response.
+    fn curl(&self, key: Option<&str>, line: &str) -> u16 {
+        let mut curl = Command::new("curl");
+        curl.args(["-s", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}"]);
+        if let Some(file) = key {
+            let key = std::fs::read_to_string(self.path(file)).unwrap();
+            curl.args(["-H", &format!("Authorization: Bearer {}", key.trim())]);
+        }
+        let output = curl.args(line.split_whitespace()).current_dir(self.dir.path()).output();
+        String::from_utf8(output.expect("curl is installed").stdout).unwrap().parse().unwrap()
+    }
+
+    /// Registers alice, pays her 10 VSM as `operator`, and gives her a key for the servers in `data`.
+    fn add_alice(&self, operator: &str, data: &str) {
+        self.run("key new alice --no-passphrase");
+        self.run(&format!(
+            "{operator} user create alice --key alice --with-wallet --sponsor operator"
+        ));
+        self.run(&format!("{operator} pay operator alice 10 --token VSM"));
+        let rights = "--scope submit,read-own --user alice";
+        self.run(&format!("api-key create alice --data {data} {rights} --out alice.key"));
+    }
+}
+
+fn mode(path: &Path) -> u32 {
+    std::fs::metadata(path).unwrap().permissions().mode() & 0o777
+}
+
+#[test]
+fn a_node_that_others_can_reach_has_tls_and_credentials() {
+    let shell = Shell::new();
+    shell.run("init bank --no-passphrase");
+    assert_eq!(["bank", "home", "home/keys"].map(|dir| mode(&shell.path(dir))), [0o700; 3]);
+    let start = "node --data bank --listen 0.0.0.0:0";
+    shell.fails(start, "requires TLS");
+    shell.fails("gateway --nodes http://127.0.0.1:1 --listen 0.0.0.0:0", "requires TLS");
+    shell.run("tls init --data bank --host ledger.example");
+    shell.fails(start, "requires credentials");
+    shell.run("api-key create staff --data bank --scope submit,read-all --out staff.key");
+    std::fs::set_permissions(shell.path("bank"), std::fs::Permissions::from_mode(0o755)).unwrap();
+    let (node, url) = shell.serve(start);
+    let files = ["bank", "bank/auth/credentials.json", "bank/auth/admin.key", "staff.key"];
+    assert_eq!(files.map(|file| mode(&shell.path(file))), [0o700, 0o600, 0o600, 0o600]);
+
+    let (staff, port) = (Some("staff.key"), url.rsplit_once(':').unwrap().1);
+    let status = format!("--cacert bank/auth/ca.crt {url}/v1/status");
+    assert_eq!([shell.curl(staff, &status), shell.curl(None, &status)], [200, 401]);
+    assert_eq!(shell.curl(staff, &format!("{status} --tls-max 1.2")), 200);
+    assert_eq!(shell.curl(staff, &format!("{status} -H Host:evil.example")), 403);
+    assert_eq!(shell.curl(staff, &status.replace("https", "http")), 0);
+    let resolve = format!("--resolve ledger.example:{port}:127.0.0.1");
+    let by_name = status.replace("127.0.0.1", "ledger.example");
+    assert_eq!(shell.curl(staff, &format!("{resolve} {by_name}")), 200);
+
+    shell.run("tls client auditor");
+    let mutual = format!("{status} --cert auditor.crt --key auditor.key");
+    assert_eq!(shell.curl(None, &mutual), 401);
+    shell.run("api-key create auditor --data bank --scope read-all --certificate auditor.crt");
+    assert_eq!(shell.curl(None, &mutual), 200);
+    let at = format!("--node {url} --tls-ca bank/auth/ca.crt");
+    shell.run(&format!("{at} --tls-client-cert auditor.crt --tls-client-key auditor.key status"));
+    shell.run("api-key revoke auditor --data bank");
+    assert_eq!(shell.curl(None, &mutual), 401);
+
+    shell.fails(&format!("--node {url} --api-key-file staff.key status"), "no TLS connection");
+    let unnamed = at.replace("127.0.0.1", "127.0.0.2");
+    shell.fails(&format!("{unnamed} --api-key-file staff.key status"), "no TLS connection");
+    shell.fails("--node http://192.0.2.1:1 --api-key-file staff.key status", "only with https");
+    shell.run("tls init --data bank --host 127.0.0.2");
+    shell.run(&format!("{unnamed} --api-key-file staff.key status"));
+
+    shell.add_alice(&format!("{at} --api-key-file staff.key"), "bank");
+    let alice = format!("{at} --api-key-file alice.key");
+    shell.run(&format!("{alice} pay alice operator 2.5 --token VSM"));
+    assert_eq!(balance(&shell.run(&format!("{alice} wallet show alice"))), "7500000");
+    shell.run(&format!("{alice} wallet history alice"));
+    shell.run(&format!("{alice} proof wallet alice --out alice.proof"));
+    shell.run("proof check alice.proof --genesis bank/genesis.json");
+    shell.fails(&format!("{alice} wallet show operator"), "unknown_wallet");
+    shell.fails(&format!("{alice} node leave"), "administer");
+    shell.fails("node leave --data bank", "standalone");
+    node.stop();
+    let audit = shell.run("api-key audit --data bank --limit 1000").to_string();
+    assert!(audit.contains("revoked auditor") && audit.contains("local-admin"), "{audit}");
+    assert_eq!(shell.run("api-key list --data bank")["credentials"][1]["status"], "revoked");
+}
+
+#[test]
+fn a_cluster_and_its_gateway_pass_on_each_clients_rights_over_tls() {
+    let shell = Shell::new();
+    let created =
+        shell.run("cluster init c --no-passphrase --tls --executor a --executor b --executor c");
+    let api = |node: &Value| find(node, "api").unwrap().as_str().unwrap().to_owned();
+    let apis: Vec<String> = created["nodes"].as_array().unwrap().iter().map(api).collect();
+    shell.run("cluster enroll c gateway --host ledger.example");
+    let mut members = ["c/a", "c/b", "c/c"].map(|dir| TestMember::open(&shell.path(dir)));
+    members.iter_mut().for_each(TestMember::start);
+    shell.run("cluster found --data c/a");
+    let nodes = apis.join(",");
+    let (gateway, url) =
+        shell.serve(&format!("gateway --data c/gateway --listen 0.0.0.0:0 --nodes {nodes}"));
+    let curl = |key, url: &str, path: &str| {
+        shell.curl(key, &format!("--cacert c/auth/ca.crt {url}{path}"))
+    };
+    for url in apis.iter().chain([&url]) {
+        wait("it is ready", || curl(None, url, "/health/ready") == 200);
+    }
+    let with =
+        |key: &str, url: &str| format!("--node {url} --tls-ca c/auth/ca.crt --api-key-file {key}");
+    let operator = with("c/auth/operator.key", &url);
+    shell.add_alice(&operator, "c");
+
+    // At least two of these forward to the leader.
+    for url in apis.iter().chain([&url]) {
+        let alice = with("alice.key", url);
+        wait("her wallet is there", || {
+            shell.try_run(&format!("{alice} wallet show alice")).is_ok()
+        });
+        shell.run(&format!("{alice} pay alice operator 1 --token VSM"));
+        shell.fails(&format!("{alice} wallet show operator"), "unknown_wallet");
+        assert_eq!(curl(None, url, "/v1/status"), 401);
+        assert_eq!(curl(Some("alice.key"), url, "/v1/feed/blocks"), 403);
+        assert_eq!(curl(Some("alice.key"), url, "/v1/status -H kanjo-on-behalf-of:{}"), 403);
+    }
+    assert_eq!(balance(&shell.run(&format!("{operator} wallet show alice"))), "6000000");
+    assert_eq!(shell.run(&format!("{operator} cluster compare"))["identical"], true);
+    shell.run("api-key revoke alice --data c/a --data c/b --data c/c");
+    assert_eq!(curl(Some("alice.key"), &url, "/v1/status"), 401, "the gateway's file is stale");
+
+    shell.run("cluster enroll c d");
+    let (peer, api) = (kanjo_testing::free_port(), kanjo_testing::free_port());
+    let addresses = format!("--address 127.0.0.1:{peer} --api https://127.0.0.1:{api}");
+    shell.run(&format!("node join --data c/d --name d --contact {} {addresses}", apis[0]));
+    shell.run(&format!("{operator} cluster add c/d/certificate.json"));
+    let mut joined = TestMember::open(&shell.path("c/d"));
+    wait("its contact knows of it", || {
+        let status =
+            shell.run(&format!("{} cluster status", with("c/auth/operator.key", &apis[0])));
+        status["nodes"].as_array().unwrap().len() == 4
+    });
+    joined.start();
+    let at_joined = with("c/auth/operator.key", &format!("https://127.0.0.1:{api}"));
+    let pay = format!("{at_joined} pay operator alice 1 --token VSM");
+    wait("the new member forwards", || shell.try_run(&pay).is_ok());
+
+    gateway.stop();
+    members.into_iter().chain([joined]).for_each(TestMember::stop);
+    let logs = ["a", "b", "c"].map(|name| shell.path(&format!("c/{name}/auth/access.log")));
+    let logs = logs.map(|log| std::fs::read_to_string(log).unwrap()).concat();
+    let by_alice: Vec<&str> =
+        logs.lines().filter(|line| line.contains(r#""name":"alice""#)).collect();
+    for via in [r#""via":"gateway""#, r#""via":"member-"#] {
+        assert!(by_alice.iter().any(|line| line.contains("POST") && line.contains(via)), "{via}");
+    }
+}

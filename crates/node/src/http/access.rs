@@ -1,0 +1,141 @@
+//! The [authorisation rule](kanjo_auth::policy), applied to this node's rows.
+//!
+//! # Invariants
+//! - A handler asks before it looks anything up. Another customer's row gets the same response as
+//!   one that does not exist; the rows of a user table get a 403 whether or not they exist.
+
+use super::Api;
+use super::error::ApiError;
+use super::record::unknown_row;
+use crate::query::rows::LedgerRows;
+use axum::extract::FromRequestParts;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use bytes::Bytes;
+use kanjo_auth::Principal;
+use kanjo_auth::policy::{Rows, Viewer};
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::stored::Entry;
+use kanjo_types::transaction::SignedTransaction;
+use kanjo_types::{Operation, TransactionBody, WalletId, codec};
+
+/// The client of a request.
+pub(super) struct Caller(pub Principal);
+
+impl<S: Sync> FromRequestParts<S> for Caller {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let principal = parts.extensions.get().cloned();
+        principal.map(Self).ok_or_else(|| forbidden("The request was not authenticated."))
+    }
+}
+
+/// Returns the error for something that the client may not read.
+pub(super) fn forbidden(message: &str) -> ApiError {
+    ApiError::new(StatusCode::FORBIDDEN, "forbidden", message).field("authorization").withheld()
+}
+
+pub(super) fn no_select() -> ApiError {
+    forbidden(
+        "Reading the rows of a user table needs SELECT on it, for PUBLIC or for a user of the \
+         credential.",
+    )
+}
+
+/// Bytes of transactions that are examined before other tasks get a turn.
+const EXAMINED_BYTES_MAX: usize = 64 << 10;
+
+/// Refuses a submission with a condition on something that its client may not read. Malformed
+/// transactions are left to admission.
+pub(super) async fn check_conditions(
+    api: &Api,
+    client: &Principal,
+    raws: &[Bytes],
+) -> Result<(), ApiError> {
+    let viewer = client.viewer();
+    // Until there is a user table, a reader of the built-in tables reads everything.
+    if viewer.reads_ledger() && LedgerRows(&api.reader.ledger.read()).has_no_relations() {
+        return Ok(());
+    }
+    let mut examined = 0;
+    for (index, raw) in raws.iter().enumerate() {
+        examined += raw.len();
+        if examined > EXAMINED_BYTES_MAX {
+            examined = 0;
+            tokio::task::yield_now().await;
+        }
+        let Ok(SignedTransaction { body, .. }) = codec::from_bytes(raw) else { continue };
+        let has_condition = |it: &Operation| {
+            matches!(it, Operation::Require { .. } | Operation::ProposeBundle { .. })
+        };
+        if body.operations.iter().any(has_condition)
+            && let Some(operation) =
+                viewer.forbidden_condition(&LedgerRows(&api.reader.ledger.read()), &body)
+        {
+            return Err(forbidden(&format!(
+                "Operation {operation} of transaction {index} has a condition on something that \
+                 neither the client nor a signer may read. Nothing was submitted."
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// What a client sees of a transaction that it may know of.
+pub(super) struct Visible {
+    /// For each operation, whether the client may read it.
+    pub operations: Vec<bool>,
+    /// The same for each row that the transaction wrote.
+    pub rows: Vec<bool>,
+}
+
+impl Visible {
+    /// Returns whether the client may read the signed transaction as a whole.
+    pub(super) fn has_all_operations(&self) -> bool {
+        !self.operations.contains(&false)
+    }
+}
+
+impl Caller {
+    pub(super) fn reads_ledger(&self) -> bool {
+        self.0.viewer().reads_ledger()
+    }
+
+    /// Asks the rule a question about the current rows.
+    pub(super) fn ask<T>(&self, api: &Api, question: impl FnOnce(Viewer<'_>, &dyn Rows) -> T) -> T {
+        question(self.0.viewer(), &LedgerRows(&api.reader.ledger.read()))
+    }
+
+    /// Checks that the client may read the row with `key`, or learn that there is none.
+    pub(super) fn check_key(&self, api: &Api, table: Table, key: RowKey) -> Result<(), ApiError> {
+        match self.ask(api, |viewer, rows| viewer.may_read_key(rows, table, key)) {
+            true => Ok(()),
+            false if table == Table::Rows => Err(no_select()),
+            false => Err(unknown_row(table).withheld()),
+        }
+    }
+
+    pub(super) fn check_wallet(&self, api: &Api, wallet: WalletId) -> Result<(), ApiError> {
+        self.check_key(api, Table::Wallets, RowKey::wallet(wallet))
+    }
+
+    /// Returns what the client sees of the transaction in `entry`, or `None` if it may not know of
+    /// it.
+    pub(super) fn visible(
+        &self,
+        api: &Api,
+        entry: &Entry,
+        body: &TransactionBody,
+    ) -> Option<Visible> {
+        let written = || entry.rows.iter().map(|row| &row.record);
+        let transaction = (body, entry.result.is_ok());
+        self.ask(api, |viewer, rows| {
+            let may_read = |operation| viewer.may_read_operation(rows, transaction, operation);
+            viewer.may_know_of(rows, body, written()).then(|| Visible {
+                operations: body.operations.iter().map(may_read).collect(),
+                rows: written().map(|record| viewer.may_read(rows, record)).collect(),
+            })
+        })
+    }
+}

@@ -1,0 +1,148 @@
+//! No way round SELECT: the log tables, history, views, errors, proofs and plans.
+
+use crate::common::node::Node;
+use crate::common::text;
+use kanjo_api::sql::RelayedPlanRequest;
+use kanjo_auth::ApiKey;
+use kanjo_auth::policy::Reach;
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use tokio_postgres::Client;
+
+const SECRET: &str = "topsecret";
+const CREATE: &str = "CREATE TABLE salaries (id integer PRIMARY KEY, note text);
+    INSERT INTO salaries VALUES (1, 'topsecret')";
+
+/// Returns everything that a statement shows its client: rows or error.
+async fn shown(client: &Client, sql: &str) -> String {
+    match client.simple_query(sql).await {
+        Ok(messages) => {
+            let rows = messages.iter().filter_map(|message| match message {
+                tokio_postgres::SimpleQueryMessage::Row(row) => Some(row),
+                _ => None,
+            });
+            rows.flat_map(|row| (0..row.len()).filter_map(|at| row.get(at))).collect()
+        }
+        Err(error) => format!("{:?}", error.as_db_error().unwrap()),
+    }
+}
+
+#[tokio::test]
+async fn no_statement_shows_the_rows_of_a_table_without_select() {
+    let node = Node::start();
+    let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
+    let nobody = node.connect("nobody").await;
+    alice.batch_execute(CREATE).await.unwrap();
+    let height = text::one(&alice, "SELECT max(height) FROM blocks").await;
+    let (from, to) = kanjo_types::row::relation_bounds(kanjo_types::RelationId(1));
+    let statements = [
+        "SELECT * FROM salaries".to_owned(),
+        "SELECT body FROM transactions".to_owned(),
+        format!("SELECT body FROM transactions FOR SYSTEM_TIME AS OF {height}"),
+        "SELECT * FROM kanjo_history.salaries".to_owned(),
+        format!("SELECT * FROM salaries FOR SYSTEM_TIME AS OF {height}"),
+        "SELECT CAST(note AS integer) FROM salaries".to_owned(),
+        "SELECT kanjo.prove_row('salaries', 1)".to_owned(),
+        "SELECT kanjo.prove_range('salaries')".to_owned(),
+        format!("SELECT kanjo.prove_ranges('rows.{}.{}')", from.0, to.0),
+    ];
+    for sql in &statements {
+        assert!(shown(&alice, sql).await.contains(SECRET), "the owner: {sql}");
+        for other in [&bob, &nobody] {
+            assert!(!shown(other, sql).await.contains(SECRET), "{sql}");
+        }
+    }
+    assert_eq!(text::code(&bob, "EXPLAIN ANALYZE SELECT * FROM salaries").await, "42501");
+    assert!(shown(&bob, "SELECT body FROM transactions").await.contains(r#"{"type":"withheld"}"#));
+    assert!(shown(&bob, "SELECT row_hashes FROM receipts").await.contains("null"));
+
+    alice.batch_execute("GRANT SELECT ON salaries TO bob").await.unwrap();
+    let granted = text::one(&alice, "SELECT max(height) FROM blocks").await;
+    assert!(shown(&bob, "SELECT body FROM transactions").await.contains(SECRET));
+    alice.batch_execute("REVOKE SELECT ON salaries FROM bob").await.unwrap();
+    bob.batch_execute(&format!("SET kanjo.as_of = {granted}")).await.unwrap();
+    for sql in ["SELECT body FROM transactions", "SELECT * FROM salaries"] {
+        assert!(!shown(&bob, sql).await.contains(SECRET), "an old grant: {sql}");
+    }
+}
+
+#[tokio::test]
+async fn giving_a_view_away_does_not_borrow_the_new_owners_privileges() {
+    let node = Node::start();
+    let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
+    alice.batch_execute(&format!("{CREATE}; GRANT SELECT ON salaries TO bob")).await.unwrap();
+    let trap = "CREATE VIEW trap AS SELECT * FROM salaries; GRANT SELECT ON trap TO PUBLIC";
+    bob.batch_execute(trap).await.unwrap();
+    alice.batch_execute("REVOKE SELECT ON salaries FROM bob").await.unwrap();
+    bob.batch_execute("ALTER TABLE trap OWNER TO alice").await.unwrap();
+    assert_eq!(text::code(&bob, "SELECT * FROM trap").await, "42501");
+    assert!(shown(&alice, "SELECT * FROM trap").await.contains(SECRET));
+}
+
+#[tokio::test]
+async fn a_cascade_shows_nothing_of_the_tables_that_it_reaches() {
+    let node = Node::start();
+    let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
+    let parent = "CREATE TABLE parent (id integer PRIMARY KEY); INSERT INTO parent VALUES (1), (2);
+        GRANT ALL ON parent TO alice";
+    bob.batch_execute(parent).await.unwrap();
+    let children = "CREATE TABLE child (name text PRIMARY KEY,
+            parent integer REFERENCES parent ON DELETE CASCADE);
+        CREATE TABLE pin (child text PRIMARY KEY REFERENCES child);
+        INSERT INTO child VALUES ('topsecret', 1), ('topsecret2', 2);
+        INSERT INTO pin VALUES ('topsecret'); GRANT DELETE ON child TO bob";
+    alice.batch_execute(children).await.unwrap();
+    let error = shown(&bob, "DELETE FROM parent WHERE id = 1").await;
+    assert!(error.contains("still referenced") && !error.contains(SECRET), "{error}");
+    let (planner, user) = (node.server.as_ref().unwrap().planner(), node.user("bob"));
+    let sql = "DELETE FROM parent WHERE id = 2".to_owned();
+    let refused = planner.plan(user.parse().unwrap(), Reach::Ledger, sql).await.unwrap_err();
+    assert!(refused.to_string().contains("may not read"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_customers_plan_reads_no_built_in_table() {
+    let node = Node::start();
+    let bob = node.connect("bob").await;
+    let setup = "CREATE TABLE loot (id integer PRIMARY KEY, text text);
+        CREATE VIEW everyone AS SELECT balance FROM wallet_states";
+    bob.batch_execute(setup).await.unwrap();
+    let (planner, user) =
+        (node.server.as_ref().unwrap().planner(), node.user("bob").parse().unwrap());
+    let plan =
+        |reach, select: &str| planner.plan(user, reach, format!("INSERT INTO loot {select}"));
+    for select in [
+        "SELECT 1, max(balance)::text FROM wallet_states",
+        "SELECT 1, max(balance)::text FROM wallet_states FOR SYSTEM_TIME AS OF 0",
+        "SELECT 1, max(balance)::text FROM kanjo_history.wallet_states",
+        "SELECT 1, max(balance)::text FROM everyone",
+        "SELECT 1, max(amount)::text FROM balances",
+        "SELECT 1, max(body) FROM transactions",
+        "SELECT 1, kanjo.prove_range('users')",
+    ] {
+        let refused = plan(Reach::Own, select).await.unwrap_err().to_string();
+        assert!(refused.contains("read-all"), "{select}: {refused}");
+    }
+    plan(Reach::Ledger, "SELECT 1, max(balance)::text FROM everyone").await.unwrap();
+    plan(Reach::Own, "SELECT 1, max(symbol) FROM tokens").await.unwrap();
+}
+
+#[test]
+fn only_the_node_can_use_the_planners_port() {
+    let node = Node::start();
+    let (listener, secret) =
+        (TcpListener::bind("127.0.0.1:0").unwrap(), ApiKey::generate().unwrap());
+    let address = listener.local_addr().unwrap();
+    node.server.as_ref().unwrap().serve_plans(listener, &secret).unwrap();
+    let ask = |secret: ApiKey| {
+        let (user, sql) = (node.user("alice").parse().unwrap(), CREATE.to_owned());
+        let request = RelayedPlanRequest { secret: secret.into(), user, reads_ledger: true, sql };
+        let (mut socket, mut response) = (TcpStream::connect(address).unwrap(), String::new());
+        socket.write_all(&serde_json::to_vec(&request).unwrap()).unwrap();
+        socket.shutdown(Shutdown::Write).unwrap();
+        socket.read_to_string(&mut response).unwrap();
+        response
+    };
+    assert_eq!(ask(ApiKey::generate().unwrap()), "");
+    assert!(ask(secret).starts_with(r#"{"Ok""#));
+}
