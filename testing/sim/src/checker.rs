@@ -4,6 +4,7 @@
 //! # Invariants checked
 //! - No height has two certificates for different headers, on any member.
 //! - Every certificate verifies from the genesis, across all membership changes.
+//! - No certificate is below the quorum floor of the genesis, unless governors lowered it.
 //! - Every acknowledged transaction is, and stays, in a certified block at the reported position
 //!   and with the reported result.
 //! - Replicas are identical: each member's own state root equals that of the certified header.
@@ -18,9 +19,9 @@ use crate::trace::Trace;
 use bytes::Bytes;
 use kanjo_consensus::vote::SignedVote;
 use kanjo_ledger::block::{genesis_block, membership_proof};
-use kanjo_proof::LightClient;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::proof::MembershipProof;
+use kanjo_proof::{LightClient, TrustPolicy};
 use kanjo_types::stored::{Block, Row, decode_block};
 use kanjo_types::{Genesis, Hash, Record, ResultCode, TransactionId};
 use parking_lot::Mutex;
@@ -46,12 +47,15 @@ struct State {
     /// Transactions whose clients gave up after a "not accepted" response.
     not_accepted: BTreeSet<TransactionId>,
     proofs: u64,
+    /// What every certificate and proof must meet.
+    policy: TrustPolicy,
     violations: Vec<String>,
 }
 
 /// The invariant checker. See the [module](self).
 pub struct InvariantChecker {
     genesis: Genesis,
+    genesis_floor: kanjo_types::quorum::Quorum,
     trace: Arc<Trace>,
     state: Mutex<State>,
 }
@@ -72,10 +76,12 @@ impl InvariantChecker {
             acknowledged: BTreeMap::new(),
             not_accepted: BTreeSet::new(),
             proofs: 0,
+            policy: TrustPolicy::default(),
             violations: Vec::new(),
         };
         state.record_rows(&block.genesis_rows);
-        Self { genesis, trace, state: Mutex::new(state) }
+        let genesis_floor = kanjo_types::Membership::from_genesis(&genesis).rules.floor;
+        Self { genesis, genesis_floor, trace, state: Mutex::new(state) }
     }
 
     pub(crate) fn trace(&self) -> Arc<Trace> {
@@ -121,6 +127,24 @@ impl InvariantChecker {
         light_client.membership(light_client.epoch()).cloned()
     }
 
+    /// Accepts certificates with a single signer from now on. Returns `false` if it already did.
+    pub(crate) fn permit_low_floor(&self) -> bool {
+        self.state.lock().policy.min_signers.replace(1).is_none()
+    }
+
+    /// Returns, for each height and each header that got votes there, the voters and whether they
+    /// are a quorum.
+    pub(crate) fn tallies(&self) -> Vec<Vec<(BTreeSet<u16>, bool)>> {
+        let state = self.state.lock();
+        let heights = state.votes.iter().map(|(height, headers)| {
+            let tallies = headers.iter().map(|(header, votes)| {
+                (votes.keys().copied().collect(), state.has_quorum(*height, header, votes))
+            });
+            tallies.collect()
+        });
+        heights.collect()
+    }
+
     /// Records votes as they are sent.
     pub(crate) fn record_votes(&self, votes: &[SignedVote]) {
         let mut state = self.state.lock();
@@ -152,6 +176,12 @@ impl InvariantChecker {
             state.report_violation(&self.trace, text);
         }
         let checked = state.light_client.as_ref().map(|light_client| light_client.check(signed));
+        if let Some(Ok(at)) = &checked
+            && !at.signers.count().meets(state.policy.required(self.genesis_floor))
+        {
+            let text = format!("n{me}: certificate of height {height} is below the genesis floor");
+            state.report_violation(&self.trace, text);
+        }
         if let Some(Err(error)) = checked {
             let text = format!("n{me}: certificate of height {height} does not verify: {error}");
             state.report_violation(&self.trace, text);
@@ -231,7 +261,7 @@ impl InvariantChecker {
         let Some(signed) = member.final_header(height) else { return };
         let mut state = self.state.lock();
         let proven = proofs::check_wallet(
-            &self.genesis,
+            (&self.genesis, &state.policy),
             (&replica.ledger, &sealed.trees),
             &signed,
             &state.memberships,

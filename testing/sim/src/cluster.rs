@@ -199,6 +199,7 @@ impl Cluster {
             Fault::Leave => self.leave(index),
             Fault::SentinelOutage => self.suspend_sentinel(index),
             Fault::TransferLeadership => self.transfer_leadership(),
+            Fault::LowerFloor => self.lower_floor(),
             Fault::Admit => self.admit(),
             Fault::DiskLoss => self.lose_disk(index),
             Fault::DiskLossWithStaleNode => self.make_stale(index),
@@ -342,9 +343,22 @@ impl Cluster {
         self.sim.trace.record(format!("n{number} is being admitted"));
         self.add(number);
         let certificate = Box::new(fixtures::certificate(number, MemberKind::Executor));
-        let change = MembershipChange::Admit { certificate };
+        self.govern(clients, MembershipChange::Admit { certificate }, u64::from(number));
+    }
+
+    fn lower_floor(&mut self) {
+        let Some(clients) = self.clients.clone() else { return };
+        if self.sim.checker.permit_low_floor() {
+            self.sim.trace.record("governors lower the quorum floor");
+            let floor = Some(kanjo_types::quorum::Quorum::ONE);
+            self.govern(clients, MembershipChange::SetFloor { floor, reason: String::new() }, 0);
+        }
+    }
+
+    /// Submits a change as the governor. `serial` must be different for each.
+    fn govern(&self, clients: Arc<Clients>, change: MembershipChange, serial: u64) {
         let operations = vec![Operation::ChangeMembership { change }];
-        let (until, salt) = (clock_ms(0) + 60_000, u64::MAX - u64::from(number));
+        let (until, salt) = (clock_ms(0) + 60_000, u64::MAX - serial);
         let signed = fixtures::signed_by_governor(&self.sim.genesis, until, salt, operations);
         let rng = self.rng.fork();
         spawn(async move {

@@ -57,6 +57,8 @@ pub struct NodeSettings {
     pub skew_ms: i64,
     /// The node's Byzantine behaviour, if any.
     pub byzantine: Option<ByzantineBehaviour>,
+    /// Whether the node signs with the raw vote key, bypassing its sentinel.
+    pub has_stolen_key: bool,
 }
 
 /// The shared state of a run.
@@ -148,6 +150,11 @@ impl SimContext {
     #[must_use]
     pub fn is_adversary_active(&self) -> bool {
         self.is_adversary_active.load(Ordering::Acquire)
+    }
+
+    /// Makes Byzantine members misbehave from now on.
+    pub fn start_adversary(&self) {
+        self.is_adversary_active.store(true, Ordering::Release);
     }
 
     /// Makes Byzantine members behave correctly from now on.

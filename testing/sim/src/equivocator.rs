@@ -44,10 +44,11 @@ pub(crate) struct ConflictingEntry {
     header: Hash,
 }
 
-/// Returns whether `to` is a victim: one of the higher-numbered half of the other members.
+/// Returns whether `to` is a victim: one of the higher-numbered half of the honest members.
 fn is_victim(member: &Member, to: u16) -> bool {
-    let others = member.sim.net.others(member.me);
-    others.iter().rev().take(others.len() / 2).any(|other| *other == to)
+    let members = member.sim.net.members();
+    let honest: Vec<_> = members.iter().filter(|other| other.byzantine.is_none()).collect();
+    honest.iter().rev().take(honest.len() / 2).any(|other| other.me == to)
 }
 
 /// Returns whether `vote` is for a header that was shown only to victims.
@@ -188,7 +189,9 @@ async fn build_conflicting_entry(
     let empty = Header::empty(parent, parent_hash, header.history_root, member.me).hash();
     // Without a validly signed entry nobody else votes for this header, so only try occasionally.
     if signed.is_some() || member.rng.below(4) == 0 {
-        member.request_vote_signature(height, empty, challenge(&parent_hash, &signature));
+        for liar in member.sim.net.members().iter().filter(|other| other.byzantine.is_some()) {
+            liar.request_vote_signature(height, empty, challenge(&parent_hash, &signature));
+        }
     }
     Some(ConflictingEntry { stored: blank.stored().clone(), header: empty })
 }

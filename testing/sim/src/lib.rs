@@ -25,6 +25,7 @@ pub mod checker;
 pub mod clients;
 pub mod clocks;
 pub mod cluster;
+pub mod collusion;
 pub mod context;
 mod equivocator;
 pub mod error;

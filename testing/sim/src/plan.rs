@@ -4,8 +4,10 @@ use crate::byzantine::ByzantineBehaviour;
 use crate::context::{InjectedBug, NodeSettings};
 use crate::net::NetworkConditions;
 use crate::rng::SimRng;
+use kanjo_types::Genesis;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::MemberKind;
+use kanjo_types::quorum::{FinalityMode, Quorum};
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +34,8 @@ pub enum Fault {
     SentinelOutage,
     /// The leader is asked to transfer leadership.
     TransferLeadership,
+    /// Governors lower the quorum floor to one signer.
+    LowerFloor,
     /// Governors admit a node.
     Admit,
     /// A node's disk, or a part of it, is wiped or restored from a backup.
@@ -91,6 +95,12 @@ pub struct Plan {
     pub executors: u16,
     /// Number of witnesses in the genesis.
     pub witnesses: u16,
+    /// The finality mode of the genesis.
+    pub finality: FinalityMode,
+    /// The quorum floor of the genesis, if it is not the default.
+    pub floor: Option<Quorum>,
+    /// Nodes below this number bypass their sentinels and behave like the Byzantine node.
+    pub stolen_keys: u16,
     /// Number of accounts, each with one paying client.
     pub accounts: u64,
     /// The Byzantine node and its behaviour, if any.
@@ -143,9 +153,21 @@ impl Plan {
             _ => {}
         }
         let reboots = faults.iter().any(|fault| !fault.spares_clocks());
+        // Members leave or are ejected only under a low floor, so half of the runs have one.
+        let (mut finality, mut floor) = (FinalityMode::Majority, None);
+        match rng.below(4) {
+            _ if bug.is_some() => {}
+            0 => floor = Some(Quorum::ONE),
+            1 => faults.push(Fault::LowerFloor),
+            2 if executors >= 4 => finality = FinalityMode::Byzantine,
+            _ => {}
+        }
         let plan = Self {
             executors,
             witnesses,
+            finality,
+            floor,
+            stolen_keys: 0,
             accounts: rng.between(3, 6),
             byzantine_node: byzantine.map(|byzantine| (number, byzantine)),
             network,
@@ -178,17 +200,26 @@ impl Plan {
         Self { executors: 3, witnesses: 0, faults, network, pause_ms: 300, ..plan }
     }
 
+    /// Returns the genesis of the run.
+    #[must_use]
+    pub fn genesis(&self) -> Genesis {
+        let mut genesis = crate::fixtures::genesis(self.executors, self.witnesses, self.accounts);
+        (genesis.cluster.finality, genesis.cluster.floor) = (self.finality, self.floor);
+        genesis
+    }
+
     /// Generates the settings of node `number`.
     #[must_use]
     pub fn settings(&self, number: u16, rng: &SimRng) -> NodeSettings {
         let is_witness = number >= self.executors && number < self.executors + self.witnesses;
         let kind = if is_witness { MemberKind::Witness } else { MemberKind::Executor };
+        let has_stolen_key = number < self.stolen_keys;
         let byzantine = self
             .byzantine_node
-            .filter(|(byzantine_node, _)| *byzantine_node == number)
+            .filter(|(byzantine_node, _)| *byzantine_node == number || has_stolen_key)
             .map(|(_, byzantine)| byzantine);
         let ahead: i64 = rng.below_as(self.skew_ms * 2 + 1);
         let skew_ms = ahead - narrow::<i64, _>(self.skew_ms, "the skew is small");
-        NodeSettings { kind, skew_ms, byzantine }
+        NodeSettings { kind, skew_ms, byzantine, has_stolen_key }
     }
 }

@@ -5,10 +5,11 @@ use crate::fixtures;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::{Row, Slot, Table};
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_proof::proof::{MembershipProof, Proof, ProofBundle, ProvenLeaf, ProvenRow, WalletProof};
+use kanjo_proof::proof::{MembershipProof, Proof, ProvenLeaf, ProvenRow, WalletProof};
 use kanjo_proof::state::StateTree;
+use kanjo_proof::{ProofFile, TrustPolicy};
 use kanjo_types::record::RowKey;
-use kanjo_types::{Genesis, Hash, Record, TokenId, codec, record};
+use kanjo_types::{Genesis, Hash, Record, TokenId, record};
 use std::collections::BTreeMap;
 
 struct ProofBuilder<'a> {
@@ -49,7 +50,7 @@ impl ProofBuilder<'_> {
 /// # Errors
 /// Fails if the proof cannot be built or verified.
 pub fn check_wallet(
-    genesis: &Genesis,
+    (genesis, policy): (&Genesis, &TrustPolicy),
     (ledger, trees): (&Ledger, &StateTree),
     at: &SignedHeader,
     memberships: &[MembershipProof],
@@ -75,9 +76,9 @@ pub fn check_wallet(
         low: builder.leaf(WalletStates, table, low)?,
         states,
     };
-    let bundle = ProofBundle { memberships: memberships.to_vec(), proof: Proof::Wallet(proof) };
-    let bytes = codec::to_bytes(&bundle);
-    kanjo_proof::check_bytes(&bytes, genesis)
+    let file = ProofFile::new(genesis.chain_id(), Proof::Wallet(proof));
+    file.with_memberships(memberships.to_vec())
+        .check_with_policy(genesis, policy)
         .map(drop)
         .map_err(|error| WalletProofError::Rejected(error.into()))
 }

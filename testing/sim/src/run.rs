@@ -5,7 +5,6 @@ use crate::checker::InvariantChecker;
 use crate::clients::Clients;
 use crate::cluster::Cluster;
 use crate::context::{InjectedBug, SimContext};
-use crate::fixtures;
 use crate::panics;
 use crate::plan::Plan;
 use crate::rng::SimRng;
@@ -121,7 +120,7 @@ pub fn simulate(seed: u64, options: Options) -> Report {
 async fn run_scenario(seed: u64, options: Options) -> Report {
     let rng = SimRng::new(seed);
     let plan = options.plan(&rng);
-    let genesis = fixtures::genesis(plan.executors, plan.witnesses, plan.accounts);
+    let genesis = plan.genesis();
     let trace = Arc::new(Trace::new(options.lines.unwrap_or(LINES_RETAINED), options.live));
     let checker = InvariantChecker::new(genesis.clone(), trace);
     let injected_bug = options.injected_bug.filter(|_| !options.is_control);

@@ -55,6 +55,8 @@ fn nodes_catch_up_under_load() {
     println!("an empty node caught up and started voting after {:?}", start.elapsed());
 
     // The node stays offline until it is ejected, then returns while the cluster is under load.
+    // Only a floor below the default permits an ejection.
+    harness.cli(0, &["cluster", "floor", "--signers", "2", "--executors", "2", "--reason", "test"]);
     fourth.take_node().kill();
     harness.wait_for_status(0, "node-4", "ejected");
     let took = pay(&load, count);

@@ -65,7 +65,9 @@ fn a_cluster_grows_and_shrinks() {
     assert_eq!(harness.status(4)["name"], "witness-1");
     remove_fourth_node(&harness, &gateway, fourth);
 
-    // Two executors and the witness are a majority of four.
+    // Two executors and the witness are a majority of four. An ejection needs a lower floor.
+    let floor = ["cluster", "floor", "--signers", "2", "--executors", "1", "--reason", "test"];
+    harness.cli_at(&gateway, &floor);
     let third = dev.announcement["nodes"][2]["pid"].as_u64().expect("a process");
     signal("-KILL", third);
     harness.pay_at(&gateway, "1");

@@ -7,6 +7,7 @@ use crate::common;
 
 use common::cluster::Cluster;
 use kanjo_types::ResultCode;
+use kanjo_types::quorum::Quorum;
 use std::time::Duration;
 
 #[test]
@@ -75,10 +76,11 @@ fn a_full_cluster_restart_loses_nothing() {
 }
 
 #[test]
-fn planned_stops_keep_serving_down_to_one_node_and_all_rejoin() {
+fn under_a_lowered_floor_planned_stops_keep_serving_down_to_one_node_and_all_rejoin() {
     let mut cluster = Cluster::new(3, 0, 4);
     cluster.start_all();
     let first = cluster.wait_leader();
+    cluster.set_floor(first, Some(Quorum::ONE));
     cluster.leave_and_stop(first);
     let second = cluster.wait_leader();
     cluster.pay_rounds(second, 5);
@@ -93,6 +95,7 @@ fn planned_stops_keep_serving_down_to_one_node_and_all_rejoin() {
     cluster.pay_rounds(leader, 5);
     cluster.assert_agree(Duration::from_secs(20));
     cluster.stop_all();
+    cluster.assert_audits_clean();
 }
 
 #[test]
@@ -100,6 +103,7 @@ fn three_nodes_and_a_witness_survive_two_consecutive_failures() {
     let mut cluster = Cluster::new(3, 1, 4);
     cluster.start_all();
     let first = cluster.wait_leader();
+    cluster.set_floor(first, Some(Quorum { signers: 2, executors: 1 }));
     cluster.pay_rounds(first, 5);
     cluster.stop(first);
     cluster.wait_voters(3);

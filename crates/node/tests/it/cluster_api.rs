@@ -125,7 +125,7 @@ fn members_report_status_agree_on_roots_and_prove_their_memberships() {
     wait("the others continue", || cluster.try_pay(leader, 0, 1, 1) == Some(ResultCode::Ok));
     let status = client_of(&cluster, leader).cluster().expect("a status");
     assert_eq!(status.nodes[leaving].status, MemberStatus::Left);
-    assert_eq!((status.epoch, status.quorum), (1, 2));
+    assert_eq!((status.epoch, status.quorum, status.quorum_executors), (1, 3, 2));
     let proofs: Vec<MembershipProof> =
         client_of(&cluster, leader).membership_proofs(0).expect("proofs");
     let mut light_client = LightClient::new(&cluster.genesis).expect("a genesis");

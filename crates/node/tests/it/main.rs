@@ -14,6 +14,7 @@ mod cluster;
 mod cluster_api;
 mod cluster_faults;
 mod cluster_quarantine;
+mod cluster_quorum;
 mod cluster_readiness;
 mod common;
 mod faults;

@@ -60,7 +60,7 @@ pub(crate) enum SignRequest {
     Stop,
 }
 
-/// A sentinel, or its stand-in when the `guard-off` bug is injected.
+/// A sentinel, or its stand-in for a stolen key or the `guard-off` bug.
 pub(crate) enum Sentinel {
     /// The real signer with its double-sign guard.
     Guarded(Box<LocalSigner>),
@@ -89,7 +89,9 @@ impl Sentinel {
         let certificate = fixtures::certificate(me, settings.kind);
         let vote_seed = fixtures::vote_seed(me);
         // Only the Byzantine member loses its guard, since one such sentinel is enough for a fork.
-        if sim.injected_bug == Some(InjectedBug::GuardOff) && settings.byzantine.is_some() {
+        let is_off =
+            sim.injected_bug == Some(InjectedBug::GuardOff) && settings.byzantine.is_some();
+        if is_off || settings.has_stolen_key {
             let key = SecretKey::from_seed(KeyKind::Ed25519, vote_seed).map_err(cannot_open)?;
             let (chain, certificate) = (sim.chain, certificate.hash(sim.chain));
             return Ok(Self::Unguarded(Box::new(Unguarded { key, chain, certificate })));

@@ -127,6 +127,23 @@ fn a_node_gets_proposals_votes_notices_and_evidence_signed() {
 }
 
 #[test]
+fn an_epoch_that_has_ended_stays_refused_after_a_restart() {
+    let home = Fixture::new();
+    let running = home.run();
+    let mut signer = RemoteSigner::connect(home.remote()).unwrap();
+    signer.votes(3, &[vote(1, 1)]).unwrap();
+    signer.enter_epoch(1).unwrap();
+    drop(signer);
+    running.stop();
+    let running = home.run();
+    let mut signer = RemoteSigner::connect(home.remote()).unwrap();
+    let error = signer.votes(3, &[vote(22, 1)]).unwrap_err();
+    assert!(matches!(error, SignerError::Refused(Refusal::StaleEpoch { epoch: 0, newest: 1 })));
+    signer.votes(3, &[vote(1, 1)]).expect("a vote that was already signed may be repeated");
+    running.stop();
+}
+
+#[test]
 fn refusals_are_typed_and_keep_the_session_open() {
     let home = Fixture::new();
     let running = home.run();

@@ -14,7 +14,9 @@ use kanjo_transport::keys::TransportKey;
 use kanjo_types::Hash;
 use kanjo_types::block::Vote;
 use kanjo_types::genesis::VoterEndpoint;
-use kanjo_types::membership::{Attestor, MemberKind, MemberStatus, Notice, NoticeSignature};
+use kanjo_types::membership::{
+    Attestor, MemberKind, MemberStatus, MembershipChange, Notice, NoticeSignature,
+};
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -368,6 +370,16 @@ impl Cluster {
     pub fn balances(&self, at: usize) -> Vec<u128> {
         let client = self.client(at);
         self.wallets.iter().map(|wallet| balance(&client, *wallet, VSM)).collect()
+    }
+
+    /// Has the governor set the quorum floor through member `at`, and waits until all know it.
+    pub fn set_floor(&mut self, at: usize, floor: Option<kanjo_types::quorum::Quorum>) {
+        let change = MembershipChange::SetFloor { floor, reason: "test".to_owned() };
+        let draft = TransactionBuilder::new(self.genesis.chain_id(), self.users[0]);
+        let signed = draft.operation(kanjo_types::Operation::ChangeMembership { change });
+        let signed = signed.sign(&key(0)).expect("a transaction");
+        assert_eq!(self.record(at, &signed), Some(ResultCode::Ok));
+        self.assert_agree(Duration::from_secs(20));
     }
 
     /// Performs a planned shutdown of member `n`.

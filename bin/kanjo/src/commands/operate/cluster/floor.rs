@@ -67,6 +67,23 @@ pub fn rules_text(rules: QuorumRules) -> String {
     format!("{} finality and a {fixed}floor of {}", rules.finality.name(), rules.floor)
 }
 
+/// Checks a floor for members of these kinds, so that a bad one fails before any key is created.
+pub fn check_genesis_floor(
+    finality: FinalityMode,
+    floor: Option<Quorum>,
+    kinds: impl Iterator<Item = MemberKind>,
+) -> CliResult {
+    let size = count(kinds);
+    let is_valid =
+        |floor| size.meets(floor) && QuorumRules::new(finality, floor, size).is_permitted();
+    let Some(floor) = floor.filter(|floor| !is_valid(*floor)) else { return Ok(()) };
+    let (mode, default) = (finality.name(), finality.default_floor(size));
+    Err(CliError::usage(format!(
+        "a floor of {floor} is not possible for {size} under {mode} finality"
+    ))
+    .hint(format!("omit it to get the default, {default}")))
+}
+
 /// Warns about a genesis that protects less than its reader may expect.
 pub fn warn_about(genesis: &Membership) {
     if genesis.rules.base.is_none() {
@@ -88,13 +105,15 @@ pub fn warn_about(genesis: &Membership) {
     trust a later header. 'kanjo cluster status' shows the current floor.")]
 pub struct FloorArgs {
     /// Minimum number of signers of every block.
-    #[arg(long, value_name = "N", required_unless_present = "restore", requires = "executors")]
-    signers: Option<u16>,
+    // Not named `signers`, which would clash with the governors who sign.
+    #[arg(long = "signers", value_name = "N")]
+    #[arg(required_unless_present = "restore", requires = "executors")]
+    count: Option<u16>,
     /// Minimum number of executors among them.
-    #[arg(long, value_name = "N", requires = "signers")]
+    #[arg(long, value_name = "N", requires = "count")]
     executors: Option<u16>,
     /// Return to the floor that the genesis defines.
-    #[arg(long, conflicts_with_all = ["signers", "executors"])]
+    #[arg(long, conflicts_with_all = ["count", "executors"])]
     restore: bool,
     /// Reason for the change, recorded on the ledger.
     #[arg(long)]
@@ -105,7 +124,7 @@ pub struct FloorArgs {
 
 /// Runs `kanjo cluster floor`.
 pub fn run(ctx: &Context, args: &FloorArgs) -> CliResult {
-    let floor = args.signers.zip(args.executors);
+    let floor = args.count.zip(args.executors);
     let floor = floor.map(|(signers, executors)| Quorum { signers, executors });
     let done = match floor {
         Some(floor) if !floor.is_valid_floor() => {

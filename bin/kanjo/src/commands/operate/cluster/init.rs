@@ -123,6 +123,8 @@ impl ClusterPlan {
     /// Creates each node's directory under `dir` and returns the genesis.
     pub fn create(&self, dir: &Path) -> CliResult<Genesis> {
         let mut genesis = self.ledger.genesis()?;
+        let kinds = self.nodes.iter().map(|node| node.kind);
+        floor::check_genesis_floor(self.finality, self.floor, kinds)?;
         let mut created: Vec<(PathBuf, NewMember)> = Vec::new();
         for node in &self.nodes {
             let node_dir = dir.join(&node.name);

@@ -87,6 +87,7 @@ fn rows(all: &mut Vectors, ledger: &Ledger) {
     let Proof::Wallet(valid) = ledger.wallet(wallet_id(1)) else { panic!("a wallet") };
     let forgeries: &[Forgery<'_, WalletProof>] = &[
         ("balance as a wallet", "wrong_record", &|p| p.wallet = p.states[0].clone()),
+        ("page passed off as the whole wallet", "truncated_range", &|p| drop(p.states.pop())),
         ("omitted balance", "broken_list", &|p| drop(p.states.remove(1))),
     ];
     add_each(all, ledger, (valid, Proof::Wallet), forgeries);
@@ -215,12 +216,16 @@ fn subjects(all: &mut Vectors, ledger: &Ledger) {
     };
     let key = RowKey::wallet_state(wallet_id(5), TokenId(2));
     let version = |version| Subject::Version { table, key, version };
-    let proofs = proofs(ledger);
+    let page = TokenRange { first: TokenId(0), last: TokenId(2) };
+    let mut proofs = proofs(ledger);
+    proofs.push(("first page", ledger.wallet_page(wallet_id(1), page)));
     for (name, right, wrong) in [
         ("state", row(1), row(2)),
         ("state", about(1), whole(1)),
         ("absence", whole(999), whole(1)),
         ("wallet", whole(1), about(2)),
+        ("first page", Subject::WalletPage { wallet: wallet_id(1), from: page.first }, whole(1)),
+        ("first page", row(2), row(9)),
         ("range", range(1, 2), range(1, 3)),
         ("ranges", row(9), range(0, 9)),
         ("version", version(1), version(2)),
