@@ -8,6 +8,7 @@ use kanjo_types::block::{Certificate, HEADER_VERSION, Header};
 use kanjo_types::genesis::{Cluster, GenesisUser, GenesisWallet, Rules, Voter};
 use kanjo_types::money::{ActionRequest, AdminAction, Grant, Reason, ReversalEvidence, Role};
 use kanjo_types::policy::Policy;
+use kanjo_types::quota::{QUOTA_MAX, Quotas};
 use kanjo_types::record::auxiliary::ActionRecord;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::{Block, Entry, Row};
@@ -72,7 +73,7 @@ impl TestLedger {
                 open_registration: false,
                 open_tokens: true,
                 operators: Vec::new(),
-                quotas: kanjo_types::quota::Quotas::DEFAULT,
+                quotas: Quotas { wallets: QUOTA_MAX, ..Quotas::DEFAULT },
             },
             voters: vec![Voter::standalone("v", [1; 32])],
             cluster: Cluster::default(),

@@ -238,7 +238,7 @@ mod tests {
             assert!(!bench.ledger.is_block_full(), "payments fit into the same block");
             bench.ledger.end_block();
         }
-        assert_eq!(result, [61, 61, 61, 61, 10]);
+        assert_eq!(result, [63, 63, 63, 63, 2]);
         assert_eq!(bench.balance("ann"), 20_000);
     }
 }

@@ -270,7 +270,7 @@ fn fixtures() -> Vec<Fixture> {
 
 /// Digest of the bytes of all blocks in `spec/vectors/blocks.json`. It changes only with the
 /// format.
-const PINNED: &str = "745a39e282442316187fd54cbec66e11f2e91f716185ae946fb49557a93659aa";
+const PINNED: &str = "02297891776f63d92024cedecb3ded53d5525b1d57904bdd69cd31f53b106044";
 
 #[test]
 #[ignore = "writes spec/vectors/blocks.json"]

@@ -93,12 +93,12 @@ pub struct History {
 
 fn kinds() -> impl Strategy<Value = Kind> {
     let money = prop_oneof![
-        18 => Just(Kind::Pay), 2 => Just(Kind::Issue), 1 => Just(Kind::Redeem),
+        18 => Just(Kind::Pay), 4 => Just(Kind::Issue), 1 => Just(Kind::Redeem),
         1 => Just(Kind::OpenWallet), 1 => Just(Kind::Rotate), 2 => Just(Kind::Require),
         5 => Just(Kind::Reserve), 6 => Just(Kind::Post), 3 => Just(Kind::Void),
         3 => Just(Kind::Propose), 6 => Just(Kind::Agree), 1 => Just(Kind::Decline),
         4 => Just(Kind::Schedule), 1 => Just(Kind::Cancel), 1 => Just(Kind::Interest),
-        3 => Just(Kind::Net), 1 => Just(Kind::Limit),
+        5 => Just(Kind::Net), 1 => Just(Kind::Limit),
     ];
     let actions = prop_oneof![
         1 => Just(Kind::SetAttribute), 2 => Just(Kind::EraseAttribute),

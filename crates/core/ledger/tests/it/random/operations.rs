@@ -28,6 +28,7 @@ impl Run {
         let (payer, receiver) = (self.wallet(from, pick), self.wallet(to, pick.wrapping_mul(7)));
         Some(match kind {
             Kind::Pay => return self.pay(plan, token),
+            Kind::Issue if plan.flag => return self.fund_waiting(pick),
             Kind::Issue => (
                 Operation::Issue { token, to: receiver, amount },
                 self.holders(token, Role::Issuer),
@@ -144,6 +145,20 @@ impl Run {
             reference: String::new(),
         };
         Some((schedule, vec![self.user(from)]))
+    }
+
+    /// Issues the amount of a waiting payment to its payer, so that a netting can pay it.
+    fn fund_waiting(&self, pick: u8) -> OperationWithSigners {
+        let waiting = |record: &Record| match record {
+            Record::Schedule(one) if one.status == ScheduleStatus::Waiting => {
+                Some((one.token, one.from, one.amount))
+            }
+            _ => None,
+        };
+        let all: Vec<_> =
+            records(&self.chain.ledger, Table::Schedules).filter_map(waiting).collect();
+        let (token, to, amount) = one_of(&all, pick)?;
+        Some((Operation::Issue { token, to, amount }, self.holders(token, Role::Issuer)))
     }
 
     /// Nets the waiting payments, sometimes along with others that are not waiting.

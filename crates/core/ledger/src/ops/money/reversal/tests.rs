@@ -78,7 +78,8 @@ fn payment_is_reversed_once_and_the_reversal_is_recorded() {
     assert_eq!(moves, [(bench.wallet("ann"), 0, 30), (bench.wallet("bob"), 30, 0)]);
     let evidence = bench.evidence(paid);
     assert_eq!(record.original_record, Record::Transaction(evidence.record.clone().into()).hash());
-    for (part, row) in record.moves.iter().zip(&evidence.rows) {
+    let states = evidence.rows.iter().filter(|row| matches!(row, Record::WalletState(_)));
+    for (part, row) in record.moves.iter().zip(states) {
         assert_eq!(part.undone, row.hash());
     }
     let again = reversed(&mut bench, &[paid], &[]);
