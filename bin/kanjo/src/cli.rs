@@ -84,6 +84,11 @@ pub enum Command {
     /// Show the status of the node and its ledger.
     #[command(after_help = "Example:\n  kanjo status")]
     Status,
+    /// List the clients that the node or gateway is refusing repeatedly.
+    #[command(after_help = "Example:\n  kanjo alerts\n\n\
+        An alert is raised by 20 refusals of one kind within a minute, and ends five minutes\n\
+        after they have stopped. Each node and gateway has its own.")]
+    Alerts,
     /// Fetch the ledger's genesis file, against which proofs are verified.
     Genesis(GenesisArgs),
     /// Signing keys on this machine: generate, list, show.

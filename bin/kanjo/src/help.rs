@@ -15,7 +15,7 @@ const TOPICS: &[(&str, &[&str])] = &[
     ("Accounts", &["key", "user", "wallet", "attribute", "recovery"]),
     ("Money", &["pay", "token", "pending", "bundle", "schedule", "interest", "terms"]),
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "claim"]),
-    ("Inspect", &["status", "tx", "block", "proof", "genesis", "verify"]),
+    ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),
     ("Netting", &["netting", "terminal"]),
     ("Operate", &["init", "node", "cluster", "gateway", "api-key", "tls", "archive"]),
     ("SQL (runs kanjo-sql)", &["sql", "access"]),

@@ -86,6 +86,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::ApiKey(command) => commands::api_key(ctx, &command),
         Command::Tls(command) => commands::tls(ctx, &command),
         Command::Status => commands::status(ctx),
+        Command::Alerts => commands::alerts(ctx),
         Command::Genesis(args) => commands::genesis(ctx, &args),
         Command::Key(command) => commands::key(ctx, command),
         Command::User(command) => commands::user(ctx, command),

@@ -1,6 +1,7 @@
 //! Node configuration.
 
 use kanjo_auth::{AccessConfig, ApiKey};
+use kanjo_limits::Limits;
 use parking_lot::RwLock;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -51,9 +52,8 @@ pub struct Config {
     pub segment_bytes: u64,
     /// The SQL process to which `POST /v1/sql/plan` is relayed, if this node has one.
     pub sql_planner: Option<PlannerAddress>,
-    /// Maximum number of transactions between admission and finality; more are refused as
-    /// `overloaded`.
-    pub in_flight_max: usize,
+    /// The limits of the HTTP API, for each client and for all together.
+    pub limits: Limits,
     /// The retention policy applied while the node runs. If `None`, all blocks stay in the data
     /// directory.
     pub archiving: Option<RetentionPolicy>,
@@ -90,7 +90,7 @@ impl Config {
             spill_rows: false,
             segment_bytes: 64 << 20,
             sql_planner: None,
-            in_flight_max: 262_144,
+            limits: Limits::default(),
             archiving: None,
             downtime_max_ms: 30 * 60_000,
             confirmed_time_ms: None,

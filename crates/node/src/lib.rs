@@ -60,6 +60,7 @@ mod query;
 pub use cluster::{LeaveError, MemberOptions, SignError};
 pub use config::{Config, PlannerAddress, RetentionPolicy};
 pub use kanjo_consensus::raft::RaftConfig;
+pub use kanjo_limits::Limits;
 pub use node::{RunningNode, StartError, StopError, StopReason, start, start_with};
 pub use persist::recovery::OpenLedgerError;
 pub use persist::spill::wait_for_cleanup;

@@ -1,5 +1,6 @@
 //! Prometheus metrics: counters, and CPU time by pipeline stage.
 
+use kanjo_limits::Limiter;
 use kanjo_types::Membership;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
@@ -64,6 +65,11 @@ fn cpu_ns(clock: ClockId) -> u64 {
     seconds * 1_000_000_000 + u64::try_from(time.tv_nsec).unwrap_or(0)
 }
 
+/// Returns the CPU time that the calling thread has used.
+pub(crate) fn thread_cpu_time() -> std::time::Duration {
+    std::time::Duration::from_nanos(cpu_ns(ClockId::ThreadCPUTime))
+}
+
 impl CpuMeter {
     /// Adds the CPU time that the thread has used since the last call.
     pub(crate) fn lap(&self) {
@@ -103,7 +109,7 @@ impl Metrics {
     }
 
     /// Renders the metrics in the Prometheus text format.
-    pub(crate) fn render(&self, gauges: &Gauges) -> String {
+    pub(crate) fn render(&self, gauges: &Gauges, limiter: &Limiter) -> String {
         let mut registry = Registry::with_prefix("kanjo");
         let count = |registry: &mut Registry, name: &str, help: &str, value: u64| {
             let counter = Counter::<u64>::default();
@@ -131,6 +137,7 @@ impl Metrics {
         let help = "Requests refused by access control";
         count(&mut registry, "access_denied", help, gauges.access_denied);
         self.render_cpu(&mut registry);
+        kanjo_gateway::register_limit_metrics(&mut registry, limiter);
         let set = |registry: &mut Registry, name: &str, help: &str, value: u64| {
             let gauge: Gauge = Gauge::default();
             gauge.set(i64::try_from(value).unwrap_or(i64::MAX));

@@ -19,7 +19,7 @@ pub use governance::proposal::{ActionCommand, action};
 pub use governance::reverse::{ReverseArgs, reverse};
 pub use inspect::block::{BlockCommand, block};
 pub use inspect::proof::{ProofCommand, proof, read_genesis};
-pub use inspect::status::{GenesisArgs, genesis, status};
+pub use inspect::status::{GenesisArgs, alerts, genesis, status};
 pub use inspect::tx::{TxCommand, tx};
 pub use inspect::verify::{VerifyArgs, verify};
 pub use money::bundle::{BundleCommand, bundle};

@@ -40,6 +40,9 @@ pub const BINARY_MEDIA_TYPE: &str = "application/octet-stream";
 pub const AT_LEAST_HEADER: &str = "kanjo-at-least";
 /// Request header: marks a request that another node forwarded, so that it is not forwarded again.
 pub const FORWARDED_HEADER: &str = "kanjo-forwarded";
+/// Request header: a number by which a proxy tells its clients' connections apart, so that the
+/// node does not hold one's invalid signatures against another.
+pub const CONNECTION_HEADER: &str = "kanjo-connection";
 
 /// Maximum number of transactions in one submit request.
 pub const SUBMIT_TRANSACTIONS_MAX: usize = 65_536;
@@ -61,6 +64,21 @@ pub struct ErrorBody {
     /// Path of the request field that caused the error, such as `body.operations[0].amount`.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub field: Option<String>,
+}
+
+/// A client that a server is refusing repeatedly.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Alert {
+    /// The name of the client's credential, or else its address.
+    pub client: String,
+    /// `authentication`, `authorization`, `bad_signature`, `limit` or `eviction`.
+    pub reason: String,
+    /// Number of refusals since the alert was raised.
+    pub count: u64,
+    /// Seconds since the alert was raised.
+    pub age_s: u64,
+    /// Seconds since the latest refusal.
+    pub idle_s: u64,
 }
 
 /// The outcome of one submitted transaction.

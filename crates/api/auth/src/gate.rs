@@ -346,7 +346,8 @@ impl Gate {
     /// were meant for this server, so that no handler can pass them on.
     ///
     /// # Errors
-    /// Returns the [`Denial`], which has been recorded.
+    /// Returns the [`Denial`], which has been recorded. The extensions then name the client as far
+    /// as it is known, so that it can be throttled.
     pub fn admit(self: &Arc<Self>, request: &mut Parts, peer: &Peer) -> Result<Pass, Denial> {
         let (mut principal, line) = (Principal::anonymous(peer.from), request_line(request));
         let (right, claim) = match self.decide(request, peer, &mut principal) {
@@ -355,6 +356,7 @@ impl Gate {
                 if !matches!(denial, Denial::Path | Denial::Method) {
                     self.refuse(&principal, format!("{line}: {denial}"));
                 }
+                request.extensions.insert(principal);
                 return Err(denial);
             }
         };

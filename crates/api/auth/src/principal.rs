@@ -1,6 +1,6 @@
 //! The principal: who makes a request, and with which rights.
 
-use crate::credentials::{Credential, Scope, Scopes, USERS_MAX, is_name};
+use crate::credentials::{Credential, LOCAL_PREFIX, Scope, Scopes, USERS_MAX, is_name};
 use crate::policy::{Reach, Viewer};
 use http::HeaderValue;
 use kanjo_types::UserId;
@@ -62,6 +62,13 @@ impl Principal {
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
+    }
+
+    /// Returns whether the client holds one of this node's own keys: it is the node's SQL server or
+    /// its administrator.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        self.via.is_none() && self.name().is_some_and(|name| name.starts_with(LOCAL_PREFIX))
     }
 
     /// Returns the client's own address, also if a proxy passed the request on.

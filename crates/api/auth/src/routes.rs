@@ -43,6 +43,7 @@ pub const ROUTES: &[(&str, &str, Right)] = &[
     ("GET", "/health/ready", Right::Open),
     ("GET", "/v1/openapi.json", Right::Open),
     ("GET", "/metrics", Right::Scope(Scope::Monitor)),
+    ("GET", "/v1/alerts", Right::Scope(Scope::Monitor)),
     ("POST", "/v1/transactions", SUBMIT),
     ("POST", "/v1/sql/plan", SUBMIT),
     ("POST", "/v1/cluster/leave", ADMINISTER),

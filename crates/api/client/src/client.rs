@@ -3,8 +3,9 @@
 use crate::error::ClientError;
 use crate::transport::{Limits, Transport};
 use kanjo_api::{
-    BatchSubmitResponse, BlockPage, BlockView, HistoryPage, OUTCOMES_MAX, PAGE_MAX, RecordView,
-    Status, SubmitOutcome, TokenView, TransactionView, UserView, WalletView, outcomes_path,
+    Alert, BatchSubmitResponse, BlockPage, BlockView, HistoryPage, OUTCOMES_MAX, PAGE_MAX,
+    RecordView, Status, SubmitOutcome, TokenView, TransactionView, UserView, WalletView,
+    outcomes_path,
 };
 use kanjo_auth::ClientAuth;
 use kanjo_types::{Genesis, TokenId, TransactionId, UserId, WalletId};
@@ -81,6 +82,14 @@ impl Client {
     /// Any [`ClientError`].
     pub fn status(&self) -> Result<Status, ClientError> {
         self.transport.get_json("/v1/status")
+    }
+
+    /// Fetches the clients that the node or gateway is refusing repeatedly.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn alerts(&self) -> Result<Vec<Alert>, ClientError> {
+        self.transport.get_json("/v1/alerts")
     }
 
     /// Fetches the node's genesis. Do not verify proofs against it: use a copy that you trust.

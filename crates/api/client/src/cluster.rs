@@ -76,6 +76,7 @@ impl Client {
             let response = self.transport.post_once("/v1/cluster/leave", content, Accept::Json);
             let is_restarting = |failure: &TransportError| match failure {
                 TransportError::NotSent(_) => true,
+                TransportError::Throttled(..) => false,
                 TransportError::Unknown(error) | TransportError::Final(error) => {
                     error.code() == Some("starting")
                 }

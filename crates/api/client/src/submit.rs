@@ -153,6 +153,10 @@ impl Client {
             let base = self.transport.base().to_owned();
             match self.transport.post_once(PATH, content, accept) {
                 Ok(response) => return (Ok(response), sent_before),
+                Err(TransportError::Throttled(_, wait)) if may_retry => {
+                    std::thread::sleep(wait);
+                    continue;
+                }
                 Err(TransportError::Unknown(error)) if may_retry => {
                     sent_before = true;
                     lost_before = Some(error);

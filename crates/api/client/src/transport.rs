@@ -67,6 +67,8 @@ pub(crate) enum TransportError {
     NotSent(ClientError),
     /// The request may have been received.
     Unknown(ClientError),
+    /// The server refused the request without effect, and asks for this wait before a retry.
+    Throttled(ClientError, Duration),
     /// The server responded with an error, or the failure is not a connection problem.
     Final(ClientError),
 }
@@ -75,6 +77,7 @@ impl TransportError {
     pub(crate) fn into_error(self) -> ClientError {
         match self {
             Self::NotSent(error) | Self::Unknown(error) | Self::Final(error) => error,
+            Self::Throttled(error, _) => error,
         }
     }
 }
@@ -92,6 +95,9 @@ pub(crate) struct RequestBody<'a> {
     pub(crate) media_type: &'static str,
     pub(crate) bytes: &'a [u8],
 }
+
+/// The longest `Retry-After` that is waited for. A longer one is returned as an error.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 
 /// Maximum number of addresses per client.
 const ADDRESSES_MAX: usize = 64;
@@ -252,9 +258,15 @@ impl Transport {
             let base = self.base().to_owned();
             let lost = match self.get_once(path) {
                 Ok(bytes) => return Ok(bytes),
+                // A limit is no reason to fail over.
+                Err(TransportError::Throttled(_, wait)) if attempt < self.attempts() => {
+                    std::thread::sleep(wait);
+                    continue;
+                }
                 Err(lost) => lost,
             };
             let should_retry = match &lost {
+                TransportError::Throttled(..) => false,
                 TransportError::Unknown(ClientError::Unreachable { .. }) => {
                     attempt < self.attempts()
                 }
@@ -292,7 +304,7 @@ impl Transport {
         response: Response<Body>,
         time_limit: Duration,
     ) -> Result<Vec<u8>, TransportError> {
-        let status = response.status();
+        let (status, wait) = (response.status(), retry_after(&response));
         let bytes = response
             .into_body()
             .into_with_config()
@@ -302,7 +314,7 @@ impl Transport {
         if status.is_success() {
             return Ok(bytes);
         }
-        Err(TransportError::Final(match serde_json::from_slice::<ErrorBody>(&bytes) {
+        let error = match serde_json::from_slice::<ErrorBody>(&bytes) {
             Ok(body) => ClientError::Refused { status: status.as_u16(), body },
             Err(_) => {
                 let start: String = String::from_utf8_lossy(&bytes).chars().take(120).collect();
@@ -313,7 +325,11 @@ impl Transport {
                 );
                 self.bad_response(&problem)
             }
-        }))
+        };
+        Err(match wait {
+            Some(wait) => TransportError::Throttled(error, wait),
+            None => TransportError::Final(error),
+        })
     }
 
     fn classify_error(&self, error: ureq::Error, time_limit: Duration) -> TransportError {
@@ -350,6 +366,14 @@ impl Transport {
             other => TransportError::Final(self.bad_response(&other.to_string())),
         }
     }
+}
+
+/// Returns the wait that a 429 response asks for, if it is short enough. A 503 is not waited for,
+/// because another node, or a new leader, may be ready much sooner.
+fn retry_after(response: &Response<Body>) -> Option<Duration> {
+    let seconds = response.headers().get("retry-after")?.to_str().ok()?.parse().ok()?;
+    let is_limit = response.status() == StatusCode::TOO_MANY_REQUESTS;
+    Some(Duration::from_secs(seconds)).filter(|wait| is_limit && *wait <= RETRY_AFTER_MAX)
 }
 
 fn bad_url(url: &str, problem: &'static str) -> ClientError {

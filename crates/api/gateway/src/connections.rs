@@ -1,11 +1,14 @@
-//! HTTP accept loop with connection limits: total and per-address connection counts, header and
-//! idle timeouts, and a grace period on shutdown.
+//! The HTTP accept loop of nodes and gateways. It terminates TLS and puts every request through the
+//! [`Gate`] and the [`Limiter`], so no router can be served without access control and limits.
 //!
-//! Nodes and gateways both use it. Without these limits, a few thousand slow clients (a Slowloris
-//! attack) could exhaust the file descriptors of the process. It also terminates TLS and puts every
-//! request through the [`Gate`], so no router can be served without access control.
+//! # Invariants
+//! - A new connection never waits for others to close. At the limit, the client that holds most
+//!   loses its idlest one, so slow or idle clients (a Slowloris attack) lock nobody out.
+//! - A connection is closed if its client sends no request, or reads no response, for a time.
 
 use crate::guard::guard;
+use crate::limits::enforce;
+use crate::write_timeout::WriteTimeout;
 use axum::Router;
 use axum::extract::ConnectInfo;
 use hyper::Request;
@@ -14,14 +17,16 @@ use hyper::service::Service as _;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use kanjo_auth::{Gate, Peer};
+use kanjo_limits::{ClientId, Lease, Limiter, Permit};
 use parking_lot::Mutex;
-use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr};
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
 /// Timeout for receiving the request headers, which is also the idle timeout of a connection.
@@ -34,107 +39,91 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 const STOP_GRACE: Duration = Duration::from_secs(5);
 /// Delay after a failed `accept`, for example because of too many open files.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Default limit on concurrent connections. Further connections wait in the listen backlog.
-pub const CONNECTIONS_MAX: usize = 4_096;
+/// Length of the listen backlog. A flood would overflow the default, and other clients would wait
+/// for retransmissions.
+const LISTEN_BACKLOG: i32 = 4_096;
+/// Number of evicted connections that may still be open.
+const CLOSING_MAX: usize = 32;
+/// Size limit of a connection's buffers, and so of a request's headers.
+const BUFFER_BYTES_MAX: usize = 128 << 10;
 
-/// Limits on concurrent connections.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ConnectionLimits {
-    /// Limit across all addresses. Further connections wait in the listen backlog.
-    pub total: usize,
-    /// Limit for one address. Further connections are closed, so a client that opens connections
-    /// and never reads its responses cannot lock others out. Note that a gateway uses one address
-    /// for all of its clients.
-    pub per_address: usize,
+/// An open connection, which every request has in its extensions.
+pub(crate) struct Connection {
+    pub limiter: Arc<Limiter>,
+    /// A number that other clients cannot guess.
+    pub number: u64,
+    evicted: Arc<Notify>,
+    slot: Mutex<Slot>,
 }
 
-/// Number of open connections per source address.
-struct Origins {
-    limit: usize,
-    open: Mutex<HashMap<IpAddr, usize>>,
+/// The limit that a connection counts against.
+enum Slot {
+    Requests(Lease),
+    Stream { _permit: Permit },
 }
 
-impl Origins {
-    /// Counts a connection from `address` until the returned permit is dropped. Returns `None` if
-    /// the address is at its limit.
-    fn acquire(self: &Arc<Self>, address: IpAddr) -> Option<OriginPermit> {
-        let origin = match address.to_canonical() {
-            // Count IPv6 clients per /64 prefix: one client usually controls all 2⁶⁴ addresses.
-            IpAddr::V6(v6) => IpAddr::V6((v6.to_bits() >> 64 << 64).into()),
-            v4 => v4,
-        };
-        let mut open = self.open.lock();
-        let count = open.entry(origin).or_default();
-        if *count >= self.limit {
-            return None;
-        }
-        *count += 1;
-        Some(OriginPermit { origins: self.clone(), origin })
+impl Connection {
+    fn admit(limiter: &Arc<Limiter>, from: SocketAddr) -> Arc<Self> {
+        let (client, evicted) = (ClientId::of_address(from.ip()), Arc::new(Notify::new()));
+        let lease = limiter.connections.admit(client, 1, evicted.clone());
+        let slot = Mutex::new(Slot::Requests(lease));
+        let number = RandomState::new().hash_one(from);
+        Arc::new(Self { limiter: limiter.clone(), number, evicted, slot })
     }
-}
 
-/// Counts one connection against its source address until dropped.
-struct OriginPermit {
-    origins: Arc<Origins>,
-    origin: IpAddr,
-}
-
-impl Drop for OriginPermit {
-    fn drop(&mut self) {
-        let mut open = self.origins.open.lock();
-        if let Some(count) = open.get_mut(&self.origin) {
-            *count -= 1;
-            if *count == 0 {
-                open.remove(&self.origin);
-            }
+    /// Marks the connection as used, and charges it to `client`.
+    pub(crate) fn renew(&self, client: ClientId, is_success: bool) {
+        if let Slot::Requests(lease) = &*self.slot.lock() {
+            lease.renew(client, is_success);
         }
     }
-}
 
-/// Callback invoked when a connection is opened (`true`) or closed (`false`).
-pub type ConnectionObserver = Arc<dyn Fn(bool) + Send + Sync>;
+    /// Counts the connection as a stream from now on. It must close when the stream ends.
+    pub(crate) fn begin_stream(&self, permit: Permit) {
+        *self.slot.lock() = Slot::Stream { _permit: permit };
+    }
+
+    /// Counts the memory of a response. The connection is closed if newer responses need it.
+    pub(crate) fn hold_response(&self, client: &ClientId, bytes: usize) -> Lease {
+        self.limiter.responses.admit(client.clone(), bytes, self.evicted.clone())
+    }
+}
 
 /// Serves `router` on `listener` until `stopped` becomes `true`, then gives in-flight requests a
 /// short grace period. Handlers receive the connection's address as [`ConnectInfo`], and the client
-/// as a [`kanjo_auth::Principal`] in the request's extensions.
+/// as a [`kanjo_auth::Principal`] and a [`kanjo_limits::Caller`] in the request's extensions.
 pub async fn serve_connections(
     listener: TcpListener,
     router: Router,
     gate: Arc<Gate>,
-    limits: ConnectionLimits,
+    limiter: Arc<Limiter>,
     mut stopped: watch::Receiver<bool>,
-    observer: ConnectionObserver,
 ) {
+    let router = router.layer(axum::middleware::from_fn(enforce));
     let router = router.layer(axum::middleware::from_fn_with_state(gate.clone(), guard));
     let tls = gate.tls().map(TlsAcceptor::from);
     tokio::spawn(maintain(gate, stopped.clone()));
-    let permits = Arc::new(Semaphore::new(limits.total));
-    let all = u32::try_from(limits.total).unwrap_or(u32::MAX);
-    let origins = Arc::new(Origins { limit: limits.per_address, open: Mutex::default() });
+    if let Err(error) = socket2::SockRef::from(&listener).listen(LISTEN_BACKLOG) {
+        tracing::warn!(%error, "cannot lengthen the listen backlog");
+    }
+    let mut connections = JoinSet::new();
     loop {
-        // Acquire a permit before accepting, so excess connections wait in the kernel's backlog.
-        let permit = tokio::select! {
-            permit = permits.clone().acquire_owned() => permit,
-            _ = stopped.wait_for(|stopped| *stopped) => break,
-        };
-        let Ok(permit) = permit else { return };
         let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
+            biased;
             _ = stopped.wait_for(|stopped| *stopped) => break,
+            Some(_) = connections.join_next() => continue,
+            accepted = listener.accept(), if connections.len() < open_max(&limiter) => accepted,
         };
         match accepted {
             Ok((stream, from)) => {
-                let Some(origin_permit) = origins.acquire(from.ip()) else {
-                    tracing::debug!(%from, "too many connections from this address");
-                    continue;
-                };
-                let serving = accept(stream, from, tls.clone(), router.clone(), stopped.clone());
-                let observer = observer.clone();
-                tokio::spawn(async move {
-                    observer(true);
-                    serving.await;
-                    observer(false);
-                    drop((origin_permit, permit));
+                let connection = Connection::admit(&limiter, from);
+                let evicted = connection.evicted.clone();
+                let (tls, router, stopped) = (tls.clone(), router.clone(), stopped.clone());
+                connections.spawn(async move {
+                    tokio::select! {
+                        () = accept(stream, (from, connection), tls, router, stopped) => {}
+                        () = evicted.notified() => tracing::debug!(%from, "connection evicted"),
+                    }
                 });
             }
             Err(error) => {
@@ -143,8 +132,12 @@ pub async fn serve_connections(
             }
         }
     }
-    // Wait until all connections have closed.
-    let _ = permits.acquire_many(all).await;
+    while connections.join_next().await.is_some() {}
+}
+
+/// Returns the number of sockets at which accepting pauses until evicted connections have closed.
+fn open_max(limiter: &Limiter) -> usize {
+    limiter.limits.connections + limiter.limits.streams + CLOSING_MAX
 }
 
 async fn maintain(gate: Arc<Gate>, mut stopped: watch::Receiver<bool>) {
@@ -156,15 +149,18 @@ async fn maintain(gate: Arc<Gate>, mut stopped: watch::Receiver<bool>) {
 /// Performs the TLS handshake, if the server has a certificate, and then serves the connection.
 async fn accept(
     stream: TcpStream,
-    from: SocketAddr,
+    (from, connection): (SocketAddr, Arc<Connection>),
     tls: Option<TlsAcceptor>,
     router: Router,
     mut stopped: watch::Receiver<bool>,
 ) {
     let _ = stream.set_nodelay(true);
     let Ok(local) = stream.local_addr() else { return };
+    let timeout = Duration::from_secs(connection.limiter.limits.write_timeout_s as u64);
+    let stream = WriteTimeout::new(stream, timeout);
     let Some(tls) = tls else {
-        return serve(stream, from, Peer::new(from.ip(), local.ip(), None), router, stopped).await;
+        let peer = Peer::new(from.ip(), local.ip(), None);
+        return serve(stream, (from, connection), peer, router, stopped).await;
     };
     let handshake = tokio::select! {
         handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)) => handshake,
@@ -174,7 +170,7 @@ async fn accept(
         Ok(stream) => {
             let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let peer = Peer::new(from.ip(), local.ip(), certificate.map(AsRef::as_ref));
-            serve(stream, from, peer, router, stopped).await;
+            serve(stream, (from, connection), peer, router, stopped).await;
         }
         Err(error) => tracing::debug!(%from, %error, "the TLS handshake failed"),
     }
@@ -182,7 +178,7 @@ async fn accept(
 
 async fn serve(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    from: SocketAddr,
+    (from, connection): (SocketAddr, Arc<Connection>),
     peer: Peer,
     router: Router,
     mut stopped: watch::Receiver<bool>,
@@ -191,11 +187,13 @@ async fn serve(
     let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(ConnectInfo(from));
         request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(connection.clone());
         router.call(request)
     });
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
+        .max_buf_size(BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     tokio::select! {
@@ -211,25 +209,5 @@ async fn serve(
 fn log_end(ended: Result<(), hyper::Error>) {
     if let Err(error) = ended {
         tracing::debug!(%error, "connection closed with an error");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn connections_are_limited_per_address() {
-        let origins = Arc::new(Origins { limit: 2, open: Mutex::default() });
-        let from = |text: &str| origins.acquire(text.parse().expect("an address"));
-        let held = [from("192.0.2.1"), from("::ffff:192.0.2.1")];
-        assert!(held.iter().all(Option::is_some) && from("192.0.2.1").is_none());
-        let others = [from("192.0.2.2"), from("2001:db8::1"), from("2001:db8::2:0:0:1")];
-        assert!(others.iter().all(Option::is_some) && from("2001:db8::3").is_none());
-        assert!(from("2001:db8:0:1::3").is_some(), "another network");
-        drop(held);
-        assert!(from("192.0.2.1").is_some());
-        drop(others);
-        assert!(origins.open.lock().is_empty());
     }
 }

@@ -5,12 +5,13 @@ use crate::route::{Action, Event, NodeResponse, Submission, Verdict};
 use crate::upstream::{Upstream, UpstreamError};
 use crate::wire::{self, BufferedResponse, WireFormat};
 use axum::body::Body;
-use axum::http::{HeaderMap, HeaderValue, Method, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use kanjo_api::{
-    BatchSubmitResponse, FORWARDED_HEADER, OUTCOMES_MAX, SubmitOutcome, outcomes_path,
+    BatchSubmitResponse, CONNECTION_HEADER, FORWARDED_HEADER, OUTCOMES_MAX, SubmitOutcome,
+    outcomes_path,
 };
 use kanjo_auth::{AuthError, ClientAuth, Principal};
 use kanjo_types::TransactionId;
@@ -175,7 +176,8 @@ impl Forwarder {
     fn headers(&self, client: &Principal, from: &HeaderMap) -> HeaderMap {
         let mut headers = HeaderMap::new();
         self.upstream.name_client(client, &mut headers);
-        for name in [header::CONTENT_TYPE, header::ACCEPT] {
+        let connection = HeaderName::from_static(CONNECTION_HEADER);
+        for name in [header::CONTENT_TYPE, header::ACCEPT, connection] {
             if let Some(value) = from.get(&name) {
                 headers.insert(name, value.clone());
             }

@@ -1,5 +1,6 @@
 //! The middleware that puts every request of a node or gateway through its [`Gate`].
 
+use crate::limits::throttle_denial;
 use crate::wire::error_response;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -39,7 +40,7 @@ pub(crate) async fn guard(State(gate): State<Arc<Gate>>, request: Request, next:
     };
     let mut pass = match pass {
         Ok(pass) => pass,
-        Err(denial) => return denied(&denial),
+        Err(denial) => return throttle_denial(parts, denied(&denial)).await,
     };
     let response = next.run(Request::from_parts(parts, body)).await;
     let is_refusal = response.extensions().get::<Withheld>().is_some();

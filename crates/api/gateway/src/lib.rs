@@ -26,6 +26,7 @@
 mod connections;
 mod forward;
 mod guard;
+mod limits;
 mod metrics;
 mod nodes;
 mod read;
@@ -34,9 +35,13 @@ mod server;
 mod upstream;
 mod watch;
 mod wire;
+mod write_timeout;
 
-pub use connections::{CONNECTIONS_MAX, ConnectionLimits, ConnectionObserver, serve_connections};
+pub use connections::serve_connections;
 pub use forward::{ForwardCounts, ForwardOptions, Forwarder, SubmitResponse};
 pub use guard::Withheld;
+pub use kanjo_limits::Limits;
+pub use limits::{current_alerts, describe_limit, read_submission};
+pub use metrics::register_limit_metrics;
 pub use nodes::{Directory, Leader, NodeHealth, Nodes};
 pub use server::{Config, GatewayHandle, StartError, start};

@@ -1,11 +1,14 @@
 //! Prometheus metrics of the gateway.
 
 use crate::server::Gateway;
+use kanjo_limits::{Limiter, Reason};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 /// Metrics other than those of the forwarder.
 #[derive(Debug, Default)]
@@ -14,10 +17,6 @@ pub(crate) struct Counts {
     pub requests: AtomicU64,
     /// Queries retried on another node.
     pub failovers: AtomicU64,
-    /// Submissions refused because the memory budget for request bodies was exhausted.
-    pub overloaded: AtomicU64,
-    /// Open connections.
-    pub connections: AtomicU64,
 }
 
 /// Renders all metrics in the OpenMetrics text format.
@@ -35,11 +34,6 @@ pub(crate) fn render(gateway: &Gateway) -> String {
             "Submit requests whose outcome was unknown at the deadline",
             load(&forward.unknown),
         ),
-        (
-            "overloaded",
-            "Submit requests refused because the memory budget was exhausted",
-            load(&own.overloaded),
-        ),
         ("access_denied", "Requests refused by access control", gateway.gate.refusals()),
         ("failovers", "Queries retried on another node", load(&own.failovers)),
         ("leader_changes", "Leader changes observed", load(&gateway.nodes.leader_changes)),
@@ -50,7 +44,6 @@ pub(crate) fn render(gateway: &Gateway) -> String {
     }
     for (name, help, value) in [
         ("in_flight", "Submit requests in flight", load(&forward.in_flight)),
-        ("connections", "Open connections", load(&own.connections)),
         ("nodes_healthy", "Nodes that can serve queries", gateway.nodes.healthy() as u64),
         (
             "tls_expiry_timestamp_seconds",
@@ -63,8 +56,35 @@ pub(crate) fn render(gateway: &Gateway) -> String {
         gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
         registry.register(name, help, gauge);
     }
+    register_limit_metrics(&mut registry, &gateway.limiter);
     let mut text = String::new();
     // Encoding into a string can't fail.
     let _ = encode(&mut text, &registry);
     text
+}
+
+/// Adds the metrics of a server's limits. Their only label is the reason for a refusal.
+pub fn register_limit_metrics(registry: &mut Registry, limiter: &Limiter) {
+    let signed = |value: usize| i64::try_from(value).unwrap_or(i64::MAX);
+    let refusals = Family::<[(&str, &str); 1], Counter>::default();
+    let alerts = Family::<[(&str, &str); 1], Gauge>::default();
+    let current = limiter.alerts.current(Instant::now());
+    for reason in Reason::ALL {
+        let label = [("reason", reason.name())];
+        refusals.get_or_create(&label).inc_by(limiter.alerts.total(reason));
+        let clients = current.iter().filter(|alert| alert.reason == reason).count();
+        alerts.get_or_create(&label).set(signed(clients));
+    }
+    registry.register("client_refusals", "Requests, signatures and connections refused", refusals);
+    registry.register("alerts", "Clients that are being refused repeatedly", alerts);
+    for (name, help, value) in [
+        ("connections", "Open connections, not counting streams", limiter.connections.used()),
+        ("connections_max", "Limit on open connections", limiter.limits.connections),
+        ("streams", "Open event streams", limiter.streams.used()),
+        ("streams_max", "Limit on open event streams", limiter.limits.streams),
+    ] {
+        let gauge: Gauge = Gauge::default();
+        gauge.set(signed(value));
+        registry.register(name, help, gauge);
+    }
 }

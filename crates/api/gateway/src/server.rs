@@ -1,37 +1,29 @@
 //! The gateway's HTTP server: configuration, resource limits and routes.
 
-use crate::connections::{
-    CONNECTIONS_MAX, ConnectionLimits, ConnectionObserver, serve_connections,
-};
+use crate::connections::serve_connections;
 use crate::forward::{ForwardOptions, Forwarder, SubmitResponse};
+use crate::limits::{current_alerts, read_submission};
 use crate::metrics::{self, Counts};
 use crate::nodes::{Directory, Nodes};
 use crate::read::read;
-use crate::{watch, wire};
-use axum::body::Body;
+use crate::watch;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use bytes::{Bytes, BytesMut};
-use futures_util::StreamExt;
-use kanjo_api::SUBMIT_BYTES_MAX;
 use kanjo_auth::{AccessConfig, AuthError, Gate, Principal, is_safe_for_secrets};
-use kanjo_types::invariant::narrow;
-use kanjo_types::outcome::Refusal;
+use kanjo_limits::{Caller, Limiter, Limits};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch as watch_channel};
+use tokio::sync::watch as watch_channel;
 use tokio::task::JoinHandle;
 
-/// Timeout for receiving a request body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long shutdown waits for in-flight requests.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
@@ -49,11 +41,9 @@ pub struct Config {
     pub access: AccessConfig,
     /// Time limit for one submission, including retries.
     pub deadline: Duration,
-    /// Limit on concurrent connections, beyond which connections wait. One address may use half of
-    /// them; its further connections are closed.
-    pub connections_max: usize,
-    /// Total memory budget for the bodies of in-flight submissions, in KiB.
-    pub body_budget_kib: usize,
+    /// The limits for each client and for all together. Those on transactions and SQL plans apply
+    /// only to nodes.
+    pub limits: Limits,
 }
 
 impl Config {
@@ -66,8 +56,7 @@ impl Config {
             data: None,
             access: AccessConfig::default(),
             deadline: ForwardOptions::default().deadline,
-            connections_max: CONNECTIONS_MAX,
-            body_budget_kib: 512 << 10,
+            limits: Limits::default(),
         }
     }
 }
@@ -106,7 +95,7 @@ pub(crate) struct Gateway {
     /// The highest block height in any response to a submission. Provides read-your-writes
     /// consistency.
     pub height: AtomicU64,
-    body_budget: Arc<Semaphore>,
+    pub limiter: Arc<Limiter>,
 }
 
 impl Gateway {
@@ -181,22 +170,15 @@ pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
         gate: gate.clone(),
         counts: Counts::default(),
         height: AtomicU64::new(0),
-        body_budget: Arc::new(Semaphore::new(config.body_budget_kib)),
+        limiter: Limiter::new(
+            config.limits.within_descriptors(kanjo_limits::raise_descriptor_limit()),
+        ),
     });
     let (stop, stopped) = watch_channel::channel(false);
     let poll_task = tokio::spawn(watch::watch(nodes, upstream));
     let router = router(gateway.clone());
-    let observer: ConnectionObserver = Arc::new(move |opened| {
-        let open = &gateway.counts.connections;
-        if opened {
-            open.fetch_add(1, Ordering::Relaxed);
-        } else {
-            open.fetch_sub(1, Ordering::Relaxed);
-        }
-    });
-    let all = config.connections_max;
-    let limits = ConnectionLimits { total: all, per_address: (all / 2).max(1) };
-    let serving = serve_connections(listener, router, gate.clone(), limits, stopped, observer);
+    let serving =
+        serve_connections(listener, router, gate.clone(), gateway.limiter.clone(), stopped);
     let accept_task = tokio::spawn(serving);
     Ok(GatewayHandle { address, gate, stop, accept_task, poll_task })
 }
@@ -218,6 +200,7 @@ fn validate_node_url(url: &str) -> Result<String, StartError> {
 fn router(gateway: Arc<Gateway>) -> Router {
     Router::new()
         .route("/v1/transactions", post(submit))
+        .route("/v1/alerts", get(alerts))
         .route("/health/live", get(|| async { "live\n" }))
         .route("/health/ready", get(ready))
         .route("/metrics", get(own_metrics))
@@ -247,62 +230,23 @@ async fn own_metrics(State(gateway): State<Arc<Gateway>>) -> Response {
     ([(header::CONTENT_TYPE, kind)], metrics::render(&gateway)).into_response()
 }
 
+async fn alerts(State(gateway): State<Arc<Gateway>>) -> Response {
+    axum::Json(current_alerts(&gateway.limiter)).into_response()
+}
+
 async fn submit(
     State(gateway): State<Arc<Gateway>>,
     Extension(client): Extension<Principal>,
+    Extension(caller): Extension<Caller>,
     request: Request,
 ) -> Response {
     let (parts, body) = request.into_parts();
-    let length = parts.headers.get(header::CONTENT_LENGTH);
-    let length = length.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
-    if length.is_some_and(|length| length > SUBMIT_BYTES_MAX as u64) {
-        return wire::refusal_response(Refusal::TooLarge);
-    }
-    let read = tokio::time::timeout(BODY_TIMEOUT, gateway.read_body(body)).await;
-    let (body, _permit) = match read {
-        Ok(Ok(read)) => read,
-        Ok(Err(refused)) => return refused,
-        Err(_) => {
-            let message = "The request took more than 30 seconds to arrive; nothing was submitted.";
-            let status = StatusCode::REQUEST_TIMEOUT;
-            return wire::error_response(status, "request_timeout", message, "request");
-        }
+    let (body, _permit) = match read_submission(&caller, &parts.headers, body).await {
+        Ok(read) => read,
+        Err(refused) => return refused,
     };
     let SubmitResponse { response, height } =
         gateway.forwarder.submit(&client, &parts.headers, body).await;
     gateway.height.fetch_max(height, Ordering::AcqRel);
     response
-}
-
-impl Gateway {
-    /// Reads a request body within the shared memory budget. The budget is charged for the bytes
-    /// received, not for the declared length.
-    async fn read_body(
-        &self,
-        body: Body,
-    ) -> Result<(Bytes, Option<OwnedSemaphorePermit>), Response> {
-        let mut bytes = BytesMut::new();
-        let mut permit: Option<OwnedSemaphorePermit> = None;
-        let mut chunks = body.into_data_stream();
-        while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.map_err(|error| {
-                let status = StatusCode::BAD_REQUEST;
-                wire::error_response(status, "bad_request", &error.to_string(), "request")
-            })?;
-            if bytes.len() + chunk.len() > SUBMIT_BYTES_MAX {
-                return Err(wire::refusal_response(Refusal::TooLarge));
-            }
-            let kib: u32 = narrow(chunk.len() / 1_024 + 1, "the size was checked above");
-            let Ok(more) = self.body_budget.clone().try_acquire_many_owned(kib) else {
-                self.counts.overloaded.fetch_add(1, Ordering::Relaxed);
-                return Err(wire::refusal_response(Refusal::Overloaded));
-            };
-            match &mut permit {
-                Some(permit) => permit.merge(more),
-                None => permit = Some(more),
-            }
-            bytes.extend_from_slice(&chunk);
-        }
-        Ok((bytes.freeze(), permit))
-    }
 }

@@ -98,6 +98,10 @@ impl BufferedResponse {
             (_, None) if self.status == StatusCode::MISDIRECTED_REQUEST => {
                 Some(NodeResponse::NotAccepted(Refusal::NoLeader))
             }
+            // A limit says nothing about an earlier attempt, which may have been recorded.
+            (_, None) if self.status == StatusCode::TOO_MANY_REQUESTS => {
+                Some(NodeResponse::NotAccepted(Refusal::Overloaded))
+            }
             (_, None) if self.status.is_client_error() => Some(NodeResponse::Invalid),
             (_, None) => None,
         }
@@ -225,6 +229,10 @@ mod tests {
         assert_eq!(
             read(WireFormat::Frames, 415, "unsupported_media_type"),
             Some(NodeResponse::Invalid)
+        );
+        assert_eq!(
+            read(WireFormat::Frames, 429, "rate_limited"),
+            Some(NodeResponse::NotAccepted(Refusal::Overloaded))
         );
         assert_eq!(read(WireFormat::Json, 503, "outcome_unknown"), None);
         assert_eq!(read(WireFormat::Json, 500, "damaged_data"), None);

@@ -52,7 +52,7 @@ pub fn verify(signed: &Signed) -> bool {
 /// Verifies a batch. The result at position i equals that of [`verify`] for item i.
 ///
 /// A failing batch is bisected, so k invalid signatures among n cost about k · log n additional
-/// checks.
+/// checks. A run of invalid signatures is verified one by one instead.
 #[must_use]
 pub fn verify_batch(items: &[Signed]) -> Vec<bool> {
     verify_batch_with_hints(items, &[])
@@ -149,10 +149,17 @@ fn bisect(items: &[Signed], mut holds: impl FnMut(usize, usize) -> bool) -> Vec<
     let mut results = vec![true; items.len()];
     // Ranges still to check, each with whether it is already known to contain an invalid signature.
     let mut pending = vec![(0, items.len(), false)];
+    // Whether the last signatures that were verified one by one included an invalid one.
+    let mut is_in_bad_run = false;
     while let Some((from, to, known_invalid)) = pending.pop() {
         if to - from < BATCH_MIN {
             let some = items.iter().zip(&mut results).take(to).skip(from);
             some.for_each(|(signed, result)| *result = verify(signed));
+            is_in_bad_run = results.get(from..to).is_some_and(|some| some.contains(&false));
+        } else if is_in_bad_run {
+            // Among many invalid signatures every batch check fails, and costs more than it saves.
+            pending
+                .extend([(from + BATCH_MIN - 1, to, false), (from, from + BATCH_MIN - 1, false)]);
         } else if known_invalid || !holds(from, to) {
             let middle = from.midpoint(to);
             let first_holds = middle - from >= BATCH_MIN && holds(from, middle);

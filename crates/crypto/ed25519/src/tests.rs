@@ -273,3 +273,14 @@ proptest! {
         results(&items);
     }
 }
+
+#[test]
+fn a_run_of_invalid_signatures_takes_few_batch_checks() {
+    let items = vec![Signed { key: [1; 32], message: [2; 32], signature: [0xff; 64] }; 1_024];
+    let mut checks = 0;
+    let results = bisect(&items, |_, _| {
+        checks += 1;
+        false
+    });
+    assert!(!results.contains(&true) && checks <= 10, "{checks} batch checks");
+}

@@ -165,7 +165,9 @@ pub(super) async fn membership(
 /// Returns whether a witness can serve `path`. It stores the log but holds no balances.
 fn is_served_by_witness(path: &str) -> bool {
     let is = |prefix: &str| path == prefix || path.starts_with(&format!("{prefix}/"));
-    ["/status", "/genesis", "/cluster", "/openapi.json", "/blocks", "/admin"].into_iter().any(is)
+    ["/status", "/alerts", "/genesis", "/cluster", "/openapi.json", "/blocks", "/admin"]
+        .into_iter()
+        .any(is)
 }
 
 /// Rejects requests that a witness cannot serve, and names the executors that can.

@@ -5,6 +5,7 @@ use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kanjo_api::ErrorBody;
+use kanjo_limits::LimitError;
 use kanjo_store::log::ReadError;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
@@ -15,12 +16,14 @@ pub(crate) struct ApiError {
     status: StatusCode,
     body: ErrorBody,
     is_withheld: bool,
+    /// The value of `Retry-After`, for the statuses that have it.
+    retry_after_s: u64,
 }
 
 impl ApiError {
     pub(crate) fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
         let body = ErrorBody { code: code.to_owned(), message: message.into(), field: None };
-        Self { status, body, is_withheld: false }
+        Self { status, body, is_withheld: false, retry_after_s: 1 }
     }
 
     pub(crate) fn field(mut self, field: impl Into<String>) -> Self {
@@ -76,6 +79,13 @@ impl From<RefusalError> for ApiError {
     }
 }
 
+impl From<LimitError> for ApiError {
+    fn from(error: LimitError) -> Self {
+        let (status, body, retry_after_s) = kanjo_gateway::describe_limit(error);
+        Self { status, body, is_withheld: false, retry_after_s }
+    }
+}
+
 impl From<HistoryError> for ApiError {
     fn from(error: HistoryError) -> Self {
         match &error {
@@ -109,9 +119,7 @@ impl IntoResponse for ApiError {
             response.extensions_mut().insert(kanjo_gateway::Withheld);
         }
         if retry {
-            response
-                .headers_mut()
-                .insert(header::RETRY_AFTER, header::HeaderValue::from_static("1"));
+            response.headers_mut().insert(header::RETRY_AFTER, self.retry_after_s.into());
         }
         response
     }

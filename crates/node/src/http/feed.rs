@@ -3,69 +3,40 @@
 //! # Invariants
 //! - The feed only pulls. The payment pipeline has no queue for followers and never waits for one;
 //!   the ledger's read lock is held for one bounded page at a time.
-//! - At most [`TRANSFERS_MAX`] responses are in memory, each for a bounded time.
+//! - A client that reads slowly holds no permit, so it cannot starve other followers. The server
+//!   bounds the memory of all unread responses.
 
 use super::error::ApiError;
 use super::extract::Query;
-use super::lookup::{blocking, wait_final};
+use super::limits::{caller, run_blocking};
+use super::lookup::wait_final;
 use super::{Api, ApiResult};
 use crate::query::snapshot;
 use axum::Json;
-use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use kanjo_api::feed::{BATCH_BLOCKS_MAX, BlockBatch, FeedTip, RESPONSE_BYTES_TARGET};
 use kanjo_api::{BINARY_MEDIA_TYPE, ErrorBody};
+use kanjo_limits::FairSemaphore;
 use kanjo_types::codec;
 use serde::Deserialize;
-use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 
-/// Maximum number of responses that are being read or sent.
-const TRANSFERS_MAX: usize = 16;
-/// Time that a request waits for a transfer slot, and for the rows that it read to become final.
+/// Time that a request waits for the rows that it read to become final.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// Time that a long poll waits for the next block.
 const POLL_WAIT: Duration = Duration::from_secs(1);
-/// Time within which a client must read a response.
-const SEND_TIMEOUT: Duration = Duration::from_secs(20);
-/// Size of the chunks that are handed to a connection. A stalled one retains only a few of them.
-const CHUNK_BYTES: usize = 64 << 10;
 
-static TRANSFERS: Semaphore = Semaphore::const_new(TRANSFERS_MAX);
+/// Limits the feed's concurrent reads. They do not queue behind proofs and history.
+static READERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(4));
+/// Limits the pages of rows that are in memory while they wait for finality.
+static PAGES: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(16));
 
-async fn transfer_slot() -> Result<SemaphorePermit<'static>, ApiError> {
-    timeout(WAIT_MAX, TRANSFERS.acquire()).await.ok().and_then(Result::ok).ok_or_else(|| {
-        let message = "Too many clients are reading the feed; try again shortly.";
-        ApiError::new(StatusCode::TOO_MANY_REQUESTS, "overloaded", message)
-    })
-}
-
-/// Sends `bytes`, and holds `slot` until they are sent or the client has timed out.
-fn transfer(bytes: Vec<u8>, slot: SemaphorePermit<'static>) -> Response {
-    let headers = (
-        [(header::CONTENT_TYPE, BINARY_MEDIA_TYPE)],
-        [(header::CONTENT_LENGTH, bytes.len().to_string())],
-    );
-    if bytes.len() <= CHUNK_BYTES {
-        return (headers, Body::from(bytes)).into_response();
-    }
-    let (sender, chunks) = mpsc::channel::<Result<Bytes, Infallible>>(1);
-    tokio::spawn(timeout(SEND_TIMEOUT, async move {
-        for chunk in bytes.chunks(CHUNK_BYTES) {
-            if sender.send(Ok(Bytes::copy_from_slice(chunk))).await.is_err() {
-                break;
-            }
-        }
-        drop(slot);
-    }));
-    (headers, Body::from_stream(ReceiverStream::new(chunks))).into_response()
+fn binary(bytes: Vec<u8>) -> Response {
+    ([(header::CONTENT_TYPE, BINARY_MEDIA_TYPE)], bytes).into_response()
 }
 
 /// Returns the newest final block. It includes every transaction that this node has acknowledged.
@@ -96,9 +67,9 @@ pub(super) async fn rows(
     State(api): State<Arc<Api>>,
     Query(query): Query<RowsQuery>,
 ) -> Result<Response, ApiError> {
-    let slot = transfer_slot().await?;
+    let _page = PAGES.acquire(&caller()).await;
     let reader = Arc::clone(&api.reader);
-    let (bytes, newest) = blocking(move || {
+    let (bytes, newest) = run_blocking(&READERS, move || {
         let page = snapshot::page(&reader.ledger.read(), query.cursor);
         let newest = page.rows.iter().map(|row| row.height).max().unwrap_or(0);
         Ok((codec::to_bytes(&page), newest))
@@ -109,7 +80,7 @@ pub(super) async fn rows(
         let message = "The newest rows are not final yet; try again shortly.";
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_final", message)
     })??;
-    Ok(transfer(bytes, slot))
+    Ok(binary(bytes))
 }
 
 #[derive(Debug, Deserialize)]
@@ -133,9 +104,8 @@ pub(super) async fn blocks(
 ) -> Result<Response, ApiError> {
     // Whether the wait succeeded does not matter: only heights up to the tip are read below.
     let _ = timeout(POLL_WAIT, wait_final(&api, query.from)).await;
-    let slot = transfer_slot().await?;
     let limit = query.limit.unwrap_or(BATCH_BLOCKS_MAX).clamp(1, BATCH_BLOCKS_MAX);
-    let bytes = blocking(move || {
+    let bytes = run_blocking(&READERS, move || {
         let reader = &api.reader;
         let (mut blocks, mut bytes) = (Vec::new(), 0);
         for height in (query.from..=reader.tip().height).take(limit) {
@@ -148,5 +118,5 @@ pub(super) async fn blocks(
         }
         Ok(codec::to_bytes(&BlockBatch { chain: reader.chain(), blocks }))
     });
-    Ok(transfer(bytes.await?, slot))
+    Ok(binary(bytes.await?))
 }

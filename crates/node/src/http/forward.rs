@@ -11,12 +11,12 @@ use bytes::Bytes;
 use kanjo_api::FORWARDED_HEADER;
 use kanjo_auth::{AuthError, Gate, Principal};
 use kanjo_gateway::{Directory, ForwardOptions, Forwarder, SubmitResponse};
+use kanjo_limits::Permit;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
 
 /// Deadline of a forwarded submission.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -61,7 +61,7 @@ pub(super) async fn forward(
     client: &Principal,
     headers: &HeaderMap,
     body: Bytes,
-    _permit: Option<OwnedSemaphorePermit>,
+    _permit: Option<Permit>,
 ) -> Result<Response, ApiError> {
     let no_leader = || ApiError::from(RefusalError::new(Refusal::NoLeader, "node"));
     let forwarder = api.forwarder.as_ref().ok_or_else(no_leader)?;

@@ -4,6 +4,7 @@
 use super::access::Caller;
 use super::error::ApiError;
 use super::extract::{Path, Query};
+use super::limits::run_blocking;
 use super::responses::TrackedReader;
 use super::{Api, ApiResult};
 use crate::cluster::status::name_of;
@@ -19,6 +20,7 @@ use kanjo_api::{
     RecordView, RowCounts, Status, TokenView, UserView, WalletView,
 };
 use kanjo_ledger::state::table::Row as _;
+use kanjo_limits::FairSemaphore;
 use kanjo_store::index::IndexError;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::record::RowKey;
@@ -28,9 +30,8 @@ use kanjo_types::{Genesis, Header, Table, TokenId, UserId, WalletId};
 use serde::Deserialize;
 use std::fmt::Display;
 use std::str::FromStr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
-use tokio::sync::Semaphore;
 
 /// Default number of versions or blocks in a page.
 const PAGE_DEFAULT: usize = 50;
@@ -94,21 +95,14 @@ pub(super) async fn wait_at_least(api: &Api, headers: &HeaderMap) -> Result<(), 
 }
 
 /// Limits concurrent disk reads, so that readers cannot take the CPU from payments.
-static READERS: Semaphore = Semaphore::const_new(READERS_MAX);
+static READERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(READERS_MAX));
 const READERS_MAX: usize = 4;
 
-/// Runs a disk read on a blocking thread, off the HTTP worker threads.
+/// Runs a disk read on a blocking thread, off the HTTP worker threads, when it is the client's turn.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    // The static semaphore is never closed.
-    let permit = READERS.acquire().await;
-    // The job owns the permit, because it keeps running when a disconnect drops this future.
-    let work = move || {
-        let _permit = permit;
-        work()
-    };
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(ApiError::stopped()))
+    run_blocking(&READERS, work).await
 }
 
 pub(super) fn unknown_wallet() -> ApiError {
@@ -538,24 +532,4 @@ pub(super) async fn block(
         Ok(BlockView { hash, header: block.header, certificate: block.certificate, transactions })
     });
     Ok(Json(view.await?))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_read_counts_against_the_limit_after_its_client_has_disconnected() {
-        let (started, has_started) = tokio::sync::oneshot::channel();
-        let (finish, finished) = std::sync::mpsc::channel::<()>();
-        let request = tokio::spawn(blocking(move || {
-            started.send(()).unwrap();
-            Ok(finished.recv().ok())
-        }));
-        has_started.await.unwrap();
-        request.abort();
-        assert!(request.await.is_err_and(|error| error.is_cancelled()));
-        assert_eq!(READERS.available_permits(), READERS_MAX - 1);
-        drop(finish);
-    }
 }

@@ -8,6 +8,7 @@ mod error;
 mod extract;
 mod feed;
 mod forward;
+mod limits;
 mod lookup;
 mod openapi;
 mod proof;
@@ -21,7 +22,7 @@ mod submit;
 mod transaction;
 
 use crate::cluster::ClusterState;
-use crate::config::PlannerAddress;
+use crate::config::{Config, PlannerAddress};
 use crate::health::{Health, HealthMonitor};
 use crate::metrics::{Gauges, Metrics};
 use crate::pipeline::PipelineHandle;
@@ -34,15 +35,14 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use error::ApiError;
 use kanjo_auth::{AuthError, Gate};
-use kanjo_gateway::{
-    CONNECTIONS_MAX, ConnectionLimits, ConnectionObserver, Forwarder, serve_connections,
-};
+use kanjo_gateway::{Forwarder, serve_connections};
+use kanjo_limits::Limiter;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 /// The path of the submit endpoint.
 const SUBMIT: &str = "/transactions";
@@ -63,8 +63,7 @@ pub(crate) struct Api {
     metrics: Arc<Metrics>,
     /// `None` if this node has no SQL process.
     planner: Option<PlannerAddress>,
-    /// Memory budget for the bodies of submit requests, in KiB.
-    body_budget: Arc<Semaphore>,
+    limiter: Arc<Limiter>,
     /// Forwards submissions to the leader; `None` on a single-node ledger.
     forwarder: Option<Forwarder>,
     gate: Arc<Gate>,
@@ -77,22 +76,13 @@ impl Api {
         cluster: Option<Arc<ClusterState>>,
         health: HealthMonitor,
         metrics: Arc<Metrics>,
-        planner: Option<PlannerAddress>,
+        config: &Config,
         gate: Arc<Gate>,
     ) -> Result<Self, AuthError> {
         let forwarder = cluster.clone().map(|it| forward::forwarder(it, &gate)).transpose()?;
-        let body_budget = Arc::new(Semaphore::new(submit::BODY_BUDGET_KIB));
-        Ok(Self {
-            reader,
-            pipeline,
-            cluster,
-            health,
-            metrics,
-            planner,
-            body_budget,
-            forwarder,
-            gate,
-        })
+        let limits = config.limits.within_descriptors(kanjo_limits::raise_descriptor_limit());
+        let (planner, limiter) = (config.sql_planner.clone(), Limiter::new(limits));
+        Ok(Self { reader, pipeline, cluster, health, metrics, planner, limiter, forwarder, gate })
     }
 
     /// Returns whether this node is a witness, which holds the log but no state.
@@ -135,8 +125,9 @@ pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Ser
         .thread_name("kanjo-http")
         .enable_all()
         .build()?;
-    let gate = api.gate.clone();
-    let router = router(Arc::new(api));
+    let (gate, limiter, queries) =
+        (api.gate.clone(), api.limiter.clone(), limits::query_runtime()?);
+    let router = router(Arc::new(api), queries.handle().clone());
     let work = move || {
         let logs = gate.clone();
         runtime.block_on(async move {
@@ -144,16 +135,14 @@ pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Ser
                 Ok(listener) => listener,
                 Err(error) => return tracing::error!(%error, "the HTTP API cannot listen"),
             };
-            let ignored: ConnectionObserver = Arc::new(|_| {});
-            // No lower limit per address: gateways and other members proxy many clients from one.
-            let limits = ConnectionLimits { total: CONNECTIONS_MAX, per_address: CONNECTIONS_MAX };
-            let serving = serve_connections(listener, router, gate, limits, stopped, ignored);
+            let serving = serve_connections(listener, router, gate, limiter, stopped);
             tokio::select! {
                 () = serving => {}
                 _ = aborted.wait_for(|aborted| *aborted) => {}
             }
         });
         runtime.shutdown_background();
+        queries.shutdown_background();
         // Tasks may outlive this thread, but a restarted node must be the only one that logs.
         logs.close();
     };
@@ -161,9 +150,10 @@ pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Ser
     Ok(Server { stop, abort, thread })
 }
 
-fn router(api: Arc<Api>) -> Router {
+fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
     let v1 = Router::new()
         .route("/status", get(lookup::status))
+        .route("/alerts", get(limits::alerts))
         .route("/genesis", get(lookup::genesis))
         .route("/transactions", post(submit::submit).get(transaction::outcomes))
         .route("/transactions/{id}", get(transaction::transaction))
@@ -212,6 +202,7 @@ fn router(api: Arc<Api>) -> Router {
         .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)
         .layer(middleware::from_fn_with_state(api.clone(), count_and_limit))
+        .layer(middleware::from_fn_with_state(queries, limits::isolate))
         .with_state(api)
 }
 
@@ -254,7 +245,7 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
     let height = api.reader.tip().height;
     let gauges = Gauges {
         height,
-        in_flight: api.pipeline.admission.in_flight() as u64,
+        in_flight: api.limiter.transactions.used() as u64,
         index_lag: (height + 1).saturating_sub(api.reader.store.index.next_height().unwrap_or(0)),
         recovering: api.recovery().is_some(),
         running: api.health.current() == Health::Running,
@@ -269,7 +260,7 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
         clock: api.reader.clock_status(),
     };
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    ([(header::CONTENT_TYPE, kind)], api.metrics.render(&gauges)).into_response()
+    ([(header::CONTENT_TYPE, kind)], api.metrics.render(&gauges, &api.limiter)).into_response()
 }
 
 /// A JSON response or an API error.

@@ -1,6 +1,8 @@
 //! The OpenAPI document, generated from the handlers' annotations.
 
-use super::{cluster, feed, lookup, proof, ranges, record, sql, stream, submit, transaction};
+use super::{
+    cluster, feed, limits, lookup, proof, ranges, record, sql, stream, submit, transaction,
+};
 use axum::Json;
 use kanjo_api::ErrorBody;
 use kanjo_auth::routes::{Right, right_of};
@@ -19,6 +21,7 @@ use utoipa::{OpenApi, ToSchema as _};
     ),
     paths(
         lookup::status,
+        limits::alerts,
         lookup::genesis,
         submit::submit,
         transaction::outcomes,

@@ -3,6 +3,7 @@
 use super::access::{Caller, Visible, forbidden, no_select};
 use super::error::ApiError;
 use super::extract::{Path, Query};
+use super::limits::caller;
 use super::lookup::{
     BalancesQuery, VersionQuery, blocking, find_version, newest_state, parse, unknown_block,
     unknown_state,
@@ -21,6 +22,7 @@ use axum::extract::State;
 use crossbeam_channel::TrySendError;
 use kanjo_api::ErrorBody;
 use kanjo_ledger::block::{receipt_hash, rows_root};
+use kanjo_limits::FairSemaphore;
 use kanjo_proof::file::ProofFile;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle;
@@ -35,8 +37,17 @@ use kanjo_types::stored::{Block, Location, decode_signed, genesis_receipt};
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Hash, Table, TokenId, TransactionId, UserId, WalletId};
 use serde::Deserialize;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 use tokio::sync::oneshot;
+
+/// Limits on the queries that are in the pipeline, where they take time from payments.
+static ROW_QUERIES: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(64));
+static RANGE_QUERIES: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(2));
+/// A large query keeps its permit for this long per row, several times what the row has cost the
+/// pipeline. Pauses below the timer's resolution are skipped.
+const PAUSE_PER_ROW: Duration = Duration::from_micros(20);
+const PAUSE_MIN: Duration = Duration::from_millis(2);
 
 /// Wraps a proof in a file, with the chain of memberships from the genesis to the voters that
 /// signed it.
@@ -59,12 +70,28 @@ pub(super) async fn query_state(api: &Api, target: ProofTarget) -> Result<ProofA
         let message = "No row has an id of all zeros, or a key of all ones.";
         return Err(ApiError::bad_request(message, "id"));
     }
+    let is_ranges = matches!(target, ProofTarget::Ranges(_));
+    let permit = if is_ranges { &RANGE_QUERIES } else { &ROW_QUERIES }.acquire(&caller()).await;
     let (reply, answer) = oneshot::channel();
     match api.pipeline.sequencer.try_send(ToSequencer::Proof(ProofQuery { target, reply })) {
-        Ok(()) => answer.await.map_err(|_| ApiError::stopped()),
-        Err(TrySendError::Full(_)) => Err(RefusalError::new(Refusal::Overloaded, "node").into()),
-        Err(TrySendError::Disconnected(_)) => Err(ApiError::stopped()),
+        Ok(()) => {}
+        Err(TrySendError::Full(_)) => {
+            return Err(RefusalError::new(Refusal::Overloaded, "node").into());
+        }
+        Err(TrySendError::Disconnected(_)) => return Err(ApiError::stopped()),
     }
+    // A task of its own holds the permit, because the query goes on if the client disconnects.
+    let answered = tokio::spawn(async move {
+        let answer: ProofAnswer = answer.await.ok()?;
+        let rows = answer.lists.iter().map(|list| 1 + list.rows.len()).sum::<usize>();
+        let pause = PAUSE_PER_ROW * u32::try_from(rows + answer.states.len()).unwrap_or(u32::MAX);
+        if pause >= PAUSE_MIN {
+            tokio::time::sleep(pause).await;
+        }
+        drop(permit);
+        Some(answer)
+    });
+    answered.await.ok().flatten().ok_or_else(ApiError::stopped)
 }
 
 fn damaged(height: u64) -> ApiError {

@@ -3,6 +3,7 @@
 
 use super::access::{Caller, forbidden};
 use super::error::ApiError;
+use super::limits;
 use super::lookup::blocking;
 use super::{Api, ApiResult};
 use axum::Json;
@@ -13,14 +14,14 @@ use kanjo_api::sql::{PLAN_MESSAGE_BYTES_MAX, PlanResponse, RelayedPlanRequest};
 use kanjo_api::sql::{SqlPlan, SqlPlanRequest};
 use kanjo_auth::{Scope, now_ms};
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
 
-/// Limits the requests that are being relayed. Their time is limited like that of every POST.
-static RELAYS: Semaphore = Semaphore::const_new(16);
+/// Time limit of a relayed request. It is below the SQL process's own, so that a connection that
+/// ends without a response means that the process has died.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(59);
 
 /// Plans SQL statements into one unsigned transaction. Review it, sign its digest and submit it
 /// like any other. The client must be the named user, by its credential or by a signature. The code
@@ -28,7 +29,7 @@ static RELAYS: Semaphore = Semaphore::const_new(16);
 #[utoipa::path(post, path = "/v1/sql/plan", tag = "transactions", request_body = SqlPlanRequest,
     responses((status = 200, body = SqlPlan), (status = 400, body = ErrorBody),
         (status = 404, body = ErrorBody), (status = 422, body = ErrorBody),
-        (status = 503, body = ErrorBody)))]
+        (status = 429, body = ErrorBody), (status = 503, body = ErrorBody)))]
 pub(super) async fn plan(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -38,9 +39,8 @@ pub(super) async fn plan(
         let message = "This node does not serve SQL: start it with --sql.";
         return Err(ApiError::not_found("no_sql", message, "path"));
     };
-    let Ok(_permit) = RELAYS.try_acquire() else {
-        return Err(sql_error("53300", "too many plans are in progress; try again".to_owned()));
-    };
+    let client = limits::caller();
+    let permit = client.take_plan(Instant::now())?;
     // Read the body only now, so that the permit also bounds the memory for bodies.
     let Json(request) = Json::<SqlPlanRequest>::from_request(request, &())
         .await
@@ -51,7 +51,15 @@ pub(super) async fn plan(
     let unavailable = |why| sql_error("57P03", format!("the SQL server {why}; try again"));
     let (address, secret) = planner.get().ok_or_else(|| unavailable("is starting".to_owned()))?;
     let request = RelayedPlanRequest { secret: secret.into(), user, reads_ledger, sql };
-    match relay(address, &request).await {
+    // A task of its own holds the permit, because the SQL process goes on planning if the client
+    // disconnects.
+    let relayed = tokio::spawn(async move {
+        let _permit = permit;
+        let socket = TcpStream::connect(address).await?;
+        let relayed = tokio::time::timeout(RELAY_TIMEOUT, relay(socket, &request)).await?;
+        relayed.inspect_err(|_| client.note_planner_died(Instant::now()))
+    });
+    match relayed.await.map_err(|_| ApiError::stopped())? {
         Ok(Ok(plan)) => Ok(Json(plan)),
         Ok(Err(error)) => Err(sql_error(&error.code, error.message)),
         Err(error) => Err(unavailable(format!("did not respond ({error})"))),
@@ -78,8 +86,7 @@ fn authorize(
     ))
 }
 
-async fn relay(address: SocketAddr, request: &RelayedPlanRequest) -> io::Result<PlanResponse> {
-    let mut socket = TcpStream::connect(address).await?;
+async fn relay(mut socket: TcpStream, request: &RelayedPlanRequest) -> io::Result<PlanResponse> {
     socket.write_all(&serde_json::to_vec(request)?).await?;
     socket.shutdown().await?;
     let mut response = Vec::new();

@@ -4,34 +4,33 @@ use super::Api;
 use super::access::check_conditions;
 use super::error::ApiError;
 use super::forward;
+use super::limits::{caller, run_blocking};
 use crate::health::Health;
 use crate::pipeline::submission::Submission;
-use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use bytes::{Bytes, BytesMut};
-use futures_util::StreamExt;
+use bytes::Bytes;
 use kanjo_api::frames::{self, FrameError};
-use kanjo_api::{
-    BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody, SUBMIT_BYTES_MAX, SubmitOutcome,
-};
+use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody, SubmitOutcome};
 use kanjo_auth::Principal;
+use kanjo_gateway::read_submission;
+use kanjo_limits::{FairSemaphore, Permit};
 use kanjo_types::codec;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::{RefusalError, SignedTransaction};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
 
-/// Memory budget for the bodies of all in-flight submit requests, in KiB. Requests beyond it are
-/// refused as `overloaded`.
-pub(super) const BODY_BUDGET_KIB: usize = 512 << 10;
-const BYTES_MAX: u64 = SUBMIT_BYTES_MAX as u64;
-/// Timeout for receiving a request body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Size of a JSON body, and number of outcomes, above which the conversion would hold up the other
+/// requests of an HTTP thread.
+const INLINE_JSON_BYTES_MAX: usize = 64 << 10;
+const INLINE_JSON_OUTCOMES_MAX: usize = 1_024;
+
+/// Limits large JSON conversions to one at a time.
+static CONVERTERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1));
 
 /// Submits one transaction as JSON, or up to 65,536 as binary frames, and responds once they are
 /// final.
@@ -60,11 +59,10 @@ pub(super) async fn submit(
     let (parts, body) = request.into_parts();
     let headers = parts.headers;
     check_health(&api, &headers)?;
-    let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
-    if length.and_then(|length| length.parse().ok()).is_some_and(|length: u64| length > BYTES_MAX) {
-        return Err(RefusalError::new(Refusal::TooLarge, "request").into());
-    }
-    let (body, permit) = read_body(&api, body).await?;
+    let (body, permit) = match read_submission(&caller(), &headers, body).await {
+        Ok(read) => read,
+        Err(refused) => return Ok(refused),
+    };
     if forward::should_forward(&api, &headers) {
         return forward::forward(&api, &client, &headers, body, permit).await;
     }
@@ -73,7 +71,7 @@ pub(super) async fn submit(
     if sent.starts_with(BINARY_MEDIA_TYPE) {
         let answer = submit_frames(&api, &client, &body, permit).await?;
         if media_type(header::ACCEPT).contains("application/json") {
-            return Ok(Json(answer).into_response());
+            return to_json(answer).await;
         }
         let bytes = codec::to_bytes(&answer);
         return Ok(([(header::CONTENT_TYPE, BINARY_MEDIA_TYPE)], bytes).into_response());
@@ -84,10 +82,7 @@ pub(super) async fn submit(
         let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
         return Err(ApiError::new(status, "unsupported_media_type", message).field("content-type"));
     }
-    let transaction: SignedTransaction = serde_json::from_slice(&body)
-        .map_err(|error| RefusalError::new(Refusal::Malformed, error.to_string()))?;
-    let raw = Bytes::from(codec::to_bytes(&transaction));
-    let mut outcomes = run(&api, &client, vec![raw], permit).await?;
+    let mut outcomes = run(&api, &client, vec![from_json(body).await?], permit).await?;
     match outcomes.pop() {
         Some(SubmitOutcome::Refused { refusal, field }) => {
             Err(RefusalError::new(refusal, field).into())
@@ -97,41 +92,21 @@ pub(super) async fn submit(
     }
 }
 
-/// Reads a request body within the memory budget and the timeout. The budget is charged for the
-/// bytes received, not for the declared length.
-async fn read_body(
-    api: &Api,
-    body: Body,
-) -> Result<(Bytes, Option<OwnedSemaphorePermit>), ApiError> {
-    let read = async {
-        let mut bytes = BytesMut::new();
-        let mut permit: Option<OwnedSemaphorePermit> = None;
-        let mut chunks = body.into_data_stream();
-        while let Some(chunk) = chunks.next().await {
-            let chunk =
-                chunk.map_err(|error| ApiError::bad_request(error.to_string(), "request"))?;
-            if bytes.len() + chunk.len() > SUBMIT_BYTES_MAX {
-                return Err(RefusalError::new(Refusal::TooLarge, "request").into());
-            }
-            let kilobytes = u32::try_from(chunk.len() / 1_024 + 1).unwrap_or(u32::MAX);
-            let more = api.body_budget.clone().try_acquire_many_owned(kilobytes);
-            let more = more.map_err(|_| RefusalError::new(Refusal::Overloaded, "node"))?;
-            match &mut permit {
-                Some(permit) => permit.merge(more),
-                None => permit = Some(more),
-            }
-            bytes.extend_from_slice(&chunk);
-        }
-        Ok((bytes.freeze(), permit))
+/// Converts a transaction from JSON to its canonical bytes.
+async fn from_json(body: Bytes) -> Result<Bytes, ApiError> {
+    let is_small = body.len() <= INLINE_JSON_BYTES_MAX;
+    let convert = move || {
+        let transaction: SignedTransaction = serde_json::from_slice(&body)
+            .map_err(|error| RefusalError::new(Refusal::Malformed, error.to_string()))?;
+        Ok(Bytes::from(codec::to_bytes(&transaction)))
     };
-    match tokio::time::timeout(BODY_TIMEOUT, read).await {
-        Ok(read) => read,
-        Err(_) => {
-            let message = "The request took more than 30 seconds to arrive; nothing was submitted.";
-            Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", message)
-                .field("request"))
-        }
-    }
+    if is_small { convert() } else { run_blocking(&CONVERTERS, convert).await }
+}
+
+async fn to_json(answer: BatchSubmitResponse) -> Result<Response, ApiError> {
+    let is_small = answer.outcomes.len() <= INLINE_JSON_OUTCOMES_MAX;
+    let convert = move || Ok(Json(answer).into_response());
+    if is_small { convert() } else { run_blocking(&CONVERTERS, convert).await }
 }
 
 fn check_health(api: &Api, headers: &HeaderMap) -> Result<(), ApiError> {
@@ -150,7 +125,7 @@ async fn submit_frames(
     api: &Api,
     client: &Principal,
     body: &Bytes,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Permit>,
 ) -> Result<BatchSubmitResponse, ApiError> {
     let ranges = frames::split(body).map_err(|error| match error {
         FrameError::Truncated { offset } => {
@@ -174,15 +149,16 @@ async fn run(
     api: &Api,
     client: &Principal,
     raws: Vec<Bytes>,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Permit>,
 ) -> Result<Vec<SubmitOutcome>, ApiError> {
+    let caller = caller();
+    let permits = permit.into_iter().chain([caller.take_transactions(raws.len())?]).collect();
     check_conditions(api, client, &raws).await?;
-    let (submission, outcomes) = Submission::new(&raws, permit);
+    let (submission, outcomes) = Submission::new(caller, &raws, permits);
     api.pipeline
         .admission
-        .submit(&submission, raws)
+        .submit(submission, raws)
         .map_err(|refusal| ApiError::from(RefusalError::new(refusal, "node")))?;
-    drop(submission);
     let mut health = api.health.subscribe();
     let failed =
         health.wait_for(|health| matches!(health, Health::Stopped(_) | Health::RollingBack { .. }));

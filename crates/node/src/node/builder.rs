@@ -19,12 +19,11 @@ use crate::persist::pacing::{Pacing, Unpaced};
 use crate::persist::recovery::RecoveredLedger;
 use crate::persist::store::BlockStore;
 use crate::pipeline::PipelineHandle;
-use crate::pipeline::admission::{Admission, AdmissionContext, Workers};
-use crate::pipeline::in_flight::InFlightCount;
+use crate::pipeline::admission::{Admission, AdmissionContext, Lane};
 use crate::pipeline::publish::{BlockStreams, Publisher, WriteBehind, WriteBehindQueues};
 use crate::pipeline::sealer::{CertifyMode, NextStage, Sealer};
 use crate::pipeline::sequencer::{Batch, BlockLimits, Sequencer, SequencerHandles, ToSequencer};
-use crate::pipeline::slow_lane::SlowLaneWorker;
+use crate::priority::lower_priority;
 use crate::query::memberships::MembershipProofCache;
 use crate::query::reader::Reader;
 use crate::query::reversal_proof::{HeaderSource, PendingHeaders};
@@ -54,11 +53,12 @@ const STREAM_QUEUE: usize = 64;
 
 /// A guard that stops the threads of a startup that failed halfway. Threads blocked on a channel
 /// end when the builder is dropped.
-struct StartupGuard(Option<HealthMonitor>);
+struct StartupGuard(Option<(HealthMonitor, Arc<Admission>)>);
 
 impl Drop for StartupGuard {
     fn drop(&mut self) {
-        if let Some(health) = &self.0 {
+        if let Some((health, admission)) = &self.0 {
+            admission.close();
             health.stop_threads();
         }
     }
@@ -75,7 +75,6 @@ pub(super) struct NodeBuilder {
     pub pending_headers: PendingHeaders,
     pub threads: Threads,
     cluster: Option<Arc<ClusterState>>,
-    in_flight: InFlightCount,
     checkpoints: Arc<CheckpointStore>,
     bases: Arc<CheckpointBases>,
     retained_trees: Receiver<StateTree>,
@@ -113,9 +112,7 @@ impl NodeBuilder {
             clock,
             memberships: MembershipProofCache::default(),
         });
-        let (health, in_flight) = (HealthMonitor::new(), InFlightCount::default());
-        let (admission, workers, slow_lane) =
-            Admission::new(in_flight.clone(), config.in_flight_max);
+        let (health, admission) = (HealthMonitor::new(), Arc::<Admission>::default());
         let (sequencer, messages) = bounded(SEQUENCER_QUEUE);
         let (to_sealer, batches) = bounded(STAGE_QUEUE);
         let (retain_trees, retained_trees) = bounded(1);
@@ -123,20 +120,19 @@ impl NodeBuilder {
         let mut builder = Self {
             config,
             reader,
-            pipeline: PipelineHandle { admission: Arc::new(admission), sequencer, streams },
+            pipeline: PipelineHandle { admission: admission.clone(), sequencer, streams },
             metrics: Arc::default(),
             pacing,
             pending_headers: PendingHeaders::default(),
             threads: Threads::new(health.clone()),
             cluster,
-            in_flight,
             checkpoints: Arc::new(opened.checkpoints),
             bases: Arc::new(opened.bases),
             retained_trees,
-            cleanup: StartupGuard(Some(health.clone())),
+            cleanup: StartupGuard(Some((health.clone(), admission))),
             health: health.clone(),
         };
-        builder.start_admission(&workers, &slow_lane)?;
+        builder.start_admission()?;
         builder.start_sequencer(messages, to_sealer)?;
         let sealer = Sealer {
             chain: builder.reader.chain(),
@@ -160,26 +156,25 @@ impl NodeBuilder {
         self.cluster.as_ref().is_some_and(|cluster| cluster.is_witness)
     }
 
-    fn start_admission(
-        &mut self,
-        workers: &Workers,
-        slow_lane: &SlowLaneWorker,
-    ) -> Result<(), StartError> {
+    fn start_admission(&mut self) -> Result<(), StartError> {
         let context = AdmissionContext {
             chain: self.reader.chain(),
             reader: self.reader.clone(),
             ledger: self.reader.ledger.clone(),
+            health: self.health.clone(),
             metrics: self.metrics.clone(),
         };
-        let inputs = || (context.clone(), self.pipeline.sequencer.clone());
         for _ in 0..self.config.verify_threads() {
-            let (worker, (context, sequencer)) = (workers.clone(), inputs());
-            let work = move || worker.work(&context, &sequencer);
-            self.threads.spawn(Group::Admission, "signature", work)?;
-            let (worker, (context, sequencer)) = (slow_lane.clone(), inputs());
-            let health = self.health.clone();
-            let work = move || worker.work(&context, &health, &sequencer);
-            self.threads.spawn(Group::Admission, "slow-lane", work)?;
+            for (lane, name) in [(Lane::Fast, "signature"), (Lane::Slow, "slow-lane")] {
+                let PipelineHandle { admission, sequencer, .. } = self.pipeline.clone();
+                let context = context.clone();
+                self.threads.spawn(Group::Admission, name, move || {
+                    if lane == Lane::Slow {
+                        lower_priority();
+                    }
+                    admission.work(lane, &context, &sequencer);
+                })?;
+            }
         }
         Ok(())
     }
@@ -196,7 +191,6 @@ impl NodeBuilder {
             store: store.clone(),
             headers: HeaderSource { pending, store: store.clone(), health: health.clone() },
             bases: self.cluster.is_some().then(|| self.bases.clone()),
-            in_flight: self.in_flight.clone(),
             clock: self.reader.clock.clone(),
             health: health.clone(),
             metrics: self.metrics.clone(),
@@ -302,7 +296,6 @@ impl NodeBuilder {
         Publisher {
             store: self.reader.store.clone(),
             streams: self.pipeline.streams.clone(),
-            in_flight: self.in_flight.clone(),
             metrics: self.metrics.clone(),
             write_behind,
         }
@@ -328,7 +321,7 @@ impl NodeBuilder {
             cluster.clone(),
             health.clone(),
             metrics,
-            self.config.sql_planner.clone(),
+            &self.config,
             Arc::new(gate),
         )?;
         let http = http::serve(listener, api).map_err(StartError::Thread)?;

@@ -1,74 +1,56 @@
-//! Admission: splits requests into jobs, then decodes them and verifies their signatures on all
-//! cores.
+//! Admission: decodes transactions and verifies their signatures on all cores.
 //!
-//! Each job has a ticket, and the sequencer takes jobs in ticket order. Transactions within a
-//! request, and consecutive requests, therefore keep their order although many threads process
-//! them.
+//! ```text
+//!  request ─▶ fair queue ─▶ workers ───────────────────────────────▶ sequencer
+//!                              └─▶ slow lane ─▶ low-priority workers ──▶
+//! ```
+//! Workers take small jobs from a [fair queue](JobQueue), and the sequencer puts the jobs of each
+//! request back in order.
 //!
-//! Some signatures are a hundred times as expensive as others, and anyone can send invalid ones.
-//! Jobs with many of them go to the slow lane (`slow_lane.rs`), where they delay no other request.
+//! Anyone can send a transaction whose keys or signatures cost as much as thousands of payments,
+//! and it cannot be split. Jobs with such transactions go to the slow lane, a second fair queue
+//! with its own threads.
 
+use crate::health::{Health, HealthMonitor};
 use crate::metrics::{Metrics, Stage};
-use crate::pipeline::in_flight::InFlightCount;
+use crate::pipeline::job_queue::{BATCH_MIN, Job, JobQueue, SLOW_JOB_COST, Task};
+use crate::pipeline::schedule::estimate_us;
 use crate::pipeline::sequencer::ToSequencer;
-use crate::pipeline::slow_lane::{self, SlowLane, SlowLaneWorker};
 use crate::pipeline::submission::Submission;
 use crate::query::reader::Reader;
 use bytes::Bytes;
-use crossbeam_channel::{Receiver, Sender, bounded};
+use crossbeam_channel::Sender;
 use kanjo_ledger::admission::{AuthorKeys, VerificationBatch, verify_lists};
 use kanjo_ledger::state::dedup::DedupKey;
 use kanjo_ledger::{
     DecodedTransaction, Ledger, PreparedTransaction, VerifiedTransaction, decode_all, verify_one,
 };
 use kanjo_types::outcome::Refusal;
-use kanjo_types::transaction::RefusalError;
+use kanjo_types::transaction::{RefusalError, TRANSACTION_BYTES_MAX};
 use kanjo_types::{ChainId, Hash};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
-/// Maximum number of transactions in a job.
-pub(crate) const JOB_MAX: usize = 512;
-/// Size at which a job is closed, so that one job cannot overfill a block many times over.
-const JOB_BYTES_MAX: usize = 1 << 20;
-/// A worker merges small jobs into one signature batch of this many transactions, or of
-/// `BATCH_BUSY_MIN` while the queue is long enough to keep the other workers busy. Large
-/// transactions take longer, so a batch also ends at [`JOB_BYTES_MAX`].
-const BATCH_MIN: usize = 256;
-const BATCH_BUSY_MIN: usize = 2_048;
-/// Number of jobs merged under load, even if they are full: larger batches lower the cost per
-/// signature.
-const BATCH_BUSY_JOBS: usize = 10;
-/// Queue length above which all workers have enough to do.
-const BUSY_QUEUE_LEN: usize = 4;
-/// Capacity of the job queue.
-const QUEUE_CAPACITY: usize = 4_096;
-
-/// Limits above which a job goes to the slow lane: the public keys that it carries, and the cost of
-/// its signatures that cannot be batched, in Ed25519 verifications. Each amounts to a few
-/// milliseconds.
-const KEYS_MAX: usize = 1_024;
-const UNBATCHED_COST_MAX: usize = 70;
+/// The number of public keys whose validation costs one Ed25519 verification.
+const KEYS_PER_COST: usize = 15;
+/// The number of bytes of an oversized transaction that cost one Ed25519 verification.
+const BYTES_PER_COST: usize = 16 << 10;
 /// The cost of a proof about a hidden amount, in Ed25519 verifications.
 const PROOF_COST: usize = 25;
 
-/// Consecutive transactions of one submission, queued for a worker.
-pub(crate) struct Job {
-    pub ticket: u64,
-    pub submission: Arc<Submission>,
-    pub first: usize,
-    pub raws: Vec<Bytes>,
-}
-
 /// A job after signature verification.
 pub(crate) struct CheckedJob {
-    pub ticket: u64,
     pub submission: Arc<Submission>,
-    /// The position of the job's first transaction in the submission.
+    /// The position in the submission of the first of `items`.
     pub first: usize,
-    /// `None` if the job went to the slow lane; its items then follow under the same ticket.
-    pub items: Option<Vec<Item>>,
+    /// The position after the job's last transaction.
+    pub end: usize,
+    /// The transactions that have no outcome yet.
+    pub items: std::vec::IntoIter<Item>,
+    /// The [estimated](estimate_us) execution time of the most expensive one.
+    pub estimate_us: u64,
 }
 
 /// A transaction after signature verification.
@@ -130,100 +112,85 @@ impl NeedsRecheck {
     }
 }
 
-/// Splits a request into jobs of at most [`JOB_MAX`] transactions and about [`JOB_BYTES_MAX`]
-/// bytes.
-fn split(raws: Vec<Bytes>) -> Vec<Vec<Bytes>> {
-    let mut jobs = Vec::with_capacity(raws.len().div_ceil(JOB_MAX));
-    let mut job = Vec::new();
-    let mut bytes = 0;
-    for raw in raws {
-        bytes += raw.len();
-        job.push(raw);
-        if job.len() >= JOB_MAX || bytes >= JOB_BYTES_MAX {
-            jobs.push(std::mem::take(&mut job));
-            bytes = 0;
-        }
-    }
-    if !job.is_empty() {
-        jobs.push(job);
-    }
-    jobs
+/// The entry point of the pipeline.
+#[derive(Default)]
+pub(crate) struct Admission {
+    jobs: JobQueue,
+    slow_lane: JobQueue,
 }
 
-/// The entry point of the pipeline: assigns tickets and queues jobs.
-pub(crate) struct Admission {
-    in_flight: InFlightCount,
-    in_flight_max: usize,
-    jobs: Mutex<(u64, Option<Sender<Job>>)>,
+/// The queue that a worker serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lane {
+    Fast,
+    Slow,
 }
 
 impl Admission {
-    /// Creates the entry point and its two queues, to be served by [`Workers::work`] and
-    /// [`SlowLaneWorker::work`].
-    pub(crate) fn new(
-        in_flight: InFlightCount,
-        in_flight_max: usize,
-    ) -> (Self, Workers, SlowLaneWorker) {
-        let (sender, jobs) = bounded(QUEUE_CAPACITY);
-        let (slow_lane, slow_lane_worker) = slow_lane::queue(in_flight.clone());
-        let workers = Workers { jobs, slow_lane };
-        (
-            Self { in_flight, in_flight_max, jobs: Mutex::new((0, Some(sender))) },
-            workers,
-            slow_lane_worker,
-        )
-    }
-
-    /// Queues the transactions of one request, all or none.
+    /// Queues the transactions of one request, of which there must be at least one.
     ///
     /// # Errors
-    /// Returns [`Refusal::Overloaded`] or [`Refusal::Stopping`] if nothing was queued.
+    /// Returns [`Refusal::Stopping`] if nothing was queued.
     pub(crate) fn submit(
         &self,
-        submission: &Arc<Submission>,
+        submission: Arc<Submission>,
         raws: Vec<Bytes>,
     ) -> Result<(), Refusal> {
-        let count = raws.len();
-        let before = self.in_flight.fetch_add(count, Ordering::AcqRel);
-        if before > 0 && before + count > self.in_flight_max {
-            self.in_flight.fetch_sub(count, Ordering::AcqRel);
-            return Err(Refusal::Overloaded);
-        }
-        let jobs = split(raws);
-        let mut queue = self.jobs.lock();
-        let (next_ticket, sender) = &mut *queue;
-        let refusal = match sender {
-            None => Some(Refusal::Stopping),
-            Some(sender) if QUEUE_CAPACITY - sender.len() < jobs.len() => Some(Refusal::Overloaded),
-            Some(_) => None,
-        };
-        if let Some(refusal) = refusal {
-            self.in_flight.fetch_sub(count, Ordering::AcqRel);
-            return Err(refusal);
-        }
-        let mut first = 0;
-        for raws in jobs {
-            let taken = raws.len();
-            let job = Job { ticket: *next_ticket, submission: submission.clone(), first, raws };
-            // Only the holder of this lock fills the queue, so it has capacity. If the workers have
-            // died, the node is failing and the request gets no response.
-            if sender.as_ref().is_some_and(|sender| sender.try_send(job).is_ok()) {
-                *next_ticket += 1;
-            }
-            first += taken;
-        }
-        Ok(())
+        let job = Job { submission, first: 0, raws: raws.into(), slow_cost: None };
+        self.jobs.push(job).map_err(|_| Refusal::Stopping)
     }
 
-    /// Returns the number of transactions between admission and finality.
-    pub(crate) fn in_flight(&self) -> usize {
-        self.in_flight.load(Ordering::Relaxed)
-    }
-
-    /// Stops accepting requests. The workers end once the queue is empty.
+    /// Stops accepting requests. The workers end once their queue is empty.
     pub(crate) fn close(&self) {
-        self.jobs.lock().1 = None;
+        self.jobs.close();
+        self.slow_lane.close();
     }
+
+    /// Processes the jobs of `lane` until admission is closed and the queue is empty.
+    pub(crate) fn work(
+        &self,
+        lane: Lane,
+        context: &AdmissionContext,
+        sequencer: &Sender<ToSequencer>,
+    ) {
+        let cpu = context.metrics.thread(Stage::Signature);
+        let queue = if lane == Lane::Fast { &self.jobs } else { &self.slow_lane };
+        let is_running =
+            || matches!(context.health.current(), Health::Running | Health::StorageFull);
+        while let Some(task) = queue.take() {
+            let stop = |job| refuse(context, job, Refusal::Stopping, "node");
+            let checked: Vec<CheckedJob> = match task {
+                Task::Refuse(jobs) => {
+                    let cut_off = |job| refuse(context, job, Refusal::Overloaded, "signatures");
+                    jobs.into_iter().map(cut_off).collect()
+                }
+                // A shutdown does not wait for expensive signatures.
+                Task::Verify(jobs) if lane == Lane::Slow && !is_running() => {
+                    jobs.into_iter().map(stop).collect()
+                }
+                Task::Verify(jobs) => {
+                    let divert = |job| self.slow_lane.push(job).err().map(stop);
+                    let checked = check(context, jobs, lane).into_iter();
+                    checked.filter_map(|checked| checked.map_or_else(divert, Some)).collect()
+                }
+            };
+            for checked in checked {
+                if sequencer.send(ToSequencer::Checked(checked)).is_err() {
+                    return;
+                }
+            }
+            cpu.lap();
+        }
+    }
+}
+
+/// Refuses a job without verifying it. Returns the empty job that tells the sequencer to skip it.
+fn refuse(context: &AdmissionContext, job: Job, refusal: Refusal, field: &str) -> CheckedJob {
+    let Job { submission, first, raws, .. } = job;
+    let end = first + raws.len();
+    context.metrics.refused.fetch_add(raws.len() as u64, Ordering::Relaxed);
+    submission.refuse(first..end, refusal, field);
+    CheckedJob { submission, first, end, items: Vec::new().into_iter(), estimate_us: 0 }
 }
 
 /// The inputs of a signature check other than the job itself.
@@ -234,43 +201,8 @@ pub(crate) struct AdmissionContext {
     pub reader: Arc<Reader>,
     /// The source of the authors' keys and of the deduplication window.
     pub ledger: Arc<RwLock<Ledger>>,
+    pub health: HealthMonitor,
     pub metrics: Arc<Metrics>,
-}
-
-/// The workers' end of the job queue.
-#[derive(Clone)]
-pub(crate) struct Workers {
-    jobs: Receiver<Job>,
-    slow_lane: SlowLane,
-}
-
-impl Workers {
-    /// Processes jobs until admission is closed and the queue is empty.
-    pub(crate) fn work(&self, context: &AdmissionContext, sequencer: &Sender<ToSequencer>) {
-        let clock = context.metrics.thread(Stage::Signature);
-        while let Ok(job) = self.jobs.recv() {
-            let mut jobs = vec![job];
-            let size = |job: &Job| job.raws.iter().map(Bytes::len).sum::<usize>();
-            let mut count: usize = jobs.iter().map(|job| job.raws.len()).sum();
-            let mut bytes: usize = jobs.iter().map(size).sum();
-            let wants_more = |count, jobs| match self.jobs.len() > BUSY_QUEUE_LEN {
-                true => count < BATCH_BUSY_MIN || jobs < BATCH_BUSY_JOBS,
-                false => count < BATCH_MIN,
-            };
-            while wants_more(count, jobs.len()) && bytes < JOB_BYTES_MAX {
-                let Ok(job) = self.jobs.try_recv() else { break };
-                count += job.raws.len();
-                bytes += size(&job);
-                jobs.push(job);
-            }
-            for checked in check(context, jobs, Some(&self.slow_lane)) {
-                if sequencer.send(ToSequencer::Checked(checked)).is_err() {
-                    return;
-                }
-            }
-            clock.lap();
-        }
-    }
 }
 
 /// Refuses expired and duplicate transactions, and those of suspended users, before their
@@ -307,16 +239,28 @@ struct LookupGroup {
 /// A transaction's refusal before verification, or `None` if it is in the signature batch.
 type EarlyRefusal = Option<RefusalError>;
 
+/// The work that a batch may still do besides its Ed25519 signatures, in Ed25519 verifications.
+struct Budget(usize);
+
+/// The cost of a job that exceeds the [`Budget`].
+struct TooExpensive(usize);
+
+impl Budget {
+    fn spend(&mut self, cost: usize) -> Result<(), TooExpensive> {
+        self.0 = self.0.checked_sub(cost).ok_or(TooExpensive(cost))?;
+        Ok(())
+    }
+}
+
 impl LookupGroup {
-    /// Looks up a job's keys and adds its transactions. If `is_bounded` and its signatures are too
-    /// expensive, adds nothing and returns `None`.
+    /// Looks up a job's keys and adds its transactions, unless they exceed the budget.
     fn add(
         &mut self,
         ledger: &Ledger,
         now_ms: Option<u64>,
         items: Vec<Result<PreparedTransaction, RefusalError>>,
-        is_bounded: bool,
-    ) -> Option<Vec<EarlyRefusal>> {
+        budget: &mut Budget,
+    ) -> Result<Vec<EarlyRefusal>, TooExpensive> {
         let (before, mut cost_alone) = (self.to_verify.len(), 0);
         let mut authors = ledger.find_authors(items.iter().flatten()).into_iter();
         ledger.dedup_window().prefetch(items.iter().flatten());
@@ -338,37 +282,50 @@ impl LookupGroup {
             None
         };
         let early_refusals = items.into_iter().map(take).collect();
-        if is_bounded && cost_alone > UNBATCHED_COST_MAX {
+        budget.spend(cost_alone).map(|()| early_refusals).inspect_err(|_| {
             self.to_verify.truncate(before);
             self.records.truncate(before);
-            return None;
-        }
-        Some(early_refusals)
+        })
     }
 }
 
-/// Decodes a job and runs the stateless checks. Returns `None` if `is_bounded` and the job carries
-/// too many keys.
+/// Decodes a job and runs the stateless checks, unless its size or its keys exceed the budget.
 fn prepare_all(
     context: &AdmissionContext,
     job: &Job,
-    is_bounded: bool,
-) -> Option<Vec<Result<PreparedTransaction, RefusalError>>> {
-    let decoded = decode_all(job.raws.clone(), context.chain);
+    budget: &mut Budget,
+) -> Result<Vec<Result<PreparedTransaction, RefusalError>>, TooExpensive> {
+    let oversized = job.raws.iter().map(Bytes::len).filter(|bytes| *bytes > TRANSACTION_BYTES_MAX);
+    budget.spend(oversized.sum::<usize>() / BYTES_PER_COST)?;
+    let decoded = decode_all(job.raws.iter().cloned().collect(), context.chain);
     let keys: usize = decoded.iter().flatten().map(DecodedTransaction::keys).sum();
-    if is_bounded && keys > KEYS_MAX {
-        return None;
-    }
-    Some(decoded.into_iter().map(|decoded| decoded.and_then(DecodedTransaction::check)).collect())
+    budget.spend(keys / KEYS_PER_COST)?;
+    Ok(decoded.into_iter().map(|decoded| decoded.and_then(DecodedTransaction::check)).collect())
 }
 
-/// Verifies several jobs as one batch. Expensive jobs are diverted to `slow_lane`, if given.
-pub(crate) fn check(
-    context: &AdmissionContext,
-    jobs: Vec<Job>,
-    slow_lane: Option<&SlowLane>,
-) -> Vec<CheckedJob> {
-    let is_bounded = slow_lane.is_some();
+/// Returns the checked job, and adds its signatures to the record of its connection.
+fn finish(job: Job, items: Vec<Item>) -> CheckedJob {
+    let Job { submission, first, raws, .. } = job;
+    let (mut valid, mut bad, mut estimate) = (0, 0, 0);
+    for item in &items {
+        let (prepared, refusal) = match item {
+            Item::Verified(verified) => (Some(verified.prepared()), None),
+            Item::Refused(refused) => (None, Some(refused.refusal)),
+            Item::NeedsRecheck(it) => (Some(&it.prepared), Some(it.refused.refusal)),
+        };
+        valid += usize::from(refusal.is_none());
+        bad +=
+            usize::from(matches!(refusal, Some(Refusal::BadSignature | Refusal::InvalidNetting)));
+        estimate = estimate.max(prepared.map_or(0, |it| estimate_us(it.transaction())));
+    }
+    submission.caller.note_signatures(valid, bad, Instant::now());
+    let (end, items) = (first + raws.len(), items.into_iter());
+    CheckedJob { submission, first, end, items, estimate_us: estimate }
+}
+
+/// Verifies several jobs as one batch. In the fast lane, expensive jobs are returned unchecked.
+fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<CheckedJob, Job>> {
+    let mut budget = Budget(if lane == Lane::Fast { SLOW_JOB_COST } else { usize::MAX });
     let (mut lists, mut records, mut looked_up) = (Vec::new(), Vec::new(), Vec::new());
     let mut jobs = jobs.into_iter();
     // Work on a few hundred transactions at a time: they fit in the CPU cache and amortize the wait
@@ -379,7 +336,7 @@ pub(crate) fn check(
             && let Some(job) = jobs.next()
         {
             count += job.raws.len();
-            prepared.push((prepare_all(context, &job, is_bounded), job));
+            prepared.push((prepare_all(context, &job, &mut budget), job));
         }
         let mut group = LookupGroup {
             to_verify: Vec::with_capacity(count),
@@ -388,7 +345,7 @@ pub(crate) fn check(
         let (now_ms, ledger) = (context.reader.block_time_ms().ok(), context.ledger.read());
         for (items, job) in prepared {
             let early_refusals =
-                items.and_then(|items| group.add(&ledger, now_ms, items, is_bounded));
+                items.and_then(|items| group.add(&ledger, now_ms, items, &mut budget));
             looked_up.push((job, early_refusals));
         }
         ledger.resolve_reads(&mut group.to_verify);
@@ -407,20 +364,19 @@ pub(crate) fn check(
             Item::NeedsRecheck(Box::new(NeedsRecheck { refused, prepared, record }))
         }
     });
-    let finish =
-        |(job, early_refusals): (Job, Option<Vec<EarlyRefusal>>)| match (early_refusals, slow_lane)
-        {
-            (Some(early_refusals), _) => {
-                let Job { ticket, submission, first, .. } = job;
-                let mut items = Vec::with_capacity(early_refusals.len());
-                items.extend(early_refusals.into_iter().filter_map(|refused| match refused {
-                    Some(refused) => Some(Item::Refused(refused)),
-                    None => verified.next(),
-                }));
-                CheckedJob { ticket, submission, first, items: Some(items) }
+    let complete = |(job, early_refusals): (Job, Result<Vec<EarlyRefusal>, TooExpensive>)| {
+        let early_refusals = match early_refusals {
+            Ok(early_refusals) => early_refusals,
+            Err(TooExpensive(cost)) => {
+                return Err(Job { slow_cost: Some(cost.div_ceil(job.raws.len())), ..job });
             }
-            (None, Some(slow_lane)) => slow_lane.defer(job),
-            (None, None) => unreachable!("jobs are diverted only if there is a slow lane"),
         };
-    looked_up.into_iter().map(finish).collect()
+        let mut items = Vec::with_capacity(early_refusals.len());
+        items.extend(early_refusals.into_iter().filter_map(|refused| match refused {
+            Some(refused) => Some(Item::Refused(refused)),
+            None => verified.next(),
+        }));
+        Ok(finish(job, items))
+    };
+    looked_up.into_iter().map(complete).collect()
 }

@@ -1,11 +1,6 @@
-//! Backpressure: limits the transactions and the locally produced blocks that are not final yet.
+//! Backpressure: limits the locally produced blocks that are not final yet.
 
 use parking_lot::{Condvar, Mutex};
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-
-/// The number of transactions between admission and finality, not counting the slow lane.
-pub(crate) type InFlightCount = Arc<AtomicUsize>;
 
 /// Maximum number of blocks in flight. A higher limit would only make the blocks smaller.
 const BLOCKS_MAX: usize = 8;

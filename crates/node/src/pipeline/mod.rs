@@ -6,10 +6,11 @@ pub(crate) mod admission;
 pub(crate) mod block_summary;
 pub(crate) mod entry_pool;
 pub(crate) mod in_flight;
+pub(crate) mod job_queue;
 pub(crate) mod publish;
+pub(crate) mod schedule;
 pub(crate) mod sealer;
 pub(crate) mod sequencer;
-pub(crate) mod slow_lane;
 pub(crate) mod submission;
 pub(crate) mod writer;
 

@@ -8,7 +8,6 @@ use crate::persist::indexer::IndexJob;
 use crate::persist::store::BlockStore;
 use crate::persist::witness;
 use crate::pipeline::block_summary::{BlockContent, SealedSummary};
-use crate::pipeline::in_flight::InFlightCount;
 use crate::pipeline::sealer::{SealedBatch, SealedBlock};
 use crate::pipeline::submission::Reply;
 use crate::query::proofs::PendingProof;
@@ -35,7 +34,6 @@ pub(crate) type BlockStreams = broadcast::Sender<Arc<FinalBlock>>;
 pub(crate) struct Publisher {
     pub store: Arc<BlockStore>,
     pub streams: BlockStreams,
-    pub in_flight: InFlightCount,
     pub metrics: Arc<Metrics>,
     pub write_behind: WriteBehind,
 }
@@ -64,12 +62,10 @@ impl Publisher {
         let index = sealed.block.take().map(|block| self.publish_block(block));
         sealed.proofs.into_iter().for_each(PendingProof::send);
         sealed.tables.into_iter().for_each(PendingTables::send);
-        let completed: usize = sealed.replies.iter().map(|reply| reply.outcomes.len()).sum();
         let refused = sealed.replies.iter().flat_map(|reply| &reply.outcomes);
         let refused =
             refused.filter(|(_, outcome)| matches!(outcome, SubmitOutcome::Refused { .. })).count();
         self.metrics.refused.fetch_add(refused as u64, Ordering::Relaxed);
-        self.in_flight.fetch_sub(completed, Ordering::AcqRel);
         sealed.replies.into_iter().for_each(Reply::send);
         self.persist(PersistJob { signed, index, checkpoints: sealed.checkpoints });
     }

@@ -1,22 +1,22 @@
-//! The sequencer: takes verified transactions in ticket order, executes them and closes blocks. A
+//! The sequencer: executes verified transactions in [fair turns](Schedule) and closes blocks. A
 //! block starts with the system transactions that are due at its time; on an idle ledger they get a
 //! block of their own.
 
 use crate::clock::NodeClock;
 use crate::health::HealthMonitor;
-use crate::metrics::{Metrics, Stage};
+use crate::metrics::{Metrics, Stage, thread_cpu_time};
 use crate::narrow::narrow;
 use crate::persist::checkpointer::{self, CheckpointBases, InFlightToken, PartitionCheckpoint};
 use crate::persist::store::BlockStore;
 use crate::pipeline::admission::{CheckedJob, Item};
 use crate::pipeline::entry_pool::{Entries, EntryPool};
-use crate::pipeline::in_flight::InFlightCount;
-use crate::pipeline::submission::{Reply, Submission, recorded};
+use crate::pipeline::schedule::{Schedule, TIME_SLICE, Turn};
+use crate::pipeline::submission::{Reply, recorded};
 use crate::query::proofs::{ProofQuery, ResolvedQuery};
 use crate::query::reversal_proof::HeaderSource;
 use crate::query::tables::TableQuery;
 use bytes::Bytes;
-use crossbeam_channel::{Receiver, RecvError, RecvTimeoutError, Sender};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use kanjo_api::SubmitOutcome;
 use kanjo_ledger::block::chain::CommittedHeader;
 use kanjo_ledger::block::estimated_bytes;
@@ -28,7 +28,6 @@ use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::RefusalError;
 use parking_lot::{RwLock, RwLockWriteGuard};
-use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -48,15 +47,15 @@ const RECHECK_BUDGET: usize = 1_024;
 /// Hard limit on a block's size, enforced even in the middle of a request. Some transactions write
 /// far more than their own size, and a cluster must replicate what they write.
 const BLOCK_BYTES_HARD_MAX: usize = 20 << 20;
-/// Maximum number of transactions waiting for slow-lane jobs of their request. More are refused, or
-/// they would use up the whole in-flight limit.
-const DEFERRED_MAX: usize = 32_768;
+/// A block may spend this many times as long on cheap transactions as on expensive ones. That is
+/// enough for a full block of payments.
+const CHEAP_DISCOUNT: u32 = 8;
+/// Time for which a shutdown executes the jobs that are waiting. The rest are refused.
+const STOP_GRACE: Duration = Duration::from_secs(10);
 
 /// A message to the sequencer.
 pub(crate) enum ToSequencer {
     Checked(CheckedJob),
-    /// A job that has come through the slow lane.
-    SlowLane(CheckedJob),
     /// A membership notice; only a leader records it.
     Notice(Notice, Vec<NoticeSignature>),
     /// A height that the cluster has committed.
@@ -138,7 +137,6 @@ pub(crate) struct SequencerHandles {
     pub headers: HeaderSource,
     /// The bases for incremental checkpoints; `None` on a single-node ledger.
     pub bases: Option<Arc<CheckpointBases>>,
-    pub in_flight: InFlightCount,
     pub clock: Arc<NodeClock>,
     pub health: HealthMonitor,
     pub metrics: Arc<Metrics>,
@@ -156,21 +154,13 @@ pub(crate) struct Sequencer {
     last_time_ms: u64,
     /// The time of the earliest timer, as of the last block.
     due_ms: Option<u64>,
-    next_ticket: u64,
-    /// Jobs that arrived ahead of their ticket.
-    out_of_order: BTreeMap<u64, CheckedJob>,
-    /// Tickets that are next in order but are in the slow lane, or wait for a job that is.
-    deferred: VecDeque<u64>,
-    /// The jobs of those tickets that have arrived.
-    deferred_ready: BTreeMap<u64, CheckedJob>,
-    /// The number of transactions in `deferred_ready`.
-    deferred_transactions: usize,
+    schedule: Schedule,
     open: OpenBlock,
     entry_pool: EntryPool,
     production: ProductionState,
-    /// Jobs that arrived during a pause.
-    stash: VecDeque<CheckedJob>,
     stopping: bool,
+    /// The end of the [`STOP_GRACE`], once the sequencer is stopping.
+    stop_by: Option<Instant>,
     /// Whether the sequencer must stop: the ledger has diverged from the cluster, or the sealer is
     /// gone.
     must_stop: bool,
@@ -184,6 +174,8 @@ struct OpenBlock {
     bytes: usize,
     /// Whether the block has used its work budget.
     is_out_of_work: bool,
+    /// The time spent on expensive transactions, and a fraction of that spent on cheap ones.
+    expensive_time: Duration,
     replies: Vec<Reply>,
     queries: Vec<ProofQuery>,
     tables: Vec<TableQuery>,
@@ -215,6 +207,12 @@ impl OpenBlock {
     }
 }
 
+/// Refuses the rest of a job immediately.
+fn refuse(job: &mut CheckedJob, refusal: Refusal) {
+    job.submission.refuse(job.first..job.end, refusal, "node");
+    job.items = Vec::new().into_iter();
+}
+
 impl Sequencer {
     /// Creates a sequencer. On a single-node ledger it produces blocks at once; in a cluster it
     /// starts as a follower.
@@ -237,16 +235,12 @@ impl Sequencer {
             transactions: tip.transactions,
             last_time_ms: tip.time_ms,
             due_ms,
-            next_ticket: 0,
-            out_of_order: BTreeMap::new(),
-            deferred: VecDeque::new(),
-            deferred_ready: BTreeMap::new(),
-            deferred_transactions: 0,
+            schedule: Schedule::default(),
             open: OpenBlock::default(),
             entry_pool: EntryPool::default(),
             production,
-            stash: VecDeque::new(),
             stopping: false,
+            stop_by: None,
             must_stop: false,
         }
     }
@@ -256,18 +250,13 @@ impl Sequencer {
         let cpu = self.handles.metrics.thread(Stage::Execution);
         let interval = self.limits.interval;
         loop {
-            match self.next_message() {
-                Ok(Some(message)) => {
-                    self.handle(message);
-                    if self.is_due() && !self.stopping && !self.must_stop {
-                        self.context();
-                    }
-                }
-                Ok(None) if self.is_due() => {
-                    self.context();
-                }
-                Ok(None) => continue,
-                Err(RecvError) => break,
+            // Work comes before timers, so that a backlog of them keeps nothing waiting.
+            if self.advance(self.next_timer_check()) == Err(RecvTimeoutError::Disconnected) {
+                break;
+            }
+            // During shutdown, pending timers are left for the next start.
+            if self.is_due() && !self.stopping && !self.must_stop {
+                self.context();
             }
             if self.must_stop {
                 break;
@@ -278,12 +267,12 @@ impl Sequencer {
                 if self.is_full() || self.open.is_empty() {
                     break self.close_block();
                 }
-                match self.messages.recv_deadline(close_at) {
-                    Ok(message) => self.handle(message),
+                match self.advance(Some(close_at)) {
+                    Ok(()) => {}
                     // While the sealer is busy, a larger block is better than a queue of small
                     // ones.
                     Err(RecvTimeoutError::Timeout) if self.sealer.is_full() => {
-                        self.handle_one_more()
+                        let _ = self.advance(Some(Instant::now() + Duration::from_millis(1)));
                     }
                     Err(_) => break self.close_block(),
                 }
@@ -292,30 +281,47 @@ impl Sequencer {
                 break;
             }
             cpu.lap();
-            if self.must_stop || (self.stopping && self.messages.is_empty()) {
+            if self.must_stop || (self.stopping && self.is_drained()) {
                 break;
             }
         }
     }
 
-    /// Waits for the next message. Returns `None` when it is time to check the timers.
-    fn next_message(&self) -> Result<Option<ToSequencer>, RecvError> {
-        // During shutdown, pending timers are left for the next start.
-        if self.due_ms.is_none() || self.stopping || self.production.mode() != Mode::Leading {
-            return self.messages.recv().map(Some);
+    /// Handles one message or gives one job its turn, waiting for either until `deadline`. Messages
+    /// come first, so that the schedule knows of every job.
+    fn advance(&mut self, deadline: Option<Instant>) -> Result<(), RecvTimeoutError> {
+        let takes_turns = self.production.mode() != Mode::Paused;
+        if takes_turns
+            && self.messages.is_empty()
+            && let Some(turn) = self.schedule.next(Instant::now())
+        {
+            self.take_turn(turn);
+            return Ok(());
         }
-        let times = self.due_ms.zip(self.now_ms());
-        let ahead_ms = times.map_or(u64::MAX, |(due_ms, now_ms)| due_ms.saturating_sub(now_ms));
-        if ahead_ms == 0 {
-            // Timers run in every block anyway, so a backlog of them must not keep messages
-            // waiting.
-            return Ok(self.messages.try_recv().ok());
+        let resume = self.schedule.resumes_at().filter(|_| takes_turns);
+        let wake = deadline.into_iter().chain(resume).min();
+        let received = match wake {
+            Some(wake) => self.messages.recv_deadline(wake),
+            None => self.messages.recv().map_err(RecvTimeoutError::from),
+        };
+        match received {
+            Err(RecvTimeoutError::Timeout) if wake != deadline => Ok(()),
+            received => received.map(|message| self.handle(message)),
         }
-        match self.messages.recv_timeout(TIMER_POLL.min(Duration::from_millis(ahead_ms))) {
-            Ok(message) => Ok(Some(message)),
-            Err(RecvTimeoutError::Timeout) => Ok(None),
-            Err(RecvTimeoutError::Disconnected) => Err(RecvError),
-        }
+    }
+
+    /// Returns whether nothing is left that a shutdown waits for.
+    fn is_drained(&self) -> bool {
+        self.messages.is_empty()
+            && (self.schedule.is_empty() || self.production.mode() == Mode::Paused)
+    }
+
+    /// Returns the time at which to check the timers again, if there are any to run.
+    fn next_timer_check(&self) -> Option<Instant> {
+        let runs_timers = !self.stopping && self.production.mode() == Mode::Leading;
+        let due_ms = self.due_ms.filter(|_| runs_timers)?;
+        let ahead_ms = self.now_ms().map_or(u64::MAX, |now_ms| due_ms.saturating_sub(now_ms));
+        Some(Instant::now() + TIMER_POLL.min(Duration::from_millis(ahead_ms)))
     }
 
     /// Returns the timestamp for a block opened now, or `None` while the clock is not trusted.
@@ -328,12 +334,6 @@ impl Sequencer {
             && self.due_ms.is_some_and(|due_ms| Some(due_ms) <= self.now_ms())
     }
 
-    fn handle_one_more(&mut self) {
-        if let Ok(message) = self.messages.recv_timeout(Duration::from_millis(1)) {
-            self.handle(message);
-        }
-    }
-
     fn is_full(&self) -> bool {
         if self.must_stop {
             return true;
@@ -343,22 +343,15 @@ impl Sequencer {
             || self.open.is_out_of_work
             // Checkpoint one partition at a time: together they are as large as the state.
             || !self.open.snapshots.is_empty()
+            // Payments must not wait for a block to fill up with expensive transactions.
+            || (self.open.expensive_time > self.limits.interval
+                && self.schedule.is_contended(Instant::now()))
             || self.stopping
     }
 
     fn handle(&mut self, message: ToSequencer) {
         match message {
-            ToSequencer::Checked(checked) => {
-                self.out_of_order.insert(checked.ticket, checked);
-                while let Some(checked) = self.out_of_order.remove(&self.next_ticket) {
-                    self.next_ticket += 1;
-                    self.handle_next_ticket(checked);
-                }
-            }
-            ToSequencer::SlowLane(checked) => {
-                self.store_deferred(checked);
-                self.drain_deferred();
-            }
+            ToSequencer::Checked(checked) => self.schedule.add(checked),
             ToSequencer::Notice(notice, statements) => self.record_notice(notice, statements),
             ToSequencer::Proof(query) => self.open.queries.push(query),
             ToSequencer::Tables(query) => self.open.tables.push(query),
@@ -379,52 +372,36 @@ impl Sequencer {
             ToSequencer::Follow => {
                 self.set_production(ProductionState { leads: false, ..self.production })
             }
-            ToSequencer::Stop => self.stopping = true,
+            ToSequencer::Stop => {
+                (self.stopping, self.stop_by) = (true, Some(Instant::now() + STOP_GRACE))
+            }
         }
     }
 
-    /// Takes the job with the next ticket, or defers it until the slow-lane jobs of its request
-    /// have arrived.
-    fn handle_next_ticket(&mut self, checked: CheckedJob) {
-        let is_placeholder = checked.items.is_none();
-        if is_placeholder {
-            checked.submission.is_deferred.store(true, Ordering::Release);
+    /// Executes a job for one time slice, or refuses it, and charges the time to its connection.
+    fn take_turn(&mut self, mut turn: Turn) {
+        let mut took = Duration::ZERO;
+        if self.stop_by.is_some_and(|stop_by| stop_by < Instant::now()) {
+            refuse(&mut turn.job, Refusal::Stopping);
+        } else if self.production.mode() == Mode::Leading
+            && let Some(context) = self.context()
+        {
+            // The timers that a new block has just run are not this job's work.
+            let (first, before) = (turn.job.first, thread_cpu_time());
+            self.execute(context, &mut turn.job);
+            took = thread_cpu_time().saturating_sub(before);
+            let executed: u32 = narrow(turn.job.first - first);
+            turn.job.submission.caller.note_execution(took / executed.max(1));
+        } else {
+            refuse(&mut turn.job, Refusal::NoLeader);
         }
-        if !checked.submission.is_deferred.load(Ordering::Acquire) {
-            return self.dispatch_job(checked);
-        }
-        let waits = self.deferred_transactions + checked.items.as_ref().map_or(0, Vec::len);
-        if !is_placeholder && waits > DEFERRED_MAX {
-            return self.refuse(&checked, Refusal::Overloaded);
-        }
-        self.deferred.push_back(checked.ticket);
-        if !is_placeholder {
-            self.store_deferred(checked);
-        }
-        self.drain_deferred();
+        self.open.expensive_time += if turn.is_expensive { took } else { took / CHEAP_DISCOUNT };
+        self.schedule.finish(turn, took, Instant::now());
     }
 
-    fn store_deferred(&mut self, checked: CheckedJob) {
-        self.deferred_transactions += checked.items.as_ref().map_or(0, Vec::len);
-        self.deferred_ready.insert(checked.ticket, checked);
-    }
-
-    /// Takes the deferred jobs that have arrived, in order.
-    fn drain_deferred(&mut self) {
-        while let Some(ticket) = self.deferred.front() {
-            let Some(checked) = self.deferred_ready.remove(ticket) else { return };
-            self.deferred.pop_front();
-            self.deferred_transactions -= checked.items.as_ref().map_or(0, Vec::len);
-            self.dispatch_job(checked);
-        }
-    }
-
-    fn dispatch_job(&mut self, checked: CheckedJob) {
-        match self.production.mode() {
-            Mode::Leading => self.execute(checked),
-            Mode::Paused => self.stash.push_back(checked),
-            Mode::Following => self.refuse(&checked, Refusal::NoLeader),
-        }
+    /// Returns whether anything but the job that is being executed waits for this thread.
+    fn has_other_work(&self) -> bool {
+        !self.messages.is_empty() || !self.schedule.is_empty() || !self.open.replies.is_empty()
     }
 
     /// Closes the open block and sends it to the sealer. Returns `false` if the sealer is gone.
@@ -445,26 +422,6 @@ impl Sequencer {
         }
         self.production = production;
         tracing::debug!(?from, ?to, next_height = self.next_height, "sequencer");
-        while let Some(checked) = self.stash.pop_front() {
-            if to == Mode::Leading {
-                self.execute(checked);
-            } else {
-                self.refuse(&checked, Refusal::NoLeader);
-            }
-        }
-    }
-
-    /// Refuses a job immediately. The reason must not depend on earlier transactions.
-    fn refuse(&self, checked: &CheckedJob, refusal: Refusal) {
-        let count = checked.items.as_ref().map_or(0, Vec::len);
-        self.refuse_range(&checked.submission, checked.first, count, refusal);
-    }
-
-    /// Refuses `count` transactions of a request, starting at position `first`.
-    fn refuse_range(&self, submission: &Submission, first: usize, count: usize, refusal: Refusal) {
-        let outcome = || SubmitOutcome::Refused { refusal, field: "node".to_owned() };
-        self.handles.in_flight.fetch_sub(count, Ordering::AcqRel);
-        submission.complete((0..count).map(|offset| (first + offset, outcome())));
     }
 
     /// Records a membership notice. A notice is valid for one epoch only, so a stale one is
@@ -574,39 +531,19 @@ impl Sequencer {
         Some(context)
     }
 
-    /// Executes a job. If it uses up the work budget of the block, it continues in the next.
-    fn execute(&mut self, checked: CheckedJob) {
-        let mut items = checked.items.unwrap_or_default().into_iter();
-        let end = checked.first + items.len();
-        loop {
-            if self.open.is_out_of_work && !self.flush() {
-                self.must_stop = true;
-                return;
-            }
-            self.execute_in_open_block(&checked.submission, end - items.len(), &mut items);
-            if items.as_slice().is_empty() {
-                return;
-            }
-        }
-    }
-
-    /// Executes items until none is left or the block is out of work. `first` is the position of
-    /// the next one in its request.
-    fn execute_in_open_block(
-        &mut self,
-        submission: &Arc<Submission>,
-        first: usize,
-        items: &mut std::vec::IntoIter<Item>,
-    ) {
-        let Some(context) = self.context() else {
-            return self.refuse_range(submission, first, items.count(), Refusal::NoLeader);
-        };
+    /// Executes a job's transactions until none is left, the block is out of work, or the job's
+    /// time slice is over and others wait.
+    fn execute(&mut self, context: BlockContext, job: &mut CheckedJob) {
+        let (items, slice_end) = (&mut job.items, Instant::now() + TIME_SLICE);
         let mut outcomes = Vec::with_capacity(items.len());
         let before = self.open.entries.len();
         self.open.entries.reserve_pooled(items.len(), &self.entry_pool);
         let mut ledger = self.handles.ledger.write();
         let (mut recheck_spent, mut since_yield) = (0, 0);
         while !items.as_slice().is_empty() && !ledger.is_block_full() {
+            if !outcomes.is_empty() && Instant::now() > slice_end && self.has_other_work() {
+                break;
+            }
             if since_yield >= YIELD_INTERVAL {
                 since_yield = 0;
                 RwLockWriteGuard::bump(&mut ledger);
@@ -645,13 +582,14 @@ impl Sequencer {
             });
             outcomes.push(self.open.record(entry));
         }
-        let outcomes = (first..).zip(outcomes).collect();
         self.open.is_out_of_work = ledger.is_block_full();
         drop(ledger);
-        submission.detach(self.open.entries.get_mut(before..).unwrap_or_default());
+        let outcomes: Vec<_> = (job.first..).zip(outcomes).collect();
+        job.first += outcomes.len();
+        job.submission.detach(self.open.entries.get_mut(before..).unwrap_or_default());
         // Refusals also wait until everything before them is final, so that "already used" is true
         // when it is reported.
-        self.open.replies.push(Reply { submission: Arc::clone(submission), outcomes });
+        self.open.replies.push(Reply { submission: job.submission.clone(), outcomes });
     }
 
     /// Closes the open block.

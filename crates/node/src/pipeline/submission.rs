@@ -3,26 +3,33 @@
 
 use bytes::{Bytes, BytesMut};
 use kanjo_api::SubmitOutcome;
+use kanjo_limits::{Caller, Permit};
 use kanjo_types::TransactionId;
+use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
 use parking_lot::Mutex;
+use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use tokio::sync::oneshot;
 
 /// An in-flight submit request, which collects an outcome for each of its transactions.
 pub(crate) struct Submission {
+    /// A number that is unique in this process.
+    pub id: u64,
+    /// The number of transactions.
+    pub count: usize,
+    /// The client and connection that sent the request.
+    pub caller: Caller,
     /// The total size of all frames. Transactions are slices of the request body, so each keeps all
     /// of it alive.
     bytes: usize,
     outcomes: Mutex<Vec<Option<SubmitOutcome>>>,
     remaining: AtomicUsize,
     done: Mutex<Option<oneshot::Sender<Vec<SubmitOutcome>>>>,
-    /// Whether one of its jobs went to the slow lane, so that all its later jobs must wait.
-    pub is_deferred: AtomicBool,
-    /// The request's share of the body budget. It is released when the last transaction has an
-    /// outcome, even if the client has disconnected.
-    _permit: Option<OwnedSemaphorePermit>,
+    /// The request's shares of the limits. They are released when the last transaction has an
+    /// outcome, and no earlier if the client disconnects.
+    permits: Mutex<Vec<Permit>>,
 }
 
 /// Maximum ratio of a request's size to that of the recorded transactions that keep it in memory.
@@ -30,18 +37,22 @@ const RETAINED_RATIO_MAX: usize = 4;
 
 impl Submission {
     pub(crate) fn new(
+        caller: Caller,
         raws: &[Bytes],
-        permit: Option<OwnedSemaphorePermit>,
+        permits: Vec<Permit>,
     ) -> (Arc<Self>, oneshot::Receiver<Vec<SubmitOutcome>>) {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let (sender, receiver) = oneshot::channel();
         let count = raws.len();
         let submission = Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            count,
+            caller,
             bytes: raws.iter().map(|raw| size_of::<u32>() + raw.len()).sum(),
             outcomes: Mutex::new(vec![None; count]),
             remaining: AtomicUsize::new(count),
             done: Mutex::new(Some(sender)),
-            is_deferred: AtomicBool::new(false),
-            _permit: permit,
+            permits: Mutex::new(permits),
         };
         (Arc::new(submission), receiver)
     }
@@ -61,6 +72,13 @@ impl Submission {
         }
     }
 
+    /// Refuses the transactions at `positions` at once. The reason must not depend on earlier
+    /// transactions.
+    pub(crate) fn refuse(&self, positions: Range<usize>, refusal: Refusal, field: &str) {
+        let outcome = || SubmitOutcome::Refused { refusal, field: field.to_owned() };
+        self.complete(positions.map(|position| (position, outcome())));
+    }
+
     /// Sets outcomes, and responds to the request once all are set.
     pub(crate) fn complete(&self, outcomes: impl IntoIterator<Item = (usize, SubmitOutcome)>) {
         let mut completed = 0usize;
@@ -74,6 +92,7 @@ impl Submission {
             }
         }
         if completed > 0 && self.remaining.fetch_sub(completed, Ordering::AcqRel) == completed {
+            self.permits.lock().clear();
             let all = std::mem::take(&mut *self.outcomes.lock());
             if let Some(done) = self.done.lock().take() {
                 // The client may have disconnected; its transactions are still recorded.
@@ -107,16 +126,27 @@ pub(crate) fn recorded(entry: &Entry) -> SubmitOutcome {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::pipeline::entry_pool::tests::entry;
+    use kanjo_limits::{ClientId, Limiter, Limits};
+
+    /// Returns connections 0 and 1 of one anonymous client.
+    pub(crate) fn callers() -> [Caller; 2] {
+        let limiter = Limiter::new(Limits::default());
+        [0, 1].map(|number| limiter.caller(ClientId::of_address([127, 0, 0, 1].into()), number))
+    }
+
+    pub(crate) fn submission(caller: &Caller, raws: &[Bytes]) -> Arc<Submission> {
+        Submission::new(caller.clone(), raws, Vec::new()).0
+    }
 
     #[test]
     fn one_payment_does_not_keep_a_request_of_refused_ones_in_memory() {
         for (recorded, is_copied) in [(2, true), (60, false)] {
             let request: Bytes = (0..100).flat_map(|number| [number; 200]).collect();
             let raws: Vec<Bytes> = request.chunks(200).map(|raw| request.slice_ref(raw)).collect();
-            let (submission, _) = Submission::new(&raws, None);
+            let submission = submission(&callers()[0], &raws);
             let mut entries: Vec<Entry> = raws.into_iter().take(recorded).map(entry).collect();
             submission.detach(&mut entries);
             assert_eq!(request.is_unique(), is_copied);

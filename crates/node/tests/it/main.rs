@@ -21,6 +21,7 @@ mod faults;
 mod forward;
 mod integrity;
 mod money;
+mod overload;
 mod quotas;
 mod records;
 mod slow_lane;

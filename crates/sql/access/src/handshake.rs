@@ -9,6 +9,7 @@
 //! - Bytes received before the TLS handshake are never treated as having arrived over TLS.
 //! - If there is a roles file, every login requires a password. An unknown role gets the same
 //!   responses, with the same timing, as a known one.
+//! - Connections that have not logged in are limited in number and time, and cannot keep others out.
 
 use crate::audit::reader::{AuditError, AuditReader};
 use crate::audit::writer::{AuditEvent, AuditLog};
@@ -21,6 +22,7 @@ use crate::throttle::Throttle;
 use crate::tls::Tls;
 use bytes::{Buf as _, BytesMut};
 use kanjo_auth::now_ms;
+use kanjo_limits::{Alerts, ClientId, Pool, Reason};
 use kanjo_types::UserId;
 use parking_lot::Mutex;
 use pgwire::api::auth::sasl::scram::ScramServerAuth;
@@ -37,6 +39,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 
 const SCRAM: &str = "SCRAM-SHA-256";
 const SCRAM_PLUS: &str = "SCRAM-SHA-256-PLUS";
@@ -128,13 +131,30 @@ pub enum AuthenticatorError {
 struct Refusal {
     code: &'static str,
     message: String,
-    /// Whether it counts as a failed login when throttling the address.
-    is_failure: bool,
+    kind: RefusalKind,
+}
+
+/// How a refusal is counted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RefusalKind {
+    /// Not a failed login.
+    Other,
+    /// The login must wait. It is not logged, because that could fill the disk.
+    Throttled,
+    /// A violation of the protocol or of the encryption rule.
+    Violation,
+    /// A wrong password, which the throttle has already counted.
+    Password,
 }
 
 impl Refusal {
     fn new(code: &'static str, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), is_failure: false }
+        Self { code, message: message.into(), kind: RefusalKind::Other }
+    }
+
+    fn throttled(wait: Duration) -> Self {
+        let message = format!("too many failed logins: try again in {} s", wait.as_secs() + 1);
+        Self { kind: RefusalKind::Throttled, ..Self::new("28000", message) }
     }
 }
 
@@ -147,6 +167,8 @@ impl From<BadMessage> for Refusal {
 /// Time and memory limits for clients.
 #[derive(Debug, Clone)]
 pub struct ClientLimits {
+    /// The connections that have not logged in yet.
+    pub logins: Pool,
     /// Timeout for the startup handshake, including authentication.
     pub login_time_max: Duration,
     /// Maximum time that a response waits for a client that is not reading.
@@ -164,6 +186,8 @@ pub struct Authenticator {
     roles: Option<RoleCache>,
     audit_log: Option<AuditLog>,
     throttle: Throttle,
+    /// The refusals so far.
+    pub alerts: Arc<Alerts>,
     /// The amounts that custodial keys have signed for today.
     pub spent: DailySpending,
     /// The users who may read the audit log.
@@ -272,15 +296,22 @@ impl Authenticator {
     /// Runs the startup handshake with a client. `has_key` returns whether a role has a custodial
     /// key.
     ///
-    /// Returns `None` if the client disconnected, timed out, or was refused and sent an error.
+    /// Returns `None` if the client disconnected, timed out, was evicted by a newer connection, or
+    /// was refused and sent an error.
     pub async fn admit(
         &self,
         socket: TcpStream,
         limits: &ClientLimits,
         has_key: impl Fn(&str) -> bool,
     ) -> Option<StartupOutcome> {
+        let client = ClientId::of_address(socket.peer_addr().ok()?.ip());
+        let evicted = Arc::new(Notify::new());
+        let _lease = limits.logins.admit(client, 1, Arc::clone(&evicted));
         let admitted = self.handshake(socket, limits, has_key);
-        tokio::time::timeout(limits.login_time_max, admitted).await.ok()?
+        tokio::select! {
+            admitted = tokio::time::timeout(limits.login_time_max, admitted) => admitted.ok()?,
+            () = evicted.notified() => None,
+        }
     }
 
     async fn handshake(
@@ -359,16 +390,13 @@ impl Authenticator {
         if client.name.is_empty() {
             return Err(Refusal::new("28000", "no user name in the startup packet"));
         }
-        if let Some(wait) = self.throttle.wait(client.address.ip(), Instant::now()) {
-            let seconds = wait.as_secs() + 1;
-            let message =
-                format!("too many failed logins from this address: try again in {seconds} s");
-            return Err(Refusal::new("28000", message));
+        if let Some(wait) = self.throttle.wait(client.address.ip(), &client.name, Instant::now()) {
+            return Err(Refusal::throttled(wait));
         }
         let is_local = client.address.ip().to_canonical().is_loopback();
         if self.tls.is_some() && !client.is_encrypted && !is_local {
             let message = "remote connections must be encrypted: use sslmode=require";
-            return Err(Refusal { is_failure: true, ..Refusal::new("28000", message) });
+            return Err(Refusal { kind: RefusalKind::Violation, ..Refusal::new("28000", message) });
         }
         self.check_open().await?;
         let audit_error = self.audit_log.as_ref().and_then(AuditLog::write_error);
@@ -401,11 +429,16 @@ impl Authenticator {
         Ok(true)
     }
 
-    /// Counts and logs a failed login. Throttled attempts are not logged, because they could fill
-    /// the disk.
+    /// Counts and logs a failed login.
     fn log_refusal(&self, client: &Connection, refusal: &Refusal) {
-        if refusal.is_failure {
-            self.throttle.failed(client.address.ip(), Instant::now());
+        let (address, now) = (client.address.ip(), Instant::now());
+        if refusal.kind != RefusalKind::Other {
+            self.alerts.record(&ClientId::of_address(address), Reason::Authentication, 1, now);
+        }
+        if refusal.kind == RefusalKind::Violation {
+            self.throttle.failed(address, &client.name, now);
+        }
+        if matches!(refusal.kind, RefusalKind::Violation | RefusalKind::Password) {
             let (role, from) = (client.name.clone(), client.address.to_string());
             self.audit(AuditEvent::Refused { role, from, why: refusal.message.clone() });
         }
@@ -425,7 +458,7 @@ impl Authenticator {
         if scram.supports_channel_binding() {
             mechanisms.insert(0, SCRAM_PLUS.to_owned());
         }
-        let wrong = |error: PgWireError| {
+        let wrong = |error: PgWireError, kind| {
             let name = &client.name;
             let refusal = match error {
                 PgWireError::InvalidPassword(_) => {
@@ -434,7 +467,7 @@ impl Authenticator {
                 }
                 other => Refusal::new("08P01", other.to_string()),
             };
-            LoginFailure::Refused(Refusal { is_failure: true, ..refusal })
+            LoginFailure::Refused(Refusal { kind, ..refusal })
         };
         send_message(
             &mut client.outgoing,
@@ -457,11 +490,16 @@ impl Authenticator {
             return Err(BadMessage::fatal("08P01", "malformed SASL channel binding").into());
         }
         let begun = scram.on_client_first_message_with_secret(&answer, roles.secret(&client.name));
-        let (challenge, waiting) = begun.map_err(&wrong)?;
+        let (challenge, waiting) = begun.map_err(|error| wrong(error, RefusalKind::Violation))?;
         let challenge = Authentication::SASLContinue(challenge.into());
         send_message(&mut client.outgoing, Answer::Authentication(challenge)).await?;
         let proof = password_message(&mut client.incoming).await?;
-        let proven = waiting.on_client_final_message(&proof).map_err(&wrong)?;
+        let check = || waiting.on_client_final_message(&proof);
+        let proven = self
+            .throttle
+            .attempt(client.address.ip(), &client.name, Instant::now(), check)
+            .map_err(|wait| LoginFailure::Refused(Refusal::throttled(wait)))?
+            .map_err(|error| wrong(error, RefusalKind::Password))?;
         let proven = Authentication::SASLFinal(proven.into());
         send_message(&mut client.outgoing, Answer::Authentication(proven)).await?;
         Ok(())
@@ -483,7 +521,7 @@ impl From<io::Error> for LoginFailure {
 
 impl From<BadMessage> for LoginFailure {
     fn from(bad: BadMessage) -> Self {
-        Self::Refused(Refusal { is_failure: true, ..bad.into() })
+        Self::Refused(Refusal { kind: RefusalKind::Violation, ..bad.into() })
     }
 }
 

@@ -1,68 +1,134 @@
-//! Login throttling: exponential backoff per address, against password guessing.
+//! Login throttling: exponential backoff against password guessing.
+//!
+//! Failures count against the address and against the role. An address that has logged in to a role
+//! before has a count of its own for that role instead, so guesses from elsewhere, or at other
+//! roles, do not affect it.
+//!
+//! # Invariants
+//! - A password is checked and its failure counted in one step, so concurrent connections get no
+//!   more guesses than consecutive ones.
+//! - A role's backoff applies only to addresses with recent failures. A stranger therefore cannot
+//!   lock the role out, and each further address gains a single guess.
+//! - Throttled attempts are not counted, and roles that do not exist are treated like the others.
 
+use kanjo_limits::{ClientId, RecentMap};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-/// The number of failures at which backoff starts.
+/// The number of failures at which backoff starts, for an address and for a role.
 const WAIT_FROM: u32 = 3;
+const ROLE_WAIT_FROM: u32 = 10;
 /// Maximum backoff.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// An address's failures are forgotten after this long without another one.
+/// Failures are forgotten after this long without another one.
 const FORGET_AFTER: Duration = Duration::from_mins(10);
-/// Maximum number of tracked addresses. When full, the one whose last failure is oldest is evicted.
-const ADDRESSES_MAX: usize = 10_000;
+/// Number of entries that each table keeps at least.
+const REMEMBERED: usize = 16_384;
 
-#[derive(Debug, Clone, Copy)]
-struct Failures {
-    count: u32,
-    last: Instant,
-}
+#[derive(Debug, Clone, Copy, Default)]
+struct Failures(Option<(u32, Instant)>);
 
 impl Failures {
-    fn wait(&self) -> Duration {
-        match self.count.checked_sub(WAIT_FROM) {
-            Some(excess) => Duration::from_secs(1 << excess.min(5)).min(WAIT_MAX),
-            None => Duration::ZERO,
-        }
+    fn recent(self, now: Instant) -> Option<(u32, Instant)> {
+        self.0.filter(|(_, last)| now.duration_since(*last) <= FORGET_AFTER)
+    }
+
+    fn add(&mut self, now: Instant) {
+        self.0 = Some((self.recent(now).map_or(1, |(count, _)| count.saturating_add(1)), now));
+    }
+
+    fn wait(self, from: u32, now: Instant) -> Option<Duration> {
+        let (count, last) = self.recent(now)?;
+        let backoff = Duration::from_secs(1 << count.checked_sub(from)?.min(5)).min(WAIT_MAX);
+        backoff.checked_sub(now.duration_since(last)).filter(|wait| !wait.is_zero())
     }
 }
 
-/// Failed logins by address.
-#[derive(Debug, Default)]
-pub(crate) struct Throttle(Mutex<BTreeMap<IpAddr, Failures>>);
+/// An address, and the hash of a role's name, which the client chooses and can make long.
+type Login = (ClientId, u64);
 
-/// Groups IPv6 addresses by /64 prefix, because a client usually controls a whole prefix.
-fn group(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() >> 64 << 64)),
-        address => address,
+#[derive(Debug)]
+struct Tables {
+    addresses: RecentMap<ClientId, Failures>,
+    roles: RecentMap<u64, Failures>,
+    /// The pairs that have logged in. Only a correct password adds one.
+    known: RecentMap<Login, Failures>,
+}
+
+impl Tables {
+    fn wait(&self, login: &Login, now: Instant) -> Option<Duration> {
+        if let Some(known) = self.known.get(login) {
+            return known.wait(WAIT_FROM, now);
+        }
+        let address = self.addresses.get(&login.0).filter(|it| it.recent(now).is_some())?;
+        let role = self.roles.get(&login.1).and_then(|role| role.wait(ROLE_WAIT_FROM, now));
+        address.wait(WAIT_FROM, now).max(role)
+    }
+
+    fn failed(&mut self, login: Login, now: Instant) {
+        if self.known.get(&login).is_some() {
+            return self.known.entry(login, Failures::default).add(now);
+        }
+        self.addresses.entry(login.0, Failures::default).add(now);
+        self.roles.entry(login.1, Failures::default).add(now);
+    }
+}
+
+/// Failed logins by address and role.
+#[derive(Debug)]
+pub(crate) struct Throttle {
+    hasher: RandomState,
+    tables: Mutex<Tables>,
+}
+
+impl Default for Throttle {
+    fn default() -> Self {
+        let tables = Tables {
+            addresses: RecentMap::new(REMEMBERED),
+            roles: RecentMap::new(REMEMBERED),
+            known: RecentMap::new(REMEMBERED),
+        };
+        Self { hasher: RandomState::new(), tables: Mutex::new(tables) }
     }
 }
 
 impl Throttle {
-    /// Returns the remaining backoff for an address, if any.
-    pub(crate) fn wait(&self, address: IpAddr, now: Instant) -> Option<Duration> {
-        let failures = self.0.lock().get(&group(address)).copied()?;
-        let wait = failures.wait().checked_sub(now.saturating_duration_since(failures.last))?;
-        (!wait.is_zero()).then_some(wait)
+    fn login(&self, address: IpAddr, role: &str) -> Login {
+        (ClientId::of_address(address), self.hasher.hash_one(role))
     }
 
-    /// Records a failed login from an address.
-    pub(crate) fn failed(&self, address: IpAddr, now: Instant) {
-        let mut by_address = self.0.lock();
-        let address = group(address);
-        if by_address.len() >= ADDRESSES_MAX && !by_address.contains_key(&address) {
-            let oldest = by_address.iter().min_by_key(|(_, failures)| failures.last);
-            let oldest = oldest.map(|(address, _)| *address);
-            oldest.and_then(|oldest| by_address.remove(&oldest));
+    /// Returns the remaining backoff, if any.
+    pub(crate) fn wait(&self, address: IpAddr, role: &str, now: Instant) -> Option<Duration> {
+        self.tables.lock().wait(&self.login(address, role), now)
+    }
+
+    /// Records a login that failed before its password was checked.
+    pub(crate) fn failed(&self, address: IpAddr, role: &str, now: Instant) {
+        self.tables.lock().failed(self.login(address, role), now);
+    }
+
+    /// Runs the password check `check` and records its result, unless the login must wait. Returns
+    /// the remaining backoff in that case.
+    pub(crate) fn attempt<T, E>(
+        &self,
+        address: IpAddr,
+        role: &str,
+        now: Instant,
+        check: impl FnOnce() -> Result<T, E>,
+    ) -> Result<Result<T, E>, Duration> {
+        let (login, mut tables) = (self.login(address, role), self.tables.lock());
+        if let Some(wait) = tables.wait(&login, now) {
+            return Err(wait);
         }
-        let failures = by_address.entry(address).or_insert(Failures { count: 0, last: now });
-        if now.saturating_duration_since(failures.last) > FORGET_AFTER {
-            failures.count = 0;
+        let checked = check();
+        if checked.is_ok() {
+            tables.known.entry(login, Failures::default);
+        } else {
+            tables.failed(login, now);
         }
-        *failures = Failures { count: failures.count.saturating_add(1), last: now };
+        Ok(checked)
     }
 }
 
@@ -70,35 +136,51 @@ impl Throttle {
 mod tests {
     use super::*;
 
-    #[test]
-    fn waits_grow_with_failures_and_are_forgotten() {
-        let (throttle, start) = (Throttle::default(), Instant::now());
-        let [one, same, other] = ["2001:db8::1", "2001:db8::2", "192.0.2.7"]
-            .map(|text| text.parse().unwrap_or(IpAddr::V4([0; 4].into())));
-        let mut now = start;
-        let mut waits = Vec::new();
-        for _ in 0..12 {
-            throttle.failed(one, now);
-            let wait = throttle.wait(same, now).unwrap_or_default();
-            waits.push(wait.as_secs());
-            now += wait;
-            assert_eq!(throttle.wait(one, now), None, "the backoff has expired");
-        }
-        assert_eq!(waits, [0, 0, 1, 2, 4, 8, 16, 30, 30, 30, 30, 30]);
-        assert_eq!(throttle.wait(other, now), None);
-        throttle.failed(one, now + FORGET_AFTER + Duration::from_secs(1));
-        assert_eq!(throttle.wait(one, now + FORGET_AFTER + Duration::from_secs(1)), None);
+    fn address(number: u32) -> IpAddr {
+        IpAddr::V4(number.into())
     }
 
     #[test]
-    fn memory_for_addresses_is_bounded() {
-        let (throttle, now) = (Throttle::default(), Instant::now());
-        for number in 0..=u32::try_from(ADDRESSES_MAX).unwrap_or(0) {
-            let at = now + Duration::from_millis(number.into());
-            throttle.failed(IpAddr::V4(number.into()), at);
+    fn waits_grow_with_failures_and_are_forgotten() {
+        let (throttle, mut now) = (Throttle::default(), Instant::now());
+        let [one, same, other] =
+            ["2001:db8::1", "2001:db8::2", "192.0.2.7"].map(|text| text.parse().unwrap());
+        let mut waits = Vec::new();
+        for _ in 0..12 {
+            throttle.failed(one, "shop", now);
+            let wait = throttle.wait(same, "bank", now).unwrap_or_default();
+            waits.push(wait.as_secs());
+            now += wait;
+            assert_eq!(throttle.wait(one, "shop", now), None, "the backoff has expired");
         }
-        let by_address = throttle.0.lock();
-        assert_eq!(by_address.len(), ADDRESSES_MAX);
-        assert!(!by_address.contains_key(&IpAddr::V4(0.into())), "the oldest address is evicted");
+        assert_eq!(waits, [0, 0, 1, 2, 4, 8, 16, 30, 30, 30, 30, 30]);
+        assert_eq!(throttle.wait(other, "shop", now), None);
+        now += FORGET_AFTER + Duration::from_secs(1);
+        throttle.failed(one, "shop", now);
+        assert_eq!(throttle.wait(one, "shop", now), None);
+    }
+
+    #[test]
+    fn many_addresses_get_one_guess_each_and_do_not_lock_the_role_out() {
+        let (throttle, now) = (Throttle::default(), Instant::now());
+        let log_in = |from, role| throttle.attempt(address(from), role, now, || Ok::<_, ()>(()));
+        let guess =
+            |from| throttle.attempt(address(from), "shop", now, || Err::<(), _>(())).is_ok();
+        assert!(log_in(0, "bank").is_ok() && log_in(500, "shop").is_ok());
+        let guesses = (0..100).map(|from| (0..50).filter(|_| guess(from)).count());
+        assert_eq!(guesses.sum::<usize>(), 3 * 3 + 97);
+        assert!(log_in(0, "shop").is_err(), "the password is not even checked");
+        assert!(log_in(500, "shop").is_ok(), "its usual address");
+        assert!(log_in(501, "shop").is_ok(), "a new address");
+        assert!(log_in(0, "bank").is_ok(), "another role that uses the attacker's address");
+        assert_eq!((0..50).filter(|_| guess(500)).count(), 3, "a known address is throttled too");
+    }
+
+    #[test]
+    fn memory_is_bounded() {
+        let (throttle, now) = (Throttle::default(), Instant::now());
+        (0..40_000).for_each(|number| throttle.failed(address(number), &number.to_string(), now));
+        let tables = throttle.tables.lock();
+        assert!(tables.addresses.iter().count().max(tables.roles.iter().count()) <= 2 * REMEMBERED);
     }
 }

@@ -7,6 +7,7 @@ use datafusion::execution::memory_pool::{
 };
 use kanjo_access::handshake::ClientLimits;
 use kanjo_access::incoming::MemoryBudget;
+use kanjo_limits::{Alerts, Pool};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,8 +16,13 @@ use std::time::Duration;
 /// Limits of the SQL service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Maximum number of concurrent connections. Further ones get an error and are closed.
+    /// Maximum number of sessions. Further logins get an error and are closed.
     pub connections_max: usize,
+    /// Maximum number of sessions of one role, if logins require a password.
+    pub role_connections_max: usize,
+    /// Maximum number of connections that have not logged in yet. A further one closes the oldest
+    /// of the address that has most.
+    pub logins_max: usize,
     /// Maximum length of a statement, in bytes.
     pub statement_bytes_max: usize,
     /// Maximum number of operators that could nest: those within one list item plus those around
@@ -49,6 +55,8 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             connections_max: 1_000,
+            role_connections_max: 500,
+            logins_max: 512,
             statement_bytes_max: 1 << 20,
             operators_max: 400,
             nesting_max: 48,
@@ -67,8 +75,9 @@ impl Default for Limits {
 
 impl Limits {
     /// Returns the limits that the connection layer enforces.
-    pub(crate) fn client_limits(&self) -> ClientLimits {
+    pub(crate) fn client_limits(&self, alerts: Arc<Alerts>) -> ClientLimits {
         ClientLimits {
+            logins: Pool::new(self.logins_max, self.logins_max, alerts),
             login_time_max: self.login_timeout,
             response_wait_max: self.response_timeout,
             message_bytes_max: self.message_bytes_max,

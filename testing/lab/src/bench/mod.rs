@@ -16,7 +16,7 @@ pub mod growth;
 pub mod members;
 pub mod metrics;
 mod netting;
-mod node;
+pub mod node;
 mod paced;
 mod payment_file;
 pub mod prepare;

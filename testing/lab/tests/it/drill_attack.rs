@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// Honest payments during each attack.
 const PAYMENTS: u64 = 200;
-const ATTACKS: [&str; 12] = [
+const ATTACKS: [&str; 23] = [
     "forge",
     "replay",
     "reorder",
@@ -15,8 +15,19 @@ const ATTACKS: [&str; 12] = [
     "malformed",
     "slow",
     "idle",
-    "signatures",
+    "streams",
+    "abandoned-streams",
+    "unread",
     "large-queries",
+    "conditions",
+    "schedules",
+    "dropped-tables",
+    "dust",
+    "suspension",
+    "wrong-keys",
+    "sql-logins",
+    "signatures",
+    "bad-signatures",
     "cluster-port",
     "equivocate",
 ];
@@ -29,6 +40,7 @@ fn texts<'a>(attack: &'a Value, field: &str) -> Vec<&'a str> {
 #[test]
 #[ignore = "slow: cargo xtask e2e drills"]
 fn every_attack_is_refused_and_honest_payments_go_through() {
+    kanjo_testing::binaries::sql();
     let temporary = tempfile::tempdir().expect("a directory");
     let report = temporary.path().join("reports/attack.md");
     let rate = PAYMENTS.to_string();
@@ -47,6 +59,7 @@ fn every_attack_is_refused_and_honest_payments_go_through() {
         assert_eq!(attack["breaches"], serde_json::json!([]), "{attack:#}");
         assert_eq!(attack["ledger_changes"], serde_json::json!([]), "{attack:#}");
         assert_eq!(attack["honest"]["payments"], PAYMENTS, "{attack:#}");
+        assert!(attack["p99_ratio"].is_number(), "{attack:#}");
         assert!(attack["sent"].as_u64().is_some_and(|sent| sent > 0), "{attack:#}");
     }
     let responses = |name: &str| {
@@ -65,6 +78,20 @@ fn every_attack_is_refused_and_honest_payments_go_through() {
         responses("double-spend").contains(&"recorded as failed: insufficient_funds"),
         "{json:#}"
     );
+    for (name, response) in [
+        ("streams", "HTTP/1.1 429 Too Many Requests"),
+        ("abandoned-streams", "HTTP 400 bad_request"),
+        ("conditions", "recorded as failed: row_changed"),
+        ("schedules", "recorded as failed: quota_exceeded"),
+        ("dropped-tables", "recorded as failed: quota_exceeded"),
+        ("dust", "recorded as failed: quota_exceeded"),
+        ("suspension", "refused: user_suspended"),
+        ("wrong-keys", "HTTP 429 rate_limited"),
+        ("sql-logins", "refused unchecked"),
+        ("bad-signatures", "refused: overloaded"),
+    ] {
+        assert!(responses(name).contains(&response), "{name}: {:?}", responses(name));
+    }
     assert!(responses("oversized").contains(&"HTTP 413 too_large"), "{json:#}");
     assert!(
         responses("equivocate").contains(&"refused: already signed another header at this height"),

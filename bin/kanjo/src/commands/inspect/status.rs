@@ -1,4 +1,4 @@
-//! `kanjo status` and `kanjo genesis`: show a node's status and fetch its genesis.
+//! `kanjo status`, `kanjo alerts` and `kanjo genesis`: show a node's state and fetch its genesis.
 
 use crate::commands::operate::clock::print_health;
 use crate::context::Context;
@@ -46,6 +46,21 @@ pub fn status(ctx: &Context) -> CliResult {
             standing.map(|(name, count)| format!("{} {name}", grouped(*count))).collect();
         if !standing.is_empty() {
             say!("                {}", standing.join(", "));
+        }
+    })
+}
+
+/// Runs `kanjo alerts`.
+pub fn alerts(ctx: &Context) -> CliResult {
+    let alerts = ctx.client()?.alerts()?;
+    ctx.output(&json!({ "alerts": alerts }), || {
+        if alerts.is_empty() {
+            say!("No alerts.");
+        }
+        for alert in &alerts {
+            let (count, age, idle) = (grouped(alert.count), alert.age_s, alert.idle_s);
+            let (client, reason) = (bold(&alert.client), red(&alert.reason));
+            say!("{client}  {reason}: {count} refusals in {age} s, the latest {idle} s ago");
         }
     })
 }

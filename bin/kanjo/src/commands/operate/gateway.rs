@@ -1,6 +1,6 @@
 //! `kanjo gateway`: runs a proxy that serves the node API and routes submissions to the leader.
 
-use crate::commands::operate::node::ShutdownSignal;
+use crate::commands::operate::node::{LimitArgs, ShutdownSignal};
 use crate::commands::operate::tls::AccessArgs;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
@@ -41,11 +41,8 @@ pub struct GatewayArgs {
     #[arg(long, value_name = "SECONDS", default_value_t = 30,
         value_parser = clap::value_parser!(u64).range(1..=3_600))]
     deadline: u64,
-    /// Maximum concurrent connections; one address may use half of them. Further connections wait
-    /// or are closed.
-    #[arg(long, value_name = "N", default_value_t = 4_096,
-        value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=1_000_000))]
-    connections: usize,
+    #[command(flatten)]
+    limits: LimitArgs,
     /// Stop when standard input closes. For programs that run the gateway as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -61,7 +58,7 @@ pub fn gateway(ctx: &Context, args: &GatewayArgs) -> CliResult {
     (config.listen, config.data) = (args.listen, args.data.clone());
     config.access = args.access.config();
     config.deadline = Duration::from_secs(args.deadline);
-    config.connections_max = args.connections;
+    config.limits = args.limits.limits()?;
     init_logging(ctx);
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()

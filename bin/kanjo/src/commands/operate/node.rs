@@ -13,7 +13,7 @@ use crate::say;
 use crate::sql::{ServeArgs, Sql};
 use clap::{Args, Subcommand};
 use kanjo_auth::Gate;
-use kanjo_node::{Config, OpenLedgerError, RunningNode, StartError, StopReason};
+use kanjo_node::{Config, Limits, OpenLedgerError, RunningNode, StartError, StopReason};
 use kanjo_store::log::OpenError;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -47,6 +47,8 @@ pub struct NodeArgs {
     keep: RetentionArgs,
     #[command(flatten)]
     crypto: CryptoArgs,
+    #[command(flatten)]
+    limits: LimitArgs,
     /// Close a block at most this many milliseconds after its first transaction.
     #[arg(long, value_name = "MS")]
     block_interval_ms: Option<u64>,
@@ -120,6 +122,28 @@ impl ListenArgs {
     }
 }
 
+/// Limits of the HTTP API.
+#[derive(Debug, Args)]
+pub struct LimitArgs {
+    #[arg(long = "limit", value_name = "NAME=VALUE", help = format!(
+        "Change a limit of the HTTP API, such as client-rate=500. Can be repeated. The names are {}",
+        Limits::names().join(", ")))]
+    settings: Vec<String>,
+}
+
+impl LimitArgs {
+    /// Returns the default limits with the given changes, or a usage error.
+    pub fn limits(&self) -> CliResult<Limits> {
+        let mut limits = Limits::default();
+        for setting in &self.settings {
+            limits
+                .set(setting)
+                .map_err(|why| CliError::usage(format!("--limit {setting}: {why}")))?;
+        }
+        Ok(limits)
+    }
+}
+
 /// Runs `kanjo node`.
 pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
     match &args.command {
@@ -187,6 +211,7 @@ impl NodeArgs {
     /// Builds the node's configuration.
     pub fn config(&self, data: &Path, listen: SocketAddr) -> CliResult<Config> {
         let mut config = self.listen.config(data, listen)?;
+        config.limits = self.limits.limits()?;
         config.archiving = self.keep.archiving()?;
         self.apply_overrides(&mut config);
         Ok(config)

@@ -69,7 +69,7 @@ fn server(steps: Vec<Step>) -> (String, JoinHandle<Vec<Request>>) {
             requests.push(read_request(&stream));
             if let Step::Respond(status, body) = step {
                 let head = format!(
-                    "HTTP/1.1 {status} x\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
+                    "HTTP/1.1 {status} x\r\ncontent-length: {}\r\nretry-after: 1\r\nconnection: close\r\n\r\n",
                     body.len()
                 );
                 stream.write_all(head.as_bytes()).expect("head");
@@ -204,6 +204,22 @@ fn an_overloaded_node_is_retried() {
         Step::Respond(200, json(&recorded(&signed))),
     ]);
     assert_eq!(client.submit(&signed), Ok(recorded(&signed)));
+}
+
+#[test]
+fn a_rate_limited_request_is_retried_at_the_same_address_after_the_wait() {
+    let signed = payment();
+    let (url, _node) = server(vec![
+        Step::Respond(429, error("rate_limited")),
+        Step::Respond(200, json(&recorded(&signed))),
+        Step::Respond(429, error("rate_limited")),
+        Step::Respond(404, error("unknown_transaction")),
+    ]);
+    let (client, start) = (client(&format!("{url},{UNREACHABLE_URL}")), std::time::Instant::now());
+    assert_eq!(client.submit(&signed), Ok(recorded(&signed)));
+    assert!(client.transaction(signed.body.id()).is_err_and(|error| error.is_not_found()));
+    // A lower bound holds on a machine of any speed.
+    assert!(start.elapsed() >= Duration::from_secs(2));
 }
 
 #[test]

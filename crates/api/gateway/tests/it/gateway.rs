@@ -9,6 +9,7 @@ use kanjo_gateway::{Config, GatewayHandle, start};
 use kanjo_types::codec;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::SignedTransaction;
+use std::io::{Read as _, Write as _};
 use std::time::{Duration, Instant};
 
 const JSON: &str = "application/json";
@@ -286,7 +287,7 @@ async fn oversized_and_unsupported_requests_are_refused_by_the_gateway() {
     let cluster = Cluster::start(1).await;
     let mut config = Config::new(cluster.urls());
     config.listen = "127.0.0.1:0".parse().expect("an address");
-    config.body_budget_kib = 64;
+    config.limits.client_body_mib = 1;
     let gateway = start(config).await.expect("started");
     let url = format!("http://{}", gateway.address());
     wait_until(&format!("{url}/health/ready"), 200).await;
@@ -299,8 +300,8 @@ async fn oversized_and_unsupported_requests_are_refused_by_the_gateway() {
             (status, error.code)
         }
     };
-    let large = send("POST", "/v1/transactions", 100 << 10).await;
-    assert_eq!(large, (429, "overloaded".to_owned()));
+    let large = send("POST", "/v1/transactions", 2 << 20).await;
+    assert_eq!(large, (413, "too_large".to_owned()));
     let other = send("POST", "/v1/cluster/leave", 10).await;
     assert_eq!(other, (401, "unauthenticated".to_owned()));
     let other = send("POST", "/v1/sql/plan", 10).await;
@@ -309,28 +310,48 @@ async fn oversized_and_unsupported_requests_are_refused_by_the_gateway() {
     assert_eq!(other, (405, "method_not_allowed".to_owned()));
     assert!(cluster.state().bodies.is_empty());
     let (_, metrics) = http.get(format!("{url}/metrics")).await;
-    assert!(metrics.contains("kanjo_gateway_overloaded_total 1"), "{metrics}");
+    let refusals = "kanjo_gateway_client_refusals_total{reason=\"limit\"} 1";
+    assert!(metrics.contains(refusals), "{metrics}");
     assert!(metrics.contains("kanjo_gateway_in_flight 0"), "{metrics}");
     gateway.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connection_over_the_limit_waits() {
+async fn stalled_bodies_hold_back_large_submissions_but_not_payments() {
     let cluster = Cluster::start(1).await;
     let mut config = Config::new(cluster.urls());
     config.listen = "127.0.0.1:0".parse().expect("an address");
-    config.connections_max = 1;
+    config.limits.body_mib = 1;
+    let gateway = start(config).await.expect("started");
+    let url = format!("http://{}", gateway.address());
+    wait_until(&format!("{url}/health/ready"), 200).await;
+    let head =
+        "POST /v1/transactions HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2000000\r\n\r\n";
+    let mut stalled = std::net::TcpStream::connect(gateway.address()).expect("connected");
+    stalled.write_all(&[head.as_bytes(), &vec![0; (1 << 20) - 9_000]].concat()).expect("sent");
+    // The gateway may still be reading, so try until its memory is full.
+    let large = framed(&(0..100).map(|_| payment()).collect::<Vec<_>>());
+    let (http, path) = (Http::new(), format!("{url}/v1/transactions"));
+    let mut tries = 0;
+    while http.call("POST", path.clone(), FRAMES, large.clone()).await.0 != 429 {
+        tries += 1;
+        assert!(tries < 1_000, "large submissions are never refused");
+    }
+    assert_eq!(pay_all(&url, &[payment()]).await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_over_the_limit_evicts_an_idle_one() {
+    let cluster = Cluster::start(1).await;
+    let mut config = Config::new(cluster.urls());
+    config.listen = "127.0.0.1:0".parse().expect("an address");
+    config.limits.connections = 1;
     let gateway = start(config).await.expect("started");
     let url = format!("http://{}/health/live", gateway.address());
-    let held = tokio::net::TcpStream::connect(gateway.address()).await.expect("connected");
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    let http = Http::new();
-    let asked = http.get(url.clone());
-    let waited = tokio::time::timeout(Duration::from_millis(300), asked).await;
-    assert!(waited.is_err(), "only one connection is allowed");
-    drop(held);
-    let answer = tokio::time::timeout(Duration::from_secs(5), Http::new().get(url)).await;
-    assert_eq!(answer.expect("in time").0, 200);
+    let mut held = std::net::TcpStream::connect(gateway.address()).expect("connected");
+    assert_eq!(Http::new().get(url).await.0, 200);
+    held.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
+    assert_eq!(held.read(&mut [0]).expect("closed"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

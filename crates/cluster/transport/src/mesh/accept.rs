@@ -1,5 +1,8 @@
 //! Inbound connections: accepts and authenticates members, and dispatches their requests and
 //! messages to the handler.
+//!
+//! Strangers cannot keep a member from connecting. When too many handshakes are in flight, the
+//! oldest of the address that has most is closed, and the members' addresses come last.
 
 use super::connection::{ConnectionIo, Queue, configure_socket};
 use super::dial::drive_handshake;
@@ -9,12 +12,14 @@ use crate::keys::TransportPublicKey;
 use crate::session::{ConnectionError, Handshake, Session};
 use crate::wire::Item;
 use bytes::Bytes;
+use kanjo_limits::{ClientId, Lease, Pool};
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
@@ -44,24 +49,25 @@ impl InboundConnections {
 
 /// Accepts connections until the task is aborted, which also closes all of them.
 pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
-    let handshake_permits = Arc::new(Semaphore::new(shared.limits.handshakes_max));
+    let handshakes_max = shared.limits.handshakes_max;
+    let handshakes = Pool::new(handshakes_max, handshakes_max, Arc::default());
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
         match listener.accept().await {
-            Ok((stream, _)) => match Arc::clone(&handshake_permits).try_acquire_owned() {
-                Ok(permit) => {
-                    // The task registers its own abort handle so that a newer connection can
-                    // replace it.
-                    let (sender, receiver) = tokio::sync::oneshot::channel();
-                    let task = serve(Arc::clone(&shared), stream, permit, receiver);
-                    // Cannot fail: the task is waiting for the handle.
-                    let _ = sender.send(connections.spawn(task));
-                }
-                Err(_) => {
-                    shared.counters.shed_connections.increment();
-                }
-            },
+            Ok((stream, from)) => {
+                let (from, evicted) = (from.ip().to_canonical(), Arc::new(Notify::new()));
+                let client = client_at(&shared, from);
+                let lease = handshakes.admit(client, 1, Arc::clone(&evicted));
+                // The task registers its own abort handle so that a newer connection can replace
+                // it.
+                let (sender, receiver) = tokio::sync::oneshot::channel();
+                let task = serve(Arc::clone(&shared), (stream, from), (lease, evicted), receiver);
+                // Cannot fail: the task is waiting for the handle.
+                let _ = sender.send(connections.spawn(task));
+                // Under a flood, let the handshakes in flight advance before they are evicted.
+                tokio::task::yield_now().await;
+            }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
@@ -70,20 +76,39 @@ pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
     }
 }
 
+/// Returns the client that a handshake from `address` is charged to.
+fn client_at(shared: &Shared, address: IpAddr) -> ClientId {
+    let peers = shared.peers.read();
+    let is_member = |peer: &Arc<PeerState>| peer.addresses.lock().contains(&Some(address));
+    match peers.by_number.values().any(is_member) {
+        true => ClientId::Peer(address.to_string().into()),
+        false => ClientId::of_address(address),
+    }
+}
+
 async fn serve(
     shared: Arc<Shared>,
-    stream: TcpStream,
-    permit: OwnedSemaphorePermit,
+    (stream, from): (TcpStream, IpAddr),
+    (lease, evicted): (Lease, Arc<Notify>),
     abort_handle: tokio::sync::oneshot::Receiver<AbortHandle>,
 ) {
     configure_socket(&stream, &shared.limits);
     let Ok(abort_handle) = abort_handle.await else { return };
-    let outcome = timeout(shared.limits.handshake_timeout, accept_handshake(&shared, stream)).await;
-    drop(permit);
+    let handshake = timeout(shared.limits.handshake_timeout, accept_handshake(&shared, stream));
+    let outcome = tokio::select! {
+        biased;
+        () = evicted.notified() => {
+            shared.counters.shed_connections.increment();
+            return;
+        }
+        outcome = handshake => outcome,
+    };
+    drop(lease);
     let outcome = outcome.unwrap_or(Err(ConnectionError::Timeout));
     match outcome {
         Ok((stream, session, key, class)) => {
             let Some(peer) = register(&shared, key, class, abort_handle) else { return };
+            peer.addresses.lock()[1] = Some(from);
             let error = run(&shared, &peer, class, stream, session).await;
             if error.is_protocol_violation() {
                 shared.counters.protocol_violations.increment();

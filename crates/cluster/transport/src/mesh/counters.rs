@@ -126,7 +126,7 @@ pub struct MetricsSnapshot {
     pub failed_handshakes: u64,
     /// Handshakes that timed out.
     pub slow_handshakes: u64,
-    /// Connections closed immediately because too many handshakes were in flight.
+    /// Handshakes closed to make room for newer ones.
     pub shed_connections: u64,
     /// Connections closed because of an invalid authentication tag, frame or item.
     pub protocol_violations: u64,

@@ -39,7 +39,7 @@ use counters::{Counter, Counters};
 use dial::{CallStartError, Lane};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, HashMap};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -51,6 +51,7 @@ use tokio::time::{Instant, timeout_at};
 const READ_BYTES: usize = 256 << 10;
 const WRITE_BYTES: usize = 256 << 10;
 const CONTROL_MAX: usize = 4 << 20;
+const LISTEN_BACKLOG: i32 = 4_096;
 
 /// A traffic class, which selects the connection that a topic uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -124,7 +125,7 @@ pub struct Peer {
 pub struct Limits {
     /// Timeout for the TCP connect, and separately for the whole handshake.
     pub handshake_timeout: Duration,
-    /// Maximum concurrent inbound handshakes.
+    /// Maximum concurrent inbound handshakes. A further one evicts an older one.
     pub handshakes_max: usize,
     /// Interval between pings.
     pub ping_interval: Duration,
@@ -147,7 +148,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             handshake_timeout: Duration::from_secs(3),
-            handshakes_max: 64,
+            handshakes_max: 256,
             ping_interval: Duration::from_secs(1),
             idle_timeout: Duration::from_secs(5),
             calls_max: 256,
@@ -202,6 +203,8 @@ pub struct PeerStatus {
 /// A member's outbound lanes and statistics.
 struct PeerState {
     peer: Peer,
+    /// The address that was last dialled, and the one that the member last connected from.
+    addresses: Mutex<[Option<IpAddr>; 2]>,
     lanes: [Arc<Lane>; 3],
     bytes_in: Counter,
     bytes_out: Counter,
@@ -293,6 +296,8 @@ impl Mesh {
         handler: Arc<dyn Handler>,
     ) -> Result<Arc<Self>, ConnectionError> {
         let listener = TcpListener::bind(&config.listen).await?;
+        // A flood would overflow the default backlog, and members would wait for retransmissions.
+        socket2::SockRef::from(&listener).listen(LISTEN_BACKLOG)?;
         let address = listener.local_addr()?;
         let MeshConfig { chain, me, key, peers, limits, .. } = config;
         let shared = Arc::new(Shared {
@@ -364,6 +369,7 @@ impl Mesh {
     fn start_peer(&self, peer: Peer) -> Arc<PeerState> {
         let state = Arc::new(PeerState {
             peer,
+            addresses: Mutex::default(),
             lanes: TrafficClass::ALL.map(|class| Arc::new(Lane::new(class))),
             bytes_in: Counter::default(),
             bytes_out: Counter::default(),

@@ -103,7 +103,7 @@ async fn two_ledgers_with_the_same_keys_never_connect() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_handshake_is_dropped_and_too_many_are_refused() {
+async fn a_slow_handshake_is_dropped() {
     let limits =
         Limits { handshake_timeout: Duration::from_millis(400), handshakes_max: 2, ..limits() };
     let node = alone(limits).await;
@@ -125,16 +125,24 @@ async fn a_slow_handshake_is_dropped_and_too_many_are_refused() {
         began.elapsed()
     };
     let drips = [tokio::task::spawn_blocking(drip), tokio::task::spawn_blocking(drip)];
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    let third = tokio::task::spawn_blocking(move || {
-        TcpStream::connect(to).and_then(|mut stream| stream.read(&mut [0; 8])).unwrap_or(0)
-    });
-    assert_eq!(third.await.unwrap(), 0, "closed at once");
-    assert_eq!(node.mesh.counters().shed_connections, 1);
     for drip in drips {
         assert!(drip.await.unwrap() >= Duration::from_millis(390));
     }
     until(|| node.mesh.counters().slow_handshakes == 2).await;
+    welcomed(to, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn strangers_that_hold_every_handshake_slot_do_not_keep_a_member_out() {
+    let limits = Limits { handshake_timeout: 600 * SECOND, handshakes_max: 4, ..limits() };
+    let node = alone(limits).await;
+    let to = node.mesh.address();
+    let mut strangers = Vec::new();
+    for _ in 0..20 {
+        strangers.push(tokio::net::TcpStream::connect(to).await.unwrap());
+    }
+    until(|| node.mesh.counters().shed_connections == 16).await;
+    assert_eq!(strangers[0].read(&mut [0; 8]).await.unwrap_or(0), 0, "the oldest is closed");
     welcomed(to, 0).await;
 }
 

@@ -9,6 +9,7 @@ use kanjo_access::handshake::{
 use kanjo_access::incoming::MemoryBudget;
 use kanjo_access::roles::{RoleEntry, RoleFile, Verifier};
 use kanjo_access::tls::{Tls, self_signed};
+use kanjo_limits::Pool;
 use pgwire::messages::PgWireBackendMessage as Answer;
 use pgwire::messages::response::{ReadyForQuery, TransactionStatus};
 use pgwire::messages::startup::Authentication;
@@ -19,6 +20,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_postgres::config::{ChannelBinding, SslMode};
 use tokio_postgres::{Config, NoTls};
+
+/// Limit on connections that have not logged in.
+const LOGINS_MAX: usize = 100;
 
 /// A server that authenticates clients and replies with `ReadyForQuery`.
 struct TestServer {
@@ -50,6 +54,7 @@ async fn server(with_tls: bool, with_passwords: bool) -> TestServer {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let limits = ClientLimits {
+        logins: Pool::new(LOGINS_MAX, LOGINS_MAX, Arc::clone(&authenticator.alerts)),
         login_time_max: Duration::from_secs(20),
         response_wait_max: Duration::from_secs(20),
         message_bytes_max: 1 << 20,
@@ -129,6 +134,53 @@ async fn only_the_right_password_logs_in_and_attempts_are_audited() {
             break;
         }
     }
+}
+
+/// Sends a message of the SASL exchange, or with `tag` empty the startup message, and returns the
+/// body of the response.
+async fn exchange(socket: &mut TcpStream, tag: &str, body: &[u8]) -> String {
+    let length = u32::try_from(body.len() + 4).unwrap().to_be_bytes();
+    socket.write_all(&[tag.as_bytes(), &length, body].concat()).await.unwrap();
+    socket.read_u8().await.unwrap();
+    let mut response = vec![0; socket.read_u32().await.unwrap() as usize - 4];
+    socket.read_exact(&mut response).await.unwrap();
+    String::from_utf8_lossy(&response).into_owned()
+}
+
+#[tokio::test]
+async fn connections_opened_in_advance_get_no_more_guesses() {
+    let server = server(false, true).await;
+    let mut prepared = Vec::new();
+    for _ in 0..LOGINS_MAX {
+        let mut socket = TcpStream::connect(("127.0.0.1", server.port)).await.unwrap();
+        exchange(&mut socket, "", b"\0\x03\0\0user\0shop\0\0").await;
+        let challenge = exchange(&mut socket, "p", b"SCRAM-SHA-256\0\0\0\0\x0bn,,n=,r=abc").await;
+        let nonce = challenge[4..].split(',').next().unwrap().to_owned();
+        prepared.push((socket, format!("c=biws,{nonce},p={}=", "A".repeat(43))));
+    }
+    let mut guesses = 0;
+    for (mut socket, proof) in prepared {
+        let response = exchange(&mut socket, "p", proof.as_bytes()).await;
+        assert!(response.contains("28P01") || response.contains("too many failed"), "{response}");
+        guesses += usize::from(response.contains("28P01"));
+    }
+    // Three at once, and one more whenever a slow machine outlasts the backoff.
+    assert!((3..8).contains(&guesses), "{guesses} guesses");
+}
+
+#[tokio::test]
+async fn connections_that_never_log_in_do_not_keep_others_out() {
+    let server = server(false, true).await;
+    let mut idle = Vec::new();
+    for _ in 0..LOGINS_MAX + 10 {
+        let mut socket = TcpStream::connect(("127.0.0.1", server.port)).await.unwrap();
+        exchange(&mut socket, "", b"\0\x03\0\0user\0shop\0\0").await;
+        idle.push(socket);
+    }
+    assert!(server.config("shop", "correct horse").connect(NoTls).await.is_ok());
+    assert!(idle[10].read_u8().await.is_err(), "the oldest are closed");
+    let first = b"SCRAM-SHA-256\0\0\0\0\x0bn,,n=,r=abc";
+    assert!(exchange(&mut idle[11], "p", first).await.contains("r=abc"), "the others are open");
 }
 
 #[tokio::test]

@@ -11,12 +11,12 @@ use crate::opaque::Opaque;
 use crate::protocol::execute::Prepared;
 use crate::protocol::handler::{self, Handler};
 use crate::session::Session;
-use bytes::BytesMut;
 use futures_util::SinkExt as _;
 use kanjo_access::handshake::{self, Connection, StartupOutcome, Stream};
 use kanjo_access::incoming::{Incoming, ReadError};
 use kanjo_access::message::BadMessage;
 use kanjo_access::outgoing::Outgoing;
+use kanjo_limits::{ClientId, Quota, QuotaError, Reason};
 use pgwire::api::auth::{self, DefaultServerParameterProvider};
 use pgwire::api::copy::CopyHandler as _;
 use pgwire::api::query::{
@@ -35,6 +35,9 @@ use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
 use tokio_util::codec::Framed;
 
+/// Number of characters of a role's name by which its sessions are counted and reported.
+const ROLE_CHARS_MAX: usize = 128;
+
 /// The sink for responses, which also holds pgwire's per-connection state.
 type Client = Framed<Outgoing<WriteHalf<Box<dyn Stream>>>, PgWireMessageServerCodec<Prepared>>;
 
@@ -42,16 +45,32 @@ type Client = Framed<Outgoing<WriteHalf<Box<dyn Stream>>>, PgWireMessageServerCo
 type ReadResult = Result<Option<Message>, ReadError>;
 
 /// Authenticates a client and serves it until either side closes the connection.
-pub(crate) async fn serve_connection(socket: TcpStream, handler: &Handler) {
+pub(crate) async fn serve_connection(socket: TcpStream, handler: &Handler, sessions: &Quota) {
     let engine = &handler.engine;
     let has_key = |name: &str| engine.roles.get(name).is_some_and(|role| role.key.is_some());
-    let accepted = match engine.authenticator.admit(socket, &engine.client_limits, has_key).await {
-        Some(StartupOutcome::Connection(accepted)) => *accepted,
-        Some(StartupOutcome::Cancel(cancel)) => {
-            handler.connections.cancel(cancel.pid, &cancel.secret_key).await;
+    let mut accepted =
+        match engine.authenticator.admit(socket, &engine.client_limits, has_key).await {
+            Some(StartupOutcome::Connection(accepted)) => *accepted,
+            Some(StartupOutcome::Cancel(cancel)) => {
+                handler.connections.cancel(cancel.pid, &cancel.secret_key).await;
+                return;
+            }
+            None => return,
+        };
+    let role =
+        ClientId::Named(accepted.name.chars().take(ROLE_CHARS_MAX).collect::<String>().into());
+    let _session = match sessions.acquire(&role, 1) {
+        Ok(permit) => permit,
+        Err(error) => {
+            engine.authenticator.alerts.record(&role, Reason::Limit, 1, std::time::Instant::now());
+            let message = match error {
+                QuotaError::Client => format!("too many connections for role \"{role}\""),
+                _ => "sorry, too many clients already".to_owned(),
+            };
+            let refusal = handshake::fatal("53300", &message);
+            let _ = handshake::send_message(&mut accepted.outgoing, refusal).await;
             return;
         }
-        None => return,
     };
     match ClientConnection::begin(handler, accepted).await {
         Ok(mut connection) => {
@@ -217,11 +236,4 @@ impl<'a> ClientConnection<'a> {
         let status = client.transaction_status();
         send_ready_for_query(client, status).await
     }
-}
-
-/// Encodes the fatal error for a connection that is refused.
-pub(crate) fn refusal(code: &str, message: &str) -> BytesMut {
-    let mut bytes = BytesMut::new();
-    let _ = handshake::fatal(code, message).encode(&mut bytes);
-    bytes
 }

@@ -2,7 +2,7 @@
 
 use crate::error::SqlError;
 use crate::limits::Limits;
-use crate::protocol::connection::{refusal, serve_connection};
+use crate::protocol::connection::serve_connection;
 use crate::protocol::handler::Handler;
 use crate::protocol::plan_relay;
 use crate::query::engine::{Engine, EngineConfig};
@@ -11,6 +11,7 @@ use crate::session::roles::Roles;
 use kanjo_access::handshake::Authenticator;
 use kanjo_auth::ApiKey;
 use kanjo_client::Client;
+use kanjo_limits::Quota;
 use kanjo_mvcc::{LogSource, MvccStore};
 use kanjo_types::ChainId;
 use socket2::{SockRef, TcpKeepalive};
@@ -18,10 +19,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
-use tokio::sync::Semaphore;
 
 /// Stack size of the worker threads. Planning recurses as deeply as expressions nest.
 pub(crate) const STACK_BYTES: usize = 32 << 20;
@@ -132,8 +130,14 @@ pub fn serve_with_auth(
         .thread_name("kanjo-sql")
         .enable_all()
         .build()?;
-    let connections = Arc::new(Semaphore::new(limits.connections_max));
+    let descriptors = kanjo_limits::raise_descriptor_limit();
+    if descriptors < 2 * (limits.connections_max + limits.logins_max) {
+        tracing::warn!(descriptors, "few file descriptors for SQL connections; raise 'ulimit -n'");
+    }
     let with_passwords = authenticator.has_passwords();
+    // Without passwords a client can name any role, so a limit per role would protect nobody.
+    let per_role = if with_passwords { limits.role_connections_max } else { usize::MAX };
+    let sessions = Quota::of_count(limits.connections_max, per_role);
     let config = EngineConfig { store, log, client, chain, roles, limits, authenticator };
     let engine = Arc::new(Engine::new(config)?);
     let listener = {
@@ -141,7 +145,7 @@ pub fn serve_with_auth(
         tokio::net::TcpListener::from_std(listener)?
     };
     let planner = Planner::new(Arc::clone(&engine), runtime.handle().clone());
-    runtime.spawn(accept(listener, engine, connections));
+    runtime.spawn(accept(listener, engine, sessions));
     match with_passwords {
         true => tracing::info!(%address, "serving SQL with password authentication"),
         false => {
@@ -151,11 +155,7 @@ pub fn serve_with_auth(
     Ok(SqlServer { address, runtime, planner })
 }
 
-async fn accept(
-    listener: tokio::net::TcpListener,
-    engine: Arc<Engine>,
-    connections: Arc<Semaphore>,
-) {
+async fn accept(listener: tokio::net::TcpListener, engine: Arc<Engine>, sessions: Quota) {
     let handler = Handler::new(engine);
     loop {
         let socket = match listener.accept().await {
@@ -166,25 +166,13 @@ async fn accept(
                 continue;
             }
         };
-        let Ok(permit) = Arc::clone(&connections).try_acquire_owned() else {
-            tokio::spawn(refuse(socket));
-            continue;
-        };
         let _ = socket.set_nodelay(true);
         // Keepalive frees the connection slot of a client that vanished without closing.
         let _ = SockRef::from(&socket)
             .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE));
-        let handler = handler.clone();
-        tokio::spawn(async move {
-            serve_connection(socket, &handler).await;
-            drop(permit);
-        });
+        let (handler, sessions) = (handler.clone(), sessions.clone());
+        tokio::spawn(async move { serve_connection(socket, &handler, &sessions).await });
+        // Let the connection take its slot, and an evicted one close, before accepting more.
+        tokio::task::yield_now().await;
     }
-}
-
-/// Refuses a connection with PostgreSQL's "too many clients" error.
-async fn refuse(mut socket: TcpStream) {
-    let message = refusal("53300", "sorry, too many clients already");
-    let _ = socket.write_all(&message).await;
-    let _ = socket.shutdown().await;
 }

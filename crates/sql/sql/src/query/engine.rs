@@ -140,7 +140,7 @@ impl Engine {
         let metadata =
             Arc::new(CatalogMetadata { models: SchemaCache::default(), roles: roles.clone() });
         let numbers = IdentityCounters::default();
-        let client_limits = limits.client_limits();
+        let client_limits = limits.client_limits(Arc::clone(&authenticator.alerts));
         Ok(Self {
             base,
             fixed,

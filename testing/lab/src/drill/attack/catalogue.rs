@@ -4,13 +4,16 @@ use super::cluster_port;
 use super::expensive;
 use super::fixture::Fixture;
 use super::tally::{StopSignal, Tally};
-use super::{flood, forge, replay, slow};
+use super::traffic::AttackFn;
+use super::{flood, forge, logins, quotas, replay, slow, streams};
 use kanjo::error::{CliError, CliResult};
 
 /// The attacker's level of access.
 pub enum AttackVector {
     /// An outsider with network access to the nodes.
     External(fn(&Fixture, &StopSignal) -> CliResult<Tally>),
+    /// An outsider or an ordinary user, with preparations that are not measured.
+    Prepared(fn(&Fixture) -> CliResult<Box<AttackFn<'_>>>),
     /// An attacker who has compromised a cluster member.
     CompromisedMember,
 }
@@ -31,7 +34,7 @@ pub struct Attack {
 pub const SLOW: &str = "slow";
 
 /// All attacks. The last one takes a node offline temporarily.
-pub static ALL: [Attack; 12] = [
+pub static ALL: [Attack; 23] = [
     Attack {
         name: "forge",
         title: "Forged payments",
@@ -72,7 +75,7 @@ pub static ALL: [Attack; 12] = [
         defence: "A request is limited to 32 MiB and 65,536 transactions, and a transaction to 2 \
             MiB. An excessive Content-Length is refused before the body is read; a body \
             without one is counted as it arrives. All in-flight requests at a node share a \
-            budget of 512 MiB.",
+            budget of 512 MiB, of which one client gets half.",
         vector: AttackVector::External(flood::oversized),
     },
     Attack {
@@ -92,38 +95,120 @@ pub static ALL: [Attack; 12] = [
     },
     Attack {
         name: "idle",
-        title: "Hundreds of idle connections",
-        defence: "An idle connection costs the node some memory but no thread, and is closed after \
-            60 seconds. A node holds at most 4,096 connections, so an attacker who keeps \
-            opening that many delays new clients. A gateway gives one address at most half of \
-            its connection slots, so route untrusted clients through gateways.",
+        title: "Thousands of idle connections",
+        defence: "A new connection never waits. A client may hold 1,024 and a node 4,096; beyond \
+            that, the client that holds most loses its idlest connection, and those that have \
+            never made a successful request go first.",
         vector: AttackVector::External(slow::idle_connections),
     },
     Attack {
-        name: "signatures",
-        title: "Signatures that are expensive to verify",
-        defence: "A signature must be verified before it can be refused, but other requests do not \
-            wait for that. Requests with many expensive signatures or keys go to a slow lane \
-            with its own threads and a bounded queue; those threads share the CPU with all \
-            others. Malformed, expired and duplicate transactions are refused before \
-            verification.",
-        vector: AttackVector::External(expensive::signatures),
+        name: "streams",
+        title: "4,100 idle streams at the leader",
+        defence: "Streams have a pool of their own, which takes no connection from requests. A \
+            client may hold 256 of them. While many are open, each sends its events in \
+            batches.",
+        vector: AttackVector::External(streams::idle),
+    },
+    Attack {
+        name: "abandoned-streams",
+        title: "Streams and waits that the client abandons",
+        defence: "A stream cannot start far beyond the newest block. Whatever a stream or a \
+            request waits for, it ends when its client disconnects.",
+        vector: AttackVector::External(streams::abandoned),
+    },
+    Attack {
+        name: "unread",
+        title: "Responses that are never read",
+        defence: "A connection that accepts no data for 30 seconds is closed. Unread responses \
+            hold no permit that others wait for, and share 256 MiB; beyond that, the oldest of \
+            the client that has most are dropped.",
+        vector: AttackVector::External(streams::unread),
     },
     Attack {
         name: "large-queries",
         title: "Queries with the largest responses",
-        defence: "These queries are allowed and are answered. A page is limited to 1,000 items and \
-            a proof to 4,096 rows. The log is read on threads that payments do not use.",
+        defence: "These queries are allowed and are answered. A page is limited to 1,000 items \
+            and a proof to 4,096 rows. Queries take fair turns on low-priority threads that \
+            payments do not use.",
         vector: AttackVector::External(expensive::large_queries),
+    },
+    Attack {
+        name: "conditions",
+        title: "2,000 conditions on a whole table",
+        defence: "Each transaction and block has a work budget. Requests take fair turns in the \
+            sequencer, and expensive transactions get at most a quarter of its time while there \
+            are payments.",
+        vector: AttackVector::Prepared(quotas::conditions),
+    },
+    Attack {
+        name: "schedules",
+        title: "49,140 unfunded schedules",
+        defence: "A user may have 256 active schedules. One that keeps failing backs off and \
+            then stops, and an operator can cancel all of a user's schedules at once.",
+        vector: AttackVector::Prepared(quotas::schedules),
+    },
+    Attack {
+        name: "dropped-tables",
+        title: "Tables that are filled and dropped",
+        defence: "A user may have 64 tables, and a quota bounds the memory of its rows. The \
+            ledger deletes the rows of a dropped table in small steps.",
+        vector: AttackVector::External(quotas::dropped_tables),
+    },
+    Attack {
+        name: "dust",
+        title: "Dust in 4,100 tokens",
+        defence: "A user may create 32 tokens, so the operator created these for the attacker. A \
+            wallet's balances and its proof come in pages, each complete for a range of \
+            tokens.",
+        vector: AttackVector::Prepared(quotas::dust),
+    },
+    Attack {
+        name: "suspension",
+        title: "A flood of valid payments, until its user is suspended",
+        defence: "Requests take fair turns, the smallest first. Once an operator has suspended \
+            the user, its transactions are refused before their signatures are verified.",
+        vector: AttackVector::Prepared(quotas::suspension),
+    },
+    Attack {
+        name: "wrong-keys",
+        title: "Guessed API keys",
+        defence: "Keys are too long to be guessed. After 200 failures, an address gets its \
+            refusals slowly, and an alert names it.",
+        vector: AttackVector::External(logins::wrong_keys),
+    },
+    Attack {
+        name: "sql-logins",
+        title: "900 password guesses on connections opened in advance",
+        defence: "A password is checked and its failure counted in one step, so after three \
+            failures the remaining connections are refused unchecked. At most 512 connections \
+            may wait to log in. The SQL server under attack was that of a separate node on the \
+            same machine.",
+        vector: AttackVector::Prepared(logins::sql_passwords),
+    },
+    Attack {
+        name: "signatures",
+        title: "Signatures that are expensive to verify",
+        defence: "A signature must be verified before it can be refused, but other requests do \
+            not wait for that. Jobs with expensive signatures or keys go to a slow lane with its \
+            own low-priority threads. Malformed, expired and duplicate transactions are refused \
+            before verification.",
+        vector: AttackVector::External(expensive::signatures),
+    },
+    Attack {
+        name: "bad-signatures",
+        title: "60,000 bad signatures in a request",
+        defence: "Requests are verified in small jobs that take fair turns, and only connections \
+            with a good record share a batch. After 1,024 failures the rest of a request is \
+            refused unverified, and after 16 on the same client's further connections.",
+        vector: AttackVector::Prepared(expensive::bad_signatures),
     },
     Attack {
         name: "cluster-port",
         title: "Unauthenticated peers on the cluster port",
         defence: "Nodes communicate only after mutual authentication with keys listed in the \
-            ledger. A handshake times out after 3 seconds, and at most 64 may be in flight; \
-            further ones are rejected. Established connections are unaffected, but a \
-            recovering node would struggle to reconnect during the attack, so put these ports \
-            behind a firewall.",
+            ledger. A handshake times out after 3 seconds, and at most 256 may be in flight. A \
+            further one evicts the oldest, those from members' addresses last, so a recovering \
+            node can still connect.",
         vector: AttackVector::External(cluster_port::unauthenticated_peers),
     },
     Attack {

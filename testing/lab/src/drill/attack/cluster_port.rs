@@ -11,13 +11,13 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 /// Half-open handshakes held at a node: more than it allows concurrently.
-const HALF_OPEN: usize = 100;
+const HALF_OPEN: usize = 300;
 /// Interval between polls of those connections.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A connection that closes sooner than this was rejected rather than timed out.
-const REJECTION_THRESHOLD: Duration = Duration::from_secs(1);
+/// A connection that closes sooner than this was evicted rather than timed out.
+const EVICTION_THRESHOLD: Duration = Duration::from_secs(1);
 /// Greeting byte of a control connection, which carries votes and notices.
 pub const CONTROL: u8 = 0;
 
@@ -108,8 +108,8 @@ fn half_open(node: &Node, until: &StopSignal) -> Tally {
         std::thread::sleep(POLL_INTERVAL);
         held.retain_mut(|(stream, started)| {
             let is_closed = poll_connection(stream) == ConnectionState::Closed;
-            if is_closed && started.elapsed() < REJECTION_THRESHOLD {
-                tally.count(SENT, "rejected immediately");
+            if is_closed && started.elapsed() < EVICTION_THRESHOLD {
+                tally.count(SENT, "evicted by a newer one");
             } else if is_closed {
                 tally.count(SENT, "closed on timeout");
             }

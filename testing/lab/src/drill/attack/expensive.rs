@@ -6,14 +6,17 @@ use super::fixture::{
 };
 use super::http::{AttackRequest, get, hammer, submit};
 use super::tally::{StopSignal, Tally};
+use super::traffic::AttackFn;
 use kanjo::error::CliResult;
-use kanjo_client::TransactionBuilder;
+use kanjo_client::{Client, TransactionBuilder};
 use kanjo_types::access::KeySignature;
 use kanjo_types::transaction::KEYS_MAX;
 use kanjo_types::{Hash, Operation, SignedTransaction, UserId};
 
 /// Payments per request, each with sixteen signatures to verify.
 const PAYMENTS: usize = 256;
+/// Payments per request, each with one invalid signature.
+const BAD_SIGNATURES: u64 = 60_000;
 
 /// Sends payments with sixteen invalid signatures each, and thousands of keys from an unknown
 /// author. This costs the attacker almost nothing, since it reuses one signature everywhere.
@@ -34,6 +37,27 @@ pub fn signatures(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
         requests.push(AttackRequest::new("8,176 P-256 keys from an unknown author", request));
     }
     Ok(hammer(&scene.apis(), until, &requests)?.expect_no_success())
+}
+
+/// Prepares requests of 60,000 payments whose Ed25519 signatures are well formed but wrong. They
+/// are sent to every node, on kept and on new connections.
+pub fn bad_signatures(scene: &Fixture) -> CliResult<Box<AttackFn<'_>>> {
+    let (mut forged, mut frames) = (scene.victim_payment(1_000), Vec::new());
+    for _ in 0..scene.scaled(BAD_SIGNATURES) {
+        forged.body.salt = scene.salt();
+        frames.extend(frame(&forged));
+    }
+    let requests = [
+        AttackRequest::new("a bad signature, on a kept connection", submit(&frames)),
+        AttackRequest::on_new_connection("a bad signature, on a new connection", submit(&frames)),
+    ];
+    Ok(Box::new(move |until| {
+        let mut tally = hammer(&scene.apis(), until, &requests)?.expect_no_success();
+        let alerts = Client::new(&format!("http://{}", scene.leader()?))?.alerts()?;
+        let is_raised = alerts.iter().any(|alert| alert.reason == "bad_signature");
+        tally.require(is_raised, "the leader raised no alert");
+        Ok(tally)
+    }))
 }
 
 /// Returns a payment with the required number of signatures, all well formed but over another

@@ -26,6 +26,8 @@ use std::time::Duration;
 pub const TOKEN: TokenId = TokenId(1);
 /// Validity period of signed payments.
 pub const VALID_FOR: Duration = Duration::from_secs(3_600);
+/// Honest payments per second from which attacks have their full size.
+pub const FULL_RATE: u64 = 2_000;
 /// Numbers of honest payers and of the wallets they pay into.
 const PAYERS: u64 = 1_000;
 const RECEIVERS: u64 = 16;
@@ -45,7 +47,7 @@ pub const LEFT_WALLET: u64 = 2;
 /// Index in [`ATTACKER_FUNDS`] of the second destination of the double spend.
 pub const RIGHT_WALLET: u64 = 3;
 /// Index in [`ATTACKER_FUNDS`] of the source of filler payments.
-const FILLER_WALLET: u64 = 4;
+pub const FILLER_WALLET: u64 = 4;
 /// Keys of a multisig user: the maximum allowed.
 pub const MULTISIG_KEYS: u8 = 16;
 /// Domain separators for key seeds.
@@ -163,6 +165,9 @@ pub struct Fixture {
     pub multisig_users: Vec<MultisigUser>,
     /// Client for setup and for checking outcomes. Fails over to another node when one is down.
     pub client: Client,
+    /// The genesis, against which proofs are checked.
+    pub genesis: Genesis,
+    rate: u64,
     payers: Vec<TestUser>,
     operator: SecretKey,
     operator_id: UserId,
@@ -172,7 +177,12 @@ pub struct Fixture {
 
 impl Fixture {
     /// Creates all users and wallets on a running cluster.
-    pub fn new(members: &TestCluster, genesis: &Genesis, operator: SecretKey) -> CliResult<Self> {
+    pub fn new(
+        members: &TestCluster,
+        genesis: &Genesis,
+        operator: SecretKey,
+        rate: u64,
+    ) -> CliResult<Self> {
         let chain = genesis.chain_id();
         let operator_id =
             genesis.user_id("operator").ok_or_else(|| CliError::new("genesis", "no operator"))?;
@@ -198,6 +208,8 @@ impl Fixture {
             payers: (0..PAYERS)
                 .map(|number| TestUser::new(chain, SEED_PAYER, number))
                 .collect::<CliResult<_>>()?,
+            genesis: genesis.clone(),
+            rate,
             operator,
             operator_id,
             next_payment: AtomicU64::new(0),
@@ -239,6 +251,24 @@ impl Fixture {
             SubmitOutcome::Recorded { result, .. } if result.is_ok() => Ok(()),
             other => Err(CliError::new("settle", format!("a valid transaction failed: {other:?}"))),
         }
+    }
+
+    /// Returns `operations` as a transaction of the attacker.
+    pub fn by_attacker(&self, operations: Vec<Operation>) -> SignedTransaction {
+        let draft = TransactionBuilder::new(self.chain, self.attacker.user).operations(operations);
+        draft.valid_for(VALID_FOR).body_with_salt(self.salt()).sign(&self.attacker.key)
+    }
+
+    /// Returns the size of an attack: `full`, or less in proportion to a low rate of payments.
+    pub fn scaled(&self, full: u64) -> u64 {
+        (full * self.rate.min(FULL_RATE)).div_ceil(FULL_RATE)
+    }
+
+    /// Returns the API address of the leader.
+    pub fn leader(&self) -> CliResult<SocketAddr> {
+        let leader = self.client.cluster()?.leader;
+        let node = self.nodes.iter().find(|node| Some(node.number) == leader);
+        node.map(|node| node.api).ok_or_else(|| CliError::new("no_leader", "there is no leader"))
     }
 
     /// Returns an unused salt.

@@ -16,9 +16,12 @@ mod fixture;
 mod flood;
 mod forge;
 mod http;
+mod logins;
+mod quotas;
 mod replay;
 mod report;
 mod slow;
+mod streams;
 mod tally;
 mod traffic;
 
@@ -42,10 +45,12 @@ use traffic::{RESPONSE_TIMEOUT, Traffic, TrafficStats};
 pub const HELP: &str = "Example:\n  kanjo drill attack --report attack.md\n  \
     kanjo drill attack --only replay --only double-spend --seconds 2\n\n\
     Starts three nodes with their sentinels, sends honest payments throughout, and runs these\n\
-    attacks: forge, replay, reorder, double-spend, oversized, malformed, slow, idle,\n\
-    signatures, large-queries, cluster-port, equivocate. Reports the responses to each attack,\n\
-    whether it changed the ledger, and its impact on honest payments. Fails if an attack\n\
-    succeeded or an honest payment was lost.";
+    attacks: forge, replay, reorder, double-spend, oversized, malformed, slow, idle, streams,\n\
+    abandoned-streams, unread, large-queries, conditions, schedules, dropped-tables, dust,\n\
+    suspension, wrong-keys, sql-logins, signatures, bad-signatures, cluster-port, equivocate.\n\
+    Reports the responses to each attack, whether it changed the ledger, and the p99 latency of\n\
+    honest payments relative to that without an attack. Fails if an attack succeeded or an\n\
+    honest payment was lost.";
 
 /// Number of executors.
 const NODES: usize = 3;
@@ -57,8 +62,8 @@ const MONITOR_MAX: Duration = Duration::from_secs(86_400);
 /// Options of `kanjo drill attack`.
 #[derive(Debug, Args)]
 pub struct AttackArgs {
-    /// Honest payments per second.
-    #[arg(long, value_name = "N", default_value_t = 2_000,
+    /// Honest payments per second. Below the default, the costliest attacks shrink in proportion.
+    #[arg(long, value_name = "N", default_value_t = fixture::FULL_RATE,
         value_parser = clap::value_parser!(u64).range(1..=100_000))]
     rate: u64,
     /// Seconds of honest payments during each attack.
@@ -86,11 +91,14 @@ pub fn run(ctx: &Context, args: &AttackArgs) -> CliResult {
     kanjo::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
     let dir = args.data.clone().unwrap_or_else(|| temporary.path().join("cluster"));
     let operator = accounts::operator()?;
-    let plan = accounts::plan(&operator)?;
+    let mut plan = accounts::plan(&operator)?;
+    // The attacker may create tokens and tables, as on a development ledger.
+    plan.open_tokens = true;
+    kanjo_limits::raise_descriptor_limit();
     let sentinel = args.sentinel.as_ref();
     let (mut members, genesis) =
         TestCluster::start(plan, &dir, NODES, 0, sentinel, retrying_limits(RESPONSE_TIMEOUT))?;
-    let scene = Fixture::new(&members, &genesis, operator)?;
+    let scene = Fixture::new(&members, &genesis, operator, args.rate)?;
     let (baseline, trials) = run_all(ctx, args, &scene, &mut members, &attacks)?;
     let dirs = members.dirs();
     members.stop()?;
@@ -155,6 +163,11 @@ fn trial(
             args.seconds,
             Some(&|until: &StopSignal| work(scene, until)),
         )?,
+        AttackVector::Prepared(prepare) => {
+            let prepared = prepare(scene);
+            let work = |until: &StopSignal| prepared.as_ref().map_err(CliError::clone)?(until);
+            traffic.run(attack.name, args.seconds, Some(&work))?
+        }
         AttackVector::CompromisedMember => {
             run_member_attack(args, scene, traffic, members, attack)?
         }

@@ -22,7 +22,7 @@ a second history for someone who has not seen the first. See docs/concepts/integ
 - **The host itself**: its operating system, administrators, memory, side channels and physical\n  \
 attacks on chips.\n\
 - **Data at rest**: `kanjo drill tamper` covers modified files of a stopped node.\n\
-- **SQL, the gateway and client libraries**, and stolen payer keys, whose payments every node\n  \
+- **SQL statements, the gateway and client libraries**, and stolen payer keys, whose payments every node\n  \
 accepts as valid.\n\
 - **Multiple machines**: attackers, payers and nodes shared one machine. CPU-intensive attacks\n  \
 therefore slowed nodes and payers alike, and there was no network latency.\n";
@@ -52,7 +52,8 @@ impl AttackResult {
         for ((sent, met), count) in &self.tally.responses {
             say!("    {:>9}  {sent}: {met}", grouped(*count));
         }
-        say!("    meanwhile  {}", format_stats(&self.honest));
+        let ratio = self.honest.p99_ratio(baseline);
+        say!("    meanwhile  {} ({ratio} × the baseline)", format_stats(&self.honest));
         if let Some(harm) = self.honest.impact(baseline) {
             say!("    {}", red(&harm));
         }
@@ -77,6 +78,7 @@ impl AttackResult {
             "ledger_changes": self.changes,
             "notes": self.tally.notes,
             "honest": honest_json(&self.honest),
+            "p99_ratio": self.honest.p99_ratio(baseline).parse::<f64>().ok(),
             "impact": self.honest.impact(baseline),
             "ok": self.passed(),
         })
@@ -140,6 +142,10 @@ impl DrillReport for Report {
 
     fn print(&self) {
         let mark = if self.passed() { green("✓") } else { red("✗") };
+        if let Some(worst) = self.results.iter().max_by_key(|trial| trial.honest.p99_us) {
+            let (ratio, name) = (worst.honest.p99_ratio(&self.baseline), worst.attack.name);
+            say!("  worst p99   {ratio} × the baseline, under {name}; the aim is at most 3");
+        }
         let all = "no attack succeeded, no honest payment was lost, and the ledger verified";
         say!("{mark} {}", bold(if self.passed() { all } else { "the drill failed" }));
     }
@@ -212,12 +218,13 @@ impl Report {
 
     fn table(&self, out: &mut String) {
         out.push_str(
-            "\n| attack | sent | most common response | ledger | payments/s | p50, ms | p99, ms |\n\
-             |---|---|---|---|---|---|---|\n",
+            "\n| attack | sent | most common response | ledger | payments/s | p50, ms | p99, ms | p99 ratio |\n\
+             |---|---|---|---|---|---|---|---|\n",
         );
         let format_stats = |honest: &TrafficStats| {
             let [p50, p99] = [honest.p50_us, honest.p99_us].map(us_to_ms);
-            format!("{} | {p50} | {p99}", grouped(honest.rate()))
+            let ratio = honest.p99_ratio(&self.baseline);
+            format!("{} | {p50} | {p99} | {ratio}", grouped(honest.rate()))
         };
         let _ = writeln!(out, "| none (baseline) | – | – | – | {} |", format_stats(&self.baseline));
         for trial in &self.results {
@@ -295,6 +302,7 @@ mod tests {
         let harm =
             text.find("the slowest 1% of payments took at least 10 times as long").expect("said");
         assert!(harm < text.find("| attack |").expect("a table"), "{text}");
+        assert!(text.contains("| 90.0 | 10.0 |"), "{text}");
         assert!(text.contains("--only forge"), "{text}");
         assert!(text.contains("| a forged payment | refused: bad_signature | 1 |"), "{text}");
     }

@@ -1,7 +1,7 @@
-//! Connection-exhaustion attacks: hundreds of slow (Slowloris) or idle connections.
+//! Connection-exhaustion attacks: many slow (Slowloris) or idle connections.
 
 use super::fixture::Fixture;
-use super::http::{RawConnection, SUBMIT, connect, get};
+use super::http::{RawConnection, Reply, SUBMIT, connect, get};
 use super::tally::{StopSignal, Tally, panicked, run_threads};
 use kanjo::error::CliResult;
 use std::io::{ErrorKind, Read, Write};
@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 /// Slow senders per node. Half stall in the request header and half in the body.
 const SENDERS: usize = 100;
-/// Idle connections per node.
-const IDLE_CONNECTIONS: usize = 200;
+/// Idle connections per node: more than one client may hold.
+const IDLE_CONNECTIONS: usize = 1_400;
 /// Interval between bytes sent, and between polls.
 const INTERVAL: Duration = Duration::from_millis(200);
 /// Declared size of the body that is sent byte by byte.
@@ -104,7 +104,7 @@ pub fn senders(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
     })
 }
 
-/// Holds hundreds of idle connections to every node while new clients send requests.
+/// Holds over a thousand idle connections to every node while new clients send requests.
 pub fn idle_connections(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
     const HELD: &str = "an idle connection";
     let apis = scene.apis();
@@ -122,6 +122,8 @@ pub fn idle_connections(scene: &Fixture, until: &StopSignal) -> CliResult<Tally>
             let request = get("/v1/status");
             let reply = RawConnection::new(*address).send(&request);
             tally.bytes += request.len() as u64;
+            let is_served = matches!(reply, Reply::Response { status: 200, .. });
+            tally.require(is_served, "a new client was not served");
             reply
                 .labels()
                 .into_iter()

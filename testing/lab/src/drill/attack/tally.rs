@@ -8,6 +8,22 @@ use std::time::{Duration, Instant};
 /// Response label of a successful payment.
 pub const DONE: &str = "done";
 
+/// Interval at which a condition is checked, and the time after which it is given up on.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Returns whether `holds` becomes true within a minute.
+pub fn eventually(mut holds: impl FnMut() -> CliResult<bool>) -> CliResult<bool> {
+    let timeout = StopSignal::new(POLL_TIMEOUT);
+    while !timeout.is_stopped() {
+        if holds()? {
+            return Ok(true);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(false)
+}
+
 /// Tells attacker threads to stop once the concurrent honest payments have finished.
 pub struct StopSignal {
     stopped: AtomicBool,
@@ -23,6 +39,13 @@ impl StopSignal {
     /// Signals all threads to stop.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
+    }
+
+    /// Sleeps until the signal fires.
+    pub fn wait(&self) {
+        while !self.is_stopped() {
+            std::thread::sleep(POLL_INTERVAL);
+        }
     }
 
     /// Returns whether the signal has fired.
@@ -51,6 +74,13 @@ impl Tally {
     /// Counts one response.
     pub fn count(&mut self, sent: &'static str, met: impl Into<String>) {
         *self.responses.entry((sent, met.into())).or_default() += 1;
+    }
+
+    /// Records `breach` unless the defence has held.
+    pub fn require(&mut self, has_held: bool, breach: impl Into<String>) {
+        if !has_held {
+            self.breaches.push(breach.into());
+        }
     }
 
     /// Merges two tallies.

@@ -55,6 +55,12 @@ impl TrafficStats {
         self.paid == self.attempted && self.error.is_none()
     }
 
+    /// Returns the p99 latency as a multiple of that of `baseline`, with one decimal, rounded up.
+    pub fn p99_ratio(&self, baseline: &Self) -> String {
+        let tenths = (10 * self.p99_us).div_ceil(baseline.p99_us.max(1));
+        format!("{}.{}", tenths / 10, tenths % 10)
+    }
+
     /// Describes the degradation relative to `baseline`. Returns `None` if it is negligible.
     pub fn impact(&self, baseline: &Self) -> Option<String> {
         if let Some(error) = &self.error {

@@ -1,0 +1,274 @@
+//! The middleware that charges every request of a node or gateway to its client's limits.
+//!
+//! ```text
+//!  accept loop ─▶ guard: who is it? ─▶ enforce: rate, requests, streams ─▶ handler
+//! ```
+//! # Invariants
+//! - A refusal by a limit is typed, has `Retry-After`, and means that the request had no effect.
+//! - Such a refusal is delayed, so a client that ignores it cannot make the server spin.
+//! - Health probes are never refused.
+//! - A stream is counted until its connection closes, and takes no connection from requests.
+
+use crate::connections::Connection;
+use crate::guard::Withheld;
+use crate::wire::error_response;
+use axum::body::{Body, BodyDataStream};
+use axum::extract::{Extension, Request};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt as _;
+use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use kanjo_api::{Alert, CONNECTION_HEADER, ErrorBody, PAGE_MAX, SUBMIT_BYTES_MAX};
+use kanjo_auth::{Principal, Scope};
+use kanjo_limits::{Caller, ClientId, Lease, LimitError, Limiter, Permit, Reason, RequestKind};
+use kanjo_types::outcome::Refusal;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+/// Timeout for receiving a request body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for which a refusal is held back.
+const REFUSAL_DELAY: Duration = Duration::from_millis(200);
+/// Size of the chunks in which a response is handed to its connection. The memory of a response
+/// that is no larger is not tracked.
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// Returns the client that a principal's requests are charged to.
+fn client_of(principal: &Principal) -> ClientId {
+    match principal.name() {
+        None => ClientId::of_address(principal.address()),
+        Some(name) if principal.has(Scope::Proxy) || principal.is_local() => {
+            ClientId::Peer(name.into())
+        }
+        Some(name) => ClientId::Named(name.into()),
+    }
+}
+
+fn kind_of(request: &Request) -> RequestKind {
+    match request.uri().path() {
+        "/v1/transactions" if request.method() == Method::POST => RequestKind::Submit,
+        path if path.starts_with("/v1/stream/") => RequestKind::Stream,
+        _ => RequestKind::Query,
+    }
+}
+
+/// Admits or refuses an authenticated request. Handlers find its [`Caller`] in the extensions.
+pub(crate) async fn enforce(
+    Extension(connection): Extension<Arc<Connection>>,
+    Extension(principal): Extension<Principal>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    // Anyone may set the header: it gains no more than opening another connection does.
+    let relayed = request.headers().get(CONNECTION_HEADER).and_then(|it| it.to_str().ok());
+    let number = relayed.and_then(|number| number.parse().ok()).unwrap_or(connection.number);
+    let caller = connection.limiter.caller(client_of(&principal), number);
+    request.headers_mut().insert(CONNECTION_HEADER, HeaderValue::from(number));
+    request.extensions_mut().insert(caller.clone());
+    connection.renew(caller.client().clone(), false);
+    let kind = kind_of(&request);
+    let permit = match request.uri().path().starts_with("/health/") {
+        true => Ok(None),
+        false => caller.begin(kind, Instant::now()).map(Some),
+    };
+    let (mut response, permit) = match permit {
+        Ok(permit) => (next.run(request).await, permit),
+        Err(error) => (refuse(error, request.into_body().into_data_stream()).await, None),
+    };
+    let permit = permit.filter(|_| kind == RequestKind::Stream && response.status().is_success());
+    note_refusal(&caller, kind, &response).await;
+    if let Some(permit) = permit {
+        connection.begin_stream(permit);
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        return response;
+    }
+    // Between requests, the connection of a gateway or a member is that peer's.
+    let owner = principal.via().map_or(caller.client().clone(), |via| ClientId::Peer(via.into()));
+    connection.renew(owner, response.status().is_success());
+    let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
+    if bytes <= CHUNK_BYTES {
+        return response;
+    }
+    let lease = connection.hold_response(caller.client(), bytes);
+    response.map(|body| Body::new(HeldBody { body, rest: Bytes::new(), _lease: lease }))
+}
+
+/// Counts a response towards the alerts if it is a refusal, and delays it if a limit caused it.
+fn note_refusal(
+    caller: &Caller,
+    kind: RequestKind,
+    response: &Response,
+) -> impl Future<Output = ()> + use<> {
+    let (alerts, now) = (&caller.limiter().alerts, Instant::now());
+    if response.extensions().get::<Withheld>().is_some() {
+        alerts.record(caller.client(), Reason::Authorization, 1, now);
+    }
+    let is_limited =
+        matches!(response.status(), StatusCode::TOO_MANY_REQUESTS | StatusCode::PAYLOAD_TOO_LARGE);
+    if is_limited {
+        alerts.record(caller.client(), Reason::Limit, 1, now);
+    }
+    let is_delayed = is_limited || (kind == RequestKind::Submit && caller.trust(now).is_refused);
+    async move {
+        if is_delayed {
+            tokio::time::sleep(REFUSAL_DELAY).await;
+        }
+    }
+}
+
+/// Counts a request that the gate has denied with `response`, and throttles a client that keeps
+/// failing. A valid credential from the same address is still accepted: keys are too long to be
+/// guessed, and many clients may share the address.
+pub(crate) async fn throttle_denial(request: Parts, response: Response) -> Response {
+    let Some(connection) = request.extensions.get::<Arc<Connection>>() else { return response };
+    let Some(principal) = request.extensions.get::<Principal>() else { return response };
+    let reason = match response.status() {
+        StatusCode::UNAUTHORIZED => Reason::Authentication,
+        StatusCode::FORBIDDEN => Reason::Authorization,
+        _ => return response,
+    };
+    let caller = connection.limiter.caller(client_of(principal), connection.number);
+    let Err(error) = caller.note_denial(reason, Instant::now()) else { return response };
+    tokio::time::sleep(REFUSAL_DELAY).await;
+    let is_guess =
+        reason == Reason::Authentication && request.headers.contains_key(header::AUTHORIZATION);
+    if is_guess { limit_response(error) } else { response }
+}
+
+/// Returns the status, the body and the seconds of `Retry-After` for a refusal by a limit.
+#[must_use]
+pub fn describe_limit(error: LimitError) -> (StatusCode, ErrorBody, u64) {
+    let too_many = StatusCode::TOO_MANY_REQUESTS;
+    let (status, code, limit, wait_s) = match error {
+        LimitError::Client { limit, wait } => (too_many, "rate_limited", limit, wait.as_secs()),
+        LimitError::Server { limit } => (too_many, Refusal::Overloaded.code(), limit, 1),
+        LimitError::TooLarge { limit } => {
+            (StatusCode::PAYLOAD_TOO_LARGE, Refusal::TooLarge.code(), limit, 0)
+        }
+    };
+    let (code, field) = (code.to_owned(), Some(limit.to_owned()));
+    (status, ErrorBody { code, message: error.to_string(), field }, wait_s)
+}
+
+fn limit_response(error: LimitError) -> Response {
+    let (status, body, wait_s) = describe_limit(error);
+    let retry_after = (wait_s > 0).then(|| [(header::RETRY_AFTER, HeaderValue::from(wait_s))]);
+    (status, retry_after, axum::Json(body)).into_response()
+}
+
+/// Discards the rest of a request's body and refuses it. A client that is still sending would
+/// otherwise see a reset connection and not the refusal.
+async fn refuse(error: LimitError, mut rest: BodyDataStream) -> Response {
+    let discard = async {
+        let mut discarded = 0;
+        while discarded <= SUBMIT_BYTES_MAX
+            && let Some(Ok(chunk)) = rest.next().await
+        {
+            discarded += chunk.len();
+        }
+    };
+    let _ = tokio::time::timeout(BODY_TIMEOUT, discard).await;
+    limit_response(error)
+}
+
+/// Reads the body of a submission within the limits on size, memory and time. The memory is charged
+/// for the bytes received, not for the declared length, until the permit is dropped.
+///
+/// # Errors
+/// Returns the response for the client.
+pub async fn read_submission(
+    caller: &Caller,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<(Bytes, Option<Permit>), Response> {
+    let too_large = || {
+        let (status, refusal) = (StatusCode::PAYLOAD_TOO_LARGE, Refusal::TooLarge);
+        error_response(status, refusal.code(), refusal.message(), "request")
+    };
+    let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
+    if length.and_then(|it| it.parse().ok()).is_some_and(|it: u64| it > SUBMIT_BYTES_MAX as u64) {
+        return Err(too_large());
+    }
+    let read = async {
+        let (mut bytes, mut permit, mut chunks) = (BytesMut::new(), None, body.into_data_stream());
+        while let Some(chunk) = chunks.next().await {
+            let chunk = chunk.map_err(|error| {
+                error_response(
+                    StatusCode::BAD_REQUEST,
+                    "bad_request",
+                    &error.to_string(),
+                    "request",
+                )
+            })?;
+            if bytes.len() + chunk.len() > SUBMIT_BYTES_MAX {
+                return Err(too_large());
+            }
+            if let Err(error) = caller.take_body(&mut permit, chunk.len()) {
+                drop((bytes, permit));
+                return Err(refuse(error, chunks).await);
+            }
+            bytes.extend_from_slice(&chunk);
+        }
+        Ok((bytes.freeze(), permit))
+    };
+    tokio::time::timeout(BODY_TIMEOUT, read).await.unwrap_or_else(|_| {
+        let message = "The request took more than 30 seconds to arrive; nothing was submitted.";
+        Err(error_response(StatusCode::REQUEST_TIMEOUT, "request_timeout", message, "request"))
+    })
+}
+
+/// Returns a server's current alerts for `GET /v1/alerts`.
+#[must_use]
+pub fn current_alerts(limiter: &Limiter) -> Vec<Alert> {
+    let alerts = limiter.alerts.current(Instant::now()).into_iter().take(PAGE_MAX);
+    let view = |alert: kanjo_limits::Alert| Alert {
+        client: alert.client.to_string(),
+        reason: alert.reason.name().to_owned(),
+        count: alert.count,
+        age_s: alert.age.as_secs(),
+        idle_s: alert.idle.as_secs(),
+    };
+    alerts.map(view).collect()
+}
+
+/// A response body that keeps its lease until the connection has taken its last chunk. The connection
+/// takes a chunk only when it has sent most of the earlier ones.
+struct HeldBody {
+    body: Body,
+    /// What is left of the frame that `body` yielded last.
+    rest: Bytes,
+    _lease: Lease,
+}
+
+impl HttpBody for HeldBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        if self.rest.is_empty() {
+            match ready!(Pin::new(&mut self.body).poll_frame(context)) {
+                Some(Ok(frame)) if frame.data_ref().is_some_and(|it| it.len() > CHUNK_BYTES) => {
+                    self.rest = frame.into_data().unwrap_or_default();
+                }
+                other => return Poll::Ready(other),
+            }
+        }
+        // A copy, because a slice that the connection still holds would keep the whole frame alive.
+        let length = self.rest.len().min(CHUNK_BYTES);
+        let chunk = Bytes::copy_from_slice(&self.rest.split_to(length));
+        Poll::Ready(Some(Ok(Frame::data(chunk))))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let exact = self.body.size_hint().exact();
+        exact.map_or_else(SizeHint::new, |left| SizeHint::with_exact(left + self.rest.len() as u64))
+    }
+}

@@ -1,0 +1,41 @@
+//! Overload protection for the node, the gateway, the peer port and the SQL server.
+//!
+//! Every resource that a stranger can reach is shared between [clients](ClientId) in one of four
+//! ways:
+//!
+//! | resource | mechanism | when it runs out |
+//! |---|---|---|
+//! | CPU time, disk reads | [`FairQueue`], [`FairSemaphore`] | Requests wait, heavy ones longest. |
+//! | connections, unread responses | [`Pool`] | The largest holder loses its idlest entry. |
+//! | streams, bodies, transactions | [`Quota`] | Requests are refused, large ones first. |
+//! | request rate, failed attempts | a leaky bucket | Requests are refused for a while. |
+//!
+//! A [`Limiter`] combines them for one HTTP server, and raises [`Alerts`] on repeated refusals.
+//!
+//! # Invariants
+//! - Many parties can share one address, so each mechanism also tells the connections of one client
+//!   apart and favours the modest ones.
+//! - Every table is bounded, whatever the number of clients.
+//! - Nothing here affects the result of a transaction, only whether and when it is executed.
+#![forbid(unsafe_code)]
+
+mod alerts;
+mod bucket;
+mod client;
+mod fair;
+mod limiter;
+mod pool;
+mod quota;
+mod recent;
+mod reputation;
+mod settings;
+
+pub use alerts::{Alert, Alerts, Reason};
+pub use client::ClientId;
+pub use fair::{FairPermit, FairQueue, FairSemaphore};
+pub use limiter::{Caller, LimitError, Limiter, RequestKind};
+pub use pool::{Lease, Pool};
+pub use quota::{Permit, Quota, QuotaError};
+pub use recent::RecentMap;
+pub use reputation::Trust;
+pub use settings::{Limits, SettingError, raise_descriptor_limit};

@@ -1,0 +1,125 @@
+//! Fair sharing of the node between the clients of its API, and the alerts endpoint.
+//!
+//! A request that gets here is within its client's limits; the accept loop sees to that. Queries
+//! run on threads of their own at a lower priority, so that neither reading nor encoding a large
+//! response delays a payment.
+
+use super::Api;
+use super::error::ApiError;
+use crate::priority::lower_priority;
+use axum::Json;
+use axum::extract::{Extension, Request, State};
+use axum::http::Method;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use kanjo_api::Alert;
+use kanjo_limits::{Caller, FairSemaphore};
+use std::io;
+use std::sync::Arc;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::task::JoinSet;
+
+/// Number of threads that run query handlers and streams.
+const QUERY_THREADS: usize = 2;
+/// Cheap queries that probes, gateways and the SQL server wait for. They keep the normal priority.
+const URGENT: [&str; 5] =
+    ["/health/live", "/health/ready", "/v1/cluster", "/v1/feed/tip", "/v1/feed/blocks"];
+
+tokio::task_local! {
+    /// The caller of the request that the current task serves.
+    static CALLER: Caller;
+}
+
+/// Returns the caller of the current request.
+///
+/// # Panics
+/// Panics in a task that was spawned without [`in_request`].
+pub(super) fn caller() -> Caller {
+    CALLER.with(Caller::clone)
+}
+
+/// Makes `work` part of the current request, so that it can be spawned.
+pub(super) fn in_request<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    CALLER.scope(caller(), work)
+}
+
+/// Creates the runtime for queries.
+pub(super) fn query_runtime() -> io::Result<Runtime> {
+    Builder::new_multi_thread()
+        .worker_threads(QUERY_THREADS)
+        .thread_name("kanjo-query")
+        .on_thread_start(lower_priority)
+        .enable_all()
+        .build()
+}
+
+/// Middleware: runs a query on the runtime `queries`, and anything else in place.
+pub(super) async fn isolate(
+    State(queries): State<Handle>,
+    Extension(caller): Extension<Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_urgent = request.method() == Method::POST || URGENT.contains(&request.uri().path());
+    let handling = CALLER.scope(caller, next.run(request));
+    if is_urgent {
+        return handling.await;
+    }
+    // Dropping the set cancels the query, which happens when the client disconnects.
+    let mut task = JoinSet::new();
+    task.spawn_on(handling, &queries);
+    let response = task.join_next().await.and_then(Result::ok);
+    response.unwrap_or_else(|| ApiError::stopped().into_response())
+}
+
+/// Runs `work` on a blocking thread once the caller has one of the `permits`.
+pub(super) async fn run_blocking<T: Send + 'static>(
+    permits: &FairSemaphore,
+    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let permit = permits.acquire(&caller()).await;
+    // The job owns the permit, because it keeps running when a disconnect drops this future.
+    let work = move || {
+        let _permit = permit;
+        work()
+    };
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(ApiError::stopped()))
+}
+
+/// Returns up to 1,000 clients that this server is refusing repeatedly, those with most refusals
+/// first.
+#[utoipa::path(get, path = "/v1/alerts", tag = "operation",
+    responses((status = 200, body = Vec<Alert>)))]
+pub(super) async fn alerts(State(api): State<Arc<Api>>) -> Json<Vec<Alert>> {
+    Json(kanjo_gateway::current_alerts(&api.limiter))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::pipeline::submission::tests::callers;
+
+    /// Runs `work` as part of a request.
+    pub(in crate::http) fn as_caller<F: Future>(work: F) -> impl Future<Output = F::Output> {
+        let [caller, _] = callers();
+        CALLER.scope(caller, work)
+    }
+
+    #[tokio::test]
+    async fn a_read_counts_against_the_limit_after_its_client_has_disconnected() {
+        let (started, has_started) = tokio::sync::oneshot::channel();
+        let (finish, finished) = std::sync::mpsc::channel::<()>();
+        let read = move || {
+            started.send(()).unwrap();
+            Ok(finished.recv().ok())
+        };
+        let readers = FairSemaphore::new(4);
+        let permits = readers.clone();
+        let request = tokio::spawn(as_caller(async move { run_blocking(&permits, read).await }));
+        has_started.await.unwrap();
+        request.abort();
+        assert!(request.await.is_err_and(|error| error.is_cancelled()));
+        assert_eq!(readers.available(), 3);
+        drop(finish);
+    }
+}

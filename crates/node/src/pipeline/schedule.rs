@@ -1,0 +1,201 @@
+//! The fair queue in front of execution: puts each request's verified jobs back in order, and
+//! decides whose turn it is.
+//!
+//! A transaction cannot be interrupted, and every follower executes it again. Fair turns alone
+//! would therefore still let expensive transactions fill the pipeline ahead of each payment. They
+//! have a queue of their own, which gets at most a quarter of the time while there are cheap ones.
+//!
+//! # Invariants
+//! - The transactions of a request are executed in order. Different requests have no order.
+//! - Neither queue starves the other.
+
+use crate::pipeline::admission::CheckedJob;
+use crate::pipeline::submission::Submission;
+use kanjo_limits::FairQueue;
+use kanjo_types::money::Condition;
+use kanjo_types::{Operation, SignedTransaction};
+use std::collections::{BTreeMap, HashMap};
+use std::time::{Duration, Instant};
+
+/// Time after which a job yields to others that are waiting.
+pub(crate) const TIME_SLICE: Duration = Duration::from_millis(2);
+const TIME_SLICE_US: u64 = TIME_SLICE.as_micros() as u64;
+/// Cost from which a transaction is expensive, in microseconds.
+const EXPENSIVE_US: u64 = 1_000;
+/// After an expensive turn, that queue pauses for this many times as long.
+const PAUSE_FACTOR: u32 = 3;
+/// Time after a cheap job for which more are expected.
+const CONTENTION: Duration = Duration::from_secs(1);
+
+/// Estimates the execution time of a transaction, in microseconds. It is pessimistic where the cost
+/// depends on the state. What a connection's transactions really cost corrects it upwards.
+pub(crate) fn estimate_us(transaction: &SignedTransaction) -> u64 {
+    let of = |operation: &Operation| match operation {
+        Operation::Transfer { .. } => 3,
+        Operation::Require { condition: Condition::RangeIs { .. } } => EXPENSIVE_US,
+        _ => 50,
+    };
+    transaction.body.operations.iter().map(of).sum()
+}
+
+/// The jobs of a request that have arrived.
+#[derive(Default)]
+struct Waiting {
+    /// The position of the next transaction to execute.
+    next: usize,
+    jobs: BTreeMap<usize, CheckedJob>,
+}
+
+/// A job whose turn it is. It must be followed by [`Schedule::finish`].
+pub(crate) struct Turn {
+    pub job: CheckedJob,
+    pub is_expensive: bool,
+}
+
+/// The verified jobs that wait for the sequencer. The limit on transactions in flight bounds them.
+#[derive(Default)]
+pub(crate) struct Schedule {
+    requests: HashMap<u64, Waiting>,
+    cheap: FairQueue<CheckedJob>,
+    expensive: FairQueue<CheckedJob>,
+    paused_until: Option<Instant>,
+    last_cheap: Option<Instant>,
+}
+
+impl Schedule {
+    /// Adds a job. It is queued once the earlier ones of its request have been executed.
+    pub(crate) fn add(&mut self, job: CheckedJob) {
+        let submission = job.submission.clone();
+        self.requests.entry(submission.id).or_default().jobs.insert(job.first, job);
+        self.queue_next(&submission);
+    }
+
+    fn queue_next(&mut self, submission: &Submission) {
+        let Some(waiting) = self.requests.get_mut(&submission.id) else { return };
+        while let Some(job) = waiting.jobs.remove(&waiting.next) {
+            if job.items.as_slice().is_empty() {
+                waiting.next = job.end;
+                continue;
+            }
+            let each_us = job.estimate_us.max(submission.caller.execution_us());
+            let cost = (each_us * job.items.len() as u64).min(each_us.max(TIME_SLICE_US));
+            let queue = if each_us < EXPENSIVE_US { &mut self.cheap } else { &mut self.expensive };
+            return queue.push(submission.caller.client(), cost, job);
+        }
+        if waiting.next >= submission.count {
+            self.requests.remove(&submission.id);
+        }
+    }
+
+    /// Returns the job to execute now, if any.
+    pub(crate) fn next(&mut self, now: Instant) -> Option<Turn> {
+        let may_run = self.paused_until.is_none_or(|until| until <= now);
+        if may_run && let Some(job) = self.expensive.pop() {
+            return Some(Turn { job, is_expensive: true });
+        }
+        let job = self.cheap.pop()?;
+        self.last_cheap = Some(now);
+        Some(Turn { job, is_expensive: false })
+    }
+
+    /// Ends a turn that took `took`. What is left of the job is queued again.
+    pub(crate) fn finish(&mut self, turn: Turn, took: Duration, now: Instant) {
+        let Turn { job, is_expensive } = turn;
+        if is_expensive && self.is_contended(now) {
+            self.paused_until = Some(now + took * PAUSE_FACTOR);
+        }
+        self.requests.entry(job.submission.id).or_default().next = job.first;
+        self.add(job);
+    }
+
+    /// Returns the time at which a paused job may run, if one is waiting.
+    pub(crate) fn resumes_at(&self) -> Option<Instant> {
+        self.paused_until.filter(|_| !self.expensive.is_empty())
+    }
+
+    /// Returns whether cheap jobs are waiting or can be expected.
+    pub(crate) fn is_contended(&self, now: Instant) -> bool {
+        !self.cheap.is_empty() || self.last_cheap.is_some_and(|last| now < last + CONTENTION)
+    }
+
+    /// Returns whether no job is ready for a turn.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.cheap.is_empty() && self.expensive.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pipeline::admission::Item;
+    use crate::pipeline::submission::tests::{callers, submission};
+    use bytes::Bytes;
+    use kanjo_limits::Caller;
+    use kanjo_types::outcome::Refusal;
+    use kanjo_types::transaction::RefusalError;
+    use proptest::prelude::*;
+
+    /// Returns a request as `count` jobs of two transactions each.
+    fn jobs(caller: &Caller, count: usize, estimate_us: u64) -> Vec<CheckedJob> {
+        let submission = submission(caller, &vec![Bytes::new(); 2 * count]);
+        let item = || Item::Refused(RefusalError::new(Refusal::Expired, ""));
+        let job = |number| {
+            let (submission, items) = (submission.clone(), vec![item(), item()].into_iter());
+            CheckedJob { submission, first: 2 * number, end: 2 * number + 2, items, estimate_us }
+        };
+        (0..count).map(job).collect()
+    }
+
+    /// Executes one transaction. Returns its connection and position, and whether it was expensive.
+    fn step(schedule: &mut Schedule, now: &mut Instant) -> Option<(u64, usize, bool)> {
+        let mut turn = schedule.next(*now)?;
+        let done = (turn.job.submission.caller.connection(), turn.job.first, turn.is_expensive);
+        let took = Duration::from_millis(if turn.is_expensive { 10 } else { 1 });
+        turn.job.items.next();
+        turn.job.first += 1;
+        *now += took;
+        schedule.finish(turn, took, *now);
+        Some(done)
+    }
+
+    #[test]
+    fn expensive_transactions_get_all_the_time_alone_and_a_quarter_otherwise() {
+        let (mut schedule, mut now) = (Schedule::default(), Instant::now());
+        let [attacker, honest] = callers();
+        jobs(&attacker, 100, EXPENSIVE_US).into_iter().for_each(|job| schedule.add(job));
+        assert!((0..10).all(|_| step(&mut schedule, &mut now).is_some()));
+        jobs(&honest, 150, 3).into_iter().for_each(|job| schedule.add(job));
+        let turns = (0..310).filter_map(|_| step(&mut schedule, &mut now));
+        assert_eq!(turns.filter(|(.., is_expensive)| *is_expensive).count(), 10);
+    }
+
+    #[test]
+    fn a_connection_is_expensive_once_its_transactions_were() {
+        let (mut schedule, [caller, _]) = (Schedule::default(), callers());
+        caller.note_execution(Duration::from_millis(10));
+        jobs(&caller, 1, 3).into_iter().for_each(|job| schedule.add(job));
+        assert_eq!(step(&mut schedule, &mut Instant::now()), Some((0, 0, true)));
+    }
+
+    proptest! {
+        #[test]
+        fn each_request_runs_in_order_however_its_jobs_arrive(
+            arrival in Just((0..16).collect::<Vec<usize>>()).prop_shuffle(),
+            answered in 0usize..16,
+        ) {
+            let (mut schedule, mut now) = (Schedule::default(), Instant::now());
+            let all = callers().into_iter().flat_map(|caller| jobs(&caller, 8, 3));
+            let (mut all, mut executed): (Vec<_>, _) = (all.map(Some).collect(), Vec::new());
+            all[answered].as_mut().unwrap().items = Vec::new().into_iter();
+            for number in arrival {
+                schedule.add(all[number].take().unwrap());
+                executed.extend(step(&mut schedule, &mut now));
+            }
+            executed.extend(std::iter::from_fn(|| step(&mut schedule, &mut now)));
+            executed.sort_by_key(|(connection, ..)| *connection);
+            let positions = executed.iter().map(|(connection, at, _)| *connection as usize * 16 + at);
+            prop_assert!(positions.eq((0..32).filter(|at| at / 2 != answered)));
+            prop_assert!(schedule.requests.is_empty());
+        }
+    }
+}
