@@ -17,12 +17,18 @@ use crate::error::{CliError, CliResult};
 use crate::home::Home;
 use crate::output::text::note;
 use kanjo_client::{Client, ClientError, DraftProofs, table_name};
-use kanjo_proof::{Fact, ProofFile};
+use kanjo_proof::{Fact, ProofError, ProofFile, TrustPolicy};
 use kanjo_types::record::{RowKey, Table, TokenRecord};
-use kanjo_types::{ChainId, Genesis, Record, TokenId};
+use kanjo_types::{ChainId, Genesis, Membership, Record, TokenId};
 use serde::{Deserialize, Serialize};
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
+use std::num::NonZeroU16;
+
+/// The environment variable for the minimum number of signers of each certificate.
+const MIN_SIGNERS: &str = "KANJO_MIN_SIGNERS";
+/// The environment variable for the minimum number of executors among them.
+const MIN_EXECUTORS: &str = "KANJO_MIN_EXECUTORS";
 
 /// The immutable properties of a token that give its amounts their meaning.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,6 +149,17 @@ impl ProvenRecords {
         }
     }
 
+    /// Returns the membership of an epoch.
+    pub fn membership(&self, epoch: u64) -> CliResult<Membership> {
+        if epoch == 0 {
+            return Ok(Membership::from_genesis(self.genesis()?));
+        }
+        match self.record(Table::Memberships, RowKey::epoch(epoch))? {
+            Some(Record::Membership(membership)) => Ok(*membership),
+            _ => Err(untrusted(format!("the ledger has no epoch {epoch}"))),
+        }
+    }
+
     fn prove(
         &self,
         table: Table,
@@ -166,7 +183,17 @@ impl ProvenRecords {
 
     /// Verifies a proof, and remembers it if it shows a row.
     fn verify(&self, proof: ProofFile) -> CliResult<Fact> {
-        let fact = proof.check(self.genesis()?).map_err(untrusted)?.fact;
+        let refused = |error| match error {
+            ProofError::WeakLink { least, .. } => {
+                CliError::new(error.code(), format!("the proof is refused: {error}")).hint(format!(
+                    "if you know that the governors lowered the quorum floor, set \
+                     {MIN_SIGNERS}={} {MIN_EXECUTORS}={}",
+                    least.signers, least.executors
+                ))
+            }
+            _ => untrusted(error),
+        };
+        let fact = proof.check_with_policy(self.genesis()?, &policy()?).map_err(refused)?.fact;
         if let Fact::State { record } = &fact
             && let Some(row) = record.table_and_key()
         {
@@ -174,6 +201,18 @@ impl ProvenRecords {
         }
         Ok(fact)
     }
+}
+
+/// Returns the trust policy: the quorum floor of the genesis, unless the environment lowers it.
+fn policy() -> CliResult<TrustPolicy> {
+    let read = |variable: &str| {
+        let value = std::env::var_os(variable).filter(|value| !value.is_empty());
+        let parsed = value.map(|value| value.to_string_lossy().parse::<NonZeroU16>()).transpose();
+        let invalid = |_| CliError::usage(format!("{variable} must be a number, at least 1"));
+        parsed.map(|minimum| minimum.map(NonZeroU16::get)).map_err(invalid)
+    };
+    let (min_signers, min_executors) = (read(MIN_SIGNERS)?, read(MIN_EXECUTORS)?);
+    Ok(TrustPolicy { min_signers, min_executors, ..TrustPolicy::default() })
 }
 
 /// Returns the error for data that contradicts the ledger's proofs.

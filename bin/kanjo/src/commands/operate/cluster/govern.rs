@@ -158,10 +158,12 @@ fn check_quorum_remains(status: &ClusterStatus, program: &Hash) -> CliResult {
 }
 
 fn member_number(ctx: &Context, name: &str) -> CliResult<u16> {
-    let status = ctx.client()?.cluster()?;
-    let found = status.nodes.iter().find(|node| node.name == name);
-    found.map(|node| node.number).ok_or_else(|| {
-        let names: Vec<&str> = status.nodes.iter().map(|node| node.name.as_str()).collect();
+    // The number is what the governors sign, so it must not be the node's to choose.
+    let session = ctx.session()?;
+    let membership = session.proven.membership(session.client.cluster()?.epoch)?;
+    membership.number_of(name).ok_or_else(|| {
+        let names: Vec<&str> =
+            membership.members.iter().map(|one| one.certificate.name.as_str()).collect();
         let what = format!("there is no node '{name}'; the nodes are {}", names.join(", "));
         CliError::new("unknown_member", what).hint("list the nodes: kanjo cluster status")
     })
