@@ -236,7 +236,7 @@ pub fn print_action_status(
     id: ActionId,
     record: &ActionRecord,
 ) -> CliResult<Option<String>> {
-    let labels = Labels::of(session)?;
+    let labels = Labels::of(session);
     let head = match record.status {
         ActionStatus::Proposed => "Proposed, awaiting approval",
         ActionStatus::Waiting(_) => "Approved, not executed yet",

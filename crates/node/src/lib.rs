@@ -17,7 +17,7 @@
 //!
 //! | module | contents | handle |
 //! |---|---|---|
-//! | `binary_hash`, `narrow`, `parallel`, `priority` | small helpers | |
+//! | `binary_hash`, `parallel`, `priority` | small helpers | |
 //! | `config`, `clock`, `metrics` | settings, time, counters | `NodeClock`, `Metrics` |
 //! | `health` | failure, rollback and the stop signal | `HealthMonitor` |
 //! | `persist` | data directory, recovery, indexer, checkpointer | `BlockStore`, `Pacing` |
@@ -49,7 +49,6 @@ mod health;
 mod http;
 pub mod member;
 mod metrics;
-mod narrow;
 mod node;
 mod parallel;
 pub mod persist;

@@ -26,7 +26,7 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) ->
     let request = SqlPlanRequest { user, sql: statements.join(";\n"), authorization: None };
     let valid_until_ms = kanjo_client::now_ms() + AUTHORIZATION_MS_MAX / 2;
     let plan = client.plan_sql(&request.signed(chain, valid_until_ms, &[&key]))?;
-    let words = check_plan(&plan, chain, user, &Labels::of(&session)?)?;
+    let words = check_plan(&plan, chain, user, &Labels::of(&session))?;
     if !ctx.json {
         say!("{}", bold("To be signed"));
         say!("  author  {}", plan.body.author);

@@ -43,8 +43,8 @@ impl<'a> Labels<'a> {
     }
 
     /// Returns the labels of a session.
-    pub fn of(session: &'a Session) -> CliResult<Self> {
-        Ok(Self::new(&session.book, &session.proven))
+    pub fn of(session: &'a Session) -> Self {
+        Self::new(&session.book, &session.proven)
     }
 
     /// Formats a user as `name (id)`, or as the id if it has no local name.

@@ -1,4 +1,4 @@
-//! The JSON proof file: `{ "kanjo_proof": 1, "chain": "<hex>", "proof": { "kind": … } }`. If the
+//! The JSON proof file: `{ "kanjo_proof": 2, "chain": "<hex>", "proof": { "kind": … } }`. If the
 //! membership has changed since the genesis, `"memberships": […]` precedes the proof.
 //! `"history_links": […]` connects it to a trusted header.
 
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The version of the file format.
-pub const FILE_VERSION: u32 = 1;
+pub const FILE_VERSION: u32 = 2;
 /// Maximum size of a proof file: 64 MiB.
 pub const FILE_BYTES_MAX: usize = 64 << 20;
 
@@ -42,10 +42,10 @@ pub enum FileError {
     #[error("the file has {0} bytes; a proof file has at most 67,108,864 (64 MiB)")]
     TooLarge(usize),
     /// The text is not a JSON object with a `kanjo_proof` version.
-    #[error("not a proof file: it must be a JSON object with \"kanjo_proof\": 1 ({0})")]
+    #[error("not a proof file: it must be a JSON object with \"kanjo_proof\": 2 ({0})")]
     NotAProofFile(String),
     /// The file format version is not supported.
-    #[error("unsupported proof file version {0}; this software supports version 1")]
+    #[error("unsupported proof file version {0}; this software supports version 2")]
     Version(u64),
     /// A field is missing or invalid.
     #[error("malformed proof file: {0}")]

@@ -6,7 +6,6 @@ use super::extract::Query;
 use super::proof::{blocking_file, leaf, query_state, row};
 use super::record::parse_table;
 use super::{Api, ApiResult};
-use crate::narrow::narrow;
 use crate::query::proofs::{
     KeyRange, LeafWithPath, ProofTarget, RangeLeaves, STATES_MAX, previous_key,
 };
@@ -16,6 +15,7 @@ use kanjo_api::ErrorBody;
 use kanjo_proof::file::ProofFile;
 use kanjo_proof::proof::{Proof, ProvenRow};
 use kanjo_proof::ranges::{ProvenRange, RangesProof};
+use kanjo_types::invariant::narrow;
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::{Hash, Table, codec};
 use serde::Deserialize;
@@ -104,7 +104,7 @@ fn by_partition(table: Table, from: RowKey, to: RowKey) -> impl Iterator<Item = 
     let edge = |partition: u16, fill: u8| {
         let mut key = [fill; 32];
         if let Some(first) = key.first_mut() {
-            *first = narrow::<u8>(usize::from(partition) << 2) | (fill & 3);
+            *first = narrow::<u8, _>(partition << 2, "there are 64 partitions") | (fill & 3);
         }
         RowKey(Hash(key))
     };

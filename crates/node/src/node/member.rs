@@ -18,7 +18,6 @@ use crate::cluster::raft::{FinalitySink, SentinelSignatureCheck, propose, watch_
 use crate::cluster::state::{LocalInfo, peers, reachable};
 use crate::cluster::{ClusterState, LeaveError, MemberOptions};
 use crate::config::Config;
-use crate::narrow::narrow;
 use crate::node::builder::NodeBuilder;
 use crate::node::threads::{Group, Threads};
 use crate::node::{Carryover, RunningNode, StartError, bind};
@@ -41,6 +40,7 @@ use kanjo_store::disk::{Disk, create_dir_durably};
 use kanjo_store::log::BlockLog;
 use kanjo_transport::keys::TransportKey;
 use kanjo_transport::mesh::{Limits as MeshLimits, Mesh, MeshConfig};
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{Member, Membership, Notice};
 use kanjo_types::{Genesis, Hash};
 use openraft_rt_tokio::TokioRuntime;
@@ -333,7 +333,10 @@ impl CommitPath {
         let chain = builder.reader.chain();
         RaftParts {
             id: cluster.me,
-            genesis_voters: narrow(builder.reader.genesis.voters.len()),
+            genesis_voters: narrow(
+                builder.reader.genesis.voters.len(),
+                "a genesis has at most 1,024 voters",
+            ),
             applied,
             log,
             bus: cluster.bus.clone(),

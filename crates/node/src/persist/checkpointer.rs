@@ -6,7 +6,6 @@
 
 use crate::health::HealthMonitor;
 use crate::metrics::{Metrics, Stage};
-use crate::narrow::narrow;
 use crate::persist::pacing::Pacing;
 use crate::persist::store::BlockStore;
 use crate::persist::witness;
@@ -15,6 +14,7 @@ use crossbeam_channel::Receiver;
 use kanjo_ledger::{ACCOUNT_TABLES, AccountRows, Ledger, OtherRows, PartitionSnapshot};
 use kanjo_proof::{BaseLevel, StateTree};
 use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::PARTITIONS;
 use parking_lot::Mutex;
@@ -130,7 +130,7 @@ impl CheckpointScheduler {
     /// interval, or less often when they are slow to write.
     /// Runs until the node stops or `request` returns `false`.
     pub(crate) fn run(self, request: impl Fn(u16) -> bool) {
-        let pause = self.interval / narrow::<u32>(PARTITIONS);
+        let pause = self.interval / narrow::<u32, _>(PARTITIONS, "there are 64 partitions");
         let mut checkpointed_at = [0u64; PARTITIONS];
         loop {
             for (partition, checkpointed_at) in (0u16..).zip(&mut checkpointed_at) {

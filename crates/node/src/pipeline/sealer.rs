@@ -3,7 +3,6 @@
 //! checks that header and encoding are identical instead.
 
 use crate::metrics::{Metrics, Stage};
-use crate::narrow::narrow;
 use crate::persist::checkpointer::PartitionCheckpoint;
 use crate::persist::data::Voter;
 use crate::pipeline::block_summary::{self, BlockContent, EncodedBody, SealedSummary};
@@ -22,6 +21,7 @@ use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::{LeafUpdate, StateTree};
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header};
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::Membership;
 use kanjo_types::stored::Entry;
 use kanjo_types::{ChainId, Hash};
@@ -240,7 +240,7 @@ impl Sealer {
             parents: vec![self.last.header.hash()],
             time_ms: context.time_ms,
             producer,
-            transactions: narrow(entries.len()),
+            transactions: narrow(entries.len(), "blocks are bounded"),
             transactions_root: roots.transactions,
             receipts_root: roots.receipts,
             state_root: self.trees.root(),

@@ -5,7 +5,6 @@
 use crate::clock::NodeClock;
 use crate::health::HealthMonitor;
 use crate::metrics::{Metrics, Stage, thread_cpu_time};
-use crate::narrow::narrow;
 use crate::persist::checkpointer::{self, CheckpointBases, InFlightToken, PartitionCheckpoint};
 use crate::persist::store::BlockStore;
 use crate::pipeline::admission::{CheckedJob, Item};
@@ -23,6 +22,7 @@ use kanjo_ledger::block::estimated_bytes;
 use kanjo_ledger::block::validate::{CheckedBlock, Reexecution};
 use kanjo_ledger::{BlockContext, BlockEffects, Ledger, VerifiedTransaction};
 use kanjo_replica::production::{Mode, ProductionState};
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{Membership, Notice, NoticeSignature};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
@@ -390,7 +390,7 @@ impl Sequencer {
             let (first, before) = (turn.job.first, thread_cpu_time());
             self.execute(context, &mut turn.job);
             took = thread_cpu_time().saturating_sub(before);
-            let executed: u32 = narrow(turn.job.first - first);
+            let executed: u32 = narrow(turn.job.first - first, "requests are bounded");
             turn.job.submission.caller.note_execution(took / executed.max(1));
         } else {
             refuse(&mut turn.job, Refusal::NoLeader);
@@ -431,7 +431,7 @@ impl Sequencer {
             return;
         }
         let Some(context) = self.context() else { return };
-        let position = narrow(self.open.entries.len());
+        let position = narrow(self.open.entries.len(), "blocks are bounded");
         let mut ledger = self.handles.ledger.write();
         match ledger.apply_notice(context, position, notice, statements) {
             Ok(entry) => {
@@ -548,7 +548,7 @@ impl Sequencer {
                 since_yield = 0;
                 RwLockWriteGuard::bump(&mut ledger);
             }
-            let position = narrow(self.open.entries.len());
+            let position = narrow(self.open.entries.len(), "blocks are bounded");
             let is_full = self.open.bytes > BLOCK_BYTES_HARD_MAX;
             let next = items.as_slice().iter().map_while(Item::verified).take_while(|_| !is_full);
             let together = ledger.execute_batch(context, position, next);

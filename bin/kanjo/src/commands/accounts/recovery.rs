@@ -83,7 +83,7 @@ fn guardians(ctx: &Context, args: &GuardiansArgs) -> CliResult {
     let delay_ms = millis(args.delay);
     let operations = vec![Operation::SetGuardians { grant: grant.clone(), delay_ms }];
     let sent = send_cosigned(ctx, &session, &[user], operations, &args.sign)?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let json = json!({
         "user": user, "guardians": grant.holders, "threshold": grant.threshold,
         "delay_ms": delay_ms, "sent": sent,

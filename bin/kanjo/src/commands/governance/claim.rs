@@ -51,7 +51,7 @@ pub fn claim(ctx: &Context, command: ClaimCommand) -> CliResult {
 
 fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let page = listing::page(&session, LedgerTable::Claims, list)?;
     let table = Table::new(&[
         ("claim", Align::Left),
@@ -93,7 +93,7 @@ fn settle(ctx: &Context, args: &SettleArgs) -> CliResult {
         SendOutcome::Recorded { .. } => Some(read()?),
         SendOutcome::Drafted { .. } => None,
     };
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     ctx.output(&json!({ "claim": after.as_ref(), "sent": sent }), || {
         if let Some(after) = &after {
             let paid = after.paid.checked_sub(before.paid).unwrap_or(Amount::ZERO);

@@ -122,7 +122,7 @@ fn start(ctx: &Context, args: &NewFreeze) -> CliResult {
         let extra = json!({ "target": target, "direction": direction, "until_ms": until_ms });
         return ctx.output(&outcome.json(extra), || {});
     }
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let until = until_ms.map_or_else(String::new, |until| format!(" until {}", utc(until)));
     let done = format!(
         "{} in {}: {} payments{until}.",
@@ -143,14 +143,14 @@ pub fn unfreeze(ctx: &Context, args: &UnfreezeArgs) -> CliResult {
     if ctx.json {
         return ctx.output(&outcome.json(json!({ "target": target })), || {});
     }
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let target = bold(&format!("No longer frozen: {}", target_text(target, &labels)));
     outcome.print(ctx, &session, &format!("{target} in {}.", token.symbol))
 }
 
 fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let page = listing::page(&session, LedgerTable::Freezes, list)?;
     let now = session.status.time_ms.max(now_ms());
     let table = Table::new(&[

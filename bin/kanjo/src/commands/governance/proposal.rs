@@ -107,7 +107,7 @@ const WIDTH_MAX: usize = 72;
 
 fn show_list(ctx: &Context, list: &ListArgs, open: bool) -> CliResult {
     let session = ctx.session()?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let mut page = listing::page(&session, LedgerTable::Actions, list)?;
     if open {
         page.records.retain(|view| match &view.record {
@@ -199,7 +199,7 @@ fn print_outcome(
 pub fn approve(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
     let record = fetch_action(&session, args.action)?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let candidates = remaining_approvers(&session, &record)?;
     let outcome = advance_proposal(ctx, &session, &candidates, args, |signers| {
         let evidence = reversal_proofs(&session, &record, signers)?;
@@ -233,7 +233,7 @@ pub fn reject_as(
     let outcome = advance_proposal(ctx, session, candidates, args, |_| {
         Ok(Operation::RejectAction { action: args.action })
     })?;
-    let labels = Labels::of(session)?;
+    let labels = Labels::of(session);
     ctx.output(&outcome.json(json!({})), || {
         if outcome.record.is_some() {
             say!("{}: {}.", bold("Rejected"), action_text(&record.action, &labels));
@@ -246,7 +246,7 @@ pub fn reject_as(
 pub fn finish(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     let session = ctx.session()?;
     let record = fetch_action(&session, args.action)?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     // Any user may do this: try the role holders first, then everyone in the address book.
     let (mut candidates, _) = holders_of(&session, &record.action)?;
     candidates.extend(session.book.users.values().copied());

@@ -75,7 +75,7 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
         let extra = json!({ "originals": originals, "reversals": reversals, "claims": claims });
         return ctx.output(&outcome.json(extra), || {});
     }
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let count = originals.len();
     let what =
         if count == 1 { "1 transaction".to_owned() } else { format!("{count} transactions") };

@@ -290,8 +290,8 @@ pub fn read_genesis(path: &Path) -> CliResult<Genesis> {
 }
 
 fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
-    let genesis = read_genesis(&args.genesis)?;
     let proof = read_proof(&args.file)?;
+    let genesis = read_genesis(&args.genesis)?;
     let book = || ctx.home.book(genesis.chain_id());
     let subject = match (&args.expect, &args.wallet) {
         (Some(text), _) => {

@@ -189,7 +189,7 @@ fn show(ctx: &Context, id: TransactionId) -> CliResult {
             error.into()
         }
     })?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     ctx.output(&view, || {
         say!("Transaction {}", bold(&id.to_string()));
         let result = view.result.to_string();

@@ -184,7 +184,7 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
     let file = cosigning(&session, signers, operations, args.valid_for)?;
     let file = draft::create(&session, &args.out, file)?;
     let (_, needed) = file.progress();
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let json = json!({
         "file": args.out, "id": file.id(), "needed": needed,
         "signers": file.progress_by_signer(),
@@ -222,7 +222,7 @@ fn propose(ctx: &Context, args: &ProposeArgs) -> CliResult {
     };
     let sent = send_cosigned(ctx, &session, &[author], vec![operation], &args.sign)?;
     let id = BundleId::derive(sent.id(), operation_number(&[author], 0), 0);
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let json = json!({
         "bundle": id, "open": parties, "expires_ms": expires_ms, "sent": sent,
     });
@@ -267,7 +267,7 @@ fn respond(ctx: &Context, args: &PartyArgs, agree: bool) -> CliResult {
         SendOutcome::Recorded { .. } => Some(read(&session, args.bundle)?),
         SendOutcome::Drafted { .. } => None,
     };
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let status = after.as_ref().map(|record| record.status);
     ctx.output(&json!({ "bundle": args.bundle, "status": status, "sent": sent }), || {
         if let Some(record) = &after {
@@ -302,7 +302,7 @@ fn print_bundle(session: &Session, record: &BundleRecord, labels: &Labels<'_>) {
 fn show(ctx: &Context, id: BundleId) -> CliResult {
     let session = ctx.session()?;
     let record = read(&session, id)?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     ctx.output(&record, || {
         print_bundle(&session, &record, &labels);
         say!("  until {}", utc(record.expires_ms));
@@ -311,7 +311,7 @@ fn show(ctx: &Context, id: BundleId) -> CliResult {
 
 fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let page = listing::page(&session, LedgerTable::Bundles, list)?;
     let table = Table::new(&[
         ("bundle", Align::Left),

@@ -142,7 +142,7 @@ fn reserve(ctx: &Context, args: &ReserveArgs) -> CliResult {
     let id = |number| PendingId::derive(sent.id(), operation_number(&signers, number), 0);
     let ids: Vec<PendingId> = (0u32..).zip(&legs).map(|(number, _)| id(number)).collect();
     let head = id(0);
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let json = json!({ "pending": head, "chain": ids, "expires_ms": expires_ms, "sent": sent });
     ctx.output(&json, || {
         if matches!(sent, SendOutcome::Recorded { .. }) {
@@ -210,7 +210,7 @@ fn settle(ctx: &Context, args: &SettleArgs, post: Option<Option<&str>>) -> CliRe
         SendOutcome::Recorded { .. } => Some(read(&session, args.pending)?),
         SendOutcome::Drafted { .. } => None,
     };
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let status = after.as_ref().map(|record| record.status);
     ctx.output(&json!({ "pending": args.pending, "status": status, "sent": sent }), || {
         if let Some(record) = &after {
@@ -235,7 +235,7 @@ fn status_text(record: &PendingRecord, labels: &Labels<'_>) -> String {
 fn show(ctx: &Context, id: PendingId) -> CliResult {
     let session = ctx.session()?;
     let record = read(&session, id)?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let agents = agents(&session, &record)?;
     ctx.output(&record, || {
         say!("Pending payment {}", bold(&id.to_string()));
@@ -264,7 +264,7 @@ fn show(ctx: &Context, id: PendingId) -> CliResult {
 
 fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let page = listing::page(&session, LedgerTable::PendingPayments, list)?;
     let table = Table::new(&[
         ("pending payment", Align::Left),

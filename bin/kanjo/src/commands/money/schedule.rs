@@ -186,7 +186,7 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
     };
     let sent = send_cosigned(ctx, &session, &[owner], vec![operation], &args.sign)?;
     let id = ScheduleId::derive(sent.id(), operation_number(&[owner], 0), 0);
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let json = json!({ "schedule": id, "first_ms": first_ms, "sent": sent });
     ctx.output(&json, || {
         if matches!(sent, SendOutcome::Recorded { .. }) {
@@ -393,7 +393,7 @@ fn limit(ctx: &Context, args: &LimitArgs) -> CliResult {
     let owner = wallet::find(&session, from)?.owner;
     let operation = Operation::LimitNetting { token: token.id, from, to, max_amount };
     let sent = send_cosigned(ctx, &session, &[owner], vec![operation.clone()], &args.sign)?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     ctx.output(&json!({ "sent": sent }), || {
         say!("Requested: {}.", operation_text(&operation, &labels));
         say!("  {}", dim(&sent.summary()));
@@ -413,7 +413,7 @@ fn status_label(status: ScheduleStatus) -> &'static str {
 fn show(ctx: &Context, id: ScheduleId) -> CliResult {
     let session = ctx.session()?;
     let record = read(&session, id)?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     ctx.output(&record, || {
         say!("Scheduled payment {}", bold(&id.to_string()));
         say!("  status  {}", status_label(record.status));
@@ -441,7 +441,7 @@ fn show(ctx: &Context, id: ScheduleId) -> CliResult {
 
 fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let page = listing::page(&session, LedgerTable::Schedules, list)?;
     let table = Table::new(&[
         ("schedule", Align::Left),

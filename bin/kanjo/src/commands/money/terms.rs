@@ -112,7 +112,7 @@ fn set(ctx: &Context, args: &SetArgs) -> CliResult {
         });
         return ctx.output(&outcome.json(extra), || {});
     }
-    let shown = describe_terms(&Labels::of(&session)?, token.id, approved, class, credit, floor);
+    let shown = describe_terms(&Labels::of(&session), token.id, approved, class, credit, floor);
     let done = format!(
         "{} in {}: {shown}.",
         bold(&format!("Terms of {}", session.wallet_label(wallet))),
@@ -149,7 +149,7 @@ fn show(ctx: &Context, wallet: &str, token: &str) -> CliResult {
     let wallet = session.book.wallet(wallet)?;
     crate::commands::accounts::wallet::find(&session, wallet)?;
     let terms = current_terms(&session, wallet, token.id)?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     ctx.output(&json!({ "wallet": wallet, "token": token.id, "terms": terms }), || {
         say!("Terms of {} in {}", bold(&session.wallet_label(wallet)), token.symbol);
         let Some(terms) = &terms else {
@@ -166,7 +166,7 @@ fn show(ctx: &Context, wallet: &str, token: &str) -> CliResult {
 
 fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let session = ctx.session()?;
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let page = listing::page(&session, LedgerTable::Terms, list)?;
     let table =
         Table::new(&[("wallet", Align::Left), ("token", Align::Left), ("terms", Align::Left)]);

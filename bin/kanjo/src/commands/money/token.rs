@@ -130,7 +130,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         SendOutcome::Recorded { .. } => Some(session.token(&args.symbol)?),
         SendOutcome::Drafted { .. } => None,
     };
-    let labels = token.as_ref().map(|_| Labels::of(&session)).transpose()?;
+    let labels = token.as_ref().map(|_| Labels::of(&session));
     ctx.output(&json!({ "token": token, "sent": sent }), || {
         if let Some(token) = &token {
             say!("Token {} created, number {}.", bold(&token.symbol), token.id);
@@ -180,7 +180,7 @@ fn show(ctx: &Context, token: &str) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(token)?;
     let shown = |amount: Amount| group_digits(&amount.to_decimal(token.decimals));
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     ctx.output(&token, || {
         say!("Token {} ({})", bold(&token.symbol), token.name);
         say!("  number          {}", token.id);

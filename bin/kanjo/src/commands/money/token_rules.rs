@@ -121,7 +121,7 @@ pub fn role(ctx: &Context, command: RoleCommand) -> CliResult {
     if ctx.json {
         return ctx.output(&outcome.json(json!({ "token": token.id, "grant": grant })), || {});
     }
-    let labels = Labels::of(&session)?;
+    let labels = Labels::of(&session);
     let head = bold(&format!("Roles of {}", token.symbol));
     outcome.print(ctx, &session, &format!("{head}: {}.", grant_text(&grant, &labels)))
 }

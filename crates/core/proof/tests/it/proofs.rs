@@ -259,8 +259,8 @@ fn proof_files_round_trip_and_report_errors() {
     }
     let text = ProofFile::new(ledger.chain, ledger.block_proof(0, None)).to_json().expect("json");
     let error = |text: &str| ProofFile::from_json(text).expect_err("refused").to_string();
-    let newer = text.replace("\"kanjo_proof\": 1", "\"kanjo_proof\": 2");
-    assert_eq!(error(&newer), "unsupported proof file version 2; this software supports version 1");
+    let older = text.replace("\"kanjo_proof\": 2", "\"kanjo_proof\": 1");
+    assert_eq!(error(&older), "unsupported proof file version 1; this software supports version 2");
     assert!(error("{}").contains("kanjo_proof"));
     assert!(error("not json").contains("not a proof file"));
     assert!(error(&text.replace("\"block\"", "\"blok\"")).contains("blok"));

@@ -4,11 +4,11 @@
 use crate::cluster::ClusterState;
 use crate::cluster::control::roles::{Assignment, OTHERS_MAX, TelemetryReport, assign, bit};
 use crate::cluster::error::MalformedMessage;
-use crate::narrow::narrow;
 use crate::persist::store::BlockStore;
 use bytes::Bytes;
 use kanjo_api::cluster::NodeRole;
 use kanjo_transport::bus::Topic;
+use kanjo_types::invariant::narrow;
 use kanjo_types::signature::{KeyKind, SecretKey, verify};
 use kanjo_types::{Hash, codec};
 use parking_lot::Mutex;
@@ -143,7 +143,7 @@ impl Telemetry {
         let share = |voter: u16| {
             let votes_cast =
                 vote_history.heights.iter().filter(|voters| voters.contains(&voter)).count();
-            (voter, narrow(votes_cast * 1_000 / count))
+            (voter, narrow(votes_cast * 1_000 / count, "a share is at most 1,000"))
         };
         voters.iter().map(|voter| share(*voter)).collect()
     }
