@@ -97,12 +97,16 @@ async fn an_isolated_leader_serves_only_final_rows_and_its_sessions_survive_a_fa
     {
         newest_row = page.rows.iter().map(|row| row.height).fold(newest_row, u64::max);
     }
-    let tip = node.feed_tip();
-    let seen = session.query_one(ALICE_HAS, &[]).await.map(|row| row.get::<_, i64>(0));
+    let alice_has =
+        async || session.query_one(ALICE_HAS, &[]).await.map(|row| row.get::<_, i64>(0));
+    let seen_early = alice_has().await;
+    kanjo_harness::wait("it is not ready", || node.status().is_ok_and(|it| it.not_ready.is_some()));
+    let (tip, seen_late) = (node.status(), alice_has().await);
     payer.kill();
     others.iter().for_each(|at| signal("-CONT", pid(*at)));
     assert!(newest_row <= tip.expect("a tip").height, "the feed sent a row that was not final");
-    assert_eq!(seen.expect("a balance"), 1);
+    assert!(matches!(seen_early, Ok(1) | Err(_)), "{seen_early:?}");
+    assert!(seen_late.is_err(), "rows that may be stale were served as current");
 
     // The payment is now either finalized or rolled back; the same session follows either way.
     harness.pay(others[0], "100");

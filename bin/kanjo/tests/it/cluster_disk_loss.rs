@@ -115,13 +115,14 @@ impl Bank {
     }
 
     fn readiness(&self, at: usize) -> String {
+        self.get(at, "/health/ready")
+    }
+
+    fn get(&self, at: usize, path: &str) -> String {
         let address = self.members[at].file.listen;
         let mut stream = std::net::TcpStream::connect(address).unwrap();
-        write!(
-            stream,
-            "GET /health/ready HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
-        )
-        .unwrap();
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")
+            .unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).unwrap();
         response
@@ -134,6 +135,9 @@ impl Bank {
         assert!(recovery["reason"].as_str().unwrap().contains(reason), "{recovery}");
         let readiness = self.readiness(at);
         assert!(readiness.starts_with("HTTP/1.1 503") && readiness.contains(reason), "{readiness}");
+        let read = self.get(at, "/v1/tokens");
+        let status = if self.members[at].is_executor() { "HTTP/1.1 503" } else { "HTTP/1.1 421" };
+        assert!(read.starts_with(status), "it serves stale data: {read}");
         wait("the reason is logged", || self.log(at).contains(reason));
     }
 
@@ -151,8 +155,8 @@ impl Bank {
     }
 
     fn wait_current(&self) {
-        for at in 0..3 {
-            wait(&format!("{} is current", NAMES[at]), || {
+        for (at, name) in NAMES.iter().enumerate() {
+            wait(&format!("{name} is current"), || {
                 let status = self.harness.status(at);
                 let heights = &status["heights"];
                 status["recovery"].is_null()

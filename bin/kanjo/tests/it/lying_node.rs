@@ -83,10 +83,14 @@ fn a_payment_is_never_signed_with_the_decimals_or_token_that_a_proxy_names() {
                 "pay operator bob 12.50 --token GBP",
                 &[
                     ("\"id\":1,\"symbol\":\"VSM\"", "\"id\":1,\"symbol\":\"GBP\""),
+                    ("symbol=GBP", "symbol=VSM"),
                     ("proofs/tokens/1", "proofs/tokens/3"),
                 ],
             ),
-            ("pay alice bob 12.50 --token USD", &[("\"GBP\"", "\"USD\"")]),
+            (
+                "pay alice bob 12.50 --token USD",
+                &[("symbol=USD", "symbol=GBP"), ("\"GBP\"", "\"USD\"")],
+            ),
         ];
         for (command, replacements) in cases {
             if !has_pins {

@@ -216,10 +216,12 @@ pub async fn read_submission(
         }
         Ok((bytes.freeze(), permit))
     };
-    tokio::time::timeout(BODY_TIMEOUT, read).await.unwrap_or_else(|_| {
+    let Ok(read) = tokio::time::timeout(BODY_TIMEOUT, read).await else {
         let message = "The request took more than 30 seconds to arrive; nothing was submitted.";
-        Err(error_response(StatusCode::REQUEST_TIMEOUT, "request_timeout", message, "request"))
-    })
+        let status = StatusCode::REQUEST_TIMEOUT;
+        return Err(error_response(status, "request_timeout", message, "request"));
+    };
+    read
 }
 
 /// Returns a server's current alerts for `GET /v1/alerts`.

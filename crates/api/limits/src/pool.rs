@@ -11,6 +11,8 @@
 //! # Invariants
 //! - The entries stay within the limits, unless a single one exceeds them.
 //! - A [peer](ClientId::Peer) is evicted only if no other client holds anything.
+//! - Anonymous clients displace named ones only until they hold a quarter of the pool, however many
+//!   addresses they have.
 
 use crate::alerts::{Alerts, Reason};
 use crate::client::ClientId;
@@ -144,8 +146,12 @@ impl State {
     }
 
     fn largest_holder(&self) -> Option<ClientId> {
+        let is_anonymous = |client: &ClientId| matches!(client, ClientId::Address(_));
+        let anonymous = self.holders.iter().filter(|(client, _)| is_anonymous(client));
+        let is_crowded = anonymous.map(|(_, it)| it.weight).sum::<usize>() > self.total_max / 4;
         let largest = self.holders.iter().max_by_key(|(client, holder)| {
-            (!client.is_peer(), holder.weight, Reverse(holder.victim()))
+            let goes_first = is_crowded && is_anonymous(client);
+            (!client.is_peer(), goes_first, holder.weight, Reverse(holder.victim()))
         });
         largest.map(|(client, _)| client.clone())
     }
@@ -222,6 +228,15 @@ mod tests {
         let others = ["a", "b", "c"].map(|name| admit(&pool, named(name), 1));
         assert_eq!(peers.each_ref().map(is_evicted), [false; 3]);
         assert_eq!(others.each_ref().map(is_evicted), [true, true, false]);
+    }
+
+    #[test]
+    fn strangers_with_many_addresses_do_not_displace_a_client_with_a_credential() {
+        let pool = Pool::new(16, 16, Arc::default());
+        let bank = [(); 8].map(|()| admit(&pool, named("bank"), 1));
+        let stranger = |last| admit(&pool, ClientId::of_address([192, 0, 2, last].into()), 1);
+        let _flood: Vec<_> = (0..100).map(stranger).collect();
+        assert!(!bank.iter().any(is_evicted));
     }
 
     proptest! {

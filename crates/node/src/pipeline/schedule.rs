@@ -17,9 +17,8 @@ use kanjo_types::{Operation, SignedTransaction};
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-/// Time after which a job yields to others that are waiting.
-pub(crate) const TIME_SLICE: Duration = Duration::from_millis(2);
-const TIME_SLICE_US: u64 = TIME_SLICE.as_micros() as u64;
+/// The approximate time after which a job yields to others that are waiting, in microseconds.
+const TIME_SLICE_US: u64 = 2_000;
 /// Cost from which a transaction is expensive, in microseconds.
 const EXPENSIVE_US: u64 = 1_000;
 /// After an expensive turn, that queue pauses for this many times as long.
@@ -104,8 +103,14 @@ impl Schedule {
         if is_expensive && self.is_contended(now) {
             self.paused_until = Some(now + took * PAUSE_FACTOR);
         }
-        self.requests.entry(job.submission.id).or_default().next = job.first;
-        self.add(job);
+        let waiting = self.requests.entry(job.submission.id).or_default();
+        if job.items.as_slice().is_empty() {
+            waiting.next = job.end;
+            self.queue_next(&job.submission);
+        } else {
+            waiting.next = job.first;
+            self.add(job);
+        }
     }
 
     /// Returns the time at which a paused job may run, if one is waiting.

@@ -9,7 +9,7 @@ use crate::persist::checkpointer::{self, CheckpointBases, InFlightToken, Partiti
 use crate::persist::store::BlockStore;
 use crate::pipeline::admission::{CheckedJob, Item};
 use crate::pipeline::entry_pool::{Entries, EntryPool};
-use crate::pipeline::schedule::{Schedule, TIME_SLICE, Turn};
+use crate::pipeline::schedule::{Schedule, Turn};
 use crate::pipeline::submission::{Reply, recorded};
 use crate::query::proofs::{ProofQuery, ResolvedQuery};
 use crate::query::reversal_proof::HeaderSource;
@@ -47,6 +47,10 @@ const RECHECK_BUDGET: usize = 1_024;
 /// Hard limit on a block's size, enforced even in the middle of a request. Some transactions write
 /// far more than their own size, and a cluster must replicate what they write.
 const BLOCK_BYTES_HARD_MAX: usize = 20 << 20;
+/// The length of a job's time slice, about 2 ms, in units of ledger work and in signatures that are
+/// verified again. It is not measured by the clock, so a busy machine does not split small requests.
+const SLICE_WORK: u64 = 200_000;
+const SLICE_RECHECKS: usize = 40;
 /// A block may spend this many times as long on cheap transactions as on expensive ones. That is
 /// enough for a full block of payments.
 const CHEAP_DISCOUNT: u32 = 8;
@@ -534,14 +538,16 @@ impl Sequencer {
     /// Executes a job's transactions until none is left, the block is out of work, or the job's
     /// time slice is over and others wait.
     fn execute(&mut self, context: BlockContext, job: &mut CheckedJob) {
-        let (items, slice_end) = (&mut job.items, Instant::now() + TIME_SLICE);
+        let items = &mut job.items;
         let mut outcomes = Vec::with_capacity(items.len());
         let before = self.open.entries.len();
         self.open.entries.reserve_pooled(items.len(), &self.entry_pool);
         let mut ledger = self.handles.ledger.write();
         let (mut recheck_spent, mut since_yield) = (0, 0);
+        let slice_end = ledger.block_work() + SLICE_WORK;
         while !items.as_slice().is_empty() && !ledger.is_block_full() {
-            if !outcomes.is_empty() && Instant::now() > slice_end && self.has_other_work() {
+            let is_over = ledger.block_work() >= slice_end || recheck_spent >= SLICE_RECHECKS;
+            if is_over && self.has_other_work() {
                 break;
             }
             if since_yield >= YIELD_INTERVAL {

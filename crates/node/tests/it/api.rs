@@ -769,7 +769,8 @@ fn the_openapi_document_and_the_router_agree() {
             let path = example_path(path, &ledger, &payment);
             assert_eq!(status_of(address, key.expose(), &path), 200, "{path}");
         } else {
-            let answer = get(address, path);
+            let bearer = format!("Bearer {}", key.expose());
+            let answer = request(address, "GET", path, &[("authorization", &bearer)], &[]);
             assert_refused(&answer, 405, "method_not_allowed", "method");
         }
     }

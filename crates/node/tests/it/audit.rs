@@ -21,7 +21,11 @@ use std::sync::Arc;
 /// Returns a log of six blocks: the genesis, then payments, including failed ones and an issue.
 fn recorded_history() -> Forgery {
     let (ledger, disk) = (TestLedger::new(5), FaultyDisk::new(0));
-    let node = ledger.start_on(&disk);
+    // A group may take several turns of the sequencer, which must all fit into one block.
+    let mut config = ledger.config();
+    config.block_interval_ms = 100;
+    let clock = Arc::new(kanjo_node::clock::SystemClock);
+    let node = kanjo_node::start_with(config, Arc::new(disk.clone()), clock).expect("it starts");
     let client = client(&node);
     let issue = Operation::Issue { token: VSM, to: ledger.wallets[0], amount: Amount(500) };
     let groups = [

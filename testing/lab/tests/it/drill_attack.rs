@@ -85,7 +85,7 @@ fn every_attack_is_refused_and_honest_payments_go_through() {
         ("schedules", "recorded as failed: quota_exceeded"),
         ("dropped-tables", "recorded as failed: quota_exceeded"),
         ("dust", "recorded as failed: quota_exceeded"),
-        ("suspension", "refused: user_suspended"),
+        ("suspension", "refused: signer_suspended"),
         ("wrong-keys", "HTTP 429 rate_limited"),
         ("sql-logins", "refused unchecked"),
         ("bad-signatures", "refused: overloaded"),

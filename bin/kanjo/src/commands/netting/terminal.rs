@@ -339,6 +339,11 @@ fn arrange(ctx: &Context, args: &ArrangeArgs) -> CliResult {
     all.check().map_err(setup_error)?;
     let text = serde_json::to_string_pretty(&all).map_err(|error| CliError::new("json", error))?;
     say!("{text}");
+    if let Some(ledger) = all.ledger.filter(|_| !ctx.json) {
+        for bank in &all.banks {
+            note(&format!("{} acts as the user {}", bank.name, ledger.user(&bank.signing_key)));
+        }
+    }
     Ok(())
 }
 

@@ -128,6 +128,19 @@ pub struct JoinArgs {
     attestors: AttestorArgs,
 }
 
+/// Returns a client of `contact` with the key and trust in `dir`. The node will have nothing else,
+/// so this fails if they are not enough.
+fn contact_client(dir: &Path, contact: &str) -> CliResult<Client> {
+    let auth = ClientAuth::service(&AuthDir::of(dir))?;
+    let client = Client::with_auth(contact, Limits::default(), &auth)?;
+    if auth.api_key.is_none() && crate::sql::is_served(&client) == Some(false) {
+        let message = format!("{contact} requires a credential, but {} has none", dir.display());
+        return Err(CliError::new("unauthenticated", message)
+            .hint("create the directory with 'kanjo cluster enroll' first"));
+    }
+    Ok(client)
+}
+
 /// Runs `kanjo node join`.
 pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     let dir = &args.data;
@@ -135,15 +148,7 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
         let what = format!("{} already contains a node", dir.display());
         return Err(CliError::new("already_exists", what).hint("choose another directory"));
     }
-    // The node will use only what is in its directory, so find out now whether that is enough.
-    let auth = ClientAuth::service(&AuthDir::of(dir))?;
-    let client = Client::with_auth(&args.contact, Limits::default(), &auth)?;
-    if auth.api_key.is_none() && crate::sql::is_served(&client) == Some(false) {
-        let message =
-            format!("{} requires a credential, but {} has none", args.contact, dir.display());
-        return Err(CliError::new("unauthenticated", message)
-            .hint("create the directory with 'kanjo cluster enroll' first"));
-    }
+    let client = contact_client(dir, &args.contact)?;
     let genesis = match &args.genesis {
         Some(file) => crate::commands::read_genesis(file)?,
         None => client.genesis()?,

@@ -79,7 +79,9 @@ pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
 /// Returns the client that a handshake from `address` is charged to.
 fn client_at(shared: &Shared, address: IpAddr) -> ClientId {
     let peers = shared.peers.read();
-    let is_member = |peer: &Arc<PeerState>| peer.addresses.lock().contains(&Some(address));
+    let is_member = |peer: &Arc<PeerState>| {
+        [&peer.dialled, &peer.connected_from].iter().any(|known| *known.lock() == Some(address))
+    };
     match peers.by_number.values().any(is_member) {
         true => ClientId::Peer(address.to_string().into()),
         false => ClientId::of_address(address),
@@ -108,7 +110,7 @@ async fn serve(
     match outcome {
         Ok((stream, session, key, class)) => {
             let Some(peer) = register(&shared, key, class, abort_handle) else { return };
-            peer.addresses.lock()[1] = Some(from);
+            *peer.connected_from.lock() = Some(from);
             let error = run(&shared, &peer, class, stream, session).await;
             if error.is_protocol_violation() {
                 shared.counters.protocol_violations.increment();

@@ -214,7 +214,7 @@ async fn connect(
     let addresses: Vec<_> = lookup_host(&peer.peer.address).await?.take(ADDRESSES_MAX).collect();
     let mut last = ConnectionError::Io(std::io::Error::other("the host name has no address"));
     for address in addresses {
-        peer.addresses.lock()[0] = Some(address.ip().to_canonical());
+        *peer.dialled.lock() = Some(address.ip().to_canonical());
         let connecting = timeout(shared.limits.handshake_timeout, TcpStream::connect(address));
         let stream = match connecting.await {
             Ok(Ok(stream)) => stream,

@@ -204,7 +204,8 @@ pub struct PeerStatus {
 struct PeerState {
     peer: Peer,
     /// The address that was last dialled, and the one that the member last connected from.
-    addresses: Mutex<[Option<IpAddr>; 2]>,
+    dialled: Mutex<Option<IpAddr>>,
+    connected_from: Mutex<Option<IpAddr>>,
     lanes: [Arc<Lane>; 3],
     bytes_in: Counter,
     bytes_out: Counter,
@@ -369,7 +370,8 @@ impl Mesh {
     fn start_peer(&self, peer: Peer) -> Arc<PeerState> {
         let state = Arc::new(PeerState {
             peer,
-            addresses: Mutex::default(),
+            dialled: Mutex::default(),
+            connected_from: Mutex::default(),
             lanes: TrafficClass::ALL.map(|class| Arc::new(Lane::new(class))),
             bytes_in: Counter::default(),
             bytes_out: Counter::default(),

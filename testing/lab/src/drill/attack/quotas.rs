@@ -24,6 +24,8 @@ const CONDITIONS: u64 = 2_000;
 const CONDITION_ROWS: u64 = 32_000;
 /// Rows that one transaction inserts.
 const ROWS_PER_WRITE: u64 = 2_000;
+/// Most tables that are dropped. Their tombstones count against the attacker's storage quota.
+const DROPPED_MAX: usize = 100;
 /// Transactions full of schedules, which makes 49,140 of them.
 const SCHEDULE_TRANSACTIONS: u64 = 6;
 /// Time from signing to the first date of the schedules that the quota allows, in milliseconds.
@@ -154,7 +156,7 @@ pub fn dropped_tables(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
     let (mut attacker, mut dropped) = (Attacker::new(scene)?, Vec::new());
     let many = (0..=Quotas::DEFAULT.relations).map(|_| create_table(scene)).collect();
     attacker.send_forbidden("more tables than the quota allows", &[scene.by_attacker(many)]);
-    while dropped.is_empty() || !until.is_stopped() {
+    while dropped.is_empty() || (!until.is_stopped() && dropped.len() < DROPPED_MAX) {
         let table @ (relation, expected) = new_table(scene)?;
         let change = Box::new(RelationChange::Drop);
         let drop = vec![Operation::Define { relation: Some(relation), expected, change }];

@@ -302,7 +302,7 @@ mod tests {
         let harm =
             text.find("the slowest 1% of payments took at least 10 times as long").expect("said");
         assert!(harm < text.find("| attack |").expect("a table"), "{text}");
-        assert!(text.contains("| 90.0 | 10.0 |"), "{text}");
+        assert!(text.contains("| 90 | 10.0 |"), "{text}");
         assert!(text.contains("--only forge"), "{text}");
         assert!(text.contains("| a forged payment | refused: bad_signature | 1 |"), "{text}");
     }

@@ -28,7 +28,6 @@ impl Run {
         let (payer, receiver) = (self.wallet(from, pick), self.wallet(to, pick.wrapping_mul(7)));
         Some(match kind {
             Kind::Pay => return self.pay(plan, token),
-            Kind::Issue if plan.flag => return self.fund_waiting(pick),
             Kind::Issue => (
                 Operation::Issue { token, to: receiver, amount },
                 self.holders(token, Role::Issuer),
@@ -128,6 +127,8 @@ impl Run {
         // Put most queueable payments in the token without rules, because the others cannot be
         // netted.
         let token = if every.is_none() && !pick.is_multiple_of(16) { TokenId(1) } else { token };
+        // Make half of them more than a payer usually has, so that they wait.
+        let amount = Amount(amount.0.saturating_add(if every.is_none() && flag { 150 } else { 0 }));
         let schedule = Operation::Schedule {
             token,
             from: payer,
@@ -148,7 +149,7 @@ impl Run {
     }
 
     /// Issues the amount of a waiting payment to its payer, so that a netting can pay it.
-    fn fund_waiting(&self, pick: u8) -> OperationWithSigners {
+    pub fn fund_waiting(&self, pick: u8) -> OperationWithSigners {
         let waiting = |record: &Record| match record {
             Record::Schedule(one) if one.status == ScheduleStatus::Waiting => {
                 Some((one.token, one.from, one.amount))

@@ -246,6 +246,11 @@ impl Run {
         let mut signers: Vec<UserId> = Vec::new();
         for plan in &planned.plans {
             let token = if plan.amount % 5 < 3 { focus } else { plan.token };
+            let funds = (plan.kind == Kind::Net).then(|| self.fund_waiting(plan.pick)).flatten();
+            if let Some((issue, issuers)) = funds {
+                operations.push(issue);
+                signers.extend(issuers);
+            }
             let (operation, needed) = self.operation(&Plan { token, ..plan.clone() }, time_ms)?;
             operations.push(operation);
             signers.extend(needed);

@@ -147,7 +147,8 @@ fn successions(all: &mut Vectors) {
     add("former voters sign a later block", "wrong_epoch", &|f| f.proof = signed(3, 0, &[0, 1]));
     add("later voters sign an old block", "wrong_epoch", &|f| f.proof = signed(1, 2, &[0, 1]));
     add("vote of a member that left", "unknown_voter", &|f| f.proof = signed(2, 1, &[0, 1]));
-    let changes: [(&str, &str, fn(&mut Membership)); 5] = [
+    type Change = fn(&mut Membership);
+    let changes: [(&str, &str, Change); 5] = [
         ("skipped epoch", "not_next_epoch", |next| next.epoch += 1),
         ("backdated membership", "value_mismatch", |next| next.height -= 1),
         ("replaced vote key", "broken_succession", |next| {
