@@ -4,8 +4,8 @@ use kanjo_auth::{ApiKey, Credential, Credentials, Fingerprint, Principal, Scope,
 use kanjo_types::Hash;
 use std::net::Ipv4Addr;
 
-/// Fuzzes an API key, a credentials file and the header with which a proxy names its client. What is
-/// accepted must survive a round trip, and the header must not add a right.
+/// Fuzzes an API key, a credentials file and the header with which a proxy names its client. What
+/// is accepted must survive a round trip, and the header must not add a right.
 pub fn api_access(data: &[u8]) {
     if let Some(key) = str::from_utf8(data).ok().and_then(|text| text.parse::<ApiKey>().ok()) {
         let again = key.expose().parse::<ApiKey>();

@@ -147,7 +147,9 @@ impl Plan {
         }
         match bug {
             Some(InjectedBug::TrustWallClock) => {
-                faults = vec![Fault::ClockJump, Fault::ClockReboot, Fault::TransferLeadership];
+                // Jumps are frequent, so that a wrong clock soon leads.
+                faults = vec![Fault::ClockJump, Fault::ClockJump, Fault::TransferLeadership];
+                faults.extend((rng.below(2) == 0).then_some(Fault::ClockReboot));
             }
             Some(InjectedBug::NoStepDown) => faults = vec![Fault::IsolateLeader],
             _ => {}

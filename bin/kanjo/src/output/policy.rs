@@ -23,8 +23,8 @@ pub struct PolicyArgs {
     /// Allow the reverser role to reverse payments up to this old.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     reversible: Option<Duration>,
-    /// Behaviour of a reversal if the funds were already spent: refuse, leave a claim, or follow the
-    /// funds. Default: refuse.
+    /// Behaviour of a reversal if the funds were already spent: refuse, leave a claim, or follow
+    /// the funds. Default: refuse.
     #[arg(long, value_name = "MODE", value_enum)]
     clawback: Option<ClawbackArg>,
     /// Flat fee per payment, in tokens.

@@ -143,8 +143,8 @@ impl ServeArgs {
     /// Binds the SQL address, if one was given, and decrypts the custodial keys.
     ///
     /// # Errors
-    /// Fails if the address is in use, or not loopback and without TLS or passwords; if a key cannot be
-    /// decrypted; or if `kanjo-sql` has not been built.
+    /// Fails if the address is in use, or not loopback and without TLS or passwords; if a key
+    /// cannot be decrypted; or if `kanjo-sql` has not been built.
     pub fn listen(&self, ctx: &Context, data: &Path) -> CliResult<Sql> {
         if self.sql.is_none() {
             return match self.sql_memory_mib {

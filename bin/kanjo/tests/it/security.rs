@@ -63,7 +63,8 @@ impl Shell {
         String::from_utf8(output.expect("curl is installed").stdout).unwrap().parse().unwrap()
     }
 
-    /// Registers alice, pays her 10 VSM as `operator`, and gives her a key for the servers in `data`.
+    /// Registers alice, pays her 10 VSM as `operator`, and gives her a key for the servers in
+    /// `data`.
     fn add_alice(&self, operator: &str, data: &str) {
         self.run("key new alice --no-passphrase");
         self.run(&format!(

@@ -13,8 +13,8 @@ use utoipa::ToSchema;
 pub const PLAN_MESSAGE_BYTES_MAX: u64 = 16 << 20;
 
 /// The SQL process's response to a node. The node opens a loopback connection, writes a
-/// [`RelayedPlanRequest`] as JSON and closes its half; the SQL process responds likewise. The code of
-/// an error is its SQLSTATE.
+/// [`RelayedPlanRequest`] as JSON and closes its half; the SQL process responds likewise. The code
+/// of an error is its SQLSTATE.
 pub type PlanResponse = Result<SqlPlan, ErrorBody>;
 
 /// Maximum time for which a [`PlanAuthorization`] may be valid, in milliseconds.

@@ -34,7 +34,8 @@ pub struct AccessConfig {
     pub credentials: Option<PathBuf>,
     /// The certificate chain and its private key, both in PEM.
     pub tls: Option<(PathBuf, PathBuf)>,
-    /// Host names to accept besides `localhost`, the server's addresses and its certificate's names.
+    /// Host names to accept besides `localhost`, the server's addresses and its certificate's
+    /// names.
     pub hosts: Vec<String>,
 }
 

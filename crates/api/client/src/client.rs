@@ -31,9 +31,9 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates an anonymous client for the node or gateway at `url`, such as `http://127.0.0.1:8480`.
-    /// Given several comma-separated URLs of one ledger, the client fails over to the next when one is
-    /// unreachable. Does not connect yet.
+    /// Creates an anonymous client for the node or gateway at `url`, such as
+    /// `http://127.0.0.1:8480`. Given several comma-separated URLs of one ledger, the client fails
+    /// over to the next when one is unreachable. Does not connect yet.
     ///
     /// # Errors
     /// [`ClientError::BadUrl`] if a URL is invalid.

@@ -59,8 +59,8 @@ impl Client {
     }
 
     /// Makes the named node leave the quorum. It must be the node that this client talks to, and
-    /// the client needs the scope `administer`. Leaving is idempotent, so the request is retried while the node
-    /// restarts.
+    /// the client needs the scope `administer`. Leaving is idempotent, so the request is retried
+    /// while the node restarts.
     ///
     /// # Errors
     /// Any [`ClientError`].

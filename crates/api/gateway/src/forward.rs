@@ -133,9 +133,9 @@ impl Forwarder {
         &self.counts
     }
 
-    /// Forwards the body of `client`'s submit request to the leader. `headers` are the headers of that
-    /// request. Returns the outcomes or the refusal reported by the cluster, or `outcome_unknown`
-    /// if a transaction is still in doubt at the deadline.
+    /// Forwards the body of `client`'s submit request to the leader. `headers` are the headers of
+    /// that request. Returns the outcomes or the refusal reported by the cluster, or
+    /// `outcome_unknown` if a transaction is still in doubt at the deadline.
     pub async fn submit(
         &self,
         client: &Principal,

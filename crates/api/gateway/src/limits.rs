@@ -238,8 +238,8 @@ pub fn current_alerts(limiter: &Limiter) -> Vec<Alert> {
     alerts.map(view).collect()
 }
 
-/// A response body that keeps its lease until the connection has taken its last chunk. The connection
-/// takes a chunk only when it has sent most of the earlier ones.
+/// A response body that keeps its lease until the connection has taken its last chunk. The
+/// connection takes a chunk only when it has sent most of the earlier ones.
 struct HeldBody {
     body: Body,
     /// What is left of the frame that `body` yielded last.

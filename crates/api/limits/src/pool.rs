@@ -5,8 +5,8 @@
 //! client that holds most loses its least recently used entry.
 //!
 //! A client's entries form a segmented LRU: they are on probation until they have been put to good
-//! use. A flood of new connections thus displaces only its own kind, and not the working connections
-//! of others at the same address.
+//! use. A flood of new connections thus displaces only its own kind, and not the working
+//! connections of others at the same address.
 //!
 //! # Invariants
 //! - The entries stay within the limits, unless a single one exceeds them.

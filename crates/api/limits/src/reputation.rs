@@ -1,11 +1,12 @@
 //! Reputation: how far the signatures of a client and of a connection can be expected to verify.
 //!
-//! An invalid signature is free for its sender, costs about ten valid ones, and slows down the batch
-//! that it is in. The response escalates with the recent failures:
+//! An invalid signature is free for its sender, costs about ten valid ones, and slows down the
+//! batch that it is in. The response escalates with the recent failures:
 //!
 //! | failures | consequence |
 //! |---|---|
-//! | 64 of a client | Its jobs are small and are not batched with others. Its connections without a good record have a low priority. |
+//! | 64 of a client | Its jobs are small and are not batched with others. Its connections without a
+//! good record have a low priority. |
 //! | 1,024 of a connection | The connection is refused for five seconds. |
 //! | 1,024 of a client | Its connections are refused after 16 failures each. |
 //! | 4,000 of a credential | Its connections without a good record are refused. |

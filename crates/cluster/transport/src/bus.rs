@@ -209,6 +209,6 @@ mod tests {
             assert_eq!(Topic::from_number(number), Some(topic));
             assert_eq!(Topic::ALL.iter().filter(|other| other.name() == topic.name()).count(), 1);
         }
-        assert_eq!(Topic::from_number(13), None);
+        assert_eq!(Topic::from_number(14), None);
     }
 }

@@ -98,7 +98,8 @@ pub(super) async fn wait_at_least(api: &Api, headers: &HeaderMap) -> Result<(), 
 static READERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(READERS_MAX));
 const READERS_MAX: usize = 4;
 
-/// Runs a disk read on a blocking thread, off the HTTP worker threads, when it is the client's turn.
+/// Runs a disk read on a blocking thread, off the HTTP worker threads, when it is the client's
+/// turn.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {

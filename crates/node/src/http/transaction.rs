@@ -111,8 +111,9 @@ pub(super) struct OutcomesQuery {
 }
 
 /// Returns the outcomes of up to 100 transactions, given as comma-separated ids, in ledger order.
-/// Transactions that are not in a final block, or that the client may not know of, are omitted. Use it after a large request has timed
-/// out: it is much cheaper than single lookups, because transactions of one request share blocks.
+/// Transactions that are not in a final block, or that the client may not know of, are omitted. Use
+/// it after a large request has timed out: it is much cheaper than single lookups, because
+/// transactions of one request share blocks.
 #[utoipa::path(get, path = "/v1/transactions", tag = "transactions", params(("ids" = String, Query)),
     responses((status = 200, body = BatchSubmitResponse), (status = 400, body = ErrorBody)))]
 pub(super) async fn outcomes(

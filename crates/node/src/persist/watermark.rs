@@ -124,10 +124,14 @@ mod tests {
         };
         let open = |name: &str| WatermarkFile::open(&root.path().join(name)).unwrap();
         let at = |height| Watermark { height, ..Watermark::default() };
-        assert_eq!((open("a").stored, open("a").is_copy), (None, false));
+        let state = |name: &str| {
+            let file = open(name);
+            (file.stored, file.is_copy)
+        };
+        assert_eq!(state("a"), (None, false));
         open("a").write(at(1)).unwrap();
         shell("cp -a a backup && mv a b");
-        assert_eq!((open("b").stored, open("b").is_copy), (Some(at(1)), false));
+        assert_eq!(state("b"), (Some(at(1)), false));
         assert!(open("backup").is_copy);
         for restore in
             ["cp -a backup/. b", "cp -r backup/. b", "cp backup/watermark/record b/watermark"]
@@ -135,7 +139,7 @@ mod tests {
             open("b").write(at(2)).unwrap();
             assert!(!open("b").is_copy);
             shell(restore);
-            assert_eq!((open("b").stored, open("b").is_copy), (Some(at(1)), true), "{restore}");
+            assert_eq!(state("b"), (Some(at(1)), true), "{restore}");
         }
     }
 }

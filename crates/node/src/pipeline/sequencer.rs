@@ -48,7 +48,8 @@ const RECHECK_BUDGET: usize = 1_024;
 /// far more than their own size, and a cluster must replicate what they write.
 const BLOCK_BYTES_HARD_MAX: usize = 20 << 20;
 /// The length of a job's time slice, about 2 ms, in units of ledger work and in signatures that are
-/// verified again. It is not measured by the clock, so a busy machine does not split small requests.
+/// verified again. It is not measured by the clock, so a busy machine does not split small
+/// requests.
 const SLICE_WORK: u64 = 200_000;
 const SLICE_RECHECKS: usize = 40;
 /// A block may spend this many times as long on cheap transactions as on expensive ones. That is

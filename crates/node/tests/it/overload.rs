@@ -1,5 +1,5 @@
-//! Overload tests. The attacker and the honest client are both anonymous on 127.0.0.1, so only their
-//! connections tell them apart.
+//! Overload tests. The attacker and the honest client are both anonymous on 127.0.0.1, so only
+//! their connections tell them apart.
 
 use crate::common::{
     self, TestLedger, client, framed, get, post_binary, request, submit_all, succeeded, wait_until,

@@ -9,7 +9,8 @@
 //! - Bytes received before the TLS handshake are never treated as having arrived over TLS.
 //! - If there is a roles file, every login requires a password. An unknown role gets the same
 //!   responses, with the same timing, as a known one.
-//! - Connections that have not logged in are limited in number and time, and cannot keep others out.
+//! - Connections that have not logged in are limited in number and time, and cannot keep others
+//!   out.
 
 use crate::audit::reader::{AuditError, AuditReader};
 use crate::audit::writer::{AuditEvent, AuditLog};
@@ -234,7 +235,8 @@ impl Authenticator {
     }
 
     /// Admits logins without a password only while the node admits anonymous clients. `is_open`
-    /// asks it, on a blocking thread for each such login, and returns `None` if it does not respond.
+    /// asks it, on a blocking thread for each such login, and returns `None` if it does not
+    /// respond.
     #[must_use]
     pub fn open_while(self, is_open: impl Fn() -> Option<bool> + Send + Sync + 'static) -> Self {
         Self { is_open: Some(OpenProbe(Arc::new(is_open))), ..self }

@@ -66,7 +66,8 @@ impl SqlServer {
     }
 
     /// Serves the planning requests that a node relays, on `listener`. A request may name any
-    /// user, so only those that carry `secret` are served. They are not encrypted: bind to loopback.
+    /// user, so only those that carry `secret` are served. They are not encrypted: bind to
+    /// loopback.
     ///
     /// # Errors
     /// Returns [`ServeError`] if the listener cannot be used.

@@ -133,7 +133,8 @@ fn check_readable(
     snapshot: &Snapshot,
 ) -> Result<(), SqlError> {
     let (viewer, rows) = (Viewer { reach: Reach::Own, users: &[user] }, SnapshotRows(snapshot));
-    // A table that is not in the snapshot is created by this plan, so all its rows are the signer's.
+    // A table that is not in the snapshot is created by this plan, so all its rows are the
+    // signer's.
     let is_hidden = |relation| {
         let exists = rows.record(Table::Relations, RowKey::relation(relation)).is_some();
         exists && !viewer.may_select(&rows, relation)

@@ -1,7 +1,7 @@
 //! Guessing attacks: API keys at the nodes, and passwords at an SQL server.
 
 use super::fixture::Fixture;
-use super::http::{AttackRequest, connect, get_with, hammer};
+use super::http::{AttackRequest, RawConnection, Reply, connect, get_with, hammer};
 use super::tally::{StopSignal, Tally, eventually};
 use super::traffic::AttackFn;
 use crate::bench::node;
@@ -12,6 +12,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+/// Wrong API keys after which a node must be throttling.
+const KEY_GUESSES_MAX: usize = 2_000;
 /// Connections that are opened before the first guess.
 const CONNECTIONS: usize = 900;
 /// Most guesses that may be checked: three at once, and a few more as the backoff expires.
@@ -23,8 +25,15 @@ const RESPONSE_BYTES_MAX: u32 = 4_096;
 
 /// Presents a wrong API key to every node, again and again.
 pub fn wrong_keys(scene: &Fixture, until: &StopSignal) -> CliResult<Tally> {
+    const SENT: &str = "a wrong key";
     let request = get_with("/v1/status", "authorization: Bearer a-guess");
-    let mut tally = hammer(&scene.apis(), until, &[AttackRequest::new("a wrong key", request)])?;
+    let mut tally = hammer(&scene.apis(), until, &[AttackRequest::new(SENT, request.clone())])?;
+    // A short run may end before the throttle begins.
+    let mut connection = RawConnection::new(scene.leader()?);
+    let mut replies = (0..KEY_GUESSES_MAX).map(|_| connection.send(&request));
+    let throttled = replies.find(|reply| matches!(reply, Reply::Response { status: 429, .. }));
+    tally.require(throttled.is_some(), "wrong keys were not throttled");
+    throttled.iter().flat_map(Reply::labels).for_each(|response| tally.count(SENT, response));
     let is_refused = tally.responses.keys().all(|(_, response)| response != "HTTP 200");
     tally.require(is_refused, "a wrong key was accepted");
     Ok(tally)
@@ -94,7 +103,8 @@ fn begin_login(address: SocketAddr) -> io::Result<(TcpStream, String)> {
     Ok((stream, format!("c=biws,{nonce},p={}=", "A".repeat(43))))
 }
 
-/// Sends a PostgreSQL message, and returns the body of the response. The startup message has no tag.
+/// Sends a PostgreSQL message, and returns the body of the response. The startup message has no
+/// tag.
 fn exchange(stream: &mut TcpStream, tag: &str, body: &[u8]) -> io::Result<String> {
     let length = u32::try_from(body.len() + 4).map_err(io::Error::other)?;
     stream.write_all(&[tag.as_bytes(), &length.to_be_bytes(), body].concat())?;
