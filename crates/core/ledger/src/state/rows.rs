@@ -139,7 +139,7 @@ impl StateRow {
         self.extra.as_deref().copied().unwrap_or_default()
     }
 
-    /// Returns the net worth, as defined by [`kanjo_types::record::WalletStateRecord::worth`].
+    /// Returns the net worth: balance + reserved − overdraft, modulo 2¹²⁸.
     #[must_use]
     pub fn worth(&self) -> u128 {
         self.extra().net_position(self.balance)

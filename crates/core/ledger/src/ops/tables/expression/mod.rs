@@ -14,7 +14,7 @@
 //! | comparisons, `between`, `in` | compatible types | boolean |
 //!
 //! Numeric division rounds half away from zero. A numeric result of more than 38 digits is
-//! [`ResultCode::ArithmeticOverflow`].
+//! [`kanjo_types::ResultCode::ArithmeticOverflow`].
 
 mod evaluate;
 mod number;
