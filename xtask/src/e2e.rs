@@ -45,6 +45,10 @@ impl Suite {
 /// Runs one suite, or all of them.
 pub fn run_suites(only: Option<Suite>) -> Result<()> {
     for suite in only.as_ref().map_or(Suite::value_variants(), std::slice::from_ref) {
+        if matches!(suite, Suite::Drills) {
+            // The attack drill guesses SQL passwords. Only this suite waits for DataFusion.
+            run(&mut cargo(&["build", "--release", "--package", "kanjo-sql-server"]))?;
+        }
         let mut test = cargo(&["test", "--release", "--no-fail-fast", "--test", "*"]);
         match suite {
             Suite::Sim => test.args(["--package", "kanjo-sim"]).env("KANJO_SIM_SEEDS", "300"),
