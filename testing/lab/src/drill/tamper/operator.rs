@@ -167,7 +167,11 @@ impl Query {
     fn send(&self, client: &Client) -> Result<Value, ClientError> {
         let page = Page { before: None, limit: Some(PAGE) };
         match self {
-            Self::Status => value(client.status()),
+            Self::Status => value(client.status().map(|mut status| {
+                // The clock readings differ between any two requests.
+                (status.clock.time_ms, status.clock.system_time_ms) = (0, 0);
+                status
+            })),
             Self::Tables(height) => value(client.tables(*height)),
             Self::Block(height) => value(client.block(*height)),
             Self::Wallet(wallet) => value(client.wallet(*wallet)),
