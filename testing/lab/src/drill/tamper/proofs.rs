@@ -27,7 +27,8 @@ pub enum Verdict {
     /// The statement is unchanged and only its encoding differs, such as an upper-case digit in a
     /// hash.
     SameStatement,
-    /// The proof is valid for a different query. A range or absence proof names the keys it covers.
+    /// The proof is valid for a different query. Range, absence and wallet proofs name the keys
+    /// that they cover.
     DifferentQuery,
     /// The proof was accepted with a different statement.
     Missed,
@@ -157,6 +158,10 @@ fn accepted(original: &Statement, found: &Statement) -> Verdict {
     let is_same_time = (original.chain, &original.at) == (found.chain, &found.at);
     let is_same_answer = match (&original.fact, &found.fact) {
         (Fact::Absence { table: a, .. }, Fact::Absence { table: b, .. }) => a == b,
+        // The same balances, for another range of tokens.
+        (Fact::Wallet { wallet: a, states: x, .. }, Fact::Wallet { wallet: b, states: y, .. }) => {
+            (a, x) == (b, y)
+        }
         (Fact::Ranges { ranges: a }, Fact::Ranges { ranges: b }) => {
             let same = |(a, b): (&kanjo_proof::VerifiedRange, &kanjo_proof::VerifiedRange)| {
                 (a.table, &a.records) == (b.table, &b.records)
