@@ -76,8 +76,8 @@ pub fn print_page(
     })
 }
 
-/// Fetches the latest version of a row and verifies its proof, since users sign on the strength of
-/// what it says. `what` names the row in the not-found error.
+/// Fetches the latest version of a row and verifies its proof, because users rely on its content
+/// when they sign. `what` names the row in the not-found error.
 pub fn record(session: &Session, table: Table, key: RowKey, what: &str) -> CliResult<Record> {
     session.proven.record(table, key)?.ok_or_else(|| {
         CliError::new("not_found", format!("there is no {what} on this ledger"))

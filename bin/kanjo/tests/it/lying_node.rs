@@ -1,4 +1,4 @@
-//! What the command line signs, and shows to signers, when a proxy alters the node's responses.
+//! Tests of clear signing against a malicious proxy that alters the node's responses.
 
 use crate::money::{Fixture, id};
 use serde_json::Value;

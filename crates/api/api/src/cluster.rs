@@ -95,7 +95,7 @@ pub struct RecoveryView {
     pub state: String,
     /// Why its state may not be current.
     pub reason: String,
-    /// What it waits for.
+    /// The condition that it is waiting for.
     pub waiting_for: String,
 }
 

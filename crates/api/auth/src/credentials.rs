@@ -158,7 +158,7 @@ pub struct Credential {
     pub name: String,
     /// The hash of its key or certificate.
     pub fingerprint: Fingerprint,
-    /// What it may do.
+    /// The granted scopes.
     pub scopes: Scopes,
     /// The ledger users for whom it reads.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -57,7 +57,7 @@ impl Peer {
     }
 }
 
-/// What a request presents to prove who makes it.
+/// The authentication data of a request.
 #[derive(Debug)]
 struct Claim {
     from: IpAddr,

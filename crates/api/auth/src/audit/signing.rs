@@ -1,4 +1,4 @@
-//! What the audit log records of a transaction that a custodial key has signed.
+//! The audit log entry for a transaction that a custodial key has signed.
 
 use kanjo_types::{Amount, TokenId};
 use serde::{Deserialize, Serialize};

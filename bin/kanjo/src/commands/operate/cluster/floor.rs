@@ -23,7 +23,7 @@ enum FinalityArg {
 /// Options that set the quorum rules of a new cluster.
 #[derive(Debug, Args)]
 pub struct QuorumArgs {
-    /// Who must sign a block to make it final; fixed for the life of the ledger. Default: majority.
+    /// Finality mode: the quorum that certifies a block; it cannot be changed. Default: majority.
     #[arg(long, value_name = "MODE")]
     finality: Option<FinalityArg>,
     /// Quorum floor: the minimum number of signers of every block. Default: what the finality mode
