@@ -1,10 +1,11 @@
 //! The slow test suites, run on the release build.
 //!
 //! A slow test is marked `#[ignore = "slow: cargo xtask e2e SUITE"]` and lives in a module whose
-//! name starts with the prefix of its suite; a test below checks that. The simulator and property
-//! suites instead run ordinary tests with more cases.
+//! name starts with the prefix of its suite, or for SQL in one of the SQL packages; a test below
+//! checks that. The simulator and property suites instead run ordinary tests with more cases.
 
 use crate::process::{cargo, run};
+use crate::tools;
 use anyhow::Result;
 use clap::ValueEnum;
 
@@ -19,6 +20,8 @@ pub enum Suite {
     Chaos,
     /// The e-money, tamper and attack drills.
     Drills,
+    /// SQL: 100,000 generated statements beside PostgreSQL, a million rows, and the larger tools.
+    Sql,
     /// 300 seeds of the deterministic simulator.
     Sim,
     /// The ledger's property tests and the fuzz targets, with all their cases.
@@ -29,7 +32,14 @@ pub enum Suite {
 /// suite resolves features the same way each time, so nothing is compiled twice.
 const PROCESS_PACKAGES: [&str; 4] = ["kanjo", "kanjo-sentinel", "kanjo-lab", "kanjo-chaos"];
 
+const SQL_PACKAGES: [&str; 2] = ["kanjo-sql", "kanjo-sql-server"];
+
 impl Suite {
+    /// Returns the packages that hold the suite's ignored tests.
+    fn packages(self) -> &'static [&'static str] {
+        if matches!(self, Self::Sql) { &SQL_PACKAGES } else { &PROCESS_PACKAGES }
+    }
+
     /// Returns the name prefix of the suite's ignored tests, if it has any.
     fn prefix(self) -> Option<&'static str> {
         match self {
@@ -37,6 +47,7 @@ impl Suite {
             Self::Cluster => Some("cluster_"),
             Self::Chaos => Some("chaos::"),
             Self::Drills => Some("drill_"),
+            Self::Sql => Some(""),
             Self::Sim | Self::Properties => None,
         }
     }
@@ -45,9 +56,12 @@ impl Suite {
 /// Runs one suite, or all of them.
 pub fn run_suites(only: Option<Suite>) -> Result<()> {
     for suite in only.as_ref().map_or(Suite::value_variants(), std::slice::from_ref) {
-        if matches!(suite, Suite::Drills) {
-            // The attack drill guesses SQL passwords. Only this suite waits for DataFusion.
-            run(&mut cargo(&["build", "--release", "--package", "kanjo-sql-server"]))?;
+        if matches!(suite, Suite::Sql) {
+            tools::install_sql_suite_tools()?;
+        }
+        // The attack drill guesses SQL passwords.
+        if matches!(suite, Suite::Drills | Suite::Sql) {
+            run(&mut cargo(&["build", "--release", "-p", "kanjo", "-p", "kanjo-sql-server"]))?;
         }
         let mut test = cargo(&["test", "--release", "--no-fail-fast", "--test", "*"]);
         match suite {
@@ -55,8 +69,8 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
             Suite::Properties => {
                 test.args(["--package", "kanjo-ledger", "--package", "kanjo-fuzz"])
             }
-            Suite::Crash | Suite::Cluster | Suite::Chaos | Suite::Drills => test
-                .args(PROCESS_PACKAGES.iter().flat_map(|package| ["--package", package]))
+            Suite::Crash | Suite::Cluster | Suite::Chaos | Suite::Drills | Suite::Sql => test
+                .args(suite.packages().iter().flat_map(|package| ["--package", package]))
                 .args(suite.prefix())
                 // Each test loads the whole machine.
                 .args(["--", "--ignored", "--test-threads", "1"])
@@ -90,15 +104,14 @@ mod tests {
                 let module = format!("{}::", file.file_stem().unwrap().display());
                 let prefix = suite.prefix().expect("a suite of ignored tests");
                 assert!(module.starts_with(prefix), "{file:?} is not in suite {name}");
-                // The file is PACKAGE/tests/it/MODULE.rs.
-                let manifest = file.ancestors().nth(3).unwrap().join("Cargo.toml");
-                let manifest = std::fs::read_to_string(manifest).unwrap();
+                let tests = file.ancestors().find(|dir| dir.ends_with("tests")).unwrap();
+                let manifest = std::fs::read_to_string(tests.with_file_name("Cargo.toml")).unwrap();
                 let is_built = |package| manifest.contains(&format!("name = \"{package}\""));
-                assert!(PROCESS_PACKAGES.into_iter().any(is_built), "no suite builds {file:?}");
+                assert!(suite.packages().iter().any(is_built), "no suite builds {file:?}");
                 selected.push(name.to_owned());
             }
         }
-        for suite in ["crash", "cluster", "chaos", "drills"] {
+        for suite in ["crash", "cluster", "chaos", "drills", "sql"] {
             assert!(selected.iter().any(|name| name == suite), "suite {suite} has no test");
         }
     }

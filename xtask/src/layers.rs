@@ -25,10 +25,11 @@ const LAYERS: &[(&str, &[&str])] = &[
 
 /// Packages that must not depend on another one, not even transitively, and the reason.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
-    ("kanjo", "datafusion", "SQL runs in a process of its own"),
-    ("kanjo-lab", "datafusion", "the lab talks to the SQL server like any client"),
+    ("kanjo", "kanjo-sql-engine", "SQL runs in a process of its own"),
+    ("kanjo-lab", "kanjo-sql-engine", "the lab talks to the SQL server like any client"),
     ("kanjo", "pgwire", "SQL runs in a process of its own"),
     ("kanjo", "kanjo-mvcc", "only the SQL process keeps a second copy of the rows"),
+    ("kanjo-sql-engine", "kanjo-types", "the SQL engine knows nothing of the ledger"),
     ("kanjo-client", "kanjo-ledger", "a client does not execute transactions"),
     ("kanjo-gateway", "kanjo-ledger", "a gateway does not execute transactions"),
 ];
@@ -147,11 +148,11 @@ mod tests {
     }
 
     #[test]
-    fn datafusion_cannot_reach_the_node_binary_indirectly() {
-        let sql = ("sql", "crates/sql/sql", "datafusion", None);
+    fn the_sql_engine_cannot_reach_the_node_binary_indirectly() {
+        let sql = ("sql", "crates/sql/sql", "kanjo-sql-engine", None);
         assert_eq!(
             violations(&[sql, ("kanjo", "bin/kanjo", "sql", None)]),
-            ["kanjo must not use datafusion: SQL runs in a process of its own"]
+            ["kanjo must not use kanjo-sql-engine: SQL runs in a process of its own"]
         );
     }
 

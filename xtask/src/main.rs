@@ -152,7 +152,6 @@ fn execute(task: Task) -> Result<()> {
         Task::Bench(args) => {
             let default = ["emoney", "--accounts", "1000000", "--payments", "1000000"];
             let args = args.or(&default);
-            // Only the SQL benchmark is worth a release build of DataFusion.
             let sql = args.contains(&"sql").then_some("kanjo-sql-server");
             let packages: Vec<&str> = lab.into_iter().chain(sql).collect();
             run(release(&packages, "kanjo")?.arg("bench").args(args))

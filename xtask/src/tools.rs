@@ -2,19 +2,23 @@
 
 use crate::process::{cargo, run};
 use anyhow::{Context, Result};
-use std::env;
 use std::path::Path;
 use std::process::Command;
+use std::{env, fs};
 
 const CARGO_DENY: &str = "cargo-deny@0.19.0";
+const CLIENTS: &str = "testing/pg-clients";
+const MAVEN_DOWNLOAD: [&str; 4] = ["--batch-mode", "--quiet", "test", "-DskipTests"];
 
 /// Binaries that tests start, and the Debian packages that provide them.
-const TEST_TOOLS: [(&str, &str); 11] = [
+const TEST_TOOLS: [(&str, &str); 12] = [
     ("swtpm", "swtpm"),
     ("faketime", "faketime"),
     ("curl", "curl"),
     ("jq", "jq"),
     ("psql", "postgresql-client"),
+    // The oracle of the differential tests. An absolute path is not looked up on the `PATH`.
+    ("/usr/lib/postgresql/15/bin/initdb", "postgresql-15"),
     ("javac", "default-jdk-headless"),
     ("mvn", "maven"),
     ("node", "nodejs"),
@@ -39,28 +43,60 @@ pub fn install_cargo_deny() -> Result<()> {
     run(install.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_PROFILE_DEV_OPT_LEVEL", "0"))
 }
 
-/// Installs missing test tools with apt-get and downloads the PostgreSQL drivers, so that the
-/// tests themselves need no network.
+/// Installs missing test tools with apt-get and downloads the PostgreSQL clients, so that the tests
+/// themselves need no network.
 pub fn install_test_tools() -> Result<()> {
-    for (binary, package) in TEST_TOOLS.into_iter().filter(|(binary, _)| !is_installed(binary)) {
-        eprintln!("\n{binary} is missing; installing the package {package}");
-        let apt = |args: &[&str]| run(Command::new("apt-get").args(args));
-        let install = ["install", "--yes", "--no-install-recommends", package];
-        // A fresh machine has no package lists yet.
-        apt(&install)
-            .or_else(|_| apt(&["update"]).and_then(|()| apt(&install)))
-            .with_context(|| format!("tests need {binary}: install {package} and try again"))?;
-    }
-    let fetch = |language: &str, binary: &str, args: &[&str]| {
-        let dir = Path::new("testing/pg-clients").join(language);
-        run(Command::new(binary).args(args).current_dir(dir))
-    };
+    TEST_TOOLS.into_iter().try_for_each(install_package)?;
     let target = "--target=../../../target/clients/python";
-    fetch(
-        "python",
-        "pip3",
-        &["install", "--quiet", "--upgrade", target, "-r", "requirements.txt"],
-    )?;
-    fetch("node", "npm", &["ci", "--no-audit", "--no-fund"])?;
-    fetch("java", "mvn", &["--batch-mode", "--quiet", "test", "-DskipTests"])
+    let pip = [
+        "install",
+        "--quiet",
+        "--upgrade",
+        "--no-compile",
+        "--no-deps",
+        target,
+        "-r",
+        "requirements.txt",
+    ];
+    fetch_once("python/requirements.txt", "target/clients/python", "pip3", &pip)?;
+    let npm = ["ci", "--no-audit", "--no-fund", "--ignore-scripts"];
+    fetch_once("node/package-lock.json", "testing/pg-clients/node/node_modules", "npm", &npm)?;
+    fetch("java", "mvn", &MAVEN_DOWNLOAD)
+}
+
+/// Installs what the slow suite `sql` needs.
+pub fn install_sql_suite_tools() -> Result<()> {
+    install_test_tools()?;
+    install_package(("go", "golang-go"))?;
+    fetch("go", "go", &["mod", "download"]).context("the pgx suite needs Go 1.21 or later")?;
+    fetch("spring-boot", "mvn", &MAVEN_DOWNLOAD)
+}
+
+fn install_package((binary, package): (&str, &str)) -> Result<()> {
+    if is_installed(binary) {
+        return Ok(());
+    }
+    eprintln!("\n{binary} is missing; installing the package {package}");
+    let apt = |args: &[&str]| run(Command::new("apt-get").args(args));
+    let install = ["install", "--yes", "--no-install-recommends", package];
+    // A fresh machine has no package lists yet.
+    apt(&install)
+        .or_else(|_| apt(&["update"]).and_then(|()| apt(&install)))
+        .with_context(|| format!("tests need {binary}: install {package} and try again"))
+}
+
+/// Runs a package manager in the directory of a client suite.
+fn fetch(suite: &str, binary: &str, args: &[&str]) -> Result<()> {
+    run(Command::new(binary).args(args).current_dir(Path::new(CLIENTS).join(suite)))
+}
+
+/// Like [`fetch`], unless `destination` already holds the packages of this lock file.
+fn fetch_once(lock_file: &str, destination: &str, binary: &str, args: &[&str]) -> Result<()> {
+    let wanted = fs::read(Path::new(CLIENTS).join(lock_file))?;
+    let installed = Path::new(destination).join(".installed");
+    if fs::read(&installed).is_ok_and(|installed| installed == wanted) {
+        return Ok(());
+    }
+    fetch(lock_file.split('/').next().unwrap_or_default(), binary, args)?;
+    Ok(fs::write(installed, wanted)?)
 }

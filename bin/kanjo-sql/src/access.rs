@@ -98,14 +98,15 @@ pub struct AddArgs {
 
 /// A limit is not of the form `TOKEN=AMOUNT`.
 #[derive(Debug, thiserror::Error)]
-enum LimitError {
+pub enum LimitError {
     #[error("expected TOKEN=AMOUNT, such as JPY=1000")]
     Form,
     #[error(transparent)]
     Amount(#[from] kanjo_types::amount::ParseAmountError),
 }
 
-fn limit(text: &str) -> Result<(String, String), LimitError> {
+/// Parses `TOKEN=AMOUNT`.
+pub fn limit(text: &str) -> Result<(String, String), LimitError> {
     let (token, amount) = text.split_once('=').ok_or(LimitError::Form)?;
     // The token's decimals are unknown here; excess precision is detected when the limit is
     // applied.

@@ -2,11 +2,11 @@
 //! binary, and `kanjo node --sql` runs its `worker` command as a supervised child process.
 //!
 //! It is a binary of its own so that no statement can crash a node or exhaust its memory, and so
-//! that `kanjo` builds without DataFusion.
+//! that `kanjo` builds without the SQL engine.
 #![forbid(unsafe_code)]
 
 mod access;
-mod memory;
+mod limits;
 mod serve;
 mod shell;
 mod worker;

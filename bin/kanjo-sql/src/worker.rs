@@ -6,7 +6,7 @@
 //! - It accepts no connection before the rows are loaded; clients wait in the listen backlog.
 //! - It exits on any failure that it cannot recover from, and leaves the retry to its supervisor.
 
-use crate::memory;
+use crate::limits;
 use kanjo::error::{CliError, CliResult};
 use kanjo::output::text::note;
 use kanjo::sql::control::{self, WorkerConfig, WorkerStatus};
@@ -109,7 +109,7 @@ struct Prepared {
 impl Prepared {
     /// Checks the configuration. Also returns the lock of the audit log.
     fn new(config: WorkerConfig) -> CliResult<(Self, File)> {
-        let limits = memory::limit(config.memory_mib)?;
+        let limits = limits::apply(&config.limits)?;
         let tls = config.tls.as_ref().map(|(certificate, key)| Tls::load(certificate, key));
         let tls = tls.transpose().map_err(|error| CliError::new("tls", error))?;
         let lock = lock(&config.access)?;

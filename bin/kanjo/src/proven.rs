@@ -149,6 +149,21 @@ impl ProvenRecords {
         }
     }
 
+    /// Returns the name of a member. Numbers are never reused, so any epoch that has it will do.
+    pub fn member_name(&self, number: u16) -> CliResult<String> {
+        let name =
+            |of: &Membership| Some(of.members.get(usize::from(number))?.certificate.name.clone());
+        let proven = self.proofs.borrow().values().find_map(|(record, _)| match record {
+            Record::Membership(membership) => name(membership),
+            _ => None,
+        });
+        let found = match (proven.or(name(&self.membership(0)?)), &self.client) {
+            (None, Some(client)) => name(&self.membership(client.cluster()?.epoch)?),
+            (found, _) => found,
+        };
+        found.ok_or_else(|| missing_proof("the member"))
+    }
+
     /// Returns the membership of an epoch.
     pub fn membership(&self, epoch: u64) -> CliResult<Membership> {
         if epoch == 0 {

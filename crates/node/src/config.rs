@@ -34,6 +34,8 @@ pub struct Config {
     pub access: AccessConfig,
     /// Time after its first transaction at which a block is closed, in milliseconds.
     pub block_interval_ms: u64,
+    /// Whether a small block is closed before that time if the pipeline is idle.
+    pub closes_blocks_early: bool,
     /// Number of transactions at which a block is closed.
     pub block_transactions_max: usize,
     /// Approximate size in bytes at which a block is closed. It counts the transactions and the
@@ -83,6 +85,7 @@ impl Config {
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 8480)),
             access: AccessConfig::default(),
             block_interval_ms: 4,
+            closes_blocks_early: true,
             block_transactions_max: 8_192,
             block_bytes_max: 8 << 20,
             checkpoint_interval_s: 60,

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The PostgreSQL JDBC driver and Spring Data JDBC against a ledger: `cargo xtask clients`. -->
+<!-- The PostgreSQL JDBC driver and Spring Data JDBC against a ledger. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>kanjo</groupId>

@@ -1,4 +1,4 @@
-// node-postgres, unmodified, against a ledger: `cargo xtask e2e clients`.
+// node-postgres.
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import pg from 'pg';

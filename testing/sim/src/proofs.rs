@@ -27,7 +27,7 @@ impl ProofBuilder<'_> {
         let leaf = table.leaf(slot).ok_or(Missing("the leaf of a slot"))?;
         let path = self.trees.path(kind, slot.partition, slot.slot, &table.leaf_group(slot));
         let path = path.ok_or(Missing("the path of a leaf"))?;
-        Ok(ProvenLeaf { leaf, path })
+        Ok(ProvenLeaf { leaf: leaf.blind(), path })
     }
 
     fn row<R: Row>(
@@ -37,9 +37,9 @@ impl ProofBuilder<'_> {
         slot: Slot,
     ) -> Result<ProvenRow, WalletProofError> {
         let ProvenLeaf { leaf, path } = self.leaf(kind, table, slot)?;
-        let record = self
-            .records
-            .get(&leaf.row)
+        let record = table
+            .leaf(slot)
+            .and_then(|leaf| self.records.get(&leaf.row))
             .ok_or(Missing("a final block that created a row version"))?;
         Ok(ProvenRow { record: record.clone(), next: leaf.next, path })
     }

@@ -1,10 +1,12 @@
-//! Test support shared by several crates: the workspace's binaries, free ports and a TPM simulator.
+//! Test support shared by several crates: the workspace's binaries, free ports, a PostgreSQL
+//! server and a TPM simulator.
 //!
 //! # Invariants
 //! - Everything listens on loopback and ends with the test.
 #![forbid(unsafe_code)]
 
 pub mod binaries;
+pub mod postgres;
 mod swtpm;
 
 pub use swtpm::Swtpm;

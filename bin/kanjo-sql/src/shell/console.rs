@@ -180,7 +180,7 @@ impl Console {
         match (name, argument) {
             ("\\q", _) => return Ok(Flow::Quit),
             ("\\?", _) => say!("{COMMANDS}"),
-            ("\\dt" | "\\d", "") => self.statement(describe::TABLES)?,
+            ("\\dt" | "\\d", "") => self.statement(&describe::tables())?,
             ("\\d", table) => self.describe(table)?,
             ("\\timing", wanted) => {
                 self.timing = toggle(self.timing, wanted);

@@ -83,9 +83,8 @@ pub struct SqlArgs {
     #[arg(long, value_name = "KEY[@USER]", requires = "statements")]
     #[arg(conflicts_with_all = ["csv", "url"])]
     sign_with: Option<String>,
-    /// Sign without asking for confirmation.
-    #[arg(long, requires = "sign_with")]
-    yes: bool,
+    #[command(flatten)]
+    consent: sign::Consent,
 }
 
 /// Subcommands of `kanjo sql`.
@@ -101,7 +100,7 @@ pub fn sql(ctx: &Context, args: &SqlArgs) -> CliResult {
         return serve(ctx, command);
     }
     if let Some(key) = &args.sign_with {
-        return sign::sign(ctx, key, &args.statements, args.yes);
+        return sign::sign(ctx, key, &args.statements, &args.consent);
     }
     let form = match (ctx.json, args.csv) {
         (true, true) => return Err(CliError::usage("--json and --csv cannot be used together")),
@@ -121,8 +120,7 @@ pub fn sql(ctx: &Context, args: &SqlArgs) -> CliResult {
         None => None,
     };
     let connection = Connection::open(target)?;
-    let verifier =
-        genesis.map(|genesis| Verifier::new(genesis, args.trust.clone(), node, connection.user()));
+    let verifier = genesis.map(|genesis| Verifier::new(genesis, args.trust.clone(), node));
     let mut console = Console::new(connection, form, is_repl);
     if let Some(verifier) = verifier {
         console.verify(verifier);

@@ -1,21 +1,43 @@
 //! `kanjo sql --sign-with`: the SQL server plans the statements and the client signs, so the key
 //! never leaves this machine.
+//!
+//! The client cannot check that the plan is what the statements mean. It refuses kinds of operation
+//! that they cannot produce, and leaves the rest to the user's review or to explicit options.
 
-use kanjo::context::Context;
+use clap::Args;
+use kanjo::context::{Context, Session};
 use kanjo::error::{CliError, CliResult};
 use kanjo::output::describe::{Labels, operation_text};
 use kanjo::output::text::{bold, dim, note, utc};
 use kanjo::say;
 use kanjo::sql::KeyArg;
 use kanjo::submit;
+use kanjo_access::custody::{self, Kind, TokenAmount};
 use kanjo_api::sql::{AUTHORIZATION_MS_MAX, SqlPlan, SqlPlanRequest};
-use kanjo_types::{Access, ChainId, UserId};
+use kanjo_sql_engine::syntax::{self, SyntaxLimits};
+use kanjo_types::{Access, Amount, ChainId, Operation, UserId};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::io::{BufRead as _, IsTerminal as _};
 
+/// What may be signed without a review.
+#[derive(Debug, Args)]
+pub struct Consent {
+    /// Sign without asking for confirmation. This trusts the node with the rows and definitions
+    /// that the key may change, but not with payments or privileges.
+    #[arg(long, requires = "sign_with")]
+    yes: bool,
+    /// With --yes, sign payments of up to this total in a token. Can be repeated.
+    #[arg(long, value_name = "TOKEN=AMOUNT", requires = "yes", value_parser = crate::access::limit)]
+    pay_at_most: Vec<(String, String)>,
+    /// With --yes, sign grants and changes of ownership.
+    #[arg(long, requires = "yes")]
+    allow_grants: bool,
+}
+
 /// Has the SQL server plan `statements`, displays the resulting transaction, signs it locally and
-/// submits it. Asks for confirmation unless `confirmed` is set.
-pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) -> CliResult {
+/// submits it. Asks for confirmation unless `consent` covers it.
+pub fn sign(ctx: &Context, key: &str, statements: &[String], consent: &Consent) -> CliResult {
     let KeyArg { key, user } = key.parse().map_err(CliError::usage)?;
     let file = ctx.key(&key)?;
     let session = ctx.session()?;
@@ -23,10 +45,15 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) ->
     let derived = || UserId::derive(chain, &Access::Single(file.public()), 0);
     let user = user.unwrap_or_else(derived);
     let key = ctx.unlock(&file)?;
-    let request = SqlPlanRequest { user, sql: statements.join(";\n"), authorization: None };
+    let sql = statements.join("\n;");
+    let request = SqlPlanRequest { user, sql: sql.clone(), authorization: None };
     let valid_until_ms = kanjo_client::now_ms() + AUTHORIZATION_MS_MAX / 2;
     let plan = client.plan_sql(&request.signed(chain, valid_until_ms, &[&key]))?;
-    let words = check_plan(&plan, chain, user, &Labels::of(&session))?;
+    check_plan(&plan, &sql, chain, user)?;
+    // The server's own description is not trusted.
+    let labels = Labels::of(&session);
+    let words = kanjo_sql::summarize(&plan.body, &plan.records, &|it| operation_text(it, &labels))
+        .map_err(|error| CliError::new("invalid_plan", error))?;
     if !ctx.json {
         say!("{}", bold("To be signed"));
         say!("  author  {}", plan.body.author);
@@ -36,8 +63,9 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) ->
         }
         say!("  digest  {}", plan.body.id());
     }
-    if !confirmed {
-        confirm()?;
+    match consent.yes {
+        true => consent.check(&plan.body.operations, &session)?,
+        false => confirm()?,
     }
     let sent = submit(client, &plan.body.sign(&key))?;
     let json = json!({ "signed": words, "results": plan.results, "sent": sent });
@@ -47,14 +75,8 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], confirmed: bool) ->
     })
 }
 
-/// Validates a plan and describes its transaction. The description is derived locally from the
-/// body; the server's own text is not trusted.
-fn check_plan(
-    plan: &SqlPlan,
-    chain: ChainId,
-    user: UserId,
-    labels: &Labels<'_>,
-) -> CliResult<Vec<String>> {
+/// Checks what can be checked of a plan without the user.
+fn check_plan(plan: &SqlPlan, sql: &str, chain: ChainId, user: UserId) -> CliResult {
     let body = &plan.body;
     let invalid =
         |what: &str| CliError::new("invalid_plan", format!("not signed: the node's plan {what}"));
@@ -67,8 +89,58 @@ fn check_plan(
     if plan.id != body.id() {
         return Err(invalid("has a digest that does not match its transaction"));
     }
-    kanjo_sql::summarize(body, &plan.records, &|operation| operation_text(operation, labels))
-        .map_err(|error| CliError::new("invalid_plan", error))
+    if let Some(kind) = custody::kinds(&body.operations).difference(&possible_kinds(sql)).next() {
+        return Err(invalid(&format!(
+            "has an operation that the statements cannot produce ({kind})"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the kinds of operation that statements can produce, judging by their keywords.
+fn possible_kinds(sql: &str) -> BTreeSet<Kind> {
+    let mut kinds = BTreeSet::from([Kind::Write]);
+    for statement in syntax::split(sql, &SyntaxLimits::default()).unwrap_or_default() {
+        let mut parser = statement.parser();
+        let defines = ["create", "alter", "drop", "comment"].map(|word| (word, Kind::Define));
+        kinds.extend(parser.choose(&defines));
+        kinds.extend(parser.choose(&[("grant", Kind::Grant), ("revoke", Kind::Grant)]));
+        while !parser.is_at_end() {
+            let found = parser.choose(&[
+                ("pay (", Kind::Pay),
+                ("owner to", Kind::Grant),
+                ("authorization", Kind::Grant),
+            ]);
+            match found {
+                Some(kind) => _ = kinds.insert(kind),
+                None => _ = parser.advance(),
+            }
+        }
+    }
+    kinds
+}
+
+impl Consent {
+    /// Checks that the options cover the operations that give away money or privileges.
+    fn check(&self, operations: &[Operation], session: &Session) -> CliResult {
+        let refuse = |what: String, option: &str| {
+            let error = CliError::new("not_confirmed", format!("not signed: the plan {what}"));
+            Err(error.hint(format!("review it without --yes, or allow it with {option}")))
+        };
+        if custody::kinds(operations).contains(&Kind::Grant) && !self.allow_grants {
+            return refuse("changes privileges or an owner".to_owned(), "--allow-grants");
+        }
+        for TokenAmount { token, amount } in custody::paid(operations) {
+            let proven = session.proven.denomination(token)?;
+            let limit = self.pay_at_most.iter().find(|(symbol, _)| *symbol == proven.symbol);
+            let limit = limit.map(|(_, text)| Amount::parse_decimal(text, proven.decimals));
+            if limit.transpose().map_err(CliError::usage)?.is_none_or(|limit| amount > limit) {
+                let option = format!("--pay-at-most {}=AMOUNT", proven.symbol);
+                return refuse(format!("pays more {} than is allowed", proven.symbol), &option);
+            }
+        }
+        Ok(())
+    }
 }
 
 fn confirm() -> CliResult {
@@ -86,5 +158,39 @@ fn confirm() -> CliResult {
     match answer.trim() {
         "yes" => Ok(()),
         _ => Err(CliError::new("not_confirmed", "not signed; nothing was submitted")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kanjo_client::TransactionBuilder;
+    use kanjo_types::{TokenId, WalletId};
+
+    #[test]
+    fn a_payment_that_the_statements_do_not_make_is_refused() {
+        let (chain, user) = (ChainId::default(), UserId([1; 16]));
+        let (from, to) = (WalletId([2; 16]), WalletId([3; 16]));
+        let reference = String::new();
+        let theft =
+            Operation::Transfer { token: TokenId(1), from, to, amount: Amount(5), reference };
+        let body = TransactionBuilder::new(chain, user).operations(vec![theft]).body().unwrap();
+        let (records, text, results) = (Vec::new(), Vec::new(), Vec::new());
+        let plan = SqlPlan { id: body.id(), body, records, text, results };
+        for sql in ["INSERT INTO t VALUES ('kanjo.pay(')", "GRANT SELECT ON pay TO bob -- pay()"] {
+            let error = check_plan(&plan, sql, chain, user).unwrap_err();
+            assert!(error.message.contains("cannot produce (pay)"), "{}", error.message);
+        }
+        assert!(
+            check_plan(&plan, "SELECT kanjo.PAY /**/ (a, b, c, d) FROM t", chain, user).is_ok()
+        );
+    }
+
+    #[test]
+    fn only_some_statements_define_or_grant() {
+        let kinds = |sql| Vec::from_iter(possible_kinds(sql));
+        assert_eq!(kinds("UPDATE t SET owner = 'grant'"), [Kind::Write]);
+        assert_eq!(kinds("DROP TABLE t"), [Kind::Write, Kind::Define]);
+        assert_eq!(kinds("ALTER TABLE t OWNER TO bob"), [Kind::Write, Kind::Define, Kind::Grant]);
     }
 }

@@ -1,8 +1,5 @@
-//! Splits text into statements at semicolons, using the PostgreSQL tokenizer to skip quotes and
-//! comments.
-
-use sqlparser::dialect::PostgreSqlDialect;
-use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
+//! Splits text into statements at the semicolons outside quotes and comments. Unlike the server's
+//! lexer, it accepts incomplete and malformed text.
 
 /// The statements found in a text.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,65 +20,72 @@ impl Split {
     }
 }
 
-/// Converts the tokenizer's line and column locations to byte offsets, in a single pass.
-struct Cursor<'a> {
-    rest: std::str::CharIndices<'a>,
-    line: u64,
-    column: u64,
-    end: usize,
+fn is_word(letter: char) -> bool {
+    letter.is_alphanumeric() || letter == '_' || !letter.is_ascii()
 }
 
-impl<'a> Cursor<'a> {
-    fn new(text: &'a str) -> Self {
-        Self { rest: text.char_indices(), line: 1, column: 1, end: text.len() }
-    }
-
-    /// Returns the byte offset of `location`, which must not precede the previous one.
-    fn offset(&mut self, location: Location) -> usize {
-        while (self.line, self.column) < (location.line, location.column) {
-            match self.rest.next() {
-                Some((_, '\n')) => (self.line, self.column) = (self.line + 1, 1),
-                Some(_) => self.column += 1,
-                None => break,
-            }
+/// Returns what follows the closing quote.
+fn after_quoted(mut rest: &str, quote: char, has_escapes: bool) -> Option<&str> {
+    loop {
+        let at = rest.find(|letter| letter == quote || has_escapes && letter == '\\')?;
+        let mut letters = rest.get(at..)?.chars();
+        let is_quote = letters.next() == Some(quote);
+        if is_quote && !letters.as_str().starts_with(quote) {
+            return Some(letters.as_str());
         }
-        self.rest.clone().next().map_or(self.end, |(at, _)| at)
+        letters.next();
+        rest = letters.as_str();
+    }
+}
+
+/// Returns what follows the end of a comment, which may contain others.
+fn after_comment(mut rest: &str) -> Option<&str> {
+    let mut depth = 1usize;
+    while depth > 0 {
+        rest = rest.get(rest.find(['/', '*'])?..)?;
+        (depth, rest) = match (rest.strip_prefix("/*"), rest.strip_prefix("*/")) {
+            (Some(rest), _) => (depth + 1, rest),
+            (_, Some(rest)) => (depth - 1, rest),
+            _ => (depth, rest.get(1..)?),
+        };
+    }
+    Some(rest)
+}
+
+/// Returns what follows the first token, or `None` if there is none or it is not closed.
+fn after_token(text: &str) -> Option<&str> {
+    let mut letters = text.chars();
+    let (first, rest) = (letters.next()?, letters.as_str());
+    let tag = rest.trim_start_matches(is_word);
+    match first {
+        '-' if rest.starts_with('-') => Some(rest.trim_start_matches(|letter| letter != '\n')),
+        '/' if rest.starts_with('*') => after_comment(rest.get(1..)?),
+        '\'' | '"' => after_quoted(rest, first, false),
+        'e' | 'E' if rest.starts_with('\'') => after_quoted(rest.get(1..)?, '\'', true),
+        '$' if tag.starts_with('$') && !rest.starts_with(|it: char| it.is_ascii_digit()) => {
+            let (delimiter, body) = text.split_at_checked(text.len() - tag.len() + 1)?;
+            Some(body.split_once(delimiter)?.1)
+        }
+        _ if is_word(first) => Some(rest.trim_start_matches(|it| is_word(it) || it == '$')),
+        _ => Some(rest),
     }
 }
 
 /// Splits a text into statements.
 pub fn split(text: &str) -> Split {
-    let mut tokens: Vec<TokenWithSpan> = Vec::new();
-    let dialect = PostgreSqlDialect {};
-    let read = Tokenizer::new(&dialect, text).tokenize_with_location_into_buf(&mut tokens);
-    let (mut complete, mut from, mut has_tokens) = (Vec::new(), 0, false);
-    let mut cursor = Cursor::new(text);
-    for token in &tokens {
-        match token.token {
-            Token::SemiColon => {
-                let at = cursor.offset(token.span.start);
-                let statement = text.get(from..at).unwrap_or_default().trim();
-                if has_tokens {
-                    complete.push(statement.to_owned());
-                }
-                (from, has_tokens) = (at + 1, false);
-            }
-            Token::Whitespace(_) => {}
-            _ => has_tokens = true,
+    let (mut complete, mut start, mut rest, mut has_tokens) = (Vec::new(), text, text, false);
+    while let Some(after) = after_token(rest) {
+        if rest.starts_with(';') {
+            let statement = start.get(..start.len() - rest.len()).filter(|_| has_tokens);
+            complete.extend(statement.map(|statement| statement.trim().to_owned()));
+            (start, has_tokens) = (after, false);
+        } else {
+            let is_comment = rest.starts_with("--") || rest.starts_with("/*");
+            has_tokens |= !is_comment && !rest.starts_with(char::is_whitespace);
         }
+        rest = after;
     }
-    let rest = text.get(from..).unwrap_or_default();
-    let Err(error) = read else {
-        return Split { complete, rest: rest.to_owned(), has_partial: has_tokens };
-    };
-    // An open quote or comment may continue on the next line. Leave other tokenizer errors for the
-    // server to report.
-    let may_continue = error.message.contains("Unterminated") || error.message.contains("EOF");
-    if !may_continue && rest.trim_end().ends_with(';') {
-        complete.push(rest.trim().to_owned());
-        return Split { complete, rest: String::new(), has_partial: false };
-    }
-    Split { complete, rest: rest.to_owned(), has_partial: true }
+    Split { complete, rest: start.to_owned(), has_partial: has_tokens || !rest.is_empty() }
 }
 
 #[cfg(test)]
@@ -102,6 +106,8 @@ mod tests {
             ]
         );
         assert!(!found.has_partial, "{found:?}");
+        let nested = "SELECT $1, a$b$, $x$ $$; $x$, /* /* */ ; */ E'a''\\';', 'b\\'";
+        assert_eq!(split(&format!("{nested}; SELECT 2")).all(), [nested, "SELECT 2"]);
     }
 
     #[test]

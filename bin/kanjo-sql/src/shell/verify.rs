@@ -25,14 +25,29 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-/// Maximum number of proof rounds per statement. Definitions are proven first and then rows, which
-/// repeats if the definitions changed in between.
-const PROOF_ROUNDS_MAX: usize = 5;
+/// Maximum number of proof rounds per statement. Definitions are proven first, and then the rows of
+/// each table whose keys come from the previous one.
+const PROOF_ROUNDS_MAX: usize = 12;
+/// Stack size for evaluating a statement, which recurses as deeply as its syntax may nest.
+const STACK_BYTES: usize = 64 << 20;
+/// The settings on which a result depends, with their defaults. Only the server knows their values,
+/// so the verdict names those that differ.
+const SETTINGS: [(&str, &str); 4] = [
+    ("kanjo.as_of", ""),
+    ("TimeZone", "UTC"),
+    ("search_path", "\"$user\", public"),
+    ("extra_float_digits", "1"),
+];
+
+/// Values of settings, by name.
+type Settings = BTreeMap<&'static str, String>;
 
 /// The block at which rows were proven, and the evidence for it.
 struct ProvenAt {
     header: VerifiedHeader,
     trust: TrustReport,
+    /// The settings that do not have their defaults.
+    settings: Settings,
 }
 
 /// The verification status of a result.
@@ -49,7 +64,6 @@ pub struct Verifier {
     trust: TrustArgs,
     /// The node that supplies links to the trusted header, if there is one.
     node: Option<Client>,
-    recheck: Recheck,
     /// The highest height proven so far. A proof at a lower height could hide later changes and is
     /// rejected.
     height: u64,
@@ -68,10 +82,9 @@ fn refusal(error: &CliError) -> StatementError {
 }
 
 impl Verifier {
-    /// Creates a verifier for statements that run as `role`.
-    pub fn new(genesis: Genesis, trust: TrustArgs, node: Option<Client>, role: &str) -> Self {
-        let recheck = Recheck { role: role.to_owned() };
-        Self { genesis, trust, node, recheck, height: 0, in_transaction: false }
+    /// Creates a verifier.
+    pub fn new(genesis: Genesis, trust: TrustArgs, node: Option<Client>) -> Self {
+        Self { genesis, trust, node, height: 0, in_transaction: false }
     }
 
     /// Runs a statement and prints its result and verification status.
@@ -152,23 +165,28 @@ impl Verifier {
         if self.in_transaction {
             return Ok(Err(Unprovable("results inside a transaction cannot be proven".to_owned())));
         }
+        let Some((recheck, settings)) = session_settings(connection)? else {
+            return Ok(Err(Unprovable("the session reads a past state (kanjo.as_of)".to_owned())));
+        };
         let mut proven: Option<(ProvenAt, Vec<VerifiedRange>)> = None;
         for _ in 0..PROOF_ROUNDS_MAX {
             let (height, lists) = match &proven {
                 Some((at, lists)) => (at.header.height, lists.as_slice()),
                 None => (0, [].as_slice()),
             };
-            let answer = self.recheck.answer(statement, height, lists);
-            let ranges = match connection.wait(async { Ok(answer.await) })? {
+            let answer = std::thread::scope(|scope| {
+                let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+                thread
+                    .spawn_scoped(scope, || recheck.answer(statement, height, lists))
+                    .ok()?
+                    .join()
+                    .ok()
+            });
+            let failed = || RecheckError::Unprovable("the client could not evaluate it".to_owned());
+            let ranges = match answer.unwrap_or_else(|| Err(failed())) {
                 Ok(answer) => {
                     let Some((at, _)) = proven else { break };
-                    let reads_past = connection.query_rows("SHOW kanjo.as_of")?;
-                    return Ok(match reads_past.concat().iter().flatten().all(String::is_empty) {
-                        true => Ok((answer, at)),
-                        false => {
-                            Err(Unprovable("the session reads a past state (kanjo.as_of)".into()))
-                        }
-                    });
+                    return Ok(Ok((answer, ProvenAt { settings, ..at })));
                 }
                 Err(RecheckError::Unprovable(why)) => return Ok(Err(Unprovable(why))),
                 Err(RecheckError::Needs(ranges)) => ranges,
@@ -178,7 +196,7 @@ impl Verifier {
                 Err(why) => return Ok(Err(why)),
             }
         }
-        Ok(Err(Unprovable("definitions change too quickly to prove rows".to_owned())))
+        Ok(Err(Unprovable("it needs too many rounds of proofs".to_owned())))
     }
 
     /// Fetches and verifies a proof of `ranges`. The inner error says why the node could not
@@ -221,7 +239,10 @@ impl Verifier {
             )));
         }
         self.height = proven.at.height;
-        Ok(Ok((ProvenAt { header: proven.at, trust: proven.trust }, lists)))
+        Ok(Ok((
+            ProvenAt { header: proven.at, trust: proven.trust, settings: BTreeMap::new() },
+            lists,
+        )))
     }
 }
 
@@ -232,6 +253,28 @@ struct Unprovable(String);
 
 /// The outcome of an attempt to prove something. The outer error fails the statement.
 type ProofAttempt<T> = Result<Result<T, Unprovable>, StatementError>;
+
+/// Returns an evaluator with the session's settings, and those of them that are not the defaults.
+/// Returns `None` if the session reads a past state.
+fn session_settings(
+    connection: &Connection,
+) -> Result<Option<(Recheck, Settings)>, StatementError> {
+    let calls = SETTINGS.map(|(name, _)| format!("current_setting('{name}')"));
+    let values = connection.query_rows(&format!("SELECT {}", calls.join(", ")))?.concat();
+    let values: Vec<String> = values.into_iter().flatten().collect();
+    let [as_of, time_zone, search_path, digits] = values.as_slice() else {
+        return Err(verification_error("the server does not report the session's settings"));
+    };
+    let recheck = Recheck {
+        role: connection.user().to_owned(),
+        time_zone: time_zone.clone(),
+        search_path: search_path.clone(),
+        extra_float_digits: digits.parse().map_err(verification_error)?,
+    };
+    let changed = SETTINGS.iter().zip(&values).filter(|((_, default), value)| default != value);
+    let changed = changed.map(|((name, _), value)| (*name, value.clone())).collect();
+    Ok(as_of.is_empty().then_some((recheck, changed)))
+}
 
 /// Returns the server's own result for `statement` at `height`.
 fn as_of(connection: &Connection, height: u64, statement: &str) -> Result<Rows, StatementError> {
@@ -317,6 +360,7 @@ impl Verdict {
                 "header": at.header.header,
                 "time_ms": at.header.time_ms,
                 "trust": at.trust,
+                "settings": at.settings,
                 "columns_not_proven": answer.unproven,
             }),
             Self::Computed(why) => json!({ "proven": false, "reason": why }),
@@ -327,7 +371,7 @@ impl Verdict {
     fn print(&self, form: OutputFormat, answer: &RecheckResult) {
         let text = match self {
             Self::Proven(proven) => {
-                let ProvenAt { header: at, trust } = proven.as_ref();
+                let ProvenAt { header: at, trust, settings } = proven.as_ref();
                 let (votes, voters) = (at.signers.signed_by.len(), at.signers.voters);
                 let caveat = match answer.unproven.is_empty() {
                     true => "",
@@ -342,7 +386,9 @@ impl Verdict {
                 });
                 let votes =
                     format!("signed by {votes} of {voters} voters{weakest}{lowered}{caveat}");
-                format!("{} at {at}, {votes}", green("✓ proven"))
+                let settings =
+                    settings.iter().map(|(name, value)| format!("; with {name} {value:?}"));
+                format!("{} at {at}, {votes}{}", green("✓ proven"), settings.collect::<String>())
             }
             Self::Computed(why) => dim(&format!("computed by the server, not proven: {why}")),
         };

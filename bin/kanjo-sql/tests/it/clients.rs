@@ -1,89 +1,105 @@
-//! Compatibility tests with unmodified PostgreSQL clients. The suites are in `testing/pg-clients`,
-//! and each runs against its own development ledger. `cargo xtask e2e clients` installs their
-//! dependencies; nothing is downloaded here.
+//! Compatibility with unmodified PostgreSQL clients: the quick suites, and the published table.
 
-use crate::common;
-use crate::common::{Harness, RunningProcess, program};
-use serde_json::Value;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use crate::client_tools::{Ledger, Reference, assert_loads, psql, repo_path, suites};
+use std::fs;
 
-/// Resolves a path relative to the repository root.
-fn repo_path(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
+suites! {
+    psql_describe_commands_work: [("psql", "")],
+        "`\\d`, `\\dt`, `\\di`, `\\dv`, `\\du`, `\\dn`, `\\l`, `\\df`, `\\dp`, `\\sv` and similar",
+        describe_with_psql;
+    dumps_are_restored_in_both_directions: [("pg_dump and pg_restore", "")],
+        "Schemas, tables, constraints, indexes, sequences, views, comments, grants and rows, to \
+         PostgreSQL and back, in the plain and custom formats",
+        dump_and_restore;
+    pgcli_is_compatible: [("pgcli", "pgcli")],
+        "Statements, backslash commands, completion of tables, columns and joins",
+        |ledger| ledger.python("test_pgcli");
+    psycopg_is_compatible: [("psycopg", "psycopg")],
+        "Server-side binding, `COPY`, pipelines, `executemany`, savepoints",
+        |ledger| ledger.python("test_psycopg");
+    asyncpg_is_compatible: [("asyncpg", "asyncpg")],
+        "A pool, nested transactions, cursors, binary `COPY`, type introspection",
+        |ledger| ledger.python("test_asyncpg");
+    pandas_is_compatible: [("pandas", "pandas")],
+        "`to_sql` (create, append, replace) and `read_sql` (tables, queries, chunks)",
+        |ledger| ledger.python("test_pandas");
+    node_postgres_is_compatible: [("node-postgres", "pg")],
+        "Pools, prepared statements, transactions",
+        |ledger| ledger.node("pg.test.js");
+    typeorm_is_compatible: [("TypeORM", "typeorm")],
+        "`synchronize`, which finds no changes when repeated; repositories; a generated migration",
+        |ledger| ledger.node("typeorm.test.js");
+    jdbc_and_spring_data_are_compatible:
+        [("PostgreSQL JDBC", "postgresql"), ("HikariCP", "HikariCP"), ("Spring Data JDBC", "spring-data-jdbc")],
+        "Repositories, `@Transactional`, batches, `DatabaseMetaData`",
+        |ledger| ledger.maven("java");
 }
 
-/// A new ledger with two wallets.
-struct Ledger {
-    _dir: tempfile::TempDir,
-    node: RunningProcess,
-    url: String,
-    wallet: String,
-    other_wallet: String,
+/// Returns the version of a package that the manifests in `testing/pg-clients` pin.
+fn pinned_version(package: &str) -> String {
+    let before_version = [
+        ("python/requirements.txt", format!("\n{package}==")),
+        ("node/package.json", format!("\"{package}\": \"")),
+        ("go/go.mod", format!("{package} v")),
+        ("java/pom.xml", format!(">{package}</artifactId>\n<version>")),
+        ("spring-boot/pom.xml", format!(">{package}</artifactId>\n<version>")),
+        ("spring-boot/pom.xml", format!("<{package}.version>")),
+    ];
+    let version = before_version.into_iter().find_map(|(file, before)| {
+        let text = fs::read_to_string(repo_path("testing/pg-clients").join(file)).unwrap();
+        let text: String = text.lines().flat_map(|line| ["\n", line.trim()]).collect();
+        Some(text.split_once(&before)?.1.split(['\n', '"', '<']).next()?.to_owned())
+    });
+    version.unwrap_or_else(|| panic!("{package} is not pinned"))
 }
 
-impl Ledger {
-    fn start() -> Self {
-        let dir = tempfile::tempdir().expect("temp dir");
-        let data = dir.path().join("ledger");
-        let mut command = Command::new(program());
-        command.args(["--json", "dev", "--listen", "127.0.0.1:0", "--sql"]);
-        command.arg(format!("127.0.0.1:{}", kanjo_testing::free_port())).arg("--data").arg(&data);
-        let node = RunningProcess::start(command);
-        let mut harness = Harness::new(dir.path());
-        harness.home = data.join("home");
-        let text = |json: &Value, name| json[name].as_str().expect("a text").to_owned();
-        let (api, url) = (text(&node.announcement, "api"), text(&node.announcement, "sql"));
-        let ask = |args: &[&str]| harness.cli_at(&api, args);
-        ask(&["key", "new", "alice", "--no-passphrase"]);
-        let alice = ask(&["user", "create", "alice", "--key", "alice", "--with-wallet"]);
-        let operator = ask(&["wallet", "show", "operator"]);
-        let wallet = common::find(&operator, "id").and_then(Value::as_str).expect("an id");
-        let (wallet, other_wallet) = (wallet.to_owned(), text(&alice, "wallet"));
-        Self { _dir: dir, node, url, wallet, other_wallet }
+#[test]
+fn the_compatibility_table_lists_the_suites() {
+    let mut table = "| Tools | What is exercised | Suite |\n|---|---|---|\n".to_owned();
+    for (suites, tier) in [(SUITES, "`test`"), (crate::sql_clients::SUITES, "`e2e sql`")] {
+        for suite in suites {
+            let version = |package: &str| {
+                if package.is_empty() { "15".to_owned() } else { pinned_version(package) }
+            };
+            let tools: Vec<String> = suite
+                .tools
+                .iter()
+                .map(|(name, package)| format!("{name} {}", version(package)))
+                .collect();
+            table.extend(["| ", &tools.join(", "), " | ", suite.exercised, " | ", tier, " |\n"]);
+        }
     }
+    let page = fs::read_to_string(repo_path("docs/reference/sql-clients.md")).unwrap();
+    assert!(
+        page.contains(&format!("\n\n{table}\n")),
+        "docs/reference/sql-clients.md must have this table:\n{table}"
+    );
+}
 
-    /// Runs a client program, asserts that it succeeds and returns its output.
-    fn run(&self, program: &str, args: &[&str], directory: &str) -> String {
-        let output = Command::new(program)
-            .args(args)
-            .current_dir(repo_path(directory))
-            .env("KANJO_SQL", &self.url)
-            .env("KANJO_WALLET", &self.wallet)
-            .env("KANJO_OTHER_WALLET", &self.other_wallet)
-            .env("PYTHONPATH", repo_path("target/clients/python"))
-            .env("PYTHONDONTWRITEBYTECODE", "1")
-            .stdin(Stdio::null())
-            .output();
-        let output =
-            output.unwrap_or_else(|error| panic!("{program}: {error}: cargo xtask e2e clients"));
-        let printed =
-            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert!(output.status.success(), "{program}: {}\n{printed}", output.status);
-        printed
+#[test]
+fn scripts_like_chinook_and_northwind_load() {
+    assert_loads("music.sql", "music");
+    assert_loads("trade.sql", "postgres");
+}
+
+fn dump_and_restore(ledger: &Ledger) {
+    let mut reference = Reference::start();
+    let original = reference.create_database();
+    for url in [&original, &ledger.url] {
+        psql(url, &["--file", "shop.sql"]);
     }
-}
-
-/// Runs a client's test suite against a new ledger.
-fn run_suite(program: &str, args: &[&str], directory: &str) {
-    let ledger = Ledger::start();
-    ledger.run(program, args, directory);
-    ledger.node.terminate();
-}
-
-#[test]
-fn jdbc_and_spring_data_are_compatible() {
-    run_suite("mvn", &["--batch-mode", "--offline", "--quiet", "test"], "testing/pg-clients/java");
-}
-
-#[test]
-fn node_postgres_is_compatible() {
-    run_suite("node", &["--test"], "testing/pg-clients/node");
-}
-
-#[test]
-fn psycopg_is_compatible() {
-    run_suite("python3", &["-m", "unittest", "--quiet"], "testing/pg-clients/python");
+    reference.assert_same(ledger, &original, "plain");
+    for format in ["plain", "custom"] {
+        Ledger::with(|restored| {
+            reference.copy(&original, &restored.url, format);
+            reference.assert_same(restored, &original, format);
+            let insert = "INSERT INTO sales.\"Orders\" (buyer, net) VALUES (1, 10) RETURNING id, ticket, gross";
+            assert_eq!(
+                psql(&restored.url, &["--quiet", "--tuples-only", "--csv", "--command", insert]),
+                "7,120,11.000\n"
+            );
+        });
+    }
 }
 
 /// Expected output of `\d orders` in psql, the same as with PostgreSQL.
@@ -99,18 +115,13 @@ Indexes:
     "once" UNIQUE CONSTRAINT, btree (customer, amount)
     "orders_amount" btree (amount)
 Check constraints:
-    "orders_amount_check" CHECK (amount > 0)
+    "orders_amount_check" CHECK (amount > 0::numeric)
 Foreign-key constraints:
     "orders_customer_fkey" FOREIGN KEY (customer) REFERENCES customers(id) ON DELETE CASCADE
 "#;
 
-#[test]
-fn psql_describe_commands_work() {
-    let ledger = Ledger::start();
-    let ask = |text: &str| {
-        let args = [&ledger.url, "-U", "operator", "-X", "-v", "ON_ERROR_STOP=1", "-c", text];
-        ledger.run("psql", &args, ".")
-    };
+fn describe_with_psql(ledger: &Ledger) {
+    let ask = |text: &str| psql(&ledger.url, &["--command", text]);
     ask(
         "CREATE TABLE customers (id bigint GENERATED BY DEFAULT AS IDENTITY PRIMARY KEY, name text)",
     );
@@ -120,14 +131,18 @@ fn psql_describe_commands_work() {
          CONSTRAINT once UNIQUE (customer, amount))");
     ask("CREATE INDEX orders_amount ON orders (amount)");
     ask("CREATE VIEW paid AS SELECT id, amount FROM orders WHERE paid");
+    ask("GRANT SELECT ON orders TO PUBLIC");
     assert_eq!(ask("\\d orders").trim_end(), ORDERS.trim_end());
     for (command, shown) in [
         ("\\d", "public | paid "),
         ("\\d customers", "generated by default as identity"),
         ("\\d customers", "TABLE \"orders\" CONSTRAINT \"orders_customer_fkey\""),
-        ("\\d+ paid", "SELECT id, amount FROM orders WHERE paid"),
+        ("\\d+ paid", "SELECT id, amount FROM public.orders WHERE paid"),
         ("\\d orders_pkey", "primary key, btree, for table \"public.orders\""),
         ("\\d wallet_states", "\"wallet_states_pkey\" PRIMARY KEY, btree (wallet, token)"),
+        ("\\d balances", "Table \"kanjo.balances\""),
+        ("\\dt kanjo.*", "kanjo  | wallets "),
+        ("\\d customers_id_seq", "Sequence for identity column: public.customers.id"),
         ("\\dt+", "| permanent   |"),
         ("\\dt ord*", "| orders | table | operator"),
         ("\\di", "orders_amount"),
@@ -135,10 +150,12 @@ fn psql_describe_commands_work() {
         ("\\dn+", "public"),
         ("\\du", "operator"),
         ("\\l+", "| UTF8     |"),
-        ("\\df kanjo.*", "kanjo  | pay  | bigint           | from_wallet text, to_wallet text"),
-        ("\\dp orders", "operator=arwdx/operator"),
+        ("\\df kanjo.*", "from_wallet text, to_wallet text"),
+        ("\\dp orders", "operator=arwdDxt/operator"),
         ("\\dT", "List of data types"),
-        ("\\dx", "List of installed extensions"),
+        ("\\dx", "kanjo | 1 "),
+        ("\\do +", "| timestamp with time zone "),
+        ("\\dC", "List of casts"),
         ("\\db", "pg_default"),
         ("\\dS pg_class", "pg_class"),
         ("\\sv paid", "CREATE OR REPLACE VIEW public.paid AS"),
@@ -146,5 +163,4 @@ fn psql_describe_commands_work() {
         let printed = ask(command);
         assert!(printed.contains(shown), "{command}: {shown}\n{printed}");
     }
-    ledger.node.terminate();
 }

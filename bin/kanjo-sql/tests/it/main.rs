@@ -2,6 +2,7 @@
 #![allow(missing_docs, dead_code, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
+mod client_tools;
 mod clients;
 mod cluster_sql;
 mod docs;
@@ -10,6 +11,7 @@ mod histories;
 mod process;
 mod sql;
 mod sql_access;
+mod sql_clients;
 mod verify;
 
 use kanjo_harness as common;

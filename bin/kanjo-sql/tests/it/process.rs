@@ -7,9 +7,9 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-/// Needs gigabytes that DataFusion's memory pool does not account for.
-const MEMORY_BOMB: &str = "SELECT count(cardinality(array_append(string_to_array(\
-    repeat('a,',1000000),','), g::text))) FROM generate_series(1,8192) t(g)";
+/// Needs gigabytes.
+const MEMORY_BOMB: &str =
+    "SELECT array_agg(repeat('a', 1000000) || g) FROM generate_series(1, 8192) t(g)";
 const ALICE_HAS: &str = "SELECT min(amount) FROM balances WHERE symbol = 'VSM'";
 
 /// A stopped development ledger on which alice has a wallet with 1 VSM.
@@ -96,7 +96,7 @@ fn kill_worker_of(parent: &RunningProcess) {
 }
 
 #[test]
-fn a_statement_that_exhausts_memory_leaves_the_node_paying_and_sql_comes_back() {
+fn running_out_of_memory_fails_the_statement_or_at_worst_restarts_sql() {
     let ledger = Ledger::create();
     let node = RunningProcess::start(ledger.node_command(&["--sql-memory-mib", "256"]));
     let (api, url) = (announced(&node, "api"), announced(&node, "sql"));
@@ -105,11 +105,34 @@ fn a_statement_that_exhausts_memory_leaves_the_node_paying_and_sql_comes_back() 
     let score = std::fs::read_to_string(format!("/proc/{worker}/oom_score_adj")).unwrap();
     assert_eq!(score.trim(), "1000");
 
-    assert!(!sql(&url, MEMORY_BOMB).status.success());
+    let refused = sql(&url, MEMORY_BOMB);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("exceeds the limit"), "{refused:?}");
+    assert_eq!(worker_of(&node), worker);
+
+    // The signal with which the process ends at the limit of its heap.
+    signal("-ABRT", worker);
+    wait("the SQL process has died", || !is_alive(worker));
     ledger.harness.pay_at(&api, "2");
     assert_eq!(query(&url, ALICE_HAS), "3");
     assert_ne!(worker_of(&node), worker);
     assert!(ledger.log().contains("--sql-memory-mib 256"), "{}", ledger.log());
+    node.stop();
+}
+
+#[test]
+fn the_operator_sets_the_limits_of_sessions() {
+    let ledger = Ledger::create();
+    let limits =
+        ["--sql-statement-timeout", "1", "--sql-session-memory-mib", "8", "--sql-connections", "7"];
+    let node = RunningProcess::start(ledger.node_command(&limits));
+    let url = announced(&node, "sql");
+    assert_eq!(query(&url, "SHOW max_connections"), "7");
+    for (statement, code) in
+        [("SELECT pg_sleep(30)", "57014"), ("SELECT repeat('a', 9000000)", "54000")]
+    {
+        let refused = sql(&url, statement);
+        assert!(String::from_utf8_lossy(&refused.stderr).contains(code), "{refused:?}");
+    }
     node.stop();
 }
 

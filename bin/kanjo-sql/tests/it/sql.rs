@@ -148,7 +148,7 @@ fn errors_have_a_code_a_position_a_hint_and_an_exit_code() {
     assert!(lines[0].starts_with("ERROR 42601: syntax error"), "{stderr}");
     assert!(lines[1].starts_with("LINE 2: FORM wallets"), "{stderr}");
     let mark = lines[2].find('^').expect("a mark");
-    assert!(lines[1][mark..].starts_with("wallets"), "{stderr}");
+    assert!(lines[1][mark..].starts_with("FORM"), "{stderr}");
 
     let unknown = ledger.sql(&["-c", "SELECT balanc FROM wallet_states"]);
     assert_eq!(unknown.status.code(), Some(1));

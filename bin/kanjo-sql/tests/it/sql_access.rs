@@ -176,6 +176,21 @@ fn sign_with_signs_on_the_client() {
     let printed = success_stdout(sign("DELETE FROM notes WHERE id = 1").arg("--yes"));
     assert!(printed.contains("delete from public.notes: id = 1, note = \\\"one\\\""), "{printed}");
 
+    // Without a review, privileges and money need options of their own.
+    let grant = "GRANT SELECT ON notes TO PUBLIC";
+    assert!(refused(sign(grant).arg("--yes")).contains("--allow-grants"));
+    success_stdout(sign(grant).args(["--yes", "--allow-grants"]));
+    let wallet = |name| {
+        let shown = harness.cli_at(&api, &["wallet", "show", name]);
+        crate::common::find(&shown, "id").and_then(Value::as_str).expect("an id").to_owned()
+    };
+    let (from, to) = (wallet("alice"), wallet("operator"));
+    let pay = format!("SELECT kanjo.pay('{from}', '{to}', 'VSM', 1) FROM generate_series(1, 2)");
+    for options in [&["--yes"][..], &["--yes", "--pay-at-most", "VSM=1.99"]] {
+        assert!(refused(sign(&pay).args(options)).contains("--pay-at-most VSM="));
+    }
+    success_stdout(sign(&pay).args(["--yes", "--pay-at-most", "VSM=2"]));
+
     let printed = refused(&mut sign("SELECT 1"));
     assert!(printed.contains("0A000"), "{printed}");
     node.stop();

@@ -71,6 +71,12 @@ fn results_are_reported_as_proven_or_unproven() {
         ("SELECT payer, sum(amount) AS due FROM invoices GROUP BY payer ORDER BY due", "(2 rows)"),
         ("SELECT a.id, b.id AS other FROM invoices a JOIN invoices b USING (payer)", "(5 rows)"),
         ("SELECT * FROM large", "(2 rows)"),
+        (
+            "SELECT c.payer FROM invoices a JOIN invoices b ON b.id = a.id + 1 \
+             JOIN invoices c ON c.id = b.id + 1 WHERE a.id = 1",
+            "(1 row)",
+        ),
+        ("SELECT 1 / (SELECT count(*) FROM invoices WHERE id = 2)", "(1 row)"),
         ("SELECT * FROM wallet_states", " row"),
         ("SELECT symbol, amount FROM balances", " row"),
         ("SELECT symbol, decimals, issued FROM tokens WHERE id = 1", "(1 row)"),
@@ -81,10 +87,26 @@ fn results_are_reported_as_proven_or_unproven() {
             "{sql}: {printed}"
         );
     }
+    let zoned = "SET TIME ZONE 'Asia/Tokyo'; SELECT to_timestamp(id) FROM invoices WHERE id = 1";
+    let printed = verified_output(zoned);
+    for part in ["1970-01-01 09:00:01+09", "✓ proven at height ", "with TimeZone \"Asia/Tokyo\""]
+    {
+        assert!(printed.contains(part), "{printed}");
+    }
     for (sql, why) in [
         ("SELECT count(*) FROM blocks", "rows of blocks are not proven"),
         ("SELECT id, now() FROM invoices", "now does not depend on rows alone"),
         ("SELECT balance FROM wallet_states WHERE height >= 0", "height and position"),
+        ("SELECT id, current_date FROM invoices", "does not depend on rows alone"),
+        (
+            "SELECT id FROM invoices WHERE date 'today' > '2000-01-01'",
+            "does not depend on rows alone",
+        ),
+        ("SELECT (SELECT max(h) FROM (SELECT height AS h FROM tokens) t)", "height and position"),
+        ("SELECT to_json(t) FROM tokens t", "height and position"),
+        ("SELECT string_agg(payer, '') FROM invoices", "depends on the order of rows"),
+        ("SELECT count(*) FROM kanjo_history.invoices", "are not proven"),
+        ("SELECT count(*) FROM pg_class", "are not proven"),
         ("SELECT symbol FROM tokens FOR SYSTEM_TIME AS OF 0", "not historical ones"),
         ("UPDATE invoices SET payer = 'carol' WHERE id = 3", "only queries can be proven"),
     ] {

@@ -14,9 +14,10 @@ use kanjo_types::membership::{
 };
 use kanjo_types::money::{
     AdminAction, Condition, Direction, FreezeTarget, Grant, Leg, OnInsufficientFunds, Recurrence,
+    ReversalEvidence,
 };
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::relation::RelationChange;
+use kanjo_types::relation::{RelationChange, StagingStep};
 use kanjo_types::row::RowChange;
 use kanjo_types::{
     Access, ActionId, Amount, BundleId, NettingId, Operation, PendingId, RelationId, TokenId,
@@ -89,6 +90,44 @@ impl<'a> Labels<'a> {
         };
         let money = self.money(of.token, of.amount);
         (format!("pending payment {id} ({money} from {from} to {to}{linked})"), Some(of.token))
+    }
+
+    fn member(&self, number: u16) -> String {
+        let label = format!("member {number}");
+        let name = or_warn(self.proven.member_name(number), &label);
+        name.map_or_else(|| label.clone(), |name| format!("{label} ({name})"))
+    }
+
+    fn table(&self, id: RelationId) -> String {
+        let label = format!("table {id}");
+        match or_warn(self.proven.record(Table::Relations, RowKey::relation(id)), &label).flatten()
+        {
+            Some(Record::Relation(of)) => format!("{label} ({:?}.{:?})", of.schema, of.name),
+            _ => label,
+        }
+    }
+
+    /// Describes what the transactions in the evidence for a reversal paid. The ledger verifies the
+    /// evidence, so a false one only makes the transaction fail.
+    fn evidence(&self, evidence: &[ReversalEvidence]) -> String {
+        let change = |of: &ReversalEvidence, row: &Record| {
+            let Record::WalletState(after) = row else { return None };
+            let before = of.before.iter().find_map(|before| match before {
+                Record::WalletState(it) if before.table_and_key() == row.table_and_key() => {
+                    Some(it.balance.0)
+                }
+                _ => None,
+            });
+            let (before, wallet) = (before.unwrap_or(0), self.wallet_short(after.wallet));
+            let verb = if after.balance.0 < before { "paid" } else { "received" };
+            let money = self.money(after.token, Amount(after.balance.0.abs_diff(before)));
+            Some(format!("{wallet} {verb} {money}"))
+        };
+        let describe = |of: &ReversalEvidence| {
+            let changes: Vec<String> = of.rows.iter().filter_map(|row| change(of, row)).collect();
+            format!("; in block {}, {}", of.header.height, changes.join(", "))
+        };
+        evidence.iter().map(describe).collect()
     }
 
     fn bundle(&self, id: BundleId) -> String {
@@ -305,13 +344,14 @@ fn admin_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
                 duration(*delay_ms)
             )
         }
-        Operation::Action { request, .. } => format!(
-            "propose: {} ({}{})",
-            action_text(&request.action, labels),
-            request.reason.code,
-            reference_suffix(&request.reason.reference)
-        ),
-        Operation::ApproveAction { action, .. } => format!("approve {}", labels.action(*action)),
+        Operation::Action { request, evidence, .. } => {
+            let (action, reason) =
+                (action_text(&request.action, labels), reason_text(&request.reason));
+            format!("propose: {action} ({reason}){}", labels.evidence(evidence))
+        }
+        Operation::ApproveAction { action, evidence, .. } => {
+            format!("approve {}{}", labels.action(*action), labels.evidence(evidence))
+        }
         Operation::RejectAction { action } => format!("reject {}", labels.action(*action)),
         Operation::FinishAction { action } => format!("execute {}", labels.action(*action)),
         Operation::SettleClaim { claim } => format!("settle claim {claim}"),
@@ -334,12 +374,20 @@ fn admin_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             format!("resume {} ({})", labels.user(*user), reason_text(reason))
         }
         Operation::PurgeRelation { relation, .. } => {
-            format!("delete rows of the dropped table {relation}")
+            format!("clean up table {relation} after a drop or a lease")
         }
-        Operation::ChangeMembership { change } => format!("cluster: {}", change_text(change)),
+        Operation::ChangeMembership { change } => {
+            format!("cluster: {}", change_text(change, labels))
+        }
         Operation::ApplyNotice { notice, .. } => format!("cluster: {}", notice_text(notice)),
         Operation::Define { relation, change, .. } => define_text(*relation, change),
-        Operation::Write { relation, changes, .. } => write_text(*relation, changes),
+        Operation::Write { relation, changes, .. } => write_text(*relation, changes, labels),
+        Operation::RequireUnchanged { relation, height, .. } => {
+            format!(
+                "only if the rows read from table {relation} are unchanged since height {height}"
+            )
+        }
+        Operation::Stage { step } => staging_text(step, labels),
         _ => netting_operation_text(operation, labels),
     }
 }
@@ -388,13 +436,12 @@ fn define_text(relation: Option<RelationId>, change: &RelationChange) -> String 
         RelationChange::Create { schema, name, kind } => {
             return format!("create {} {schema:?}.{name:?}", kind.label());
         }
-        RelationChange::AddColumn { column } => format!("add column {:?}", column.name),
-        RelationChange::AddConstraint { constraint } => {
-            format!("add constraint {:?}", constraint.name())
+        RelationChange::Redefine { kind } => {
+            format!("redefine as {}", serde_json::to_string(kind).unwrap_or_default())
         }
-        RelationChange::DropConstraint { name } => format!("drop constraint {name:?}"),
-        RelationChange::AddIndex { index } => format!("add index {:?}", index.name),
-        RelationChange::DropIndex { name } => format!("drop index {name:?}"),
+        RelationChange::SetComment { comment } => {
+            format!("set the comment to {:?}", comment.as_deref().unwrap_or(""))
+        }
         RelationChange::SetGrants { grants } => format!("set {} grants", grants.len()),
         RelationChange::Rename { schema, name } => format!("rename to {schema:?}.{name:?}"),
         RelationChange::SetOwner { owner } => format!("transfer ownership to user {owner}"),
@@ -403,17 +450,38 @@ fn define_text(relation: Option<RelationId>, change: &RelationChange) -> String 
     format!("table or view{relation}: {what}")
 }
 
-/// Summarises row changes as counts of inserts, updates and deletes.
-fn write_text(relation: RelationId, changes: &[RowChange]) -> String {
-    let count = |is: fn(&RowChange) -> bool| changes.iter().filter(|change| is(change)).count();
-    let inserted = count(|change| matches!(change, RowChange::Insert { .. }));
-    let updated = count(|change| matches!(change, RowChange::Update { .. }));
-    let deleted = count(|change| matches!(change, RowChange::Delete { .. }));
-    format!("table {relation}: insert {inserted}, update {updated}, delete {deleted} rows")
+/// Describes a step of a change under a lease.
+fn staging_text(step: &StagingStep, labels: &Labels<'_>) -> String {
+    match step {
+        StagingStep::Begin { relations } => {
+            format!("lease relations {}", serde_json::to_string(relations).unwrap_or_default())
+        }
+        StagingStep::Write { lease, relation, changes } => {
+            format!("stage under lease {lease} in {}", write_text(*relation, changes, labels))
+        }
+        StagingStep::Validate { lease, .. } => format!("validate rows of lease {lease}"),
+        StagingStep::Publish { lease, .. } => {
+            format!("publish all changes staged under lease {lease}")
+        }
+        StagingStep::Abort { lease, .. } => format!("abort lease {lease}"),
+    }
+}
+
+/// Lists row changes, with the values as they are signed.
+fn write_text(relation: RelationId, changes: &[RowChange], labels: &Labels<'_>) -> String {
+    let json = |values| serde_json::to_string(values).unwrap_or_default();
+    let changes = changes.iter().map(|change| match change {
+        RowChange::Insert { values } => format!("insert {}", json(values)),
+        RowChange::Update { key, values, .. } => {
+            format!("update row {} to {}", key.0, json(values))
+        }
+        RowChange::Delete { key, .. } => format!("delete row {}", key.0),
+    });
+    format!("{}: {}", labels.table(relation), changes.collect::<Vec<_>>().join("; "))
 }
 
 /// Describes a membership change.
-pub fn change_text(change: &MembershipChange) -> String {
+fn change_text(change: &MembershipChange, labels: &Labels<'_>) -> String {
     let why = |reason: &str| match reason {
         "" => String::new(),
         reason => format!(", because: {reason}"),
@@ -434,10 +502,10 @@ pub fn change_text(change: &MembershipChange) -> String {
             )
         }
         MembershipChange::Remove { member, reason } => {
-            format!("permanently remove member {member}{}", why(reason))
+            format!("permanently remove {}{}", labels.member(*member), why(reason))
         }
         MembershipChange::Readmit { member, reason } => {
-            format!("readmit quarantined member {member}{}", why(reason))
+            format!("readmit quarantined {}{}", labels.member(*member), why(reason))
         }
         MembershipChange::Allow { measurement } => {
             format!("allow binary {} ({})", measurement.binary_hash, measurement.note)
@@ -503,10 +571,6 @@ pub fn condition_text(condition: &Condition, labels: &Labels<'_>) -> String {
         Condition::NotAfter { time_ms } => format!("it is not after {}", utc(*time_ms)),
         Condition::RowIs { relation, key, hash } => {
             format!("row {} of table {relation} is {}", short(&key.0), short(hash))
-        }
-        Condition::RangeIs { relation, from, to, .. } => {
-            let (from, to) = (short(&from.0), short(&to.0));
-            format!("rows {from} to {to} of table {relation} are unchanged since they were read")
         }
         Condition::RelationIs { relation, hash } => {
             format!("table or view {relation} is {}", short(hash))
@@ -615,7 +679,7 @@ pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
             labels.money(*token, *floor)
         ),
         AdminAction::Reverse { token, originals, trail } => {
-            let ids: Vec<String> = originals.iter().map(short).collect();
+            let ids: Vec<String> = originals.iter().map(ToString::to_string).collect();
             let followed = match trail.len() {
                 0 => String::new(),
                 count => format!(", followed through {count} payments"),

@@ -9,7 +9,7 @@ use crate::home::Home;
 use clap::Args;
 use kanjo_client::keys::KeyStore;
 use kanjo_types::{ChainId, UserId};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -41,11 +41,41 @@ pub struct ServeArgs {
     /// changed since registration. Can be repeated. Needs --sql.
     #[arg(long, value_name = "NAME=KEY[@USER]", requires = "sql", value_parser = role)]
     sql_role: Vec<RoleArg>,
-    /// Memory limit of the SQL server, which holds a copy of all current rows. If a statement
-    /// exceeds it, the server closes all its connections and restarts; the node is not affected.
+    #[command(flatten)]
+    limits: LimitArgs,
+}
+
+/// The limits of the SQL server that an operator can set. Those left out have their defaults.
+#[derive(Debug, Default, Clone, PartialEq, Eq, Args, Serialize, Deserialize)]
+#[group(id = "sql_limits")]
+pub struct LimitArgs {
+    /// Memory limit of the SQL server, which holds a copy of all current rows. If it is exceeded,
+    /// the server closes all its connections and restarts; the node is not affected.
     /// At least 64 [default: 4096].
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(64..))]
     sql_memory_mib: Option<u32>,
+    /// Memory limit for the statements of one SQL session. At most half of --sql-memory-mib
+    /// applies [default: 256].
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(1..))]
+    pub sql_session_memory_mib: Option<u32>,
+    /// Maximum number of SQL sessions. With passwords, one role may have half of them
+    /// [default: 1000].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub sql_connections: Option<u32>,
+    /// Time limit of a SQL statement. A session can only lower it [default: 60].
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    pub sql_statement_timeout: Option<u32>,
+    /// Time for which a SQL transaction may be idle. A session can only lower it [default: 300].
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    pub sql_idle_transaction_timeout: Option<u32>,
+}
+
+impl LimitArgs {
+    /// Returns the memory limit of the SQL process, in MiB.
+    #[must_use]
+    pub fn memory_mib(&self) -> u32 {
+        self.sql_memory_mib.unwrap_or(MEMORY_MIB_DEFAULT)
+    }
 }
 
 /// A parsed `--sql-role` argument.
@@ -147,9 +177,11 @@ impl ServeArgs {
     /// cannot be decrypted; or if `kanjo-sql` has not been built.
     pub fn listen(&self, ctx: &Context, data: &Path) -> CliResult<Sql> {
         if self.sql.is_none() {
-            return match self.sql_memory_mib {
-                Some(_) => Err(CliError::usage("--sql-memory-mib has no effect without --sql")),
-                None => Ok(Sql::default()),
+            return match self.limits == LimitArgs::default() {
+                true => Ok(Sql::default()),
+                false => {
+                    Err(CliError::usage("a limit of the SQL server has no effect without --sql"))
+                }
             };
         }
         let roles = load_roles(data)?;
@@ -168,7 +200,7 @@ impl ServeArgs {
         sql.data = data.to_owned();
         sql.requires_passwords = roles.is_some();
         sql.tls = self.sql_tls_cert.clone().zip(self.sql_tls_key.clone());
-        sql.memory_mib = self.sql_memory_mib.unwrap_or(MEMORY_MIB_DEFAULT);
+        sql.limits = self.limits.clone();
         for (name, role) in roles.iter().flat_map(|roles| &roles.roles) {
             if let Some(path) = &role.key {
                 sql.add_key(ctx, name, role.user, &KeyStore::load_file(path)?)?;

@@ -9,6 +9,7 @@
 //! - Custodial keys and API keys travel only over the socket pair: never in arguments, the
 //!   environment or files.
 
+use super::LimitArgs;
 use crate::error::CliError;
 use kanjo_client::keys::KeyFile;
 use kanjo_client::{ApiKey, ClientAuth};
@@ -43,8 +44,8 @@ pub struct WorkerConfig {
     pub tls: Option<(PathBuf, PathBuf)>,
     /// The roles that act as ledger users. Of two with the same name, the later one applies.
     pub roles: Vec<WorkerRole>,
-    /// Limit of the process's heap, in MiB.
-    pub memory_mib: u32,
+    /// The limits that the operator has set.
+    pub limits: LimitArgs,
 }
 
 /// A SQL role that acts as a ledger user.

@@ -13,7 +13,9 @@ mod args;
 pub mod control;
 mod supervisor;
 
-pub use args::{ClusterServeArgs, DevServeArgs, KeyArg, KeyArgError, PORT_DEFAULT, ServeArgs};
+pub use args::{
+    ClusterServeArgs, DevServeArgs, KeyArg, KeyArgError, LimitArgs, PORT_DEFAULT, ServeArgs,
+};
 
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
@@ -77,7 +79,7 @@ pub struct Sql {
     data: PathBuf,
     requires_passwords: bool,
     tls: Option<(PathBuf, PathBuf)>,
-    memory_mib: u32,
+    limits: LimitArgs,
     planner: PlannerAddress,
     supervisor: Option<Supervisor>,
 }
@@ -192,7 +194,7 @@ impl Sql {
                 requires_passwords: self.requires_passwords,
                 tls: self.tls.clone(),
                 roles: self.roles(chain)?,
-                memory_mib: self.memory_mib,
+                limits: self.limits.clone(),
             },
             planner: self.planner.clone(),
         })?);

@@ -113,7 +113,7 @@ impl Launcher {
         if status.signal() != Some(SIGABRT) {
             return format!("exited ({status})");
         }
-        let limit = self.config.memory_mib;
+        let limit = self.config.limits.memory_mib();
         format!("aborted, probably at its memory limit (--sql-memory-mib {limit})")
     }
 }

@@ -286,6 +286,24 @@ fn a_wiped_follower_catches_up_under_the_same_leader_and_a_wiped_leader_under_th
 }
 
 #[test]
+fn the_original_of_a_moved_member_does_not_fork_the_history_with_a_stale_one() {
+    let mut bank = Bank::founded("--executor");
+    bank.kill(&[2]);
+    bank.shell("mv c c.original && cp -a c.original c");
+    bank.start(&[2]);
+    bank.assert_recovered();
+    bank.kill(&[0]);
+    bank.pay(1);
+    bank.kill(&[1, 2]);
+    bank.shell("rm -r c && mv c.original c");
+    bank.start(&[2, 0]);
+    bank.assert_held_back(2, "recovering", "a copy of its directory has run");
+    bank.assert_no_election(&[0, 2]);
+    bank.start(&[1]);
+    bank.assert_recovered();
+}
+
+#[test]
 #[ignore = "slow: cargo xtask e2e cluster"]
 fn a_restored_machine_image_is_exposed_by_a_peer_that_knows_better() {
     let mut bank = Bank::founded("--executor");

@@ -350,6 +350,10 @@ fn freezes_and_reversals_need_a_policy_a_role_and_a_reason() {
     // Bob has spent part of the payment, so the reversal leaves a claim.
     let payment = transaction(&fixture.json("pay cleo bob 50 --token EUR"));
     fixture.run_ok("pay bob alice 30 --token EUR");
+    let draft = fixture.dir().join("reversal.json").display().to_string();
+    fixture.run_ok(&format!("reverse {payment} --token EUR --reason COURT_ORDER --draft {draft}"));
+    let review = fixture.run_ok(&format!("tx review {draft}"));
+    assert!(review.contains(&payment) && review.contains("cleo paid 50."), "{review}");
     let reversed = fixture.json(&format!("reverse {payment} --token EUR --reason COURT_ORDER"));
     assert_eq!(reversed["status"], "done");
     assert_eq!(reversed["claims"][0]["amount"], "2800");

@@ -15,7 +15,7 @@
 use kanjo_types::money::{AdminAction, Condition, FreezeTarget, ReversalEvidence, Scope};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::relation::{RIGHT_INSERT, RIGHT_SELECT, RelationRecord};
+use kanjo_types::relation::{RIGHT_INSERT, RIGHT_SELECT, RelationRecord, StagingStep};
 use kanjo_types::row::relation_of_key;
 use kanjo_types::{NettingId, Operation, RelationId, TransactionBody, UserId, WalletId};
 use std::borrow::Cow;
@@ -262,17 +262,19 @@ impl Viewer<'_> {
     ) -> bool {
         let is_signer = || signers(body).any(|signer| self.is(signer));
         let shows_table = |condition: &Condition| match condition {
-            Condition::RowIs { relation, .. } | Condition::RangeIs { relation, .. } => {
-                self.may_select(rows, *relation)
-            }
+            Condition::RowIs { relation, .. } => self.may_select(rows, *relation),
             _ => true,
         };
+        // A failed operation may name a table that did not exist, whose number another has now.
+        let shows_rows = |relation| self.may_select(rows, relation) && (succeeded || is_signer());
         let is_permitted = match operation {
             _ if self.reach == Reach::Everything => return true,
-            // A failed write may name a table that did not exist, whose number another has now.
-            Operation::Write { relation, .. } => {
-                return self.may_select(rows, *relation) && (succeeded || is_signer());
-            }
+            Operation::Write { relation, .. } => return shows_rows(*relation),
+            Operation::Stage { step } => match **step {
+                StagingStep::Write { relation, .. } => return shows_rows(relation),
+                _ => true,
+            },
+            Operation::RequireUnchanged { relation, .. } => shows_rows(*relation),
             Operation::Require { condition } => shows_table(condition),
             Operation::ProposeBundle { conditions, .. } => conditions.iter().all(shows_table),
             Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
@@ -339,30 +341,34 @@ impl Viewer<'_> {
         if self.reach == Reach::Everything {
             return None;
         }
+        let users_with = |agreeing: &[UserId]| -> Vec<UserId> {
+            signers(body).chain(self.users.iter().chain(agreeing).copied()).collect()
+        };
+        // An insert reveals as well whether a key is taken.
+        let is_hidden = |relation, users: &[UserId], is_by_key: bool| {
+            relation_is(rows, relation, |it| {
+                !(has_rights(it, users, RIGHT_SELECT)
+                    || is_by_key && has_rights(it, users, RIGHT_INSERT))
+            })
+        };
         let is_forbidden = |condition: &Condition, agreeing: &[UserId]| {
-            let users = signers(body).chain(self.users.iter().chain(agreeing).copied());
-            let users: Vec<UserId> = users.collect();
-            let lacks = |it: &RelationRecord, right| !has_rights(it, &users, right);
+            let users = users_with(agreeing);
             match *condition {
                 Condition::BalanceAtLeast { wallet, .. }
                 | Condition::BalanceAtMost { wallet, .. }
                 | Condition::StateIs { wallet, .. } => {
                     !self.reads_ledger() && rows.owner(wallet).is_none_or(|it| !users.contains(&it))
                 }
-                // An insert reveals as well whether a key is taken.
-                Condition::RowIs { relation, .. } => relation_is(rows, relation, |it| {
-                    lacks(it, RIGHT_SELECT) && lacks(it, RIGHT_INSERT)
-                }),
-                Condition::RangeIs { relation, from, to, .. } => {
-                    relation_is(rows, relation, |it| {
-                        lacks(it, RIGHT_SELECT) && (from != to || lacks(it, RIGHT_INSERT))
-                    })
-                }
+                Condition::RowIs { relation, .. } => is_hidden(relation, &users, true),
                 _ => false,
             }
         };
         body.operations.iter().position(|operation| match operation {
             Operation::Require { condition } => is_forbidden(condition, &[]),
+            Operation::RequireUnchanged { relation, rows, .. } => {
+                let is_by_key = rows.iter().all(|selection| selection.single_keys().is_some());
+                is_hidden(*relation, &users_with(&[]), is_by_key)
+            }
             // A bundle's conditions are evaluated only once all its parties have agreed.
             Operation::ProposeBundle { parties, conditions, .. } => {
                 conditions.iter().any(|condition| is_forbidden(condition, parties))

@@ -4,6 +4,7 @@ use crate::client::Client;
 use crate::error::ClientError;
 use kanjo_api::feed::{BlockBatch, FeedTip, RowPage};
 use kanjo_types::codec;
+use std::time::Duration;
 
 impl Client {
     /// Fetches the newest final block's height and hash. All later reads of this client reflect at
@@ -15,6 +16,17 @@ impl Client {
         let tip: FeedTip = self.transport.get_json("/v1/feed/tip")?;
         self.transport.note_height(tip.height);
         Ok(tip)
+    }
+
+    /// Like [`Client::feed_tip`], but makes a single attempt, which takes at most `timeout`.
+    #[must_use]
+    pub fn try_feed_tip(&self, timeout: Duration) -> Option<FeedTip> {
+        let mut transport = self.transport.clone();
+        transport.limits.read = timeout;
+        let tip: FeedTip =
+            serde_json::from_slice(&transport.get_once("/v1/feed/tip").ok()?).ok()?;
+        transport.note_height(tip.height);
+        Some(tip)
     }
 
     /// Fetches the page of current rows at `cursor`, which is 0 or a page's [`RowPage::next`].

@@ -9,9 +9,10 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use ureq::http::{HeaderValue, Response, StatusCode, header};
-use ureq::unversioned::resolver::DefaultResolver;
-use ureq::unversioned::transport::{Connector as _, TcpConnector};
+use ureq::config::Config;
+use ureq::http::{HeaderValue, Response, StatusCode, Uri, header};
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::{Connector as _, NextTimeout, TcpConnector, time};
 use ureq::{Agent, Body, RequestBuilder};
 
 /// Timeouts, retry limits and size limits of a client.
@@ -102,6 +103,26 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 /// Maximum number of addresses per client.
 const ADDRESSES_MAX: usize = 64;
 
+/// Resolves IP addresses on the calling thread. To enforce a timeout, the default resolver starts a
+/// thread for every request, which takes longer than a request to a node on the same machine.
+#[derive(Debug)]
+struct LiteralResolver;
+
+impl Resolver for LiteralResolver {
+    fn resolve(
+        &self,
+        uri: &Uri,
+        config: &Config,
+        mut timeout: NextTimeout,
+    ) -> Result<ResolvedSocketAddrs, ureq::Error> {
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        if host.parse::<std::net::IpAddr>().is_ok() {
+            timeout.after = time::Duration::NotHappening;
+        }
+        DefaultResolver::default().resolve(uri, config, timeout)
+    }
+}
+
 /// The addresses of one ledger's nodes or gateways, and a connection pool. Uses one address at a
 /// time and fails over to the next.
 #[derive(Debug, Clone)]
@@ -141,7 +162,7 @@ impl Transport {
             .proxy(None)
             .build();
         Ok(Self {
-            agent: Agent::with_parts(config, connector, DefaultResolver::default()),
+            agent: Agent::with_parts(config, connector, LiteralResolver),
             authorization: auth.api_key.as_ref().map(kanjo_auth::ApiKey::header),
             bases: bases.into(),
             current: Arc::default(),
@@ -251,7 +272,7 @@ impl Transport {
     /// addresses, each is tried once before backoff begins.
     pub(crate) fn get(&self, path: &str) -> Result<Vec<u8>, ClientError> {
         let others = u32::try_from(self.bases.len()).unwrap_or(u32::MAX).saturating_sub(1);
-        let mut attempt = 0u32;
+        let (mut attempt, mut answer) = (0u32, None);
         loop {
             std::thread::sleep(self.limits.backoff_before(attempt.saturating_sub(others)));
             attempt += 1;
@@ -279,8 +300,17 @@ impl Transport {
                 }
                 TransportError::Final(error) => error.is_temporary() && attempt <= others,
             };
-            if !should_retry {
-                return Err(lost.into_error());
+            // One node's reason for refusing says more than that another one is down.
+            let error = match lost {
+                TransportError::Final(refusal) if should_retry => {
+                    answer = Some(refusal);
+                    None
+                }
+                TransportError::NotSent(error) if !should_retry => answer.take().or(Some(error)),
+                lost => (!should_retry).then(|| lost.into_error()),
+            };
+            if let Some(error) = error {
+                return Err(error);
             }
             self.fail_over_from(&base);
         }

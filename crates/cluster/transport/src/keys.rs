@@ -53,6 +53,12 @@ impl TransportKey {
         Ok(Self { private: Zeroizing::new(*private), public })
     }
 
+    /// Derives a secret for another purpose, which `context` names (BLAKE3 `derive_key`).
+    #[must_use]
+    pub fn derive(&self, context: &str) -> [u8; 32] {
+        blake3::derive_key(context, self.private.as_slice())
+    }
+
     /// Returns the public key.
     #[must_use]
     pub fn public(&self) -> TransportPublicKey {

@@ -450,7 +450,7 @@ impl Ledger {
             let old = self.auxiliary(table).get(&key).and_then(|row| held_by_netting(&row.record));
             self.adjust_circulating(token, old.map_or(0, |(_, held)| held), held);
         }
-        self.update_relation_index(table, key, record);
+        self.update_relation_index(record, Location::from(at).height);
         let row = AuxiliaryRow { key, record: record.clone(), hash, at };
         let Some(rows) = self.auxiliary_mut(table) else { return };
         let PutResult { slot, before, old } = rows.put(row);

@@ -46,4 +46,4 @@ pub use ledger::{
     PartitionSnapshot, PreparedPartition, SupplyMismatch,
 };
 pub use ops::governance::membership::NoticeError;
-pub use ops::tables::Violation;
+pub use ops::tables::{Violation, expression};

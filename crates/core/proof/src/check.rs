@@ -10,7 +10,7 @@ use crate::proof::{
     ProvenLeaf, ProvenReceipt, ProvenRow, ProvenTransaction, RangeProof, ReversalProof, StateProof,
     TransactionProof, VersionProof, WalletProof,
 };
-use crate::state::Leaf;
+use crate::state::{BlindedLeaf, Leaf};
 use crate::statement::{Fact, Statement};
 use crate::trust::{HistoryLink, TrustPolicy};
 use kanjo_types::money::AdminAction;
@@ -112,7 +112,7 @@ type CheckResult = Result<(VerifiedHeader, Fact), ProofError>;
 fn check_leaf(
     header: &Header,
     (table, key): (Table, RowKey),
-    leaf: &Leaf,
+    leaf: &BlindedLeaf,
     path: &StatePath,
 ) -> Result<(), ProofError> {
     if (path.table, path.partition) != (table, key.partition()) {
@@ -166,7 +166,7 @@ impl ProvenRow {
         let wrong = ProofError::WrongRecord { expected: "a table row", found: kind(&self.record) };
         let (table, key) = self.record.table_and_key().ok_or(wrong)?;
         let leaf = Leaf { key, next: self.next, row: self.record.hash() };
-        check_leaf(header, (table, key), &leaf, &self.path)?;
+        check_leaf(header, (table, key), &leaf.blind(), &self.path)?;
         Ok((table, key))
     }
 }
@@ -182,7 +182,7 @@ impl StateProof {
 impl AbsenceProof {
     fn check(&self, light_client: &LightClient) -> CheckResult {
         let at = light_client.check(&self.at)?;
-        let Leaf { key: low, next, .. } = self.low.leaf;
+        let BlindedLeaf { key: low, next, .. } = self.low.leaf;
         if !(low < self.key && self.key < next) {
             return Err(ProofError::NotBetween { key: self.key, low, next });
         }

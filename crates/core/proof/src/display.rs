@@ -13,7 +13,7 @@ use kanjo_types::record::auxiliary::{
 };
 use kanjo_types::record::{RowKey, StateExtra, TokenRecord, WalletStateRecord};
 use kanjo_types::relation::RelationRecord;
-use kanjo_types::row::{RowRecord, relation_of_key};
+use kanjo_types::row::{RowOrigin, RowRecord, relation_of_key};
 use kanjo_types::{
     ActionId, Amount, BundleId, ClaimId, Hash, NettingId, PendingId, Record, RelationId,
     ScheduleId, Table, TokenId, UserId, WalletId,
@@ -404,15 +404,25 @@ fn write_membership(f: &mut Formatter<'_>, membership: &Membership) -> fmt::Resu
 fn write_relation(f: &mut Formatter<'_>, relation: &RelationRecord) -> fmt::Result {
     let RelationRecord { number, schema, name, owner, .. } = relation;
     let kind = relation.kind.label();
-    let dropped = if relation.dropped { ", dropped" } else { "" };
-    write!(f, "{kind} {number} {schema:?}.{name:?} of user {owner}{dropped}")
+    let name = if name.is_empty() { String::new() } else { format!(".{name:?}") };
+    let state = match (relation.dropped, relation.open_lease()) {
+        (true, Some(_)) => ", not published yet",
+        (true, None) => ", dropped",
+        (false, Some(_)) => ", leased",
+        (false, None) => "",
+    };
+    write!(f, "{kind} {number} {schema:?}{name} of user {owner}{state}")
 }
 
 fn write_row(f: &mut Formatter<'_>, row: &RowRecord) -> fmt::Result {
     write!(f, "row of table {} with key {}", row.relation, row.key.0)?;
     match &row.values {
-        Some(values) => write!(f, ", {} values", values.len()),
-        None => write!(f, ", deleted"),
+        Some(values) => write!(f, ", {} values", values.len())?,
+        None => write!(f, ", deleted")?,
+    }
+    match row.origin {
+        RowOrigin::Staged { tag, .. } => write!(f, ", if the table's lease {tag} was published"),
+        _ => Ok(()),
     }
 }
 

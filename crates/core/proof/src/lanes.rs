@@ -21,6 +21,7 @@ const _: () = assert!(LEAF_BYTES <= blake3::CHUNK_LEN && LEAF_BYTES.is_multiple_
 const _: () = assert!(NODE_BYTES == blake3::BLOCK_LEN);
 
 const LEAF_CONTEXT: &str = "kanjo 2026 state leaf v1";
+const ROW_CONTEXT: &str = "kanjo 2026 state row v1";
 const NODE_CONTEXT: &str = "kanjo 2026 state node v1";
 
 // Flags of the BLAKE3 specification, §2.2.
@@ -42,6 +43,7 @@ impl Key {
 }
 
 static LEAF_KEY: LazyLock<Key> = LazyLock::new(|| Key::derive(LEAF_CONTEXT));
+static ROW_KEY: LazyLock<Key> = LazyLock::new(|| Key::derive(ROW_CONTEXT));
 static NODE_KEY: LazyLock<Key> = LazyLock::new(|| Key::derive(NODE_CONTEXT));
 
 fn hash_many<const N: usize>(key: &Key, inputs: &[&[u8; N]], out: &mut [[u8; 32]]) {
@@ -56,6 +58,23 @@ fn hash_many<const N: usize>(key: &Key, inputs: &[&[u8; N]], out: &mut [[u8; 32]
         CHUNK_END | ROOT,
         out.as_flattened_mut(),
     );
+}
+
+/// Pads a row's hash with zeros to a whole block.
+pub(crate) fn row_block(row: &[u8; 32]) -> [u8; NODE_BYTES] {
+    let mut block = [0; NODE_BYTES];
+    block.split_at_mut(32).0.copy_from_slice(row);
+    block
+}
+
+/// Blinds a batch of [`row_block`]s.
+pub(crate) fn blind_rows(inputs: &[&[u8; NODE_BYTES]], out: &mut [[u8; 32]]) {
+    hash_many(&ROW_KEY, inputs, out);
+}
+
+/// Blinds the hash of one row.
+pub(crate) fn blind_row(row: &[u8; 32]) -> [u8; 32] {
+    *blake3::keyed_hash(&ROW_KEY.bytes, &row_block(row)).as_bytes()
 }
 
 /// Hashes a batch of leaves.

@@ -59,7 +59,7 @@ pub use merkle::{AppendTree, MerkleError};
 pub use path::{StatePath, StatePathError};
 pub use proof::{MembershipProof, Proof, ProofBundle};
 pub use ranges::{PrimaryKeyFilter, RangesProof, VerifiedRange};
-pub use state::{BuiltTree, Leaf, LeafUpdate, StateTree};
+pub use state::{BlindedLeaf, BuiltTree, Leaf, LeafUpdate, StateTree};
 pub use statement::{Fact, Statement};
 pub use subject::Subject;
 pub use tree::BaseLevel;

@@ -1,7 +1,7 @@
 //! The Merkle path from one row to the state root of a header.
 
 use crate::merkle::{self, MerkleError};
-use crate::state::{Leaf, TREES, partition_root, tree_depth, tree_index};
+use crate::state::{BlindedLeaf, TREES, partition_root, tree_depth, tree_index};
 use crate::{lanes, state};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::{Hash, Table};
@@ -63,7 +63,7 @@ impl StatePath {
     ///
     /// # Errors
     /// Returns [`StatePathError`] if the location or the number of digests is invalid.
-    pub fn root(&self, leaf: &Leaf) -> Result<Hash, StatePathError> {
+    pub fn root(&self, leaf: &BlindedLeaf) -> Result<Hash, StatePathError> {
         let tree = tree_index(self.table, self.partition)
             .ok_or(StatePathError::Partition(self.partition))?;
         if !(1..=state::LEAVES_MAX).contains(&self.leaves) {

@@ -17,7 +17,7 @@
 use crate::light_client::SignedHeader;
 use crate::path::StatePath;
 use crate::ranges::RangesProof;
-use crate::state::Leaf;
+use crate::state::BlindedLeaf;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::membership::Membership;
 use kanjo_types::record::{RowKey, TransactionRecord};
@@ -39,7 +39,7 @@ pub struct ProvenRow {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ProvenLeaf {
     /// The leaf.
-    pub leaf: Leaf,
+    pub leaf: BlindedLeaf,
     /// The path to the state root.
     pub path: StatePath,
 }

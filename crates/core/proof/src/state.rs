@@ -10,9 +10,9 @@
 //!                     /     \           node = BLAKE3(node key; left ‖ right)
 //!                   ·         ·
 //!                 /   \     /   \
-//! slot           0     1   2     3      leaf = BLAKE3(leaf key; key ‖ next ‖ row ‖ location)
+//! slot           0     1   2     3      leaf = BLAKE3(leaf key; key ‖ next ‖ row′ ‖ location)
 //! key           MIN    k   c     t      location = table u8 ‖ partition u16 ‖ 29 zero bytes
-//! next           c     t   k    MAX     integers little-endian
+//! next           c     t   k    MAX     row′ = BLAKE3(row key; row); integers little-endian
 //! ```
 //! Slot 0 is the *bound leaf*. Rows take slots 1, 2, … in order of creation and never move. `next`
 //! is the next larger key in the partition, so the leaves also form a sorted linked list: one leaf
@@ -58,9 +58,7 @@ pub const LEAVES_MAX: u64 = 1 << 32;
 const _: () = assert!(TREES.is_power_of_two() && Table::ALL.len() * PARTITIONS <= TREES);
 
 /// A state tree leaf: the commitment to one row.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leaf {
     /// Key of the row; [`RowKey::MIN`] in the bound leaf.
     pub key: RowKey,
@@ -78,6 +76,35 @@ impl Leaf {
         Self { key: RowKey::MIN, next: first, row: Hash::ZERO }
     }
 
+    /// Returns the leaf as it is hashed, and as a proof shows it without its row.
+    #[must_use]
+    pub fn blind(&self) -> BlindedLeaf {
+        self.with_blinded_row(lanes::blind_row(&self.row.0))
+    }
+
+    pub(crate) fn with_blinded_row(&self, blinded_row: [u8; 32]) -> BlindedLeaf {
+        BlindedLeaf { key: self.key, next: self.next, blinded_row: Hash(blinded_row) }
+    }
+}
+
+/// A leaf that hides the hash of its row.
+///
+/// A proof of absence or of a range shows the leaf of a neighbour. With the hash of one version of
+/// the neighbour's row, a payer would know every field of the next version but the balance, and
+/// could find that by trial.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+pub struct BlindedLeaf {
+    /// [`Leaf::key`].
+    pub key: RowKey,
+    /// [`Leaf::next`].
+    pub next: RowKey,
+    /// A hash of [`Leaf::row`].
+    pub blinded_row: Hash,
+}
+
+impl BlindedLeaf {
     /// Returns the digest of this leaf in the given table and partition.
     #[must_use]
     pub fn digest(&self, table: Table, partition: u16) -> Hash {
@@ -90,7 +117,7 @@ impl Leaf {
         location.iter_mut().zip([table, low, high]).for_each(|(to, from)| *to = from);
         let mut bytes = [0u8; LEAF_BYTES];
         let (chunks, _) = bytes.as_chunks_mut::<32>();
-        let parts = [&self.key.0.0, &self.next.0.0, &self.row.0, &location];
+        let parts = [&self.key.0.0, &self.next.0.0, &self.blinded_row.0, &location];
         chunks.iter_mut().zip(parts).for_each(|(to, from)| *to = *from);
         bytes
     }

@@ -6,7 +6,9 @@ use crate::ranges::{PrimaryKeyFilter, VerifiedRange};
 use crate::utc::{Date, Utc};
 use kanjo_types::record::Record;
 use kanjo_types::relation::{ColumnType, Definition, RelationRecord};
-use kanjo_types::row::{RowRecord, Value, ordered_key, relation_bounds, relation_of_key};
+use kanjo_types::row::{
+    DAY_MICROSECONDS, RowRecord, Value, ordered_key, relation_bounds, relation_of_key,
+};
 use kanjo_types::{RelationId, Table};
 use std::fmt::{self, Display, Formatter};
 
@@ -80,7 +82,7 @@ fn write_rows(
         schema => format!("{schema}.{}", relation.name),
     };
     let rows = list.records.iter().filter_map(|record| match record {
-        Record::Row(row) => Some((row.as_ref(), row.values.as_ref()?)),
+        Record::Row(row) => Some((row.as_ref(), row.visible(relation)?)),
         _ => None,
     });
     // Near its ends, the key range can include rows that merely share a key prefix.
@@ -113,7 +115,7 @@ fn write_rows(
 /// Returns whether the row matches the primary key filter.
 fn matches_filter(filter: Option<&PrimaryKeyFilter>, table: &Definition, values: &[Value]) -> bool {
     let Some(PrimaryKeyFilter::Between(from, to)) = filter else { return true };
-    let key = table.primary.iter().map(|at| table.value(values, *at));
+    let key = table.key.iter().map(|at| table.value(values, *at));
     let keys = (ordered_key(key), ordered_key(from), ordered_key(to));
     let (Some(key), Some(from), Some(to)) = keys else { return true };
     key >= from && (key <= to || key.starts_with(&to))
@@ -128,8 +130,8 @@ struct RowLine<'a> {
 
 impl Display for RowLine<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        for (at, column) in (0u16..).zip(&self.table.columns) {
-            let comma = if at == 0 { "" } else { ", " };
+        for (number, (at, column)) in self.table.visible().enumerate() {
+            let comma = if number == 0 { "" } else { ", " };
             let value = ValueDisplay(self.table.value(self.values, at), column.kind);
             write!(f, "{comma}{} = {value}", column.name)?;
         }
@@ -142,7 +144,7 @@ struct KeyLine<'a>(&'a [Value], &'a Definition);
 
 impl Display for KeyLine<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let columns = self.1.primary.iter().filter_map(|at| self.1.columns.get(usize::from(*at)));
+        let columns = self.1.key.iter().filter_map(|at| self.1.columns.get(usize::from(*at)));
         for (number, (value, column)) in self.0.iter().zip(columns).enumerate() {
             let comma = if number == 0 { "" } else { ", " };
             write!(f, "{comma}{} = {}", column.name, ValueDisplay(value, column.kind))?;
@@ -160,10 +162,8 @@ impl Display for ValueDisplay<'_> {
             Value::Null => write!(f, "null"),
             Value::Boolean(value) => write!(f, "{value}"),
             Value::Integer(value) => write!(f, "{value}"),
-            Value::Numeric(digits) => match self.1 {
-                ColumnType::Numeric { scale, .. } => write_numeric(f, *digits, scale),
-                _ => write!(f, "{digits}"),
-            },
+            Value::Numeric(digits) => write!(f, "{}", digits.escape_default()),
+            Value::Float(bits) => write!(f, "{:?}", f64::from_bits(*bits)),
             Value::Text(text) | Value::Json(text) => write_text(f, text),
             Value::Bytes(bytes) => {
                 let shown = bytes.get(..TEXT_SHOWN_MAX / 2).unwrap_or(bytes);
@@ -178,25 +178,43 @@ impl Display for ValueDisplay<'_> {
                 }
                 Ok(())
             }
+            Value::Date(i32::MIN) | Value::Timestamp(i64::MIN) => write!(f, "-infinity"),
+            Value::Date(i32::MAX) | Value::Timestamp(i64::MAX) => write!(f, "infinity"),
+            Value::Time(micros) => write_time(f, *micros),
+            Value::Interval { months, days, micros } => {
+                write!(f, "{months} months {days} days ")?;
+                write_time(f, *micros)
+            }
+            Value::Array(array) => {
+                write!(f, "[")?;
+                for (number, element) in array.0.iter().take(ROWS_SHOWN_MAX).enumerate() {
+                    write!(f, "{}{}", if number == 0 { "" } else { ", " }, Self(element, self.1))?;
+                }
+                write!(f, "{}]", if array.0.len() > ROWS_SHOWN_MAX { ", …" } else { "" })
+            }
             Value::Date(days) => write!(f, "{}", Date(i64::from(*days))),
+            Value::Timestamp(micros) if matches!(self.1, ColumnType::Timestamp(_)) => {
+                write!(f, "{} ", Date(micros.div_euclid(DAY_MICROSECONDS)))?;
+                write_time(f, micros.rem_euclid(DAY_MICROSECONDS))
+            }
             Value::Timestamp(time_us) => match u64::try_from(*time_us) {
                 Ok(time_us) => write!(f, "{}", Utc(time_us / 1_000)),
-                Err(_) => write!(f, "{}", Date(time_us.div_euclid(86_400_000_000))),
+                Err(_) => write!(f, "{}", Date(time_us.div_euclid(DAY_MICROSECONDS))),
             },
         }
     }
 }
 
-fn write_numeric(f: &mut Formatter<'_>, digits: i128, scale: u8) -> fmt::Result {
-    let factor = 10u128.checked_pow(u32::from(scale)).unwrap_or(u128::MAX);
-    let (sign, digits) = (if digits < 0 { "-" } else { "" }, digits.unsigned_abs());
-    match scale {
-        0 => write!(f, "{sign}{digits}"),
-        _ => {
-            let width = usize::from(scale);
-            write!(f, "{sign}{}.{:0width$}", digits / factor, digits % factor)
-        }
-    }
+fn write_time(f: &mut Formatter<'_>, micros: i64) -> fmt::Result {
+    let (sign, micros) = (if micros < 0 { "-" } else { "" }, micros.unsigned_abs());
+    let (seconds, fraction) = (micros / 1_000_000, micros % 1_000_000);
+    write!(
+        f,
+        "{sign}{:02}:{:02}:{:02}.{fraction:06}",
+        seconds / 3_600,
+        seconds / 60 % 60,
+        seconds % 60
+    )
 }
 
 /// Writes quoted text with control characters escaped, so that a value cannot spoof other output.

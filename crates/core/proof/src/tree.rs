@@ -316,15 +316,19 @@ pub(crate) fn leaf_digests<'a>(
     mut leaves: impl ExactSizeIterator<Item = (&'a Leaf, Table, u16)>,
 ) -> Vec<Digest> {
     let mut digests = vec![[0; 32]; leaves.len()];
-    let mut bytes = [[0u8; LEAF_BYTES]; BATCH];
+    let mut batch = Vec::with_capacity(BATCH.min(leaves.len()));
+    let (mut rows, mut bytes) = ([[0u8; NODE_BYTES]; BATCH], [[0u8; LEAF_BYTES]; BATCH]);
     for out in digests.chunks_mut(BATCH) {
-        for (to, (leaf, table, partition)) in bytes.iter_mut().zip(leaves.by_ref().take(out.len()))
-        {
-            *to = leaf.bytes(table as u8, partition);
+        batch.clear();
+        batch.extend(leaves.by_ref().take(out.len()));
+        for (to, (leaf, ..)) in rows.iter_mut().zip(&batch) {
+            *to = lanes::row_block(&leaf.row.0);
         }
-        let mut refs = [&[0u8; LEAF_BYTES]; BATCH];
-        refs.iter_mut().zip(&bytes).for_each(|(to, from)| *to = from);
-        lanes::hash_leaves(refs.split_at(out.len()).0, out);
+        lanes::blind_rows(rows.each_ref().split_at(out.len()).0, out);
+        for ((to, (leaf, table, partition)), row) in bytes.iter_mut().zip(&batch).zip(&*out) {
+            *to = leaf.with_blinded_row(*row).bytes(*table as u8, *partition);
+        }
+        lanes::hash_leaves(bytes.each_ref().split_at(out.len()).0, out);
     }
     digests
 }

@@ -112,8 +112,6 @@ pub const TAG_ATTRIBUTE: Tag = Tag(b"kanjo/attrib/1\0\0");
 pub const TAG_SIGNERS: Tag = Tag(b"kanjo/signers/1\0");
 /// The digest suffix of a row key in a user-defined table.
 pub const TAG_ROW_KEY: Tag = Tag(b"kanjo/row-key/1\0");
-/// A range of rows of a user-defined table, as used in a condition.
-pub const TAG_RANGE: Tag = Tag(b"kanjo/range/1\0\0\0");
 /// The state root over all tables and partitions.
 pub const TAG_STATE: Tag = Tag(b"kanjo/state/1\0\0\0");
 /// The root of one partition of one table.

@@ -102,17 +102,6 @@ pub enum Condition {
         /// Hash of the row's record.
         hash: Hash,
     },
-    /// Before this transaction, the live rows of a table between two keys had this digest.
-    RangeIs {
-        /// The table.
-        relation: RelationId,
-        /// First key.
-        from: RowKey,
-        /// Last key.
-        to: RowKey,
-        /// [`crate::row::range_digest`] of the rows.
-        digest: Hash,
-    },
     /// Before this transaction, the relation's record had this hash (zero if it was absent or
     /// dropped).
     RelationIs {

@@ -149,11 +149,11 @@ codes! {
         MembershipChanged = 83, "membership_changed", "The membership already changed in this block; submit the change again.";
         NoSuchRelation = 84, "no_such_relation", "There is no such table or view, or it was dropped.";
         RelationExists = 85, "relation_exists", "A table or view with this name already exists.";
-        NotATable = 86, "not_a_table", "This is a view; only tables have rows, columns and constraints.";
+        NotATable = 86, "not_a_table", "This relation is not a table.";
         DefinitionChanged = 87, "definition_changed", "The table's definition changed concurrently; retry the transaction.";
         BadDefinition = 88, "bad_definition", "The definition has an invalid name, type, key or expression.";
         RelationInUse = 89, "relation_in_use", "A foreign key of another table depends on this object; drop the foreign key first.";
-        UnknownConstraint = 90, "unknown_constraint", "The table has no constraint or index with this name.";
+        TableLocked = 90, "table_locked", "A large transaction holds a lease on the table; retry when it has ended.";
         RowChanged = 91, "row_changed", "The row or range changed concurrently; retry the transaction.";
         RowExists = 92, "row_exists", "A row with this primary key already exists.";
         NotUnique = 93, "not_unique", "A row violates a unique constraint.";
@@ -162,7 +162,7 @@ codes! {
             the number of columns.";
         OutOfRange = 96, "out_of_range", "A number does not fit its column's type.";
         TextTooLong = 97, "text_too_long", "A text value is too long for its column's type.";
-        BadText = 98, "bad_text", "A text value contains the NUL character, or is not well-formed JSON.";
+        BadText = 98, "bad_text", "A text value contains the NUL character, or a value is not in the form that its type requires.";
         CheckFailed = 99, "check_failed", "A row violates a CHECK constraint.";
         ForeignKeyViolation = 100, "foreign_key_violation", "A row references a row that does not exist.";
         StillReferenced = 101, "still_referenced", "A deleted or updated row is still referenced by a foreign key.";
@@ -170,7 +170,7 @@ codes! {
         DivisionByZero = 103, "division_by_zero", "A constraint divides by zero.";
         KeyChanged = 104, "key_changed", "An update changes the primary key; delete the row and insert a new one instead.";
         RowTooLarge = 105, "row_too_large", "A row exceeds 65,536 bytes, or its primary key exceeds 1,024 bytes.";
-        LimitExceeded = 106, "limit_exceeded", "The limit on relations, columns, constraints, grants or rows is exceeded.";
+        LimitExceeded = 106, "limit_exceeded", "The limit on relations, columns, constraints, grants or sizes is exceeded.";
         UnknownNetting = 107, "unknown_netting", "There is no such netting, or no such member in it.";
         NettingExists = 108, "netting_exists", "These members already have a netting in this token.";
         NotMember = 109, "not_member", "Only the member itself may do this.";
@@ -190,6 +190,10 @@ codes! {
         UserSuspended = 120, "user_suspended", "The user is suspended; an operator must resume it first.";
         NotSuspended = 121, "not_suspended", "The user is not suspended.";
         ProtectedUser = 122, "protected_user", "Operators have no quotas, and neither operators nor governors can be suspended.";
+        NoSuchLease = 123, "no_such_lease", "The lease has expired or ended, or does not cover this relation.";
+        WrongLeaseState = 124, "wrong_lease_state", "Rows must be staged before validation, and validated before they are published.";
+        NothingToValidate = 125, "nothing_to_validate", "All rows of the lease are validated; publish it.";
+        NotComputable = 126, "not_computable", "The ledger cannot evaluate a constraint's expression for these values.";
     }
 }
 

@@ -13,6 +13,8 @@ impl ResultCode {
             Self::StateChanged
             | Self::DefinitionChanged
             | Self::RowChanged
+            | Self::TableLocked
+            | Self::NoSuchLease
             | Self::MembershipChanged => "40001",
             Self::WorkLimit | Self::RowTooLarge | Self::LimitExceeded => "54000",
             Self::QuotaExceeded => "53400",
@@ -25,7 +27,6 @@ impl ResultCode {
             Self::NotATable => "42809",
             Self::BadDefinition => "42P16",
             Self::RelationInUse => "2BP01",
-            Self::UnknownConstraint => "42704",
             Self::RowExists | Self::NotUnique => "23505",
             Self::NullValue => "23502",
             Self::WrongType => "42804",
@@ -34,7 +35,7 @@ impl ResultCode {
             Self::CheckFailed => "23514",
             Self::ForeignKeyViolation | Self::StillReferenced => "23503",
             Self::DivisionByZero => "22012",
-            Self::KeyChanged => "0A000",
+            Self::KeyChanged | Self::NotComputable => "0A000",
             _ => return format!("KJ{:03}", self as u8),
         };
         standard.to_owned()

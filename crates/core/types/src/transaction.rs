@@ -17,8 +17,8 @@ use crate::netting::{NettingMember, NettingTimeouts};
 use crate::outcome::Refusal;
 use crate::policy::Policy;
 use crate::quota::Resource;
-use crate::relation::RelationChange;
-use crate::row::RowChange;
+use crate::relation::{RelationChange, StagingStep};
+use crate::row::{RowChange, RowSelection};
 use crate::signature::{self, SecretKey};
 use crate::validate::ValidationError;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -331,8 +331,8 @@ pub enum Operation {
         /// The members' signatures, in ascending order of member.
         signatures: Vec<NoticeSignature>,
     },
-    /// Creates or alters a user-defined table or view. Only its owner may alter it. Operators may
-    /// create one, as may any user if token creation is open.
+    /// Creates or alters a relation. Only its owner may alter it. Operators may create one, as may
+    /// any user if token creation is open.
     Define {
         /// The relation. On creation, optionally the number that it must be assigned.
         #[serde(default)]
@@ -474,13 +474,30 @@ pub enum Operation {
         /// The owner of the paying wallets.
         payer: UserId,
     },
-    /// System operation: deletes the next rows of a dropped table.
+    /// System operation: aborts an expired lease, or cleans up the next rows after a drop or a
+    /// lease.
     PurgeRelation {
         /// The table.
         relation: RelationId,
         /// Version of the relation record that this step starts from, which gives each step a
         /// unique transaction id.
         version: u64,
+    },
+    /// Fails the whole transaction if, above `height` and before this transaction, a table's record
+    /// or one of the selected rows changed. A row is selected by its key or by its latest values.
+    RequireUnchanged {
+        /// The table.
+        relation: RelationId,
+        /// The height at which the rows were read.
+        height: u64,
+        /// The rows. Anything but single keys or all rows needs the permission to read the table.
+        rows: Vec<RowSelection>,
+    },
+    /// A step of a change that is too large for one transaction. A transaction has at most one.
+    /// Unless it publishes, the other operations can only be `parties` and conditions.
+    Stage {
+        /// The step.
+        step: Box<StagingStep>,
     },
 }
 
@@ -617,6 +634,7 @@ impl TransactionBody {
                 .and_then(|()| operation.check_numbers())
                 .map_err(|error| error.within(&format!("operations[{position}]")))?;
         }
+        self.check_staging()?;
         // Each proof may require the header of a different block.
         if self.evidence_count() > ORIGINALS_MAX {
             return Err(RefusalError::new(
@@ -625,6 +643,24 @@ impl TransactionBody {
             ));
         }
         Ok(())
+    }
+
+    /// Verifies that a staging step is combined only with the operations that it permits.
+    fn check_staging(&self) -> Result<(), RefusalError> {
+        let mut steps = self.operations.iter().filter_map(|operation| match operation {
+            Operation::Stage { step } => Some(step.as_ref()),
+            _ => None,
+        });
+        let Some(step) = steps.next() else { return Ok(()) };
+        let is_permitted = |operation: &Operation| {
+            operation.is_condition()
+                || matches!(operation, Operation::Stage { .. } | Operation::Parties { .. })
+                || matches!(step, StagingStep::Publish { .. })
+        };
+        if steps.next().is_none() && self.operations.iter().all(is_permitted) {
+            return Ok(());
+        }
+        Err(RefusalError::new(Refusal::Malformed, "operations: a staging step must stand alone"))
     }
 
     /// Verifies that `users` excludes the author, who is implicitly a party.
@@ -649,6 +685,12 @@ impl SignedTransaction {
 }
 
 impl Operation {
+    /// Returns whether the operation only checks something.
+    #[must_use]
+    pub fn is_condition(&self) -> bool {
+        matches!(self, Self::Require { .. } | Self::RequireUnchanged { .. })
+    }
+
     /// Returns the user keys that the operation sets, if any.
     fn access(&self) -> Option<&Access> {
         match self {

@@ -121,9 +121,13 @@ impl Operation {
             // The ledger validates definitions and rows, because most rules depend on its state.
             | Self::Define { .. }
             | Self::Write { .. }
+            | Self::Stage { .. }
             | Self::OpenNettingRound { .. }
             // Verifying a settlement needs curve arithmetic, which is outside this crate.
             | Self::SettleNetting { .. } => Ok(()),
+            Self::RequireUnchanged { rows, .. } => check_each(rows, "rows", |selection| {
+                if selection.is_valid() { Ok(()) } else { Err((Refusal::Malformed, "ranges")) }
+            }),
             Self::ChangeMembership { change } => Ok(change.check()?),
             Self::CreateNetting { members, timeouts, .. } => Ok(check_netting(members, timeouts)?),
             Self::PayIntoNetting { amount, .. } | Self::PayOutOfNetting { amount, .. } => {
@@ -180,6 +184,7 @@ impl Operation {
             Self::ApproveAction { evidence, .. } => {
                 check_each(evidence, "evidence", check_evidence_numbers)
             }
+            Self::RequireUnchanged { height, .. } => Ok(check_number(*height, "height")?),
             Self::PostToNetting { round, .. } => Ok(check_number(*round, "round")?),
             Self::SetQuota { limit: Some(limit), .. } => Ok(check_number(*limit, "limit")?),
             _ => Ok(()),

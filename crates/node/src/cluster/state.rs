@@ -136,6 +136,8 @@ pub(crate) struct ClusterState {
     sentinel: Mutex<SentinelState>,
     /// Whether Raft is blocked on an unavailable sentinel.
     signing_blocked: watch::Sender<bool>,
+    /// When the signing thread last got back from the sentinel.
+    pub signing_seen_at: Mutex<Instant>,
     suspicions: Mutex<BTreeMap<u16, (Instant, String)>>,
     votes: Mutex<VecDeque<SignedVote>>,
     notices: mpsc::UnboundedSender<Notice>,
@@ -180,6 +182,7 @@ impl ClusterState {
             disconnect_at: Mutex::default(),
             sentinel: Mutex::default(),
             signing_blocked: watch::Sender::new(false),
+            signing_seen_at: Mutex::new(Instant::now()),
             suspicions: Mutex::default(),
             votes: Mutex::default(),
             notices,

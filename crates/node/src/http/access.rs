@@ -66,9 +66,8 @@ pub(super) async fn check_conditions(
             tokio::task::yield_now().await;
         }
         let Ok(SignedTransaction { body, .. }) = codec::from_bytes(raw) else { continue };
-        let has_condition = |it: &Operation| {
-            matches!(it, Operation::Require { .. } | Operation::ProposeBundle { .. })
-        };
+        let has_condition =
+            |it: &Operation| it.is_condition() || matches!(it, Operation::ProposeBundle { .. });
         if body.operations.iter().any(has_condition)
             && let Some(operation) =
                 viewer.forbidden_condition(&LedgerRows(&api.reader.ledger.read()), &body)

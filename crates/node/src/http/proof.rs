@@ -113,7 +113,7 @@ pub(super) fn row(
 }
 
 pub(super) fn leaf(proven: LeafWithPath) -> ProvenLeaf {
-    ProvenLeaf { leaf: proven.leaf, path: proven.path }
+    ProvenLeaf { leaf: proven.leaf.blind(), path: proven.path }
 }
 
 /// Returns a proof that the requested row exists, or that it is absent.

@@ -197,6 +197,7 @@ impl NodeBuilder {
         };
         let limits = BlockLimits {
             interval: Duration::from_millis(self.config.block_interval_ms),
+            closes_early: self.config.closes_blocks_early,
             transactions_max: self.config.block_transactions_max,
             bytes_max: self.config.block_bytes_max,
         };

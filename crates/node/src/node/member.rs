@@ -34,7 +34,7 @@ use kanjo_consensus::raft::{RaftNode, RaftParts};
 use kanjo_proof::merkle::Frontier;
 use kanjo_replica::departure::Departure;
 use kanjo_replica::finality::{Finality, InitialState};
-use kanjo_replica::recovery::SentinelMarks;
+use kanjo_replica::recovery::{Identity, SentinelMarks};
 use kanjo_sentinel::client::Signer;
 use kanjo_store::disk::{Disk, create_dir_durably};
 use kanjo_store::log::BlockLog;
@@ -399,7 +399,10 @@ impl MemberThreads {
             genesis: Arc::new(Membership::from_genesis(&builder.reader.genesis)),
             data: builder.config.data.clone(),
         };
-        let task = RecoveryTask::new(forks, self.raft.clone(), watermark, vote_key, marks);
+        let key = TransportKey::read(&data::transport_key_path(&builder.config.data));
+        let secret = Hash(key.map_err(StartError::TransportKey)?.derive("kanjo 2026 recovery v1"));
+        let identity = Identity { number: cluster.me, vote_key, secret };
+        let task = RecoveryTask::new(forks, self.raft.clone(), watermark, identity, marks);
         self.transport.runtime.spawn(task.map_err(StartError::Watermark)?.run());
         Ok(())
     }

@@ -64,17 +64,20 @@ impl WatermarkFile {
     }
 
     /// Durably replaces the watermark.
-    pub(crate) fn write(&mut self, watermark: Watermark) -> io::Result<()> {
+    pub(crate) fn write(&mut self, watermark: &Watermark) -> io::Result<()> {
         // Never reused: after a failed write, the record may name either stamp.
         self.stamp = self.stamp.wrapping_add(1);
         let name = format!("{STAMP_PREFIX}{}", self.stamp);
         let file = File::create(self.dir.join(&name))?;
         file.sync_all()?;
         RealDisk.sync_dir(&self.dir)?;
-        let record =
-            Record { stamp: self.stamp, changed_at: changed_at(&file.metadata()?), watermark };
+        let record = Record {
+            stamp: self.stamp,
+            changed_at: changed_at(&file.metadata()?),
+            watermark: watermark.clone(),
+        };
         self.slot.write(&codec::to_bytes(&record)).map_err(io::Error::other)?;
-        self.stored = Some(watermark);
+        self.stored = Some(record.watermark);
         let names = RealDisk.list(&self.dir).unwrap_or_default();
         for old in names.iter().filter(|old| old.starts_with(STAMP_PREFIX) && **old != name) {
             // The next write tries again.
@@ -95,7 +98,7 @@ pub(crate) fn warn_if_copied(data: &Path, height: u64) {
                 node now signs a second history. Never run both"
             );
         }
-        file.write(Watermark::default())
+        file.write(&Watermark::default())
     });
     if let Err(error) = checked {
         tracing::warn!(%error, "cannot tell whether this directory is a copy");
@@ -129,14 +132,14 @@ mod tests {
             (file.stored, file.is_copy)
         };
         assert_eq!(state("a"), (None, false));
-        open("a").write(at(1)).unwrap();
+        open("a").write(&at(1)).unwrap();
         shell("cp -a a backup && mv a b");
         assert_eq!(state("b"), (Some(at(1)), false));
         assert!(open("backup").is_copy);
         for restore in
             ["cp -a backup/. b", "cp -r backup/. b", "cp backup/watermark/record b/watermark"]
         {
-            open("b").write(at(2)).unwrap();
+            open("b").write(&at(2)).unwrap();
             assert!(!open("b").is_copy);
             shell(restore);
             assert_eq!(state("b"), (Some(at(1)), true), "{restore}");

@@ -12,7 +12,6 @@
 use crate::pipeline::admission::CheckedJob;
 use crate::pipeline::submission::Submission;
 use kanjo_limits::FairQueue;
-use kanjo_types::money::Condition;
 use kanjo_types::{Operation, SignedTransaction};
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
@@ -31,7 +30,8 @@ const CONTENTION: Duration = Duration::from_secs(1);
 pub(crate) fn estimate_us(transaction: &SignedTransaction) -> u64 {
     let of = |operation: &Operation| match operation {
         Operation::Transfer { .. } => 3,
-        Operation::Require { condition: Condition::RangeIs { .. } } => EXPENSIVE_US,
+        Operation::Write { changes, .. } => 50 + 3 * changes.len() as u64,
+        Operation::Stage { .. } => EXPENSIVE_US,
         _ => 50,
     };
     transaction.body.operations.iter().map(of).sum()

@@ -1,6 +1,10 @@
 //! The sequencer: executes verified transactions in [fair turns](Schedule) and closes blocks. A
 //! block starts with the system transactions that are due at its time; on an idle ledger they get a
 //! block of their own.
+//!
+//! A block closes when it is full or its interval has passed. A small one closes as soon as nothing
+//! waits to join it and all earlier blocks are final (group commit), because waiting would only add
+//! latency.
 
 use crate::clock::NodeClock;
 use crate::health::HealthMonitor;
@@ -35,6 +39,12 @@ use tokio::sync::oneshot;
 
 /// Interval at which the clock is checked while a timer is pending.
 const TIMER_POLL: Duration = Duration::from_millis(50);
+
+/// Maximum number of transactions in a block that closes early. More mean that the node is under
+/// load, where fewer and larger blocks leave more processor time for verification.
+const EARLY_CLOSE_TRANSACTIONS_MAX: usize = 64;
+/// Interval at which a block that may close early checks whether the earlier ones are final.
+const FINALITY_POLL: Duration = Duration::from_micros(200);
 
 /// Number of transactions after which the ledger lock is yielded to readers. Otherwise an admission
 /// worker's key lookup would wait for a whole job and leave its core idle.
@@ -129,6 +139,8 @@ pub(crate) struct CommittedBlock {
 pub(crate) struct BlockLimits {
     /// Time since the block's first transaction.
     pub interval: Duration,
+    /// Whether a small block is closed as soon as the pipeline is idle.
+    pub closes_early: bool,
     pub transactions_max: usize,
     pub bytes_max: usize,
 }
@@ -269,11 +281,16 @@ impl Sequencer {
             let close_at = Instant::now() + interval;
             // Anything after a committed height or a mode change goes into another batch.
             let batch = loop {
-                if self.is_full() || self.open.is_empty() {
+                let is_small = self.limits.closes_early
+                    && self.open.entries.len() <= EARLY_CLOSE_TRANSACTIONS_MAX;
+                if self.is_full() || self.open.is_empty() || (is_small && self.is_idle()) {
                     break self.close_block();
                 }
-                match self.advance(Some(close_at)) {
+                let wake_at =
+                    if is_small { close_at.min(Instant::now() + FINALITY_POLL) } else { close_at };
+                match self.advance(Some(wake_at)) {
                     Ok(()) => {}
+                    Err(RecvTimeoutError::Timeout) if wake_at < close_at => {}
                     // While the sealer is busy, a larger block is better than a queue of small
                     // ones.
                     Err(RecvTimeoutError::Timeout) if self.sealer.is_full() => {
@@ -313,6 +330,13 @@ impl Sequencer {
             Err(RecvTimeoutError::Timeout) if wake != deadline => Ok(()),
             received => received.map(|message| self.handle(message)),
         }
+    }
+
+    /// Returns whether nothing waits for this thread, and all closed blocks are final.
+    fn is_idle(&self) -> bool {
+        self.messages.is_empty()
+            && self.schedule.is_empty()
+            && self.handles.store.tip().height + 1 >= self.next_height
     }
 
     /// Returns whether nothing is left that a shutdown waits for.

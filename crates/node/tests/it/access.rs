@@ -11,7 +11,7 @@ use kanjo_node::RunningNode;
 use kanjo_types::money::Condition;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::relation::{RIGHT_SELECT, RelationChange, TableGrant};
-use kanjo_types::row::{RowChange, Value, relation_bounds, row_key};
+use kanjo_types::row::{RowChange, RowSelection, Value, relation_bounds, row_key};
 use kanjo_types::{Amount, Hash, Operation, RelationId, TransactionId, UserId, WalletId};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -78,9 +78,9 @@ impl Bank {
     /// Has user 0 create a private table, and write [`SECRET`] to it while paying user 1.
     fn write_secret(&self) -> TransactionId {
         let change = serde_json::json!({ "create": { "schema": "public", "name": "salaries", "kind": {
-            "table": { "primary": [0], "constraints": [], "columns": [
+            "table": { "key": [0], "columns": [
                 { "name": "id", "type": "integer", "not_null": true },
-                { "name": "note", "type": { "text": null } },
+                { "name": "note", "type": "text" },
             ] },
         } } });
         let change = serde_json::from_value(change).unwrap();
@@ -264,18 +264,23 @@ fn conditions_cannot_probe_what_the_client_may_not_read() {
     let bank = Bank::start();
     bank.write_secret();
     let ledger = &bank.ledger;
-    let submit = |key: Option<&ApiKey>, author, condition| {
-        let signed = ledger.sign(author, vec![Operation::Require { condition }]);
+    let submit = |key: Option<&ApiKey>, author, condition: Operation| {
+        let signed = ledger.sign(author, vec![condition]);
         bank.client(key).submit(&signed).err().and_then(|error| error.code().map(str::to_owned))
     };
     let forbidden = Some("forbidden".to_owned());
-    let (from, to) = relation_bounds(SALARIES);
-    let rows = Condition::RangeIs { relation: SALARIES, from, to, digest: Hash::ZERO };
-    assert_eq!([submit(None, 1, rows), submit(None, 0, rows)], [forbidden.clone(), None]);
-    let rich = |n: usize| Condition::BalanceAtLeast {
-        wallet: ledger.wallets[n],
-        token: VSM,
-        amount: Amount(1),
+    let rows = || Operation::RequireUnchanged {
+        relation: SALARIES,
+        height: 0,
+        rows: vec![RowSelection::all()],
+    };
+    assert_eq!([submit(None, 1, rows()), submit(None, 0, rows())], [forbidden.clone(), None]);
+    let rich = |n: usize| Operation::Require {
+        condition: Condition::BalanceAtLeast {
+            wallet: ledger.wallets[n],
+            token: VSM,
+            amount: Amount(1),
+        },
     };
     assert_eq!(submit(None, 1, rich(2)), None);
     let key = bank.key("one", &[Scope::Submit, Scope::ReadOwn], 1);

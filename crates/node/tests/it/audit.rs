@@ -24,6 +24,7 @@ fn recorded_history() -> Forgery {
     // A group may take several turns of the sequencer, which must all fit into one block.
     let mut config = ledger.config();
     config.block_interval_ms = 100;
+    config.closes_blocks_early = false;
     let clock = Arc::new(kanjo_node::clock::SystemClock);
     let node = kanjo_node::start_with(config, Arc::new(disk.clone()), clock).expect("it starts");
     let client = client(&node);
@@ -456,6 +457,7 @@ fn keys_that_change_within_a_block_do_not_confuse_the_audit() {
     let mut config = ledger.config();
     // Long enough for three consecutive requests to end up in one block.
     config.block_interval_ms = 300;
+    config.closes_blocks_early = false;
     let node = kanjo_node::start(config).expect("the node starts");
     let client = client(&node);
     let access = |seed| common::access(seed);
@@ -493,6 +495,7 @@ fn parallel_tree_hashing_gives_the_same_roots_as_one_thread() {
     let ledger = TestLedger::new(ACCOUNTS as u64);
     let mut config = ledger.config();
     (config.block_interval_ms, config.block_transactions_max) = (60_000, ACCOUNTS);
+    config.closes_blocks_early = false;
     (config.verify_threads, config.checkpoint_interval_s) = (4, 86_400);
     let node = kanjo_node::start(config).expect("it starts");
     let payments: Vec<_> = (0..ACCOUNTS).map(|n| ledger.pay(n, (n + 1) % ACCOUNTS, 1)).collect();

@@ -154,6 +154,7 @@ fn system_transactions_come_first_in_a_block_and_count_towards_its_limit() {
     let (ledger, clock) = (TestLedger::new(3), ManualClock::at(NOON));
     let mut config = ledger.config();
     config.block_interval_ms = 400;
+    config.closes_blocks_early = false;
     // A checkpoint would close the block early.
     config.checkpoint_interval_s = 600;
     config.block_transactions_max = 4;
@@ -218,6 +219,7 @@ fn recorded_history() -> Forgery {
     let clock = ManualClock::at(NOON);
     let mut config = ledger.config();
     config.block_interval_ms = 400;
+    config.closes_blocks_early = false;
     // A checkpoint would close the block early.
     config.checkpoint_interval_s = 600;
     let disk_ = Arc::new(disk.clone());
@@ -310,4 +312,19 @@ fn forge_rows(forgery: &mut Forgery) {
 fn forge_again(forgery: &mut Forgery) {
     let entry = forgery.blocks[FORGED_HEIGHT].entries[0].clone();
     forgery.blocks[FORGED_HEIGHT].entries.push(entry);
+}
+
+#[test]
+fn an_idle_node_does_not_wait_for_the_block_interval() {
+    let ledger = TestLedger::new(2);
+    let mut config = ledger.config();
+    // Nothing else closes a block before the client gives up.
+    (config.block_interval_ms, config.checkpoint_interval_s) = (3_600_000, 86_400);
+    let node = kanjo_node::start(config).expect("starts");
+    let client = client(&node);
+    for _ in 0..3 {
+        submit_ok(&client, &ledger.pay(0, 1, 1));
+    }
+    assert_eq!(client.status().expect("a status").height, 3);
+    node.stop().expect("a clean stop");
 }

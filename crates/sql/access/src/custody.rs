@@ -3,7 +3,7 @@
 //! Each transaction is checked as a whole, in one place, before it is signed. Signed payments count
 //! against the limit for the day (UTC) unless the transaction is known to have had no effect.
 
-use kanjo_types::relation::RelationChange;
+use kanjo_types::relation::{RelationChange, StagingStep};
 use kanjo_types::transaction::Operation;
 use kanjo_types::{Amount, TokenId};
 use parking_lot::Mutex;
@@ -37,17 +37,29 @@ pub struct NotAllowed(pub String);
 /// Returns the kinds of the given operations.
 #[must_use]
 pub fn kinds(operations: &[Operation]) -> BTreeSet<Kind> {
-    let kind = |operation: &Operation| match operation {
-        Operation::Require { .. } => None,
-        Operation::Transfer { .. } => Some(Kind::Pay),
-        Operation::Write { .. } => Some(Kind::Write),
-        Operation::Define { change, .. } => Some(match change.as_ref() {
-            RelationChange::SetGrants { .. } | RelationChange::SetOwner { .. } => Kind::Grant,
-            _ => Kind::Define,
-        }),
-        _ => Some(Kind::Other),
-    };
-    operations.iter().filter_map(kind).collect()
+    let mut kinds = BTreeSet::new();
+    for operation in operations {
+        match operation {
+            Operation::Require { .. } | Operation::RequireUnchanged { .. } => {}
+            Operation::Transfer { .. } => kinds.extend([Kind::Pay]),
+            Operation::Write { .. } => kinds.extend([Kind::Write]),
+            Operation::Define { change, .. } => kinds.extend([match change.as_ref() {
+                RelationChange::SetGrants { .. } | RelationChange::SetOwner { .. } => Kind::Grant,
+                _ => Kind::Define,
+            }]),
+            Operation::Stage { step } => match step.as_ref() {
+                StagingStep::Begin { relations } => {
+                    let kind = |redefines: bool| if redefines { Kind::Define } else { Kind::Write };
+                    kinds.extend(relations.iter().map(|request| kind(request.kind.is_some())));
+                }
+                StagingStep::Write { .. } => kinds.extend([Kind::Write]),
+                // These only complete what the key has signed before.
+                _ => {}
+            },
+            _ => kinds.extend([Kind::Other]),
+        }
+    }
+    kinds
 }
 
 /// Returns the total that the operations transfer in each token.

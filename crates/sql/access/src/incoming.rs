@@ -7,7 +7,9 @@ use crate::message::{self, BadMessage, FIRST_BYTES_MAX, StartupRequest};
 use bytes::{Buf as _, Bytes, BytesMut};
 use pgwire::messages::PgWireFrontendMessage as Message;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -94,6 +96,20 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             }
         }
         Ok(true)
+    }
+
+    /// Returns whether [`Incoming::next`] can return without reading.
+    #[must_use]
+    pub fn has_message(&self) -> bool {
+        let length = self.buffer.get(1..5).map(|mut length| length.get_u32() as usize);
+        length.is_some_and(|length| self.buffer.len() > length)
+    }
+
+    /// Reads ahead what has arrived, up to [`SMALL_BYTES`], and returns whether the stream ends
+    /// there. It does not wait.
+    pub fn is_closed(&mut self) -> bool {
+        let filled = pin!(self.fill(SMALL_BYTES)).poll(&mut Context::from_waker(Waker::noop()));
+        matches!(filled, Poll::Ready(Ok(false) | Err(_)))
     }
 
     /// Returns the next message, or `None` at the end of the stream.

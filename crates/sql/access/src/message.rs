@@ -226,9 +226,8 @@ pub fn decode_first(body: Bytes) -> Result<StartupRequest, BadMessage> {
         _ if code >> 16 == 3 => StartupRequest::Start(start(code, &mut fields).map_err(fatal)?),
         _ => {
             let (major, minor) = (code >> 16, code & 0xffff);
-            let message = format!(
-                "unsupported frontend protocol {major}.{minor}: server supports 3.0 to 3.2"
-            );
+            let message =
+                format!("unsupported frontend protocol {major}.{minor}: server supports 3.0");
             return Err(BadMessage::fatal("0A000", message));
         }
     };

@@ -1,8 +1,8 @@
 //! SQL over the rows and the block log of a Kanjo ledger, served over the PostgreSQL wire protocol.
 //!
 //! ```text
-//!  client ──▶ wire ──▶ statement ──▶ engine ──▶ tables ──▶ MVCC snapshot at a height
-//!         ◀── encode ◀───────────────────────────────┘ └─▶ final blocks up to that height
+//!  client ◀─▶ protocol ◀─▶ session ─▶ kanjo-sql-engine ─▶ providers ─▶ snapshot and final blocks
+//!                             └─────▶ ddl, dml ─▶ write set ─▶ signed ledger transaction
 //! ```
 //! A [`Follower`] fills the MVCC store from a node's HTTP API, so no statement runs in a node.
 //! A query reads a snapshot at the newest final block and never blocks writers. Writes are planned
@@ -13,15 +13,14 @@
 //! # Invariants
 //! - Transactions are serializable: everything that an SQL transaction reads from user tables
 //!   becomes a precondition of its ledger transaction.
-//! - Queries have no side effects, and writes are atomic.
+//! - Writes are atomic.
+//! - Each session has its own thread, so no statement delays a login or another session.
 
 mod ddl;
-mod dialect;
 mod dml;
 mod error;
 mod follower;
 mod limits;
-mod opaque;
 mod pg_catalog;
 mod proofs;
 mod protocol;
@@ -29,10 +28,10 @@ mod providers;
 mod query;
 mod session;
 mod temporal;
-mod walk;
+mod values;
 
-pub use error::SqlError;
 pub use follower::{FollowError, Follower};
+pub use kanjo_sql_types::SqlError;
 pub use limits::Limits;
 pub use proofs::{Range, Recheck, RecheckError, RecheckResult, Rows};
 pub use protocol::server::{ServeError, Service, SqlServer, serve, serve_with_auth};

@@ -10,12 +10,17 @@
 //! partition at a time for one batch of rows, so neither side blocks the other for long. For the
 //! largest tables, only the values are stored ([`Content`]). Their hash links remain in the block
 //! log, at the location given by [`Version::at`], and are read on demand through [`LogSource`].
+//! User tables can also be read through secondary indexes, which are built on first use.
 
+mod index;
+mod snapshot;
 mod source;
 mod store;
 mod version;
 mod version_chain;
 
+pub use index::{IndexDefinition, IndexEntry, indexed_columns};
+pub use snapshot::{IndexBatch, ScanBatch, Snapshot};
 pub use source::{LogError, LogSource};
-pub use store::{Limits, MvccStore, ScanBatch, Snapshot, SnapshotError};
+pub use store::{Limits, MvccStore, SnapshotError};
 pub use version::{Content, Version};

@@ -23,6 +23,12 @@ pub trait LogSource: Send + Sync {
     /// Returns [`LogError`] if the log is unavailable.
     fn newest(&self) -> Result<u64, LogError>;
 
+    /// Like [`LogSource::newest`], but returns `None` instead of failing or taking much longer than
+    /// `timeout`.
+    fn try_newest(&self, _timeout: std::time::Duration) -> Option<u64> {
+        self.newest().ok()
+    }
+
     /// Returns the final block at `height`, which must not exceed [`LogSource::newest`].
     ///
     /// # Errors

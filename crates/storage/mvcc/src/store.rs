@@ -9,28 +9,40 @@
 //! - A snapshot is marked as expired before any version that it needs is dropped, and readers check
 //!   the mark while holding the partition lock. So every read that succeeds is consistent.
 
+use crate::index::{Index, IndexDefinition, Indexes};
+use crate::snapshot::Snapshot;
 use crate::version::Version;
 use crate::version_chain::VersionChain;
+use kanjo_types::RelationId;
 use kanjo_types::record::{PARTITIONS, RowKey, Table};
-use parking_lot::{Mutex, RwLock};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound;
+use kanjo_types::row::{relation_bounds, relation_of_key};
+use parking_lot::{Condvar, Mutex, RwLock, RwLockWriteGuard};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// Limits on the number and age of snapshots.
+/// Limits on snapshots and indexes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Maximum number of open snapshots.
     pub snapshots_max: usize,
     /// Maximum age of a snapshot. Older ones expire when the next block is applied.
     pub snapshot_age_max: Duration,
+    /// The memory of all secondary indexes at which no further one is built, in bytes.
+    pub index_bytes_max: usize,
+    /// The time for which an index must be unused before it is dropped to make room for another.
+    pub index_idle_min: Duration,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { snapshots_max: 4_096, snapshot_age_max: Duration::from_mins(5) }
+        Self {
+            snapshots_max: 4_096,
+            snapshot_age_max: Duration::from_mins(5),
+            index_bytes_max: 1 << 30,
+            index_idle_min: Duration::from_secs(10),
+        }
     }
 }
 
@@ -46,16 +58,19 @@ pub enum SnapshotError {
         again"
     )]
     Expired(u64),
+    /// An index cannot be built, because those in use fill the memory for indexes.
+    #[error("the indexes in use need more than {0} bytes of memory")]
+    IndexMemory(usize),
 }
-
-/// Rows in key order, and the bound at which to resume if there are more.
-pub type ScanBatch = (Vec<(RowKey, Version)>, Option<Bound<RowKey>>);
 
 type Rows = BTreeMap<RowKey, VersionChain>;
 
 #[derive(Default)]
-struct Partition {
-    rows: Rows,
+pub(crate) struct Partition {
+    pub rows: Rows,
+    pub indexes: Indexes,
+    /// The number of keys of each user table.
+    pub relation_rows: BTreeMap<RelationId, usize>,
     /// The keys of the rows that have older versions.
     multi_version_rows: BTreeSet<RowKey>,
 }
@@ -76,26 +91,17 @@ struct State {
     pruning_due: bool,
 }
 
-/// Maximum number of entries in the change log.
-const CHANGES_MAX: usize = 1 << 18;
-
-/// The recently changed rows of user tables, for incremental index maintenance.
-#[derive(Default)]
-struct ChangeLog {
-    /// The log is complete for all heights above this one.
-    above: u64,
-    /// Sorted by height.
-    rows: VecDeque<(u64, RowKey)>,
-}
-
 /// A multi-version store of a ledger's final rows.
 pub struct MvccStore {
     /// Indexed by table, then by partition.
     partitions: Vec<RwLock<Partition>>,
     /// The row count of each table, including rows of a block that is still being applied.
     counts: Vec<AtomicUsize>,
+    /// The height of the last block that changed a relation, even if it is still being applied.
+    pub(crate) relations_changed: AtomicU64,
     state: Mutex<State>,
-    changes: Mutex<ChangeLog>,
+    /// Signalled whenever the height rises.
+    advanced: Condvar,
     limits: Limits,
 }
 
@@ -111,8 +117,9 @@ impl MvccStore {
         Self {
             partitions: (0..tables * PARTITIONS).map(|_| RwLock::default()).collect(),
             counts: (0..tables).map(|_| AtomicUsize::new(0)).collect(),
+            relations_changed: AtomicU64::new(0),
             state: Mutex::default(),
-            changes: Mutex::default(),
+            advanced: Condvar::new(),
             limits,
         }
     }
@@ -122,15 +129,15 @@ impl MvccStore {
         let Some(partition) = self.partitions.get(partition_index(table, key.partition())) else {
             return;
         };
-        if partition.write().rows.insert(key, VersionChain::new(version)).is_none() {
-            self.increment_count(table);
+        let partition = &mut *partition.write();
+        if partition.rows.insert(key, VersionChain::new(version)).is_none() {
+            self.count(table, key, partition);
         }
     }
 
     /// Ends loading, and sets the height of the initial state.
     pub fn start(&self, height: u64) {
         self.state.lock().height = height;
-        self.changes.lock().above = height;
     }
 
     /// Applies the rows of the next block in order, and makes them visible atomically.
@@ -140,30 +147,36 @@ impl MvccStore {
     pub fn apply(&self, height: u64, rows: impl IntoIterator<Item = (Table, RowKey, Version)>) {
         assert!(height > self.height(), "blocks must be applied in order");
         let mut touched = BTreeSet::new();
-        let mut changed = Vec::new();
         for (table, key, version) in rows {
-            if table == Table::Rows {
-                changed.push((height, key));
+            if let Some(relation) = version.relation() {
+                self.relations_changed.store(height, Ordering::Release);
+                let is_obsolete = |index: &IndexDefinition| {
+                    relation.table().is_none_or(|table| !index.is_declared_by(table))
+                };
+                self.drop_indexes(relation.number, is_obsolete);
             }
             let at = partition_index(table, key.partition());
             let Some(partition) = self.partitions.get(at) else { continue };
-            let mut partition = partition.write();
+            let partition = &mut *partition.write();
+            partition.indexes.add(key, &version);
             if let Some(chain) = partition.rows.get_mut(&key) {
-                chain.push(version);
+                if let Some(dropped) = chain.push(version) {
+                    partition.indexes.remove(key, &dropped, chain);
+                }
                 partition.multi_version_rows.insert(key);
                 touched.insert(at);
             } else {
                 partition.rows.insert(key, VersionChain::new(version));
-                self.increment_count(table);
+                self.count(table, key, partition);
             }
         }
-        self.log_changes(changed);
         let pruning_due = {
             let mut state = self.state.lock();
             state.height = height;
             self.expire(&mut state);
             std::mem::take(&mut state.pruning_due)
         };
+        self.advanced.notify_all();
         if pruning_due {
             self.prune(0..self.partitions.len());
         } else {
@@ -205,26 +218,78 @@ impl MvccStore {
         };
         for partition in indexes.into_iter().filter_map(|at| self.partitions.get(at)) {
             let mut partition = partition.write();
-            let Partition { rows, multi_version_rows } = &mut *partition;
-            multi_version_rows
-                .retain(|key| rows.get_mut(key).is_some_and(|chain| chain.prune(&readers)));
+            let Partition { rows, multi_version_rows, indexes, .. } = &mut *partition;
+            let mut dropped = Vec::new();
+            multi_version_rows.retain(|key| {
+                let Some(chain) = rows.get_mut(key) else { return false };
+                let has_older = chain.prune(&readers, &mut dropped);
+                dropped.drain(..).for_each(|version| indexes.remove(*key, &version, chain));
+                has_older
+            });
         }
     }
 
-    fn log_changes(&self, changed: Vec<(u64, RowKey)>) {
-        let mut changes = self.changes.lock();
-        changes.rows.extend(changed);
-        while changes.rows.len() > CHANGES_MAX {
-            let Some((height, _)) = changes.rows.pop_front() else { break };
-            // A height that has lost any entry counts as incomplete.
-            changes.above = height;
-        }
-    }
-
-    fn increment_count(&self, table: Table) {
+    /// Counts a new key.
+    fn count(&self, table: Table, key: RowKey, partition: &mut Partition) {
         if let Some(count) = self.counts.get(table as usize) {
             count.fetch_add(1, Ordering::Relaxed);
         }
+        if table == Table::Rows {
+            *partition.relation_rows.entry(relation_of_key(key)).or_default() += 1;
+        }
+    }
+
+    pub(crate) fn partition(&self, table: Table, number: u16) -> Option<&RwLock<Partition>> {
+        self.partitions.get(partition_index(table, number))
+    }
+
+    /// Returns the partition that holds the rows and indexes of a user table.
+    pub(crate) fn partition_of(&self, relation: RelationId) -> Option<&RwLock<Partition>> {
+        self.partition(Table::Rows, relation_bounds(relation).0.partition())
+    }
+
+    fn drop_indexes(&self, relation: RelationId, select: impl Fn(&IndexDefinition) -> bool) {
+        let partition = self.partition_of(relation);
+        let taken = partition.map(|partition| partition.write().indexes.take(relation, select));
+        drop(taken);
+    }
+
+    /// Returns each index with its size in bytes and the time of its last use.
+    fn indexes(&self) -> Vec<(IndexDefinition, usize, Instant)> {
+        let partitions = (0..).take(PARTITIONS).filter_map(|at| self.partition(Table::Rows, at));
+        let describe = |it: &Index| (it.definition.clone(), it.bytes, *it.last_used.lock());
+        partitions
+            .flat_map(|it| it.read().indexes.all().map(describe).collect::<Vec<_>>())
+            .collect()
+    }
+
+    /// Returns the memory of all secondary indexes, in bytes.
+    #[must_use]
+    pub fn index_bytes(&self) -> usize {
+        self.indexes().iter().map(|(_, bytes, _)| bytes).sum()
+    }
+
+    /// Adds some rows to an index. Idle indexes are dropped to make room for it.
+    pub(crate) fn build_index(&self, definition: &IndexDefinition) -> Result<(), SnapshotError> {
+        let mut indexes = self.indexes();
+        let mut bytes: usize = indexes.iter().map(|(_, bytes, _)| bytes).sum();
+        indexes.sort_by_key(|(.., last_used)| *last_used);
+        let mut idle = indexes.iter().filter(|(other, _, last_used)| {
+            other != definition && last_used.elapsed() >= self.limits.index_idle_min
+        });
+        while bytes > self.limits.index_bytes_max {
+            let full = SnapshotError::IndexMemory(self.limits.index_bytes_max);
+            let (victim, freed, _) = idle.next().ok_or(full)?;
+            self.drop_indexes(victim.relation(), |other| other == victim);
+            bytes -= freed;
+        }
+        if let Some(mut partition) = self.partition_of(definition.relation()).map(RwLock::write) {
+            let Partition { rows, indexes, .. } = &mut *partition;
+            indexes.build(definition, rows);
+            // Otherwise the next step could take the lock again before a waiting thread does.
+            RwLockWriteGuard::unlock_fair(partition);
+        }
+        Ok(())
     }
 
     /// Returns the approximate number of rows in a table. It may include rows of a block that is
@@ -238,6 +303,14 @@ impl MvccStore {
     #[must_use]
     pub fn height(&self) -> u64 {
         self.state.lock().height
+    }
+
+    /// Waits up to `timeout` until the block at `height` is visible, and returns whether it is.
+    #[must_use]
+    pub fn wait_for_height(&self, height: u64, timeout: Duration) -> bool {
+        let mut state = self.state.lock();
+        self.advanced.wait_while_for(&mut state, |state| state.height < height, timeout);
+        state.height >= height
     }
 
     /// Returns the number of open snapshots.
@@ -269,128 +342,12 @@ impl MvccStore {
         state.open.insert(number, open);
         Ok(Snapshot { store: Arc::clone(self), height, number, expired })
     }
-}
 
-/// A consistent read view of all rows at one height.
-pub struct Snapshot {
-    store: Arc<MvccStore>,
-    height: u64,
-    number: u64,
-    expired: Arc<AtomicBool>,
-}
-
-impl std::fmt::Debug for Snapshot {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Snapshot").field("height", &self.height).finish_non_exhaustive()
-    }
-}
-
-impl Drop for Snapshot {
-    fn drop(&mut self) {
-        let mut state = self.store.state.lock();
-        if state.open.remove(&self.number).is_some_and(|open| open.height < state.height) {
+    /// Releases a snapshot.
+    pub(crate) fn release(&self, number: u64) {
+        let mut state = self.state.lock();
+        if state.open.remove(&number).is_some_and(|open| open.height < state.height) {
             state.pruning_due = true;
         }
-    }
-}
-
-impl Snapshot {
-    /// Returns the snapshot's height.
-    #[must_use]
-    pub fn height(&self) -> u64 {
-        self.height
-    }
-
-    /// Returns the approximate number of rows in a table.
-    #[must_use]
-    pub fn rows(&self, table: Table) -> usize {
-        self.store.rows(table)
-    }
-
-    /// Checks that the snapshot is still valid.
-    ///
-    /// # Errors
-    /// Returns [`SnapshotError::Expired`] if it has expired.
-    pub fn check(&self) -> Result<(), SnapshotError> {
-        if self.expired.load(Ordering::SeqCst) {
-            return Err(SnapshotError::Expired(self.height));
-        }
-        Ok(())
-    }
-
-    /// Returns the visible version of a row, if it exists.
-    ///
-    /// # Errors
-    /// Returns [`SnapshotError::Expired`] if the snapshot has expired.
-    pub fn get(&self, table: Table, key: &RowKey) -> Result<Option<Version>, SnapshotError> {
-        let Some(partition) = self.store.partitions.get(partition_index(table, key.partition()))
-        else {
-            return Ok(None);
-        };
-        let partition = partition.read();
-        self.check()?;
-        Ok(partition.rows.get(key).and_then(|chain| chain.at(self.height)).cloned())
-    }
-
-    /// Returns the keys in `from..=to` of the user table rows changed by blocks above `height`,
-    /// possibly including blocks that this snapshot does not see. Returns `None` if the change log
-    /// no longer reaches back that far.
-    #[must_use]
-    pub fn changed_above(&self, height: u64, from: RowKey, to: RowKey) -> Option<Vec<RowKey>> {
-        let changes = self.store.changes.lock();
-        if height < changes.above {
-            return None;
-        }
-        let first = changes.rows.partition_point(|(of, _)| *of <= height);
-        let keys = changes.rows.range(first..).map(|(_, key)| *key);
-        Some(keys.filter(|key| (from..=to).contains(key)).collect())
-    }
-
-    /// Returns up to `limit` rows of a table in key order, from `from` to `to` inclusive, and the
-    /// bound at which to resume if there are more.
-    ///
-    /// # Errors
-    /// Returns [`SnapshotError::Expired`] if the snapshot has expired.
-    pub fn scan(
-        &self,
-        table: Table,
-        from: Bound<RowKey>,
-        to: RowKey,
-        limit: usize,
-    ) -> Result<ScanBatch, SnapshotError> {
-        let mut found = Vec::new();
-        let first = match &from {
-            Bound::Included(key) | Bound::Excluded(key) => key.partition(),
-            Bound::Unbounded => 0,
-        };
-        if is_empty(&from, &to) {
-            return Ok((found, None));
-        }
-        // Keys are partitioned by their top bits, so partition order is key order.
-        for number in first..=to.partition() {
-            let Some(partition) = self.store.partitions.get(partition_index(table, number)) else {
-                break;
-            };
-            let partition = partition.read();
-            self.check()?;
-            for (key, chain) in partition.rows.range((from, Bound::Included(to))) {
-                let Some(version) = chain.at(self.height) else { continue };
-                if found.len() >= limit {
-                    let last = found.last().map_or(from, |(key, _)| Bound::Excluded(*key));
-                    return Ok((found, Some(last)));
-                }
-                found.push((*key, version.clone()));
-            }
-        }
-        Ok((found, None))
-    }
-}
-
-/// Returns whether the range is empty. `BTreeMap::range` panics on inverted bounds.
-fn is_empty(from: &Bound<RowKey>, to: &RowKey) -> bool {
-    match from {
-        Bound::Included(key) => key > to,
-        Bound::Excluded(key) => key >= to,
-        Bound::Unbounded => false,
     }
 }

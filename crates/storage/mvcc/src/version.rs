@@ -1,6 +1,8 @@
 //! The representation of a row version in the MVCC store.
 
 use kanjo_types::record::{Record, StateExtra, Table};
+use kanjo_types::relation::RelationRecord;
+use kanjo_types::row::RowRecord;
 use kanjo_types::stored::Location;
 use kanjo_types::{Access, Amount, Hash, UserId};
 use std::sync::Arc;
@@ -52,6 +54,22 @@ impl Version {
             _ => Content::Record(Arc::new(record.clone())),
         };
         Some(Self::new(record.version(), hash, at, content))
+    }
+
+    /// Returns the record, if this is a row of a user table.
+    #[must_use]
+    pub fn row(&self) -> Option<&RowRecord> {
+        let Content::Record(record) = &self.content else { return None };
+        let Record::Row(row) = record.as_ref() else { return None };
+        Some(row)
+    }
+
+    /// Returns the record, if this is a relation.
+    #[must_use]
+    pub fn relation(&self) -> Option<&RelationRecord> {
+        let Content::Record(record) = &self.content else { return None };
+        let Record::Relation(relation) = record.as_ref() else { return None };
+        Some(relation)
     }
 
     /// Returns the location in the block log at which it was written.

@@ -19,25 +19,32 @@ impl VersionChain {
     }
 
     /// Adds a newer version. If the previous one is from the same block, no snapshot can see it, so
-    /// it is dropped.
-    pub(crate) fn push(&mut self, version: Version) {
+    /// it is dropped and returned.
+    pub(crate) fn push(&mut self, version: Version) -> Option<Version> {
         let same_height = self.newest.at().height == version.at().height;
         let previous = std::mem::replace(&mut self.newest, version);
-        if !same_height {
-            self.older.get_or_insert_default().0.push(previous);
+        if same_height {
+            return Some(previous);
         }
+        self.older.get_or_insert_default().0.push(previous);
+        None
+    }
+
+    /// Iterates over the versions, newest first.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &Version> {
+        let older = self.older.iter().flat_map(|older| older.0.iter().rev());
+        std::iter::once(&self.newest).chain(older)
     }
 
     /// Returns the version visible at `height`.
     pub(crate) fn at(&self, height: u64) -> Option<&Version> {
-        let older = self.older.iter().flat_map(|older| older.0.iter().rev());
-        std::iter::once(&self.newest).chain(older).find(|version| version.at().height <= height)
+        self.versions().find(|version| version.at().height <= height)
     }
 
-    /// Drops the older versions that no reader can see, and returns whether any remain. `readers`
-    /// holds the heights of the open snapshots in ascending order; later snapshots see the newest
-    /// version.
-    pub(crate) fn prune(&mut self, readers: &[u64]) -> bool {
+    /// Moves the older versions that no reader can see to `dropped`, and returns whether any
+    /// remain. `readers` holds the heights of the open snapshots in ascending order; later
+    /// snapshots see the newest version.
+    pub(crate) fn prune(&mut self, readers: &[u64], dropped: &mut Vec<Version>) -> bool {
         let Some(older) = self.older.as_mut() else { return false };
         // A version is visible from its own height up to, but excluding, that of the next one.
         let mut next = self.newest.at().height;
@@ -47,6 +54,8 @@ impl VersionChain {
             let reader = readers.get(readers.partition_point(|reader| *reader < from));
             if reader.is_some_and(|reader| *reader < next) {
                 kept.push(version);
+            } else {
+                dropped.push(version);
             }
             next = from;
         }

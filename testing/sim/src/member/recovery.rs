@@ -10,12 +10,12 @@ use bytes::Bytes;
 use kanjo_consensus::participation::Participation;
 use kanjo_consensus::raft::{RaftNode, Role};
 use kanjo_replica::recovery::{
-    LocalState, OperatorRequest, PeerRequest, Recovery, Report, Reports,
+    Identity, LocalState, OperatorRequest, PeerRequest, Recovery, Report, Reports,
 };
 use kanjo_store::disk::Disk;
 use kanjo_store::slots::SlotFile;
 use kanjo_transport::bus::Topic;
-use kanjo_types::codec;
+use kanjo_types::{Hash, codec};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -87,11 +87,11 @@ impl RecoveryTask {
                 SlotFile::open(Arc::new(member.disk.clone()), Path::new(WATERMARK))?;
             let stored = stored.map(|bytes| codec::from_bytes(&bytes)).transpose()?;
             let is_copy = member.disk.get(Path::new(COPY_MARK)).is_ok();
-            let machine =
-                Recovery::new((member.me, vote_key), stored, is_copy, &member.local_state(raft)?);
+            let identity = Identity { number: member.me, vote_key, secret: Hash(vote_key) };
+            let machine = Recovery::new(identity, stored, is_copy, &member.local_state(raft)?);
             let (member, raft) = (member.clone(), raft.clone());
             let mut task = Self { member, raft, slot, machine, started_at: since_start() };
-            task.slot.write(&codec::to_bytes(&task.machine.watermark()))?;
+            task.slot.write(&codec::to_bytes(task.machine.watermark()))?;
             if is_copy {
                 task.member.disk.remove(Path::new(COPY_MARK))?;
                 task.member.disk.sync_dir(Path::new("/node/watermark"))?;
@@ -147,7 +147,7 @@ impl RecoveryTask {
         }
         next.advance(&local, self.member.next_final().saturating_sub(1));
         if next.watermark() != self.machine.watermark() {
-            self.slot.write(&codec::to_bytes(&next.watermark()))?;
+            self.slot.write(&codec::to_bytes(next.watermark()))?;
         }
         if next.progress() != self.machine.progress() {
             self.member.log(format!("recovery: {:?}", next.progress()));

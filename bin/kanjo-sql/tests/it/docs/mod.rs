@@ -1,8 +1,8 @@
 //! Runs the commands that `README.md` and the pages under `docs/` show, each page in an empty
 //! directory, and checks their exit status and output. `CONTRIBUTING.md` describes the convention.
 //!
-//! `KANJO_PAGE=guides/sql` selects the pages whose path contains that text, and `--nocapture`
-//! prints a transcript to copy output from.
+//! `KANJO_PAGE=guides/sql` selects the pages whose path contains that text, and with `--nocapture`
+//! prints their transcript to copy output from.
 
 mod output;
 mod page;
@@ -103,7 +103,10 @@ fn run_page(name: &str, markdown: &str) -> Vec<String> {
     while let Some(mut server) = reader.servers.pop() {
         server.stop();
     }
-    print!("{}", reader.transcript);
+    // The transcripts of all pages would bury the failures.
+    if env::var_os("KANJO_PAGE").is_some() {
+        print!("{}", reader.transcript);
+    }
     reader.failures
 }
 

@@ -104,9 +104,9 @@ pub fn wallet(ctx: &Context, command: WalletCommand) -> CliResult {
 pub fn find(session: &Session, id: WalletId) -> CliResult<WalletView> {
     session.client.wallet(id).map_err(|error| {
         if error.is_not_found() {
-            let message = format!("there is no wallet {} on this ledger", session.wallet_label(id));
+            let message = format!("there is no wallet {} that you may read", session.wallet_label(id));
             CliError::new("unknown_wallet", message)
-                .hint("check the id, or create a wallet: kanjo wallet create NAME --user USER")
+                .hint("check the id and your credential, or create a wallet: kanjo wallet create NAME --user USER")
         } else {
             error.into()
         }

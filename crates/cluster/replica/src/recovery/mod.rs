@@ -3,14 +3,14 @@
 //!
 //! ```text
 //!  start ─ no loss ─▶ Checking ── peers answered, or 1 s ─────────────────────▶ Current
-//!    │                   │ a peer holds a vote that this member has forgotten     ▲ ▲
+//!    │                   │ a peer knows a later vote or incarnation of it         ▲ ▲
 //!    │                   ▼                                                        │ │
 //!    └─ loss ───────▶ Surveying ── floor ──▶ CatchingUp ── log and term at floor ─┘ │
 //!                        └── all genesis members are blank, and an operator founds ─┘
 //! ```
 //! In each round the driver asks every peer for a [`Report`] and calls [`Recovery::step`]. It then
-//! raises Raft's term to [`Recovery::term_floor`], stores the [`Watermark`] if its loss has
-//! changed, and only then applies [`Recovery::participation`].
+//! raises Raft's term to [`Recovery::term_floor`], stores the [`Watermark`] if that is
+//! urgent, and only then applies [`Recovery::participation`].
 //!
 //! Every quorum that this member was part of has another member among any half of the voters. The
 //! newest term and log that so many intact voters report, the *floor*, therefore cover every vote
@@ -20,6 +20,7 @@
 //! - Until it knows the floor, a member appends nothing, so it neither commits nor certifies.
 //! - Until its durable log reaches the floor, it does not campaign, and votes only for candidates
 //!   that have reached the floor, in later terms.
+//! - The voters that establish the floor have stored this recovery's [`Incarnation`].
 //! - A loss stays recorded until then, across restarts.
 //! - Blank members never start a history without an operator's request.
 //!
@@ -28,19 +29,21 @@
 //! - With five or more voters, a vote request that stays in the network for a whole restart and
 //!   recovery could complete an election that the floor does not cover.
 
+mod incarnation;
 mod survey;
 #[cfg(test)]
 mod tests;
 mod watermark;
 
+pub use incarnation::{Incarnation, Incarnations};
 pub use survey::{PeerRequest, Report, Reports};
 pub use watermark::{Loss, Watermark};
 
 use crate::fork::CertifiedHash;
 use kanjo_consensus::participation::{HardState, Participation};
-use kanjo_types::PublicKey;
 use kanjo_types::block::vote_digest;
 use kanjo_types::signature::verify;
+use kanjo_types::{Hash, PublicKey};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use survey::{Floor, missing};
@@ -48,6 +51,21 @@ use survey::{Floor, missing};
 /// Time after its start for which an intact member stays out of elections while a voter has not
 /// answered, because that voter may know of a loss.
 pub const CHECK_WINDOW: Duration = Duration::from_secs(1);
+
+/// Time after its start for which a member stays out of elections while a superseded peer reports
+/// itself intact. That peer notices within a round; the limit keeps a liar from blocking elections.
+pub const SUPERSEDED_WINDOW: Duration = Duration::from_secs(10);
+
+/// A member, as its recovery knows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Identity {
+    /// Its number in the membership.
+    pub number: u16,
+    /// Its public vote key.
+    pub vote_key: [u8; 32],
+    /// A secret that all copies of its directory share, and that no peer knows.
+    pub secret: Hash,
+}
 
 /// The high-water marks of a member's sentinel.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -155,11 +173,12 @@ enum Phase {
 /// The recovery state machine of one run of a member; see the [module](self).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovery {
-    me: u16,
-    vote_key: [u8; 32],
+    identity: Identity,
     watermark: Watermark,
     phase: Phase,
     is_founder: bool,
+    /// Whether the current recovery has taken its incarnation.
+    is_reincarnated: bool,
 }
 
 impl Recovery {
@@ -167,14 +186,16 @@ impl Recovery {
     /// since it was written.
     #[must_use]
     pub fn new(
-        (me, vote_key): (u16, [u8; 32]),
+        identity: Identity,
         stored: Option<Watermark>,
         is_copy: bool,
         local: &LocalState,
     ) -> Self {
-        let loss = stored.map_or(Some(Loss::NoState), |it| it.detect_loss(is_copy, local));
+        let loss = stored.as_ref().map_or(Some(Loss::NoState), |it| it.detect_loss(is_copy, local));
         let watermark = Watermark { loss, ..stored.unwrap_or_default() };
-        let mut this = Self { me, vote_key, watermark, phase: Phase::Checking, is_founder: false };
+        let phase = Phase::Checking;
+        let mut this =
+            Self { identity, watermark, phase, is_founder: false, is_reincarnated: false };
         if loss.is_some() {
             this.survey(local, &Reports::new());
         }
@@ -183,8 +204,8 @@ impl Recovery {
 
     /// Returns the watermark to store.
     #[must_use]
-    pub fn watermark(&self) -> Watermark {
-        self.watermark
+    pub fn watermark(&self) -> &Watermark {
+        &self.watermark
     }
 
     /// Returns how far this member may take part in Raft.
@@ -228,6 +249,7 @@ impl Recovery {
             voters: local.voters.clone(),
             persisted_to: local.persisted_to,
             tip,
+            incarnations: self.watermark.incarnations.clone(),
         }
     }
 
@@ -242,6 +264,7 @@ impl Recovery {
 
     /// Processes the reports of one round, `uptime` after the member started.
     pub fn step(&mut self, local: &LocalState, reports: &Reports, uptime: Duration) {
+        self.record_incarnations(reports);
         match self.phase {
             Phase::Checking | Phase::Current => self.check(local, reports, uptime),
             Phase::Surveying(_) => self.survey(local, reports),
@@ -252,7 +275,7 @@ impl Recovery {
             }
             // The floor may name an entry that a crash has since removed from every log.
             Phase::CatchingUp(_) if !reports.values().any(|report| report.is_leader) => {
-                if let Ok(floor) = survey::floor(self.me, &local.voters, reports) {
+                if let Ok(floor) = survey::floor(self.identity.number, &local.voters, reports) {
                     self.catch_up(local, floor);
                 }
             }
@@ -279,21 +302,82 @@ impl Recovery {
             self.watermark.loss = Some(Loss::ForgottenVote { height: tip.height });
             return self.survey(local, &Reports::new());
         }
-        if uptime >= CHECK_WINDOW || missing(self.me, &local.voters, reports, |_| true).is_empty() {
+        if self.newest_incarnation(reports)
+            > incarnation_of(&self.watermark.incarnations, self.identity.number)
+        {
+            self.watermark.loss = Some(Loss::Superseded);
+            return self.survey(local, &Reports::new());
+        }
+        let is_superseded = |(peer, report): (&u16, &Report)| {
+            let known = incarnation_of(&self.watermark.incarnations, *peer);
+            report.is_intact && incarnation_of(&report.incarnations, *peer) < known
+        };
+        let window = if reports.iter().any(is_superseded) {
+            SUPERSEDED_WINDOW
+        } else if missing(self.identity.number, &local.voters, reports, |_| true).is_empty() {
+            Duration::ZERO
+        } else {
+            CHECK_WINDOW
+        };
+        if uptime >= window {
             self.phase = Phase::Current;
         }
+    }
+
+    /// Stores the incarnation that each peer reports for itself.
+    fn record_incarnations(&mut self, reports: &Reports) {
+        for (peer, report) in reports {
+            if let Some(reported) = report.incarnations.get(peer)
+                && reported.number > incarnation_of(&self.watermark.incarnations, *peer)
+            {
+                self.watermark.incarnations.insert(*peer, *reported);
+            }
+        }
+    }
+
+    /// Returns the number of this member's newest authentic incarnation, here or at a peer.
+    fn newest_incarnation(&self, reports: &Reports) -> u64 {
+        let known = reports.values().map(|report| &report.incarnations);
+        let own = known
+            .chain([&self.watermark.incarnations])
+            .filter_map(|all| all.get(&self.identity.number));
+        let authentic = own.filter(|it| **it == Incarnation::new(&self.identity.secret, it.number));
+        authentic.map(|it| it.number).max().unwrap_or(0)
+    }
+
+    /// Takes a new incarnation, unless this recovery already has the newest.
+    fn reincarnate(&mut self, reports: &Reports) {
+        let newest = self.newest_incarnation(reports);
+        if !self.is_reincarnated
+            || newest > incarnation_of(&self.watermark.incarnations, self.identity.number)
+        {
+            let next = Incarnation::new(&self.identity.secret, newest + 1);
+            self.watermark.incarnations.insert(self.identity.number, next);
+            self.is_reincarnated = true;
+        }
+    }
+
+    /// Returns the floor, once enough voters have stored this recovery's incarnation.
+    fn floor(&mut self, local: &LocalState, reports: &Reports) -> Result<Floor, Waiting> {
+        // Only so many reports are certain to include the previous incarnation.
+        survey::floor(self.identity.number, &local.voters, reports)?;
+        self.reincarnate(reports);
+        let own = self.watermark.incarnations.get(&self.identity.number);
+        let mut informed = reports.clone();
+        informed.retain(|_, report| report.incarnations.get(&self.identity.number) == own);
+        survey::floor(self.identity.number, &local.voters, &informed)
     }
 
     /// Returns whether `tip` proves a rollback of everything, such as a restored machine image. It
     /// takes this member's own signature, so that no peer can suspend it by lying.
     fn has_forgotten_vote_in(&self, tip: &CertifiedHash, local: &LocalState) -> bool {
         let CertifiedHash { height, header, certificate } = tip;
-        let own = certificate.votes.iter().find(|vote| vote.voter == self.me);
+        let own = certificate.votes.iter().find(|vote| vote.voter == self.identity.number);
         *height > self.watermark.recovered_to
             && Some(*height) > local.sentinel.voted
             && own.is_some_and(|vote| {
                 let digest = vote_digest(certificate.epoch, *height, header, &vote.answer);
-                verify(&PublicKey::Ed25519(self.vote_key), &digest, &vote.signature)
+                verify(&PublicKey::Ed25519(self.identity.vote_key), &digest, &vote.signature)
             })
     }
 
@@ -301,12 +385,12 @@ impl Recovery {
         let is_unfounded = self.is_unfounded(local, reports);
         if is_unfounded
             && reports.values().any(|report| report.is_founder)
-            && missing(self.me, &local.voters, reports, |_| true).is_empty()
+            && missing(self.identity.number, &local.voters, reports, |_| true).is_empty()
         {
             self.is_founder = true;
             return self.complete(local);
         }
-        match survey::floor(self.me, &local.voters, reports) {
+        match self.floor(local, reports) {
             Ok(floor) => self.catch_up(local, floor),
             Err(_) if is_unfounded => self.phase = Phase::Surveying(Waiting::Founding),
             Err(waiting) => self.phase = Phase::Surveying(waiting),
@@ -317,7 +401,7 @@ impl Recovery {
     fn is_unfounded(&self, local: &LocalState, reports: &Reports) -> bool {
         local.is_blank()
             && self.watermark.term == 0
-            && local.voters.iter().all(|set| set.contains(&self.me))
+            && local.voters.iter().all(|set| set.contains(&self.identity.number))
             && reports.values().all(|report| report.is_blank)
     }
 
@@ -330,7 +414,10 @@ impl Recovery {
 
     fn complete(&mut self, local: &LocalState) {
         let (recovered_to, votes_from) = (local.log.durable.height, self.watermark.votes_from);
-        self.watermark = Watermark { recovered_to, votes_from, ..Watermark::default() };
+        let incarnations = std::mem::take(&mut self.watermark.incarnations);
+        self.watermark =
+            Watermark { recovered_to, votes_from, incarnations, ..Watermark::default() };
+        self.is_reincarnated = false;
         self.advance(local, 0);
         self.phase = Phase::Current;
     }
@@ -340,7 +427,7 @@ impl Recovery {
             if !self.is_unfounded(local, reports) {
                 return Answer::Refused(Refusal::AlreadyFounded);
             }
-            let silent = missing(self.me, &local.voters, reports, |_| true);
+            let silent = missing(self.identity.number, &local.voters, reports, |_| true);
             if !silent.is_empty() {
                 return Answer::Waiting(Waiting::Answers(silent));
             }
@@ -348,7 +435,7 @@ impl Recovery {
             self.complete(local);
         }
         // Until all have joined, the cluster could not survive the failure of a founder.
-        let late = missing(self.me, &local.voters, reports, |report| report.is_intact);
+        let late = missing(self.identity.number, &local.voters, reports, |report| report.is_intact);
         if late.is_empty() { Answer::Done(0) } else { Answer::Waiting(Waiting::Answers(late)) }
     }
 
@@ -357,8 +444,8 @@ impl Recovery {
             return Answer::Refused(Refusal::NotWaiting);
         }
         let mut reports = reports.clone();
-        reports.insert(self.me, self.report(local, None));
-        let floor = match survey::forced_floor(self.me, &reports) {
+        reports.insert(self.identity.number, self.report(local, None));
+        let floor = match survey::forced_floor(self.identity.number, &reports) {
             Ok(floor) => floor,
             Err(waiting) => return Answer::Waiting(waiting),
         };
@@ -369,7 +456,13 @@ impl Recovery {
         if available == 0 {
             return Answer::Refused(Refusal::NoHistory);
         }
+        self.reincarnate(&reports);
         self.catch_up(local, floor);
         Answer::Done(available)
     }
+}
+
+/// Returns the number of a member's incarnation, which is 0 until it first recovers.
+fn incarnation_of(incarnations: &Incarnations, member: u16) -> u64 {
+    incarnations.get(&member).map_or(0, |it| it.number)
 }

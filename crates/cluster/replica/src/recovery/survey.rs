@@ -1,6 +1,6 @@
 //! The survey: what members report about themselves, and what a recovering member concludes.
 
-use super::Waiting;
+use super::{Incarnations, Waiting};
 use crate::fork::CertifiedHash;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_consensus::participation::LogPosition;
@@ -37,6 +37,8 @@ pub struct Report {
     pub persisted_to: u64,
     /// Its newest final header.
     pub tip: Option<CertifiedHash>,
+    /// The incarnations that it has stored, including its own.
+    pub incarnations: Incarnations,
 }
 
 /// The reports of one round, by member. All were requested after this member started.

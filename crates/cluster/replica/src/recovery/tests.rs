@@ -26,7 +26,17 @@ fn local(voters: u16, term: u64, height: u64) -> LocalState {
 /// Starts member 0.
 fn start(stored: Option<Watermark>, is_copy: bool, local: &LocalState) -> Recovery {
     let PublicKey::Ed25519(vote_key) = key(1).public() else { unreachable!() };
-    Recovery::new((0, vote_key), stored, is_copy, local)
+    Recovery::new(Identity { number: 0, vote_key, secret: Hash([5; 32]) }, stored, is_copy, local)
+}
+
+/// Runs two rounds, between which the peers store the incarnation of member 0.
+fn announce(recovery: &mut Recovery, local: &LocalState, reports: &mut Reports) {
+    recovery.step(local, reports, LATE);
+    assert_eq!(recovery.participation(), Participation::Suspended, "no peer has stored it yet");
+    for report in reports.values_mut() {
+        report.incarnations = recovery.watermark().incarnations.clone();
+    }
+    recovery.step(local, reports, LATE);
 }
 
 fn intact(local: &LocalState) -> Report {
@@ -51,20 +61,20 @@ fn the_loss_of_each_part_of_the_state_is_detected() {
         assert_eq!(recovery.participation() == Participation::Suspended, loss.is_some());
         loss
     };
-    let stored = Some(watermark(3, 15));
-    assert_eq!(loss(stored, false, |_| {}), None);
+    let stored = || Some(watermark(3, 15));
+    assert_eq!(loss(stored(), false, |_| {}), None);
     assert_eq!(loss(None, false, |_| {}), Some(Loss::NoState));
-    assert_eq!(loss(stored, true, |_| {}), Some(Loss::Copied));
+    assert_eq!(loss(stored(), true, |_| {}), Some(Loss::Copied));
     let term = |found, expected| Some(Loss::TermBehind { found, expected });
-    assert_eq!(loss(stored, false, |it| it.log.term = 0), term(0, 4));
-    assert_eq!(loss(stored, false, |it| it.sentinel.proposed_term = 5), term(4, 5));
+    assert_eq!(loss(stored(), false, |it| it.log.term = 0), term(0, 4));
+    assert_eq!(loss(stored(), false, |it| it.sentinel.proposed_term = 5), term(4, 5));
     assert_eq!(loss(Some(watermark(6, 15)), false, |_| {}), term(4, 6));
     let log = |found, expected| Some(Loss::LogBehind { found, expected });
-    assert_eq!(loss(stored, false, |it| it.log.last.height = 19), log(19, 20));
-    assert_eq!(loss(stored, false, |it| *it = local(3, 4, 9)), log(9, 15));
+    assert_eq!(loss(stored(), false, |it| it.log.last.height = 19), log(19, 20));
+    assert_eq!(loss(stored(), false, |it| *it = local(3, 4, 9)), log(9, 15));
     let forgotten = Some(Loss::ForgottenVote { height: 15 });
-    assert_eq!(loss(stored, false, |it| it.sentinel.voted = None), forgotten);
-    assert_eq!(loss(stored, false, |it| it.sentinel.voted = Some(14)), forgotten);
+    assert_eq!(loss(stored(), false, |it| it.sentinel.voted = None), forgotten);
+    assert_eq!(loss(stored(), false, |it| it.sentinel.voted = Some(14)), forgotten);
     let unfinished = Some(Watermark { loss: Some(Loss::Copied), ..watermark(3, 15) });
     assert_eq!(loss(unfinished, false, |_| {}), Some(Loss::Copied), "a restart does not clear it");
 }
@@ -79,8 +89,8 @@ fn a_wiped_member_waits_for_both_others_and_then_for_a_durable_log() {
     recovery.step(&blank, &[(1, intact(&stale)), (2, wiped(&newest))].into(), LATE);
     assert_eq!(recovery.participation(), Participation::Suspended);
 
-    let reports = [(1, intact(&stale)), (2, intact(&newest))].into();
-    recovery.step(&blank, &reports, LATE);
+    let mut reports = [(1, intact(&stale)), (2, intact(&newest))].into();
+    announce(&mut recovery, &blank, &mut reports);
     assert_eq!(recovery.participation(), Participation::CatchingUp(newest.log.last));
     assert_eq!((recovery.term_floor(), recovery.watermark().votes_from), (2, 5));
     let mut unsynced = newest.clone();
@@ -89,7 +99,7 @@ fn a_wiped_member_waits_for_both_others_and_then_for_a_durable_log() {
     assert_eq!(recovery.progress(), Some((Loss::NoState, Waiting::Log(9))));
     recovery.step(&newest, &reports, LATE);
     assert_eq!(recovery.participation(), Participation::Full);
-    assert_eq!(start(Some(recovery.watermark()), false, &newest).progress(), None);
+    assert_eq!(start(Some(recovery.watermark().clone()), false, &newest).progress(), None);
 }
 
 #[test]
@@ -100,7 +110,7 @@ fn the_leader_must_answer_unless_every_voter_does() {
     recovery.step(&blank, &reports, LATE);
     assert_eq!(recovery.progress(), Some((Loss::NoState, Waiting::LeaderOr([4].into()))));
     reports.get_mut(&1).unwrap().is_leader = true;
-    recovery.step(&blank, &reports, LATE);
+    announce(&mut recovery, &blank, &mut reports);
     assert_eq!(recovery.participation(), Participation::CatchingUp(other.log.last));
 }
 
@@ -179,6 +189,43 @@ fn only_its_own_signature_convinces_a_member_that_it_was_rolled_back() {
     assert_eq!(after(1, 6), (Some(Loss::ForgottenVote { height: 6 }), Participation::Suspended));
     assert_eq!(after(2, 6), (None, Participation::LogOnly));
     assert_eq!(after(1, 5), (None, Participation::LogOnly));
+}
+
+#[test]
+fn the_original_of_a_copy_that_has_run_is_held_back() {
+    let state = local(3, 1, 5);
+    let mut copy = start(Some(watermark(1, 5)), true, &state);
+    let mut reports = [(1, intact(&state)), (2, intact(&state))].into();
+    announce(&mut copy, &state, &mut reports);
+    let original = |report: Report| {
+        let mut original = start(Some(watermark(1, 5)), false, &state);
+        original.step(&state, &[(1, report)].into(), LATE);
+        (original.watermark().loss, original.participation())
+    };
+    assert_eq!(original(reports[&1].clone()), (Some(Loss::Superseded), Participation::Suspended));
+    let forged = [(0, Incarnation::new(&Hash::ZERO, 1))].into();
+    assert_eq!(
+        original(Report { incarnations: forged, ..intact(&state) }),
+        (None, Participation::Full)
+    );
+}
+
+#[test]
+fn a_starting_member_waits_for_a_superseded_peer_to_notice() {
+    let state = local(3, 1, 5);
+    let recovered =
+        Report { incarnations: [(1, Incarnation::new(&Hash::ZERO, 2))].into(), ..intact(&state) };
+    let mut before = start(Some(watermark(1, 5)), false, &state);
+    before.step(&state, &[(1, recovered)].into(), LATE);
+    assert!(before.watermark().is_urgent(&watermark(1, 5)));
+    let after = |report: Report, uptime| {
+        let mut restarted = start(Some(before.watermark().clone()), false, &state);
+        restarted.step(&state, &[(1, report)].into(), uptime);
+        restarted.participation()
+    };
+    assert_eq!(after(intact(&state), LATE), Participation::LogOnly);
+    assert_eq!(after(wiped(&state), LATE), Participation::Full);
+    assert_eq!(after(intact(&state), SUPERSEDED_WINDOW), Participation::Full);
 }
 
 proptest! {

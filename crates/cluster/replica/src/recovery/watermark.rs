@@ -1,7 +1,7 @@
 //! Loss detection at start: a member's Raft state, its sentinel and its watermark each bound the
 //! others from below, so losing or rolling back any one of them shows.
 
-use super::LocalState;
+use super::{Incarnations, LocalState};
 use borsh::{BorshDeserialize, BorshSerialize};
 
 /// The reason why a member cannot show that its state is current.
@@ -35,10 +35,13 @@ pub enum Loss {
         /// The height of the vote.
         height: u64,
     },
+    /// A peer knows a later incarnation of this member.
+    #[error("a copy of its directory has run since this one did")]
+    Superseded,
 }
 
 /// A member's durable record of how far it had come. It trails the true state and never leads it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Watermark {
     /// Set from the detection of a loss until the member has recovered.
     pub loss: Option<Loss>,
@@ -53,9 +56,18 @@ pub struct Watermark {
     /// The other voters held the certificates below this height at the last recovery, so this
     /// member need not vote there.
     pub votes_from: u64,
+    /// The incarnations of this member and of its peers.
+    pub incarnations: Incarnations,
 }
 
 impl Watermark {
+    /// Returns whether this watermark must be durable before the member acts on it, given the
+    /// `stored` one. Other changes may be written later.
+    #[must_use]
+    pub fn is_urgent(&self, stored: &Self) -> bool {
+        self.loss != stored.loss || self.incarnations != stored.incarnations
+    }
+
     /// Returns the loss that a starting member has suffered, if any.
     pub(super) fn detect_loss(&self, is_copy: bool, local: &LocalState) -> Option<Loss> {
         let LocalState { log, sentinel, .. } = local;

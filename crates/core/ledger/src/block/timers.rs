@@ -1,5 +1,5 @@
-//! Timers and system transactions: expiry of pending payments, execution of scheduled payments, and
-//! the purge of dropped tables.
+//! Timers and system transactions: expiry of pending payments, execution of scheduled payments,
+//! expiry of leases, and the purge of tables.
 //!
 //! System transactions have the author [`LEDGER`] and no signatures. Those fired by timers come
 //! first in their block (member notices, which are submitted from outside, may appear anywhere; see
@@ -36,7 +36,10 @@ fn due_ms(record: &Record) -> Option<u64> {
         Record::Schedule(schedule) if schedule.status == ScheduleStatus::Active => {
             Some(schedule.next_ms)
         }
-        Record::Relation(relation) => relation.purge.map(|purge| purge.due_ms),
+        Record::Relation(relation) => match relation.open_lease() {
+            Some(lease) => lease.expires_ms,
+            None => relation.purge.map(|purge| purge.due_ms),
+        },
         _ => None,
     }
 }

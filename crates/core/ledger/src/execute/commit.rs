@@ -57,7 +57,6 @@ impl Ledger {
             self.install_state_row(row, location, at);
         }
         assert_eq!(rows.len(), count, "every pending write produced a version");
-        self.relation_index.changing.clear();
         self.add_fees(&write_set.fees);
         self.write_set = write_set;
         rows
@@ -151,7 +150,10 @@ impl Ledger {
     ) -> Option<Row> {
         let mut record = write_set.auxiliary.get(&(table, key))?.clone();
         record.links_mut()?.transaction = transaction;
-        if let Record::Row(row) = &mut record {
+        // A version that repeats an earlier one brings its links along.
+        if let Record::Row(row) = &mut record
+            && row.references.is_empty()
+        {
             row.references = self.references(row, write_set);
         }
         let old = self.auxiliary(table).get(&key);

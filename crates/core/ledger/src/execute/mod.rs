@@ -416,6 +416,10 @@ impl Ledger {
             Operation::Write { relation, definition, changes } => {
                 self.write(ctx, *relation, *definition, changes)
             }
+            Operation::RequireUnchanged { relation, height, rows } => {
+                self.require_unchanged(ctx, *relation, *height, rows)
+            }
+            Operation::Stage { step } => self.stage(ctx, step),
             Operation::CreateNetting { token, context, members, timeouts } => {
                 self.create_netting(ctx, *token, *context, members, *timeouts)
             }

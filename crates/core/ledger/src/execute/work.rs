@@ -10,6 +10,7 @@
 //! - A transaction starts only while its block has used less than [`BLOCK_WORK_MAX`].
 
 use crate::ledger::Ledger;
+use kanjo_types::invariant::narrow;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::row::Value;
 use kanjo_types::{Operation, SignedTransaction};
@@ -36,8 +37,10 @@ pub(crate) const ROW_SCANNED: usize = 16;
 pub(crate) const CONSTRAINT_KEY: usize = 64;
 /// The price of one step of an expression, apart from the bytes that it reads.
 pub(crate) const EXPRESSION_STEP: usize = 3;
-/// The additional price of a division.
-pub(crate) const DIVISION: usize = 100;
+/// The additional price of a step of decimal arithmetic, apart from the length of its operands.
+pub(crate) const DECIMAL_STEP: usize = 60;
+/// The price of defining a relation.
+pub(crate) const DEFINITION: usize = 10_000;
 /// The price of an operation on elliptic curve points.
 const CURVE_OPERATION: usize = 5_000;
 
@@ -49,6 +52,15 @@ const CURVE_OPERATION: usize = 5_000;
 pub struct WorkBudget(AtomicU64);
 
 impl WorkBudget {
+    /// Runs `task` with a budget of its own, of `units`, and adds what it used to this one.
+    pub(crate) fn within<T>(&self, units: u64, task: impl FnOnce(&Self) -> T) -> T {
+        let start = TRANSACTION_WORK_MAX - units;
+        let own = Self(AtomicU64::new(start));
+        let result = task(&own);
+        self.add(narrow(own.spent() - start, "a budget fits the address space"));
+        result
+    }
+
     /// Counts work that is bounded by a constant. The next [`WorkBudget::charge`] enforces it.
     pub(crate) fn add(&self, units: usize) {
         let spent = self.0.load(Ordering::Relaxed);
@@ -83,18 +95,9 @@ pub(crate) fn of_record(bytes: usize) -> usize {
     ROW_WRITTEN + bytes / 4
 }
 
-/// Returns the length in bytes of a variable-size value, or 0 for a value of fixed size.
-pub(crate) fn variable_bytes(value: &Value) -> usize {
-    match value {
-        Value::Text(text) | Value::Json(text) => text.len(),
-        Value::Bytes(bytes) => bytes.len(),
-        _ => 0,
-    }
-}
-
 /// Returns the price of encoding values as an index key.
 pub(crate) fn of_key<'a>(values: impl Iterator<Item = &'a Value>) -> usize {
-    values.map(|value| 2 + variable_bytes(value) / 8).sum()
+    values.map(|value| 2 + value.variable_bytes() / 8).sum()
 }
 
 impl Ledger {
@@ -110,7 +113,7 @@ impl Ledger {
                 evidence.iter().map(|proof| 64 * (proof.rows.len() + proof.before.len())).sum()
             }
             Operation::ChangeMembership { .. } => 64 * self.membership.members.len(),
-            Operation::Define { .. } => 10_000,
+            Operation::Define { .. } => DEFINITION,
             Operation::CreateNetting { members, .. } => 1_000 * members.len(),
             Operation::PayIntoNetting { .. } | Operation::PayOutOfNetting { .. } => CURVE_OPERATION,
             // Each member's part has a signature to verify, and at least 800 bytes.

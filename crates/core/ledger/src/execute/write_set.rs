@@ -152,8 +152,7 @@ pub(crate) fn weight(record: &Record) -> usize {
         Record::Membership(membership) => {
             5 * membership.members.len() + 2 * membership.measurements.len()
         }
-        // Definitions weigh more, because later checks scan all the written ones.
-        Record::Relation(relation) => 64 + codec::length(relation.as_ref()) / 128,
+        Record::Relation(relation) => codec::length(relation.as_ref()) / 128,
         Record::Row(row) => codec::length(row.as_ref()) / 128,
         Record::Netting(netting) => codec::length(netting.as_ref()) / 128,
         Record::NettingAccount(account) => codec::length(account.as_ref()) / 128,

@@ -8,6 +8,7 @@ mod batch;
 mod block_validation;
 pub mod common;
 mod language;
+mod leases;
 mod membership;
 mod model;
 mod properties;

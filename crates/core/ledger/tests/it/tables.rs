@@ -27,37 +27,32 @@ pub struct Fixture {
     salt: u64,
 }
 
-pub fn column(name: &str, kind: ColumnType) -> Column {
-    Column {
-        name: name.to_owned(),
-        kind,
-        not_null: false,
-        default: None,
-        identity: Identity::None,
-        added: None,
-    }
+pub fn unique(name: &str, columns: Vec<u16>) -> Constraint {
+    Constraint::new(name, Rule::Unique(UniqueKey::new(UniqueKind::Constraint, columns)))
 }
 
-fn unique(name: &str, column: u16) -> Constraint {
-    Constraint::Unique { name: name.to_owned(), columns: vec![column], nulls_distinct: true }
-}
-
-fn foreign(name: &str, column: u16) -> Constraint {
-    Constraint::Foreign {
-        name: name.to_owned(),
-        columns: vec![column],
-        target: ForeignKeyTarget::Rows { relation: RelationId(0), columns: vec![0] },
-        on_delete: OnDelete::Restrict,
-    }
+pub fn foreign(name: &str, column: u16, relation: RelationId) -> Constraint {
+    let (target, action) =
+        (ForeignKeyTarget::Rows { relation, columns: vec![0] }, ReferentialAction::NoAction);
+    Constraint::new(
+        name,
+        Rule::Foreign(ForeignKey {
+            columns: vec![column],
+            target,
+            on_delete: action,
+            on_update: action,
+        }),
+    )
 }
 
 /// Returns a table with the primary key `id`, a unique `code`, and a self-referencing `parent`.
 pub fn definition() -> Definition {
     let names = ["id", "code", "parent"];
     Definition {
-        columns: names.map(|name| column(name, ColumnType::Bigint)).to_vec(),
-        primary: vec![0],
-        constraints: vec![unique("code_key", 1), foreign("parent_fkey", 2)],
+        columns: names.map(|name| Column::new(name, ColumnType::Bigint)).to_vec(),
+        key: vec![0],
+        constraints: vec![unique("code_key", vec![1]), foreign("parent_fkey", 2, RelationId(0))],
+        indexes: Vec::new(),
     }
 }
 
@@ -97,11 +92,11 @@ impl Fixture {
         self.chain.block(START_MS, &[verified]).pop().unwrap().expect("recorded")
     }
 
-    fn hash(&self, table: Table, key: RowKey) -> Hash {
+    pub fn hash(&self, table: Table, key: RowKey) -> Hash {
         self.chain.ledger.auxiliary(table).get(&key).map_or(Hash::ZERO, |row| row.hash)
     }
 
-    fn live(&self, key: RowKey) -> Hash {
+    pub fn live(&self, key: RowKey) -> Hash {
         match self.chain.ledger.auxiliary(Table::Rows).get(&key).map(|row| &row.record) {
             Some(Record::Row(row)) if row.values.is_some() => self.hash(Table::Rows, key),
             _ => Hash::ZERO,
@@ -113,6 +108,13 @@ impl Fixture {
         Operation::Write { relation: TABLE, definition, changes }
     }
 
+    /// Returns the operation that edits the table's definition.
+    pub fn redefine(&self, edit: impl FnOnce(&mut Definition)) -> Operation {
+        let mut definition = self.record(TABLE).table().unwrap().clone();
+        edit(&mut definition);
+        self.define(RelationChange::Redefine { kind: RelationKind::Table(definition) })
+    }
+
     pub fn define(&self, change: RelationChange) -> Operation {
         let expected = self.hash(Table::Relations, RowKey::relation(TABLE));
         Operation::Define { relation: Some(TABLE), expected, change: Box::new(change) }
@@ -120,13 +122,13 @@ impl Fixture {
 }
 
 #[derive(Debug, Clone)]
-enum Change {
+pub enum Change {
     Insert(i64, Option<i64>, Option<i64>),
     Update(i64, Option<i64>, Option<i64>),
     Delete(i64),
 }
 
-fn change() -> impl Strategy<Value = Change> {
+pub fn change() -> impl Strategy<Value = Change> {
     let (id, other) = (|| 1i64..6, || proptest::option::weighted(0.7, 1i64..6));
     prop_oneof![
         3 => (id(), other(), other()).prop_map(|(a, b, c)| Change::Insert(a, b, c)),
@@ -139,14 +141,14 @@ pub fn values(id: i64, code: Option<i64>, parent: Option<i64>) -> Vec<Value> {
     [Some(id), code, parent].map(|value| value.map_or(Value::Null, Value::Integer)).to_vec()
 }
 
-fn key(id: i64) -> RowKey {
+pub fn key(id: i64) -> RowKey {
     row_key(TABLE, [&Value::Integer(id)]).expect("a key")
 }
 
-type Model = BTreeMap<i64, (Option<i64>, Option<i64>)>;
+pub type Model = BTreeMap<i64, (Option<i64>, Option<i64>)>;
 
 /// Returns the model after a transaction, or the code with which the transaction fails.
-fn apply_to_model(model: &Model, changes: &[Change]) -> Result<Model, ResultCode> {
+pub fn apply_to_model(model: &Model, changes: &[Change]) -> Result<Model, ResultCode> {
     let mut after = model.clone();
     let mut touched = BTreeSet::new();
     for change in changes {
@@ -187,7 +189,7 @@ fn apply_to_model(model: &Model, changes: &[Change]) -> Result<Model, ResultCode
 }
 
 impl Fixture {
-    fn planned(&self, changes: &[Change]) -> Vec<RowChange> {
+    pub fn planned(&self, changes: &[Change]) -> Vec<RowChange> {
         let planned = |change: &Change| match *change {
             Change::Insert(id, code, parent) => {
                 RowChange::Insert { values: values(id, code, parent) }
@@ -201,11 +203,26 @@ impl Fixture {
         changes.iter().map(planned).collect()
     }
 
-    fn rows(&self) -> Model {
+    pub fn record(&self, relation: RelationId) -> &RelationRecord {
+        match &self
+            .chain
+            .ledger
+            .auxiliary(Table::Relations)
+            .get(&RowKey::relation(relation))
+            .unwrap()
+            .record
+        {
+            Record::Relation(record) => record,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Returns the rows that readers see.
+    pub fn rows(&self) -> Model {
         let mut found = Model::new();
         for row in self.chain.ledger.rows_between(TABLE, RowKey::MIN, RowKey::MAX) {
             let Record::Row(row) = &row.record else { panic!("a row") };
-            let Some(values) = &row.values else { continue };
+            let Some(values) = row.visible(self.record(TABLE)) else { continue };
             let number = |value: &Value| match value {
                 Value::Integer(value) => Some(*value),
                 _ => None,
@@ -302,14 +319,24 @@ fn references_link_to_records_as_of_the_end_of_the_transaction() {
 }
 
 #[test]
+fn one_transaction_creates_a_thousand_tables_that_reference_each_other() {
+    let table = |number: u32| {
+        let mut definition = definition();
+        definition.constraints.push(foreign("next_fkey", 1, RelationId(number % 1_000 + 1)));
+        create(&format!("t{number}"), definition)
+    };
+    assert_eq!(Fixture::new().run((1..=1_000).map(table).collect()).result, ResultCode::Ok);
+}
+
+#[test]
 fn definitions_over_the_limits_fail() {
     let mut bench = Fixture::new();
     let wide = |columns: usize| Definition {
         columns: (0..columns)
-            .map(|number| column(&format!("c{number}"), ColumnType::Bigint))
+            .map(|number| Column::new(format!("c{number}"), ColumnType::Bigint))
             .collect(),
-        primary: vec![0],
-        constraints: Vec::new(),
+        key: vec![0],
+        ..Definition::default()
     };
     let codes = [wide(COLUMNS_MAX + 1), wide(COLUMNS_MAX)];
     let codes = codes.map(|definition| bench.run(vec![create("t", definition)]).result);
@@ -317,7 +344,10 @@ fn definitions_over_the_limits_fail() {
     let long = RelationChange::Create {
         schema: "public".to_owned(),
         name: "v".to_owned(),
-        kind: RelationKind::View("x".repeat(QUERY_BYTES_MAX + 1)),
+        kind: RelationKind::View(View {
+            query: "x".repeat(DEFINITION_BYTES_MAX),
+            ..View::default()
+        }),
     };
     let long = Operation::Define { relation: None, expected: Hash::ZERO, change: Box::new(long) };
     assert_eq!(bench.run(vec![long]).result, ResultCode::LimitExceeded);

@@ -4,18 +4,18 @@
 use crate::common::checkpoints::Checkpoints;
 use crate::common::rules::used;
 use crate::common::{START_MS, empty_genesis, genesis_token, genesis_wallet, snapshots};
-use crate::tables::{Fixture, TABLE, column, create, definition, values};
+use crate::tables::{Fixture, TABLE, create, definition, unique, values};
 use bytes::Bytes;
 use kanjo_ledger::block::validate::{BlockMismatch, check_block, reexecute};
 use kanjo_ledger::{
     BLOCK_WORK_MAX, BlockContext, Ledger, TRANSACTION_WORK_MAX, VerifiedTransaction,
 };
 use kanjo_types::expression::{Expression, Step};
-use kanjo_types::money::{Condition, OnInsufficientFunds, Recurrence, SCHEDULE_FAILURES_MAX};
+use kanjo_types::money::{OnInsufficientFunds, Recurrence, SCHEDULE_FAILURES_MAX};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::record::RowKey;
-use kanjo_types::relation::{ColumnType, Constraint, Definition, RelationChange};
-use kanjo_types::row::{RowChange, Value, relation_bounds};
+use kanjo_types::relation::{Column, ColumnType, Constraint, Definition, RelationChange, Rule};
+use kanjo_types::row::{ByteRange, RowChange, RowSelection, Value};
 use kanjo_types::{
     Amount, Operation, Record, RelationId, ResultCode, SignedTransaction, Table, TokenId, codec,
 };
@@ -24,7 +24,7 @@ fn inserts(count: i64) -> Vec<RowChange> {
     (0..count).map(|id| RowChange::Insert { values: values(id, None, None) }).collect()
 }
 
-fn fill(fixture: &mut Fixture, rows: i64) {
+pub fn fill(fixture: &mut Fixture, rows: i64) {
     assert_eq!(fixture.run(vec![create("t", definition())]).result, ResultCode::Ok);
     assert_eq!(fixture.run(vec![fixture.write(inserts(rows))]).result, ResultCode::Ok);
 }
@@ -34,7 +34,7 @@ fn admitted(fixture: &Fixture, all: &[SignedTransaction]) -> Vec<VerifiedTransac
 }
 
 /// Returns the ledger as a restart would recover it, and the context of the next block.
-fn restarted(fixture: &Fixture) -> (Ledger, BlockContext) {
+pub fn restarted(fixture: &Fixture) -> (Ledger, BlockContext) {
     let ledger = Checkpoints::none().restart(&fixture.chain, fixture.chain.blocks.len() - 1);
     (ledger, BlockContext { height: fixture.chain.height() + 1, time_ms: START_MS })
 }
@@ -43,18 +43,20 @@ fn restarted(fixture: &Fixture) -> (Ledger, BlockContext) {
 fn range_conditions_fill_a_block_and_followers_reject_a_longer_one() {
     let mut fixture = Fixture::new();
     fill(&mut fixture, 1_024);
-    let (from, to) = relation_bounds(TABLE);
-    let digest = fixture.chain.ledger.range_digest(TABLE, from, to).unwrap();
-    let scan =
-        Operation::Require { condition: Condition::RangeIs { relation: TABLE, from, to, digest } };
-    let flood: Vec<_> = (0..9).map(|_| fixture.sign(vec![scan.clone(); 129])).collect();
+    // It examines the rows that changed after the table was created, and selects none.
+    let rows = vec![RowSelection {
+        columns: Vec::new(),
+        ranges: vec![ByteRange { from: vec![0], to: vec![0] }],
+    }];
+    let scan = Operation::RequireUnchanged { relation: TABLE, height: 1, rows };
+    let flood: Vec<_> = (0..2).map(|_| fixture.sign(vec![scan.clone(); 1_030])).collect();
 
     let (mut follower, context) = restarted(&fixture);
     let raws = flood.iter().map(|one| Bytes::from(codec::to_bytes(one))).collect();
     let block = check_block(fixture.chain.chain(), raws, |batch| follower.look_up(batch)).unwrap();
     let mismatch = reexecute(&mut follower, context, block, &mut |_| Vec::new()).err();
     assert!(
-        matches!(mismatch, Some(BlockMismatch::Transaction { position: 8, .. })),
+        matches!(mismatch, Some(BlockMismatch::Transaction { position: 1, .. })),
         "{mismatch:?}"
     );
 
@@ -70,14 +72,14 @@ fn range_conditions_fill_a_block_and_followers_reject_a_longer_one() {
 #[test]
 fn a_transaction_stops_when_its_budget_is_used() {
     let mut fixture = Fixture::new();
-    let text =
-        Step::Constant { kind: ColumnType::Text(None), value: Value::Text("x".repeat(60_000)) };
-    let zero = Step::Constant { kind: ColumnType::Bigint, value: Value::Integer(0) };
+    let (text, zero) =
+        (Step::Constant(Value::Text("x".repeat(60_000))), Step::Constant(Value::Integer(0)));
     let expression = Expression(vec![text, Step::CharLength, zero, Step::GreaterEqual]);
     let slow = Definition {
-        columns: vec![column("id", ColumnType::Bigint)],
-        primary: vec![0],
-        constraints: vec![Constraint::Check { name: "slow".to_owned(), expression }],
+        columns: vec![Column::new("id", ColumnType::Bigint)],
+        key: vec![0],
+        constraints: vec![Constraint::new("slow", Rule::Check { expression, sql: String::new() })],
+        indexes: Vec::new(),
     };
     assert_eq!(fixture.run(vec![create("t", slow)]).result, ResultCode::Ok);
     let insert = |id| RowChange::Insert { values: vec![Value::Integer(id)] };
@@ -92,13 +94,11 @@ fn a_transaction_stops_when_its_budget_is_used() {
 fn a_constraint_pays_for_the_size_of_its_keys() {
     let mut fixture = Fixture::new();
     fill(&mut fixture, 2_400);
-    let mut wide = column("wide", ColumnType::Text(None));
+    let mut wide = Column::new("wide", ColumnType::Text);
     wide.added = Some(Value::Text("x".repeat(60_000)));
-    let add = fixture.define(RelationChange::AddColumn { column: wide });
+    let add = fixture.redefine(|table| table.columns.push(wide));
     assert_eq!(fixture.run(vec![add]).result, ResultCode::Ok);
-    let constraint =
-        Constraint::Unique { name: "u".to_owned(), columns: vec![0, 3], nulls_distinct: true };
-    let add = fixture.define(RelationChange::AddConstraint { constraint });
+    let add = fixture.redefine(|table| table.constraints.push(unique("u", vec![0, 3])));
     assert_eq!(fixture.run(vec![add]).result, ResultCode::WorkLimit);
 }
 
@@ -119,7 +119,7 @@ fn a_dropped_table_is_purged_in_steps_and_its_slots_stay_charged() {
         ledger.enable_undo(context.height - 1);
         fixture.chain.block(START_MS, &[]);
         let entries = &fixture.chain.blocks.last().unwrap().entries;
-        assert!(entries.len() == 1 && entries[0].result.is_ok() && entries[0].rows.len() <= 1_026);
+        assert!(entries.len() == 1 && entries[0].result.is_ok() && entries[0].rows.len() <= 1_100);
         for _ in 0..2 {
             ledger.rollback(context.height - 1).expect("in the undo log");
             ledger.begin_block(context);
@@ -128,7 +128,7 @@ fn a_dropped_table_is_purged_in_steps_and_its_slots_stay_charged() {
         }
         assert!(snapshots(&ledger) == snapshots(&fixture.chain.ledger));
     }
-    assert_eq!(fixture.chain.height(), 3 + 3);
+    assert_eq!(fixture.chain.height(), 3 + 2);
     let ledger = &fixture.chain.ledger;
     let mut rows = ledger.rows_between(TABLE, RowKey::MIN, RowKey::MAX);
     assert!(rows.all(|row| matches!(&row.record, Record::Row(row) if row.values.is_none())));

@@ -366,7 +366,7 @@ impl Ledger {
             .max_by_key(|(_, leaf)| leaf.key)
             .expect("the bound leaf");
         let path = self.path(table, key.partition(), slot as u32);
-        ProvenLeaf { leaf: *leaf, path }
+        ProvenLeaf { leaf: leaf.blind(), path }
     }
 
     pub fn state(&self, table: Table, key: RowKey) -> Proof {

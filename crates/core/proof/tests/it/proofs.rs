@@ -185,7 +185,7 @@ fn a_present_key_is_never_shown_absent() {
         for leaf_slot in [ledger.low(*table, *key), {
             let path = ledger.path(*table, key.partition(), *slot);
             let leaf = ledger.leaves[&(*table, key.partition())][*slot as usize];
-            kanjo_proof::proof::ProvenLeaf { leaf, path }
+            kanjo_proof::proof::ProvenLeaf { leaf: leaf.blind(), path }
         }] {
             let Proof::Absence(mut proof) = ledger.absence(*table, *key) else { panic!("absence") };
             proof.low = leaf_slot;

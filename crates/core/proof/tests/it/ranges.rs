@@ -8,10 +8,12 @@ use kanjo_proof::ranges::{ProvenRange, RangesProof};
 use kanjo_proof::{Fact, PrimaryKeyFilter, Proof, ProofError};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::relation::{Column, ColumnType, Definition, Identity, RelationKind};
-use kanjo_types::relation::{RelationRecord, TableGrant};
-use kanjo_types::row::{RowRecord, Value, key_bounds, relation_bounds, row_key};
-use kanjo_types::{Hash, Record, RelationId, Table, UserId};
+use kanjo_types::relation::{Column, ColumnType, Definition, RelationKind};
+use kanjo_types::relation::{Lease, LeaseState, NumericBounds, RelationRecord};
+use kanjo_types::row::{
+    ReplacedRow, RowOrigin, RowRecord, Value, key_bounds, relation_bounds, row_key,
+};
+use kanjo_types::{Hash, Record, RelationId, Table, TransactionId, UserId};
 
 const SHOP: RelationId = RelationId(3);
 
@@ -19,38 +21,28 @@ fn links() -> Links {
     Links { version: 1, previous: Hash::ZERO, transaction: Hash::ZERO }
 }
 
-fn column(name: &str, kind: ColumnType) -> Column {
-    let (default, identity, added) = (None, Identity::None, None);
-    Column { name: name.to_owned(), kind, not_null: false, default, identity, added }
+fn shop_record() -> RelationRecord {
+    let price = ColumnType::Numeric(Some(NumericBounds { precision: 9, scale: 2 }));
+    let columns = vec![
+        Column::new("id", ColumnType::Integer),
+        Column::new("name", ColumnType::Text),
+        Column::new("price", price),
+    ];
+    let kind = RelationKind::Table(Definition { columns, key: vec![0], ..Definition::default() });
+    RelationRecord {
+        links: links(),
+        ..RelationRecord::new(SHOP, UserId([1; 16]), ("public", "shop"), &kind)
+    }
 }
 
 fn shop() -> Record {
-    let price = ColumnType::Numeric { precision: 9, scale: 2 };
-    let columns = vec![
-        column("id", ColumnType::Integer),
-        column("name", ColumnType::Text(None)),
-        column("price", price),
-    ];
-    let definition = Definition { columns, primary: vec![0], constraints: vec![] };
-    Record::Relation(Box::new(RelationRecord {
-        number: SHOP,
-        links: links(),
-        schema: "public".to_owned(),
-        name: "shop".to_owned(),
-        owner: UserId([1; 16]),
-        creator: UserId([1; 16]),
-        kind: RelationKind::Table(definition),
-        grants: Vec::<TableGrant>::new(),
-        indexes: vec![],
-        dropped: false,
-        purge: None,
-    }))
+    Record::Relation(Box::new(shop_record()))
 }
 
-fn item(id: i64, values: Option<(&str, i128)>) -> Record {
+fn item(id: i64, values: Option<(&str, &str)>) -> Record {
     let key = row_key(SHOP, &[Value::Integer(id)]).expect("a key");
     let values = values.map(|(name, price)| {
-        vec![Value::Integer(id), Value::Text(name.to_owned()), Value::Numeric(price)]
+        vec![Value::Integer(id), Value::Text(name.to_owned()), Value::Numeric(price.to_owned())]
     });
     let references = vec![Hash::ZERO];
     let row = RowRecord {
@@ -60,13 +52,18 @@ fn item(id: i64, values: Option<(&str, i128)>) -> Record {
         writer: UserId([1; 16]),
         values,
         references,
+        origin: RowOrigin::Direct,
     };
     Record::Row(Box::new(row))
 }
 
 fn ledger() -> Ledger {
-    let items =
-        [item(1, Some(("pen", 150))), item(2, None), item(3, Some(("ink\n", -5))), item(9, None)];
+    let items = [
+        item(1, Some(("pen", "1.50"))),
+        item(2, None),
+        item(3, Some(("ink\n", "-0.05"))),
+        item(9, None),
+    ];
     Ledger::new(1, [vec![shop()], items.to_vec()].concat())
 }
 
@@ -120,6 +117,54 @@ fn rows_are_displayed_with_column_names() {
 }
 
 #[test]
+fn staged_rows_are_shown_only_once_their_lease_is_published() {
+    let staged = |id, values, old: Option<(&str, &str)>| {
+        let (Record::Row(mut row), Record::Row(old)) = (item(id, values), item(id, old)) else {
+            panic!("rows")
+        };
+        let replaced = old.values.clone().map(|values| ReplacedRow {
+            writer: old.writer,
+            values,
+            references: old.references.clone(),
+        });
+        row.origin = RowOrigin::Staged { tag: 2, replaced: replaced.map(Box::new) };
+        Record::Row(row)
+    };
+    let rows = [
+        staged(1, Some(("pen", "2.00")), Some(("pen", "1.50"))),
+        staged(2, Some(("new", "1.00")), None),
+        staged(3, None, Some(("old", "1.00"))),
+    ];
+    let shown = |state| {
+        let lease = Lease {
+            id: TransactionId(Hash::ZERO),
+            holder: UserId([1; 16]),
+            tag: 2,
+            relations: vec![SHOP],
+            expires_ms: None,
+            kind: shop_record().kind,
+            checks_all: false,
+            has_rows: true,
+            has_replaced: true,
+            state,
+        };
+        let table = Record::Relation(Box::new(RelationRecord {
+            lease: Some(Box::new(lease)),
+            ..shop_record()
+        }));
+        let (low, high) = relation_bounds(SHOP);
+        let text =
+            describe(&Ledger::new(1, [vec![table], rows.to_vec()].concat()), low, high, None);
+        ["1.50", "'old'", "2.00", "'new'"].map(|part| text.contains(part))
+    };
+    assert_eq!(
+        [shown(LeaseState::Checked), shown(LeaseState::Aborted)],
+        [[true, true, false, false]; 2]
+    );
+    assert_eq!(shown(LeaseState::Published), [false, false, true, true]);
+}
+
+#[test]
 fn omitted_changed_or_mislabelled_rows_are_rejected() {
     let ledger = ledger();
     let (low, high) = relation_bounds(SHOP);
@@ -138,7 +183,7 @@ fn omitted_changed_or_mislabelled_rows_are_rejected() {
     }
     let changed = checked(&|proof| {
         if let Record::Row(row) = &mut proof.ranges[1].rows[0].record {
-            row.values.as_mut().expect("values")[2] = Value::Numeric(1);
+            row.values.as_mut().expect("values")[2] = Value::Numeric("0.01".to_owned());
         }
     });
     assert!(matches!(changed, Err(ProofError::StateRootMismatch { .. })));

@@ -21,7 +21,7 @@ fn naive_leaf(leaf: &Leaf, table: Table, partition: u16) -> [u8; 32] {
     let mut bytes = Vec::new();
     bytes.extend(leaf.key.0.0);
     bytes.extend(leaf.next.0.0);
-    bytes.extend(leaf.row.0);
+    bytes.extend(keyed("kanjo 2026 state row v1", &[leaf.row.0, [0; 32]].concat()));
     bytes.push(table as u8);
     bytes.extend(partition.to_le_bytes());
     bytes.resize(128, 0);
@@ -69,7 +69,7 @@ fn a_leaf(number: u64) -> Leaf {
 fn the_empty_state_is_pinned() {
     let empty = StateTree::new();
     assert_eq!(empty.root(), naive_root(&BTreeMap::new()));
-    let pinned = "b8b59af35d7763f571c69bcc86c0cff1d629514f0b6a648c9ce127bf3c1ace4d";
+    let pinned = "81979fcb37e14cf39ea64882111ab6184b866af383954923421c1d1cb1db2a21";
     assert_eq!(empty.root().to_string(), pinned);
 }
 
@@ -81,7 +81,7 @@ fn a_fixed_sequence_is_pinned() {
     ledger.put((0..300).map(|number| balance(number, 1, 7, zero)).collect());
     ledger.put((100..700).map(|number| balance(number, 1, 8, zero)).collect());
     assert_eq!(ledger.tree.root(), naive_root(&ledger.leaves));
-    let pinned = "7654f7ece66abce585ef9f48ea0d943cb070f46760292e9c78957da7e37b4471";
+    let pinned = "e7ddd588e6b501dd43d5debc4de032b6cb20e7f06c04574d681dab5d92be12df";
     assert_eq!(ledger.tree.root().to_string(), pinned);
 }
 
@@ -107,9 +107,9 @@ fn incremental_growth_matches_bulk_load_at_every_size() {
                 let path = grown.path(table, 5, slot, state::leaf_group(table, slot, leaves));
                 let path = path.expect("a slot");
                 assert_eq!(path.partitions.len(), 12);
-                assert_eq!(path.root(&leaves[slot as usize]), Ok(grown.root()));
+                assert_eq!(path.root(&leaves[slot as usize].blind()), Ok(grown.root()));
                 let other = leaves[(slot as usize + 1) % leaves.len()];
-                assert_ne!(path.root(&other), Ok(grown.root()));
+                assert_ne!(path.root(&other.blind()), Ok(grown.root()));
             }
         }
         assert_eq!(grown.root(), naive_root(&leaves));
@@ -232,7 +232,7 @@ fn trees_that_share_top_nodes_are_updated_together() {
     for ((table, partition), leaves) in &leaves {
         let group = state::leaf_group(*table, 1, leaves);
         let path = tree.path(*table, *partition, 1, group).expect("a slot");
-        assert_eq!(path.root(&leaves[1]), Ok(tree.root()));
+        assert_eq!(path.root(&leaves[1].blind()), Ok(tree.root()));
     }
     tree.update(&[]);
     assert_eq!(tree.root(), naive_root(&leaves));
@@ -269,11 +269,11 @@ fn hostile_paths_are_refused() {
     let group: Vec<Leaf> = (0..8).map(a_leaf).collect();
     let good = tree.path(Table::Users, 3, 7, &group).expect("a slot");
     let leaf = a_leaf(7);
-    assert_eq!(good.root(&leaf), Ok(tree.root()));
+    assert_eq!(good.root(&leaf.blind()), Ok(tree.root()));
     let with = |change: &dyn Fn(&mut StatePath)| {
         let mut path = good.clone();
         change(&mut path);
-        path.root(&leaf)
+        path.root(&leaf.blind())
     };
     assert_eq!(with(&|path| path.partition = 64), Err(StatePathError::Partition(64)));
     for leaves in [0, u64::MAX, (1 << 32) + 1] {
@@ -325,7 +325,7 @@ proptest! {
         for ((table, partition), leaves) in &ledger.leaves {
             for (slot, leaf) in leaves.iter().enumerate() {
                 let path = ledger.path(*table, *partition, slot as u32);
-                prop_assert_eq!(path.root(leaf), Ok(ledger.tree.root()));
+                prop_assert_eq!(path.root(&leaf.blind()), Ok(ledger.tree.root()));
             }
         }
     }

@@ -27,7 +27,7 @@ use kanjo_types::id::{ActionId, BundleId, ClaimId, PendingId, ScheduleId};
 use kanjo_types::money::{ReversalEvidence, attribute_commitment};
 use kanjo_types::policy::Policy;
 use kanjo_types::record::{Record, RowKey};
-use kanjo_types::row::{Value, ordered_key, range_digest, row_key};
+use kanjo_types::row::{Value, ordered_key, row_key};
 use kanjo_types::signature::verify;
 use kanjo_types::stored::decode_signed;
 use kanjo_types::transaction::{LEDGER, Operation, SignedTransaction, TransactionBody};
@@ -139,16 +139,14 @@ fn generate_vectors() -> Vec<Vector> {
     all
 }
 
-/// Adds vectors for values, for their row keys in table 3, and for the digest of a two-row range.
+/// Adds vectors for values and for their row keys in table 3.
 fn row_vectors(all: &mut Vec<Vector>) {
     for (kind, value) in tables::values() {
         let derived = derived_of_value(&value);
         let name = serde_json::to_string(&kind).expect("json");
+        let name = if matches!(value, Value::Array(_)) { format!("array of {name}") } else { name };
         all.push(vector("Value", &name, &value, &derived));
     }
-    let range = [(RowKey(filled(0x0a)), filled(0x1a)), (RowKey(filled(0x0b)), filled(0x1b))];
-    let digest = range_digest(range.into_iter()).to_string();
-    all.push(vector("Range", "key and record hash of two rows", &range, &[("digest", digest)]));
 }
 
 fn derived_of_value(value: &Value) -> Vec<(&'static str, String)> {
@@ -333,10 +331,6 @@ fn derive(vector: &Vector) -> Vec<(String, String)> {
             let found = derived_of_value(&value).into_iter();
             found.map(|(name, text)| derived(name, text)).collect()
         }
-        "Range" => {
-            let range: [(RowKey, Hash); 2] = check_round_trip(vector);
-            vec![derived("digest", range_digest(range.into_iter()))]
-        }
         "Header" => {
             let header: Header = check_round_trip(vector);
             derived_of(&header).map(|(name, hash)| derived(name, hash)).to_vec()
@@ -374,14 +368,14 @@ fn vectors_cover_every_operation_record_and_table() {
         let of_kind = vectors.iter().filter(|vector| vector.r#type == kind);
         of_kind.map(|vector| vector.bytes[..2].to_owned()).collect()
     };
-    assert_eq!(tags("Operation").len(), 45);
+    assert_eq!(tags("Operation").len(), 47);
     assert_eq!(tags("Record").len(), 23);
-    assert_eq!(tags("Value").len(), 10);
+    assert_eq!(tags("Value").len(), 14);
     let defined = vectors.iter().filter(|vector| vector.name.starts_with("define: "));
     let changes: BTreeSet<&str> = defined
         .map(|vector| if vector.name == "define: create" { "00" } else { &vector.bytes[76..78] })
         .collect();
-    assert_eq!(changes.len(), 10);
+    assert_eq!(changes.len(), 7);
     let actions = vectors.iter().filter(|vector| vector.name.starts_with("action: "));
     let actions: BTreeSet<&str> = actions.map(|vector| &vector.bytes[2..4]).collect();
     assert_eq!(actions.len(), 10);

@@ -15,7 +15,7 @@ use kanjo_transport::bus::BoxFuture;
 use kanjo_types::Hash;
 use kanjo_types::membership::{Notice, NoticeSignature};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// Maximum number of requests in one message to the sentinel.
@@ -66,6 +66,7 @@ impl SigningThread {
         let mut votes: Vec<VoteRequest> = Vec::new();
         let mut entered: Option<(u64, Vec<oneshot::Sender<()>>)> = None;
         loop {
+            *self.cluster.signing_seen_at.lock() = Instant::now();
             let first = if votes.is_empty() && entered.is_none() {
                 match self.requests.recv_timeout(PROBE_INTERVAL) {
                     Ok(request) => Some(request),

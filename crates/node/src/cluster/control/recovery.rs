@@ -19,8 +19,8 @@ use kanjo_consensus::raft::{RaftNode, Role};
 use kanjo_consensus::vote::SignedVote;
 use kanjo_replica::fork::CertifiedHash;
 use kanjo_replica::recovery::{
-    Answer, LocalState, OperatorRequest, PeerRequest, Recovery, Report, Reports, SentinelMarks,
-    Waiting,
+    Answer, Identity, LocalState, OperatorRequest, PeerRequest, Recovery, Report, Reports,
+    SentinelMarks, Waiting,
 };
 use kanjo_transport::bus::Topic;
 use kanjo_types::codec;
@@ -170,15 +170,15 @@ impl RecoveryTask {
         forks: ForkDetector,
         raft: RaftNode<TokioRuntime>,
         mut file: WatermarkFile,
-        vote_key: [u8; 32],
+        identity: Identity,
         sentinel: SentinelMarks,
     ) -> io::Result<Self> {
         let ForkDetector { cluster, store, health, data, .. } = forks.clone();
         operator::discard(&data)?;
         *cluster.recovery.sentinel.lock() = sentinel;
         let local = local_state(&cluster, &raft)?;
-        let machine = Recovery::new((cluster.me, vote_key), file.stored, file.is_copy, &local);
-        if file.stored != Some(machine.watermark()) {
+        let machine = Recovery::new(identity, file.stored.clone(), file.is_copy, &local);
+        if file.stored.as_ref() != Some(machine.watermark()) {
             file.write(machine.watermark())?;
         }
         let started_at = Instant::now();
@@ -255,7 +255,7 @@ impl RecoveryTask {
             self.raft.raise_term(next.term_floor()).await.map_err(io::Error::other)?;
         }
         let loss = next.watermark().loss;
-        if loss != self.machine.watermark().loss {
+        if next.watermark().is_urgent(self.machine.watermark()) {
             tokio::task::block_in_place(|| self.file.write(next.watermark()))?;
         }
         self.machine = next;
@@ -299,7 +299,7 @@ impl RecoveryTask {
         let Ok(local) = local_state(&self.cluster, &self.raft) else { return false };
         self.machine.advance(&local, final_height);
         let watermark = self.machine.watermark();
-        if self.file.stored == Some(watermark) {
+        if self.file.stored.as_ref() == Some(watermark) {
             return false;
         }
         // The previous watermark stays valid, and a full or failed disk is reported by the log.

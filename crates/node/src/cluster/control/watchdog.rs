@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// Number of evaluations per round of pings.
 const TICKS_PER_PING: u32 = 4;
+/// Time after which a sentinel that hangs counts as unavailable. An idle one is probed each second.
+const SENTINEL_SILENCE_MAX: Duration = Duration::from_secs(4);
 
 /// Returns the response to a peer's ping.
 pub(crate) fn answer(cluster: &ClusterState, clock: &NodeClock, store: &BlockStore) -> Bytes {
@@ -96,7 +98,8 @@ impl WatchdogTask {
             last_block_ms: tip.time_ms,
             has_uncommitted: self.cluster.uncommitted_for().is_some(),
             can_sign: membership.allows(&self.cluster.binary_hash())
-                && !matches!(self.cluster.sentinel(), SentinelState::Unreachable(_)),
+                && !matches!(self.cluster.sentinel(), SentinelState::Unreachable(_))
+                && self.cluster.signing_seen_at.lock().elapsed() < SENTINEL_SILENCE_MAX,
         };
         let decision = {
             let mut clock = self.clock.now();

@@ -1,344 +1,294 @@
-//! ALTER TABLE: adds columns, adds and drops constraints, and changes names and owners.
-//!
-//! Existing rows are never rewritten, because their values are hash-chained.
+//! `ALTER` and `COMMENT`.
 
-use super::constraint::TableBuilder;
-use super::drop;
-use super::table::{added_constraints, parse_column, push_column};
-use super::{DdlChange, DdlPlan, NameResolver, Relation, expression, fold, grant, names, state};
-use crate::error::{SqlError, code};
-use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
-use datafusion::sql::sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnDef, DropBehavior, Ident,
-    ObjectName, ObjectNamePart, Owner, RenameTableNameKind, Statement, TableConstraint,
-};
-use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::Token;
-use kanjo_ledger::ops::tables::expression::DefaultInputs;
-use kanjo_types::relation::{Constraint, Identity, RelationChange, RelationRecord};
+use super::column::column_error;
+use super::drop::Object;
+use super::editor::Draft;
+use super::statement::{self, Action, ColumnAction, ObjectKind, Part};
+use super::table::{check_distinct, in_creation_order};
+use super::{Editor, names, state};
+use crate::error::{Result, SqlError, code};
+use crate::query::catalog::Relation;
+use kanjo_sql_engine::catalog::QualifiedName;
+use kanjo_types::relation::{COMMENT_BYTES_MAX, RelationKind, Rule, View, ViewColumn};
+use kanjo_types::{RelationId, UserId};
 use std::sync::Arc;
 
-type Result<T> = std::result::Result<T, SqlError>;
-
-const TAG: &str = "ALTER TABLE";
-
-pub(super) fn alter(alter: &AlterTable, names: &dyn NameResolver) -> Result<DdlPlan> {
-    let relation = match names::find(&alter.name, names) {
-        Ok(relation) => relation,
-        Err(error) if alter.if_exists && error.code == code::NO_TABLE => {
-            let (_, name) = names::split(&alter.name)?;
-            let notice = format!("relation \"{name}\" does not exist, skipping");
-            return Ok(DdlPlan::new(TAG).notice(notice));
+/// Returns when PostgreSQL performs an action, whatever its place in the statement.
+fn pass(action: &Action) -> u8 {
+    use ColumnAction::{DropExpression, DropIdentity, SetDefault, SetNotNull, SetType};
+    match action {
+        Action::DropColumn { .. } | Action::DropConstraint { .. } => 0,
+        Action::AlterColumn(
+            _,
+            SetDefault(None) | SetNotNull(false) | DropIdentity { .. } | DropExpression { .. },
+        ) => 0,
+        Action::AlterColumn(_, SetType(..)) => TYPE_PASS,
+        Action::AddColumn { .. } => 2,
+        Action::AlterColumn(_, SetNotNull(true)) => 3,
+        Action::AddConstraint(new)
+            if matches!(new.rule, statement::Rule::Primary(_) | statement::Rule::Unique { .. }) =>
+        {
+            4
         }
-        Err(error) => return Err(error),
-    };
-    let mut planner =
-        AlterPlanner { names, record: relation.record.clone(), defined: DdlPlan::new(TAG) };
-    for operation in &alter.operations {
-        planner.apply(operation)?;
+        Action::SetOwner(_) => 6,
+        _ => 5,
     }
-    Ok(planner.defined)
 }
 
-/// The state of an ALTER TABLE: the relation after the actions applied so far.
-struct AlterPlanner<'a> {
-    names: &'a dyn NameResolver,
-    record: RelationRecord,
-    defined: DdlPlan,
+const TYPE_PASS: u8 = 1;
+
+/// Checks that a relation is of the kind that a statement names.
+pub(super) fn check_kind(relation: &Relation, kind: ObjectKind) -> Result<()> {
+    if relation.record.kind.label() == kind.label() {
+        Ok(())
+    } else {
+        Err(names::wrong_kind(&relation.record.name, kind))
+    }
 }
 
-impl AlterPlanner<'_> {
-    fn apply(&mut self, operation: &AlterTableOperation) -> Result<()> {
-        match operation {
-            AlterTableOperation::AddColumn {
-                if_not_exists,
-                column_def,
-                column_position: None,
-                ..
-            } => self.add_column(column_def, *if_not_exists),
-            AlterTableOperation::AddConstraint { constraint, not_valid } => {
-                self.add_constraint(constraint, *not_valid)
+impl Editor {
+    pub(super) fn alter(
+        &mut self,
+        kind: ObjectKind,
+        name: &QualifiedName,
+        if_exists: bool,
+        actions: &[Action],
+    ) -> Result<()> {
+        let found = match kind {
+            ObjectKind::Schema => return self.alter_schema(&name.name, actions),
+            ObjectKind::Index => self.find_index(name),
+            _ => self.find_own(name),
+        };
+        let relation = match (found, kind, actions) {
+            (Err(error), ..) => {
+                return self.fail_unless(if_exists && names::is_missing(&error), error);
             }
-            AlterTableOperation::DropConstraint { if_exists, name, drop_behavior } => {
-                self.drop_constraint(name, *if_exists, *drop_behavior)
+            (Ok(table), ObjectKind::Index, [Action::Rename(to)]) => {
+                return self.rename_index(Draft::of(&table)?, &name.name, to);
             }
-            AlterTableOperation::ValidateConstraint { name } => {
-                let name = fold(name);
-                let draft = TableBuilder::from_record(&self.record, self.names)?;
-                match draft.definition.constraint(&name) {
-                    Some(_) => Ok(()),
-                    None => Err(self.no_constraint(&name)),
+            (Ok(_), ObjectKind::Index, _) => {
+                return Err(SqlError::not_supported("ALTER INDEX supports only RENAME TO"));
+            }
+            // `ALTER TABLE` also accepts views and sequences.
+            (Ok(relation), ObjectKind::Table, _) => relation,
+            (Ok(relation), ..) => check_kind(&relation, kind).map(|()| relation)?,
+        };
+        let (number, mut actions) = (relation.record.number, Vec::from_iter(actions));
+        actions.sort_by_key(|action| pass(action));
+        let mut constraints = Vec::new();
+        for same_pass in actions.chunk_by(|a, b| pass(a) == pass(b)) {
+            let types = same_pass.iter().filter_map(|action| match action {
+                Action::AlterColumn(name, ColumnAction::SetType(ty, using)) => {
+                    Some((name.as_str(), *ty, using.as_ref()))
+                }
+                _ => None,
+            });
+            if same_pass.iter().any(|action| pass(action) == TYPE_PASS) {
+                self.set_types(number, &types.collect::<Vec<_>>())?;
+                continue;
+            }
+            for action in same_pass {
+                match action {
+                    Action::AddColumn { column, if_not_exists } => {
+                        let is_new = self.add_column(number, column, *if_not_exists)?;
+                        constraints.extend(column.constraints.iter().filter(|_| is_new));
+                    }
+                    _ => self.perform(&self.relation(number)?, action)?,
                 }
             }
-            AlterTableOperation::RenameTable { table_name: RenameTableNameKind::To(name) } => {
-                self.rename(name)
-            }
-            AlterTableOperation::OwnerTo { new_owner } => self.set_owner(new_owner),
-            other => Err(unsupported(other)),
-        }
-    }
-
-    fn push(&mut self, change: RelationChange) {
-        self.defined.changes.push(DdlChange::alter(self.record.number, change));
-    }
-
-    /// Stores the modified definition for the following actions.
-    fn store(&mut self, draft: TableBuilder<'_>) {
-        self.record.kind = kanjo_types::relation::RelationKind::Table(draft.definition);
-    }
-
-    fn add_column(&mut self, of: &ColumnDef, if_not_exists: bool) -> Result<()> {
-        let mut draft = TableBuilder::from_record(&self.record, self.names)?;
-        let mut described = parse_column(of)?;
-        let name = described.column.name.clone();
-        let table = &self.record.name;
-        if draft.definition.columns.iter().any(|column| column.name == name) {
-            let message = format!("column \"{name}\" of relation \"{table}\" already exists");
-            if if_not_exists {
-                self.defined.notices.push(message + ", skipping");
-                return Ok(());
-            }
-            return Err(SqlError::new(state::DUPLICATE_COLUMN, message));
-        }
-        if described.is_primary {
-            let message = format!("multiple primary keys for table \"{table}\" are not allowed");
-            return Err(SqlError::new(state::INVALID_TABLE_DEFINITION, message));
-        }
-        let column = &mut described.column;
-        match &column.default {
-            Some(default) if expression::is_constant(default) => {
-                column.added = Some(expression::default_value(column, &DefaultInputs::default())?);
-            }
-            Some(_) => {
-                let message = format!(
-                    "a non-constant default is not supported for the added column \"{name}\""
-                );
-                return Err(SqlError::not_supported(message).hint(
-                    "existing rows are not rewritten and would all share one value; create \
-                        a table with the column and copy the rows",
-                ));
-            }
-            None => {}
-        }
-        if column.identity != Identity::None {
-            self.defined.notices.push(format!(
-                "column \"{name}\" is an identity column, so the table must be empty"
-            ));
-        }
-        self.defined.notices.append(&mut described.notices);
-        push_column(&mut draft, described.column.clone())?;
-        let constraints = added_constraints(&mut draft, &described)?;
-        draft.check()?;
-        self.store(draft);
-        self.push(RelationChange::AddColumn { column: described.column });
-        for constraint in constraints {
-            self.push(RelationChange::AddConstraint { constraint });
+            in_creation_order(constraints.drain(..))
+                .iter()
+                .try_for_each(|new| self.add_constraint(number, new))?;
         }
         Ok(())
     }
 
-    fn add_constraint(&mut self, of: &TableConstraint, not_valid: bool) -> Result<()> {
-        let mut draft = TableBuilder::from_record(&self.record, self.names)?;
-        if not_valid {
-            return Err(SqlError::not_supported("NOT VALID is not supported")
-                .hint("a constraint must hold for all existing rows"));
+    fn perform(&mut self, relation: &Arc<Relation>, action: &Action) -> Result<()> {
+        let (record, number) = (&relation.record, relation.record.number);
+        match action {
+            Action::Rename(name) => {
+                self.check_free((&record.schema, name))?;
+                self.change(number, |record| record.name.clone_from(name)).map(drop)
+            }
+            Action::SetSchema(schema) => self.set_schema(relation, schema),
+            Action::SetOwner(role) => self.set_owner(relation, self.role(role)?),
+            Action::Sequence(options) => self.alter_sequence(relation, options),
+            Action::RenameColumn { from, to } => self.rename_column(relation, from, to),
+            Action::AlterColumn(name, action) => self.alter_column(number, name, action),
+            Action::AddConstraint(new) => self.add_constraint(number, new),
+            Action::DropColumn { name, if_exists, cascade } => match Draft::of(relation)?
+                .position(name)
+            {
+                Ok(position) => self.drop_objects(vec![Object::Column(number, position)], *cascade),
+                Err(error) => self.fail_unless(*if_exists, error),
+            },
+            Action::DropConstraint { name, if_exists, cascade } => {
+                match Draft::of(relation)?.constraint_mut(name) {
+                    Ok(_) => {
+                        self.drop_objects(vec![Object::Constraint(number, name.clone())], *cascade)
+                    }
+                    Err(error) => self.fail_unless(*if_exists, error),
+                }
+            }
+            // Every constraint is valid.
+            Action::ValidateConstraint(name) => Draft::of(relation)?.constraint_mut(name).map(drop),
+            Action::AlterConstraint(name, deferral) => {
+                let mut draft = Draft::of(relation)?;
+                let constraint = draft.constraint_mut(name)?;
+                if !matches!(constraint.rule, Rule::Foreign(_)) {
+                    return Err(SqlError::new(
+                        state::WRONG_OBJECT_TYPE,
+                        format!("constraint \"{name}\" is not a foreign key constraint"),
+                    ));
+                }
+                constraint.deferral = *deferral;
+                self.save(draft).map(drop)
+            }
+            Action::RenameConstraint { from, to } => {
+                let mut draft = Draft::of(relation)?;
+                if let Rule::Unique(_) = draft.constraint_mut(from)?.rule {
+                    return self.rename_index(draft, from, to);
+                }
+                draft.check_constraint_free(to)?;
+                draft.constraint_mut(from)?.name.clone_from(to);
+                self.save(draft).map(drop)
+            }
+            Action::AddColumn { .. } => Ok(()),
         }
-        if matches!(of, TableConstraint::PrimaryKey(_)) {
-            let name = &self.record.name;
-            let message = format!("multiple primary keys for table \"{name}\" are not allowed");
-            return Err(SqlError::new(state::INVALID_TABLE_DEFINITION, message));
-        }
-        let constraint = draft.table_constraint(of)?;
-        draft.check()?;
-        self.store(draft);
-        self.push(RelationChange::AddConstraint { constraint });
-        Ok(())
     }
 
-    fn drop_constraint(
+    /// Renames an index together with its constraint.
+    fn rename_index(&mut self, mut draft: Draft, from: &str, to: &str) -> Result<()> {
+        self.check_free((&draft.relation.record.schema, to))?;
+        if draft.definition.unique_keys().any(|(constraint, _)| constraint.name == from) {
+            draft.check_constraint_free(to)?;
+        }
+        let keys = draft
+            .definition
+            .constraints
+            .iter_mut()
+            .filter(|constraint| matches!(constraint.rule, Rule::Unique(_)));
+        let names = keys
+            .map(|key| &mut key.name)
+            .chain(draft.definition.indexes.iter_mut().map(|index| &mut index.name));
+        names.filter(|name| *name == from).for_each(|name| to.clone_into(name));
+        self.save(draft).map(drop)
+    }
+
+    fn rename_column(&mut self, relation: &Arc<Relation>, from: &str, to: &str) -> Result<()> {
+        if let RelationKind::View(view) = &relation.record.kind {
+            return self.change_view_column(relation.record.number, view, from, |column| {
+                to.clone_into(&mut column.name)
+            });
+        }
+        let mut draft = Draft::of(relation)?;
+        let position = draft.position(from)?;
+        if draft.position(to).is_ok() {
+            return Err(column_error(state::DUPLICATE_COLUMN, &draft, to, "already exists"));
+        }
+        self.rename_in(&mut draft, position, to)?;
+        self.save(draft).map(drop)
+    }
+
+    fn change_view_column(
         &mut self,
-        name: &Ident,
-        if_exists: bool,
-        behavior: Option<DropBehavior>,
+        number: RelationId,
+        view: &View,
+        name: &str,
+        change: impl FnOnce(&mut ViewColumn),
     ) -> Result<()> {
-        let mut draft = TableBuilder::from_record(&self.record, self.names)?;
-        let name = fold(name);
-        if draft.definition.constraint(&name).is_none() {
-            if names::primary_name(&self.record.name) == name {
-                let message = format!("the primary key \"{name}\" cannot be dropped");
-                return Err(
-                    SqlError::not_supported(message).hint("rows are stored by their primary key")
-                );
-            }
-            let error = self.no_constraint(&name);
-            if if_exists {
-                self.defined.notices.push(error.message + ", skipping");
-                return Ok(());
-            }
-            return Err(error);
+        let mut view = view.clone();
+        let column = view.columns.iter_mut().find(|column| column.name == name);
+        change(column.ok_or_else(|| {
+            SqlError::new(code::NO_COLUMN, format!("column \"{name}\" does not exist"))
+        })?);
+        check_distinct(view.columns.iter().map(|column| &column.name))?;
+        self.change(number, |record| record.kind = RelationKind::View(view)).map(drop)
+    }
+
+    /// Returns a relation and the sequences that it owns, which share its schema and its owner.
+    fn with_sequences(&self, relation: &Arc<Relation>, change: &str) -> Result<Vec<Arc<Relation>>> {
+        if let Some((table, _)) = self.owner_of(relation) {
+            let (name, table) = (&relation.record.name, &table.record.name);
+            return Err(SqlError::not_supported(format!(
+                "cannot change {change} of sequence \"{name}\""
+            ))
+            .detail(format!("Sequence \"{name}\" is linked to table \"{table}\".")));
         }
-        let relation = Relation { record: self.record.clone(), hash: Default::default() };
-        let overlay = CatalogOverlay { names: self.names, changed: Arc::new(relation) };
-        let cascade = behavior == Some(DropBehavior::Cascade);
-        let (mut changes, mut notices) =
-            drop::drop_constraint(&overlay.changed, &name, cascade, &overlay)?;
-        let own = self.record.number;
-        let is_dropped = |of: &Constraint| {
-            changes.iter().any(|change| {
-                change.relation == Some(own)
-                    && matches!(&change.change, RelationChange::DropConstraint { name }
-                        if name == of.name())
-            })
-        };
-        draft.definition.constraints.retain(|of| !is_dropped(of));
-        self.store(draft);
-        self.defined.changes.append(&mut changes);
-        self.defined.notices.append(&mut notices);
-        Ok(())
+        let sequences =
+            self.catalog.owned_sequences(&relation.record).map(|(_, sequence)| sequence);
+        Ok(sequences.chain([relation]).cloned().collect())
     }
 
-    fn no_constraint(&self, name: &str) -> SqlError {
-        let table = &self.record.name;
-        let message = format!("constraint \"{name}\" of relation \"{table}\" does not exist");
-        SqlError::new(state::UNDEFINED, message)
-    }
-
-    /// Renames or moves a relation. RENAME TO has an unqualified name; a qualified one comes from
-    /// [`parse_set_schema`].
-    fn rename(&mut self, to: &ObjectName) -> Result<()> {
-        let (schema, name) = match &to.0[..] {
-            [_] => (self.record.schema.clone(), names::split(to)?.1),
-            _ => names::split(to)?,
-        };
-        if to.0.len() > 1 && schema == self.record.schema {
+    fn set_schema(&mut self, relation: &Arc<Relation>, schema: &str) -> Result<()> {
+        self.check_may_create(schema)?;
+        if relation.record.schema == schema {
             return Ok(());
         }
-        names::check_permitted(&schema, &name)?;
-        if names::is_taken(&schema, &name, self.names) {
-            return Err(names::already_exists(&names::shown(&schema, &name)));
+        for moved in self.with_sequences(relation, "schema")? {
+            let indexes = moved.record.table().into_iter().flat_map(names::index_names);
+            indexes
+                .chain([moved.record.name.as_str()])
+                .try_for_each(|name| self.check_free((schema, name)))?;
+            self.change(moved.record.number, |record| schema.clone_into(&mut record.schema))?;
         }
-        self.record.schema.clone_from(&schema);
-        self.record.name.clone_from(&name);
-        self.push(RelationChange::Rename { schema, name });
         Ok(())
     }
 
-    fn set_owner(&mut self, owner: &Owner) -> Result<()> {
-        let Owner::Ident(role) = owner else {
-            return Err(SqlError::not_supported(format!("OWNER TO {owner} is not supported"))
-                .hint("specify the role by name"));
+    pub(super) fn set_owner(&mut self, relation: &Arc<Relation>, owner: UserId) -> Result<()> {
+        if relation.record.owner == owner {
+            return Ok(());
+        }
+        let given = self.with_sequences(relation, "owner")?;
+        given.iter().try_for_each(|it| {
+            self.change(it.record.number, |record| record.give_to(owner)).map(drop)
+        })
+    }
+
+    pub(super) fn comment(
+        &mut self,
+        kind: ObjectKind,
+        name: &QualifiedName,
+        part: &Part,
+        text: Option<String>,
+    ) -> Result<()> {
+        if text.as_ref().is_some_and(|text| text.len() > COMMENT_BYTES_MAX) {
+            return Err(SqlError::new(
+                code::LIMIT_EXCEEDED,
+                format!("a comment can have at most {COMMENT_BYTES_MAX} bytes"),
+            ));
+        }
+        let relation = match kind {
+            ObjectKind::Schema | ObjectKind::Database => self.declaration(&name.name, "COMMENT")?,
+            ObjectKind::Index => self.find_index(name)?,
+            _ => self.find_own(name)?,
         };
-        let role = fold(role);
-        let owner = self.names.user(&role).ok_or_else(|| grant::no_role(&role))?;
-        if owner != self.record.owner {
-            self.record.give_to(owner);
-            self.push(RelationChange::SetOwner { owner });
+        let number = relation.record.number;
+        if let (Part::Column(column), RelationKind::View(view)) = (part, &relation.record.kind) {
+            return self.change_view_column(number, view, column, |column| column.comment = text);
         }
-        Ok(())
-    }
-}
-
-/// An overlay on the catalog in which one relation reflects the preceding actions.
-struct CatalogOverlay<'a> {
-    names: &'a dyn NameResolver,
-    changed: Arc<Relation>,
-}
-
-impl NameResolver for CatalogOverlay<'_> {
-    fn find(&self, schema: &str, name: &str) -> Option<Arc<Relation>> {
-        self.all().into_iter().find(|of| of.record.schema == schema && of.record.name == name)
-    }
-
-    fn all(&self) -> Vec<Arc<Relation>> {
-        let number = self.changed.record.number;
-        let mut all = self.names.all();
-        all.retain(|relation| relation.record.number != number);
-        all.push(Arc::clone(&self.changed));
-        all
-    }
-
-    fn next_number(&self) -> kanjo_types::RelationId {
-        self.names.next_number()
-    }
-
-    fn user(&self, role: &str) -> Option<kanjo_types::UserId> {
-        self.names.user(role)
-    }
-}
-
-/// Builds the error for an unsupported action, with a hint.
-fn unsupported(operation: &AlterTableOperation) -> SqlError {
-    let immutable_hint = "rows are hash-chained and cannot be rewritten";
-    let (what, hint) = match operation {
-        AlterTableOperation::RenameColumn { .. } => ("RENAME COLUMN", immutable_hint),
-        AlterTableOperation::DropColumn { .. } => ("DROP COLUMN", immutable_hint),
-        AlterTableOperation::RenameConstraint { .. } => {
-            ("RENAME CONSTRAINT", "drop the constraint and add it under the new name")
+        if matches!(part, Part::Whole) && kind != ObjectKind::Index {
+            check_kind(
+                &relation,
+                if kind == ObjectKind::Database { ObjectKind::Schema } else { kind },
+            )?;
+            return self.change(number, |record| record.comment = text).map(drop);
         }
-        AlterTableOperation::AlterColumn { op, .. } => match op {
-            AlterColumnOperation::SetDataType { .. } => ("ALTER COLUMN … TYPE", immutable_hint),
-            AlterColumnOperation::SetNotNull => {
-                ("ALTER COLUMN … SET NOT NULL", "use ADD CHECK (column IS NOT NULL)")
+        let mut draft = Draft::of(&relation)?;
+        match part {
+            Part::Column(column) => draft.column_mut(draft.position(column)?)?.comment = text,
+            Part::Constraint(constraint) => draft.constraint_mut(constraint)?.comment = text,
+            Part::Whole => {
+                match draft.definition.indexes.iter_mut().find(|index| index.name == name.name) {
+                    Some(index) => index.comment = text,
+                    None => {
+                        return Err(SqlError::not_supported(
+                            "a comment on the index of a constraint is not supported",
+                        ));
+                    }
+                }
             }
-            AlterColumnOperation::DropNotNull => {
-                ("ALTER COLUMN … DROP NOT NULL", "a column's definition cannot be changed")
-            }
-            AlterColumnOperation::SetDefault { .. } | AlterColumnOperation::DropDefault => {
-                ("ALTER COLUMN … DEFAULT", "a column's definition cannot be changed")
-            }
-            AlterColumnOperation::AddGenerated { .. } => {
-                ("ALTER COLUMN … ADD GENERATED", "a column's definition cannot be changed")
-            }
-        },
-        AlterTableOperation::EnableRowLevelSecurity
-        | AlterTableOperation::DisableRowLevelSecurity
-        | AlterTableOperation::ForceRowLevelSecurity
-        | AlterTableOperation::NoForceRowLevelSecurity => {
-            ("row level security", "grant privileges on a view instead")
         }
-        AlterTableOperation::EnableTrigger { .. } | AlterTableOperation::DisableTrigger { .. } => {
-            ("a trigger", "make the additional changes in the same transaction")
-        }
-        other => {
-            let text = super::truncated(&other.to_string());
-            return SqlError::not_supported(format!("ALTER TABLE … {text} is not supported"));
-        }
-    };
-    SqlError::not_supported(format!("{what} is not supported")).hint(hint)
-}
-
-/// Parses `ALTER TABLE … SET SCHEMA`, which the parser does not support, as a rename to a qualified
-/// name that [`super::plan`] accepts. Returns `None` for any other text.
-pub(crate) fn parse_set_schema(text: &str) -> Option<Statement> {
-    let mut parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(text).ok()?;
-    if !parser.parse_keyword(Keyword::ALTER) {
-        return None;
+        self.save(draft).map(drop)
     }
-    parser.parse_one_of_keywords(&[Keyword::TABLE, Keyword::VIEW])?;
-    let if_exists = parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-    let only = parser.parse_keyword(Keyword::ONLY);
-    let name = parser.parse_object_name(false).ok()?;
-    if !parser.parse_keywords(&[Keyword::SET, Keyword::SCHEMA]) {
-        return None;
-    }
-    let schema = parser.parse_identifier().ok()?;
-    let _ = parser.consume_token(&Token::SemiColon);
-    if parser.peek_token() != Token::EOF {
-        return None;
-    }
-    let own = name.0.last()?.clone();
-    let to = ObjectName(vec![ObjectNamePart::Identifier(schema), own]);
-    let table_name = RenameTableNameKind::To(to);
-    Some(Statement::AlterTable(AlterTable {
-        name,
-        if_exists,
-        only,
-        operations: vec![AlterTableOperation::RenameTable { table_name }],
-        location: None,
-        on_cluster: None,
-        table_type: None,
-        end_token: AttachedToken::empty(),
-    }))
 }

@@ -1,491 +1,428 @@
-//! Constraint definitions for CREATE TABLE and ALTER TABLE.
+//! Primary keys, unique constraints, checks and foreign keys.
 
-use super::expression::{compile_check, definition_error, referenced_columns};
-use super::types::type_text;
-use super::{NameResolver, Relation, fold, names, state};
-use crate::error::{SqlError, code};
-use datafusion::sql::sqlparser::ast::{
-    ConstraintCharacteristics, ConstraintReferenceMatchKind, Expr, ForeignKeyConstraint, Ident,
-    IndexColumn, IndexOption, IndexType, NullsDistinctOption, ReferentialAction, TableConstraint,
-};
+use super::editor::Draft;
+use super::expression::{BOOLEAN, columns_of, stored_text};
+use super::statement::{self, NewConstraint, NewForeignKey};
+use super::{Editor, check, names, state};
+use crate::dml;
+use crate::error::{Result, SqlError, code};
+use crate::providers::Named;
+use crate::query::StatementContext;
+use crate::query::catalog::{Relation, check_privilege};
+use crate::values::sql_type;
+use kanjo_sql_engine::bound::Expr;
+use kanjo_sql_engine::catalog::QualifiedName;
+use kanjo_sql_types::cast::{self, Context};
+use kanjo_types::RelationId;
 use kanjo_types::relation::{
-    CONSTRAINTS_MAX, ColumnType, Constraint, Definition, ForeignKeyTarget, KEY_COLUMNS_MAX,
-    LedgerTable, OnDelete, RelationRecord,
+    Column, ColumnDefault, ColumnState, ColumnType, Constraint, Deferral, Definition, ForeignKey,
+    ForeignKeyTarget, KEY_COLUMNS_MAX, LedgerTable, RIGHT_REFERENCE, ReferentialAction, Rule,
+    UniqueKey, UniqueKind,
 };
-use kanjo_types::{RelationId, codec};
+use std::collections::BTreeSet;
 
-type Result<T> = std::result::Result<T, SqlError>;
+/// The built-in tables that a foreign key can reference.
+const LEDGER_TABLES: [(&str, LedgerTable); 8] = [
+    ("users", LedgerTable::Users),
+    ("wallets", LedgerTable::Wallets),
+    ("tokens", LedgerTable::Tokens),
+    ("pending_payments", LedgerTable::PendingPayments),
+    ("bundles", LedgerTable::Bundles),
+    ("schedules", LedgerTable::Schedules),
+    ("actions", LedgerTable::Actions),
+    ("claims", LedgerTable::Claims),
+];
 
-/// A table definition under construction.
-pub(super) struct TableBuilder<'a> {
-    pub names: &'a dyn NameResolver,
-    pub schema: String,
-    pub name: String,
-    /// The relation id; `None` for a table that is being created.
-    pub number: Option<RelationId>,
-    pub definition: Definition,
-    pub indexes: Vec<String>,
+/// Returns the SQL name of a built-in table.
+pub(crate) fn ledger_table_name(table: LedgerTable) -> &'static str {
+    LEDGER_TABLES.iter().find(|(_, other)| *other == table).map_or("", |(name, _)| name)
 }
 
-impl<'a> TableBuilder<'a> {
-    pub(super) fn from_record(
-        record: &RelationRecord,
-        names: &'a dyn NameResolver,
-    ) -> Result<Self> {
-        let relation = Relation { record: record.clone(), hash: kanjo_types::Hash::default() };
-        let definition = names::table(&relation)?.clone();
-        Ok(Self {
-            names,
-            schema: record.schema.clone(),
-            name: record.name.clone(),
-            number: Some(record.number),
-            definition,
-            indexes: record.indexes.iter().map(|index| index.name.clone()).collect(),
-        })
-    }
-
-    fn has_constraint(&self, name: &str) -> bool {
-        self.definition.constraint(name).is_some() || names::primary_name(&self.name) == name
-    }
-
-    fn has_name(&self, name: &str) -> bool {
-        self.has_constraint(name) || self.indexes.iter().any(|index| index == name)
-    }
-
-    /// Joins column names with `_`, for generated constraint names.
-    fn joined_names(&self, columns: &[u16]) -> String {
-        let names = columns.iter().filter_map(|at| self.definition.columns.get(usize::from(*at)));
-        names.map(|column| &*column.name).collect::<Vec<&str>>().join("_")
-    }
-
-    /// Validates or generates the name of a constraint that has no index.
-    fn constraint_name(
-        &self,
-        name: Option<&Ident>,
-        columns: Option<&str>,
-        label: &str,
-    ) -> Result<String> {
-        let Some(name) = name else {
-            return Ok(names::generate(&self.name, columns, label, |name| self.has_name(name)));
-        };
-        let name = names::new_name(name)?;
-        if self.has_constraint(&name) {
-            return Err(self.duplicate_constraint(&name));
-        }
-        Ok(name)
-    }
-
-    /// Validates or generates the name of an index or unique constraint, which must be unique in
-    /// the schema.
-    pub(super) fn index_name(
-        &self,
-        name: Option<&Ident>,
-        columns: &[u16],
-        label: &str,
-    ) -> Result<String> {
-        let in_schema =
-            |name: &str| names::is_taken(&self.schema, name, self.names) || *name == self.name;
-        let Some(name) = name else {
-            let taken = |name: &str| self.has_name(name) || in_schema(name);
-            return Ok(names::generate(
-                &self.name,
-                Some(&self.joined_names(columns)),
-                label,
-                taken,
-            ));
-        };
-        let name = names::new_name(name)?;
-        if self.definition.constraint(&name).is_some() {
-            return Err(self.duplicate_constraint(&name));
-        }
-        if self.has_name(&name) || in_schema(&name) {
-            return Err(names::already_exists(&name));
-        }
-        Ok(name)
-    }
-
-    fn duplicate_constraint(&self, name: &str) -> SqlError {
-        let message =
-            format!("constraint \"{name}\" for relation \"{}\" already exists", self.name);
-        SqlError::new(state::DUPLICATE, message)
-    }
-
-    pub(super) fn column(&self, name: &Ident, place: &str) -> Result<u16> {
-        let name = fold(name);
-        let at = self.definition.columns.iter().position(|column| column.name == name);
-        at.and_then(|at| u16::try_from(at).ok()).ok_or_else(|| {
-            let message = format!("column \"{name}\" {place} does not exist");
-            SqlError::new(code::NO_COLUMN, message)
-        })
-    }
-
-    /// Resolves the column names of a key or index.
-    pub(super) fn columns<'n>(
-        &self,
-        names: impl IntoIterator<Item = &'n Ident>,
-        what: &str,
-    ) -> Result<Vec<u16>> {
-        let mut columns = Vec::new();
-        for name in names {
-            let column = self.column(name, &format!("named in {what}"))?;
-            if columns.contains(&column) {
-                let message = format!("column \"{}\" appears twice in {what}", fold(name));
-                return Err(SqlError::new(state::DUPLICATE_COLUMN, message));
-            }
-            columns.push(column);
-        }
-        if columns.len() > KEY_COLUMNS_MAX {
-            let message = format!("{what} can have at most {KEY_COLUMNS_MAX} columns");
-            return Err(SqlError::new(state::TOO_MANY_COLUMNS, message));
-        }
-        Ok(columns)
-    }
-
-    /// Rejects `jsonb` key columns: two spellings of one JSON value would be different keys.
-    pub(super) fn reject_json(&self, columns: &[u16], what: &str) -> Result<()> {
-        let json = |at: &&u16| self.definition.type_of(**at) == Some(ColumnType::Jsonb);
-        match columns.iter().find(json) {
-            None => Ok(()),
-            Some(at) => {
-                let name = self.joined_names(&[*at]);
-                let message = format!("column \"{name}\" of type jsonb cannot be in {what}");
-                Err(SqlError::not_supported(message)
-                    .hint("jsonb is stored as written, so equal values can have different text"))
-            }
-        }
-    }
-
-    /// Adds a constraint to the table.
-    pub(super) fn push(&mut self, constraint: Constraint) -> Result<Constraint> {
-        if self.definition.constraints.len() >= CONSTRAINTS_MAX {
-            let message = format!("a table can have at most {CONSTRAINTS_MAX} constraints");
-            return Err(SqlError::new(code::LIMIT_EXCEEDED, message));
-        }
-        self.definition.constraints.push(constraint.clone());
-        Ok(constraint)
-    }
-
-    /// Validates the whole definition with the ledger's rules.
-    pub(super) fn check(&self) -> Result<()> {
-        self.definition.check().map_err(definition_error)?;
-        let most = kanjo_types::relation::DEFINITION_BYTES_MAX;
-        if codec::length(&self.definition) > most {
-            let message = format!("a table definition must not exceed {most} bytes");
-            return Err(SqlError::new(code::LIMIT_EXCEEDED, message));
-        }
-        Ok(())
-    }
-
-    pub(super) fn unique(
-        &mut self,
-        name: Option<&Ident>,
-        columns: Vec<u16>,
-        nulls_distinct: bool,
-        label: &str,
-    ) -> Result<Constraint> {
-        self.reject_json(&columns, "a unique constraint")?;
-        let name = self.index_name(name, &columns, label)?;
-        self.push(Constraint::Unique { name, columns, nulls_distinct })
-    }
-
-    /// Adds a CHECK constraint. `column` is set if it is a column constraint.
-    pub(super) fn check_constraint(
-        &mut self,
-        name: Option<&Ident>,
-        expr: &Expr,
-        column: Option<&str>,
-    ) -> Result<Constraint> {
-        let expression = compile_check(expr, &self.definition, &self.name)?;
-        let only = match &referenced_columns(&expression)[..] {
-            [only] => Some(self.joined_names(&[*only])),
-            _ => None,
-        };
-        let name = self.constraint_name(name, column.or(only.as_deref()), "check")?;
-        self.push(Constraint::Check { name, expression })
-    }
-
-    pub(super) fn foreign(
-        &mut self,
-        name: Option<&Ident>,
-        columns: Vec<u16>,
-        key: &ForeignKeyConstraint,
-    ) -> Result<Constraint> {
-        let on_delete = actions(key)?;
-        if key.match_kind == Some(ConstraintReferenceMatchKind::Partial) {
-            return Err(SqlError::not_supported("MATCH PARTIAL is not supported"));
-        }
-        if key.match_kind == Some(ConstraintReferenceMatchKind::Full) && columns.len() > 1 {
-            return Err(SqlError::not_supported(
-                "MATCH FULL is not supported with several columns",
-            )
-            .hint("add CHECK ((a IS NULL AND b IS NULL) OR (a IS NOT NULL AND b IS NOT NULL))"));
-        }
-        let joined = self.joined_names(&columns);
-        let name = self.constraint_name(name, Some(&joined), "fkey")?;
-        self.reject_json(&columns, "a foreign key")?;
-        let (columns, target) = self.target(&name, columns, key)?;
-        self.push(Constraint::Foreign { name, columns, target, on_delete })
-    }
-
-    /// Resolves a foreign key's target, and reorders its columns to match the referenced key.
-    fn target(
-        &self,
-        constraint: &str,
-        columns: Vec<u16>,
-        key: &ForeignKeyConstraint,
-    ) -> Result<(Vec<u16>, ForeignKeyTarget)> {
-        let (schema, name) = names::split(&key.foreign_table)?;
-        let itself = schema == self.schema && name == self.name;
-        let found = if itself { None } else { self.names.find(&schema, &name) };
-        if !itself && found.is_none() {
-            let table = self.ledger_target(constraint, (&schema, &name), &columns, key)?;
-            return Ok((columns, ForeignKeyTarget::Ledger(table)));
-        }
-        let target_definition = match &found {
-            Some(relation) => names::table(relation)?,
-            None => &self.definition,
-        };
-        let itself = self.number.unwrap_or(RelationId(0));
-        let relation = found.as_ref().map_or(itself, |relation| relation.record.number);
-        let to = referenced(&name, target_definition, &key.referred_columns)?;
-        if to.len() != columns.len() {
-            return Err(SqlError::new(
-                state::INVALID_FOREIGN_KEY,
-                "number of referencing and referenced columns for foreign key disagree",
-            ));
-        }
-        let (columns, to) = match_key(target_definition, columns, to).ok_or_else(|| {
-            let message = format!(
-                "there is no unique constraint matching given keys for referenced table \"{name}\""
-            );
-            SqlError::new(state::INVALID_FOREIGN_KEY, message)
-        })?;
-        for (from, to) in columns.iter().zip(&to) {
-            let types = (self.definition.type_of(*from), target_definition.type_of(*to));
-            if let (Some(a), Some(b)) = types
-                && !a.compares_with(b)
-            {
-                return Err(self.incompatible(constraint, *from, a, &type_text(b)));
-            }
-        }
-        Ok((columns, ForeignKeyTarget::Rows { relation, columns: to }))
-    }
-
-    fn incompatible(&self, name: &str, column: u16, a: ColumnType, b: &str) -> SqlError {
-        let message = format!("foreign key constraint \"{name}\" cannot be implemented");
-        let (column, a) = (self.joined_names(&[column]), type_text(a));
-        SqlError::new(code::TYPE_MISMATCH, message).hint(format!(
-            "key column \"{column}\" and the referenced column are of incompatible types: \
-                {a} and {b}"
-        ))
-    }
-
-    /// Resolves a reference to a built-in ledger table. It must be one column that holds an id, or
-    /// a token's number or symbol.
-    fn ledger_target(
-        &self,
-        constraint: &str,
-        (schema, name): (&str, &str),
-        columns: &[u16],
-        key: &ForeignKeyConstraint,
-    ) -> Result<LedgerTable> {
-        let Some(table) = names::ledger_table(schema, name) else {
-            if !names::is_reserved(schema, name) {
-                return Err(names::no_relation(schema, name));
-            }
-            let message = format!("table \"{name}\" cannot be referenced by a foreign key");
-            let hint = match name {
-                "transactions" | "transfers" | "receipts" => {
-                    "transactions are not part of the ledger state; each row version \
-                        already records the hash of the transaction that wrote it"
-                }
-                _ => {
-                    "a foreign key can reference users, wallets, tokens, pending_payments, \
-                    bundles, schedules, actions and claims"
-                }
-            };
-            return Err(SqlError::not_supported(message).hint(hint));
-        };
-        let referenced: Vec<String> = key.referred_columns.iter().map(fold).collect();
-        let tokens = table == LedgerTable::Tokens;
-        let [column] = columns else {
-            return Err(SqlError::new(
-                state::INVALID_FOREIGN_KEY,
-                "number of referencing and referenced columns for foreign key disagree",
-            ));
-        };
-        let kind = self.definition.type_of(*column).unwrap_or(ColumnType::Jsonb);
-        let is_text = matches!(kind, ColumnType::Text(_));
-        let of = match referenced.first().map(String::as_str) {
-            None if tokens => "integer, the token's number, or text, its symbol",
-            Some("id") if tokens => "integer, the token's number",
-            Some("symbol") if tokens => "text, the token's symbol",
-            None | Some("id") => "text, the text form of an id",
-            Some(other) => {
-                let message = format!(
-                    "there is no unique constraint matching given keys for referenced table \
-                     \"{name}\""
-                );
-                return Err(SqlError::new(state::INVALID_FOREIGN_KEY, message)
-                    .hint(format!("reference {name} (id) instead of \"{other}\"")));
-            }
-        };
-        let fits = (of.starts_with("text") || referenced.is_empty()) && is_text
-            || of.starts_with("integer") && kind.is_integer();
-        if fits { Ok(table) } else { Err(self.incompatible(constraint, *column, kind, of)) }
-    }
-
-    /// Adds a table constraint other than the primary key.
-    pub(super) fn table_constraint(&mut self, of: &TableConstraint) -> Result<Constraint> {
-        match of {
-            TableConstraint::Unique(unique) => {
-                check_index_options(unique.index_type.as_ref(), &unique.index_options)?;
-                check_enforced(unique.characteristics.as_ref(), unique.name.as_ref())?;
-                let columns = self.columns(identifiers(&unique.columns)?, "unique constraint")?;
-                let distinct = unique.nulls_distinct != NullsDistinctOption::NotDistinct;
-                self.unique(unique.name.as_ref(), columns, distinct, "key")
-            }
-            TableConstraint::Check(check) if check.enforced == Some(false) => {
-                Err(not_enforced(check.name.as_ref()))
-            }
-            TableConstraint::Check(check) => {
-                self.check_constraint(check.name.as_ref(), &check.expr, None)
-            }
-            TableConstraint::ForeignKey(key) => {
-                check_enforced(key.characteristics.as_ref(), key.name.as_ref())?;
-                let columns = self.columns(&key.columns, "foreign key constraint")?;
-                self.foreign(key.name.as_ref(), columns, key)
-            }
-            other => Err(SqlError::not_supported(format!("{other} is not supported"))),
-        }
-    }
+/// Returns whether a constraint only stands for a unique index.
+pub(super) fn is_index(constraint: &Constraint) -> bool {
+    matches!(&constraint.rule, Rule::Unique(key) if key.kind == UniqueKind::Index)
 }
 
-/// Resolves the referenced columns of a foreign key, which default to the primary key.
-fn referenced(table: &str, definition: &Definition, of: &[Ident]) -> Result<Vec<u16>> {
-    if of.is_empty() {
-        return Ok(definition.primary.clone());
-    }
-    let position = |name: &Ident| {
-        let name = fold(name);
-        let at = definition.columns.iter().position(|column| column.name == name);
-        at.and_then(|at| u16::try_from(at).ok()).ok_or_else(|| {
-            let message = format!(
-                "column \"{name}\" of \"{table}\" referenced in foreign key constraint does not \
-                 exist"
-            );
-            SqlError::new(code::NO_COLUMN, message)
-        })
-    };
-    of.iter().map(position).collect()
-}
-
-/// Reorders both column lists to match the primary key or unique constraint that `to` names. Like
-/// PostgreSQL, accepts the key's columns in any order.
-fn match_key(of: &Definition, columns: Vec<u16>, to: Vec<u16>) -> Option<(Vec<u16>, Vec<u16>)> {
-    let uniques = of.constraints.iter().filter_map(|constraint| match constraint {
-        Constraint::Unique { columns, .. } => Some(columns),
-        _ => None,
-    });
-    let mut keys: Vec<&Vec<u16>> = std::iter::once(&of.primary).chain(uniques).collect();
-    // Prefer a key whose columns are in the given order.
-    keys.sort_by_key(|key| **key != to);
-    keys.into_iter().find_map(|key| {
-        let place = |column: &u16| to.iter().position(|other| other == column);
-        let positions: Option<Vec<usize>> = key.iter().map(place).collect();
-        let positions = positions.filter(|positions| positions.len() == to.len())?;
-        let pick = |of: &[u16]| positions.iter().filter_map(|at| of.get(*at).copied()).collect();
-        Some((pick(&columns), pick(&to)))
-    })
-}
-
-fn actions(key: &ForeignKeyConstraint) -> Result<OnDelete> {
-    match key.on_update {
-        None | Some(ReferentialAction::NoAction | ReferentialAction::Restrict) => {}
-        Some(other) => {
-            let message = format!("ON UPDATE {other} is not supported");
-            return Err(SqlError::not_supported(message)
-                .hint("changing a primary key deletes the row and inserts a new one"));
+/// Checks that the ledger can compare the values of a column, as a key needs.
+pub(super) fn check_keyable(column: &Column) -> Result<()> {
+    match column.kind {
+        ColumnType::Json => {
+            let message =
+                "data type json has no default operator class for access method \"btree\"";
+            Err(SqlError::new(state::NO_OBJECT, message))
         }
-    }
-    match key.on_delete {
-        None | Some(ReferentialAction::NoAction | ReferentialAction::Restrict) => {
-            Ok(OnDelete::Restrict)
-        }
-        Some(ReferentialAction::Cascade) => Ok(OnDelete::Cascade),
-        Some(ReferentialAction::SetNull) => Ok(OnDelete::SetNull),
-        Some(other @ ReferentialAction::SetDefault) => {
-            Err(SqlError::not_supported(format!("ON DELETE {other} is not supported"))
-                .hint("use RESTRICT, CASCADE or SET NULL"))
-        }
-    }
-}
-
-fn not_enforced(name: Option<&Ident>) -> SqlError {
-    let name = name.map(|name| format!(" \"{}\"", fold(name))).unwrap_or_default();
-    SqlError::not_supported(format!("constraint{name}: NOT ENFORCED is not supported"))
-}
-
-/// Rejects NOT ENFORCED. DEFERRABLE and related options are accepted, since all constraints but the
-/// primary key are checked at COMMIT.
-pub(super) fn check_enforced(
-    of: Option<&ConstraintCharacteristics>,
-    name: Option<&Ident>,
-) -> Result<()> {
-    match of.and_then(|of| of.enforced) {
-        Some(false) => Err(not_enforced(name)),
+        ColumnType::Jsonb => Err(SqlError::not_supported(format!(
+            "the jsonb column \"{}\" is not supported in a key",
+            column.name
+        ))),
         _ => Ok(()),
     }
 }
 
-/// Returns the column names of a key or index, rejecting expressions and operator classes.
-pub(super) fn identifiers(columns: &[IndexColumn]) -> Result<Vec<&Ident>> {
-    let plain = |of: &'_ IndexColumn| -> Result<()> {
-        match &of.operator_class {
-            Some(class) => {
-                Err(SqlError::not_supported(format!("operator class {class} is not supported")))
-            }
-            None => Ok(()),
+/// Checks that the columns of a foreign key can be compared with those that it references.
+pub(super) fn check_reference_types(
+    name: &str,
+    key: &ForeignKey,
+    table: &Definition,
+    target: Option<&Definition>,
+) -> Result<()> {
+    let targets =
+        key.rows().into_iter().flat_map(|(_, columns)| columns).map(|at| target?.column(*at));
+    for (column, target) in
+        key.columns.iter().filter_map(|at| table.column(*at)).zip(targets.chain([None]))
+    {
+        let is_token =
+            key.target == ForeignKeyTarget::Ledger(LedgerTable::Tokens) && column.kind.is_integer();
+        let id = Column::new("id", if is_token { ColumnType::Bigint } else { ColumnType::Text });
+        let target = target.unwrap_or(&id);
+        if column.is_array == target.is_array && column.kind.compares_with(target.kind) {
+            continue;
         }
-    };
-    let mut found = Vec::with_capacity(columns.len());
-    for of in columns {
-        plain(of)?;
-        match &of.column.expr {
-            Expr::Identifier(name) => found.push(name),
-            Expr::Collate { collation, .. } => {
-                let message = format!("collation {collation} is not supported");
-                return Err(SqlError::not_supported(message).hint("text is compared bytewise"));
-            }
-            expr => {
-                let text = super::truncated(&expr.to_string());
-                let message = format!("an index over an expression is not supported: {text}");
-                return Err(SqlError::not_supported(message)
-                    .hint("store the value in its own column and index that"));
-            }
+        let ((from, _), (to, _)) = (sql_type(column), sql_type(target));
+        if cast::find(from, to).is_some_and(|cast| cast.context == Context::Implicit) {
+            return Err(SqlError::not_supported(format!(
+                "a foreign key from {from} to {to} is not supported"
+            )));
         }
+        let detail = format!(
+            "Key columns \"{}\" and \"{}\" are of incompatible types: {from} and {to}.",
+            column.name, target.name
+        );
+        return Err(incompatible(name).detail(detail));
     }
-    Ok(found)
+    Ok(())
 }
 
-/// Rejects index methods other than btree, and all other index options.
-pub(super) fn check_index_options(kind: Option<&IndexType>, options: &[IndexOption]) -> Result<()> {
-    let kind = options
-        .iter()
-        .find_map(|option| match option {
-            IndexOption::Using(kind) => Some(kind),
-            _ => None,
+fn incompatible(name: &str) -> SqlError {
+    SqlError::new(
+        code::TYPE_MISMATCH,
+        format!("foreign key constraint \"{name}\" cannot be implemented"),
+    )
+}
+
+fn invalid_key(message: &str) -> SqlError {
+    SqlError::new(state::INVALID_FOREIGN_KEY, message)
+}
+
+fn no_matching_key(table: &str) -> SqlError {
+    invalid_key(&format!(
+        "there is no unique constraint matching given keys for referenced table \"{table}\""
+    ))
+}
+
+const COUNTS_DISAGREE: &str =
+    "number of referencing and referenced columns for foreign key disagree";
+
+impl Draft {
+    /// Resolves the columns of a key.
+    pub(super) fn key_columns(&self, names: &[String]) -> Result<Vec<u16>> {
+        if names.len() > KEY_COLUMNS_MAX {
+            return Err(SqlError::new(
+                state::TOO_MANY_COLUMNS,
+                format!("cannot use more than {KEY_COLUMNS_MAX} columns in a key"),
+            ));
+        }
+        let mut columns = Vec::new();
+        for name in names {
+            let position = self.position(name)?;
+            if columns.contains(&position) {
+                return Err(SqlError::new(
+                    state::DUPLICATE_COLUMN,
+                    format!("column \"{name}\" appears twice in a key"),
+                ));
+            }
+            check_keyable(self.column(position)?)?;
+            columns.push(position);
+        }
+        Ok(columns)
+    }
+
+    pub(super) fn column_names(&self, columns: impl IntoIterator<Item = u16>) -> Vec<&str> {
+        columns
+            .into_iter()
+            .filter_map(|at| self.definition.column(at))
+            .map(|column| column.name.as_str())
+            .collect()
+    }
+
+    /// Returns a constraint that was declared as one.
+    pub(super) fn constraint_mut(&mut self, name: &str) -> Result<&mut Constraint> {
+        let message =
+            format!("constraint \"{name}\" of relation \"{}\" does not exist", self.name());
+        let found =
+            self.definition.constraints.iter_mut().find(|it| it.name == name && !is_index(it));
+        found.ok_or_else(|| SqlError::new(state::NO_OBJECT, message))
+    }
+
+    pub(super) fn check_constraint_free(&self, name: &str) -> Result<()> {
+        let message =
+            || format!("constraint \"{name}\" for relation \"{}\" already exists", self.name());
+        self.definition
+            .constraint(name)
+            .map_or(Ok(()), |_| Err(SqlError::new(state::DUPLICATE_OBJECT, message())))
+    }
+}
+
+impl Editor {
+    /// Checks or generates the name of a constraint. That of a key is also the name of its index.
+    fn constraint_name(
+        &self,
+        draft: &Draft,
+        given: Option<&String>,
+        columns: &[u16],
+        label: &str,
+    ) -> Result<String> {
+        let (schema, has_index) =
+            (draft.relation.record.schema.as_str(), matches!(label, "pkey" | "key"));
+        let Some(name) = given else {
+            let is_taken = |name: &str| {
+                self.has_constraint((schema, name)) || (has_index && self.is_taken((schema, name)))
+            };
+            return Ok(names::generate(
+                draft.name(),
+                &draft.column_names(columns.iter().copied()),
+                label,
+                is_taken,
+            ));
+        };
+        if has_index {
+            self.check_free((schema, name))?;
+        }
+        draft.check_constraint_free(name).map(|()| name.clone())
+    }
+
+    /// Adds a constraint, which the existing rows must satisfy.
+    pub(super) fn add_constraint(&mut self, table: RelationId, new: &NewConstraint) -> Result<()> {
+        let (mut draft, given) = (self.draft(table)?, new.name.as_ref());
+        let (name, rule) = match &new.rule {
+            statement::Rule::Primary(columns) => {
+                let key = self.primary_key(&mut draft, columns)?;
+                (self.constraint_name(&draft, given, &[], "pkey")?, Rule::Unique(key))
+            }
+            statement::Rule::Unique { columns, nulls_distinct } => {
+                let key = UniqueKey {
+                    columns: draft.key_columns(columns)?,
+                    nulls_equal: !nulls_distinct,
+                    ..UniqueKey::default()
+                };
+                (self.constraint_name(&draft, given, &key.columns, "key")?, Rule::Unique(key))
+            }
+            statement::Rule::Check(syntax) => {
+                let schema = self.schema_of(&draft);
+                let expr = self.bind(syntax, Some(&schema), BOOLEAN)?;
+                let columns = Vec::from_iter(columns_of(&expr, &schema));
+                let named = if columns.len() == 1 { &columns[..] } else { &[] };
+                (
+                    self.constraint_name(&draft, given, named, "check")?,
+                    self.check_rule(&draft, &expr)?,
+                )
+            }
+            statement::Rule::Foreign(key) => {
+                let columns = draft.key_columns(&key.columns)?;
+                let name = self.constraint_name(&draft, given, &columns, "fkey")?;
+                let key = self.foreign_key(&draft, &name, columns, key)?;
+                (name, Rule::Foreign(key))
+            }
+        };
+        let constraint = Constraint { deferral: new.deferral, ..Constraint::new(name, rule) };
+        self.push_constraint(draft, constraint).map_err(|error| {
+            match new.is_unchecked && error.code.starts_with("23") {
+                true => SqlError::not_supported(
+                    "a NOT VALID constraint that existing rows violate is not supported",
+                ),
+                false => error,
+            }
         })
-        .or(kind);
-    match kind {
-        None | Some(IndexType::BTree) => {}
-        Some(other) => {
-            let message = format!("index method {other} is not supported");
-            return Err(SqlError::not_supported(message).hint("only btree is supported"));
+    }
+
+    pub(super) fn push_constraint(
+        &mut self,
+        mut draft: Draft,
+        constraint: Constraint,
+    ) -> Result<()> {
+        draft.definition.constraints.push(constraint.clone());
+        let table = self.save(draft)?;
+        self.validate(&table, &constraint)?;
+        match &constraint.rule {
+            Rule::Unique(key) if key.kind == UniqueKind::Primary => {
+                self.validate_columns(&table, &key.columns)
+            }
+            _ => Ok(()),
         }
     }
-    match options.iter().find(|option| !matches!(option, IndexOption::Using(_))) {
-        None => Ok(()),
-        Some(option) => Err(SqlError::not_supported(format!("{option} is not supported"))),
+
+    pub(super) fn check_rule(&self, draft: &Draft, expr: &Expr) -> Result<Rule> {
+        Ok(Rule::Check {
+            expression: check::compile(expr, self.context.as_ref())?,
+            sql: stored_text(expr, &self.schema_of(draft))?,
+        })
     }
+
+    /// Prepares the columns of a new primary key. In an empty table, it replaces the row id.
+    fn primary_key(&self, draft: &mut Draft, names: &[String]) -> Result<UniqueKey> {
+        if draft.definition.primary_key().is_some() {
+            let message =
+                format!("multiple primary keys for table \"{}\" are not allowed", draft.name());
+            return Err(SqlError::new(state::INVALID_TABLE, message));
+        }
+        let columns = draft.key_columns(names)?;
+        for position in &columns {
+            draft.column_mut(*position)?.not_null = true;
+        }
+        if let [row_id] = draft.definition.key[..]
+            && draft.column(row_id)?.state == ColumnState::Hidden
+            && self.is_empty(&draft.relation)?
+        {
+            draft.column_mut(row_id)?.state = ColumnState::Dropped;
+            draft.definition.key.clone_from(&columns);
+        }
+        Ok(UniqueKey::new(UniqueKind::Primary, columns))
+    }
+
+    fn foreign_key(
+        &self,
+        draft: &Draft,
+        name: &str,
+        columns: Vec<u16>,
+        new: &NewForeignKey,
+    ) -> Result<ForeignKey> {
+        let (on_delete, on_update) = (new.on_delete, new.on_update);
+        let sets =
+            |action| matches!(action, ReferentialAction::SetNull | ReferentialAction::SetDefault);
+        let is_generated = |at: &u16| {
+            draft.column(*at).is_ok_and(|it| matches!(it.default, ColumnDefault::Generated(_)))
+        };
+        if columns.iter().any(is_generated)
+            && (sets(on_delete) || sets(on_update) || on_update == ReferentialAction::Cascade)
+        {
+            return Err(SqlError::new(
+                code::SYNTAX,
+                "invalid action for foreign key constraint containing generated column",
+            ));
+        }
+        let (key, target) = match self.context.scope()?.find(&new.table) {
+            Some(Named::Builtin(table)) => {
+                let target =
+                    ledger_target(name, &table.schema().name, draft, &columns, &new.referenced)?;
+                (ForeignKey { columns, target, on_delete, on_update }, None)
+            }
+            _ => {
+                let target = self.find(&new.table, "relation")?;
+                // Otherwise the constraint would tell which keys a private table has.
+                check_privilege(&target.record, Some(self.user), RIGHT_REFERENCE)?;
+                let (columns, referenced) =
+                    match_key(&Draft::of(&target)?, &columns, &new.referenced)?;
+                let rows =
+                    ForeignKeyTarget::Rows { relation: target.record.number, columns: referenced };
+                (ForeignKey { columns, target: rows, on_delete, on_update }, Some(target))
+            }
+        };
+        check_reference_types(
+            name,
+            &key,
+            &draft.definition,
+            target.as_deref().map(Relation::table).transpose()?,
+        )?;
+        Ok(key)
+    }
+}
+
+/// Finds the referenced key, and returns both lists of columns in the order of that key.
+fn match_key(target: &Draft, columns: &[u16], names: &[String]) -> Result<(Vec<u16>, Vec<u16>)> {
+    let (definition, table) = (&target.definition, target.name());
+    let referenced = match (names, definition.primary_key()) {
+        ([], Some((_, key))) => key.columns.clone(),
+        ([], None) => {
+            return Err(SqlError::new(
+                state::NO_OBJECT,
+                format!("there is no primary key for referenced table \"{table}\""),
+            ));
+        }
+        _ => names.iter().map(|name| target.position(name)).collect::<Result<_>>()?,
+    };
+    let wanted = BTreeSet::from_iter(&referenced);
+    let matches = |key: &UniqueKey| {
+        key.is_plain()
+            && key.columns.len() == referenced.len()
+            && BTreeSet::from_iter(&key.columns) == wanted
+    };
+    let keys = definition.unique_keys().filter(|(_, key)| matches(key));
+    let best = keys.min_by_key(|(constraint, key)| {
+        (constraint.deferral != Deferral::NotDeferrable, key.columns != referenced)
+    });
+    let (constraint, key) = best.ok_or_else(|| no_matching_key(table))?;
+    if constraint.deferral != Deferral::NotDeferrable {
+        let message =
+            format!("cannot use a deferrable unique constraint for referenced table \"{table}\"");
+        return Err(SqlError::new(state::WRONG_STATE, message));
+    }
+    if columns.len() != referenced.len() {
+        return Err(invalid_key(COUNTS_DISAGREE));
+    }
+    let source =
+        |at: &u16| referenced.iter().zip(columns).find(|(to, _)| *to == at).map(|(_, from)| *from);
+    Ok((key.columns.iter().filter_map(source).collect(), key.columns.clone()))
+}
+
+/// Resolves a reference to a built-in table: by the text of an id, or a token's number or symbol.
+fn ledger_target(
+    name: &str,
+    table: &str,
+    draft: &Draft,
+    columns: &[u16],
+    referenced: &[String],
+) -> Result<ForeignKeyTarget> {
+    let Some(&(_, target)) = LEDGER_TABLES.iter().find(|(other, _)| *other == table) else {
+        let allowed = LEDGER_TABLES.map(|(name, _)| name).join(", ");
+        let error = SqlError::not_supported(format!(
+            "a foreign key to the built-in table \"{table}\" is not supported"
+        ));
+        return Err(error.hint(format!("a foreign key can reference {allowed}")));
+    };
+    let (&[column], ..=1) = (columns, referenced.len()) else {
+        return Err(invalid_key(COUNTS_DISAGREE));
+    };
+    let (is_token, is_text) = (target == LedgerTable::Tokens, draft.column(column)?.kind.is_text());
+    match referenced.first().map(String::as_str) {
+        Some(key @ ("id" | "symbol")) if is_token && is_text != (key == "symbol") => {
+            Err(incompatible(name))
+        }
+        Some("symbol") if is_token => Ok(ForeignKeyTarget::Ledger(target)),
+        None | Some("id") => Ok(ForeignKeyTarget::Ledger(target)),
+        Some(_) => Err(no_matching_key(table)),
+    }
+}
+
+/// Executes `SET CONSTRAINTS`. A name stands for all such constraints of the first schema with any.
+pub(super) fn set_modes(
+    context: &StatementContext,
+    names: &[QualifiedName],
+    is_deferred: bool,
+) -> Result<()> {
+    let mut all = Vec::new();
+    for QualifiedName { schema, name } in names {
+        let catalog = &context.scope()?.catalog;
+        let named_in = |schema: &String| {
+            let tables = catalog.in_schema(schema).map(|relation| &relation.record);
+            tables
+                .filter_map(|record| {
+                    Some((record.number, record.table()?.constraint(name)?.deferral))
+                })
+                .collect::<Vec<_>>()
+        };
+        let schemas =
+            schema.as_ref().map_or(&context.scope()?.search_path[..], std::slice::from_ref);
+        let found = schemas.iter().map(named_in).find(|found| !found.is_empty());
+        let found = found.ok_or_else(|| {
+            SqlError::new(state::NO_OBJECT, format!("constraint \"{name}\" does not exist"))
+        })?;
+        if is_deferred && found.iter().any(|(_, deferral)| *deferral == Deferral::NotDeferrable) {
+            return Err(SqlError::new(
+                state::WRONG_OBJECT_TYPE,
+                format!("constraint \"{name}\" is not deferrable"),
+            ));
+        }
+        all.extend(found.into_iter().map(|(table, _)| (table, name.clone())));
+    }
+    dml::set_constraints(context, Some(all).filter(|_| !names.is_empty()), is_deferred)
 }

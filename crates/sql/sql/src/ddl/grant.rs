@@ -1,151 +1,138 @@
-//! GRANT and REVOKE on tables and views.
+//! `GRANT` and `REVOKE`.
 
-use super::{DdlChange, DdlPlan, NameResolver, Relation, fold, names, state, view};
-use crate::error::{SqlError, code};
-use datafusion::sql::sqlparser::ast::{
-    Action, Grant, GrantObjects, Grantee, GranteeName, GranteesType, Privileges, Revoke,
-};
+use super::Editor;
+use super::alter::check_kind;
+use super::statement::{Grant, ObjectKind};
+use crate::dml::RIGHT_USAGE;
+use crate::error::{Result, SqlError, code};
+use crate::query::catalog::Relation;
 use kanjo_types::UserId;
 use kanjo_types::relation::{
-    RIGHT_DELETE, RIGHT_INSERT, RIGHT_REFERENCE, RIGHT_SELECT, RIGHT_UPDATE, RIGHTS_ALL,
-    RelationChange, TABLE_GRANTS_MAX, TableGrant,
+    RIGHT_DELETE, RIGHT_INSERT, RIGHT_REFERENCE, RIGHT_SELECT, RIGHT_UPDATE, RelationKind,
+    TABLE_GRANTS_MAX, TableGrant,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-type Result<T> = std::result::Result<T, SqlError>;
+/// How the privilege `CREATE` on a schema is stored.
+pub(super) const RIGHT_CREATE: u8 = RIGHT_INSERT;
 
-pub(super) fn grant(grant: &Grant, names: &dyn NameResolver) -> Result<DdlPlan> {
-    if grant.with_grant_option {
-        return Err(SqlError::not_supported("WITH GRANT OPTION is not supported")
-            .hint("only the owner of a table can grant privileges on it"));
-    }
-    let to = (&grant.privileges, grant.objects.as_ref(), &grant.grantees[..]);
-    update_grants("GRANT", to, names, |present, rights| present | rights)
-}
-
-pub(super) fn revoke(revoke: &Revoke, names: &dyn NameResolver) -> Result<DdlPlan> {
-    let from = (&revoke.privileges, revoke.objects.as_ref(), &revoke.grantees[..]);
-    update_grants("REVOKE", from, names, |present, rights| present & !rights)
-}
-
-/// Applies `change` to each grantee's privileges on each named relation.
-fn update_grants(
-    tag: &'static str,
-    (privileges, objects, grantees): (&Privileges, Option<&GrantObjects>, &[Grantee]),
-    names: &dyn NameResolver,
-    change: impl Fn(u8, u8) -> u8,
-) -> Result<DdlPlan> {
-    let relations = relations(objects, names)?;
-    let rights = rights(privileges)?;
-    let users: Result<Vec<Option<UserId>>> =
-        grantees.iter().map(|grantee| user(grantee, names)).collect();
-    let users = users?;
-    let mut defined = DdlPlan::new(tag);
-    for relation in relations {
-        let record = &relation.record;
-        let mut grants: BTreeMap<Option<UserId>, u8> =
-            record.grants.iter().map(|grant| (grant.to, grant.rights)).collect();
-        // The owner always has all privileges.
-        for user in users.iter().filter(|user| **user != Some(record.owner)) {
-            let present = grants.entry(*user).or_default();
-            *present = change(*present, rights);
+/// Returns the bits of the named privileges, or of all if none is named.
+fn rights(privileges: &[String], kind: &RelationKind) -> Result<u8> {
+    let known: &[(&str, u8)] = match kind {
+        RelationKind::Sequence(_) => {
+            &[("usage", RIGHT_USAGE), ("select", RIGHT_SELECT), ("update", RIGHT_UPDATE)]
         }
-        grants.retain(|_, rights| *rights != 0);
-        let grants: Vec<TableGrant> =
-            grants.into_iter().map(|(to, rights)| TableGrant { to, rights }).collect();
-        if grants.len() > TABLE_GRANTS_MAX {
-            let message = format!("a table can have grants to at most {TABLE_GRANTS_MAX} users");
-            return Err(SqlError::new(code::LIMIT_EXCEEDED, message));
-        }
-        if grants != record.grants {
-            let change = RelationChange::SetGrants { grants };
-            defined.changes.push(DdlChange::alter(record.number, change));
-        }
-    }
-    Ok(defined)
-}
-
-/// Resolves the named relations, without duplicates.
-fn relations(
-    objects: Option<&GrantObjects>,
-    names: &dyn NameResolver,
-) -> Result<Vec<Arc<Relation>>> {
-    let mut found: BTreeMap<u32, Arc<Relation>> = BTreeMap::new();
-    match objects {
-        Some(GrantObjects::Tables(tables) | GrantObjects::Views(tables)) => {
-            for table in tables {
-                let relation = names::find(table, names)?;
-                found.insert(relation.record.number.0, relation);
-            }
-        }
-        Some(GrantObjects::AllTablesInSchema { schemas }) => {
-            for schema in schemas {
-                let schema = view::schema(schema)?;
-                let all = names.all().into_iter();
-                let inside = all.filter(|relation| relation.record.schema == schema);
-                found.extend(inside.map(|relation| (relation.record.number.0, relation)));
-            }
-        }
-        None => {
-            return Err(SqlError::not_supported("membership in a role is not supported")
-                .hint("grant the privileges to each role"));
-        }
-        Some(other) => {
-            let what = super::truncated(&other.to_string());
-            return Err(SqlError::not_supported(format!("privileges on {what} are not supported"))
-                .hint("privileges can be granted only on tables and views"));
-        }
-    }
-    Ok(found.into_values().collect())
-}
-
-fn rights(privileges: &Privileges) -> Result<u8> {
-    let actions = match privileges {
-        Privileges::All { .. } => return Ok(RIGHTS_ALL),
-        Privileges::Actions(actions) => actions,
+        RelationKind::Schema => &[("usage", 0), ("create", RIGHT_CREATE)],
+        RelationKind::Table(_) | RelationKind::View(_) => &[
+            ("select", RIGHT_SELECT),
+            ("insert", RIGHT_INSERT),
+            ("update", RIGHT_UPDATE),
+            ("delete", RIGHT_DELETE),
+            ("references", RIGHT_REFERENCE),
+        ],
     };
-    let right = |action: &Action| {
-        let whole_table = |columns: &Option<Vec<_>>, right| match columns {
-            None => Ok(right),
-            Some(_) => Err(SqlError::not_supported("column privileges are not supported")
-                .hint("grant privileges on a view that has only these columns")),
+    let right = |name: &String| match known.iter().find(|(other, _)| other == name) {
+        Some((_, right)) => Ok(*right),
+        None if matches!(name.as_str(), "truncate" | "trigger") => Err(SqlError::not_supported(
+            format!("the privilege {} is not supported", name.to_uppercase()),
+        )),
+        None => Err(SqlError::new(
+            "0LP01",
+            format!("invalid privilege type {} for {}", name.to_uppercase(), kind.label()),
+        )),
+    };
+    match privileges {
+        [] => Ok(known.iter().fold(0, |all, (_, right)| all | right)),
+        _ => privileges.iter().try_fold(0, |all, name| Ok(all | right(name)?)),
+    }
+}
+
+impl Editor {
+    pub(super) fn grant(&mut self, grant: &Grant) -> Result<()> {
+        let users =
+            grant.roles.iter().map(|role| self.grantee(role)).collect::<Result<Vec<_>>>()?;
+        for name in &grant.names {
+            let relations = match (grant.kind, grant.is_all_in_schema) {
+                (ObjectKind::Schema, _) if grant.is_revoke && grant.privileges != ["create"] => {
+                    return Err(SqlError::not_supported(
+                        "revoking USAGE on a schema is not supported: everyone has it",
+                    ));
+                }
+                // Everyone has all privileges on a schema without an owner.
+                (ObjectKind::Schema, _)
+                    if !grant.is_revoke && self.find_declaration(&name.name).is_none() =>
+                {
+                    self.check_schema(&name.name)?;
+                    rights(&grant.privileges, &RelationKind::Schema).map(|_| Vec::new())?
+                }
+                (ObjectKind::Schema, _) => vec![self.declaration(&name.name, "REVOKE")?],
+                (kind, true) => self.own_in_schema(&name.name, kind)?,
+                (kind, false) => {
+                    let relation = self.find_own(name)?;
+                    if kind == ObjectKind::Sequence {
+                        check_kind(&relation, kind)?;
+                    }
+                    vec![relation]
+                }
+            };
+            relations
+                .iter()
+                .try_for_each(|relation| self.change_grants(relation, grant, &users))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the user's sequences, or tables and views, in a schema.
+    fn own_in_schema(&self, schema: &str, kind: ObjectKind) -> Result<Vec<Arc<Relation>>> {
+        self.check_schema(schema)?;
+        let is_meant = |relation: &&Arc<Relation>| match relation.record.kind {
+            RelationKind::Table(_) | RelationKind::View(_) => kind == ObjectKind::Table,
+            RelationKind::Sequence(_) => kind == ObjectKind::Sequence,
+            RelationKind::Schema => false,
         };
-        match action {
-            Action::Select { columns } => whole_table(columns, RIGHT_SELECT),
-            Action::Insert { columns } => whole_table(columns, RIGHT_INSERT),
-            Action::Update { columns } => whole_table(columns, RIGHT_UPDATE),
-            Action::References { columns } => whole_table(columns, RIGHT_REFERENCE),
-            Action::Delete => Ok(RIGHT_DELETE),
-            other => Err(SqlError::not_supported(format!("privilege {other} is not supported"))
-                .hint(
-                    "the supported privileges are SELECT, INSERT, UPDATE, DELETE, REFERENCES \
-                    and ALL",
-                )),
+        let (own, others): (Vec<_>, Vec<_>) = self
+            .catalog
+            .in_schema(schema)
+            .filter(is_meant)
+            .cloned()
+            .partition(|it| it.record.owner == self.user);
+        if !others.is_empty() {
+            self.context.notice("no privileges were changed on the relations of other owners");
         }
-    };
-    actions.iter().try_fold(0, |all, action| Ok(all | right(action)?))
-}
-
-/// Resolves a grantee to a ledger user; `None` stands for PUBLIC.
-fn user(grantee: &Grantee, names: &dyn NameResolver) -> Result<Option<UserId>> {
-    let name = match (&grantee.grantee_type, &grantee.name) {
-        (GranteesType::Public, _) => return Ok(None),
-        (
-            GranteesType::None | GranteesType::Role | GranteesType::User | GranteesType::Group,
-            Some(GranteeName::ObjectName(name)),
-        ) => name,
-        _ => return Err(SqlError::not_supported(format!("grants to {grantee} are not supported"))),
-    };
-    let [part] = &name.0[..] else { return Err(no_role(&name.to_string())) };
-    let Some(role) = part.as_ident() else { return Err(no_role(&name.to_string())) };
-    if role.quote_style.is_none() && role.value.eq_ignore_ascii_case("public") {
-        return Ok(None);
+        Ok(own)
     }
-    let role = fold(role);
-    names.user(&role).map(Some).ok_or_else(|| no_role(&role))
-}
 
-pub(super) fn no_role(role: &str) -> SqlError {
-    SqlError::new(state::UNDEFINED, format!("role \"{role}\" does not exist"))
+    fn change_grants(
+        &mut self,
+        relation: &Relation,
+        grant: &Grant,
+        users: &[Option<UserId>],
+    ) -> Result<()> {
+        let (record, rights) =
+            (&relation.record, rights(&grant.privileges, &relation.record.kind)?);
+        if grant.is_revoke && users.contains(&Some(record.owner)) {
+            return Err(SqlError::not_supported(
+                "revoking privileges from the owner is not supported",
+            ));
+        }
+        let mut grants: BTreeMap<_, _> =
+            record.grants.iter().map(|grant| (grant.to, grant.rights)).collect();
+        for user in users.iter().filter(|user| **user != Some(record.owner)) {
+            let held = grants.entry(*user).or_default();
+            *held = if grant.is_revoke { *held & !rights } else { *held | rights };
+        }
+        let grants: Vec<_> = grants
+            .into_iter()
+            .filter(|(_, rights)| *rights != 0)
+            .map(|(to, rights)| TableGrant { to, rights })
+            .collect();
+        if grants.len() > TABLE_GRANTS_MAX {
+            return Err(SqlError::new(
+                code::LIMIT_EXCEEDED,
+                format!("a relation can have grants to at most {TABLE_GRANTS_MAX} users"),
+            ));
+        }
+        self.change(record.number, |record| record.grants = grants).map(drop)
+    }
 }

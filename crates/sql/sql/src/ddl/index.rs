@@ -1,63 +1,198 @@
-//! CREATE INDEX. A unique index becomes a constraint; other indexes matter only to query planners.
+//! `CREATE INDEX`. A unique index is also a constraint of the same name, which the ledger enforces.
 
-use super::constraint::{TableBuilder, check_index_options, identifiers};
-use super::{DdlChange, DdlPlan, NameResolver, names};
-use crate::error::{SqlError, code};
-use datafusion::sql::sqlparser::ast::CreateIndex;
-use kanjo_types::relation::{CONSTRAINTS_MAX, Index, RelationChange};
+use super::constraint::check_keyable;
+use super::editor::Draft;
+use super::expression::{BOOLEAN, check_immutable, stored_text};
+use super::statement::{self, NewIndex};
+use super::{Editor, check, names, state};
+use crate::error::{Result, SqlError};
+use crate::values;
+use kanjo_sql_engine::bound::{CallForm, ColumnId, Expr, ExprKind};
+use kanjo_sql_engine::catalog::TableSchema;
+use kanjo_sql_types::{Category, Type};
+use kanjo_types::relation::{
+    Constraint, Index, IndexKey, KEY_COLUMNS_MAX, Rule, UniqueKey, UniqueKind,
+};
 
-pub(super) fn create(create: &CreateIndex, names: &dyn NameResolver) -> Result<DdlPlan, SqlError> {
-    let defined = DdlPlan::new("CREATE INDEX");
-    let relation = names::find(&create.table_name, names)?;
-    let record = &relation.record;
-    let mut builder = TableBuilder::from_record(record, names)?;
-    reject_unsupported(create)?;
-    let name = match &create.name {
-        None if create.if_not_exists => {
-            let message = "IF NOT EXISTS requires an index name";
-            return Err(SqlError::new(code::SYNTAX, message));
+/// Checks that an access method can index a type, and returns the operator class unless it is the
+/// default one.
+fn operator_class(method: &str, ty: Type, given: Option<&str>) -> Result<Option<String>> {
+    let is_indexable = match method {
+        "btree" | "hash" => ty.has_ordering(),
+        "brin" => ty.has_ordering() && !ty.is_array && !matches!(ty, Type::BOOL | Type::JSONB),
+        "gin" => ty.is_array || ty == Type::JSONB,
+        _ => {
+            return Err(SqlError::not_supported(format!(
+                "the index method {method} is not supported"
+            )));
         }
-        // As in PostgreSQL, an index is always in the schema of its table.
-        Some(name) => name.0.last().and_then(|part| part.as_ident()),
-        None => None,
     };
-    if create.if_not_exists
-        && let Some(name) = name
-    {
-        let name = names::new_name(name)?;
-        if names::is_taken(&record.schema, &name, names) {
-            return Ok(defined.notice(format!("relation \"{name}\" already exists, skipping")));
+    let default = if ty == Type::VARCHAR { Type::TEXT } else { ty }.name();
+    match given {
+        None if is_indexable => Ok(None),
+        None => Err(SqlError::new(
+            state::NO_OBJECT,
+            format!("data type {ty} has no default operator class for access method \"{method}\""),
+        )),
+        Some(class) if is_indexable && class.strip_suffix("_ops") == Some(default) => Ok(None),
+        Some(class @ ("text_pattern_ops" | "varchar_pattern_ops" | "bpchar_pattern_ops"))
+            if is_indexable && ty.category() == Category::String =>
+        {
+            Ok(Some(class.to_owned()))
         }
+        Some(class @ "jsonb_path_ops") if method == "gin" && ty == Type::JSONB => {
+            Ok(Some(class.to_owned()))
+        }
+        Some(class) => Err(SqlError::not_supported(format!(
+            "the operator class {class} is not supported for {ty}"
+        ))),
     }
-    let columns = builder.columns(identifiers(&create.columns)?, "an index")?;
-    let change = if create.unique {
-        let distinct = create.nulls_distinct != Some(false);
-        let constraint = builder.unique(name, columns, distinct, "idx")?;
-        RelationChange::AddConstraint { constraint }
-    } else {
-        if record.indexes.len() >= CONSTRAINTS_MAX {
-            let message = format!("a table can have at most {CONSTRAINTS_MAX} indexes");
-            return Err(SqlError::new(code::LIMIT_EXCEEDED, message));
-        }
-        let name = builder.index_name(name, &columns, "idx")?;
-        RelationChange::AddIndex { index: Index { name, columns } }
-    };
-    builder.check()?;
-    Ok(DdlPlan { changes: vec![DdlChange::alter(record.number, change)], ..defined })
 }
 
-fn reject_unsupported(create: &CreateIndex) -> Result<(), SqlError> {
-    check_index_options(create.using.as_ref(), &create.index_options)?;
-    let unsupported = [
-        (create.predicate.is_some(), "a partial index", "index all rows"),
-        (!create.include.is_empty(), "INCLUDE", "rows are always read whole: omit it"),
-        (!create.with.is_empty(), "an index option", "omit it"),
-        (!create.alter_options.is_empty(), "an index option", "omit it"),
-    ];
-    match unsupported.into_iter().find(|(is_present, ..)| *is_present) {
-        None => Ok(()),
-        Some((_, what, hint)) => {
-            Err(SqlError::not_supported(format!("{what} is not supported")).hint(hint))
+/// Returns what a key contributes to the generated name of its index.
+fn key_name<'a>(expr: &Expr, table: &'a TableSchema) -> &'a str {
+    match &expr.kind {
+        ExprKind::Column(ColumnId(at)) => {
+            table.columns.get(*at).map_or("expr", |column| &column.name)
         }
+        ExprKind::Call { function, form: CallForm::Function, .. } => function.name,
+        ExprKind::Cast { operand, .. } => key_name(operand, table),
+        ExprKind::Coalesce(_) => "coalesce",
+        _ => "expr",
+    }
+}
+
+impl Editor {
+    pub(super) fn create_index(&mut self, new: &NewIndex) -> Result<()> {
+        let draft = Draft::of(&self.find_own(&new.table)?)?;
+        let (table, method) = (self.schema_of(&draft), new.method.as_deref().unwrap_or("btree"));
+        if new.keys.len() + new.included.len() > KEY_COLUMNS_MAX {
+            return Err(SqlError::new(
+                state::TOO_MANY_COLUMNS,
+                format!("cannot use more than {KEY_COLUMNS_MAX} columns in an index"),
+            ));
+        }
+        let is_ordered = new.keys.iter().any(|key| key.is_descending || key.nulls_first);
+        if new.method.is_some() && (new.unique.is_some() || is_ordered || !new.included.is_empty())
+        {
+            return Err(SqlError::not_supported(format!(
+                "access method \"{method}\" does not support UNIQUE, ordering or INCLUDE"
+            )));
+        }
+        let keys = new.keys.iter().map(|key| self.index_key(key, method, &table));
+        let (keys, mut parts): (Vec<_>, Vec<_>) = keys.collect::<Result<_>>()?;
+        let predicate = new.predicate.as_ref().map(|syntax| {
+            let expr = self.bind(syntax, Some(&table), BOOLEAN)?;
+            check_immutable(&expr, "the index predicate").and_then(|()| stored_text(&expr, &table))
+        });
+        let index = Index {
+            keys,
+            included: new
+                .included
+                .iter()
+                .map(|name| draft.position(name))
+                .collect::<Result<_>>()?,
+            method: new.method.clone(),
+            predicate: predicate.transpose()?,
+            ..Index::default()
+        };
+        parts.extend(new.included.iter().map(String::as_str));
+        let name = match &new.name {
+            Some(name) if self.is_taken((&table.schema, name)) => {
+                return self.fail_unless(new.if_not_exists, names::already_exists(name));
+            }
+            Some(name) => name.clone(),
+            None => self.index_name(&draft, &parts),
+        };
+        self.add_index(draft, Index { name, ..index }, new.unique)
+    }
+
+    /// Generates the name of an index. Parts that repeat are numbered.
+    pub(super) fn index_name(&self, draft: &Draft, parts: &[&str]) -> String {
+        let number = |(at, part): (usize, &&str)| match parts
+            .iter()
+            .take(at)
+            .filter(|other| *other == part)
+            .count()
+        {
+            0 => (*part).to_owned(),
+            earlier => format!("{part}{earlier}"),
+        };
+        let joined = parts.iter().enumerate().map(number).collect::<Vec<_>>().join("_");
+        names::generate(draft.name(), &[&joined], "idx", |name| {
+            self.is_taken((&draft.relation.record.schema, name))
+        })
+    }
+
+    fn index_key<'a>(
+        &self,
+        key: &statement::IndexKey,
+        method: &str,
+        table: &'a TableSchema,
+    ) -> Result<(IndexKey, &'a str)> {
+        let expr = self.bind(&key.value, Some(table), None)?;
+        check_immutable(&expr, "the index expression")?;
+        let column = if let ExprKind::Column(ColumnId(at)) = expr.kind {
+            u16::try_from(at).ok()
+        } else {
+            None
+        };
+        let stored = IndexKey {
+            column,
+            expression: column.is_none().then(|| stored_text(&expr, table)).transpose()?,
+            descending: key.is_descending,
+            nulls_first: key.nulls_first,
+            operator_class: operator_class(method, expr.ty, key.operator_class.as_deref())?,
+        };
+        Ok((stored, key_name(&expr, table)))
+    }
+
+    /// Adds an index. For a unique one, `unique` tells whether NULLs are distinct.
+    pub(super) fn add_index(
+        &mut self,
+        mut draft: Draft,
+        index: Index,
+        unique: Option<bool>,
+    ) -> Result<()> {
+        draft.definition.indexes.push(index.clone());
+        let Some(nulls_distinct) = unique else { return self.save(draft).map(drop) };
+        draft.check_constraint_free(&index.name)?;
+        let key = UniqueKey { nulls_equal: !nulls_distinct, ..self.unique_key(&draft, &index)? };
+        self.push_constraint(draft, Constraint::new(index.name, Rule::Unique(key)))
+    }
+
+    /// Compiles the key of a unique index.
+    pub(super) fn unique_key(&self, draft: &Draft, index: &Index) -> Result<UniqueKey> {
+        let (table, env) = (self.schema_of(draft), self.context.as_ref());
+        let mut key = UniqueKey::new(UniqueKind::Index, Vec::new());
+        for part in &index.keys {
+            if let Some(position) = part.column.filter(|position| !key.columns.contains(position)) {
+                check_keyable(draft.column(position)?)?;
+                key.columns.push(position);
+            } else if let Some(text) = &part.expression {
+                let expr = self.bind_text(text, &table, None)?;
+                check_keyable(&values::new_column(text, (expr.ty, expr.modifier))?)?;
+                key.computed.push(check::compile(&expr, env)?);
+            }
+        }
+        let filter = index
+            .predicate
+            .as_ref()
+            .map(|text| check::compile(&self.bind_text(text, &table, BOOLEAN)?, env));
+        Ok(UniqueKey { filter: filter.transpose()?, ..key })
+    }
+
+    /// Returns whether an index involves a column.
+    pub(super) fn index_reads(
+        &self,
+        index: &Index,
+        table: &TableSchema,
+        column: u16,
+    ) -> Result<bool> {
+        let mut texts =
+            index.keys.iter().filter_map(|key| key.expression.as_ref()).chain(&index.predicate);
+        let is_named = index.included.contains(&column)
+            || index.keys.iter().any(|key| key.column == Some(column));
+        texts.try_fold(is_named, |reads, text| Ok(reads || self.reads_column(text, table, column)?))
     }
 }

@@ -1,264 +1,198 @@
-//! Name handling: resolution, reserved names, and the constraint names that PostgreSQL would
-//! generate.
+//! The names in DDL statements: their resolution, and those that PostgreSQL generates.
 
-use super::{NameResolver, Relation, fold, state};
-use crate::error::{SqlError, code};
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
-use kanjo_types::RelationId;
-use kanjo_types::relation::{
-    Constraint, Definition, LedgerTable, RELATION_NAME_MAX, check_relation_name,
-};
+use super::grant::RIGHT_CREATE;
+use super::statement::{ObjectKind, RoleName};
+use super::{Editor, state};
+use crate::error::{Result, SqlError, code};
+use crate::providers::Named;
+use crate::query::catalog::{PUBLIC, Relation};
+use kanjo_sql_engine::catalog::QualifiedName;
+use kanjo_types::UserId;
+use kanjo_types::relation::{Definition, RELATION_NAME_MAX};
 use std::sync::Arc;
 
-/// The schema of unqualified names.
-const DEFAULT_SCHEMA: &str = "public";
-
-/// Names of the built-in ledger tables in the schema `public`.
-pub(crate) const RESERVED_TABLES: &[&str] = &[
-    "actions",
-    "attributes",
-    "authorities",
-    "balances",
-    "blocks",
-    "bundles",
-    "certificates",
-    "claims",
-    "freezes",
-    "memberships",
-    "netting_accounts",
-    "netting_limits",
-    "nettings",
-    "pending_payments",
-    "quotas",
-    "receipts",
-    "relations",
-    "reversals",
-    "rows",
-    "schedules",
-    "suspensions",
-    "terms",
-    "tokens",
-    "transactions",
-    "transfers",
-    "users",
-    "wallet_states",
-    "wallets",
-];
-
-/// Returns whether `schema` is closed to user relations.
-fn is_reserved_schema(schema: &str) -> bool {
+/// Returns whether a schema belongs to the system.
+pub(super) fn is_reserved(schema: &str) -> bool {
     schema.starts_with("pg_")
         || matches!(schema, "information_schema" | "kanjo" | "kanjo_history" | "kanjo_log")
 }
 
-/// Returns whether the name belongs to a built-in ledger table or lies in a reserved schema.
-pub(super) fn is_reserved(schema: &str, name: &str) -> bool {
-    is_reserved_schema(schema) || (schema == DEFAULT_SCHEMA && RESERVED_TABLES.contains(&name))
-}
-
-/// Returns the named built-in table, if a foreign key may reference it.
-pub(super) fn ledger_table(schema: &str, name: &str) -> Option<LedgerTable> {
-    Some(match name {
-        _ if schema != DEFAULT_SCHEMA && schema != "kanjo" => return None,
-        "users" => LedgerTable::Users,
-        "wallets" => LedgerTable::Wallets,
-        "tokens" => LedgerTable::Tokens,
-        "pending_payments" => LedgerTable::PendingPayments,
-        "bundles" => LedgerTable::Bundles,
-        "schedules" => LedgerTable::Schedules,
-        "actions" => LedgerTable::Actions,
-        "claims" => LedgerTable::Claims,
-        _ => return None,
-    })
-}
-
-/// Folds and validates the name of a new object.
-pub(super) fn new_name(name: &Ident) -> Result<String, SqlError> {
-    let name = fold(name);
-    match check_relation_name(&name) {
-        Ok(()) => Ok(name),
-        Err(_) if name.len() > RELATION_NAME_MAX => {
-            let shown = super::truncated(&name);
-            let message = format!("the name \"{shown}\" is longer than {RELATION_NAME_MAX} bytes");
-            Err(SqlError::new(state::NAME_TOO_LONG, message))
-        }
-        Err(_) => {
-            Err(SqlError::new("42602", "a name must have 1 to 63 bytes and no control characters"))
-        }
-    }
-}
-
-/// Splits a name into schema and name, and validates both.
-pub(super) fn split(name: &ObjectName) -> Result<(String, String), SqlError> {
-    let parts: Option<Vec<&Ident>> = name.0.iter().map(|part| part.as_ident()).collect();
-    match parts.as_deref() {
-        Some([name]) => Ok((DEFAULT_SCHEMA.to_owned(), new_name(name)?)),
-        Some([schema, name]) => Ok((new_name(schema)?, new_name(name)?)),
-        _ => {
-            let message = format!("cross-database references are not implemented: \"{name}\"");
-            Err(SqlError::not_supported(message))
-        }
-    }
-}
-
-/// Formats a name for messages, omitting the default schema.
-pub(super) fn shown(schema: &str, name: &str) -> String {
-    if schema == DEFAULT_SCHEMA { name.to_owned() } else { format!("{schema}.{name}") }
-}
-
-/// Resolves the name of a relation that is to be modified.
-pub(super) fn find(name: &ObjectName, names: &dyn NameResolver) -> Result<Arc<Relation>, SqlError> {
-    let (schema, name) = split(name)?;
-    if let Some(found) = names.find(&schema, &name) {
-        return Ok(found);
-    }
-    if is_reserved(&schema, &name) {
-        let message = format!("permission denied: \"{name}\" is a built-in ledger table");
-        return Err(SqlError::new(state::NOT_PERMITTED, message)
-            .hint("built-in tables change only through ledger transactions"));
-    }
-    Err(no_relation(&schema, &name))
-}
-
-pub(super) fn no_relation(schema: &str, name: &str) -> SqlError {
-    let shown = shown(schema, name);
-    SqlError::new(code::NO_TABLE, format!("relation \"{shown}\" does not exist"))
-}
-
-/// Returns the definition of a table, or error 42809 for a view.
-pub(super) fn table(relation: &Relation) -> Result<&Definition, SqlError> {
-    relation.record.table().ok_or_else(|| {
-        let message = format!("\"{}\" is not a table", relation.record.name);
-        SqlError::new(state::WRONG_OBJECT_TYPE, message)
-    })
-}
-
-/// Checks that a name is not reserved. The caller checks whether it is already in use.
-pub(super) fn check_permitted(schema: &str, name: &str) -> Result<(), SqlError> {
-    if is_reserved_schema(schema) {
-        let message = format!("schema \"{schema}\" is reserved");
-        return Err(SqlError::new(state::RESERVED, message)
-            .hint("choose another schema; it is created implicitly with its first table"));
-    }
-    if is_reserved(schema, name) {
-        return Err(SqlError::new(
-            state::RELATION_EXISTS,
-            format!("relation \"{name}\" already exists"),
-        )
-        .hint("it is a built-in ledger table; choose another name or schema"));
-    }
-    Ok(())
-}
-
 pub(super) fn already_exists(name: &str) -> SqlError {
-    SqlError::new(state::RELATION_EXISTS, format!("relation \"{name}\" already exists"))
+    SqlError::new(state::DUPLICATE_RELATION, format!("relation \"{name}\" already exists"))
 }
 
-/// Returns the name of a table's primary key constraint.
-pub(crate) fn primary_name(table: &str) -> String {
-    build_name(table, None, "pkey")
+pub(super) fn no_schema(name: &str) -> SqlError {
+    SqlError::new(state::NO_SCHEMA, format!("schema \"{name}\" does not exist"))
 }
 
-/// The kind of object that an index name denotes.
-pub(super) enum IndexKind {
-    Index,
-    Unique,
-    Primary,
+pub(super) fn wrong_kind(name: &str, kind: ObjectKind) -> SqlError {
+    let article = if kind == ObjectKind::Index { "an" } else { "a" };
+    SqlError::new(state::WRONG_OBJECT_TYPE, format!("\"{name}\" is not {article} {}", kind.label()))
 }
 
-/// Returns the table in `schema` that has the named index, and the kind of that index.
-pub(super) fn index_named(
-    schema: &str,
-    name: &str,
-    names: &dyn NameResolver,
-) -> Option<(Arc<Relation>, IndexKind)> {
-    let in_schema = names.all().into_iter().filter(|relation| relation.record.schema == schema);
-    in_schema
-        .filter_map(|relation| Some((index_kind(&relation, name)?, relation)))
-        .min_by_key(|(_, relation)| relation.record.number.0)
-        .map(|(what, relation)| (relation, what))
+/// Returns whether an error of [`Editor::find`] is one that `IF EXISTS` tolerates.
+pub(super) fn is_missing(error: &SqlError) -> bool {
+    [code::NO_TABLE, state::NO_SCHEMA, state::NO_DATABASE, state::NO_OBJECT].contains(&&*error.code)
 }
 
-fn index_kind(relation: &Relation, name: &str) -> Option<IndexKind> {
-    let definition = relation.record.table()?;
-    if relation.record.indexes.iter().any(|index| index.name == name) {
-        return Some(IndexKind::Index);
-    }
-    if matches!(definition.constraint(name), Some(Constraint::Unique { .. })) {
-        return Some(IndexKind::Unique);
-    }
-    (primary_name(&relation.record.name) == name).then_some(IndexKind::Primary)
+/// Iterates over the names of a table's indexes, including those of its keys, with repetitions.
+pub(super) fn index_names(definition: &Definition) -> impl Iterator<Item = &str> {
+    let keys = definition.unique_keys().map(|(constraint, _)| constraint.name.as_str());
+    keys.chain(definition.indexes.iter().map(|index| index.name.as_str()))
 }
 
-/// Returns whether a relation or index in `schema` has this name.
-pub(super) fn is_taken(schema: &str, name: &str, names: &dyn NameResolver) -> bool {
-    names.find(schema, name).is_some()
-        || is_reserved(schema, name)
-        || index_named(schema, name, names).is_some()
-}
-
-/// Generates a name as PostgreSQL does: `table_columns_label`, truncating the longer of the first
-/// two parts to fit, with a numeric suffix if the name is taken.
+/// Generates `table_columns_label`. The longer of the first two parts is shortened to fit, and the
+/// label is numbered until the name is free.
 pub(super) fn generate(
     table: &str,
-    columns: Option<&str>,
+    columns: &[&str],
     label: &str,
     is_taken: impl Fn(&str) -> bool,
 ) -> String {
-    let first = build_name(table, columns, label);
-    // The bound exceeds the number of constraints, indexes and relations that a schema can hold.
-    let numbered = (1..=1_000_000u32).map(|number| {
-        let label = format!("{label}{number}");
-        build_name(table, columns, &label)
-    });
-    std::iter::once(first.clone()).chain(numbered).find(|name| !is_taken(name)).unwrap_or(first)
-}
-
-fn build_name(table: &str, columns: Option<&str>, label: &str) -> String {
-    let (mut table, mut columns) = (table.to_owned(), columns.map(str::to_owned));
-    loop {
-        let name = match &columns {
-            Some(columns) => format!("{table}_{columns}_{label}"),
-            None => format!("{table}_{label}"),
+    let columns = columns.join("_");
+    let candidate = |number: u32| {
+        let label = if number == 0 { label.to_owned() } else { format!("{label}{number}") };
+        let room = RELATION_NAME_MAX - label.len() - 1 - usize::from(!columns.is_empty());
+        let second = columns.len().min((room / 2).max(room.saturating_sub(table.len())));
+        let prefix = |text: &str, bytes| {
+            text.get(..text.floor_char_boundary(bytes)).unwrap_or_default().to_owned()
         };
-        if name.len() <= RELATION_NAME_MAX {
-            return name;
+        let parts = [prefix(table, room - second), prefix(&columns, second), label];
+        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("_")
+    };
+    (0..u32::MAX).map(candidate).find(|name| !is_taken(name)).unwrap_or_default()
+}
+
+impl Editor {
+    /// Checks that a schema exists and is not reserved.
+    pub(super) fn check_schema(&self, schema: &str) -> Result<()> {
+        if is_reserved(schema) {
+            return Err(denied(schema));
         }
-        let longer = columns.as_mut().filter(|columns| columns.len() >= table.len());
-        if longer.unwrap_or(&mut table).pop().is_none() {
-            return name;
+        if self.catalog.has_schema(schema) { Ok(()) } else { Err(no_schema(schema)) }
+    }
+
+    /// Checks that the user may put relations into a schema. Only a declared one is restricted.
+    pub(super) fn check_may_create(&self, schema: &str) -> Result<()> {
+        self.check_schema(schema)?;
+        match self.find_declaration(schema) {
+            Some(declaration) if !declaration.record.permits(&self.user, RIGHT_CREATE) => {
+                Err(denied(schema))
+            }
+            _ => Ok(()),
         }
+    }
+
+    pub(super) fn find_declaration<'a>(&'a self, schema: &'a str) -> Option<&'a Arc<Relation>> {
+        self.catalog
+            .in_schema(schema)
+            .next()
+            .filter(|first| first.record.name.is_empty() && schema != PUBLIC)
+    }
+
+    /// Returns the schema in which a relation of this name is created.
+    pub(super) fn creation_schema(&self, name: &QualifiedName) -> Result<String> {
+        let mut path = self.search_path.iter();
+        let first = || path.find(|schema| is_reserved(schema) || self.catalog.has_schema(schema));
+        let schema = name.schema.as_ref().or_else(first);
+        let schema = schema.ok_or_else(|| {
+            SqlError::new(state::NO_SCHEMA, "no schema has been selected to create in")
+        })?;
+        self.check_may_create(schema).map(|()| schema.clone())
+    }
+
+    /// Returns the table in a schema that has an index of this name.
+    fn index_in(&self, (schema, name): (&str, &str)) -> Option<Arc<Relation>> {
+        let has_index = |table: &Definition| index_names(table).any(|index| index == name);
+        self.catalog
+            .in_schema(schema)
+            .find(|relation| relation.record.table().is_some_and(has_index))
+            .cloned()
+    }
+
+    /// Returns whether a relation or index has this name.
+    pub(super) fn is_taken(&self, (schema, name): (&str, &str)) -> bool {
+        self.catalog.named(schema, name).is_some() || self.index_in((schema, name)).is_some()
+    }
+
+    pub(super) fn check_free(&self, place: (&str, &str)) -> Result<()> {
+        if self.is_taken(place) { Err(already_exists(place.1)) } else { Ok(()) }
+    }
+
+    /// Returns whether any table of a schema has a constraint of this name.
+    pub(super) fn has_constraint(&self, (schema, name): (&str, &str)) -> bool {
+        self.catalog
+            .in_schema(schema)
+            .any(|relation| relation.record.table().is_some_and(|it| it.constraint(name).is_some()))
+    }
+
+    /// Resolves the name of a user-defined relation. `label` is what the error calls it.
+    pub(super) fn find(&self, name: &QualifiedName, label: &str) -> Result<Arc<Relation>> {
+        let shown = name.schema.iter().chain([&name.name]).cloned().collect::<Vec<_>>().join(".");
+        let missing = SqlError::new(code::NO_TABLE, format!("{label} \"{shown}\" does not exist"));
+        match (self.context.scope()?.find(name), &name.schema) {
+            (Some(Named::User(relation)), _) => Ok(relation),
+            (Some(_), Some(_)) => {
+                let message = format!("permission denied: \"{shown}\" is a built-in table");
+                Err(SqlError::new(code::NOT_PERMITTED, message))
+            }
+            (Some(_), None) => {
+                Err(missing.hint("the built-in table of this name cannot be changed"))
+            }
+            (None, Some(schema)) if !is_reserved(schema) && !self.catalog.has_schema(schema) => {
+                Err(no_schema(schema))
+            }
+            (None, _) if self.table_of_index(name).is_some() => {
+                Err(wrong_kind(&name.name, ObjectKind::Table))
+            }
+            (None, _) => Err(missing),
+        }
+    }
+
+    /// Resolves the name of one of the user's own relations.
+    pub(super) fn find_own(&self, name: &QualifiedName) -> Result<Arc<Relation>> {
+        let relation = self.find(name, "relation")?;
+        self.check_owner(&relation).map(|()| relation)
+    }
+
+    fn table_of_index(&self, name: &QualifiedName) -> Option<Arc<Relation>> {
+        let schemas = name.schema.as_ref().map_or(&self.search_path[..], std::slice::from_ref);
+        schemas.iter().find_map(|schema| self.index_in((schema, &name.name)))
+    }
+
+    /// Resolves the name of an index to its table, which must be the user's own.
+    pub(super) fn find_index(&self, name: &QualifiedName) -> Result<Arc<Relation>> {
+        match (self.table_of_index(name), self.find(name, "index")) {
+            (Some(table), _) => self.check_owner(&table).map(|()| table),
+            (None, Ok(_)) => Err(wrong_kind(&name.name, ObjectKind::Index)),
+            (None, Err(error)) if error.code == code::NO_TABLE => {
+                Err(SqlError::new(state::NO_OBJECT, &error.message))
+            }
+            (None, Err(error)) => Err(error),
+        }
+    }
+
+    /// Resolves a role, or a user id in text form. `None` stands for `PUBLIC`.
+    pub(super) fn grantee(&self, role: &RoleName) -> Result<Option<UserId>> {
+        match role {
+            RoleName::Current => Ok(Some(self.user)),
+            RoleName::Public => Ok(None),
+            RoleName::Named(name) => {
+                let user = self.context.engine.roles.user(name).or_else(|| name.parse().ok());
+                user.map(Some).ok_or_else(|| no_role(name))
+            }
+        }
+    }
+
+    pub(super) fn role(&self, role: &RoleName) -> Result<UserId> {
+        self.grantee(role)?.ok_or_else(|| no_role("public"))
     }
 }
 
-/// A table with the names of some of its foreign keys.
-pub(super) type ReferencingTable = (Arc<Relation>, Vec<String>);
-
-/// Returns the other tables that reference relation `number`, sorted by id, with the names of those
-/// foreign keys.
-pub(super) fn referencing(number: RelationId, names: &dyn NameResolver) -> Vec<ReferencingTable> {
-    let mut found: Vec<_> = names
-        .all()
-        .into_iter()
-        .filter(|relation| relation.record.number != number)
-        .filter_map(|relation| {
-            let of = relation.record.table()?;
-            let keys = of.constraints.iter().filter(|of| target(of) == Some(number));
-            let keys: Vec<String> = keys.map(|key| key.name().to_owned()).collect();
-            (!keys.is_empty()).then_some((relation, keys))
-        })
-        .collect();
-    found.sort_by_key(|(relation, _)| relation.record.number.0);
-    found
+fn denied(schema: &str) -> SqlError {
+    SqlError::new(code::NOT_PERMITTED, format!("permission denied for schema {schema}"))
 }
 
-/// Returns the user table that a foreign key references.
-pub(super) fn target(constraint: &Constraint) -> Option<RelationId> {
-    use kanjo_types::relation::ForeignKeyTarget;
-    match constraint {
-        Constraint::Foreign { target: ForeignKeyTarget::Rows { relation, .. }, .. } => {
-            Some(*relation)
-        }
-        _ => None,
-    }
+fn no_role(name: &str) -> SqlError {
+    SqlError::new(state::NO_OBJECT, format!("role \"{name}\" does not exist"))
 }

@@ -1,228 +1,163 @@
-//! Payments in SQL: `SELECT kanjo.pay(from, to, token, amount [, reference]) [FROM …]` makes one
-//! payment per row.
+//! Payments: `SELECT kanjo.pay(from, to, token, amount [, reference]) [FROM …]`. The money moves at
+//! commit, atomically with the transaction's row changes.
 //!
-//! Payments belong to the enclosing transaction: the money moves at commit, atomically with its row
-//! changes.
+//! # Invariants
+//! - The function that names resolve to only fails. [`check_statement`] replaces it with the one
+//!   that pays, on top of the whole query, so there is exactly one payment for each result row.
+//! - A view cannot name it, and a default never runs it: a reader or writer of another user's
+//!   relation must not pay without having said so.
+//! - An amount is never rounded.
 
-use super::{DmlContext, ReturningRows, parse_select};
-use crate::error::{SqlError, code};
-use datafusion::arrow::array::{Array, ArrayRef, Int64Array, RecordBatch};
-use datafusion::arrow::datatypes::{DataType, Field, Schema};
-use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, SelectItem, SetExpr, Statement,
-};
-use kanjo_mvcc::Content;
-use kanjo_types::invariant::narrow;
-use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::relation::ColumnType;
-use kanjo_types::row::Value;
-use kanjo_types::transaction::Operation;
-use kanjo_types::{Amount, TokenId, WalletId};
-use std::collections::BTreeMap;
-use std::ops::Bound;
-use std::sync::Arc;
+use super::Store;
+use crate::error::{Result, SqlError, code};
+use crate::values;
+use kanjo_sql_engine::bound::{Action, ColumnId, Expr, ExprKind, Node, Statement, StatementKind};
+use kanjo_sql_types::function::{Call, Function, ScalarFn};
+use kanjo_sql_types::{Datum, Type};
+use kanjo_types::{Amount, Operation, WalletId};
+use std::sync::LazyLock;
 
-/// Returns whether `function` is `kanjo.pay`.
-fn is_pay(function: &Function) -> bool {
-    function.name.to_string().eq_ignore_ascii_case("kanjo.pay")
+/// The name of the function.
+pub(crate) const PAY: &str = "kanjo.pay";
+
+static PAYING: LazyLock<Function> = LazyLock::new(|| overload(Type::TEXT, pay));
+
+fn overload(token: Type, body: ScalarFn) -> Function {
+    let params = [Type::TEXT, Type::TEXT, token, Type::NUMERIC, Type::TEXT];
+    let names = &["from_wallet", "to_wallet", "token", "amount", "reference"];
+    let function = Function::scalar(PAY, &params, Type::INT8, body).named(names);
+    function.with_defaults(&[""]).accepts_null().volatile()
 }
 
-/// Returns the `kanjo.pay` call if it is the statement's only expression.
-fn call(statement: &Statement) -> Option<&Function> {
-    match statement {
-        Statement::Call(function) if is_pay(function) => Some(function),
-        Statement::Query(query) => match query.body.as_ref() {
-            SetExpr::Select(select) => match select.projection.as_slice() {
-                [
-                    SelectItem::UnnamedExpr(Expr::Function(function))
-                    | SelectItem::ExprWithAlias { expr: Expr::Function(function), .. },
-                ] if is_pay(function) => Some(function),
-                _ => None,
-            },
-            _ => None,
-        },
-        _ => None,
-    }
+pub(super) fn functions() -> [Function; 2] {
+    [Type::TEXT, Type::INT8].map(|token| overload(token, |_| Err(misplaced())))
 }
 
-/// Returns whether the statement is a payment.
-pub(crate) fn is_payment(statement: &Statement) -> bool {
-    call(statement).is_some()
+fn misplaced() -> SqlError {
+    let message = "kanjo.pay is supported only as the one item of a select list, without DISTINCT or sorting by it";
+    SqlError::not_supported(message)
 }
 
-/// Returns the result schema: one column with the payment's number within the transaction.
-pub(crate) fn schema() -> Arc<Schema> {
-    Arc::new(Schema::new(vec![Field::new("pay", DataType::Int64, false)]))
+fn is_payment(expr: &Expr) -> bool {
+    matches!(&expr.kind, ExprKind::Call { function, .. } if function.name == PAY)
 }
 
-fn arguments(function: &Function) -> Result<Vec<Expr>, SqlError> {
-    let wrong = || {
-        SqlError::new(code::NO_FUNCTION, "kanjo.pay takes four or five arguments")
-            .hint("kanjo.pay(from wallet, to wallet, token, amount [, reference])")
-    };
-    let FunctionArguments::List(list) = &function.args else { return Err(wrong()) };
-    let plain = function.filter.is_none()
-        && function.over.is_none()
-        && function.null_treatment.is_none()
-        && function.within_group.is_empty()
-        && list.duplicate_treatment.is_none()
-        && list.clauses.is_empty();
-    if !plain {
-        let error = SqlError::not_supported(
-            "FILTER, OVER, DISTINCT and ORDER BY are not supported in kanjo.pay",
-        );
-        return Err(error.hint("select the rows with WHERE"));
-    }
-    let given = list.args.iter().map(|argument| match argument {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Ok(expr.clone()),
-        _ => Err(wrong()),
+/// Refuses the functions of the schema `kanjo` in a default or generated column, where they would
+/// act with the privileges of whoever writes the row.
+pub(crate) fn check_stored(expr: &Expr) -> Result<()> {
+    let mut found = None;
+    expr.walk(&mut |expr| match &expr.kind {
+        ExprKind::Call { function, .. } if function.name.starts_with("kanjo.") => {
+            found = Some(function.name)
+        }
+        _ => {}
     });
-    let given = given.collect::<Result<Vec<Expr>, SqlError>>()?;
-    if matches!(given.len(), 4 | 5) { Ok(given) } else { Err(wrong()) }
+    found.map_or(Ok(()), |name| {
+        Err(SqlError::not_supported(format!("{name} is not supported in the value of a column")))
+    })
 }
 
-/// Rewrites the statement to select the arguments instead of the call.
-fn query(statement: &Statement, arguments: &[Expr]) -> Result<Statement, SqlError> {
-    let items = super::aliased(arguments.iter().cloned());
-    let mut statement = statement.clone();
-    let Statement::Query(query) = &mut statement else {
-        let mut select = parse_select("SELECT 1")?;
-        select.projection = items;
-        return super::query(select);
-    };
-    if let SetExpr::Select(select) = query.body.as_mut() {
-        select.projection = items;
+fn check_new_rows(node: &Node) -> Result<()> {
+    if let Node::Modify(modify) = node {
+        let rows = modify.actions.iter().flat_map(|(_, action)| match action {
+            Action::Insert(row, conflict) => {
+                [Some(row), conflict.as_ref().and_then(|it| it.update.as_ref())]
+            }
+            Action::Update(row) => [Some(row), None],
+            Action::Delete | Action::Nothing => [None, None],
+        });
+        rows.flatten().flat_map(|row| &row.steps).try_for_each(|(_, expr)| check_stored(expr))?;
     }
-    Ok(statement)
+    node.parts().0.into_iter().try_for_each(check_new_rows)
 }
 
-/// Returns the query that evaluates a payment statement's arguments, and the arguments themselves.
-pub(crate) fn arguments_of(statement: &Statement) -> Result<(Statement, Vec<Expr>), SqlError> {
-    let function = call(statement);
-    let function =
-        function.ok_or_else(|| SqlError::new(code::INTERNAL, "the statement is not a payment"))?;
-    let arguments = arguments(function)?;
-    Ok((query(statement, &arguments)?, arguments))
-}
-
-/// A per-statement cache of token ids and decimal places, by symbol or number.
-type TokenCache = BTreeMap<String, (TokenId, u8)>;
-
-/// Adds the statement's payments to the transaction.
-pub(crate) async fn pay(
-    context: &mut DmlContext<'_>,
-    statement: &Statement,
-) -> Result<(ReturningRows, usize), SqlError> {
-    let (query, _) = arguments_of(statement)?;
-    let batches = context.engine.query_all(&context.scope, query).await?;
-    let mut numbers = Vec::new();
-    let mut tokens = TokenCache::new();
-    for batch in &batches {
-        for row in 0..batch.num_rows() {
-            let payment = payment(context, &mut tokens, batch.columns(), row)?;
-            let drafts = context.drafts();
-            drafts.pay(payment)?;
-            numbers.push(narrow::<i64, _>(drafts.payments(), "a length fits i64"));
-        }
+/// Enables the payments of a bound statement, and returns whether it makes any.
+pub(crate) fn check_statement(statement: &mut Statement) -> Result<bool> {
+    if statement.writes {
+        check_new_rows(&statement.query.root)?;
     }
-    let count = numbers.len();
-    let array: ArrayRef = Arc::new(Int64Array::from(numbers));
-    let batch = RecordBatch::try_new(schema(), vec![array])?;
-    Ok((ReturningRows { schema: schema(), batches: vec![batch] }, count))
-}
-
-fn payment(
-    context: &DmlContext<'_>,
-    tokens: &mut TokenCache,
-    columns: &[ArrayRef],
-    row: usize,
-) -> Result<Operation, SqlError> {
-    let scalar = |at: usize, name: &str| {
-        let array = columns.get(at);
-        let array = array.ok_or_else(|| SqlError::new(code::INTERNAL, "an argument is missing"))?;
-        if array.is_null(row) {
-            let message = format!("kanjo.pay: {name} is null");
-            return Err(SqlError::new("22004", message));
-        }
-        Ok::<ScalarValue, SqlError>(ScalarValue::try_from_array(array, row)?)
-    };
-    let wallet = |at: usize, name: &str| {
-        let text = scalar(at, name)?.to_string();
-        text.parse::<WalletId>().map_err(|error| {
-            SqlError::new(code::BAD_TEXT, format!("kanjo.pay: {name} '{text}': {error}"))
-        })
-    };
-    let (from, to) = (wallet(0, "the paying wallet")?, wallet(1, "the receiving wallet")?);
-    let given = scalar(2, "the token")?;
-    let (token, decimals) = match tokens.get(&given.to_string()) {
-        Some(known) => *known,
-        None => *tokens.entry(given.to_string()).or_insert(token(context, &given)?),
-    };
-    let kind = ColumnType::Numeric { precision: 38, scale: decimals };
-    let given = scalar(3, "the amount")?;
-    let amount = crate::providers::cells::value_of_scalar(&given, kind)?;
-    let amount = match amount {
-        Value::Numeric(units) if units > 0 && is_exact(&given, decimals) => units.unsigned_abs(),
-        _ => {
-            let message = format!(
-                "kanjo.pay: invalid amount {given}: it must be positive, with at most \
-                    {decimals} decimal places"
-            );
-            return Err(SqlError::new(code::BAD_VALUE, message));
-        }
-    };
-    let reference = match columns.get(4) {
-        Some(array) if !array.is_null(row) => ScalarValue::try_from_array(array, row)?.to_string(),
-        _ => String::new(),
-    };
-    Ok(Operation::Transfer { token, from, to, amount: Amount(amount), reference })
-}
-
-/// Returns whether `given` fits in `decimals` decimal places. Money is never rounded silently.
-fn is_exact(given: &ScalarValue, decimals: u8) -> bool {
-    let text = given.to_string();
-    if given.try_as_str().is_some()
-        && !text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.')
-    {
-        return false;
+    if !statement.dependencies.functions.iter().any(|function| function.name == PAY) {
+        return Ok(false);
     }
-    let number = match given {
-        ScalarValue::Decimal128(Some(value), _, places) => Some((value.to_string(), *places)),
-        ScalarValue::Decimal256(Some(value), _, places) => Some((value.to_string(), *places)),
-        _ => None,
+    let (StatementKind::Select, &[result]) = (statement.kind, &statement.query.columns[..]) else {
+        return Err(misplaced());
     };
-    let fraction = match number {
-        Some((digits, places)) => {
-            let places = usize::try_from(places).unwrap_or(0);
-            let digits = format!("{digits:0>places$}");
-            digits.get(digits.len().saturating_sub(places)..).unwrap_or_default().to_owned()
-        }
-        None => text.split_once('.').map_or(String::new(), |(_, fraction)| fraction.to_owned()),
+    let mut root = std::mem::replace(&mut statement.query.root, Node::unit());
+    let mut call = take_call(&mut root, result).ok_or_else(misplaced)?;
+    let mut is_misplaced = false;
+    let mut inspect = |expr: &Expr| {
+        is_misplaced |=
+            is_payment(expr) || matches!(expr.kind, ExprKind::Column(id) if id == result);
     };
-    fraction.trim_end_matches('0').len() <= usize::from(decimals)
+    root.walk_expressions(&mut inspect);
+    call.operands().into_iter().for_each(|argument| argument.walk(&mut inspect));
+    let (ExprKind::Call { function, .. }, false) = (&mut call.kind, is_misplaced) else {
+        return Err(misplaced());
+    };
+    *function = &PAYING;
+    // The arguments may read common table expressions.
+    let mut top = &mut root;
+    while let Node::With { body, .. } = top {
+        top = body;
+    }
+    let input = Box::new(std::mem::replace(top, Node::unit()));
+    *top = Node::Project { input, columns: vec![(result, call)] };
+    statement.query.root = root;
+    statement.writes = true;
+    Ok(true)
 }
 
-/// Looks up a token by symbol or number, and returns its id and decimal places.
-fn token(context: &DmlContext<'_>, given: &ScalarValue) -> Result<(TokenId, u8), SqlError> {
-    let text = given.to_string();
-    let number = text.parse::<u32>().ok().filter(|_| given.try_as_str().is_none());
-    let mut next = Some(match number {
-        Some(number) => Bound::Included(RowKey::token(TokenId(number))),
-        None => Bound::Unbounded,
-    });
-    while let Some(from) = next {
-        let (rows, resume_from) =
-            context.scope.snapshot.scan(Table::Tokens, from, RowKey::MAX, 1_024)?;
-        next = resume_from;
-        for (_, version) in rows {
-            let Content::Record(record) = &version.content else { continue };
-            let Record::Token(token) = record.as_ref() else { continue };
-            if number.map_or(token.symbol == text, |number| token.id.0 == number) {
-                return Ok((token.id, token.decimals));
+/// Removes the payment that defines a column, if nothing but sorting and limits lie above it.
+fn take_call(node: &mut Node, id: ColumnId) -> Option<Expr> {
+    match node {
+        Node::With { body: input, .. } | Node::Sort { input, .. } | Node::Limit { input, .. } => {
+            take_call(input, id)
+        }
+        Node::Project { input, columns } => {
+            match columns.iter().position(|(column, _)| *column == id) {
+                Some(position) => Some(columns.remove(position).1).filter(is_payment),
+                None => take_call(input, id),
             }
         }
+        _ => None,
     }
-    let message = format!("kanjo.pay: token '{text}' does not exist");
-    Err(SqlError::new("42704", message).hint("SELECT id, symbol FROM tokens"))
+}
+
+/// Adds a payment to the transaction, and returns its number within that.
+fn pay(call: &Call<'_>) -> Result<Datum> {
+    let store = Store::of(call.env)?;
+    store.context.check_writable(PAY)?;
+    let names = ["the paying wallet", "the receiving wallet", "the token", "the amount"];
+    if let Some((_, name)) = (0..).zip(names).find(|(index, _)| call.is_null(*index)) {
+        return Err(SqlError::new("22004", format!("kanjo.pay: {name} is null")));
+    }
+    let wallet = |index| {
+        let text = call.text(index)?;
+        let invalid =
+            |error| SqlError::new(code::BAD_TEXT, format!("kanjo.pay: wallet '{text}': {error}"));
+        text.parse::<WalletId>().map_err(invalid)
+    };
+    let (from, to) = (wallet(0)?, wallet(1)?);
+    let Some(token) = store.token(&values::scalar_value(call.arg(2)?, false)?)? else {
+        let name = call
+            .int(2)
+            .map_or_else(|_| call.text(2).map(str::to_owned), |number| Ok(number.to_string()))?;
+        let message = format!("kanjo.pay: token '{name}' does not exist");
+        return Err(SqlError::new("42704", message).hint("SELECT id, symbol FROM kanjo.tokens"));
+    };
+    let (given, decimals) = (call.numeric(3)?, token.decimals);
+    let Some(units) = given.to_scaled(decimals.into()).filter(|units| *units > 0) else {
+        let message = format!(
+            "kanjo.pay: invalid amount {given}: it must be positive, with at most {decimals} decimal places"
+        );
+        return Err(SqlError::new(code::BAD_VALUE, message));
+    };
+    let (amount, reference) = (
+        Amount(units.unsigned_abs()),
+        call.optional(4, Call::text)?.unwrap_or_default().to_owned(),
+    );
+    store.context.with_writes(|writes| {
+        writes.pay(Operation::Transfer { token: token.id, from, to, amount, reference })?;
+        Ok(Datum::Int(i64::try_from(writes.payments()).unwrap_or(i64::MAX)))
+    })
 }

@@ -3,12 +3,13 @@
 
 use super::{Feed, FollowError};
 use kanjo_api::SubmitOutcome;
-use kanjo_api::feed::BATCH_BLOCKS_MAX;
+use kanjo_api::feed::{BATCH_BLOCKS_MAX, FeedTip};
 use kanjo_client::Page;
 use kanjo_mvcc::{LogError, LogSource};
 use kanjo_types::TransactionId;
 use kanjo_types::stored::{Block, Location};
 use std::sync::Arc;
+use std::time::Duration;
 
 pub(super) struct RemoteLog(pub Arc<Feed>);
 
@@ -26,19 +27,35 @@ fn missing(height: u64) -> LogError {
     LogError::Unavailable(format!("it does not have block {height} yet"))
 }
 
-impl LogSource for RemoteLog {
-    fn newest(&self) -> Result<u64, LogError> {
+impl RemoteLog {
+    /// Returns the height of the tip that `fetch` gets, if it continues the followed history.
+    fn checked_tip(
+        &self,
+        fetch: impl FnOnce() -> Result<FeedTip, LogError>,
+    ) -> Result<u64, LogError> {
         let feed = &self.0;
         feed.check_running()?;
         // A node that is behind this height refuses the request. One that is ahead of it is checked
         // by the follower, which the statement waits for.
         let (applied, hash) = *feed.applied.lock();
-        let tip = feed.tip()?;
+        let tip = fetch()?;
+        feed.check_chain(tip.chain)?;
         if tip.height == applied && tip.header_hash != hash {
             feed.fail(FollowError::Diverged(applied));
             feed.check_running()?;
         }
         Ok(tip.height)
+    }
+}
+
+impl LogSource for RemoteLog {
+    fn newest(&self) -> Result<u64, LogError> {
+        self.checked_tip(|| Ok(self.0.tip()?))
+    }
+
+    fn try_newest(&self, timeout: Duration) -> Option<u64> {
+        let late = || LogError::Unavailable(String::new());
+        self.checked_tip(|| self.0.client.try_feed_tip(timeout).ok_or_else(late)).ok()
     }
 
     fn block(&self, height: u64) -> Result<Arc<Block>, LogError> {

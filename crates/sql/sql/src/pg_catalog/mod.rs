@@ -1,33 +1,40 @@
-//! The system catalog: `pg_catalog` and `information_schema`.
+//! The system catalog: the relations and functions of `pg_catalog` and `information_schema`.
 //!
 //! ```text
-//!  statement ──bind──▶ CatalogQuery ──run──▶ rows    if it reads only catalog tables
-//!      │                   ▲
-//!      │               CatalogContext: relations at one height, roles, settings
-//!      └──▶ DataFusion ──▶ provider                  if it also reads other tables
+//!  definitions.txt ─▶ table: columns, scans ─▶ rows::*, functions ─▶ Context ─▶ Model
+//!                                                                    a session   all relations
 //! ```
-//! psql, drivers and tools query the catalog with SQL that DataFusion cannot plan: correlated
-//! subqueries, arrays, `regclass`, `OPERATOR(pg_catalog.~)` and set-returning functions. This
-//! module therefore has a small interpreter for these PostgreSQL features. Queries that it does not
-//! support fall back to DataFusion, which sees the same tables.
+//! Rows are computed from the [`Model`] while they are scanned, and only the columns that are read.
+//! The ledger's tables are members of a built-in extension, so that `pg_dump` and migration tools
+//! leave them alone.
 //!
 //! # Invariants
-//! - Only definitions are read, as of one height, and never the rows of a table.
-//! - Object identifiers ([`tables::oid`]) are derived from numbers and names on the ledger, so they
-//!   are the same on every SQL server and across restarts.
-//! - Every query terminates: its steps and memory are bounded, and it polls for cancellation.
+//! - Only definitions and the counters of sequences are read, never the rows of a table.
+//! - OIDs ([`oid`]) are derived from numbers and names on the ledger, so they are the same on every
+//!   SQL server and across restarts.
+//! - A client that may not read the whole ledger sees only the user-defined relations on which it
+//!   has a privilege.
 
-pub(crate) mod interpreter;
-pub(crate) mod tables;
-#[cfg(test)]
-mod tests;
+mod builtin;
+mod context;
+mod definition;
+mod functions;
+mod model;
+mod names;
+pub(crate) mod oid;
+mod privileges;
+mod reader;
+mod routines;
+mod rows;
+mod table;
 
-pub(crate) use interpreter::bind::{references_catalog, with_plain_operators};
-pub(crate) use interpreter::query::CatalogQuery;
-pub(crate) use tables::context::CatalogContext;
-pub(crate) use tables::model::SchemaCache;
-pub(crate) use tables::provider::{CatalogContextSource, CatalogSchema};
-pub(crate) use tables::setting::{Setting, settings};
+pub(crate) use functions::functions;
+pub(crate) use model::{Model, SchemaCache};
+pub(crate) use names::{object_id, object_name};
+pub(crate) use table::table;
+
+const PG_CATALOG: &str = "pg_catalog";
+const INFORMATION_SCHEMA: &str = "information_schema";
 
 /// The schemas that this module provides.
-pub(crate) const SCHEMAS: [&str; 2] = [tables::table::PG_CATALOG, tables::table::INFORMATION];
+pub(crate) const SCHEMAS: [&str; 2] = [PG_CATALOG, INFORMATION_SCHEMA];

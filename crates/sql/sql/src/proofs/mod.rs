@@ -9,9 +9,12 @@
 //! The submodules define the functions, translate their arguments into proof requests, and
 //! re-execute queries on the client ([`recheck`]).
 
+mod determinism;
 mod functions;
 mod recheck;
 mod request;
+mod verifier;
 
-pub(crate) use functions::{bind, functions};
+pub(crate) use functions::{ProofBudget, functions};
 pub use recheck::{Range, Recheck, RecheckError, RecheckResult, Rows};
+pub(crate) use verifier::Verifier;

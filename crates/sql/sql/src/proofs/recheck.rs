@@ -1,36 +1,24 @@
 //! Verified queries: recomputes a query's result from proven rows.
 //!
 //! The rows are loaded into a separate MVCC store, and the SQL server's engine runs the query on
-//! it. During planning it records every key range that it will read. The result counts only if each
-//! of those ranges was proven to be complete.
+//! it. Each scan records its key ranges. The result counts only if all of them were proven
+//! complete; otherwise the caller proves them and tries again. The ranges of a join can depend on
+//! rows, so that may take one round for each table.
 
+use super::Verifier;
+use super::determinism;
 use crate::error::SqlError;
-use crate::limits::Limits;
-use crate::protocol::copy;
-use crate::protocol::encode;
-use crate::providers::RowProvider;
-use crate::providers::relation::RelationProvider;
-use crate::providers::scan::{ScannedRanges, Scope};
-use crate::query::engine::{Engine, EngineConfig};
-use crate::query::statement::{self, Command};
-use crate::session::roles::Roles;
-use crate::temporal::{self, AsOfUsage};
-use datafusion::arrow::datatypes::DataType;
-use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
-use datafusion::datasource::source_as_provider;
-use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
-use datafusion::sql::sqlparser::ast::Statement;
-use kanjo_mvcc::{LogError, LogSource, MvccStore, Version};
+use crate::providers::Resolver;
+use crate::session::settings::split_names;
 use kanjo_proof::VerifiedRange;
-use kanjo_types::block::{Certificate, Header};
+use kanjo_sql_engine::catalog::Catalog;
+use kanjo_sql_engine::execute::Execution;
+use kanjo_sql_engine::{bind, bound, plan, syntax};
+use kanjo_sql_types::{Datum, Environment as _, TimeZone, io};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::row::relation_of_key;
-use kanjo_types::stored::{Block, Location, Row};
-use kanjo_types::{ChainId, Hash, RelationId, TransactionId};
-use parking_lot::Mutex;
+use kanjo_types::{Hash, RelationId};
 use pgwire::api::Type;
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -42,8 +30,6 @@ pub type Rows = Vec<Vec<Option<String>>>;
 
 /// Above this many ranges, one enclosing range per table is requested instead.
 const RANGES_MAX: usize = 32;
-/// The columns that give a version's location, which is not part of the proven record.
-const UNPROVEN: [&str; 2] = ["height", "position"];
 
 /// The reason why a result cannot be recomputed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -58,13 +44,7 @@ pub enum RecheckError {
 
 impl From<SqlError> for RecheckError {
     fn from(error: SqlError) -> Self {
-        Self::Unprovable(error.message)
-    }
-}
-
-impl From<datafusion::error::DataFusionError> for RecheckError {
-    fn from(error: datafusion::error::DataFusionError) -> Self {
-        SqlError::from(error).into()
+        Self::Unprovable(error.into_fields().message)
     }
 }
 
@@ -87,107 +67,72 @@ pub struct RecheckResult {
 pub struct Recheck {
     /// The role under which the server was queried.
     pub role: String,
-}
-
-/// A stand-in for the block log, in which all proven rows are in the genesis block.
-struct ProvenLog(u64, Arc<Block>);
-
-impl LogSource for ProvenLog {
-    fn newest(&self) -> Result<u64, LogError> {
-        Ok(self.0)
-    }
-
-    fn block(&self, height: u64) -> Result<Arc<Block>, LogError> {
-        match height {
-            0 => Ok(Arc::clone(&self.1)),
-            _ => Err(LogError::Read("blocks are not part of the proof".to_owned())),
-        }
-    }
-
-    fn find(&self, _: TransactionId) -> Result<Option<Location>, LogError> {
-        Err(LogError::Read("transactions are not part of the proof".to_owned()))
-    }
-}
-
-/// Builds a block that serves only as a container for rows.
-fn synthetic_block(genesis_rows: Vec<Row>) -> Arc<Block> {
-    let header = Header {
-        version: 1,
-        chain: ChainId::default(),
-        height: 0,
-        parents: Vec::new(),
-        time_ms: 0,
-        producer: 0,
-        transactions: 0,
-        transactions_root: Hash::ZERO,
-        receipts_root: Hash::ZERO,
-        state_root: Hash::ZERO,
-        history_root: Hash::ZERO,
-        membership_hash: Hash::ZERO,
-        fees: Vec::new(),
-        supply: Vec::new(),
-    };
-    let certificate = Certificate::no_votes();
-    Arc::new(Block { header, certificate, entries: Vec::new(), genesis_rows })
-}
-
-fn engine(height: u64, lists: &[VerifiedRange]) -> Result<Engine, SqlError> {
-    let store = Arc::new(MvccStore::new(kanjo_mvcc::Limits::default()));
-    let at = Location::default();
-    let mut rows = Vec::new();
-    for record in lists.iter().flat_map(|list| &list.records) {
-        let hash = record.hash();
-        if let (Some((table, key)), Some(version)) =
-            (record.table_and_key(), Version::from_record(record, hash, at))
-        {
-            store.load(table, key, version);
-            rows.push(Row { record: record.clone(), hash, previous_at: at, implied: false });
-        }
-    }
-    store.start(height);
-    Engine::new(EngineConfig {
-        store,
-        log: Arc::new(ProvenLog(height, synthetic_block(rows))),
-        client: None,
-        chain: ChainId::default(),
-        roles: Roles::default(),
-        limits: Limits::default(),
-        authenticator: Arc::default(),
-    })
+    /// The session's setting `TimeZone`.
+    pub time_zone: String,
+    /// The session's setting `search_path`.
+    pub search_path: String,
+    /// The session's setting `extra_float_digits`.
+    pub extra_float_digits: i32,
 }
 
 impl Recheck {
     /// Computes the result of a query at `height`, from lists of rows that were proven complete at
-    /// that height.
+    /// that height. It needs as large a stack as a session of the server.
     ///
     /// # Errors
     /// Returns [`RecheckError`] with the ranges that still have to be proven, or with the reason
     /// why the query cannot be verified.
-    pub async fn answer(
+    pub fn answer(
         &self,
         text: &str,
         height: u64,
         lists: &[VerifiedRange],
     ) -> Result<RecheckResult, RecheckError> {
-        let commands = statement::parse(text, &Limits::default(), &self.role)?;
-        let [Command::Query(query)] = commands.as_slice() else {
-            return Err(unprovable("only queries can be proven"));
-        };
-        if temporal::times(query) != AsOfUsage::Absent {
-            return Err(unprovable("only current rows can be proven, not historical ones"));
-        }
+        let not_a_query = || unprovable("only queries can be proven");
+        let syntax = syntax::parse_statement(text).map_err(|_| not_a_query())?;
         // Name resolution needs all definitions; otherwise the server could hide a name.
-        let definitions = definitions();
-        if !is_covered(definitions, lists) {
-            return Err(RecheckError::Needs(vec![definitions]));
+        if !is_covered(definitions(), lists) {
+            return Err(RecheckError::Needs(vec![definitions()]));
         }
-        let engine = engine(height, lists)?;
-        let (unlimited, is_limited) = without_limit(query);
-        let mut answer = run(&engine, lists, query, usize::from(is_limited)).await?;
-        if is_limited {
-            answer.all = Some(run(&engine, lists, &unlimited, 0).await?.rows);
+        let verifier = Arc::new(self.verifier(height, lists)?);
+        let names: Arc<dyn Catalog> = Resolver::new(Arc::clone(&verifier.scope));
+        let statement = bind::statement(&syntax, &[], &names, &*verifier)?;
+        let columns = statement
+            .columns
+            .as_ref()
+            .filter(|_| !statement.writes && statement.parameters.is_empty());
+        let described = |column: &bound::OutputColumn| {
+            (column.name.clone(), Type::from_oid(column.ty.oid()).unwrap_or(Type::TEXT))
+        };
+        let columns = columns.ok_or_else(not_a_query)?.iter().map(described).collect();
+        let mut unlimited = statement.clone();
+        let is_limited = determinism::remove_limit(&mut unlimited.query.root);
+        let unproven = determinism::check(&unlimited).map_err(unprovable)?;
+        let results =
+            (run(statement, &verifier), is_limited.then(|| run(unlimited, &verifier)).transpose());
+        if verifier.has_read_clock() {
+            return Err(unprovable("now does not depend on rows alone"));
         }
-        Ok(answer)
+        // A query can fail merely because rows are missing.
+        let read = verifier.ranges();
+        if !read.iter().all(|range| is_covered(*range, lists)) {
+            return Err(RecheckError::Needs(ranges_to_request(read)));
+        }
+        Ok(RecheckResult { columns, rows: results.0?, all: results.1?, unproven })
+    }
+
+    fn verifier(&self, height: u64, lists: &[VerifiedRange]) -> Result<Verifier, RecheckError> {
+        let mut path = split_names(&self.search_path)
+            .ok_or_else(|| unprovable("the search path is malformed"))?;
+        let has_own_schema = path.extract_if(.., |schema| schema == "$user").count() > 0;
+        let settings = (TimeZone::from_setting(&self.time_zone)?, self.extra_float_digits, path);
+        let verifier = Verifier::new(height, lists, settings)?;
+        match has_own_schema && verifier.scope.catalog.has_schema(&self.role) {
+            true => Err(unprovable(
+                "only the server knows whether $user names a schema: set search_path",
+            )),
+            false => Ok(verifier),
+        }
     }
 }
 
@@ -201,47 +146,24 @@ fn definitions() -> Range {
     (Table::Relations, RowKey::relation(RelationId(1)), RowKey::relation(last))
 }
 
-/// Returns the query without its top-level LIMIT and OFFSET, and whether it had any.
-fn without_limit(query: &Statement) -> (Statement, bool) {
-    let mut unlimited = query.clone();
-    let mut is_limited = false;
-    if let Statement::Query(query) = &mut unlimited {
-        is_limited = query.limit_clause.take().is_some() | query.fetch.take().is_some();
+/// Runs a query on the proven rows, and returns its result as text.
+fn run(statement: bound::Statement, verifier: &Arc<Verifier>) -> Result<Rows, SqlError> {
+    let plan = Arc::new(plan::plan(statement, &**verifier)?);
+    let (mut execution, mut rows) =
+        (Execution::start(Arc::clone(&plan), Vec::new(), Arc::clone(verifier) as _)?, Rows::new());
+    while let Some(row) = execution.next_row()? {
+        let text = |(value, column): (&Datum, &bound::OutputColumn)| {
+            (!value.is_null()).then(|| io::to_text(value, column.ty, &**verifier))
+        };
+        let row =
+            row.iter().zip(plan.columns().unwrap_or_default()).map(|field| text(field).transpose());
+        let row: Vec<Option<String>> = row.collect::<Result<_, _>>()?;
+        verifier.reserve_memory(
+            row.iter().map(|text| size_of_val(text) + text.as_ref().map_or(0, String::len)).sum(),
+        )?;
+        rows.push(row);
     }
-    (unlimited, is_limited)
-}
-
-/// Runs a query, provided that everything it reads was proven.
-async fn run(
-    engine: &Engine,
-    lists: &[VerifiedRange],
-    query: &Statement,
-    limits: usize,
-) -> Result<RecheckResult, RecheckError> {
-    let seen: Arc<Mutex<ScannedRanges>> = Arc::default();
-    let snapshot = engine.snapshot(0).await?;
-    let scope = engine.scope(snapshot, Arc::default(), None, None)?;
-    // Enforcing privileges is the server's job.
-    let scope =
-        Arc::new(Scope { enforce_privileges: false, scanned: Some(Arc::clone(&seen)), ..scope });
-    let plan = engine.plan(&scope, query.clone()).await?;
-    check_deterministic(&plan, limits)?;
-    let unproven = unproven(&plan)?;
-    let fields = encode::fields(plan.schema().as_arrow(), None)?;
-    // Scans record their ranges before any row is read.
-    let batches = engine.run(&scope, plan, Vec::<ScalarValue>::new()).await?;
-    let read = std::mem::take(&mut *seen.lock()).0;
-    if !read.iter().all(|range| is_covered(*range, lists)) {
-        return Err(RecheckError::Needs(ranges_to_request(read)));
-    }
-    let mut rows = Rows::new();
-    for batch in engine.collect(batches).await? {
-        for row in encode::rows(&batch, &fields)? {
-            rows.push(copy::fields(&row)?);
-        }
-    }
-    let columns = fields.iter().map(|field| (field.name().to_owned(), field.datatype().clone()));
-    Ok(RecheckResult { columns: columns.collect(), rows, all: None, unproven })
+    Ok(rows)
 }
 
 /// Returns the ranges to request, starting with the definitions, and merged if there are too many.
@@ -288,124 +210,4 @@ fn is_covered((table, from, to): Range, lists: &[VerifiedRange]) -> bool {
         }
     }
     false
-}
-
-/// Checks that the plan's result is a deterministic function of the proven rows.
-fn check_deterministic(plan: &LogicalPlan, limits: usize) -> Result<(), RecheckError> {
-    let mut found: Option<String> = None;
-    let mut limits_found = 0;
-    plan.apply_with_subqueries(|node| {
-        let refused = match node {
-            LogicalPlan::Projection(_)
-            | LogicalPlan::Filter(_)
-            | LogicalPlan::Sort(_)
-            | LogicalPlan::Join(_)
-            | LogicalPlan::Union(_)
-            | LogicalPlan::Distinct(_)
-            | LogicalPlan::Subquery(_)
-            | LogicalPlan::SubqueryAlias(_)
-            | LogicalPlan::EmptyRelation(_)
-            | LogicalPlan::Values(_) => None,
-            LogicalPlan::Limit(_) => {
-                limits_found += 1;
-                (limits_found > limits).then(|| "LIMIT in a sub-query".to_owned())
-            }
-            LogicalPlan::Aggregate(aggregate) => {
-                let mut fields = aggregate.schema.fields().iter();
-                let rounds = fields.any(|field| is_float(field.data_type()));
-                rounds.then(|| "a floating-point aggregate".to_owned())
-            }
-            LogicalPlan::TableScan(scan) => {
-                let provider = source_as_provider(&scan.source)?;
-                let provider = provider.as_ref() as &dyn Any;
-                let is_proven = provider.is::<RowProvider>() || provider.is::<RelationProvider>();
-                (!is_proven).then(|| format!("rows of {} are not proven", scan.table_name.table()))
-            }
-            node => Some(format!("{} cannot be recomputed", node.display())),
-        };
-        found = found.take().or(refused);
-        node.apply_expressions(|expr| {
-            expr.apply(|expr| {
-                found = found.take().or_else(|| nondeterminism(expr));
-                Ok(TreeNodeRecursion::Continue)
-            })
-        })
-    })?;
-    found.map_or(Ok(()), |why| Err(RecheckError::Unprovable(why)))
-}
-
-fn is_float(of: &DataType) -> bool {
-    matches!(of, DataType::Float16 | DataType::Float32 | DataType::Float64)
-}
-
-/// Returns a reason if an expression's value can vary between executions or with row order.
-fn nondeterminism(expr: &Expr) -> Option<String> {
-    match expr {
-        Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable => {
-            Some(format!("{} does not depend on rows alone", call.func.name()))
-        }
-        Expr::AggregateFunction(call) => {
-            let name = call.func.name();
-            let order_independent = ["count", "sum", "min", "max", "avg", "bool_and", "bool_or"];
-            (!order_independent.contains(&name))
-                .then(|| format!("{name} depends on the order of rows"))
-        }
-        Expr::WindowFunction(_) => Some("window functions depend on the order of rows".to_owned()),
-        _ => None,
-    }
-}
-
-/// Returns the result columns that give a version's location. They may be displayed, but any other
-/// use is an error.
-fn unproven(plan: &LogicalPlan) -> Result<Vec<usize>, RecheckError> {
-    let mut top = plan;
-    while let LogicalPlan::Limit(_) | LogicalPlan::Sort(_) = top {
-        match top.inputs().first() {
-            Some(input) => top = input,
-            None => break,
-        }
-    }
-    let of_ledger = of_ledger(plan)?;
-    let is_location = |expr: &Expr| match expr {
-        Expr::Column(column) => of_ledger && UNPROVEN.contains(&column.name.as_str()),
-        _ => false,
-    };
-    let mut shown = Vec::new();
-    if let LogicalPlan::Projection(projection) = top {
-        for (number, expr) in projection.expr.iter().enumerate() {
-            let plain = match expr {
-                Expr::Alias(alias) => alias.expr.as_ref(),
-                expr => expr,
-            };
-            if is_location(plain) {
-                shown.push(number);
-            }
-        }
-    }
-    let mut uses = 0;
-    plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
-            expr.apply(|expr| {
-                uses += usize::from(is_location(expr));
-                Ok(TreeNodeRecursion::Continue)
-            })
-        })
-    })?;
-    match uses > shown.len() {
-        true => Err(unprovable("the height and position of a version are not proven")),
-        false => Ok(shown),
-    }
-}
-
-/// Returns whether the plan reads any of the ledger's built-in tables.
-fn of_ledger(plan: &LogicalPlan) -> Result<bool, SqlError> {
-    let mut found = false;
-    plan.apply_with_subqueries(|node| {
-        if let LogicalPlan::TableScan(scan) = node {
-            let provider = source_as_provider(&scan.source)?;
-            found |= (provider.as_ref() as &dyn Any).is::<RowProvider>();
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    Ok(found)
 }

@@ -2,23 +2,22 @@
 //! keys.
 
 use super::functions::ProofFunction;
-use crate::ddl::Relation;
 use crate::error::{SqlError, code};
-use crate::providers::cells::value_of_scalar;
-use crate::providers::keys;
-use crate::providers::rows::{self, RowTable};
-use crate::providers::scan::Scope;
+use crate::providers::read_rows::StateTable;
+use crate::providers::rows::RowTable;
+use crate::providers::{Named, Scope, keys};
 use crate::query::catalog::check_privilege;
-use datafusion::arrow::datatypes::DataType;
-use datafusion::common::{Column, ScalarValue};
-use datafusion::logical_expr::Expr;
+use crate::values::{sql_type, to_value};
 use kanjo_client::table_name;
 use kanjo_proof::PrimaryKeyFilter;
+use kanjo_sql_engine::catalog::KeyRange;
+use kanjo_sql_types::function::Call;
+use kanjo_sql_types::{Datum, io};
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::relation::{Definition, RIGHT_SELECT};
+use kanjo_types::relation::{Column, Definition, RIGHT_SELECT};
 use kanjo_types::row::{Value, key_bounds, relation_bounds, relation_of_key, row_key};
 use kanjo_types::{Hash, RelationId};
-use std::sync::Arc;
+use std::ops::Bound;
 
 /// A table with an inclusive range of keys.
 pub(super) type Range = (Table, RowKey, RowKey);
@@ -36,7 +35,7 @@ pub(super) enum ProofRequest {
 pub(super) fn of(
     scope: &Scope,
     function: ProofFunction,
-    values: &[ScalarValue],
+    call: &Call<'_>,
 ) -> Result<ProofRequest, SqlError> {
     scope.check_reads_ledger(function.name())?;
     if function == ProofFunction::Digest {
@@ -46,89 +45,87 @@ pub(super) fn of(
         let message = "only current rows can be proven, but the session reads as of a past block";
         return Err(SqlError::not_supported(message).hint("SET kanjo.as_of = DEFAULT"));
     }
-    let name = values.first().and_then(|name| name.try_as_str().flatten());
-    let name = name.ok_or_else(|| {
-        let message = format!("the first argument of {} must be a table name", function.name());
-        SqlError::new(code::BAD_VALUE, message).hint("kanjo.prove_row('invoices', 1)")
-    })?;
-    let values = values.get(1..).unwrap_or_default();
-    match (function, rows::tables().into_iter().find(|table| table.name == name)) {
-        (ProofFunction::Ranges, _) => parse_ranges(scope, name),
-        (ProofFunction::Row, Some(table)) => ledger_row(&table, values),
-        (_, Some(table)) => ledger_range(&table, values),
-        (function, None) => {
-            let relation = readable_table(scope, name)?;
-            let definition = definition(&relation)?;
-            let number = relation.record.number;
-            let (from, to, asked) = match function {
-                ProofFunction::Row => row(number, definition, values)?,
-                _ => range(number, definition, values)?,
-            };
-            let definition = RowKey::relation(number);
-            let ranges = vec![(Table::Relations, definition, definition), (Table::Rows, from, to)];
-            Ok(ProofRequest::Ranges(ranges, asked))
-        }
+    let (name, values) = (call.text(0)?, call.args.get(1..).unwrap_or_default());
+    if function == ProofFunction::Ranges {
+        return parse_ranges(scope, name);
     }
+    let no_table = || {
+        SqlError::new(
+            code::NO_TABLE,
+            format!("there is no table \"{name}\" whose rows can be proven"),
+        )
+    };
+    let relation = match scope.find_dotted(name) {
+        Some(Named::User(relation)) => relation,
+        Some(Named::Builtin(table)) => {
+            let table =
+                StateTable::named(&table.schema().name, None).ok_or_else(no_table)?.definition;
+            return if function == ProofFunction::Row {
+                ledger_row(table, values)
+            } else {
+                ledger_range(table, values)
+            };
+        }
+        _ => return Err(no_table()),
+    };
+    check_privilege(&relation.record, scope.user, RIGHT_SELECT)?;
+    let (definition, number) = (relation.table()?, relation.record.number);
+    let (from, to, asked) = match function {
+        ProofFunction::Row => row(number, definition, call)?,
+        _ => range(number, definition, call)?,
+    };
+    let definition = RowKey::relation(number);
+    Ok(ProofRequest::Ranges(
+        vec![(Table::Relations, definition, definition), (Table::Rows, from, to)],
+        asked,
+    ))
 }
 
-/// Looks up a user table and checks the SELECT privilege.
-fn readable_table(scope: &Scope, name: &str) -> Result<Arc<Relation>, SqlError> {
-    let (schema, table) = name.split_once('.').unwrap_or(("public", name));
-    let found = scope.catalog.table(schema, table)?;
-    check_privilege(&found.record, scope.user, RIGHT_SELECT)?;
-    Ok(Arc::clone(found))
+fn key_columns(definition: &Definition) -> impl Iterator<Item = &Column> {
+    definition.key.iter().filter_map(|at| definition.column(*at))
 }
 
-fn definition(relation: &Relation) -> Result<&Definition, SqlError> {
-    let definition = relation.record.table();
-    definition.ok_or_else(|| SqlError::new(code::INTERNAL, "table has no definition"))
-}
-
-/// Converts values to a prefix of the primary key.
-fn key(definition: &Definition, values: &[ScalarValue]) -> Result<Vec<Value>, SqlError> {
-    let columns = definition.primary.iter();
-    let columns = columns.filter_map(|at| definition.columns.get(usize::from(*at)));
-    let values = values.iter().zip(columns);
-    values.map(|(value, column)| value_of_scalar(value, column.kind)).collect()
-}
-
-fn names(definition: &Definition) -> String {
-    let columns = definition.primary.iter();
-    let columns = columns.filter_map(|at| definition.columns.get(usize::from(*at)));
-    columns.map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ")
+/// Converts the arguments after the first, through their text, to values of the given columns.
+fn key<'a>(
+    call: &Call<'_>,
+    columns: impl Iterator<Item = &'a Column>,
+) -> Result<Vec<Value>, SqlError> {
+    let convert = |((value, ty), column): (_, &Column)| {
+        let text = io::to_text(value, ty, call.env)?;
+        to_value(&io::parse_text(&text, sql_type(column).0, call.env)?, column)
+    };
+    call.typed_args().skip(1).zip(columns).map(convert).collect()
 }
 
 type Bounds = (RowKey, RowKey, Option<PrimaryKeyFilter>);
 
-fn row(
-    number: RelationId,
-    definition: &Definition,
-    values: &[ScalarValue],
-) -> Result<Bounds, SqlError> {
-    let key = key(definition, values)?;
-    let tree_key = row_key(number, &key).filter(|_| values.len() == definition.primary.len());
+fn row(number: RelationId, definition: &Definition, call: &Call<'_>) -> Result<Bounds, SqlError> {
+    let key = key(call, key_columns(definition))?;
+    let tree_key = row_key(number, &key).filter(|_| call.args.len() == 1 + definition.key.len());
     let tree_key = tree_key.ok_or_else(|| {
         let message = "kanjo.prove_row takes a table and one value for each column of its key";
-        SqlError::new(code::BAD_VALUE, message)
-            .hint(format!("the primary key is: {}", names(definition)))
+        let names: Vec<&str> = key_columns(definition)
+            .filter(|it| it.is_visible())
+            .map(|it| it.name.as_str())
+            .collect();
+        SqlError::new(code::BAD_VALUE, message).hint(match names.is_empty() {
+            true => "the table was created without a primary key: use kanjo.prove_range(table)"
+                .to_owned(),
+            false => format!("the primary key is: {}", names.join(", ")),
+        })
     })?;
     Ok((tree_key, tree_key, Some(PrimaryKeyFilter::Key(key))))
 }
 
-fn range(
-    number: RelationId,
-    definition: &Definition,
-    values: &[ScalarValue],
-) -> Result<Bounds, SqlError> {
-    let [from, to] = values else {
-        if values.is_empty() {
-            let (from, to) = relation_bounds(number);
-            return Ok((from, to, None));
-        }
-        return Err(invalid_range());
-    };
-    let from = key(definition, std::slice::from_ref(from))?;
-    let to = key(definition, std::slice::from_ref(to))?;
+fn range(number: RelationId, definition: &Definition, call: &Call<'_>) -> Result<Bounds, SqlError> {
+    if call.args.len() == 1 {
+        let (from, to) = relation_bounds(number);
+        return Ok((from, to, None));
+    }
+    let first =
+        key_columns(definition).next().filter(|column| column.is_visible() && call.args.len() == 3);
+    let mut from = key(call, std::iter::repeat(first.ok_or_else(invalid_range)?))?;
+    let to = from.split_off(1);
     let bounds = key_bounds(number, &from, &to).filter(|(from, to)| from <= to);
     let (low, high) = bounds.ok_or_else(invalid_range)?;
     Ok((low, high, Some(PrimaryKeyFilter::Between(from, to))))
@@ -139,34 +136,22 @@ fn invalid_range() -> SqlError {
     SqlError::new(code::BAD_VALUE, message).hint("kanjo.prove_range('invoices', 1, 10)")
 }
 
-/// Returns the key ranges that result from comparing a built-in table's key columns with values.
-fn key_ranges(
-    table: &RowTable,
-    values: &[ScalarValue],
-    compare: impl Fn(Expr, Expr) -> Expr,
-) -> Result<Vec<Range>, SqlError> {
-    let invalid_key = || {
-        let columns: Vec<&str> = table.key.iter().map(|part| part.column).collect();
-        let message = format!("invalid key values for table {}", table.name);
-        SqlError::new(code::BAD_VALUE, message).hint(format!("the key is: {}", columns.join(", ")))
-    };
-    let filters = values.iter().zip(table.key).map(|(value, part)| {
-        let value = match value.data_type().is_integer() {
-            true => value.cast_to(&DataType::Int64)?,
-            false => value.clone(),
-        };
-        let column = Expr::Column(Column::from_name(part.column));
-        Ok(compare(column, Expr::Literal(value, None)))
-    });
-    let filters = filters.collect::<Result<Vec<Expr>, SqlError>>()?;
-    let found = keys::ranges(&filters.iter().collect::<Vec<_>>(), table.key);
-    if found.exact.iter().any(|settled| !settled) || found.ranges.is_empty() {
-        return Err(invalid_key());
-    }
-    Ok(found.ranges.into_iter().map(|(from, to)| (table.table, from, to)).collect())
+/// Returns the row keys of a built-in table for the values of its first key columns.
+fn key_range(table: &RowTable, prefix: &[Datum]) -> Result<Range, SqlError> {
+    let range =
+        KeyRange { prefix: prefix.to_vec(), lower: Bound::Unbounded, upper: Bound::Unbounded };
+    let (from, to) = keys::range(table.key, &range)
+        .filter(|_| prefix.len() <= table.key.len())
+        .ok_or_else(|| {
+            let columns: Vec<&str> = table.key.iter().map(|part| part.column).collect();
+            let message = format!("invalid key values for table {}", table.name);
+            SqlError::new(code::BAD_VALUE, message)
+                .hint(format!("the key is: {}", columns.join(", ")))
+        })?;
+    Ok((table.table, from, to))
 }
 
-fn ledger_row(table: &RowTable, values: &[ScalarValue]) -> Result<ProofRequest, SqlError> {
+fn ledger_row(table: &RowTable, values: &[Datum]) -> Result<ProofRequest, SqlError> {
     if values.is_empty() || values.len() != table.key.len() {
         let columns: Vec<&str> = table.key.iter().map(|part| part.column).collect();
         let message =
@@ -179,29 +164,31 @@ fn ledger_row(table: &RowTable, values: &[ScalarValue]) -> Result<ProofRequest, 
             false => format!("the key is: {}", columns.join(", ")),
         }));
     }
-    let ranges = key_ranges(table, values, Expr::eq)?;
-    match ranges.as_slice() {
-        // The key of an attribute contains more than the user.
-        [(table, key, _)] if *table != Table::Attributes => Ok(ProofRequest::Record(*table, *key)),
-        _ => Ok(ProofRequest::Ranges(ranges, None)),
-    }
+    let range = key_range(table, values)?;
+    Ok(if table.has_whole_key() {
+        ProofRequest::Record(table.table, range.1)
+    } else {
+        ProofRequest::Ranges(vec![range], None)
+    })
 }
 
-fn ledger_range(table: &RowTable, values: &[ScalarValue]) -> Result<ProofRequest, SqlError> {
-    let ranges = match values {
-        [] => vec![(table.table, RowKey::MIN, RowKey::MAX)],
-        [from, to] if from == to => key_ranges(table, std::slice::from_ref(from), Expr::eq)?,
-        [from, to] => {
-            let low = key_ranges(table, std::slice::from_ref(from), Expr::gt_eq)?;
-            let high = key_ranges(table, std::slice::from_ref(to), Expr::lt_eq)?;
-            match (low.first(), high.last()) {
-                (Some((of, from, _)), Some((_, _, to))) if from <= to => vec![(*of, *from, *to)],
-                _ => return Err(invalid_range()),
-            }
+fn ledger_range(table: &RowTable, values: &[Datum]) -> Result<ProofRequest, SqlError> {
+    let is_number = table.key.first().is_some_and(|part| part.encoding.number_bytes().is_some());
+    let range = match values {
+        [] => key_range(table, &[])?,
+        [from, to] if from == to => key_range(table, std::slice::from_ref(from))?,
+        [from @ Datum::Int(_), to @ Datum::Int(_)] if is_number => {
+            let range = KeyRange {
+                prefix: Vec::new(),
+                lower: Bound::Included(from.clone()),
+                upper: Bound::Included(to.clone()),
+            };
+            let (from, to) = keys::range(table.key, &range).ok_or_else(invalid_range)?;
+            (table.table, from, to)
         }
         _ => return Err(invalid_range()),
     };
-    Ok(ProofRequest::Ranges(ranges, None))
+    Ok(ProofRequest::Ranges(vec![range], None))
 }
 
 /// Parses ranges in the HTTP API's format, as sent by clients that verify results.

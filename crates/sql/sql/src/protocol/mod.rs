@@ -1,11 +1,9 @@
-//! The PostgreSQL wire protocol: listener, message loop, parameters, result encoding and COPY.
+//! The PostgreSQL wire protocol, version 3.0 (chapter 55 of the PostgreSQL manual).
 
-pub(crate) mod connection;
+mod connection;
 pub(crate) mod copy;
-pub(crate) mod describe;
-pub(crate) mod encode;
-pub(crate) mod execute;
-pub(crate) mod handler;
-pub(crate) mod params;
+mod extended;
+mod output;
 mod plan_relay;
 pub(crate) mod server;
+mod startup;

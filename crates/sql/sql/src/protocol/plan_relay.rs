@@ -51,10 +51,9 @@ async fn respond(mut socket: TcpStream, planner: &Planner, secret: Fingerprint) 
         return Err(io::ErrorKind::PermissionDenied.into());
     }
     let planned = plan(planner, request).await;
-    let response: PlanResponse = planned.map_err(|error| ErrorBody {
-        code: error.code.into_owned(),
-        message: error.message,
-        field: None,
+    let response: PlanResponse = planned.map_err(|error| {
+        let fields = error.into_fields();
+        ErrorBody { code: fields.code.into_owned(), message: fields.message, field: None }
     });
     socket.write_all(&serde_json::to_vec(&response)?).await?;
     socket.shutdown().await

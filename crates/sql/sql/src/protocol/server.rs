@@ -1,11 +1,9 @@
-//! The SQL server: its runtime and accept loop.
+//! The SQL server: its accept loop, and the runtime on which logins and the sockets' events are
+//! handled. No statement runs on that runtime.
 
-use crate::error::SqlError;
 use crate::limits::Limits;
-use crate::protocol::connection::serve_connection;
-use crate::protocol::handler::Handler;
-use crate::protocol::plan_relay;
-use crate::query::engine::{Engine, EngineConfig};
+use crate::protocol::{plan_relay, startup};
+use crate::query::engine::Engine;
 use crate::session::planner::Planner;
 use crate::session::roles::Roles;
 use kanjo_access::handshake::Authenticator;
@@ -21,11 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// Stack size of the worker threads. Planning recurses as deeply as expressions nest.
-pub(crate) const STACK_BYTES: usize = 32 << 20;
 /// The idle time after which TCP keepalive probes start.
 const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
-/// The time that running statements get to finish at shutdown.
+/// The time that sessions, and then other tasks, get to end at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The SQL server failed to start.
@@ -34,15 +30,13 @@ pub enum ServeError {
     /// Setting up the runtime or the listener failed.
     #[error("cannot start the SQL server: {0}")]
     Io(#[from] io::Error),
-    /// Setting up the query engine failed.
-    #[error("cannot set up the SQL engine: {0}")]
-    Engine(#[from] SqlError),
 }
 
 /// A running SQL service.
 pub struct SqlServer {
     address: SocketAddr,
     runtime: Runtime,
+    engine: Arc<Engine>,
     planner: Planner,
 }
 
@@ -81,6 +75,7 @@ impl SqlServer {
 
     /// Stops the server and closes all connections.
     pub fn stop(self) {
+        self.engine.sessions.terminate_all(SHUTDOWN_TIMEOUT);
         // Use a separate thread, because the caller may be inside an async runtime, which must not
         // block.
         let _ = std::thread::spawn(move || self.runtime.shutdown_timeout(SHUTDOWN_TIMEOUT)).join();
@@ -121,13 +116,12 @@ pub fn serve_with_auth(
     service: Service,
     authenticator: Arc<Authenticator>,
 ) -> Result<SqlServer, ServeError> {
-    let Service { store, log, chain, client, roles, limits } = service;
+    let limits = &service.limits;
     let address = listener.local_addr()?;
     listener.set_nonblocking(true)?;
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
-        .thread_stack_size(STACK_BYTES)
         .thread_name("kanjo-sql")
         .enable_all()
         .build()?;
@@ -139,25 +133,23 @@ pub fn serve_with_auth(
     // Without passwords a client can name any role, so a limit per role would protect nobody.
     let per_role = if with_passwords { limits.role_connections_max } else { usize::MAX };
     let sessions = Quota::of_count(limits.connections_max, per_role);
-    let config = EngineConfig { store, log, client, chain, roles, limits, authenticator };
-    let engine = Arc::new(Engine::new(config)?);
+    let engine = Arc::new(Engine::new(service, authenticator, runtime.handle().clone()));
     let listener = {
         let _inside = runtime.enter();
         tokio::net::TcpListener::from_std(listener)?
     };
-    let planner = Planner::new(Arc::clone(&engine), runtime.handle().clone());
-    runtime.spawn(accept(listener, engine, sessions));
+    let planner = Planner::new(Arc::clone(&engine));
+    runtime.spawn(accept(listener, Arc::clone(&engine), sessions));
     match with_passwords {
         true => tracing::info!(%address, "serving SQL with password authentication"),
         false => {
             tracing::info!(%address, "serving SQL without authentication: keep it on loopback")
         }
     }
-    Ok(SqlServer { address, runtime, planner })
+    Ok(SqlServer { address, runtime, engine, planner })
 }
 
 async fn accept(listener: tokio::net::TcpListener, engine: Arc<Engine>, sessions: Quota) {
-    let handler = Handler::new(engine);
     loop {
         let socket = match listener.accept().await {
             Ok((socket, _)) => socket,
@@ -171,8 +163,7 @@ async fn accept(listener: tokio::net::TcpListener, engine: Arc<Engine>, sessions
         // Keepalive frees the connection slot of a client that vanished without closing.
         let _ = SockRef::from(&socket)
             .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE));
-        let (handler, sessions) = (handler.clone(), sessions.clone());
-        tokio::spawn(async move { serve_connection(socket, &handler, &sessions).await });
+        tokio::spawn(startup::admit(socket, Arc::clone(&engine), sessions.clone()));
         // Let the connection take its slot, and an evicted one close, before accepting more.
         tokio::task::yield_now().await;
     }

@@ -1,26 +1,16 @@
 //! The table `kanjo_log.access`: this server's audit log of logins and signatures. Only operators
 //! of the ledger may read it.
 
-use super::read_rows::{projected, scope};
-use super::scan::{BatchReader, ScanExec, ScanPartition, batch, impl_sync_scan};
-use super::schema;
-use super::values::{Kind, LedgerColumnBuilder, Value};
-use crate::error::{SqlError, code};
-use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::catalog::{MemorySchemaProvider, SchemaProvider, Session, TableProvider};
-use datafusion::common::Result;
-use datafusion::common::stats::Precision;
-use datafusion::logical_expr::{Expr, TableType};
-use datafusion::physical_plan::ExecutionPlan;
-use kanjo_access::audit::reader::{AuditEntry, AuditReader};
-use kanjo_access::handshake::Authenticator;
-use std::fmt;
-use std::path::PathBuf;
-use std::sync::Arc;
+use super::cursor::batched;
+use super::scope::scope_of;
+use super::values::{Kind, Value, check_read_only, read_columns, table_schema};
+use crate::error::{Result, SqlError, code};
+use kanjo_access::audit::reader::{AuditEntry, AuditError, AuditReader};
+use kanjo_sql_engine::catalog::{Cursor, Privilege, ScanRequest, Table, TableSchema};
+use kanjo_sql_types::Environment;
 
-/// Number of audit log entries per batch.
-const BATCH_ROWS: usize = 1_024;
+/// The schema of the table.
+pub(super) const LOG_SCHEMA: &str = "kanjo_log";
 
 /// A column's name, kind, nullability and accessor.
 type Column = (&'static str, Kind, bool, fn(&AuditEntry) -> Value);
@@ -45,108 +35,57 @@ const COLUMNS: &[Column] = &[
     ("previous", Kind::Text, true, |line| Value::hash(line.previous)),
 ];
 
-/// Builds the schema `kanjo_log`.
-pub(crate) fn log_schema(authenticator: &Arc<Authenticator>) -> Result<Arc<dyn SchemaProvider>> {
-    let tables = MemorySchemaProvider::new();
-    let columns = COLUMNS.iter().map(|(name, kind, nullable, _)| (*name, *kind, *nullable));
-    let table = AccessTable { authenticator: Arc::clone(authenticator), schema: schema(columns) };
-    tables.register_table("access".to_owned(), Arc::new(table))?;
-    Ok(Arc::new(tables))
-}
-
-#[derive(Debug)]
-struct AccessTable {
-    authenticator: Arc<Authenticator>,
-    schema: SchemaRef,
-}
-
-impl TableProvider for AccessTable {
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
-    }
-
-    fn table_type(&self) -> TableType {
-        TableType::Base
-    }
-
-    impl_sync_scan!();
-}
+pub(super) struct AccessTable(TableSchema);
 
 impl AccessTable {
-    fn plan_scan(
-        &self,
-        state: &dyn Session,
-        projection: Option<&Vec<usize>>,
-        _: &[Expr],
-        limit: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let user = scope(state)?.user;
-        if !user.is_some_and(|user| self.authenticator.is_operator(user)) {
-            let message = "permission denied for table access";
+    pub(super) fn new() -> Self {
+        let columns = COLUMNS.iter().map(|(name, kind, nullable, _)| kind.column(name, *nullable));
+        Self(table_schema(LOG_SCHEMA, "access", columns.collect()))
+    }
+}
+
+fn unreadable(error: AuditError) -> SqlError {
+    tracing::error!(%error, "cannot read the audit log");
+    SqlError::new(code::IO, "cannot read the audit log")
+        .hint("run `kanjo access check` for details")
+}
+
+impl Table for AccessTable {
+    fn schema(&self) -> &TableSchema {
+        &self.0
+    }
+
+    fn check_privilege(&self, privilege: Privilege) -> Result<()> {
+        check_read_only(&self.0, privilege)
+    }
+
+    fn estimate_rows(&self, _: &dyn Environment) -> u64 {
+        super::read_log::LOGGED_ROWS
+    }
+
+    /// Checks the session's own user, so that not even an operator's view shows the log to others.
+    fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
+        let scope = scope_of(env)?;
+        let authenticator = &scope.storage.authenticator;
+        if !scope.user.is_some_and(|user| authenticator.is_operator(user)) {
             let hint = "only operators of the ledger may read the audit log";
-            return Err(SqlError::new(code::NOT_PERMITTED, message).hint(hint).into());
+            return Err(
+                SqlError::new(code::NOT_PERMITTED, "permission denied for table access").hint(hint)
+            );
         }
-        let (schema, columns) = projected(&self.schema, projection)?;
-        let directory = self.authenticator.audit_log().map(|record| record.directory().to_owned());
-        let part = AccessPart { directory, schema: Arc::clone(&schema), columns };
-        let parts: Vec<Arc<dyn ScanPartition>> = vec![Arc::new(part)];
-        Ok(Arc::new(ScanExec::new("access", schema, parts, limit, Precision::Absent)))
-    }
-}
-
-#[derive(Clone)]
-struct AccessPart {
-    directory: Option<PathBuf>,
-    schema: SchemaRef,
-    columns: Vec<usize>,
-}
-
-impl fmt::Debug for AccessPart {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("AccessPart")
-    }
-}
-
-impl ScanPartition for AccessPart {
-    fn open(&self) -> Box<dyn BatchReader> {
-        Box::new(AccessReader { part: self.clone(), lines: None })
-    }
-
-    fn is_blocking(&self) -> bool {
-        true
-    }
-}
-
-struct AccessReader {
-    part: AccessPart,
-    lines: Option<AuditReader>,
-}
-
-impl BatchReader for AccessReader {
-    fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
-        let Some(directory) = &self.part.directory else { return Ok(None) };
-        let unreadable = |error: kanjo_access::audit::reader::AuditError| {
-            tracing::error!(%error, "cannot read the audit log");
-            let hint = "run `kanjo access check` for details";
-            SqlError::new(code::IO, "cannot read the audit log").hint(hint)
-        };
-        let lines = match &mut self.lines {
-            Some(lines) => lines,
-            None => self.lines.insert(AuditReader::open(directory).map_err(unreadable)?),
-        };
-        let columns = self.part.columns.iter().filter_map(|at| COLUMNS.get(*at));
-        let mut builders: Vec<_> =
-            columns.map(|(_, kind, _, get)| (LedgerColumnBuilder::new(*kind), get)).collect();
-        let mut rows = 0;
-        for line in lines.take(BATCH_ROWS) {
-            let line = line.map_err(unreadable)?;
-            builders.iter_mut().try_for_each(|(column, get)| column.push(get(&line)))?;
-            rows += 1;
-        }
-        if rows == 0 {
-            return Ok(None);
-        }
-        let columns = builders.into_iter().map(|(column, _)| column).collect();
-        batch(&self.part.schema, columns, rows).map(Some)
+        let lines = authenticator.audit_log().map(|log| AuditReader::open(log.directory()));
+        let (mut lines, is_read) =
+            (lines.transpose().map_err(unreadable)?, request.columns.to_vec());
+        Ok(batched(
+            move |_| {
+                Ok(lines
+                    .as_mut()
+                    .and_then(Iterator::next)
+                    .transpose()
+                    .map_err(unreadable)?
+                    .map(|line| [line]))
+            },
+            move |line, _| read_columns(COLUMNS, &is_read, |(.., get)| Ok(get(&line))).map(Some),
+        ))
     }
 }

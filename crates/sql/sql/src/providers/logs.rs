@@ -1,13 +1,12 @@
 //! Definitions of the SQL tables that are derived from the log of final blocks.
 
-use super::scan::{Scope, SnapshotRows};
+use super::scope::{Scope, SnapshotRows};
 use super::values::{Kind, Value};
 use crate::error::{SqlError, code};
 use kanjo_types::block::Vote;
 use kanjo_types::stored::{Block, Entry};
 use kanjo_types::transaction::{Operation, SignedTransaction};
 use kanjo_types::{Amount, TokenId, WalletId};
-use std::sync::Arc;
 
 /// The data from which the columns of one row are computed.
 pub(crate) struct LogCell<'a> {
@@ -158,9 +157,8 @@ fn failed_operation() -> LogColumn {
 }
 
 /// Returns all log tables.
-pub(crate) fn tables() -> Vec<Arc<LogTable>> {
-    let tables = [blocks(), certificates(), transactions(), transfers(), receipts()];
-    tables.into_iter().map(Arc::new).collect()
+pub(crate) fn tables() -> Vec<LogTable> {
+    vec![blocks(), certificates(), transactions(), transfers(), receipts()]
 }
 
 fn blocks() -> LogTable {

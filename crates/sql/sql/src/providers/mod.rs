@@ -1,29 +1,22 @@
-//! Table providers: the tables that SQL exposes, their columns and their scans.
+//! The tables that SQL reads: name resolution, and scans of user tables, of the ledger's state and
+//! of its log.
+//!
+//! A table object holds only a definition, because plans are cached. Its rows come from the
+//! [`Scope`] of the statement that scans it.
 
-pub(crate) mod access;
-pub(crate) mod cells;
+mod access;
+pub(crate) mod cursor;
 pub(crate) mod keys;
-pub(crate) mod logs;
+mod logs;
 pub(crate) mod names;
 pub(crate) mod read_log;
 pub(crate) mod read_rows;
 pub(crate) mod relation;
-pub(crate) mod relation_keys;
+pub(crate) mod row_scan;
 pub(crate) mod rows;
-pub(crate) mod scan;
+pub(crate) mod scope;
 pub(crate) mod values;
 
-pub(crate) use read_log::LogProvider;
-pub(crate) use read_rows::RowProvider;
-
-use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
-use std::sync::Arc;
-use values::Kind;
-
-/// Builds a schema from each column's name, kind and nullability.
-fn schema(columns: impl Iterator<Item = (&'static str, Kind, bool)>) -> SchemaRef {
-    let fields: Vec<Field> = columns
-        .map(|(name, kind, nullable)| Field::new(name, kind.data_type(), nullable))
-        .collect();
-    Arc::new(Schema::new(fields))
-}
+pub(crate) use names::{Named, Resolver, builtin_tables};
+pub(crate) use row_scan::{LiveRow, all_rows, find_rows, read_row};
+pub(crate) use scope::Scope;

@@ -1,249 +1,226 @@
-//! Name resolution: maps a table name to a built-in table, a user table or view, or a
-//! statement-local table.
+//! Name resolution.
+//!
+//! A name without a schema is looked up in `pg_catalog`, in the search path, and then among the
+//! ledger's tables in `kanjo`. So an application can have its own `users`, but nobody can pass a
+//! table off as the ledger's to others: it hides a built-in one only for its owner, unless that is
+//! an operator.
 
-use super::relation::RelationProvider;
-use super::scan::Scope;
-use crate::ddl::Relation;
-use crate::error::{SqlError, code};
-use crate::limits::Limits;
-use crate::pg_catalog::{self, CatalogSchema};
-use crate::query::catalog::check_privilege;
-use crate::query::engine::{self, ScopeCatalog};
-use crate::temporal::{self, AsOfRelation, HISTORY, HistorySchema};
-use async_trait::async_trait;
-use datafusion::catalog::view::ViewTable;
-use datafusion::catalog::{CatalogProvider, MemoryCatalogProvider, SchemaProvider, TableProvider};
-use datafusion::common::Result;
-use datafusion::error::DataFusionError;
-use datafusion::execution::SessionState;
-use datafusion::sql::parser;
-use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use super::access::{AccessTable, LOG_SCHEMA};
+use super::read_log::LoggedTable;
+use super::read_rows::StateTable;
+use super::relation::UserTable;
+use super::scope::{Scope, scope_of};
+use crate::error::{Result, SqlError, code};
+use crate::proofs::Verifier;
+use crate::query::StatementContext;
+use crate::query::catalog::{Relation, check_privilege};
+use crate::query::functions::FUNCTIONS;
+use crate::temporal::{self, HISTORY_SCHEMA, HistoryTable};
+use crate::{ddl, dml, pg_catalog};
+use kanjo_sql_engine::catalog::{self as engine, Catalog, QualifiedName, Table, View};
+use kanjo_sql_types::function::Function;
+use kanjo_sql_types::{Datum, Environment};
 use kanjo_types::relation::{RIGHT_SELECT, RelationKind};
-use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-/// Maximum number of view expansions per statement, counting every reference.
-const VIEWS_MAX: usize = 200;
-/// Maximum nesting depth of views.
-const VIEW_DEPTH_MAX: usize = 16;
+/// The schema of the ledger's own tables.
+pub(crate) const LEDGER_SCHEMA: &str = "kanjo";
+const PG_CATALOG: &str = "pg_catalog";
 
-/// Provides the scope in which names are resolved.
-pub(crate) trait ScopeSource: Send + Sync {
-    fn scope(&self) -> Result<Arc<Scope>, SqlError>;
-    fn base(&self) -> Option<Arc<SessionState>>;
+/// What a name refers to.
+pub(crate) enum Named {
+    /// A user's table, view or sequence.
+    User(Arc<Relation>),
+    /// One of the ledger's tables, or the audit log.
+    Builtin(Arc<dyn Table>),
+    /// A table of the system catalog.
+    System(Arc<dyn Table>),
 }
 
-/// The scope and session state of one statement.
-pub(crate) struct StatementSource {
-    pub scope: Arc<Scope>,
-    pub base: Arc<SessionState>,
+/// Returns the ledger's tables and the audit log.
+pub(crate) fn builtin_tables() -> Vec<Arc<dyn Table>> {
+    let state = StateTable::all(None).map(|table| Arc::new(table) as Arc<dyn Table>);
+    let logged = LoggedTable::all(None).map(|table| Arc::new(table) as Arc<dyn Table>);
+    state.chain(logged).chain([Arc::new(AccessTable::new()) as Arc<dyn Table>]).collect()
 }
 
-impl ScopeSource for StatementSource {
-    fn scope(&self) -> Result<Arc<Scope>, SqlError> {
-        Ok(Arc::clone(&self.scope))
-    }
-
-    fn base(&self) -> Option<Arc<SessionState>> {
-        Some(Arc::clone(&self.base))
-    }
-}
-
-/// The database's catalog provider.
-pub(crate) struct Database {
-    /// The fixed schemas, which hold the built-in tables.
-    pub fixed: Arc<MemoryCatalogProvider>,
-    pub source: Arc<dyn ScopeSource>,
-    /// The current nesting depth of view expansion.
-    pub depth: usize,
-}
-
-impl fmt::Debug for Database {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Database")
-    }
-}
-
-impl CatalogProvider for Database {
-    fn schema_names(&self) -> Vec<String> {
-        let mut names = self.fixed.schema_names();
-        names.push(HISTORY.to_owned());
-        names.extend(pg_catalog::SCHEMAS.map(str::to_owned));
-        if let Ok(scope) = self.source.scope() {
-            names.extend(scope.catalog.schemas());
+impl Scope {
+    /// Resolves a name, without checking privileges.
+    pub(crate) fn find(&self, name: &QualifiedName) -> Option<Named> {
+        if let Some(schema) = &name.schema {
+            return self.find_in(schema, &name.name);
         }
-        names.sort_unstable();
-        names.dedup();
-        names
-    }
-
-    fn schema(&self, name: &str) -> Option<Arc<dyn SchemaProvider>> {
-        let fixed = self.fixed.schema(name);
-        if let Some(name) = pg_catalog::SCHEMAS.into_iter().find(|known| *known == name) {
-            let (scope, base) = (self.source.scope().ok()?, self.source.base()?);
-            scope.check_reads_ledger(name).ok()?;
-            let worlds = Arc::new(ScopeCatalog { scope, base, fixed: Arc::clone(&self.fixed) });
-            return Some(Arc::new(CatalogSchema { name, source: worlds }));
-        }
-        if name == HISTORY {
-            return Some(Arc::new(HistorySchema { source: Arc::clone(&self.source) }));
-        }
-        let known = fixed.is_some()
-            || self
-                .source
-                .scope()
-                .is_ok_and(|scope| scope.catalog.schemas().iter().any(|schema| schema == name));
-        known.then(|| {
-            Arc::new(Schema {
-                name: name.to_owned(),
-                fixed,
-                database: Arc::clone(&self.fixed),
-                source: Arc::clone(&self.source),
-                depth: self.depth,
-            }) as Arc<dyn SchemaProvider>
-        })
-    }
-
-    fn register_schema(
-        &self,
-        name: &str,
-        schema: Arc<dyn SchemaProvider>,
-    ) -> Result<Option<Arc<dyn SchemaProvider>>> {
-        self.fixed.register_schema(name, schema)
-    }
-}
-
-/// A schema with its built-in and user tables.
-struct Schema {
-    name: String,
-    fixed: Option<Arc<dyn SchemaProvider>>,
-    database: Arc<MemoryCatalogProvider>,
-    source: Arc<dyn ScopeSource>,
-    depth: usize,
-}
-
-impl fmt::Debug for Schema {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Schema({})", self.name)
-    }
-}
-
-#[async_trait]
-impl SchemaProvider for Schema {
-    fn table_names(&self) -> Vec<String> {
-        let mut names = self.fixed.as_ref().map_or_else(Vec::new, |fixed| fixed.table_names());
-        if let Ok(scope) = self.source.scope() {
-            let of_schema = scope.catalog.all().map(|relation| &relation.record);
-            let of_schema = of_schema.filter(|record| record.schema == self.name);
-            names.extend(of_schema.map(|record| record.name.clone()));
-        }
-        names
-    }
-
-    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        self.find(name).await
-    }
-
-    fn table_exist(&self, name: &str) -> bool {
-        self.table_names().iter().any(|known| known == name)
-    }
-}
-
-impl Schema {
-    fn find<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
-        self.resolve(name).boxed()
-    }
-
-    async fn resolve(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        let scope = self.source.scope()?;
-        if let Some(local_table) = scope.local_tables.get(name) {
-            return Ok(Some(Arc::clone(local_table)));
-        }
-        if let Some(fixed) = &self.fixed
-            && let Some(found) = fixed.table(name).await?
-        {
-            if name != "tokens" {
-                scope.check_reads_ledger(name)?;
+        let builtin = self.find_in(LEDGER_SCHEMA, &name.name);
+        let is_trusted = |named: &Named| match named {
+            Named::User(relation) if builtin.is_some() => {
+                // Anyone can give a table away, so its creator must be trusted too.
+                let users = [relation.record.owner, relation.record.creator];
+                users.into_iter().all(|user| {
+                    Some(user) == self.user || self.storage.authenticator.is_operator(user)
+                })
             }
-            return Ok(Some(temporal::provider_as_of(found, scope.as_of)));
-        }
-        if self.name == "public" && name.starts_with("pg_") {
-            // As in PostgreSQL, `pg_catalog` tables resolve without a schema.
-            let database = Database {
-                fixed: Arc::clone(&self.database),
-                source: Arc::clone(&self.source),
-                depth: self.depth,
-            };
-            let catalog = database.schema("pg_catalog");
-            return match catalog {
-                Some(catalog) => catalog.table(name).await,
-                None => Ok(None),
-            };
-        }
-        let Some(relation) = scope.catalog.named(&self.name, name).cloned() else {
-            return Ok(None);
+            _ => true,
         };
-        let present = temporal::current_relation(&scope, &relation)?;
-        if scope.enforce_privileges {
-            check_privilege(&present.record, scope.user, RIGHT_SELECT)?;
-            scope.record_relation(&relation);
-        }
-        match (&relation.record.kind, scope.as_of) {
-            (RelationKind::Table(_), Some(height)) => {
-                let provider = AsOfRelation::new(relation, height);
-                Ok(provider.map(|provider| Arc::new(provider) as Arc<dyn TableProvider>))
-            }
-            (RelationKind::Table(_), None) => {
-                let provider = RelationProvider::new(relation);
-                Ok(provider.map(|provider| Arc::new(provider) as Arc<dyn TableProvider>))
-            }
-            // When only describing the database, skip views that cannot be planned.
-            (RelationKind::View(query), _) => match self.view(&scope, &present, query).await {
-                Err(_) if !scope.enforce_privileges => Ok(None),
-                view => view.map(Some),
+        let implicit =
+            (!self.search_path.iter().any(|schema| schema == PG_CATALOG)).then_some(PG_CATALOG);
+        let schemas = implicit.into_iter().chain(self.search_path.iter().map(String::as_str));
+        schemas.filter_map(|schema| self.find_in(schema, &name.name)).find(is_trusted).or(builtin)
+    }
+
+    fn find_in(&self, schema: &str, name: &str) -> Option<Named> {
+        match schema {
+            LEDGER_SCHEMA => match StateTable::named(name, self.as_of) {
+                Some(table) => Some(Named::Builtin(Arc::new(table))),
+                None => Some(Named::Builtin(Arc::new(
+                    LoggedTable::all(self.as_of).find(|it| it.schema().name == name)?,
+                ))),
             },
+            LOG_SCHEMA => (name == "access").then(|| Named::Builtin(Arc::new(AccessTable::new()))),
+            HISTORY_SCHEMA => None,
+            _ if pg_catalog::SCHEMAS.contains(&schema) => {
+                pg_catalog::table(schema, name).map(Named::System)
+            }
+            _ => self.catalog.named(schema, name).cloned().map(Named::User),
         }
     }
 
-    /// Plans a view. As in PostgreSQL, it reads with its owner's privileges.
-    async fn view(
-        &self,
-        scope: &Arc<Scope>,
-        relation: &Relation,
-        query: &str,
-    ) -> Result<Arc<dyn TableProvider>> {
-        let record = &relation.record;
-        let expansions = scope.view_expansions.fetch_add(1, Ordering::Relaxed);
-        if self.depth >= VIEW_DEPTH_MAX || expansions >= VIEWS_MAX {
-            let message = format!(
-                "cannot expand view \"{}\": views are recursive, nested too deeply or too \
-                    numerous",
-                record.name
-            );
-            return Err(SqlError::new(code::TOO_COMPLEX, message).into());
-        }
-        let base = self.source.base().ok_or_else(|| {
-            DataFusionError::Internal("view expansion outside a statement".to_owned())
-        })?;
-        crate::query::statement::check_limits(query, &Limits::default())?;
-        let owner_scope = Arc::new(Scope {
-            user: Some(record.owner),
-            local_tables: BTreeMap::new(),
-            ..scope.as_ref().clone()
-        });
-        let state = engine::with_start_time(engine::session_state(
-            &base,
-            &self.database,
-            &owner_scope,
-            self.depth + 1,
-        ));
-        let mut statement = crate::dml::statement(query)?;
-        crate::dialect::normalize_view(&mut statement);
-        let statement = parser::Statement::Statement(Box::new(statement));
-        let plan = Box::pin(state.statement_to_plan(statement)).await?;
-        Ok(Arc::new(ViewTable::new(plan, Some(query.to_owned()))))
+    /// Resolves a name that is given as one string, in which a dot may follow the schema.
+    pub(crate) fn find_dotted(&self, name: &str) -> Option<Named> {
+        let mut splits =
+            name.match_indices('.').filter_map(|(at, _)| name.get(..at).zip(name.get(at + 1..)));
+        let unqualified = || self.find(&QualifiedName { schema: None, name: name.to_owned() });
+        splits.find_map(|(schema, name)| self.find_in(schema, name)).or_else(unqualified)
     }
+}
+
+/// Resolves names for the binder, and checks privileges.
+pub(crate) struct Resolver {
+    /// `None` for the scope of the statement, which is created only if a name needs it.
+    scope: Option<Arc<Scope>>,
+}
+
+/// Returns the resolver for a statement's own text.
+pub(crate) fn for_statement(_: &StatementContext) -> Arc<dyn Catalog> {
+    Arc::new(Resolver { scope: None })
+}
+
+impl Resolver {
+    pub(crate) fn new(scope: Arc<Scope>) -> Arc<Self> {
+        Arc::new(Self { scope: Some(scope) })
+    }
+}
+
+impl Catalog for Resolver {
+    fn relation(
+        &self,
+        name: &QualifiedName,
+        as_of: Option<&Datum>,
+        env: &dyn Environment,
+    ) -> Result<engine::Relation> {
+        let mut scope = Arc::clone(self.scope.as_ref().map_or_else(|| scope_of(env), Ok)?);
+        if let Some(point) = as_of {
+            scope = Arc::new(scope.at(temporal::resolve_height(&scope, point, env)?, env)?);
+        }
+        let is_history = name.schema.as_deref() == Some(HISTORY_SCHEMA);
+        let named = if is_history { scope.find_dotted(&name.name) } else { scope.find(name) };
+        let verifier = Verifier::of(env);
+        verifier.map_or(Ok(()), |verifier| {
+            verifier.check_name(name, named.as_ref(), as_of.is_some())
+        })?;
+        let table: Option<Arc<dyn Table>> = match named {
+            Some(Named::User(relation)) => {
+                let present = temporal::current_relation(&scope, &relation)?;
+                // Enforcing privileges is the server's job, not that of a verifying client.
+                let scope = if verifier.is_some() {
+                    Arc::new(Scope { user: Some(present.record.owner), ..Scope::clone(&scope) })
+                } else {
+                    scope.clone()
+                };
+                scope.record_definitions(&[relation.record.number]);
+                match &relation.record.kind {
+                    RelationKind::Table(_) if is_history => {
+                        check_privilege(&present.record, scope.user, RIGHT_SELECT)?;
+                        Some(Arc::new(HistoryTable::of_relation(relation, &scope)))
+                    }
+                    _ if is_history => None,
+                    RelationKind::Table(_) => {
+                        Some(Arc::new(UserTable::new(relation, present, &scope)?))
+                    }
+                    RelationKind::View(_) => {
+                        return view(&relation, &present, &scope, env).map(engine::Relation::View);
+                    }
+                    RelationKind::Sequence(_) if scope.as_of.is_some() => {
+                        return Err(SqlError::not_supported(
+                            "reading a sequence as of a past block is not supported",
+                        ));
+                    }
+                    RelationKind::Sequence(_) => Some(dml::sequence_table(&relation, scope.user)),
+                    RelationKind::Schema => None,
+                }
+            }
+            Some(Named::Builtin(table)) => {
+                let name = &table.schema().name;
+                if name != "tokens" || is_history {
+                    scope.check_reads_ledger(name)?;
+                }
+                match is_history {
+                    true => StateTable::named(name, None)
+                        .map(|table| Arc::new(HistoryTable::of_state(table, scope.as_of)) as _),
+                    false => Some(table),
+                }
+            }
+            Some(Named::System(table)) => (!is_history).then_some(table),
+            None => None,
+        };
+        table
+            .map(engine::Relation::Table)
+            .ok_or_else(|| no_relation(name, scope.as_of.filter(|_| as_of.is_some())))
+    }
+
+    fn functions(&self, name: &QualifiedName) -> &'static [Function] {
+        match name.schema.as_deref() {
+            _ if name.name.contains('.') => &[],
+            None | Some(PG_CATALOG) => FUNCTIONS.named(&name.name),
+            Some(schema) => FUNCTIONS.named(&format!("{schema}.{}", name.name)),
+        }
+    }
+}
+
+/// Describes a view. As in PostgreSQL, it reads with its owner's privileges.
+fn view(
+    relation: &Relation,
+    present: &Relation,
+    scope: &Scope,
+    env: &dyn Environment,
+) -> Result<View> {
+    check_privilege(&present.record, scope.user, RIGHT_SELECT)?;
+    let RelationKind::View(view) = &relation.record.kind else {
+        return Err(SqlError::internal("a relation is not a view"));
+    };
+    let owner = Some(present.record.owner);
+    // A grant covers the current query. An earlier one may show more, also through another view.
+    let is_current = matches!(&present.record.kind, RelationKind::View(current)
+        if current.query == view.query && current.dependencies == view.dependencies);
+    if !is_current && scope_of(env)?.user != owner {
+        let message =
+            format!("permission denied for an earlier definition of view {}", relation.record.name);
+        return Err(SqlError::new(code::NOT_PERMITTED, message).hint("only its owner may use that"));
+    }
+    let resolver = Resolver::new(Arc::new(Scope { user: owner, ..scope.clone() }));
+    Ok(View {
+        oid: pg_catalog::oid::relation(relation.record.number),
+        query: view.query.clone(),
+        columns: view.columns.iter().map(|column| column.name.clone()).collect(),
+        is_barrier: owner != scope.user,
+        catalog: ddl::view_catalog(view, resolver, Arc::clone(&scope.catalog)),
+    })
+}
+
+fn no_relation(name: &QualifiedName, height: Option<u64>) -> SqlError {
+    let schema = name.schema.as_ref().map(|schema| format!("{schema}.")).unwrap_or_default();
+    let when = height.map(|height| format!(" at height {height}")).unwrap_or_default();
+    SqlError::new(
+        code::NO_TABLE,
+        format!("relation \"{schema}{}\" does not exist{when}", name.name),
+    )
 }

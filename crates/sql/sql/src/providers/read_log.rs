@@ -1,366 +1,219 @@
 //! Scans of the tables that are derived from the block log.
 
-use super::logs::{Granularity, LogCell, LogColumn, LogTable, movement};
-use super::read_rows::{projected, scope};
-use super::scan::{BatchReader, ScanExec, ScanPartition, Scope, batch, impl_sync_scan};
-use super::schema;
-use super::values::LedgerColumnBuilder;
-use crate::error::{SqlError, code};
-use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::stats::Precision;
-use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::{
-    BinaryExpr, Expr, Operator, TableProviderFilterPushDown, TableType,
+use super::cursor::{BatchSize, batched};
+use super::keys;
+use super::logs::{self, Granularity, LogCell, LogTable, movement};
+use super::names::LEDGER_SCHEMA;
+use super::scope::{Scope, ask_node, scope_of};
+use super::values::{check_read_only, index, read_columns, table_schema};
+use crate::error::{Result, SqlError, SqlResultExt as _, code};
+use kanjo_sql_engine::catalog::{
+    Cursor, Index, KeyRange, Privilege, Row, ScanRequest, Table, TableSchema,
 };
-use datafusion::physical_plan::ExecutionPlan;
+use kanjo_sql_types::Environment;
 use kanjo_types::TransactionId;
-use kanjo_types::stored::{Block, Entry, decode_signed};
-use std::collections::BTreeSet;
-use std::fmt;
-use std::sync::Arc;
+use kanjo_types::stored::{Block, decode_signed};
+use std::collections::VecDeque;
+use std::ops::{Bound, Range};
+use std::sync::{Arc, LazyLock};
 
-/// A batch ends after the block in which it reaches this many rows.
-const BATCH_ROWS: usize = 1_024;
+/// The estimate for a table that is read from a log, whose size is unknown. The planner then looks
+/// rows up only for a few keys, because each look-up is a request to the node.
+pub(crate) const LOGGED_ROWS: u64 = 50_000;
+/// The position of the index on `height`. That on the transaction id follows it.
+const BY_HEIGHT: usize = 0;
+/// Maximum number of blocks that a backward scan holds.
+const BLOCKS_BACK_MAX: usize = 16;
 
-/// The table provider for a log table.
-pub(crate) struct LogProvider {
-    table: Arc<LogTable>,
-    schema: SchemaRef,
-    /// If set, blocks above this height are invisible.
+static DEFINITIONS: LazyLock<Vec<(LogTable, TableSchema)>> =
+    LazyLock::new(|| logs::tables().into_iter().map(describe).collect());
+
+fn describe(table: LogTable) -> (LogTable, TableSchema) {
+    let columns =
+        table.columns.iter().map(|column| column.kind.column(column.name, column.nullable));
+    let mut schema = table_schema(LEDGER_SCHEMA, table.name, columns.collect());
+    let by_height = Index { is_ordered: true, ..index(&schema, "height_idx", &["height"]) };
+    let by_id = table.id.map(|id| Index { has_ranges: false, ..index(&schema, "id_idx", &[id]) });
+    schema.indexes = [by_height].into_iter().chain(by_id).collect();
+    (table, schema)
+}
+
+/// Returns the heights up to `newest` that ranges of a column `height` select, or all of them.
+pub(crate) fn heights(ranges: Option<&[KeyRange]>, newest: u64) -> VecDeque<(u64, u64)> {
+    let Some(ranges) = ranges else { return [(0, newest)].into() };
+    let heights = |range: &KeyRange| match range.prefix.first() {
+        Some(height) => keys::numbers(Bound::Included(height), Bound::Included(height), newest),
+        None => keys::numbers(range.lower.as_ref(), range.upper.as_ref(), newest),
+    };
+    ranges.iter().filter_map(heights).collect()
+}
+
+/// A log table, up to the snapshot's height or an earlier one.
+#[derive(Clone, Copy)]
+pub(super) struct LoggedTable {
+    definition: &'static LogTable,
+    schema: &'static TableSchema,
     as_of: Option<u64>,
 }
 
-impl LogProvider {
-    /// Returns the table as of a height.
-    pub(crate) fn at(&self, height: u64) -> Self {
-        let (table, schema) = (Arc::clone(&self.table), Arc::clone(&self.schema));
-        Self { table, schema, as_of: Some(height) }
-    }
-
-    pub(crate) fn new(table: Arc<LogTable>) -> Self {
-        let columns =
-            table.columns.iter().map(|column| (column.name, column.kind, column.nullable));
-        let schema = schema(columns);
-        Self { table, schema, as_of: None }
+impl LoggedTable {
+    pub(super) fn all(as_of: Option<u64>) -> impl Iterator<Item = Self> {
+        DEFINITIONS.iter().map(move |(definition, schema)| Self { definition, schema, as_of })
     }
 }
 
-impl fmt::Debug for LogProvider {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "LogProvider({})", self.table.name)
-    }
-}
+/// A block, and the positions of those of its transactions that are read.
+type Selection = (Arc<Block>, Range<usize>);
 
-/// The part of the log that a statement's filters select.
-#[derive(Debug, Clone)]
-struct LogFilter {
-    /// The first and last height, inclusive.
-    from: u64,
-    to: u64,
-    /// If set, only these transactions are read.
-    ids: Option<BTreeSet<TransactionId>>,
-}
-
-/// Splits a comparison into column, operator and literal, with the column on the left.
-fn comparison(filter: &Expr) -> Option<(&str, Operator, &ScalarValue)> {
-    let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter else { return None };
-    match (left.as_ref(), right.as_ref()) {
-        (Expr::Column(column), Expr::Literal(value, _)) => Some((&column.name, *op, value)),
-        (Expr::Literal(value, _), Expr::Column(column)) => Some((&column.name, op.swap()?, value)),
-        _ => None,
-    }
-}
-
-/// Returns the transaction ids that `filter` selects, if it involves only the column `id`.
-fn ids(filter: &Expr, id: &str) -> Option<BTreeSet<TransactionId>> {
-    let parse = |value: &ScalarValue| -> Option<Option<TransactionId>> {
-        let text = value.try_as_str()??;
-        Some(text.parse::<TransactionId>().ok().filter(|id| id.to_string() == text))
-    };
-    match filter {
-        Expr::InList(list) if !list.negated => {
-            let Expr::Column(column) = list.expr.as_ref() else { return None };
-            if column.name != id {
-                return None;
-            }
-            let mut all = BTreeSet::new();
-            for item in &list.list {
-                let Expr::Literal(value, _) = item else { return None };
-                all.extend(parse(value)?);
-            }
-            Some(all)
-        }
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
-            let mut all = ids(left, id)?;
-            all.extend(ids(right, id)?);
-            Some(all)
-        }
-        _ => match comparison(filter)? {
-            (name, Operator::Eq, value) if name == id => Some(parse(value)?.into_iter().collect()),
-            _ => None,
-        },
-    }
-}
-
-impl LogFilter {
-    fn all(newest: u64) -> Self {
-        Self { from: 0, to: newest, ids: None }
+impl Table for LoggedTable {
+    fn schema(&self) -> &TableSchema {
+        self.schema
     }
 
-    /// Narrows the selection by a filter. Returns whether that applies the filter exactly.
-    fn restrict(&mut self, filter: &Expr, id: Option<&str>) -> bool {
-        if let Some(found) = id.and_then(|id| ids(filter, id)) {
-            self.ids = Some(match self.ids.take() {
-                Some(before) => before.intersection(&found).copied().collect(),
-                None => found,
-            });
-            return true;
-        }
-        let Some(("height", operator, ScalarValue::Int64(Some(number)))) = comparison(filter)
-        else {
-            return false;
-        };
-        let number = i128::from(*number);
-        let (low, high) = match operator {
-            Operator::Eq => (number, number),
-            Operator::Gt => (number + 1, i128::MAX),
-            Operator::GtEq => (number, i128::MAX),
-            Operator::Lt => (0, number - 1),
-            Operator::LtEq => (0, number),
-            _ => return false,
-        };
-        self.from = self.from.max(u64::try_from(low.max(0)).unwrap_or(u64::MAX));
-        match u64::try_from(high) {
-            Ok(high) => self.to = self.to.min(high),
-            Err(_) if high < 0 => (self.from, self.to) = (1, 0),
-            Err(_) => {}
-        }
-        true
-    }
-}
-
-/// Returns whether a filter bounds the height.
-pub(crate) fn is_height_filter(filter: &Expr) -> bool {
-    LogFilter::all(u64::MAX).restrict(filter, None)
-}
-
-/// Returns the first and last height that the filters select, capped at `newest`.
-pub(crate) fn heights(filters: &[Expr], newest: u64) -> (u64, u64) {
-    let mut log_filter = LogFilter::all(newest);
-    for filter in filters {
-        log_filter.restrict(filter, None);
-    }
-    (log_filter.from, log_filter.to)
-}
-
-impl TableProvider for LogProvider {
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
+    fn check_privilege(&self, privilege: Privilege) -> Result<()> {
+        check_read_only(self.schema, privilege)
     }
 
-    fn table_type(&self) -> TableType {
-        TableType::Base
+    fn estimate_rows(&self, _: &dyn Environment) -> u64 {
+        LOGGED_ROWS
     }
 
-    fn supports_filters_pushdown(
-        &self,
-        filters: &[&Expr],
-    ) -> Result<Vec<TableProviderFilterPushDown>> {
-        let mut log_filter = LogFilter::all(u64::MAX);
-        let pushdown =
-            filters.iter().map(|filter| match log_filter.restrict(filter, self.table.id) {
-                true => TableProviderFilterPushDown::Exact,
-                false => TableProviderFilterPushDown::Unsupported,
-            });
-        Ok(pushdown.collect())
-    }
-
-    impl_sync_scan!();
-}
-
-impl LogProvider {
-    fn plan_scan(
-        &self,
-        state: &dyn Session,
-        projection: Option<&Vec<usize>>,
-        filters: &[Expr],
-        limit: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let scope = scope(state)?;
-        let (schema, columns) = projected(&self.schema, projection)?;
-        let mut log_filter = LogFilter::all(self.as_of.unwrap_or_else(|| scope.snapshot.height()));
-        for filter in filters {
-            log_filter.restrict(filter, self.table.id);
-        }
-        let blocks = (log_filter.to + 1).saturating_sub(log_filter.from);
-        let rows = log_filter.ids.as_ref().map_or(blocks, |ids| ids.len() as u64);
-        let part = LogPart {
-            table: Arc::clone(&self.table),
-            schema: Arc::clone(&schema),
-            columns,
-            scope,
-            log_filter,
-        };
-        let parts: Vec<Arc<dyn ScanPartition>> = vec![Arc::new(part)];
-        let rows = Precision::Inexact(usize::try_from(rows).unwrap_or(usize::MAX));
-        Ok(Arc::new(ScanExec::new(self.table.name, schema, parts, limit, rows)))
-    }
-}
-
-#[derive(Clone)]
-struct LogPart {
-    table: Arc<LogTable>,
-    schema: SchemaRef,
-    columns: Vec<usize>,
-    scope: Arc<Scope>,
-    log_filter: LogFilter,
-}
-
-impl fmt::Debug for LogPart {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "LogPart({}, {:?})", self.table.name, self.log_filter)
-    }
-}
-
-impl ScanPartition for LogPart {
-    fn open(&self) -> Box<dyn BatchReader> {
-        let mut ids: Option<Vec<TransactionId>> =
-            self.log_filter.ids.as_ref().map(|ids| ids.iter().copied().collect());
-        if let Some(ids) = &mut ids {
-            ids.reverse();
-        }
-        let ahead = Vec::new().into_iter();
-        Box::new(LogReader { part: self.clone(), next: self.log_filter.from, ahead, ids })
-    }
-
-    fn is_blocking(&self) -> bool {
-        true
-    }
-}
-
-struct LogReader {
-    part: LogPart,
-    /// The next height to read.
-    next: u64,
-    /// The blocks from `next` on that have already been fetched.
-    ahead: std::vec::IntoIter<Arc<Block>>,
-    /// The remaining transaction ids, in reverse order.
-    ids: Option<Vec<TransactionId>>,
-}
-
-/// A builder for a record batch of a log table.
-struct LogBatchBuilder<'a> {
-    scope: &'a Scope,
-    columns: Vec<(&'a LogColumn, LedgerColumnBuilder)>,
-    rows: usize,
-}
-
-impl LogBatchBuilder<'_> {
-    fn push(&mut self, cell: &LogCell<'_>) -> Result<(), SqlError> {
-        self.rows += 1;
-        for (column, values) in &mut self.columns {
-            values.push((column.get)(cell)?)?;
-        }
-        Ok(())
-    }
-
-    fn push_block(&mut self, granularity: Granularity, block: &Block) -> Result<(), SqlError> {
-        let scope = self.scope;
-        match granularity {
-            Granularity::Block => {
-                self.push(&LogCell { scope, block, entry: None, signed: None, part: 0 })
-            }
-            Granularity::Vote => (0..block.certificate.votes.len()).try_for_each(|part| {
-                self.push(&LogCell { scope, block, entry: None, signed: None, part })
-            }),
-            Granularity::Transaction | Granularity::Movement => block
-                .entries
-                .iter()
-                .try_for_each(|entry| self.push_entry(granularity, block, entry)),
-        }
-    }
-
-    fn push_entry(
-        &mut self,
-        granularity: Granularity,
-        block: &Block,
-        entry: &Entry,
-    ) -> Result<(), SqlError> {
-        let (signed, _) = decode_signed(&entry.raw).map_err(|error| {
-            SqlError::new(code::IO, format!("cannot decode a transaction: {error}"))
-        })?;
-        let (scope, entry, signed) = (self.scope, Some(entry), Some(&signed));
-        if granularity == Granularity::Transaction {
-            return self.push(&LogCell { scope, block, entry, signed, part: 0 });
-        }
-        let operations = signed.iter().flat_map(|signed| signed.body.operations.iter().enumerate());
-        for (part, operation) in operations {
-            if movement(operation).is_some() {
-                self.push(&LogCell { scope, block, entry, signed, part })?;
-            }
-        }
-        Ok(())
-    }
-}
-
-impl LogReader {
-    /// Reads one transaction through the index.
-    fn read_transaction(
-        &self,
-        id: TransactionId,
-        builder: &mut LogBatchBuilder<'_>,
-    ) -> Result<(), SqlError> {
-        let LogPart { scope, log_filter, table, .. } = &self.part;
-        let Some(at) = scope.log.find(id)? else { return Ok(()) };
-        if at.height < log_filter.from || at.height > log_filter.to {
-            return Ok(());
-        }
-        let block = scope.log.block(at.height)?;
-        match block.entries.get(at.position as usize) {
-            Some(entry) if entry.record.id == id => {
-                builder.push_entry(table.granularity, &block, entry)
-            }
-            _ => Err(SqlError::new(
-                code::IO,
-                format!("the index has a wrong location for transaction {id}"),
-            )),
-        }
-    }
-}
-
-impl BatchReader for LogReader {
-    fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
-        let table = Arc::clone(&self.part.table);
-        let columns = self.part.columns.iter().filter_map(|at| table.columns.get(*at));
-        let columns =
-            columns.map(|column| (column, LedgerColumnBuilder::new(column.kind))).collect();
-        let scope = Arc::clone(&self.part.scope);
-        let mut builder = LogBatchBuilder { scope: &scope, columns, rows: 0 };
-        while builder.rows < BATCH_ROWS {
-            self.part.scope.snapshot.check()?;
-            if let Some(ids) = &mut self.ids {
-                let Some(id) = ids.pop() else { break };
-                self.read_transaction(id, &mut builder)?;
-                continue;
-            }
-            if self.next > self.part.log_filter.to {
-                break;
-            }
-            let Some(block) = self.ahead.next() else {
-                let blocks = self.part.scope.log.blocks(self.next, self.part.log_filter.to)?;
-                self.ahead = blocks.into_iter();
-                continue;
+    fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
+        let (scope, table, is_read) =
+            (Arc::clone(scope_of(env)?), self.definition, request.columns.to_vec());
+        let newest = self.as_of.unwrap_or_else(|| scope.snapshot.height());
+        let by_id = request.index.as_ref().filter(|scan| scan.index != BY_HEIGHT);
+        let ids = by_id
+            .map(|scan| scan.ranges.iter().filter_map(|range| keys::id(range.prefix.first()?)));
+        let mut ids: Option<VecDeque<TransactionId>> = ids.map(Iterator::collect);
+        let by_height = request.index.as_ref().filter(|scan| scan.index == BY_HEIGHT);
+        let mut blocks = BlockScan::new(
+            heights(by_height.map(|scan| scan.ranges.as_slice()), newest),
+            by_height.is_some_and(|scan| scan.is_reversed),
+        );
+        let fill = move |env: &dyn Environment| {
+            let selection = match ids.as_mut().map(VecDeque::pop_front) {
+                Some(Some(id)) => Some(find(&scope, id, newest, env)?),
+                Some(None) => None,
+                None => blocks
+                    .next(&scope, env)?
+                    .map(|block| Some((Arc::clone(&block), 0..block.entries.len()))),
             };
-            builder.push_block(table.granularity, &block)?;
-            self.next += 1;
-        }
-        let rows = builder.rows;
-        if rows == 0 {
-            return Ok(None);
-        }
-        let columns = builder.columns.into_iter().map(|(_, values)| values).collect();
-        batch(&self.part.schema, columns, rows).map(Some)
+            let rows = |selection: Option<Selection>| {
+                selection.map_or(Ok(Vec::new()), |it| rows(table, &is_read, &scope, it))
+            };
+            selection.map(rows).transpose()
+        };
+        Ok(batched(fill, |row, _| Ok(Some(row))))
     }
+}
+
+/// Reads ranges of blocks, several with each request.
+pub(crate) struct BlockScan {
+    /// The heights that have not been requested, in ascending order.
+    heights: VecDeque<(u64, u64)>,
+    is_reversed: bool,
+    /// The blocks that have been received but not returned, in ascending order.
+    ahead: VecDeque<Arc<Block>>,
+    size: BatchSize,
+}
+
+impl BlockScan {
+    pub(crate) fn new(heights: VecDeque<(u64, u64)>, is_reversed: bool) -> Self {
+        Self { heights, is_reversed, ahead: VecDeque::new(), size: BatchSize::default() }
+    }
+
+    pub(crate) fn next(
+        &mut self,
+        scope: &Scope,
+        env: &dyn Environment,
+    ) -> Result<Option<Arc<Block>>> {
+        scope.snapshot.check().sql()?;
+        let read = |from, to| {
+            let log = Arc::clone(&scope.storage.log);
+            ask_node(env, move || log.blocks(from, to))?.sql()
+        };
+        if self.is_reversed {
+            if self.ahead.is_empty()
+                && let Some((from, to)) = self.heights.pop_back()
+            {
+                let first =
+                    from.max(to.saturating_sub(self.size.next().min(BLOCKS_BACK_MAX) as u64 - 1));
+                while first + self.ahead.len() as u64 <= to {
+                    self.ahead.extend(read(first + self.ahead.len() as u64, to)?);
+                }
+                self.heights.extend((first > from).then(|| (from, first - 1)));
+            }
+            return Ok(self.ahead.pop_back());
+        }
+        if self.ahead.is_empty()
+            && let Some((from, to)) = self.heights.pop_front()
+        {
+            self.ahead = read(from, to.min(from + self.size.next() as u64 - 1))?.into();
+            let next = from + self.ahead.len() as u64;
+            if next <= to {
+                self.heights.push_front((next, to));
+            }
+        }
+        Ok(self.ahead.pop_front())
+    }
+}
+
+/// Looks a transaction up in the node's index.
+fn find(
+    scope: &Scope,
+    id: TransactionId,
+    newest: u64,
+    env: &dyn Environment,
+) -> Result<Option<Selection>> {
+    let log = Arc::clone(&scope.storage.log);
+    let Some(at) = ask_node(env, move || log.find(id))?.sql()?.filter(|at| at.height <= newest)
+    else {
+        return Ok(None);
+    };
+    let (block, position) = (scope.storage.past.block(at.height, env)?, at.position as usize);
+    if block.entries.get(position).is_none_or(|entry| entry.record.id != id) {
+        return Err(SqlError::new(
+            code::IO,
+            format!("the index has a wrong location for transaction {id}"),
+        ));
+    }
+    Ok(Some((block, position..position + 1)))
+}
+
+fn rows(
+    table: &LogTable,
+    is_read: &[bool],
+    scope: &Scope,
+    (block, positions): Selection,
+) -> Result<Vec<Row>> {
+    let row = |entry, signed: Option<&_>, part| {
+        read_columns(&table.columns, is_read, |column| {
+            (column.get)(&LogCell { scope, block: &block, entry, signed, part })
+        })
+    };
+    match table.granularity {
+        Granularity::Block => return Ok(vec![row(None, None, 0)?]),
+        Granularity::Vote => {
+            return (0..block.certificate.votes.len()).map(|vote| row(None, None, vote)).collect();
+        }
+        Granularity::Transaction | Granularity::Movement => {}
+    }
+    let mut rows = Vec::new();
+    for entry in block.entries.get(positions).unwrap_or_default() {
+        let undecodable =
+            |error| SqlError::new(code::IO, format!("cannot decode a transaction: {error}"));
+        let (signed, _) = decode_signed(&entry.raw).map_err(undecodable)?;
+        let operations = signed.body.operations.iter().enumerate();
+        let parts: Vec<usize> = match table.granularity {
+            Granularity::Movement => {
+                operations.filter_map(|(at, operation)| movement(operation).map(|_| at)).collect()
+            }
+            _ => vec![0],
+        };
+        for part in parts {
+            rows.push(row(Some(entry), Some(&signed), part)?);
+        }
+    }
+    Ok(rows)
 }

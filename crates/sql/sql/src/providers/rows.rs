@@ -11,7 +11,6 @@ use kanjo_types::record::{Record, RowKey, StateExtra, Table};
 use kanjo_types::stored::Row as Stored;
 use kanjo_types::{Amount, Hash, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// The symbol and decimal places of each token that a scan has encountered.
 pub(crate) type TokenCache = BTreeMap<TokenId, (String, u8)>;
@@ -152,8 +151,8 @@ const WALLET_AND_TOKEN: &[KeyPart] = &[
 ];
 
 /// Returns all built-in row tables.
-pub(crate) fn tables() -> Vec<Arc<RowTable>> {
-    let tables = vec![
+pub(crate) fn tables() -> Vec<RowTable> {
+    vec![
         users(),
         wallets(),
         tokens(),
@@ -175,8 +174,7 @@ pub(crate) fn tables() -> Vec<Arc<RowTable>> {
         netting_limits(),
         quotas(),
         suspensions(),
-    ];
-    tables.into_iter().map(Arc::new).collect()
+    ]
 }
 
 fn users() -> RowTable {

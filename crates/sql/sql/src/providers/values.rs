@@ -1,23 +1,11 @@
-//! Column types and values of the built-in tables, and builders for their Arrow arrays.
+//! The column types and values of the built-in tables.
 
-use crate::error::{SqlError, code};
-use datafusion::arrow::array::{
-    ArrayRef, BooleanBuilder, Decimal256Builder, Int64Builder, StringBuilder,
-    TimestampMicrosecondBuilder,
-};
-use datafusion::arrow::datatypes::{DataType, TimeUnit, i256};
+use crate::error::{Result, SqlError, code};
+use crate::pg_catalog::oid;
+use kanjo_sql_engine::catalog::{Column, ColumnDefault, Index, Privilege, TableSchema};
+use kanjo_sql_types::{Datum, Modifier, Numeric, Timestamp, Type};
 use kanjo_types::{Amount, Hash};
 use serde::Serialize;
-use std::sync::Arc;
-
-/// Precision of an amount in smallest units: 2¹²⁸ − 1 has 39 digits.
-pub(crate) const UNITS_DIGITS: u8 = 39;
-/// Scale of an amount in display units: the most decimal places that a token can have.
-pub(crate) const DISPLAY_SCALE: i8 = 30;
-
-/// Precision of an amount in display units. It fits any amount of any token and leaves spare digits
-/// for sums.
-pub(crate) const DISPLAY_DIGITS: u8 = UNITS_DIGITS + DISPLAY_SCALE.unsigned_abs();
 
 /// The type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,16 +25,62 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) fn data_type(self) -> DataType {
-        match self {
-            Self::Text => DataType::Utf8,
-            Self::Boolean => DataType::Boolean,
-            Self::Bigint => DataType::Int64,
-            Self::Units => DataType::Decimal256(UNITS_DIGITS, 0),
-            Self::Display => DataType::Decimal256(DISPLAY_DIGITS, DISPLAY_SCALE),
-            Self::Time => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
+    /// Describes a column of this type.
+    pub(crate) fn column(self, name: &str, nullable: bool) -> Column {
+        let ty = match self {
+            Self::Text => Type::TEXT,
+            Self::Boolean => Type::BOOL,
+            Self::Bigint => Type::INT8,
+            Self::Units | Self::Display => Type::NUMERIC,
+            Self::Time => Type::TIMESTAMPTZ,
+        };
+        Column {
+            name: name.to_owned(),
+            ty,
+            modifier: Modifier::None,
+            not_null: !nullable,
+            default: ColumnDefault::Null,
         }
     }
+}
+
+/// Describes a built-in table without indexes.
+pub(crate) fn table_schema(schema: &str, name: &str, columns: Vec<Column>) -> TableSchema {
+    let (oid, visible) = (oid::builtin(name), (0..columns.len()).collect());
+    TableSchema {
+        oid,
+        schema: schema.to_owned(),
+        name: name.to_owned(),
+        columns,
+        visible,
+        ..TableSchema::default()
+    }
+}
+
+/// Describes an index of a read-only table that serves ranges, and is neither unique nor ordered.
+pub(crate) fn index(table: &TableSchema, suffix: &str, columns: &[&str]) -> Index {
+    let position = |name: &&str| table.columns.iter().position(|column| column.name == *name);
+    let (name, columns) =
+        (format!("{}_{suffix}", table.name), columns.iter().filter_map(position).collect());
+    Index {
+        name,
+        columns,
+        is_primary: false,
+        is_unique: false,
+        is_constraint: false,
+        has_ranges: true,
+        is_ordered: false,
+    }
+}
+
+/// Checks a privilege on a table that everyone who can name it may read, and nobody may change.
+pub(crate) fn check_read_only(table: &TableSchema, privilege: Privilege) -> Result<()> {
+    if privilege == Privilege::Select {
+        return Ok(());
+    }
+    let message = format!("permission denied for table {}: it is read-only", table.name);
+    Err(SqlError::new(code::NOT_PERMITTED, message)
+        .hint("the ledger's own tables change only through its operations"))
 }
 
 /// The value of one column in one row.
@@ -97,72 +131,36 @@ impl Value {
     pub(crate) fn option<T>(value: Option<T>, make: impl FnOnce(T) -> Self) -> Self {
         value.map_or(Self::Null, make)
     }
-}
 
-/// A builder for the Arrow array of one column of a built-in table.
-pub(crate) enum LedgerColumnBuilder {
-    Text(StringBuilder),
-    Boolean(BooleanBuilder),
-    Bigint(Int64Builder),
-    Number(Decimal256Builder),
-    Time(TimestampMicrosecondBuilder),
-}
-
-impl LedgerColumnBuilder {
-    pub(crate) fn new(kind: Kind) -> Self {
-        match kind {
-            Kind::Text => Self::Text(StringBuilder::new()),
-            Kind::Boolean => Self::Boolean(BooleanBuilder::new()),
-            Kind::Bigint => Self::Bigint(Int64Builder::new()),
-            Kind::Units | Kind::Display => {
-                Self::Number(Decimal256Builder::new().with_data_type(kind.data_type()))
+    pub(crate) fn into_datum(self) -> Result<Datum> {
+        Ok(match self {
+            Self::Null => Datum::Null,
+            Self::Text(text) => text.into(),
+            Self::Boolean(value) => value.into(),
+            Self::Bigint(number) => i64::try_from(number)
+                .map_err(|_| SqlError::new(code::OUT_OF_RANGE, "bigint out of range"))?
+                .into(),
+            Self::Number(units) => Numeric::from_big(units.into(), 0).into(),
+            Self::Display(units, decimals) => {
+                Numeric::from_big(units.into(), decimals.into()).trim_scale().into()
             }
-            Kind::Time => Self::Time(TimestampMicrosecondBuilder::new().with_timezone("UTC")),
-        }
-    }
-
-    pub(crate) fn push(&mut self, value: Value) -> Result<(), SqlError> {
-        let out_of_range = || SqlError::new(code::OUT_OF_RANGE, "value out of range");
-        match (self, value) {
-            (Self::Text(texts), Value::Text(text)) => texts.append_value(text),
-            (Self::Text(texts), Value::Null) => texts.append_null(),
-            (Self::Boolean(booleans), Value::Boolean(boolean)) => booleans.append_value(boolean),
-            (Self::Boolean(booleans), Value::Null) => booleans.append_null(),
-            (Self::Bigint(numbers), Value::Bigint(number)) => {
-                numbers.append_value(i64::try_from(number).map_err(|_| out_of_range())?);
-            }
-            (Self::Bigint(numbers), Value::Null) => numbers.append_null(),
-            (Self::Number(numbers), Value::Number(number)) => {
-                numbers.append_value(i256::from_parts(number, 0));
-            }
-            (Self::Number(numbers), Value::Display(units, decimals)) => {
-                let places = u32::from(DISPLAY_SCALE.unsigned_abs().saturating_sub(decimals));
-                let factor = i256::from_i128(10i128.pow(places));
-                let value = i256::from_parts(units, 0).checked_mul(factor);
-                numbers.append_value(value.ok_or_else(out_of_range)?);
-            }
-            (Self::Number(numbers), Value::Null) => numbers.append_null(),
-            (Self::Time(times), Value::Time(time_ms)) => {
-                let time_us = i64::try_from(time_ms).ok().and_then(|ms| ms.checked_mul(1_000));
+            Self::Time(time_ms) => {
                 // A user-supplied time can be outside PostgreSQL's range; it becomes NULL.
-                times.append_option(time_us);
+                let time_us = i64::try_from(time_ms).ok().and_then(|ms| ms.checked_mul(1_000));
+                time_us.map(Timestamp::from_unix_micros).into()
             }
-            (Self::Time(times), Value::Null) => times.append_null(),
-            (_, value) => {
-                let message = format!("value {value:?} does not match the column's type");
-                return Err(SqlError::new(code::INTERNAL, message));
-            }
-        }
-        Ok(())
+        })
     }
+}
 
-    pub(crate) fn finish(mut self) -> ArrayRef {
-        match &mut self {
-            Self::Text(texts) => Arc::new(texts.finish()),
-            Self::Boolean(booleans) => Arc::new(booleans.finish()),
-            Self::Bigint(numbers) => Arc::new(numbers.finish()),
-            Self::Number(numbers) => Arc::new(numbers.finish()),
-            Self::Time(times) => Arc::new(times.finish()),
-        }
-    }
+/// Computes the columns of a row that are read. The others are NULL.
+pub(crate) fn read_columns<C>(
+    columns: &[C],
+    is_read: &[bool],
+    mut get: impl FnMut(&C) -> Result<Value>,
+) -> Result<Vec<Datum>> {
+    let value = |(column, is_read): (&C, &bool)| {
+        if *is_read { get(column)?.into_datum() } else { Ok(Datum::Null) }
+    };
+    columns.iter().zip(is_read).map(value).collect()
 }

@@ -1,9 +1,10 @@
-//! Query execution on DataFusion: statement dispatch, checked arithmetic, output limits and point
-//! lookups.
+//! What statements share: their commands and plans, their context, the catalog and the engine.
 
 pub(crate) mod catalog;
-pub(crate) mod checked;
+pub(crate) mod command;
+pub(crate) mod context;
 pub(crate) mod engine;
-pub(crate) mod output_limits;
-pub(crate) mod point_lookup;
-pub(crate) mod statement;
+pub(crate) mod functions;
+pub(crate) mod prepared;
+
+pub(crate) use context::StatementContext;

@@ -1,24 +1,26 @@
 //! Planning for client-side signing: turns SQL statements into one unsigned transaction. None of
 //! the custodial keys is used.
 
-use crate::error::{SqlError, code};
-use crate::providers::scan::SnapshotRows;
-use crate::query::engine::Engine;
-use crate::query::statement::{self, Command};
-use crate::session::deadline::StatementDeadline;
-use crate::session::{Session, WriteRequest};
+use crate::dml;
+use crate::error::{Result, SqlError, SqlResultExt as _, code};
+use crate::providers::scope::SnapshotRows;
+use crate::query::StatementContext;
+use crate::query::command::Command;
+use crate::query::engine::{DATABASE, Engine};
+use crate::session::backend::{Backend, Outcome};
+use crate::session::transaction::commit;
+use crate::session::{self, Login};
 use kanjo_auth::policy::{Reach, Rows as _, Viewer};
 use kanjo_client::{BuildError, TransactionBuilder};
 use kanjo_mvcc::{Content, Snapshot};
 use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::relation::RelationKind;
 use kanjo_types::row::RowChange;
 use kanjo_types::transaction::Operation;
 use kanjo_types::{TransactionBody, UserId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
-use tokio::time::Instant;
+use tokio::sync::{Semaphore, oneshot};
 
 /// Maximum number of concurrent plans. Further requests are refused.
 const CONCURRENT_PLANS_MAX: usize = 16;
@@ -37,9 +39,7 @@ pub struct Plan {
 /// A handle for planning SQL on a running SQL server.
 #[derive(Clone)]
 pub struct Planner {
-    pub(crate) engine: Arc<Engine>,
-    /// The server's runtime, whose threads have the large stacks that planning needs.
-    pub(crate) runtime: Handle,
+    engine: Arc<Engine>,
     permits: Arc<Semaphore>,
 }
 
@@ -50,8 +50,8 @@ impl std::fmt::Debug for Planner {
 }
 
 impl Planner {
-    pub(crate) fn new(engine: Arc<Engine>, runtime: Handle) -> Self {
-        Self { engine, runtime, permits: Arc::new(Semaphore::new(CONCURRENT_PLANS_MAX)) }
+    pub(crate) fn new(engine: Arc<Engine>) -> Self {
+        Self { engine, permits: Arc::new(Semaphore::new(CONCURRENT_PLANS_MAX)) }
     }
 
     /// Plans write statements as one transaction, for `user` to sign. They read with that user's
@@ -60,61 +60,74 @@ impl Planner {
     /// # Errors
     /// Returns [`SqlError`] if a statement fails or is not a write, if nothing would change, or if
     /// too many plans are in progress.
-    pub async fn plan(&self, user: UserId, reach: Reach, sql: String) -> Result<Plan, SqlError> {
+    pub async fn plan(&self, user: UserId, reach: Reach, sql: String) -> Result<Plan> {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             let message =
                 format!("{CONCURRENT_PLANS_MAX} plans are already in progress; try again");
             return Err(SqlError::new(code::TOO_MANY_CONNECTIONS, message));
         };
         let engine = Arc::clone(&self.engine);
-        let planned = self.runtime.spawn(async move {
-            let planned = plan(&engine, user, reach, &sql).await;
+        let (sender, planned) = oneshot::channel();
+        session::spawn(move || {
+            let planned = plan(&engine, user, reach, &sql);
             drop(permit);
-            planned
-        });
-        let stopped = |_| SqlError::new(code::UNAVAILABLE, "the SQL server has stopped");
-        planned.await.map_err(stopped)?
+            // The requester may have gone.
+            let _ = sender.send(planned);
+        })?;
+        planned.await.map_err(|_| SqlError::internal("internal error in the SQL engine"))?
     }
 }
 
-async fn plan(
-    engine: &Arc<Engine>,
-    user: UserId,
-    reach: Reach,
-    sql: &str,
-) -> Result<Plan, SqlError> {
-    let session = Session::for_signer(user, reach);
-    let commands = statement::parse(sql, &engine.limits, "")?;
-    session.begin_explicit(None);
-    *session.deadline.lock() = Some(Instant::now() + engine.limits.statement_timeout);
-    let mut deadline = StatementDeadline::new(Arc::clone(&session.deadline), None);
+/// Runs the statements within one timeout, and returns their command tags.
+fn run(backend: &mut Backend, sql: &str) -> Result<Vec<String>> {
+    backend.session.start_statement();
+    let (statements, _memory) = backend.split(sql)?;
     let mut results = Vec::new();
-    for command in commands {
-        match command {
-            Command::Write(statement) => {
-                let request = WriteRequest::Statement(&statement);
-                let result =
-                    session.write(engine, &mut deadline, request, |done| Ok(done.command_tag()));
-                results.push(result.await?);
-            }
-            Command::Begin { .. } | Command::Commit => {}
-            _ => {
-                let message = "only write statements can be planned";
-                return Err(
-                    SqlError::not_supported(message).hint("run queries over a SQL connection")
-                );
-            }
+    for statement in &statements {
+        let command = Command::parse(statement)?;
+        let is_write = match &command {
+            Command::Begin { modes, .. } if modes.is_empty() => continue,
+            Command::End { commits: true, .. } => continue,
+            Command::Query(query) => backend.plan(query, &[])?.0.is_write,
+            command => matches!(command, Command::Ddl(_)),
+        };
+        if !is_write {
+            let message = "only write statements can be planned";
+            return Err(SqlError::not_supported(message).hint("run queries over a SQL connection"));
         }
+        results.push(match backend.execute(&command, &[])? {
+            Outcome::Done(tag) => tag,
+            Outcome::Rows(cursor) => {
+                let (mut cursor, mut rows) = (cursor.borrow_mut(), 0);
+                while cursor.next_row()?.is_some() {
+                    rows += 1;
+                }
+                cursor.tag(rows)
+            }
+            _ => return Err(SqlError::internal("a write has no command tag")),
+        });
     }
-    let open = session.transaction.lock().take();
-    let open = open.ok_or_else(|| SqlError::new(code::INTERNAL, "no transaction"))?;
-    let Some(assembled) = Session::assemble(engine, open)? else {
+    dml::prepare_commit(&StatementContext::new(&backend.session))?;
+    Ok(results)
+}
+
+fn plan(engine: &Arc<Engine>, user: UserId, reach: Reach, sql: &str) -> Result<Plan> {
+    let role = engine.roles.name_of(user).map_or_else(|| user.to_string(), str::to_owned);
+    let login =
+        Login { role, user: Some(user), reach, database: DATABASE.into(), is_planner: true };
+    let mut backend = Backend::open(engine, login)?;
+    let results = run(&mut backend, sql)?;
+    let snapshot = backend.session.snapshot()?;
+    let transaction = std::mem::take(&mut *backend.session.transaction.lock());
+    let operations =
+        commit::assemble(&snapshot, user, &transaction.writes, &transaction.reads.lock())?;
+    if operations.is_empty() {
         let message = "the statements change nothing: there is nothing to sign";
         return Err(SqlError::new("02000", message));
-    };
-    check_readable(user, &assembled.operations, &assembled.snapshot)?;
-    let records = referenced_records(&assembled.operations, &assembled.snapshot)?;
-    let builder = TransactionBuilder::new(engine.chain, user).operations(assembled.operations);
+    }
+    let records = referenced_records(&operations, &snapshot)?;
+    check_readable(user, &records, &snapshot)?;
+    let builder = TransactionBuilder::new(engine.chain, user).operations(operations);
     let body = builder.body().map_err(|error| match error {
         BuildError::Refused(refused) => {
             let message = format!("cannot build the transaction: {refused}");
@@ -125,28 +138,22 @@ async fn plan(
     Ok(Plan { body, records, results })
 }
 
-/// Refuses a plan that would show its signer existing rows that it may not read, as a cascade into
-/// another user's table does.
-fn check_readable(
-    user: UserId,
-    operations: &[Operation],
-    snapshot: &Snapshot,
-) -> Result<(), SqlError> {
+/// Refuses a plan that would show its signer rows or definitions that it may not read, as a cascade
+/// into another user's table does.
+fn check_readable(user: UserId, records: &[Record], snapshot: &Snapshot) -> Result<()> {
     let (viewer, rows) = (Viewer { reach: Reach::Own, users: &[user] }, SnapshotRows(snapshot));
-    // A table that is not in the snapshot is created by this plan, so all its rows are the
-    // signer's.
-    let is_hidden = |relation| {
-        let exists = rows.record(Table::Relations, RowKey::relation(relation)).is_some();
-        exists && !viewer.may_select(&rows, relation)
+    // A user who may draw from a sequence learns its state anyway.
+    let is_sequence = |number| {
+        let found = rows.record(Table::Relations, RowKey::relation(number));
+        matches!(found.as_deref(), Some(Record::Relation(it)) if matches!(it.kind, RelationKind::Sequence(_)))
     };
-    let shows_rows = |operation: &Operation| match operation {
-        Operation::Write { relation, changes, .. } => {
-            changes.iter().any(|it| !matches!(it, RowChange::Insert { .. })) && is_hidden(*relation)
-        }
-        _ => false,
+    let is_readable = |record: &Record| match record {
+        Record::Relation(relation) if is_sequence(relation.number) => true,
+        Record::Row(row) if is_sequence(row.relation) => true,
+        _ => viewer.may_read(&rows, record),
     };
-    if operations.iter().any(shows_rows) {
-        let message = "permission denied: the statements change rows that the signer may not read";
+    if !records.iter().all(is_readable) {
+        let message = "permission denied: the statements change data that the signer may not read";
         return Err(SqlError::new(code::NOT_PERMITTED, message)
             .hint("the owner of the referencing table can GRANT SELECT on it"));
     }
@@ -154,10 +161,7 @@ fn check_readable(
 }
 
 /// Returns the records that the operations reference by hash.
-fn referenced_records(
-    operations: &[Operation],
-    snapshot: &Snapshot,
-) -> Result<Vec<Record>, SqlError> {
+fn referenced_records(operations: &[Operation], snapshot: &Snapshot) -> Result<Vec<Record>> {
     let mut keys = BTreeSet::new();
     for operation in operations {
         match operation {
@@ -178,7 +182,7 @@ fn referenced_records(
     }
     let mut records = Vec::new();
     for (table, key) in keys {
-        if let Some(version) = snapshot.get(table, &key)?
+        if let Some(version) = snapshot.get(table, &key).sql()?
             && let Content::Record(record) = &version.content
         {
             records.push(record.as_ref().clone());

@@ -3,9 +3,9 @@
 //! The summary is derived only from the body and from records that the body references by hash, so
 //! the server that planned the transaction cannot describe one thing and have another signed.
 
-use crate::ddl::{expression_text, format_value, type_text};
+use crate::values::{sql_type, value_text};
 use kanjo_types::record::Record;
-use kanjo_types::relation::{Column, Constraint, Definition, RelationChange, RelationKind};
+use kanjo_types::relation::{Column, ColumnDefault, Definition, RelationChange, RelationKind};
 use kanjo_types::row::{RowChange, Value};
 use kanjo_types::{Hash, Operation, RelationId, TransactionBody};
 use std::collections::BTreeMap;
@@ -23,22 +23,28 @@ struct TableInfo {
 }
 
 impl TableInfo {
-    /// Formats a row as `column = value` pairs.
+    /// Formats a row as `column = value` pairs. Dropped columns are left out if they are null.
     fn row(&self, values: &[Value]) -> String {
-        let value = |(at, value): (usize, &Value)| {
+        let pair = |(at, value): (usize, &Value)| {
             let column = self.columns.get(at);
             let name = column.map_or_else(|| format!("column {at}"), |of| quote_name(&of.name));
-            let text = match column.and_then(|of| format_value(value, of.kind)) {
-                Some(text) if matches!(value, Value::Integer(_) | Value::Numeric(_)) => text,
-                Some(text) => format!("{text:?}"),
-                None if value.is_null() => "NULL".to_owned(),
+            let text = match column.filter(|of| of.check_value(value).is_ok()) {
+                _ if value.is_null() && column.is_some_and(Column::is_dropped) => return None,
+                _ if value.is_null() => "NULL".to_owned(),
+                Some(of) if matches!(value, Value::Integer(_) | Value::Numeric(_)) => {
+                    value_text(value, of)
+                }
+                Some(of) => format!("{:?}", value_text(value, of)),
                 None => format!("{value:?}"),
             };
-            format!("{name} = {text}")
+            Some(format!("{name} = {text}"))
         };
-        let values: Vec<String> = values.iter().enumerate().map(value).collect();
-        values.join(", ")
+        values.iter().enumerate().filter_map(pair).collect::<Vec<_>>().join(", ")
     }
+}
+
+fn columns_of(kind: &RelationKind) -> Vec<Column> {
+    kind.rows().map(|definition| definition.columns.clone()).unwrap_or_default()
 }
 
 /// Quotes and escapes a name unless it is a plain word, so that it cannot mislead the signer.
@@ -66,7 +72,7 @@ pub fn summarize(
     let (mut lines, mut conditions) = (Vec::new(), 0);
     for operation in &body.operations {
         match operation {
-            Operation::Require { .. } => conditions += 1,
+            _ if operation.is_condition() => conditions += 1,
             Operation::Define { relation, expected, change } => {
                 lines.push(define(&records, &mut tables, (*relation, *expected), change)?);
             }
@@ -116,11 +122,7 @@ fn table<'a>(
                 return Err(missing());
             }
             let name = format!("{}.{}", quote_name(&record.schema), quote_name(&record.name));
-            let columns = match &record.kind {
-                RelationKind::Table(definition) => definition.columns.clone(),
-                RelationKind::View(_) => Vec::new(),
-            };
-            Ok(vacant.insert(TableInfo { name, columns }))
+            Ok(vacant.insert(TableInfo { name, columns: columns_of(&record.kind) }))
         }
     }
 }
@@ -154,46 +156,55 @@ fn define(
 ) -> Result<String, MissingRecord> {
     if let RelationChange::Create { schema, name, kind } = change {
         let name = format!("{}.{}", quote_name(schema), quote_name(name));
-        let (text, columns) = match kind {
-            RelationKind::Table(definition) => (
-                format!("create table {name} ({})", table_definition(definition)),
-                &*definition.columns,
-            ),
-            RelationKind::View(query) => (format!("create view {name} as {query:?}"), &[][..]),
-        };
+        let text = format!("create {} {name} {}", kind.label(), kind_text(kind));
         if let Some(relation) = relation {
-            tables.insert(relation, TableInfo { name, columns: columns.to_vec() });
+            tables.insert(relation, TableInfo { name, columns: columns_of(kind) });
         }
         return Ok(text);
     }
     let relation = relation.ok_or_else(|| MissingRecord("the table that it changes".to_owned()))?;
     let info = table(records, tables, relation, expected)?;
-    if let RelationChange::AddColumn { column } = change {
-        info.columns.push(column.clone());
-    }
-    Ok(format!("change {}: {}", info.name, json(change)))
+    let RelationChange::Redefine { kind } = change else {
+        return Ok(format!("change {}: {}", info.name, json(change)));
+    };
+    info.columns = columns_of(kind);
+    Ok(format!("redefine {} {} {}", kind.label(), info.name, kind_text(kind)))
 }
 
-/// Formats columns and constraints in SQL-like syntax.
+fn kind_text(kind: &RelationKind) -> String {
+    match kind {
+        RelationKind::Table(definition) => format!("({})", table_definition(definition)),
+        RelationKind::View(view) => {
+            format!("as {:?}, reading {}", view.query, json(&view.dependencies))
+        }
+        other => json(other),
+    }
+}
+
+/// Formats columns in SQL-like syntax. Constraints are shown as the ledger enforces them, because
+/// their SQL text proves nothing.
 fn table_definition(definition: &Definition) -> String {
     let column = |column: &Column| {
-        let mut text = format!("{} {}", quote_name(&column.name), type_text(column.kind));
+        let (ty, modifier) = sql_type(column);
+        let mut text = format!("{} {}", quote_name(&column.name), ty.format(modifier));
         if column.not_null {
             text.push_str(" NOT NULL");
         }
-        if let Some(default) = &column.default {
-            text.push_str(&format!(" DEFAULT {}", expression_text(default, definition)));
+        if column.default != ColumnDefault::None {
+            text.push_str(&format!(" DEFAULT {}", json(&column.default)));
+        }
+        if let Some(added) = &column.added {
+            text.push_str(&format!(" ({} in older rows)", json(added)));
+        }
+        if !column.is_visible() {
+            text.push_str(&format!(" ({})", json(&column.state)));
         }
         text
     };
-    let constraint = |constraint: &Constraint| match constraint {
-        Constraint::Check { name, expression } => {
-            let condition = expression_text(expression, definition);
-            format!("CONSTRAINT {} CHECK ({condition})", quote_name(name))
-        }
-        other => json(other),
-    };
-    let parts = definition.columns.iter().map(column);
-    let parts: Vec<String> = parts.chain(definition.constraints.iter().map(constraint)).collect();
-    parts.join(", ")
+    let parts =
+        definition.columns.iter().map(column).chain([format!("row key {:?}", definition.key)]);
+    let parts = parts
+        .chain(definition.constraints.iter().map(json))
+        .chain(definition.indexes.iter().map(json));
+    parts.collect::<Vec<_>>().join(", ")
 }

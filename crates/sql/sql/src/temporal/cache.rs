@@ -1,7 +1,10 @@
 //! LRU caches of decoded blocks and historical catalogs, for temporal queries.
 
+use crate::error::{Result, SqlResultExt as _};
+use crate::providers::scope::ask_node;
 use crate::query::catalog::Catalog;
-use kanjo_mvcc::{LogError, LogSource};
+use kanjo_mvcc::LogSource;
+use kanjo_sql_types::Environment;
 use kanjo_types::stored::Block;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -73,17 +76,14 @@ impl CachedLog {
     }
 
     /// Returns a final block. A cached block may carry an older certificate than the log does.
-    pub(crate) fn block(&self, height: u64) -> Result<Arc<Block>, LogError> {
+    pub(crate) fn block(&self, height: u64, env: &dyn Environment) -> Result<Arc<Block>> {
         if let Some(block) = self.blocks.lock().get(height) {
             return Ok(block);
         }
-        let block = self.log.block(height)?;
+        let log = Arc::clone(&self.log);
+        let block = ask_node(env, move || log.block(height))?.sql()?;
         self.blocks.lock().put(height, Arc::clone(&block), estimated_bytes(&block), BLOCKS_MAX);
         Ok(block)
-    }
-
-    pub(crate) fn time_ms(&self, height: u64) -> Result<u64, LogError> {
-        self.log.time_ms(height)
     }
 
     /// Returns the catalog at a height, if it is cached.

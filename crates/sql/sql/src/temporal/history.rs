@@ -1,337 +1,281 @@
-//! The `kanjo_history` schema, which has a table of all row versions for each table.
+//! The schema `kanjo_history`, which has a table of all row versions for each table.
 //!
-//! If the filters select few keys, their version chains are followed back from the newest version.
+//! If a scan selects few keys, their version chains are followed back from the newest version.
 //! Otherwise the block log is scanned once over the requested heights.
 
-use super::current_relation;
-use super::versions::{HistoryBatchBuilder, HistoryTable};
-use super::walk::{Cancellation, ChainWalker, PendingVersion, rows_of};
-use crate::ddl::Relation;
-use crate::error::{SqlError, code};
-use crate::providers::keys::{self, Range};
-use crate::providers::names::ScopeSource;
-use crate::providers::read_log::{heights, is_height_filter};
-use crate::providers::read_rows::{projected, scope};
-use crate::providers::relation_keys;
-use crate::providers::rows;
-use crate::providers::scan::{BatchReader, ScanExec, ScanPartition, Scope, impl_sync_scan};
-use crate::query::catalog::check_privilege;
-use async_trait::async_trait;
-use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::catalog::{SchemaProvider, Session, TableProvider};
-use datafusion::common::Result;
-use datafusion::common::stats::Precision;
-use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
-use datafusion::physical_plan::ExecutionPlan;
-use kanjo_types::record::{RowKey, Table};
-use kanjo_types::relation::RIGHT_SELECT;
+use super::versions::{Effects, LoggedVersion, META_COLUMNS, MetaColumn, deleted_key};
+use super::walk::{ChainWalker, PendingVersion, rows_of};
+use crate::error::{Result, SqlError, SqlResultExt as _};
+use crate::pg_catalog::oid;
+use crate::providers::cursor::batched;
+use crate::providers::keys::Range;
+use crate::providers::read_log::{BlockScan, LOGGED_ROWS, heights};
+use crate::providers::read_rows::{StateReader, StateTable};
+use crate::providers::relation::{key_ranges, read_values};
+use crate::providers::scope::{Scope, scope_of};
+use crate::providers::values::{check_read_only, index, read_columns};
+use crate::query::catalog::Relation;
+use crate::values::table_schema;
+use kanjo_mvcc::Version;
+use kanjo_sql_engine::catalog::{
+    self, ColumnDefault, Cursor, Index, Privilege, Row, ScanRequest, TableSchema,
+};
+use kanjo_sql_types::Environment;
+use kanjo_types::record::Table;
 use kanjo_types::stored::{Block, Location};
-use std::fmt;
 use std::ops::Bound;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 /// The name of the schema.
-pub(crate) const HISTORY: &str = "kanjo_history";
+pub(crate) const HISTORY_SCHEMA: &str = "kanjo_history";
 
 /// Maximum number of rows whose version chains are followed. Above it, the log is scanned.
 const KEYS_MAX: usize = 1 << 14;
-/// A batch ends after the transaction or block in which it reaches this many versions.
-const BATCH_ROWS: usize = 1_024;
+/// The positions of the indexes.
+const BY_KEY: usize = 0;
+const BY_HEIGHT: usize = 1;
 
-/// The schema provider for `kanjo_history`.
-pub(crate) struct HistorySchema {
-    pub source: Arc<dyn ScopeSource>,
-}
-
-impl fmt::Debug for HistorySchema {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("History")
-    }
-}
-
-/// Returns the name of a relation's history table. It includes the schema unless that is `public`
-/// and the name has no dot.
-fn name_of(relation: &Relation) -> String {
-    let record = &relation.record;
-    match record.schema == "public" && !record.name.contains('.') {
-        true => record.name.clone(),
-        false => format!("{}.{}", record.schema, record.name),
-    }
-}
-
-#[async_trait]
-impl SchemaProvider for HistorySchema {
-    fn table_names(&self) -> Vec<String> {
-        let mut names: Vec<String> =
-            rows::tables().iter().map(|table| table.name.to_owned()).collect();
-        if let Ok(scope) = self.source.scope() {
-            let tables = scope.catalog.all().filter(|relation| relation.record.table().is_some());
-            names.extend(tables.map(|relation| name_of(relation)));
-        }
-        names
-    }
-
-    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        let scope = self.source.scope()?;
-        let history_table = match rows::tables().into_iter().find(|table| table.name == name) {
-            Some(table) => scope.check_reads_ledger(name).map(|()| HistoryTable::ledger(table))?,
-            None => {
-                let relation = scope.catalog.all().find(|relation| name_of(relation) == name);
-                let Some(relation) = relation else { return Ok(None) };
-                if scope.enforce_privileges {
-                    let present = current_relation(&scope, relation)?;
-                    check_privilege(&present.record, scope.user, RIGHT_SELECT)?;
-                    scope.record_relation(relation);
-                }
-                let Some(history_table) = HistoryTable::relation(relation) else { return Ok(None) };
-                history_table
-            }
-        };
-        Ok(Some(Arc::new(HistoryProvider {
-            history_table: Arc::new(history_table),
-            as_of: scope.as_of,
-        })))
-    }
-
-    fn table_exist(&self, name: &str) -> bool {
-        self.table_names().iter().any(|known| known == name)
-    }
-}
-
-struct HistoryProvider {
-    history_table: Arc<HistoryTable>,
+/// All row versions of a table: its own columns, followed by those that describe the version.
+pub(crate) struct HistoryTable {
+    base: Base,
+    schema: TableSchema,
+    added: Vec<&'static MetaColumn>,
     as_of: Option<u64>,
 }
 
-impl fmt::Debug for HistoryProvider {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "HistoryProvider({:?})", self.history_table)
-    }
+enum Base {
+    State(StateTable),
+    User(Arc<Relation>),
 }
 
-impl TableProvider for HistoryProvider {
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.history_table.schema)
+impl HistoryTable {
+    /// Creates the history of a built-in table, which already has most of the added columns.
+    pub(crate) fn of_state(table: StateTable, as_of: Option<u64>) -> Self {
+        let key =
+            table.schema.indexes.first().map(|index| index.columns.clone()).unwrap_or_default();
+        Self::new(Base::State(table), TableSchema { row_key: key, ..table.schema.clone() }, as_of)
     }
 
-    fn table_type(&self) -> TableType {
-        TableType::Base
+    /// Creates the history of a user table. An added column gets the prefix `kanjo_` if the table
+    /// has a column of that name.
+    pub(crate) fn of_relation(relation: Arc<Relation>, scope: &Scope) -> Self {
+        let mut schema = table_schema(&relation, &scope.catalog);
+        schema
+            .columns
+            .iter_mut()
+            .for_each(|column| (column.not_null, column.default) = (false, ColumnDefault::Null));
+        Self::new(Base::User(relation), schema, scope.as_of)
     }
 
-    fn supports_filters_pushdown(
-        &self,
-        filters: &[&Expr],
-    ) -> Result<Vec<TableProviderFilterPushDown>> {
-        let of = |filter: &&Expr| {
-            let narrows = self.history_table.has_height && is_height_filter(filter)
-                || match &self.history_table.relation {
-                    Some(relation) => relation
-                        .record
-                        .table()
-                        .is_some_and(|table| relation_keys::is_key_filter(filter, table)),
-                    None => keys::ranges(&[*filter], self.history_table.key).exact == [true],
-                };
-            match narrows {
-                true => TableProviderFilterPushDown::Inexact,
-                false => TableProviderFilterPushDown::Unsupported,
+    fn new(base: Base, mut schema: TableSchema, as_of: Option<u64>) -> Self {
+        let (mut added, mut height) = (Vec::new(), String::new());
+        for column in META_COLUMNS {
+            let is_taken = |name: &str| {
+                schema
+                    .visible
+                    .iter()
+                    .filter_map(|at| schema.columns.get(*at))
+                    .any(|it| it.name == name)
+            };
+            let mut name = column.name.to_owned();
+            while matches!(base, Base::User(_)) && is_taken(&name) {
+                name.insert_str(0, "kanjo_");
             }
-        };
-        Ok(filters.iter().map(of).collect())
-    }
-
-    impl_sync_scan!();
-}
-
-impl HistoryProvider {
-    fn plan_scan(
-        &self,
-        state: &dyn Session,
-        projection: Option<&Vec<usize>>,
-        filters: &[Expr],
-        limit: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let scope = scope(state)?;
-        let (schema, columns) = projected(&self.history_table.schema, projection)?;
-        let ranges = match &self.history_table.relation {
-            Some(relation) => {
-                let table = relation.record.table();
-                let table = table
-                    .ok_or_else(|| SqlError::new(code::INTERNAL, "relation is not a table"))?;
-                relation_keys::ranges(relation.record.number, table, filters)
+            if column.name == "height" {
+                height.clone_from(&name);
             }
-            None => {
-                keys::ranges(&filters.iter().collect::<Vec<_>>(), self.history_table.key).ranges
+            if !is_taken(&name) {
+                added.push(column);
+                schema.visible.push(schema.columns.len());
+                schema.columns.push(column.kind.column(&name, column.nullable));
             }
-        };
-        if let (Some(reads), Some(relation), None) =
-            (&scope.reads, &self.history_table.relation, self.as_of)
-        {
-            let (number, mut reads) = (relation.record.number, reads.lock());
-            ranges.iter().for_each(|(from, to)| reads.range(number, *from, *to));
         }
+        let by_key =
+            Index { columns: std::mem::take(&mut schema.row_key), ..index(&schema, "key", &[]) };
+        let is_height =
+            |at: &&usize| schema.columns.get(**at).is_some_and(|column| column.name == height);
+        let by_height = Index {
+            columns: schema.visible.iter().filter(is_height).copied().collect(),
+            ..index(&schema, "height_idx", &[])
+        };
+        let (oid, indexes) = (oid::history(schema.oid), vec![by_key, by_height]);
+        Self {
+            base,
+            schema: TableSchema { oid, schema: HISTORY_SCHEMA.to_owned(), indexes, ..schema },
+            added,
+            as_of,
+        }
+    }
+}
+
+impl catalog::Table for HistoryTable {
+    fn schema(&self) -> &TableSchema {
+        &self.schema
+    }
+
+    fn check_privilege(&self, privilege: Privilege) -> Result<()> {
+        check_read_only(&self.schema, privilege)
+    }
+
+    fn estimate_rows(&self, _: &dyn Environment) -> u64 {
+        LOGGED_ROWS
+    }
+
+    fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
+        let scope = Arc::clone(scope_of(env)?);
+        let ranges_of = |index| {
+            request
+                .index
+                .as_ref()
+                .filter(|scan| scan.index == index)
+                .map(|scan| scan.ranges.as_slice())
+        };
+        let (own, added) =
+            request.columns.split_at(request.columns.len().saturating_sub(self.added.len()));
+        let (table, ranges, base) = match &self.base {
+            Base::State(StateTable { definition, .. }) => {
+                let reader = StateReader::new(definition, own, Arc::clone(&scope), env);
+                (
+                    definition.table,
+                    definition.key_ranges(ranges_of(BY_KEY)),
+                    BaseReader::State(reader),
+                )
+            }
+            Base::User(relation) => {
+                let (ranges, number) =
+                    (key_ranges(relation, ranges_of(BY_KEY))?, relation.record.number);
+                if self.as_of.is_none() {
+                    scope.record(number, ranges.len(), |reads| {
+                        ranges.iter().for_each(|(from, to)| reads.range(number, *from, *to))
+                    });
+                }
+                (
+                    Table::Rows,
+                    ranges,
+                    BaseReader::User(Arc::clone(relation), own.to_vec(), Effects::default()),
+                )
+            }
+        };
         let newest = self.as_of.unwrap_or_else(|| scope.snapshot.height());
-        let (from, to) = match self.history_table.has_height {
-            true => heights(filters, newest),
-            false => (0, newest),
+        let mut walk =
+            if ranges_of(BY_KEY).is_some() { chains(&scope, table, &ranges)? } else { None };
+        let mut blocks = BlockScan::new(heights(ranges_of(BY_HEIGHT), newest), false);
+        let mut reader = Reader {
+            scope: Arc::clone(&scope),
+            base,
+            added: self.added.clone(),
+            is_read: added.to_vec(),
         };
-        let is_full_scan = ranges == [self.history_table.full_range()];
-        let rows = Precision::Inexact(if is_full_scan {
-            scope.snapshot.rows(self.history_table.table)
-        } else {
-            1
+        let fill = move |env: &dyn Environment| match &mut walk {
+            Some(walk) => step(walk, &scope, newest, env),
+            None => Ok(blocks.next(&scope, env)?.map(|block| written(&block, table, &ranges))),
+        };
+        Ok(batched(fill, move |version, env| reader.row(&version, env)))
+    }
+}
+
+/// A version in the log: its block, its transaction's position, and its index among that one's
+/// rows.
+type Logged = (Arc<Block>, u32, usize);
+
+/// Starts a walk from the newest versions of the rows in some ranges, unless there are too many.
+fn chains(scope: &Scope, table: Table, ranges: &[Range]) -> Result<Option<ChainWalker>> {
+    let (mut walk, mut left) = (ChainWalker::new(table), KEYS_MAX);
+    for (low, high) in ranges {
+        let (rows, None) = scope.snapshot.scan(table, Bound::Included(*low), *high, left).sql()?
+        else {
+            return Ok(None);
+        };
+        left -= rows.len();
+        rows.into_iter().for_each(|(key, version)| {
+            walk.add(version.at(), PendingVersion { key, hash: version.hash, number: 0 })
         });
-        let history_table = Arc::clone(&self.history_table);
-        let part = HistoryPart {
-            history_table,
-            schema: Arc::clone(&schema),
-            columns,
-            scope,
-            ranges,
-            is_full_scan,
-            from,
-            to,
-        };
-        Ok(Arc::new(ScanExec::new("history", schema, vec![Arc::new(part)], limit, rows)))
     }
+    Ok(Some(walk))
 }
 
-#[derive(Clone)]
-struct HistoryPart {
-    history_table: Arc<HistoryTable>,
-    schema: SchemaRef,
-    columns: Vec<usize>,
+/// Returns the next versions of a walk that are not above `newest`.
+fn step(
+    walk: &mut ChainWalker,
+    scope: &Scope,
+    newest: u64,
+    env: &dyn Environment,
+) -> Result<Option<Vec<Logged>>> {
+    let Some(found) = walk.next(&scope.storage.past, env)? else { return Ok(None) };
+    let rows = rows_of(&found.block, found.at.position);
+    for (pending, row) in
+        found.versions.iter().filter_map(|(pending, at)| Some((*pending, rows.get(*at)?)))
+    {
+        walk.add_previous(pending, row);
+    }
+    let versions = found.versions.iter().filter(|_| found.at.height <= newest);
+    Ok(Some(versions.map(|(_, at)| (Arc::clone(&found.block), found.at.position, *at)).collect()))
+}
+
+/// Returns the versions that a block wrote within sorted ranges of a table's keys.
+fn written(block: &Arc<Block>, table: Table, ranges: &[Range]) -> Vec<Logged> {
+    let is_selected = |(of, key)| {
+        of == table
+            && ranges
+                .get(ranges.partition_point(|(_, high)| *high < key))
+                .is_some_and(|(low, _)| *low <= key)
+    };
+    let positions = if block.header.height == 0 { 1 } else { block.header.transactions };
+    let rows = (0..positions).flat_map(|position| {
+        rows_of(block, position).iter().enumerate().map(move |(at, row)| (position, at, row))
+    });
+    let selected = rows.filter(|(.., row)| row.record.table_and_key().is_some_and(is_selected));
+    selected.map(|(position, at, _)| (Arc::clone(block), position, at)).collect()
+}
+
+/// Computes the columns of versions.
+struct Reader {
     scope: Arc<Scope>,
-    /// Sorted and non-overlapping.
-    ranges: Vec<Range>,
-    is_full_scan: bool,
-    /// The first and last height, inclusive.
-    from: u64,
-    to: u64,
+    base: BaseReader,
+    added: Vec<&'static MetaColumn>,
+    /// For each added column, whether it is read.
+    is_read: Vec<bool>,
 }
 
-impl fmt::Debug for HistoryPart {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { history_table, ranges, from, to, .. } = self;
-        write!(f, "HistoryPart({history_table:?}, {} ranges, {from} to {to})", ranges.len())
-    }
+enum BaseReader {
+    State(StateReader),
+    /// With whether each of its columns is read.
+    User(Arc<Relation>, Vec<bool>, Effects),
 }
 
-impl ScanPartition for HistoryPart {
-    fn open(&self) -> Box<dyn BatchReader> {
-        Box::new(HistoryReader {
-            part: self.clone(),
-            strategy: None,
-            cancellation: Cancellation::default(),
-        })
-    }
-
-    fn is_blocking(&self) -> bool {
-        true
-    }
-}
-
-/// The strategy for finding versions.
-enum ScanStrategy {
-    /// Follow the version chains back from the newest versions.
-    Keys(ChainWalker),
-    /// Scan the log, continuing at this height.
-    Log(u64),
-}
-
-struct HistoryReader {
-    part: HistoryPart,
-    strategy: Option<ScanStrategy>,
-    cancellation: Cancellation,
-}
-
-impl HistoryPart {
-    fn strategy(&self) -> std::result::Result<ScanStrategy, SqlError> {
-        if self.is_full_scan {
-            return Ok(ScanStrategy::Log(self.from));
-        }
-        let table = self.history_table.table;
-        let mut walk = ChainWalker::new(&self.scope.past, table);
-        let mut count = 0;
-        for (low, high) in &self.ranges {
-            let left = KEYS_MAX - count;
-            let found = self.scope.snapshot.scan(table, Bound::Included(*low), *high, left);
-            let (rows, more) = found?;
-            if more.is_some() {
-                return Ok(ScanStrategy::Log(self.from));
+impl Reader {
+    fn row(
+        &mut self,
+        (block, position, index): &Logged,
+        env: &dyn Environment,
+    ) -> Result<Option<Row>> {
+        let mismatch = || SqlError::internal("a row version does not match its history table");
+        let at = Location { height: block.header.height, position: *position };
+        let row = rows_of(block, *position).get(*index).ok_or_else(mismatch)?;
+        let mut values = match &mut self.base {
+            BaseReader::State(reader) => {
+                let version = Version::from_record(&row.record, row.hash, at);
+                let ((_, key), version) =
+                    row.record.table_and_key().zip(version).ok_or_else(mismatch)?;
+                reader.row(&key, &version, Some(row), env)?
             }
-            count += rows.len();
-            for (key, version) in rows {
-                walk.add(version.at(), PendingVersion { key, hash: version.hash, number: 0 });
-            }
-        }
-        Ok(ScanStrategy::Keys(walk))
-    }
-
-    fn contains(&self, table: Table, key: RowKey) -> bool {
-        let at = self.ranges.partition_point(|(_, high)| *high < key);
-        table == self.history_table.table && self.ranges.get(at).is_some_and(|(low, _)| *low <= key)
-    }
-
-    /// Adds the matching versions that a block wrote.
-    fn scan_block(
-        &self,
-        block: &Block,
-        builder: &mut HistoryBatchBuilder<'_>,
-    ) -> std::result::Result<(), SqlError> {
-        let height = block.header.height;
-        let positions = if height == 0 { 1 } else { block.header.transactions };
-        for position in 0..positions {
-            for row in rows_of(block, position) {
-                if row.record.table_and_key().is_some_and(|(table, key)| self.contains(table, key))
-                {
-                    builder.push(block, Location { height, position }, row)?;
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
-impl BatchReader for HistoryReader {
-    fn next(&mut self) -> std::result::Result<Option<RecordBatch>, SqlError> {
-        let Self { part, strategy, cancellation } = self;
-        let strategy = match strategy {
-            Some(strategy) => strategy,
-            None => strategy.insert(part.strategy()?),
-        };
-        let mut builder = HistoryBatchBuilder::new(&part.history_table, &part.columns, &part.scope);
-        while builder.rows < BATCH_ROWS {
-            cancellation.check()?;
-            match strategy {
-                ScanStrategy::Log(next) if *next > part.to => break,
-                ScanStrategy::Log(next) => {
-                    let block = part.scope.past.block(*next)?;
-                    part.scan_block(&block, &mut builder)?;
-                    *next += 1;
-                }
-                ScanStrategy::Keys(walk) => {
-                    let Some(found) = walk.next()? else { break };
-                    let rows = rows_of(&found.block, found.at.position);
-                    for (pending, row_index) in found.versions {
-                        let Some(row) = rows.get(row_index) else { continue };
-                        if (part.from..=part.to).contains(&found.at.height) {
-                            builder.push(&found.block, found.at, row)?;
-                        }
-                        if found.at.height >= part.from {
-                            walk.add_previous(pending, row);
-                        }
+            BaseReader::User(relation, is_read, effects) => {
+                let Some(record) = effects.effective(row, &relation.record, &self.scope, env)?
+                else {
+                    return Ok(None);
+                };
+                let table = relation.table()?;
+                match &record.values {
+                    Some(values) => read_values(table, values, is_read)?,
+                    None => {
+                        read_values(table, &deleted_key(row, table, &self.scope, env)?, is_read)?
                     }
                 }
             }
-        }
-        match builder.rows {
-            0 => Ok(None),
-            _ => builder.finish(&part.schema).map(Some),
-        }
-    }
-
-    fn set_consumer(&mut self, waiting: Weak<()>) {
-        self.cancellation = Cancellation::new(waiting);
+        };
+        values.extend(read_columns(&self.added, &self.is_read, |column| {
+            (column.get)(&LoggedVersion { block, at, row })
+        })?);
+        Ok(Some(values))
     }
 }

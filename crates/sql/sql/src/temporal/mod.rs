@@ -17,18 +17,12 @@
 mod cache;
 mod height;
 mod history;
-mod relation;
-mod setting;
-mod syntax;
 mod tables;
 mod versions;
 mod walk;
 
 pub(crate) use cache::CachedLog;
-use height::{PointInTime, resolve_height};
-pub(crate) use history::{HISTORY, HistorySchema};
-pub(crate) use relation::AsOfRelation;
-pub(crate) use setting::{refuse_changes, set, setting};
-pub(crate) use syntax::{AsOfUsage, may_have_as_of, parse, refuse_targets, times};
-pub(crate) use tables::{at, current_relation, provider_as_of, resolve};
-pub(crate) use walk::{Cancellation, chunk_rows, rows_at};
+pub(crate) use height::{resolve_height, resolve_setting};
+pub(crate) use history::{HISTORY_SCHEMA, HistoryTable};
+pub(crate) use tables::{catalog_at, current_relation};
+pub(crate) use walk::{chunk_rows, rows_at, rows_of};

@@ -8,11 +8,12 @@
 use super::CachedLog;
 use crate::error::{SqlError, code};
 use kanjo_mvcc::Version;
+use kanjo_sql_types::Environment;
 use kanjo_types::Hash;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::{Block, Location, Row};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 /// Number of rows that are followed together. All are held in memory, and blocks are read again for
 /// the next chunk.
@@ -28,27 +29,6 @@ pub(crate) fn chunk_rows(table: Table) -> usize {
     match table {
         Table::Users | Table::Wallets | Table::WalletStates => CHUNK_ROWS,
         _ => CHUNK_RECORDS,
-    }
-}
-
-/// Detects that the consumer of a scan was dropped.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Cancellation(Option<Weak<()>>);
-
-impl Cancellation {
-    pub(crate) fn new(consumer: Weak<()>) -> Self {
-        Self(Some(consumer))
-    }
-
-    /// Fails if the consumer is gone. Must be polled, because a thread that reads blocks cannot be
-    /// interrupted.
-    pub(crate) fn check(&self) -> Result<(), SqlError> {
-        match &self.0 {
-            Some(consumer) if consumer.strong_count() == 0 => {
-                Err(SqlError::canceled("an abandoned scan"))
-            }
-            _ => Ok(()),
-        }
     }
 }
 
@@ -72,7 +52,6 @@ pub(crate) struct ResolvedVersions {
 
 /// A backward traversal of the version chains of a table's rows.
 pub(crate) struct ChainWalker {
-    past: Arc<CachedLog>,
     table: Table,
     pending: BTreeMap<Location, Vec<PendingVersion>>,
 }
@@ -86,8 +65,8 @@ pub(crate) fn rows_of(block: &Block, position: u32) -> &[Row] {
 }
 
 impl ChainWalker {
-    pub(crate) fn new(past: &Arc<CachedLog>, table: Table) -> Self {
-        Self { past: Arc::clone(past), table, pending: BTreeMap::new() }
+    pub(crate) fn new(table: Table) -> Self {
+        Self { table, pending: BTreeMap::new() }
     }
 
     pub(crate) fn add(&mut self, at: Location, pending: PendingVersion) {
@@ -95,9 +74,14 @@ impl ChainWalker {
     }
 
     /// Reads the versions at the newest pending location.
-    pub(crate) fn next(&mut self) -> Result<Option<ResolvedVersions>, SqlError> {
+    pub(crate) fn next(
+        &mut self,
+        past: &CachedLog,
+        env: &dyn Environment,
+    ) -> Result<Option<ResolvedVersions>, SqlError> {
         let Some((at, at_location)) = self.pending.pop_last() else { return Ok(None) };
-        let block = self.past.block(at.height)?;
+        env.check_interrupt()?;
+        let block = past.block(at.height, env)?;
         let rows = rows_of(&block, at.position);
         let index: BTreeMap<Hash, usize> = match at_location.len() > LINEAR_SEARCH_MAX {
             true => rows.iter().enumerate().map(|(at, row)| (row.hash, at)).collect(),
@@ -136,13 +120,13 @@ impl ChainWalker {
 /// Returns the given rows as of a height, in the same order. Rows that did not exist yet are
 /// omitted.
 pub(crate) fn rows_at(
-    past: &Arc<CachedLog>,
+    past: &CachedLog,
     table: Table,
     height: u64,
     rows: Vec<(RowKey, Version)>,
-    cancellation: &Cancellation,
+    env: &dyn Environment,
 ) -> Result<Vec<(RowKey, Version)>, SqlError> {
-    let mut walk = ChainWalker::new(past, table);
+    let mut walk = ChainWalker::new(table);
     let mut then: Vec<Option<(RowKey, Version)>> = Vec::with_capacity(rows.len());
     for (number, (key, version)) in rows.into_iter().enumerate() {
         let is_it = version.at().height <= height;
@@ -151,8 +135,7 @@ pub(crate) fn rows_at(
         }
         then.push(is_it.then_some((key, version)));
     }
-    while let Some(ResolvedVersions { at, block, versions }) = walk.next()? {
-        cancellation.check()?;
+    while let Some(ResolvedVersions { at, block, versions }) = walk.next(past, env)? {
         let rows = rows_of(&block, at.position);
         for (pending, place) in versions {
             let Some(row) = rows.get(place) else { continue };

@@ -133,7 +133,7 @@ async fn values_match_postgresql() {
         ],
     )
     .await;
-    assert_eq!(code(&alice, "SELECT to_char(now(), 'Month')").await, "0A000");
+    assert_eq!(one(&alice, "SELECT to_char(date '2024-05-01', 'Month')").await, "May      ");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -175,7 +175,7 @@ async fn jsonb_operators_and_functions_work() {
             ("SELECT '{\"a\": 1, \"b\": 2}'::jsonb = '{\"b\":2.0,\"a\":1}'", &["?column?", "t"]),
             (
                 "SELECT jsonb_build_object('id', id, 'name', name, 'score', score, 'born', born, 'none', NULL) FROM people WHERE id = 1",
-                &["jsonb_build_object", "{\"id\": 1, \"name\": \"ann\", \"score\": 12.50, \"born\": \"1994-02-03\", \"none\": null}"],
+                &["jsonb_build_object", "{\"id\": 1, \"born\": \"1994-02-03\", \"name\": \"ann\", \"none\": null, \"score\": 12.50}"],
             ),
             ("SELECT json_agg(name ORDER BY id) FROM people", &["json_agg", "[\"ann\", \"bob\", \"cy\"]"]),
             ("SELECT x FROM jsonb_array_elements_text('[\"a\", 2]') x", &["x", "a", "2"]),
@@ -255,16 +255,21 @@ async fn constraint_violations_are_reported_per_statement_by_name() {
         assert!(error.table().is_some() && error.schema() == Some("public"), "{sql}");
         alice.batch_execute("ROLLBACK TO s").await.unwrap();
     }
-    // Unique values can be freed and reused within one transaction, and swapped within one
+    // Unique values can be freed and reused within one transaction, but not swapped within one
     // statement.
+    let swap = "UPDATE people SET email = CASE id WHEN 1 THEN 'bob@x.org' ELSE 'ann@x.org' END \
+        WHERE id IN (1, 2)";
+    assert_eq!(code(&alice, swap).await, "23505");
+    alice.batch_execute("ROLLBACK TO s").await.unwrap();
     alice
         .batch_execute(
             "INSERT INTO people (id, name, email) VALUES (9, 'x', 'x@x.org'); \
              DELETE FROM people WHERE id = 9; \
              INSERT INTO people (id, name, email) VALUES (10, 'y', 'x@x.org'); \
              INSERT INTO orders VALUES (gen_random_uuid(), 10, 1); \
-             UPDATE people SET email = CASE id WHEN 1 THEN 'bob@x.org' ELSE 'ann@x.org' END \
-             WHERE id IN (1, 2); \
+             UPDATE people SET email = NULL WHERE id = 1; \
+             UPDATE people SET email = 'ann@x.org' WHERE id = 2; \
+             UPDATE people SET email = 'bob@x.org' WHERE id = 1; \
              INSERT INTO people (id, name, email) VALUES (11, 'z', 'x@x.org') \
              ON CONFLICT (email) DO UPDATE SET name = 'again'; COMMIT",
         )

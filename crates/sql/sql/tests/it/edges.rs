@@ -8,6 +8,7 @@ use bytes::Bytes;
 use common::node::Node;
 use common::text::{code, count, lines, one};
 use futures_util::{SinkExt as _, TryStreamExt as _};
+use kanjo_sql::Limits;
 use std::time::Duration;
 use tokio_postgres::Client;
 
@@ -71,11 +72,39 @@ async fn rows_are_copied_in_and_out() {
         assert_eq!(error.code().unwrap().code(), expected, "{data}");
     }
     assert_eq!(one(&alice, "SELECT count(*) FROM t").await, "4", "a failed COPY inserts nothing");
-    let twice = copy_in(&alice, "COPY t (id, id) FROM STDIN", "7\t8\n").await.unwrap_err();
-    assert_eq!(twice.code().unwrap().code(), "42701");
+    assert_eq!(code(&alice, "COPY t (id, id) FROM STDIN").await, "42701");
     assert_eq!(code(&alice, "COPY t TO '/tmp/t'").await, "0A000");
     let bob = node.connect("bob").await;
     assert_eq!(code(&bob, "COPY t TO STDOUT").await, "42501");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_has_a_binary_format_and_the_options_of_postgresql() {
+    let node = Node::start();
+    let alice = node.connect("alice").await;
+    run(&alice, "CREATE TABLE t (id int PRIMARY KEY, a text, b numeric(4, 1)); CREATE TABLE u (id int, a text, b numeric)").await;
+    let sql = "COPY t FROM STDIN (FORMAT csv, HEADER match, DELIMITER ';', QUOTE '|', ESCAPE '\\', NULL '-', \
+        FORCE_NOT_NULL (a), FORCE_NULL (b), FREEZE on)";
+    assert_eq!(copy_in(&alice, sql, "id;a;b\r\n1;-;|-|\r\n2;|x\\|\n|;1.25").await.unwrap(), 2);
+    let error = copy_in(&alice, sql, "id;a;b\n3;;1\n4;;1000\n").await.unwrap_err();
+    let error = error.as_db_error().unwrap();
+    assert_eq!((error.code().code(), error.where_()), ("22003", Some("COPY t, line 3")));
+    assert_eq!(copy_in(&alice, sql, "id;b;a\n").await.unwrap_err().code().unwrap().code(), "22P04");
+
+    let binary: Vec<Bytes> =
+        alice.copy_out("COPY t TO STDOUT BINARY").await.unwrap().try_collect().await.unwrap();
+    let mut sink = Box::pin(alice.copy_in("COPY u FROM STDIN (FORMAT binary)").await.unwrap());
+    sink.send(Bytes::from(binary.concat())).await.unwrap();
+    assert_eq!(sink.as_mut().finish().await.unwrap(), 2);
+    let quoted =
+        copy_out(&alice, "COPY (TABLE u ORDER BY id) TO STDOUT WITH CSV HEADER FORCE QUOTE a, b")
+            .await;
+    assert_eq!(quoted, "id,a,b\n1,\"-\",\n2,\"x|\n\",\"1.3\"\n");
+    for (options, expected) in
+        [("(QUOTE 'x')", "0A000"), ("(DELIMITER 'a')", "22023"), ("(HEADER, HEADER)", "42601")]
+    {
+        assert_eq!(code(&alice, &format!("COPY t TO STDOUT {options}")).await, expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,7 +138,7 @@ async fn subqueries_of_a_write_read_the_tables_that_they_name() {
     )
     .await;
     let counted = "INSERT INTO t VALUES (4, 4, 4) RETURNING (SELECT count(*) FROM t)";
-    assert_eq!(lines(&alice, counted).await, ["4"]);
+    assert_eq!(lines(&alice, counted).await, ["3"], "a statement does not see its own changes");
     let both = "INSERT INTO t VALUES (1, 0, 0) ON CONFLICT (id)
         DO UPDATE SET a = (SELECT max(a) FROM other), b = (SELECT max(b) FROM t) + excluded.id RETURNING a, b";
     assert_eq!(lines(&alice, both).await, ["70|5"]);
@@ -119,7 +148,8 @@ async fn subqueries_of_a_write_read_the_tables_that_they_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn excessive_statements_and_portals_are_refused() {
-    let node = Node::start();
+    let limits = Limits { uncommitted_bytes_max: 1 << 20, ..Limits::default() };
+    let node = Node::with(Limits { statement_memory_bytes_max: 2 << 20, ..limits });
     let alice = node.connect("alice").await;
     let mut bomb = "WITH c0 AS (SELECT 1 AS x)".to_owned();
     for number in 1..12 {
@@ -129,7 +159,7 @@ async fn excessive_statements_and_portals_are_refused() {
         bomb.push(')');
     }
     bomb.push_str(" SELECT count(*) FROM c11");
-    assert_eq!(code(&alice, &bomb).await, "54001");
+    assert_eq!(code(&alice, &bomb).await, "53200");
     run(&alice, "CREATE TABLE t (id bigint PRIMARY KEY)").await;
     let many = "INSERT INTO t SELECT x FROM generate_series(1, 1000000000) a(x)";
     assert_eq!(code(&alice, many).await, "54000");
@@ -155,7 +185,8 @@ async fn views_are_validated_at_creation_and_respect_privileges() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     assert_eq!(code(&alice, "CREATE VIEW v AS SELECT * FROM nowhere").await, "42P01");
-    assert_eq!(code(&alice, "CREATE VIEW v AS SELECT 'a''''b' AS x").await, "0A000");
+    run(&alice, "CREATE VIEW quotes AS SELECT 'a''''b' AS x").await;
+    assert_eq!(one(&alice, "TABLE quotes").await, "a''b");
     run(&alice, "CREATE TABLE t (id int PRIMARY KEY, secret text); INSERT INTO t VALUES (1, 'x')")
         .await;
     run(&alice, "CREATE VIEW v AS SELECT id FROM t; GRANT SELECT ON v TO bob").await;
@@ -167,13 +198,13 @@ async fn views_are_validated_at_creation_and_respect_privileges() {
         "the view reads with its owner's privileges"
     );
     assert_eq!(code(&bob, "SELECT * FROM t").await, "42501");
-    let known = "SELECT count(*) FROM information_schema.columns WHERE table_name = 't'";
+    let known = "SELECT count(*) FROM pg_attribute WHERE attrelid = 't'::regclass AND attnum > 0";
     assert_eq!(one(&bob, known).await, "2", "the catalog also describes unreadable tables");
     run(&alice, "REVOKE SELECT ON v FROM bob").await;
     let refused = bob.query(&prepared, &[]).await.unwrap_err();
     assert_eq!(refused.code().unwrap().code(), "42501");
-    // A view whose table was dropped does not break catalog queries.
-    run(&alice, "DROP TABLE t").await;
+    assert_eq!(code(&alice, "DROP TABLE t").await, "2BP01");
+    run(&alice, "DROP TABLE t CASCADE").await;
     let names = "SELECT count(*) FROM information_schema.columns WHERE table_name = 'wallets'";
     assert_ne!(one(&alice, names).await, "0");
     assert_eq!(code(&alice, "SELECT * FROM v").await, "42P01");
@@ -202,7 +233,7 @@ async fn cascading_deletes_follow_long_chains() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn role_and_read_only_settings_are_not_ignored() {
-    let node = Node::start();
+    let node = Node::with(Limits { prepared_max: 20, ..Limits::default() });
     let alice = node.connect("alice").await;
     run(&alice, "CREATE TABLE t (id int PRIMARY KEY)").await;
     assert_eq!(code(&alice, "SET ROLE bob").await, "0A000");
@@ -222,9 +253,9 @@ async fn role_and_read_only_settings_are_not_ignored() {
     assert_eq!(code(&alice, "INSERT INTO t VALUES (2); INSERT INTO t VALUES (1)").await, "23505");
     assert_eq!(one(&alice, "SELECT count(*) FROM t").await, "1");
     // Closed prepared statements do not count towards the limit.
-    for id in 10..1_100i32 {
+    for id in 10..60i32 {
         let statement = alice.prepare("SELECT id FROM t WHERE id = $1").await.unwrap();
-        if id % 500 == 0 {
+        if id % 25 == 0 {
             assert_eq!(alice.query(&statement, &[&id]).await.unwrap().len(), 0);
         }
     }

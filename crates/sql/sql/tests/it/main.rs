@@ -6,15 +6,18 @@
 
 mod common;
 mod dialect;
+mod differential;
 mod edges;
 mod follower;
 #[path = "common/histories.rs"]
 mod histories;
+mod indexes;
+mod large_transactions;
 mod privileges;
 mod proofs;
 mod protocol;
 mod serializable;
-mod sqllogictest;
+mod sessions;
 mod temporal;
 mod tpcc;
 mod wire;

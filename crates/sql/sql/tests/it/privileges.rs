@@ -127,6 +127,36 @@ async fn a_customers_plan_reads_no_built_in_table() {
     plan(Reach::Own, "SELECT 1, max(symbol) FROM tokens").await.unwrap();
 }
 
+#[tokio::test]
+async fn the_catalog_shows_a_client_without_read_all_only_its_relations() {
+    let node = Node::start();
+    let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
+    alice.batch_execute(&format!("{CREATE}; COMMENT ON TABLE salaries IS 'pay'")).await.unwrap();
+    bob.batch_execute("CREATE TABLE loot (id integer PRIMARY KEY)").await.unwrap();
+    let oid = text::one(&alice, "SELECT 'salaries'::regclass::oid").await;
+    let (planner, user) =
+        (node.server.as_ref().unwrap().planner(), node.user("bob").parse().unwrap());
+    // The key is NULL, and so the plan fails, unless the query finds something.
+    let plan = |reach, query: &str| {
+        planner.plan(user, reach, format!("INSERT INTO loot SELECT max(1) {query}"))
+    };
+    let queries = [
+        "FROM pg_class WHERE relname LIKE 'salaries%'".to_owned(),
+        format!("FROM pg_attribute WHERE attrelid = {oid}"),
+        format!("WHERE obj_description({oid}) = 'pay'"),
+        format!("WHERE {oid}::regclass::text = 'salaries'"),
+        "WHERE to_regclass('salaries') IS NOT NULL".to_owned(),
+    ];
+    for query in &queries {
+        plan(Reach::Ledger, query).await.unwrap();
+        assert_eq!(plan(Reach::Own, query).await.unwrap_err().code, "23502", "{query}");
+    }
+    alice.batch_execute("GRANT INSERT ON salaries TO bob").await.unwrap();
+    for query in &queries {
+        plan(Reach::Own, query).await.unwrap();
+    }
+}
+
 #[test]
 fn only_the_node_can_use_the_planners_port() {
     let node = Node::start();
@@ -145,4 +175,55 @@ fn only_the_node_can_use_the_planners_port() {
     };
     assert_eq!(ask(ApiKey::generate().unwrap()), "");
     assert!(ask(secret).starts_with(r#"{"Ok""#));
+}
+
+#[tokio::test]
+async fn only_its_owner_changes_a_relation_even_within_a_transaction() {
+    let node = Node::start();
+    let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
+    let others = "CREATE VIEW notes AS SELECT note FROM salaries; CREATE SEQUENCE numbers;
+        CREATE INDEX by_note ON salaries (note); CREATE SCHEMA office";
+    alice.batch_execute(&format!("{CREATE}; {others}")).await.unwrap();
+    bob.batch_execute("CREATE TABLE loot (id integer, note text)").await.unwrap();
+    let (planner, user) =
+        (node.server.as_ref().unwrap().planner(), node.user("bob").parse().unwrap());
+    for sql in [
+        "GRANT SELECT ON salaries TO PUBLIC",
+        "GRANT SELECT ON notes TO bob",
+        "ALTER TABLE salaries OWNER TO bob",
+        "ALTER TABLE salaries ADD CHECK (note < 'u')",
+        "ALTER TABLE salaries RENAME TO mine",
+        "ALTER TABLE loot ADD FOREIGN KEY (id) REFERENCES salaries",
+        "ALTER TABLE loot SET SCHEMA office",
+        "CREATE TABLE copy (LIKE salaries)",
+        "CREATE TABLE copy AS SELECT * FROM salaries",
+        "CREATE TABLE office.t (a integer)",
+        "CREATE UNIQUE INDEX ON salaries (note)",
+        "CREATE OR REPLACE VIEW notes AS SELECT ''::text AS note",
+        "CREATE VIEW trap AS SELECT * FROM salaries",
+        "CREATE SEQUENCE s OWNED BY salaries.id",
+        "ALTER SEQUENCE numbers RESTART",
+        "COMMENT ON TABLE salaries IS 'mine'",
+        "TRUNCATE salaries",
+        "DROP INDEX by_note",
+        "DROP VIEW notes",
+        "DROP TABLE salaries",
+        "DROP SCHEMA public CASCADE",
+    ] {
+        assert_eq!(text::code(&bob, &format!("BEGIN; {sql}")).await, "42501", "{sql}");
+        bob.batch_execute("ROLLBACK").await.unwrap();
+        let refused = planner.plan(user, Reach::Own, sql.to_owned()).await.unwrap_err();
+        assert_eq!(refused.code, "42501", "{sql}");
+    }
+    assert_eq!(text::code(&bob, "SELECT nextval('numbers')").await, "42501");
+    bob.batch_execute("BEGIN; GRANT SELECT ON ALL TABLES IN SCHEMA public TO bob").await.unwrap();
+    assert_eq!(text::code(&bob, "SELECT * FROM salaries").await, "42501");
+    bob.batch_execute("ROLLBACK").await.unwrap();
+
+    alice
+        .batch_execute("GRANT CREATE ON SCHEMA office TO bob; GRANT USAGE ON numbers TO bob")
+        .await
+        .unwrap();
+    bob.batch_execute("CREATE TABLE office.t AS SELECT nextval('numbers')").await.unwrap();
+    assert_eq!(text::code(&bob, "SELECT setval('numbers', 1)").await, "42501");
 }

@@ -130,6 +130,55 @@ async fn executions_before_one_sync_are_one_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn portals_are_suspended_and_end_with_their_transaction() {
+    let server = test_server(Limits::default());
+    let mut raw = RawClient::connect(server.port(), "eve").await;
+    let more = || message(b'E', &[0, 0, 0, 0, 2]);
+    let series = parse("s", "SELECT generate_series(1, $1::int)");
+    raw.send(&[series, message(b'D', b"Ss\0"), execute("s", "3", 2), more(), more(), sync()]).await;
+    let expected = ["1", "t", "T", "2", "D", "D", "s", "D", "C SELECT 1", "C SELECT 0", "Z I"];
+    assert_eq!(raw.responses().await, expected);
+    raw.send(&[execute("s", "3", 2), sync(), more(), sync()]).await;
+    assert_eq!(raw.responses().await, ["2", "D", "D", "s", "Z I"]);
+    assert_eq!(raw.responses().await, ["C34000", "Z I"]);
+    raw.send(&[parse("s", "SELECT 1"), sync(), message(b'Q', b"EXECUTE s (1); DEALLOCATE s\0")])
+        .await;
+    assert_eq!(raw.responses().await, ["C42P05", "Z I"]);
+    assert_eq!(raw.responses().await, ["T", "D", "C SELECT 1", "C DEALLOCATE", "Z I"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changed_settings_and_warnings_are_reported() {
+    let server = test_server(Limits::default());
+    let mut raw = RawClient::connect(server.port(), "eve").await;
+    for (sql, expected) in [
+        ("BEGIN; SET TIME ZONE 9", &["C BEGIN", "C SET", "S", "Z T"][..]),
+        ("SET lock_timeout = 1", &["C SET", "Z T"]),
+        ("SELECT nothing", &["C42703", "S", "Z E"]),
+        ("COMMIT", &["C ROLLBACK", "Z I"]),
+        ("COMMIT", &["N", "C COMMIT", "Z I"]),
+        ("SET client_min_messages = error; COMMIT", &["C SET", "C COMMIT", "Z I"]),
+        ("SELECT 1; SELEC", &["C42601", "Z I"]),
+        (" ; ", &["I", "Z I"]),
+    ] {
+        raw.send(&[message(b'Q', format!("{sql}\0").as_bytes())]).await;
+        assert_eq!(raw.responses().await, expected, "{sql}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_statement_does_not_read_the_snapshot_in_which_it_was_prepared() {
+    let server = test_server(Limits::default());
+    let mut raw = RawClient::connect(server.port(), "eve").await;
+    let rich = parse("r", "SELECT wallet FROM wallet_states WHERE balance > $1");
+    raw.send(&[rich, message(b'H', b"")]).await;
+    raw.0.read_exact(&mut [0; 5]).await.unwrap();
+    server.apply(&[(0, 2, 5_000)]);
+    raw.send(&[execute("r", "4000", 0), sync()]).await;
+    assert_eq!(raw.responses().await, ["2", "D", "C SELECT 1", "Z I"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_idle_transaction_times_out() {
     let idle = Duration::from_millis(300);
     let node = Node::with(Limits { idle_transaction_timeout: idle, ..Limits::default() });

@@ -6,6 +6,7 @@ use crate::common;
 use crate::histories;
 
 use common::node::{Node, USERS};
+use common::text::{code, count, one};
 use histories::{TABLES, TransactionLog, edges, run, topological_order};
 use std::collections::BTreeMap;
 
@@ -26,6 +27,94 @@ async fn concurrent_transactions_are_serializable() {
     assert!(committed > 30, "only {committed} committed");
     assert!(history.unknown.is_empty(), "{:?}", history.unknown);
     history.check(&alice).await;
+}
+
+/// Runs two overlapping transactions, commits the second first, and returns whether the first
+/// commits.
+async fn both_commit(node: &Node, first: &str, second: &str) -> bool {
+    let (client, other) = (node.connect("alice").await, node.connect("alice").await);
+    client.batch_execute(&format!("BEGIN; {first}")).await.unwrap();
+    other.batch_execute(second).await.unwrap();
+    let committed = client.batch_execute("COMMIT").await;
+    committed
+        .inspect_err(|error| assert_eq!(error.code().unwrap().code(), "40001", "{first}"))
+        .is_ok()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn index_searches_conflict_only_with_rows_that_enter_or_leave_their_range() {
+    let node = Node::start();
+    let tables = "
+        CREATE TABLE t (id int PRIMARY KEY, ref text UNIQUE, due date, amount numeric DEFAULT 0);
+        CREATE INDEX ON t (due);
+        CREATE TABLE log (n bigint);
+        INSERT INTO t SELECT n, 'R' || n, date '2026-01-01' + n FROM generate_series(1, 300) n";
+    node.connect("alice").await.batch_execute(tables).await.unwrap();
+    let pay =
+        |reference: &str| format!("UPDATE t SET amount = amount + 1 WHERE ref = '{reference}'");
+    let log = |filter: &str| format!("INSERT INTO log SELECT count(*) FROM t WHERE {filter}");
+    let january = log("due BETWEEN '2026-01-10' AND '2026-01-20'");
+    for (first, second, commits) in [
+        (pay("R77"), pay("R78"), true),
+        (pay("R77"), pay("R77"), false),
+        (log("ref = 'new'"), "INSERT INTO t VALUES (301, 'other')".to_owned(), true),
+        (log("ref = 'new'"), "INSERT INTO t VALUES (302, 'new')".to_owned(), false),
+        (log("ref = 'new'"), "UPDATE t SET ref = 'old' WHERE id = 302".to_owned(), false),
+        (january.clone(), "UPDATE t SET due = '2026-01-21' WHERE id = 200".to_owned(), true),
+        (january.clone(), "UPDATE t SET due = '2026-01-20' WHERE id = 200".to_owned(), false),
+        (january.clone(), "DELETE FROM t WHERE id = 12".to_owned(), false),
+        (log("amount > 100"), pay("R1"), false),
+        (january, "ALTER TABLE t ADD note text".to_owned(), false),
+        ("TRUNCATE t".to_owned(), "INSERT INTO t VALUES (303)".to_owned(), false),
+    ] {
+        assert_eq!(both_commit(&node, &first, &second).await, commits, "{first}; {second}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_through_a_view_of_a_hidden_table_is_serializable() {
+    let node = Node::start();
+    let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
+    let view =
+        "CREATE TABLE t (id int PRIMARY KEY, ref text UNIQUE); CREATE VIEW v AS SELECT * FROM t;
+        GRANT SELECT ON v TO bob";
+    alice.batch_execute(view).await.unwrap();
+    bob.batch_execute("CREATE TABLE log (n bigint)").await.unwrap();
+    let log = "INSERT INTO log SELECT count(*) FROM v WHERE ref = 'a'";
+    assert_eq!(count(&bob, log).await, 1);
+    bob.batch_execute(&format!("BEGIN; {log}")).await.unwrap();
+    count(&alice, "INSERT INTO t VALUES (1, 'a')").await;
+    assert_eq!(code(&bob, "COMMIT").await, "40001");
+    assert_eq!(one(&bob, "SELECT count(*) FROM log").await, "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_constraint_that_is_lost_in_a_race_is_named_or_retried() {
+    let node = Node::start();
+    let (client, other) = (node.connect("alice").await, node.connect("alice").await);
+    let tables = "CREATE TABLE t (id int PRIMARY KEY, k text UNIQUE); INSERT INTO t VALUES (9);
+        CREATE TABLE u (a int UNIQUE, b int UNIQUE REFERENCES t)";
+    client.batch_execute(tables).await.unwrap();
+    for (first, second, expected) in [
+        (
+            "INSERT INTO t VALUES (1, 'a')",
+            "INSERT INTO t VALUES (1, 'b')",
+            ("23505", Some("t_pkey")),
+        ),
+        (
+            "INSERT INTO t VALUES (2, 'c')",
+            "INSERT INTO t VALUES (3, 'c')",
+            ("23505", Some("t_k_key")),
+        ),
+        ("INSERT INTO u VALUES (1)", "INSERT INTO u VALUES (1)", ("40001", None)),
+        ("INSERT INTO u VALUES (2, 9)", "DELETE FROM t WHERE id = 9", ("40001", None)),
+    ] {
+        client.batch_execute(&format!("BEGIN; {first}")).await.unwrap();
+        other.batch_execute(second).await.unwrap();
+        let error = client.batch_execute("COMMIT").await.unwrap_err();
+        let error = error.as_db_error().unwrap();
+        assert_eq!((error.code().code(), error.constraint()), expected, "{first}");
+    }
 }
 
 #[test]

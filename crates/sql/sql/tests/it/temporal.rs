@@ -139,8 +139,20 @@ async fn a_timestamp_resolves_to_the_last_block_at_or_before_it() {
         let sql = format!("SELECT count(*) FROM users FOR SYSTEM_TIME AS OF {wrong}");
         assert_eq!(code(&alice, &sql).await, "22023", "{wrong}");
     }
-    let error = alice.prepare("SELECT count(*) FROM users FOR SYSTEM_TIME AS OF $1").await;
-    assert_eq!(error.unwrap_err().code().unwrap().code(), "0A000");
+    let sql = "SELECT count(*) FROM t FOR SYSTEM_TIME AS OF $1::bigint";
+    let (statement, newest) = (alice.prepare(sql).await.unwrap(), height(&alice).await);
+    for (height, rows) in [(newest, 5i64), (newest - 1, 4)] {
+        let row = alice.query_one(&statement, &[&height.cast_signed()]).await.unwrap();
+        assert_eq!(row.get::<_, i64>(0), rows);
+    }
+    // Without a cast, the parameter is text, unless the client declares its type.
+    let sql = "SELECT count(*) FROM t FOR SYSTEM_TIME AS OF $1";
+    for (point, rows) in [((newest - 1).to_string(), 4i64), ("now".to_owned(), 5)] {
+        assert_eq!(alice.query_one(sql, &[&point]).await.unwrap().get::<_, i64>(0), rows);
+    }
+    run(&alice, &format!("PREPARE past (bigint) AS {sql}")).await;
+    assert_eq!(one(&alice, &format!("EXECUTE past ({})", newest - 1)).await, "4");
+    assert_eq!(one(&alice, &format!("EXECUTE past ({newest})")).await, "5");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -148,7 +160,8 @@ async fn as_of_uses_historical_definitions_and_current_privileges() {
     let node = Node::start();
     let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
     let before = height(&alice).await;
-    run(&alice, "CREATE TABLE shop.items (id int PRIMARY KEY, name text)").await;
+    run(&alice, "CREATE SCHEMA shop; CREATE TABLE shop.items (id int PRIMARY KEY, name text)")
+        .await;
     run(&alice, "INSERT INTO shop.items VALUES (1, 'pen')").await;
     run(&alice, "CREATE VIEW names AS SELECT name FROM shop.items").await;
     run(&alice, "GRANT SELECT ON shop.items TO bob; GRANT SELECT ON names TO bob").await;
@@ -167,7 +180,10 @@ async fn as_of_uses_historical_definitions_and_current_privileges() {
     assert_eq!(code(&bob, "SELECT * FROM kanjo_history.\"shop.items\"").await, "42501");
     run(&bob, &format!("SET kanjo.as_of = '{then}'")).await;
     assert_eq!(code(&bob, "SELECT * FROM shop.items").await, "42501");
-    assert_eq!(lines(&bob, "SELECT * FROM names").await, ["pen"]);
+    let prepared = bob.prepare("SELECT * FROM names").await.unwrap();
+    assert_eq!(bob.query_one(&prepared, &[]).await.unwrap().get::<_, &str>(0), "pen");
+    run(&alice, "REVOKE SELECT ON names FROM bob").await;
+    assert_eq!(bob.query(&prepared, &[]).await.unwrap_err().code().unwrap().code(), "42501");
 
     run(&alice, "DROP VIEW names; DROP TABLE shop.items").await;
     assert_eq!(code(&alice, "SELECT * FROM shop.items").await, "42P01");
@@ -271,4 +287,63 @@ async fn history_tables_list_every_version_with_author_and_links() {
     assert_eq!(one(&alice, sql).await, "3");
     let all = "SELECT count(*), max(version) FROM kanjo_history.wallet_states";
     assert_eq!(lines(&alice, all).await, ["9|4"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn staged_rows_appear_in_the_past_only_from_their_publication() {
+    let node = Node::start();
+    let alice = node.connect("alice").await;
+    run(
+        &alice,
+        "CREATE TABLE t (id int PRIMARY KEY, n int, pad text); INSERT INTO t VALUES (0, 0)",
+    )
+    .await;
+    let first = height(&alice).await;
+    // The rows exceed one ledger transaction.
+    let change = "BEGIN; UPDATE t SET n = n + 1;
+        INSERT INTO t SELECT g, 1, repeat('x', 60000) FROM generate_series(1, 40) g";
+    let overdraw = format!(
+        "SELECT kanjo.pay('{}', '{}', 'JPY', 1e9)",
+        node.wallet("alice"),
+        node.wallet("bob")
+    );
+    assert_eq!(code(&alice, &format!("{change}; {overdraw}; COMMIT")).await, "KJ012");
+    let failed = height(&alice).await;
+    run(&alice, &format!("{change}; COMMIT")).await;
+    run(&alice, "DELETE FROM t WHERE id = 1").await;
+    let mut states = Vec::new();
+    for at in first..=height(&alice).await {
+        let sql = format!(
+            "SELECT count(*), sum(n), (SELECT count(*) FROM kanjo_history.t FOR SYSTEM_TIME AS OF {at} WHERE id = 0)
+             FROM t FOR SYSTEM_TIME AS OF {at}"
+        );
+        states.extend(lines(&alice, &sql).await);
+        assert!(at > failed || states.last().unwrap() == "1|0|1", "{states:?}");
+    }
+    states.dedup();
+    assert_eq!(states, ["1|0|1", "41|41|2", "40|40|2"]);
+    let history = "SELECT count(*), count(*) FILTER (WHERE deleted) FROM kanjo_history.t";
+    assert_eq!(lines(&alice, history).await, ["43|1"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_grant_on_a_view_does_not_cover_its_earlier_definitions() {
+    let node = Node::start();
+    let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
+    let wide = "CREATE TABLE t (id int); INSERT INTO t VALUES (1), (2);
+        CREATE VIEW v AS SELECT * FROM t; CREATE VIEW outer_view AS SELECT * FROM v";
+    run(&alice, wide).await;
+    let then = height(&alice).await;
+    run(&alice, "CREATE OR REPLACE VIEW v AS SELECT * FROM t WHERE id = 1").await;
+    run(&alice, "GRANT SELECT ON v, outer_view TO bob").await;
+    let now = height(&alice).await;
+    for view in ["v", "outer_view"] {
+        let at = |height| format!("SELECT count(*) FROM {view} FOR SYSTEM_TIME AS OF {height}");
+        assert_eq!(one(&alice, &at(then)).await, "2");
+        assert_eq!(code(&bob, &at(then)).await, "42501");
+        assert_eq!(one(&bob, &at(now)).await, "1");
+        run(&bob, &format!("SET kanjo.as_of = {then}")).await;
+        assert_eq!(code(&bob, &format!("SELECT count(*) FROM {view}")).await, "42501");
+        run(&bob, "RESET kanjo.as_of").await;
+    }
 }

@@ -70,7 +70,7 @@ async fn key_filters_are_pushed_down() {
         assert_eq!(one(&client, &sql).await, INITIAL_BALANCE.to_string());
         let plan = texts(&client, &format!("EXPLAIN {sql}")).await;
         let plan = plan.concat().into_iter().flatten().collect::<String>();
-        assert!(!plan.contains("FilterExec"), "{plan}");
+        assert!(plan.contains("Index Scan") && !plan.contains("Seq Scan"), "{plan}");
     }
     let both = format!(
         "SELECT count(*) FROM wallets WHERE id IN ('{}', '{}', 'nobody')",
@@ -99,7 +99,7 @@ async fn arithmetic_overflow_is_an_error() {
         "SELECT x + 1 FROM (VALUES (9223372036854775807)) v(x)",
         "SELECT x * x FROM (VALUES (4000000000)) v(x)",
         "SELECT height - 9223372036854775807 - 9223372036854775807 FROM blocks",
-        "SELECT x * x FROM (VALUES (CAST('99999999999999999999999999999999999999' AS numeric(38,0)))) v(x)",
+        "SELECT CAST(x * x AS numeric(38,0)) FROM (VALUES (99999999999999999999999999999999999999)) v(x)",
         "SELECT CAST(9223372036854775807 AS integer)",
     ];
     for sql in overflows {
@@ -191,7 +191,8 @@ async fn errors_have_the_right_sqlstate() {
         ("SELEC 1", "42601"),
         ("SELECT * FROM nothing", "42P01"),
         ("SELECT nothing FROM wallets", "42703"),
-        ("SELECT nothing(1)", "42883"),
+        ("SELECT nothing(1)", "0A000"),
+        ("SELECT lower(1)", "42883"),
         ("SELECT CAST('x' AS bigint)", "22P02"),
         ("INSERT INTO wallets VALUES ('x')", "42501"),
         ("UPDATE wallets SET id = 'x'", "42501"),
@@ -201,11 +202,11 @@ async fn errors_have_the_right_sqlstate() {
         ("TRUNCATE wallets", "42501"),
         ("COPY wallets TO '/tmp/wallets'", "0A000"),
         ("CREATE EXTERNAL TABLE x STORED AS CSV LOCATION '/etc/passwd'", "42601"),
-        ("WITH gone AS (DELETE FROM wallets RETURNING id) SELECT * FROM gone", "0A000"),
-        ("SELECT * INTO mine FROM wallets", "0A000"),
-        ("SELECT * FROM wallets FOR UPDATE", "0A000"),
+        ("WITH gone AS (DELETE FROM wallets RETURNING id) SELECT * FROM gone", "42501"),
+        ("CALL mine()", "0A000"),
+        ("SELECT * FROM wallets FOR UPDATE", "42501"),
         ("SELECT * FROM wallets FOR SYSTEM_TIME AS OF '1999-01-01'", "22023"),
-        ("SELECT * FROM '/etc/passwd'", "42P01"),
+        ("SELECT * FROM '/etc/passwd'", "42601"),
         ("SHOW nothing", "42704"),
     ];
     for (sql, expected) in cases {
@@ -243,7 +244,7 @@ async fn statements_can_be_cancelled_and_time_out() {
 async fn hostile_input_is_refused_and_the_server_survives() {
     let server = test_server(Limits::default());
     let client = server.connect().await;
-    let giant = format!("SELECT '{}'", "x".repeat(2 << 20));
+    let giant = format!("SELECT '{}'", "x".repeat(5 << 20));
     assert_eq!(code(&client, &giant).await, "54000");
     let deep = format!("SELECT {}1{}", "(".repeat(5_000), ")".repeat(5_000));
     assert_eq!(code(&client, &deep).await, "54001");

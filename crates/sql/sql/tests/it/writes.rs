@@ -57,7 +57,7 @@ async fn rows_are_inserted_changed_and_deleted() {
         "0",
         "the delete cascades to the order"
     );
-    run(&alice, "TRUNCATE products").await;
+    run(&alice, "TRUNCATE products, orders").await;
     assert_eq!(one(&alice, "SELECT count(*) FROM products").await, "0");
 }
 
@@ -92,7 +92,7 @@ async fn violations_fail_with_postgresql_codes_and_change_nothing() {
         ("UPDATE products SET stock = 1 / 0".to_owned(), "22012"),
         ("INSERT INTO wallets VALUES (1)".to_owned(), "42501"),
         ("CREATE TABLE products (id int PRIMARY KEY)".to_owned(), "42P07"),
-        ("CREATE TABLE other (id int PRIMARY KEY, money double precision)".to_owned(), "0A000"),
+        ("CREATE TABLE other (id int PRIMARY KEY, amount money)".to_owned(), "0A000"),
     ] {
         assert_eq!(code(&alice, &sql).await, expected, "{sql}");
     }
@@ -386,8 +386,188 @@ async fn tables_survive_a_restart_and_can_be_altered() {
     assert_eq!(one(&alice, "SELECT count(*) FROM goods").await, "3");
     let names = "SELECT table_name FROM information_schema.tables \
         WHERE table_schema = 'public' AND table_name IN ('goods', 'orders', 'wallets') ORDER BY 1";
-    assert_eq!(lines(&alice, names).await, ["goods", "wallets"]);
+    assert_eq!(lines(&alice, names).await, ["goods"]);
     let columns = "SELECT attname FROM pg_catalog.pg_attribute a \
-        JOIN pg_catalog.pg_class c ON c.oid = a.attrelid WHERE c.relname = 'goods' ORDER BY attnum";
+        JOIN pg_catalog.pg_class c ON c.oid = a.attrelid WHERE c.relname = 'goods' AND attnum > 0";
     assert_eq!(lines(&alice, columns).await.len(), 9);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_statement_pays_exactly_once_for_each_result_row() {
+    let node = Node::start();
+    let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
+    let pay = |amount: &str| {
+        format!("kanjo.pay('{}', '{}', 1, {amount})", node.wallet("bob"), node.wallet("alice"))
+    };
+    let (each, amounts) = (pay("n"), "FROM generate_series(1, 9) n");
+    assert_eq!(
+        lines(&bob, &format!("SELECT {each} {amounts} ORDER BY n DESC LIMIT 2 OFFSET 1")).await,
+        ["1", "2"]
+    );
+    assert_eq!(
+        one(
+            &bob,
+            &format!("WITH a AS (SELECT 100 AS n) SELECT {} FROM a", pay("(SELECT n FROM a)"))
+        )
+        .await,
+        "1"
+    );
+    assert_eq!(
+        one(&bob, &format!("SELECT {} {amounts}", pay("floor(5000 / 30.0 * 15) + sum(n)"))).await,
+        "1"
+    );
+    assert!(lines(&bob, &format!("SELECT {} WHERE false", pay("1"))).await.is_empty());
+    let paid = 8 + 7 + 100 + 2_545;
+    assert_eq!(node.balance(&bob, "bob").await, FIRST_BALANCE - paid);
+    run(&bob, "CREATE TABLE t (a bigint)").await;
+    let once = pay("1");
+    for sql in [
+        format!("SELECT {each}, n {amounts}"),
+        format!("SELECT {each} + 1 {amounts}"),
+        format!("SELECT DISTINCT {each} {amounts}"),
+        format!("SELECT {each} {amounts} ORDER BY 1"),
+        format!("SELECT n {amounts} WHERE {each} > 0"),
+        format!("SELECT count(*) FROM (SELECT {each} {amounts}) s"),
+        format!("SELECT {}", pay(&once)),
+        format!("SELECT {once} UNION ALL SELECT 1"),
+        format!("INSERT INTO t SELECT {once}"),
+        format!("CREATE VIEW v AS SELECT {once}"),
+        format!("CREATE TABLE u AS SELECT {once}"),
+        format!("ALTER TABLE t ALTER a SET DEFAULT {once}"),
+        format!("PREPARE p (bigint) AS SELECT $1; EXECUTE p ({once})"),
+    ] {
+        assert_eq!(code(&bob, &sql).await, "0A000", "{sql}");
+    }
+    assert_eq!(code(&bob, &format!("SELECT {}", pay("NULL"))).await, "22004");
+    assert_eq!(code(&bob, &format!("BEGIN READ ONLY; SELECT {once}")).await, "25006");
+    assert_eq!(node.balance(&alice, "bob").await, FIRST_BALANCE - paid);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn foreign_keys_reference_the_ledgers_tables() {
+    let node = Node::start();
+    let alice = node.connect("alice").await;
+    let create = "CREATE TABLE t (owner text REFERENCES users, wallet text REFERENCES wallets (id),
+        unit int REFERENCES tokens, symbol varchar(12) REFERENCES kanjo.tokens (symbol))";
+    run(&alice, create).await;
+    run(
+        &alice,
+        &format!(
+            "INSERT INTO t VALUES ('{}', '{}', 2, 'JPY')",
+            node.user("bob"),
+            node.wallet("bob")
+        ),
+    )
+    .await;
+    for (sql, expected) in [
+        ("UPDATE t SET owner = wallet", "23503"),
+        ("UPDATE t SET wallet = upper(wallet)", "23503"),
+        ("UPDATE t SET unit = -1", "23503"),
+        ("UPDATE t SET symbol = '1'", "23503"),
+        ("ALTER TABLE t ADD x text REFERENCES transactions", "0A000"),
+        ("ALTER TABLE t ADD x int REFERENCES wallets", "42804"),
+        ("ALTER TABLE t ADD x text REFERENCES tokens (id)", "42804"),
+        ("ALTER TABLE t ADD x text REFERENCES wallets (owner)", "42830"),
+        ("CREATE INDEX ON kanjo.wallets (id)", "42501"),
+        ("DROP TABLE kanjo.users", "42501"),
+        ("DROP TABLE users", "42P01"),
+        ("CREATE TABLE kanjo_history.t (a int)", "42501"),
+    ] {
+        assert_eq!(code(&alice, sql).await, expected, "{sql}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_violation_names_its_table_constraint_and_key() {
+    let node = Node::start();
+    let alice = node.connect("alice").await;
+    let tables = "CREATE TABLE p (a int, b text, PRIMARY KEY (a, b), CHECK (a > 0));
+        CREATE TABLE c (x int, y text, FOREIGN KEY (x, y) REFERENCES p);
+        INSERT INTO p VALUES (1, 'k'); INSERT INTO c VALUES (1, 'k')";
+    run(&alice, tables).await;
+    for (sql, expected) in [
+        ("INSERT INTO p VALUES (1, 'k')", "p p_pkey Key (a, b)=(1, k) already exists."),
+        ("INSERT INTO p VALUES (0, 'k')", "p p_a_check Failing row contains (0, k)."),
+        ("INSERT INTO p VALUES (2)", "p b Failing row contains (2, null)."),
+        ("UPDATE c SET x = 2", "c c_x_y_fkey Key (x, y)=(2, k) is not present in table \"p\"."),
+        ("DELETE FROM p", "c c_x_y_fkey Key (a, b)=(1, k) is still referenced from table \"c\"."),
+    ] {
+        let error = alice.batch_execute(sql).await.unwrap_err();
+        let error = error.as_db_error().unwrap();
+        let fields = [error.table(), error.constraint().or(error.column()), error.detail()];
+        assert_eq!(fields.map(Option::unwrap).join(" "), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_text_of_a_view_keeps_its_meaning_through_later_ddl() {
+    let node = Node::start();
+    let alice = node.connect("alice").await;
+    let views = [
+        ("everything", "SELECT * FROM t"),
+        ("joined", "SELECT a, t.b, c FROM t JOIN u AS x ON a = c"),
+        ("untouched", "SELECT count(*) FROM public.u WHERE public.u.c > 0"),
+        ("short", "TABLE t"),
+        ("whole", "SELECT row_to_json(u) FROM u"),
+    ];
+    run(&alice, "CREATE TABLE t AS SELECT 1 AS a, 2 AS b; CREATE TABLE u AS SELECT 1 AS c").await;
+    for (name, query) in views {
+        run(&alice, &format!("CREATE VIEW {name} AS {query}")).await;
+    }
+    let changes = "ALTER TABLE t RENAME b TO d; ALTER TABLE t ADD b int; ALTER TABLE u ADD a int;
+        ALTER TABLE t RENAME TO v; CREATE SCHEMA s; ALTER TABLE u SET SCHEMA s; SET search_path = ''";
+    run(&alice, changes).await;
+    for ((name, _), expected) in views.into_iter().zip(["1|2", "1|2|1", "1", "1|2", r#"{"c":1}"#]) {
+        let text = one(&alice, &format!("SELECT pg_get_viewdef('public.{name}'::regclass)")).await;
+        assert_eq!(lines(&alice, &text).await, [expected], "{text}");
+        assert_eq!(lines(&alice, &format!("TABLE public.{name}")).await, [expected]);
+    }
+    run(&alice, "CREATE VIEW public.swapped (y, x) AS SELECT 1 AS x, 2 AS y").await;
+    let text = one(&alice, "SELECT pg_get_viewdef('public.swapped')").await;
+    assert_eq!(
+        one(&alice, &format!("SELECT x FROM ({}) v", text.trim_end_matches(';'))).await,
+        "2"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_value_of_a_sequence_is_served_twice() {
+    let node = Node::start();
+    let other = node.second_server();
+    let (alice, remote) = (node.connect("alice").await, other.connect("alice").await);
+    run(&alice, "CREATE SEQUENCE s").await;
+    let draw = "SELECT nextval('s') FROM generate_series(1, 25)";
+    let mut values = Vec::new();
+    for _ in 0..4 {
+        let (here, there) = tokio::join!(lines(&alice, draw), lines(&remote, draw));
+        values.extend(here.into_iter().chain(there));
+    }
+    // Setting the counter voids what the other server has reserved.
+    run(&alice, "SELECT setval('s', 100000)").await;
+    assert_eq!(one(&remote, "SELECT nextval('s')").await, "100001");
+    values.extend(lines(&alice, draw).await);
+    drop(other);
+    let node = node.restart();
+    values.extend(lines(&node.connect("alice").await, draw).await);
+    assert_eq!(values.iter().collect::<std::collections::BTreeSet<_>>().len(), 250);
+}
+
+#[tokio::test]
+async fn the_refusal_of_a_constraint_names_the_feature() {
+    let node = Node::start();
+    let alice = node.connect("alice").await;
+    let index =
+        "(e text); CREATE UNIQUE INDEX names ON t (lower(e)); INSERT INTO t VALUES ('Иван')";
+    for (rest, feature) in [
+        ("(d date CHECK (d <= current_date))", "the current date"),
+        ("(d date CHECK (d = date_trunc('month', d)))", "with time zone"),
+        ("(j jsonb CHECK (j ? 'id'))", "the operator jsonb ? text"),
+        ("(e text CHECK (e ~ '^\\w$')); INSERT INTO t VALUES ('é')", "a character class"),
+        (index, "outside Latin-1 is not supported in constraint \"names\""),
+    ] {
+        let error = alice.batch_execute(&format!("CREATE TABLE t {rest}")).await.unwrap_err();
+        let error = error.as_db_error().unwrap();
+        assert_eq!(error.code().code(), "0A000", "{error}");
+        assert!(error.message().contains(feature), "{error}");
+    }
 }

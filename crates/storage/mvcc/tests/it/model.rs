@@ -60,6 +60,9 @@ fn all(snapshot: &Snapshot, batch: usize) -> Vec<(RowKey, Version)> {
 fn check(snapshot: &Snapshot, model: &Model, batch: usize) {
     let expected: Vec<_> = model.iter().map(|(key, version)| (*key, version.clone())).collect();
     assert_eq!(all(snapshot, batch), expected);
+    let (last, _) =
+        snapshot.scan_back(Table::Wallets, Bound::Unbounded, RowKey::MIN, batch).unwrap();
+    assert!(last.iter().eq(expected.iter().rev().take(batch)));
     for number in 0..24 {
         let found = snapshot.get(Table::Wallets, &key(number)).unwrap();
         assert_eq!(found.as_ref(), model.get(&key(number)));
@@ -134,7 +137,7 @@ proptest! {
 
 #[test]
 fn an_old_snapshot_expires_and_releases_its_versions() {
-    let limits = Limits { snapshots_max: 4, snapshot_age_max: Duration::ZERO };
+    let limits = Limits { snapshots_max: 4, snapshot_age_max: Duration::ZERO, ..Limits::default() };
     let view = Arc::new(MvccStore::new(limits));
     view.load(Table::Wallets, key(1), version(0, 1));
     let snapshot = view.snapshot().unwrap();

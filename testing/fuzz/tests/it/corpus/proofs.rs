@@ -21,12 +21,13 @@ fn floor(sample: &Sample, table: Table, key: RowKey) -> ProvenLeaf {
     let at_or_below = (0u32..).zip(leaves.iter().copied()).filter(|(_, leaf)| leaf.key <= key);
     let (slot, leaf) = at_or_below.max_by_key(|(_, leaf)| leaf.key).expect("the bound leaf");
     let path = sample.trees.path(table, partition, slot, leaf_group(table, slot, &leaves));
-    ProvenLeaf { leaf, path: path.expect("a slot") }
+    ProvenLeaf { leaf: leaf.blind(), path: path.expect("a slot") }
 }
 
 fn row(sample: &Sample, record: &Record) -> ProvenRow {
     let (table, key) = record.table_and_key().expect("a row");
-    let ProvenLeaf { leaf: Leaf { key: found, next, .. }, path } = floor(sample, table, key);
+    let ProvenLeaf { leaf: kanjo_proof::BlindedLeaf { key: found, next, .. }, path } =
+        floor(sample, table, key);
     assert_eq!(found, key, "the row must exist");
     ProvenRow { record: record.clone(), next, path }
 }

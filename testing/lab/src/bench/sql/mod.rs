@@ -8,7 +8,6 @@
 //! ```
 
 mod client;
-mod postgres;
 mod report;
 mod rounds;
 mod target;
@@ -27,9 +26,9 @@ use kanjo::error::{ALREADY_REPORTED, CliError, CliResult};
 use kanjo::launch::Process;
 use kanjo_client::keys::{KeyFile, KeyStore, Protection};
 use kanjo_client::{Client, Limits};
+use kanjo_testing::postgres::{self, Postgres};
 use kanjo_types::invariant::narrow;
 use kanjo_types::signature::KeyKind;
-use postgres::{Binaries, Postgres};
 use report::{CaseResult, Report};
 use rounds::Rounds;
 use std::fs::Permissions;
@@ -99,13 +98,17 @@ pub fn run(ctx: &Context, args: &SqlArgs) -> CliResult {
     let session = Session::open(&kanjo.config)?;
     kanjo.fill(&session)?;
     kanjo.update_items(&session)?;
-    let binaries = if args.no_postgres { None } else { Binaries::find() };
-    let server = binaries.map(|binaries| Postgres::start(&binaries, &dir.join("postgresql")));
-    let server = server.transpose()?;
+    let binaries = if args.no_postgres { None } else { postgres::find() };
+    let server = binaries.map(|binaries| Postgres::start_in(&binaries, dir));
+    let server = server.transpose().map_err(|error| {
+        CliError::new("postgresql", error).hint("to measure only Kanjo, add --no-postgres")
+    })?;
     let other = match &server {
         None => None,
         Some(server) => {
-            let side = Target::new(&server.name, server.config(), args.rows, &wallet);
+            let config =
+                server.url().parse().map_err(|error| CliError::new("postgresql", error))?;
+            let side = Target::new(&server.name, config, args.rows, &wallet);
             load_postgres(ctx, &side)?;
             Some(side)
         }

@@ -1,11 +1,11 @@
 //! Results of the SQL benchmark, as text and as JSON.
 
-use super::postgres::PACKAGE;
 use super::rounds::{Rounds, Summary};
 use super::workload::{Case, WorkKind};
 use kanjo::output::format;
 use kanjo::output::text::{Align, Table, bold, dim, green, grouped, red};
 use kanjo::say;
+use kanjo_testing::postgres::PACKAGE;
 use serde_json::{Value, json};
 
 /// The guarantees of a commit on each server.

@@ -7,13 +7,11 @@ use super::traffic::AttackFn;
 use kanjo::error::{CliError, CliResult};
 use kanjo_client::{now_ms, table_name};
 use kanjo_proof::file::ProofFile;
-use kanjo_types::money::{Condition, INTERVAL_MIN_MS, OnInsufficientFunds, Reason, Recurrence};
+use kanjo_types::money::{INTERVAL_MIN_MS, OnInsufficientFunds, Reason, Recurrence};
 use kanjo_types::quota::Quotas;
 use kanjo_types::record::RowKey;
-use kanjo_types::relation::{
-    Column, ColumnType, Definition, Identity, RelationChange, RelationKind,
-};
-use kanjo_types::row::{RowChange, Value, relation_bounds};
+use kanjo_types::relation::{Column, ColumnType, Definition, RelationChange, RelationKind};
+use kanjo_types::row::{ByteRange, RowChange, RowSelection, Value, sort_key};
 use kanjo_types::transaction::OPERATIONS_MAX;
 use kanjo_types::{Amount, Hash, Operation, Record, RelationId, SignedTransaction, Table, TokenId};
 use std::ops::Range;
@@ -72,9 +70,8 @@ fn next_number(count: u64) -> CliResult<u32> {
 }
 
 fn create_table(scene: &Fixture) -> Operation {
-    let (name, kind, identity) = ("id".to_owned(), ColumnType::Bigint, Identity::None);
-    let id = Column { name, kind, not_null: true, default: None, identity, added: None };
-    let definition = Definition { columns: vec![id], primary: vec![0], constraints: Vec::new() };
+    let columns = vec![Column::new("id", ColumnType::Bigint)];
+    let definition = Definition { columns, key: vec![0], ..Definition::default() };
     let (schema, name) = ("public".to_owned(), format!("t{}", scene.salt()));
     let change = RelationChange::Create { schema, name, kind: RelationKind::Table(definition) };
     Operation::Define { relation: None, expected: Hash::ZERO, change: Box::new(change) }
@@ -94,17 +91,24 @@ fn insert((relation, definition): (RelationId, Hash), ids: Range<u64>) -> Vec<Op
     vec![Operation::Write { relation, definition, changes: ids.map(row).collect() }]
 }
 
-/// Fills a table. The attack sends transactions that each make the ledger hash all its rows.
+/// Fills a table. The attack sends transactions that each make the ledger examine all its rows.
 pub fn conditions(scene: &Fixture) -> CliResult<Box<AttackFn<'_>>> {
     let table = new_table(scene)?;
-    for part in 0..scene.scaled(CONDITION_ROWS).div_ceil(ROWS_PER_WRITE) {
+    let height = scene.client.status()?.height;
+    let parts = scene.scaled(CONDITION_ROWS).div_ceil(ROWS_PER_WRITE);
+    for part in 0..parts {
         let ids = part * ROWS_PER_WRITE..(part + 1) * ROWS_PER_WRITE;
         scene.submit_expecting_success(&scene.by_attacker(insert(table, ids)))?;
     }
-    let (relation, (from, to)) = (table.0, relation_bounds(table.0));
+    // Only the row that changed last is selected.
+    let last = sort_key([&Value::Integer((parts * ROWS_PER_WRITE - 1).cast_signed())]);
+    let rows = vec![RowSelection {
+        columns: vec![0],
+        ranges: vec![ByteRange { from: last.clone(), to: last }],
+    }];
+    let condition = Operation::RequireUnchanged { relation: table.0, height, rows };
     Ok(Box::new(move |until| {
-        let condition = || Condition::RangeIs { relation, from, to, digest: Hash([1; 32]) };
-        let require = |_| scene.by_attacker(vec![Operation::Require { condition: condition() }]);
+        let require = |_| scene.by_attacker(vec![condition.clone()]);
         let mut attacker = Attacker::new(scene)?;
         while !until.is_stopped() {
             let request: Vec<_> = (0..scene.scaled(CONDITIONS)).map(require).collect();

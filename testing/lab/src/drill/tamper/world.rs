@@ -20,9 +20,7 @@ use kanjo_types::money::{
     ActionRequest, AdminAction, Direction, FreezeTarget, OnInsufficientFunds, Reason,
 };
 use kanjo_types::record::RowKey;
-use kanjo_types::relation::{
-    Column, ColumnType, Definition, Identity, RelationChange, RelationKind,
-};
+use kanjo_types::relation::{Column, ColumnType, Definition, RelationChange, RelationKind};
 use kanjo_types::row::{RowChange, Value};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
@@ -136,6 +134,7 @@ fn with_node<T>(dir: &Path, work: impl FnOnce(&Client) -> CliResult<T>) -> CliRe
     config.listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     config.segment_bytes = SEGMENT_BYTES;
     config.block_interval_ms = BLOCK_MS;
+    config.closes_blocks_early = false;
     let node = kanjo_node::start(config).map_err(|error| CliError::new("start", error))?;
     let client = Client::new(&format!("http://{}", node.address()));
     let made = client.map_err(CliError::from).and_then(|client| work(&client));
@@ -351,19 +350,9 @@ fn submit(
 
 /// Returns the operations that create a user-defined table with three rows.
 fn table() -> Vec<Operation> {
-    let column = |name: &str, kind| Column {
-        name: name.to_owned(),
-        kind,
-        not_null: false,
-        default: None,
-        identity: Identity::None,
-        added: None,
-    };
-    let definition = Definition {
-        columns: vec![column("id", ColumnType::Bigint), column("payer", ColumnType::Text(None))],
-        primary: vec![0],
-        constraints: Vec::new(),
-    };
+    let columns =
+        vec![Column::new("id", ColumnType::Bigint), Column::new("payer", ColumnType::Text)];
+    let definition = Definition { columns, key: vec![0], ..Definition::default() };
     let change = RelationChange::Create {
         schema: "public".to_owned(),
         name: "invoices".to_owned(),

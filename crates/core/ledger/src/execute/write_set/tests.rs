@@ -64,6 +64,7 @@ fn apply(set: &mut WriteSet, (kind, key, value): Effect) {
                 writer: user,
                 values: Some(vec![Value::Integer(value.into())]),
                 references: Vec::new(),
+                origin: Default::default(),
             };
             put(&mut set.auxiliary, (Table::Rows, row_key), Record::Row(Box::new(row)));
             set.relations.rows.insert(row_key, Origin { operation: value.into(), change: 0 });
@@ -80,10 +81,11 @@ fn apply(set: &mut WriteSet, (kind, key, value): Effect) {
             set.weight += usize::from(value);
             set.chain = Some(PendingId([value; 16]));
             set.new_symbols.insert(key.to_string());
-            set.relations.relations.insert(relation);
+            set.relations.relations.insert(relation, value.into());
             set.relations.created += 1;
-            set.relations.constraints.insert((relation, key.to_string()), value.into());
-            set.relations.violation = Some(Violation::of(relation));
+            set.relations.rescanned.insert(relation);
+            set.relations.violation =
+                Some(Violation { relation, change: None, column: None, constraint: None });
         }
     }
 }

@@ -30,8 +30,6 @@ use kanjo_types::{TokenId, UserId, codec};
 const ROW_BYTES: usize = 512;
 /// The memory of a wallet state, in bytes.
 const BALANCE_BYTES: u64 = 160;
-/// The memory of a value in a user-defined table, apart from its text or bytes.
-const VALUE_BYTES: usize = 32;
 /// The storage that a relation id counts for, in bytes. Ids are few and are never used again.
 const RELATION_ID_BYTES: usize = 64 << 10;
 
@@ -54,8 +52,11 @@ fn permanent_bytes(record: &Record) -> u64 {
     bytes as u64
 }
 
-fn values_bytes(values: &[Value]) -> usize {
-    values.iter().map(|value| VALUE_BYTES + work::variable_bytes(value)).sum()
+impl Holding {
+    fn of_values(user: UserId, values: &[Value]) -> Self {
+        let bytes: usize = values.iter().map(Value::memory_bytes).sum();
+        Self { user, counted: None, storage_bytes: bytes as u64 }
+    }
 }
 
 impl Ledger {
@@ -135,13 +136,14 @@ impl Ledger {
     pub(crate) fn account_for(&mut self, table: Table, key: RowKey, record: &Record) {
         let old = self.auxiliary_record(table, key);
         let is_new = old.is_none();
-        let (before, after) = (old.and_then(|old| self.holding(old)), self.holding(record));
+        let (before, after) =
+            (old.map(|old| self.holdings(old)).unwrap_or_default(), self.holdings(record));
         if before != after {
-            if let Some(Holding { user, counted, storage_bytes }) = before {
+            for Holding { user, counted, storage_bytes } in before.into_iter().flatten() {
                 counted.into_iter().for_each(|resource| self.release_quota(user, resource, 1));
                 self.release_quota(user, Resource::StorageBytes, storage_bytes);
             }
-            if let Some(Holding { user, counted, storage_bytes }) = after {
+            for Holding { user, counted, storage_bytes } in after.into_iter().flatten() {
                 counted.into_iter().for_each(|resource| self.use_quota(user, resource, 1));
                 self.use_quota(user, Resource::StorageBytes, storage_bytes);
             }
@@ -154,6 +156,16 @@ impl Ledger {
                 self.use_quota(author, Resource::Attributes, 1);
             }
         }
+    }
+
+    /// Returns what a record holds. The values that a staged row replaces stay charged, so that an
+    /// abort takes nobody over a quota.
+    fn holdings(&self, record: &Record) -> [Option<Holding>; 2] {
+        let Record::Row(row) = record else { return [self.holding(record), None] };
+        [
+            row.values.as_deref().map(|values| Holding::of_values(row.writer, values)),
+            row.replaced().map(|old| Holding::of_values(old.writer, &old.values)),
+        ]
     }
 
     fn holding(&self, record: &Record) -> Option<Holding> {
@@ -172,10 +184,12 @@ impl Ledger {
             {
                 (action.maker, Some(Resource::Proposals), 0)
             }
-            Record::Relation(relation) if !relation.dropped => {
-                (relation.creator, Some(Resource::Relations), codec::length(&relation.kind))
+            Record::Relation(relation) if !relation.dropped || relation.open_lease().is_some() => {
+                let pending = relation.open_lease().map_or(0, |lease| codec::length(&lease.kind));
+                let comment = relation.comment.as_ref().map_or(0, String::len);
+                let bytes = codec::length(&relation.kind).max(pending) + comment;
+                (relation.creator, Some(Resource::Relations), bytes)
             }
-            Record::Row(row) => (row.writer, None, values_bytes(row.values.as_deref()?)),
             _ => return None,
         };
         Some(Holding { user, counted, storage_bytes: bytes as u64 })

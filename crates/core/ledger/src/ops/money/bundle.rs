@@ -35,7 +35,7 @@ impl Ledger {
             }
             Condition::NotBefore { time_ms } => (ctx.time_ms() >= time_ms, ResultCode::TooEarly),
             Condition::NotAfter { time_ms } => (ctx.time_ms() <= time_ms, ResultCode::TooLate),
-            Condition::RowIs { .. } | Condition::RangeIs { .. } | Condition::RelationIs { .. } => {
+            Condition::RowIs { .. } | Condition::RelationIs { .. } => {
                 return self.require_rows(condition);
             }
         };
@@ -61,7 +61,6 @@ impl Ledger {
             Condition::NotBefore { .. }
             | Condition::NotAfter { .. }
             | Condition::RowIs { .. }
-            | Condition::RangeIs { .. }
             | Condition::RelationIs { .. } => Ok(()),
         }
     }

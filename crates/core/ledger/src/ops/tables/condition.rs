@@ -1,92 +1,121 @@
 //! Conditions on user-defined tables: optimistic concurrency control over the rows that the
 //! transaction's author has read.
 
-use super::{READ_ROWS_MAX, live};
+use super::live;
 use crate::execute::OperationResult;
-use crate::execute::work::{ROW_SCANNED, WorkBudget};
+use crate::execute::context::ExecutionContext;
+use crate::execute::work::{self, ROW_SCANNED};
 use crate::ledger::Ledger;
 use crate::state::table::Row as _;
 use kanjo_types::money::Condition;
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::record::RowKey;
-use kanjo_types::row::{RANGE_ROWS_MAX, range_digest, relation_bounds};
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::relation::{Definition, RIGHT_SELECT};
+use kanjo_types::row::{RowSelection, relation_bounds, relation_of_key, sort_key};
 use kanjo_types::{Hash, RelationId};
+
+/// The number of changed rows beyond which a condition fails without examining the others. A retry
+/// reads a later state, and so has fewer to examine.
+const CHANGED_ROWS_MAX: usize = 1 << 16;
 
 impl Ledger {
     /// Checks a condition on user-defined tables. Fails for any other kind of condition.
-    pub(crate) fn require_rows(&mut self, condition: &Condition) -> OperationResult {
+    pub(crate) fn require_rows(&self, condition: &Condition) -> OperationResult {
         let (holds, otherwise) = match *condition {
             Condition::RelationIs { relation, hash } => {
+                self.check_unleased(relation)?;
                 (self.relation_before(relation) == hash, ResultCode::DefinitionChanged)
             }
             Condition::RowIs { relation, key, hash } => {
-                self.check_table(relation)?;
-                let (first, last) = relation_bounds(relation);
-                let row = self.row_before(key).filter(|_| (first..=last).contains(&key));
-                let found = row.map_or(Hash::ZERO, |row| row.hash());
-                (found == hash, ResultCode::RowChanged)
-            }
-            Condition::RangeIs { relation, from, to, digest } => {
-                self.check_table(relation)?;
-                (self.digest_of(relation, from, to)? == digest, ResultCode::RowChanged)
+                self.current_relation(relation)?.kind.rows().ok_or(ResultCode::NotATable)?;
+                self.check_unleased(relation)?;
+                let row = self.row_before(key).filter(|_| relation_of_key(key) == relation);
+                (row.map_or(Hash::ZERO, |row| row.hash()) == hash, ResultCode::RowChanged)
             }
             _ => return Err(ResultCode::NotPermitted),
         };
         if holds { Ok(()) } else { Err(otherwise) }
     }
 
-    fn check_table(&self, relation: RelationId) -> OperationResult {
-        let record = self.current_relation(relation).ok_or(ResultCode::NoSuchRelation)?;
-        record.table().map(|_| ()).ok_or(ResultCode::NotATable)
+    /// Fails if the relation had a lease before this transaction.
+    fn check_unleased(&self, relation: RelationId) -> OperationResult {
+        let is_leased = self.recorded_relation(relation).is_some_and(|(of, _)| of.lease.is_some());
+        if is_leased { Err(ResultCode::TableLocked) } else { Ok(()) }
     }
 
-    fn digest_of(
-        &mut self,
+    /// Checks that neither a table's record nor the selected rows changed above `height`.
+    pub(crate) fn require_unchanged(
+        &self,
+        ctx: &ExecutionContext<'_>,
         relation: RelationId,
-        from: RowKey,
-        to: RowKey,
-    ) -> Result<Hash, ResultCode> {
-        let limit = READ_ROWS_MAX.saturating_sub(self.write_set.relations.read) + 1;
+        height: u64,
+        rows: &[RowSelection],
+    ) -> OperationResult {
+        let (record, stored) =
+            self.recorded_relation(relation).ok_or(ResultCode::NoSuchRelation)?;
+        self.check_unleased(relation)?;
+        if stored.location().height > height {
+            return Err(ResultCode::DefinitionChanged);
+        }
+        let definition =
+            record.kind.rows().filter(|_| !record.dropped).ok_or(ResultCode::NotATable)?;
+        // The results of chosen ranges would reveal keys and values.
+        let may_search = ctx.signers().any(|signer| record.permits(&signer, RIGHT_SELECT));
+        for selection in rows {
+            self.write_set.work.charge(ROW_SCANNED * (1 + selection.ranges.len()))?;
+            let is_changed = match selection.single_keys() {
+                Some(keys) => {
+                    keys.into_iter().any(|key| self.is_written_above(relation, key, height))
+                }
+                None if may_search || is_whole(relation, selection) => {
+                    self.has_changes_in((relation, definition), height, selection)?
+                }
+                None => return Err(ResultCode::NotPermitted),
+            };
+            if is_changed {
+                return Err(ResultCode::RowChanged);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_written_above(&self, relation: RelationId, key: RowKey, height: u64) -> bool {
+        let row =
+            self.auxiliary(Table::Rows).get(&key).filter(|_| relation_of_key(key) == relation);
+        row.is_some_and(|row| row.location().height > height)
+    }
+
+    fn has_changes_in(
+        &self,
+        (relation, definition): (RelationId, &Definition),
+        height: u64,
+        selection: &RowSelection,
+    ) -> Result<bool, ResultCode> {
         let work = &self.write_set.work;
-        let (digest, scanned) = self.digest_within(relation, (from, to), limit, work);
-        self.write_set.relations.read(scanned)?;
-        digest
-    }
-
-    /// Returns the digest that [`Condition::RangeIs`] must carry for the current rows of the range.
-    ///
-    /// # Errors
-    /// [`ResultCode::LimitExceeded`] if the range has more than [`RANGE_ROWS_MAX`] live rows, or
-    /// [`ResultCode::WorkLimit`] if it has too many deleted ones.
-    pub fn range_digest(
-        &self,
-        relation: RelationId,
-        from: RowKey,
-        to: RowKey,
-    ) -> Result<Hash, ResultCode> {
-        self.digest_within(relation, (from, to), usize::MAX, &WorkBudget::default()).0
-    }
-
-    /// Returns the digest of a range, scanning at most `limit` rows, and the number of rows
-    /// scanned.
-    fn digest_within(
-        &self,
-        relation: RelationId,
-        (from, to): (RowKey, RowKey),
-        limit: usize,
-        work: &WorkBudget,
-    ) -> (Result<Hash, ResultCode>, usize) {
-        let mut scanned = 0usize;
-        let rows = self.rows_between(relation, from, to).take(limit).inspect(|_| scanned += 1);
-        let rows = rows.take_while(|_| work.charge(ROW_SCANNED).is_ok());
-        let found = rows.filter(|row| live(&row.record).is_some());
-        let found: Vec<_> = found.take(RANGE_ROWS_MAX + 1).map(|row| (row.key, row.hash)).collect();
-        if let Err(code) = work.check() {
-            return (Err(code), scanned);
+        for (count, key) in self.relation_index.changed_above(relation, height).enumerate() {
+            work.charge(ROW_SCANNED)?;
+            let is_selected = if selection.columns.is_empty() {
+                selection.contains(&key.0.0)
+            } else if let Some(values) =
+                self.row_before(key).and_then(|row| live(&row.record)?.values.as_ref())
+            {
+                let values = definition.values(values, &selection.columns);
+                work.charge(ROW_SCANNED + work::of_key(values.clone()))?;
+                selection.contains(&sort_key(values))
+            } else {
+                false
+            };
+            if is_selected || count >= CHANGED_ROWS_MAX {
+                return Ok(true);
+            }
         }
-        if found.len() > RANGE_ROWS_MAX {
-            return (Err(ResultCode::LimitExceeded), scanned);
-        }
-        (Ok(range_digest(found.into_iter())), scanned)
+        Ok(false)
     }
+}
+
+/// Returns whether a selection is one range of all row keys of a table.
+fn is_whole(relation: RelationId, selection: &RowSelection) -> bool {
+    let (first, last) = relation_bounds(relation);
+    let is_whole = selection.contains(&first.0.0) && selection.contains(&last.0.0);
+    is_whole && selection.columns.is_empty() && selection.ranges.len() == 1
 }

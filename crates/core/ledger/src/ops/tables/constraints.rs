@@ -1,35 +1,46 @@
-//! Deferred constraint checks at the end of a transaction that changed user-defined tables. Unique
-//! and foreign keys are checked for the written rows, and new constraints for all rows.
+//! Constraints that span rows: unique keys and foreign keys.
 //!
-//! Checks run in this order: unique constraints, new CHECK constraints, targets of foreign keys,
-//! and rows that are still referenced. Within each, the order is by table, constraint (as defined)
-//! and key.
+//! At the end of a transaction they are checked for the written rows, and everything is checked for
+//! all rows of a table whose new definition does not admit the old rows. The order is: those rows'
+//! types and CHECK constraints, unique keys, targets of foreign keys, and rows that are still
+//! referenced; within each, by table, row key and constraint. Under a lease, the same checks run
+//! later, in [steps](super::lease).
 
-use super::index::{KeyBytes, constraint_key, key_bytes, key_of};
-use super::write::check_constraint;
-use super::{LinkTarget, Origin, Violation, foreign_keys, live};
+use super::index::{
+    Entries, KeyBytes, add_indexing_work, index_key, indexed_keys, is_row_key, is_same_index,
+    key_bytes, plain_key, unindexed_from,
+};
+use super::references::Dependent;
+use super::write::validate_row;
+use super::{Failure, LinkTarget, live, working_rows};
 use crate::execute::work::{self, CONSTRAINT_KEY, ROW_SCANNED};
 use crate::ledger::Ledger;
 use kanjo_types::RelationId;
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::record::RowKey;
-use kanjo_types::relation::{CHECKED_ROWS_MAX, Constraint, Definition, ForeignKeyTarget};
-use kanjo_types::row::{RowRecord, Value, relation_of_key, row_key};
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::relation::{
+    CHECKED_ROWS_MAX, Constraint, Definition, ForeignKey, ForeignKeyTarget, UniqueKey,
+};
+use kanjo_types::row::{RowRecord, Value, relation_of_key, row_key, sort_key};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A failure: its code, its location, and the written row that caused it (`None` if a new
-/// constraint did).
-type ConstraintFailure = (ResultCode, Violation, Option<RowKey>);
+/// A table and its working definition.
+pub(super) type TableOf<'a> = (RelationId, &'a Definition);
 
-/// Checks the constraints against the rows as they are at the end of the transaction.
-struct ConstraintChecker<'a> {
+/// Looks up rows as they are at the end of the transaction.
+pub(super) struct Checker<'a> {
     ledger: &'a Ledger,
-    /// The tables whose rows or constraints changed, each with the keys of its written rows.
-    written: BTreeMap<RelationId, BTreeSet<RowKey>>,
-    /// All live rows of the tables that have new constraints.
-    all: BTreeMap<RelationId, Vec<&'a RowRecord>>,
-    /// The unique keys of the written rows, or of all rows for a new constraint.
-    keys: BTreeMap<(RelationId, &'a str), BTreeMap<KeyBytes, RowKey>>,
+    /// For each table, the entries that its recorded indexes lack: those of the written rows, or of
+    /// all rows if the index is new.
+    overlays: BTreeMap<RelationId, Vec<(UniqueKey, Entries)>>,
+}
+
+/// The live rows of a table that must be checked.
+struct CheckedRows<'a> {
+    table: TableOf<'a>,
+    rows: Vec<&'a RowRecord>,
+    /// Whether these are all rows, rather than the written ones.
+    is_all: bool,
 }
 
 fn values_of(row: &RowRecord) -> &[Value] {
@@ -37,293 +48,262 @@ fn values_of(row: &RowRecord) -> &[Value] {
 }
 
 impl Ledger {
-    /// Checks the deferred constraints, resolves foreign keys, and sorts the written rows for
-    /// commit. On failure returns the code and the index of the operation responsible.
-    pub(crate) fn finish_relations(&mut self) -> Result<(), (ResultCode, u32)> {
-        let read = self.count_rows_for_new_constraints()?;
-        let found = ConstraintChecker::new(self).and_then(|mut checker| checker.check());
-        match found {
-            Ok(links) => {
-                self.write_set.relations.read = read;
-                self.write_set.relations.links = links;
-                if !self.write_set.relations.constraints.is_empty() {
-                    let rows = self.write_set.relations.rows.keys().copied();
-                    self.relation_index.changing = rows.collect();
-                }
-                self.order_rows();
-                Ok(())
-            }
-            Err((code, mut violation, row)) => {
-                let writes = &mut self.write_set.relations;
-                let origin = row.and_then(|row| writes.rows.get(&row)).copied();
-                let name = violation.constraint.clone().unwrap_or_default();
-                let by_constraint = writes.constraints.get(&(violation.relation, name)).copied();
-                let operation = match (origin, by_constraint) {
-                    (Some(Origin { operation, change }), _) => {
-                        violation.change = Some(change);
-                        operation
-                    }
-                    (None, operation) => operation.unwrap_or(0),
-                };
-                writes.violation = Some(violation);
-                Err((code, operation))
+    /// Checks the constraints, and returns the targets of the written rows' foreign keys.
+    pub(super) fn check_constraints(&self) -> Result<BTreeMap<RowKey, Vec<LinkTarget>>, Failure> {
+        let writes = &self.write_set.relations;
+        let written = writes.rows.keys().map(|key| relation_of_key(*key));
+        let numbers: BTreeSet<RelationId> =
+            written.chain(writes.relations.keys().copied()).collect();
+        let mut checker = Checker::new(self);
+        let mut tables = Vec::new();
+        for number in numbers {
+            tables.extend(checker.prepare(number).map_err(|code| Failure::new(code, number))?);
+        }
+        let rows = || tables.iter().flat_map(|of| of.rows.iter().map(move |row| (of, *row)));
+        let is_staged = writes.lease.is_some();
+        if !is_staged {
+            rows()
+                .filter(|(of, _)| of.is_all)
+                .try_for_each(|(of, row)| checker.check_row(of.table, row))?;
+            rows().try_for_each(|(of, row)| checker.check_unique(of.table, row))?;
+        }
+        let mut links = BTreeMap::new();
+        for (of, row) in rows() {
+            let targets = checker.targets(of.table, row, is_staged)?;
+            if !targets.is_empty() && writes.rows.contains_key(&row.key) {
+                links.insert(row.key, targets);
             }
         }
-    }
-
-    /// Counts the rows that the new constraints must be checked against, and enforces the limits on
-    /// them.
-    fn count_rows_for_new_constraints(&self) -> Result<usize, (ResultCode, u32)> {
-        let mut read = self.write_set.relations.read;
-        for ((relation, _), operation) in &self.write_set.relations.constraints {
-            let limit = CHECKED_ROWS_MAX + 1;
-            // The price covers deleted rows too, and the scans that check and index the others.
-            let work = &self.write_set.work;
-            let rows = self.rows_of(*relation).take_while(|_| work.charge(2 * ROW_SCANNED).is_ok());
-            let rows = rows.filter(|row| live(&row.record).is_some()).take(limit).count();
-            work.check().map_err(|code| (code, *operation))?;
-            read = read.saturating_add(rows);
-            if rows == limit {
-                return Err((ResultCode::LimitExceeded, *operation));
+        for CheckedRows { table, .. } in tables.iter().filter(|_| !is_staged) {
+            let mut replaced = writes
+                .rows_of(table.0)
+                .filter_map(|key| live(&self.row_before(key)?.record))
+                .peekable();
+            if replaced.peek().is_some() {
+                let dependents =
+                    self.dependents(table.0).map_err(|code| Failure::new(code, table.0))?;
+                replaced.try_for_each(|old| {
+                    checker.check_released(*table, &dependents, old.key, values_of(old))
+                })?;
             }
-            if read > super::READ_ROWS_MAX {
-                return Err((ResultCode::WorkLimit, *operation));
-            }
-        }
-        Ok(read)
-    }
-}
-
-impl<'a> ConstraintChecker<'a> {
-    fn new(ledger: &'a Ledger) -> Result<Self, ConstraintFailure> {
-        let writes = &ledger.write_set.relations;
-        let mut written: BTreeMap<RelationId, BTreeSet<RowKey>> = BTreeMap::new();
-        for key in writes.rows.keys() {
-            written.entry(relation_of_key(*key)).or_default().insert(*key);
-        }
-        for (relation, _) in writes.constraints.keys() {
-            written.entry(*relation).or_default();
-        }
-        written.retain(|relation, _| ledger.current_table(*relation).is_some());
-        let mut checker = Self { ledger, written, all: BTreeMap::new(), keys: BTreeMap::new() };
-        let new: BTreeSet<RelationId> = writes.constraints.keys().map(|(of, _)| *of).collect();
-        for relation in new {
-            let rows = checker.rows_at_end(relation);
-            checker.all.insert(relation, rows);
-        }
-        Ok(checker)
-    }
-
-    /// Returns all live rows of a table in ascending key order.
-    fn rows_at_end(&self, relation: RelationId) -> Vec<&'a RowRecord> {
-        let recorded = self.ledger.rows_of(relation).filter_map(|row| live(&row.record));
-        let written = self.written.get(&relation);
-        let is_written = |key: &RowKey| written.is_some_and(|keys| keys.contains(key));
-        let mut rows: Vec<_> = recorded.filter(|row| !is_written(&row.key)).collect();
-        rows.extend(self.written_rows(relation));
-        rows.sort_unstable_by_key(|row| row.key);
-        rows
-    }
-
-    fn written_rows(&self, relation: RelationId) -> Vec<&'a RowRecord> {
-        let keys = self.written.get(&relation).into_iter().flatten();
-        keys.filter_map(|key| self.ledger.current_row(*key)).collect()
-    }
-
-    /// Returns `true` if this transaction added the constraint. The index then has no entry for it,
-    /// or has one for an older constraint of the same name.
-    fn is_new(&self, relation: RelationId, constraint: &str) -> bool {
-        let key = (relation, constraint.to_owned());
-        self.ledger.write_set.relations.constraints.contains_key(&key)
-    }
-
-    /// Charges for checking and indexing one row for a constraint over `columns`.
-    fn charge_key(
-        &self,
-        (relation, name): (RelationId, &str),
-        (definition, columns): (&Definition, &[u16]),
-        row: &RowRecord,
-    ) -> Result<(), ConstraintFailure> {
-        let key = work::of_key(definition.values(values_of(row), columns));
-        let charged = self.ledger.write_set.work.charge(CONSTRAINT_KEY + key);
-        charged
-            .map_err(|code| (code, Violation::constraint(relation, name), self.if_written(row.key)))
-    }
-
-    fn check(&mut self) -> Result<BTreeMap<RowKey, Vec<LinkTarget>>, ConstraintFailure> {
-        let work = &self.ledger.write_set.work;
-        let tables: Vec<(RelationId, &'a Definition)> = self
-            .written
-            .keys()
-            .filter_map(|number| Some((*number, self.ledger.current_table(*number)?)))
-            .collect();
-        for (relation, definition) in &tables {
-            for constraint in &definition.constraints {
-                self.check_unique(*relation, definition, constraint)?;
-            }
-        }
-        for (relation, definition) in &tables {
-            for constraint in &definition.constraints {
-                let is_check = matches!(constraint, Constraint::Check { .. });
-                if is_check && self.is_new(*relation, constraint.name()) {
-                    for row in self.rows_to_check(*relation, constraint) {
-                        check_constraint(*relation, definition, constraint, values_of(row), work)
-                            .map_err(|(code, violation)| (code, violation, self.if_written(row.key)))?;
-                    }
-                }
-            }
-        }
-        let mut links: BTreeMap<RowKey, Vec<LinkTarget>> = BTreeMap::new();
-        for (relation, definition) in &tables {
-            for constraint in &definition.constraints {
-                self.check_targets(*relation, definition, constraint, &mut links)?;
-            }
-        }
-        for (relation, definition) in &tables {
-            self.check_referencing(*relation, definition)?;
         }
         Ok(links)
     }
 
-    fn if_written(&self, row: RowKey) -> Option<RowKey> {
-        Some(row).filter(|row| self.ledger.write_set.relations.rows.contains_key(row))
+    /// Returns whether all rows of a table must be checked at the end of this transaction.
+    fn needs_scan(&self, (number, definition): TableOf<'_>) -> bool {
+        let writes = &self.write_set.relations;
+        let old = self.recorded_relation(number).and_then(|(old, _)| working_rows(old));
+        let is_defined = writes.lease.is_none() && writes.relations.contains_key(&number);
+        is_defined
+            && (writes.rescanned.contains(&number)
+                || old.is_some_and(|old| !definition.admits_rows_of(old)))
+    }
+}
+
+impl<'a> Checker<'a> {
+    pub(super) fn new(ledger: &'a Ledger) -> Self {
+        Self { ledger, overlays: BTreeMap::new() }
     }
 
-    /// Returns the rows to check a constraint against: all rows if it is new, otherwise the written
-    /// ones.
-    fn rows_to_check(&self, relation: RelationId, constraint: &Constraint) -> Vec<&'a RowRecord> {
-        match self.all.get(&relation) {
-            Some(all) if self.is_new(relation, constraint.name()) => all.clone(),
-            _ => self.written_rows(relation),
+    /// Collects the rows of a table to check, indexes them, and charges for what commit will do to
+    /// the recorded indexes.
+    fn prepare(&mut self, number: RelationId) -> Result<Option<CheckedRows<'a>>, ResultCode> {
+        let (ledger, writes, work) =
+            (self.ledger, &self.ledger.write_set.relations, &self.ledger.write_set.work);
+        let Some(record) = ledger.latest_relation(number) else { return Ok(None) };
+        let Some(definition) = working_rows(record) else { return Ok(None) };
+        let mut rows: Vec<&RowRecord> =
+            writes.rows_of(number).filter_map(|key| ledger.current_row(key)).collect();
+        let is_all = ledger.needs_scan((number, definition));
+        if is_all {
+            let count = ledger.rows_of(number).take(CHECKED_ROWS_MAX + 1).count();
+            work.charge(ROW_SCANNED * count)?;
+            if count > CHECKED_ROWS_MAX {
+                return Err(ResultCode::WorkLimit);
+            }
+            let recorded = ledger.rows_of(number).filter_map(|row| live(&row.record));
+            rows.extend(recorded.filter(|row| !writes.rows.contains_key(&row.key)));
+            rows.sort_unstable_by_key(|row| row.key);
         }
+        let keys = indexed_keys(record);
+        for old in writes.rows_of(number).filter_map(|key| live(&ledger.row_before(key)?.record)) {
+            add_indexing_work(definition, &keys, values_of(old), work);
+            work.check()?;
+        }
+        for key in keys {
+            let is_new = ledger.relation_index.entries(number, &key).is_none();
+            let mut entries = Entries::new();
+            for row in rows.iter().filter(|row| is_new || writes.rows.contains_key(&row.key)) {
+                let bytes = index_key(definition, &key, values_of(row), work).ok().flatten();
+                entries.extend(bytes.map(|bytes| (bytes, row.key)));
+                work.check()?;
+            }
+            self.overlays.entry(number).or_default().push((key, entries));
+        }
+        Ok(Some(CheckedRows { table: (number, definition), rows, is_all }))
     }
 
-    fn check_unique(
-        &mut self,
-        relation: RelationId,
-        definition: &'a Definition,
-        constraint: &'a Constraint,
-    ) -> Result<(), ConstraintFailure> {
-        let Constraint::Unique { name, columns, .. } = constraint else { return Ok(()) };
-        let mut keys: BTreeMap<KeyBytes, RowKey> = BTreeMap::new();
-        let is_new = self.is_new(relation, name);
-        let written = self.written.get(&relation);
-        for row in self.rows_to_check(relation, constraint) {
-            self.charge_key((relation, name), (definition, columns), row)?;
-            let Some(key) = constraint_key(definition, constraint, values_of(row)) else {
-                continue;
-            };
-            let recorded =
-                if is_new { None } else { self.ledger.relation_index.unique(relation, name, &key) };
-            let recorded =
-                recorded.filter(|other| !written.is_some_and(|keys| keys.contains(other)));
-            if recorded.is_some() || keys.insert(key, row.key).is_some() {
-                let violation = Violation::constraint(relation, name);
-                return Err((ResultCode::NotUnique, violation, self.if_written(row.key)));
+    /// Returns a row other than `except` that has `bytes` in an index.
+    fn indexed(
+        &self,
+        (relation, key): (RelationId, &UniqueKey),
+        bytes: KeyBytes,
+        except: Option<RowKey>,
+    ) -> Result<Option<RowKey>, ResultCode> {
+        let ledger = self.ledger;
+        let rows_in = |entries: &'_ Entries| {
+            let rows = entries.range((bytes, RowKey::MIN)..=(bytes, RowKey::MAX));
+            rows.map(|(_, row)| *row).find(|row| Some(*row) != except)
+        };
+        let overlay = self
+            .overlays
+            .get(&relation)
+            .into_iter()
+            .flatten()
+            .find(|(of, _)| is_same_index(of, key));
+        if let Some(row) = overlay.and_then(|(_, entries)| rows_in(entries)) {
+            return Ok(Some(row));
+        }
+        let is_complete =
+            ledger.recorded_relation(relation).and_then(|(of, _)| unindexed_from(of)).is_none();
+        let recorded = ledger.relation_index.entries(relation, key).filter(|_| is_complete);
+        for (_, row) in recorded
+            .into_iter()
+            .flat_map(|of| of.range((bytes, RowKey::MIN)..=(bytes, RowKey::MAX)))
+        {
+            ledger.write_set.work.charge(ROW_SCANNED)?;
+            if Some(*row) != except && !ledger.write_set.relations.rows.contains_key(row) {
+                return Ok(Some(*row));
             }
         }
-        self.keys.insert((relation, name), keys);
-        Ok(())
+        Ok(None)
     }
 
-    /// Finds the row that has `values` in the key `columns` at the end of the transaction.
-    fn find(&self, relation: RelationId, columns: &[u16], values: &[&Value]) -> Option<RowKey> {
-        let definition = self.ledger.current_table(relation)?;
-        if definition.primary == columns {
-            let key = row_key(relation, values.iter().copied())?;
-            return self.ledger.current_row(key).map(|row| row.key);
-        }
-        let constraint = definition.unique_over(columns)?;
-        let bytes = key_bytes(values);
-        let written = self.keys.get(&(relation, constraint.name()));
-        if let Some(row) = written.and_then(|keys| keys.get(&bytes)) {
-            return Some(*row);
-        }
-        if self.is_new(relation, constraint.name()) {
-            return None;
-        }
-        let recorded = self.ledger.relation_index.unique(relation, constraint.name(), &bytes);
-        let keys = self.written.get(&relation);
-        recorded.filter(|row| !keys.is_some_and(|keys| keys.contains(row)))
-    }
-
-    fn check_targets(
+    /// Finds a row that has `values`, none of which is null, in the row key or in an indexed key
+    /// over `columns`.
+    fn find(
         &self,
         relation: RelationId,
-        definition: &Definition,
-        constraint: &Constraint,
-        links: &mut BTreeMap<RowKey, Vec<LinkTarget>>,
-    ) -> Result<(), ConstraintFailure> {
-        let Constraint::Foreign { name, columns, target, .. } = constraint else { return Ok(()) };
-        for row in self.rows_to_check(relation, constraint) {
-            self.charge_key((relation, name), (definition, columns), row)?;
-            let values: Vec<&Value> = definition.values(values_of(row), columns).collect();
-            let link = if values.iter().any(|value| value.is_null()) {
-                Some(LinkTarget::Null)
-            } else {
-                match (target, &values[..]) {
-                    (ForeignKeyTarget::Rows { relation, columns }, _) => self
-                        .find(*relation, columns, &values)
-                        .map(|key| LinkTarget::Auxiliary(kanjo_types::Table::Rows, key)),
-                    (ForeignKeyTarget::Ledger(table), [value]) => {
-                        self.ledger.ledger_row(*table, value)
-                    }
-                    (ForeignKeyTarget::Ledger(_), _) => None,
-                }
-            };
-            let written = self.if_written(row.key);
-            let missing = || {
-                (ResultCode::ForeignKeyViolation, Violation::constraint(relation, name), written)
-            };
-            let link = link.ok_or_else(missing)?;
-            if written.is_some() {
-                links.entry(row.key).or_default().push(link);
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks that no foreign key still references a row that was deleted or whose key changed.
-    fn check_referencing(
-        &self,
-        relation: RelationId,
-        definition: &Definition,
-    ) -> Result<(), ConstraintFailure> {
-        let others = self.ledger.referencing_tables(relation);
-        for other in others.map_err(|code| (code, Violation::of(relation), None))? {
-            let Some(of_other) = self.ledger.current_table(other) else { continue };
-            let recorded = foreign_keys(of_other, relation);
-            for (name, _, columns) in recorded.filter(|(name, ..)| !self.is_new(other, name)) {
-                self.check_referenced((relation, definition), columns, other, name)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn check_referenced(
-        &self,
-        (relation, definition): (RelationId, &Definition),
         columns: &[u16],
-        other: RelationId,
-        name: &str,
-    ) -> Result<(), ConstraintFailure> {
-        let written_there = self.written.get(&other);
-        for row in self.written.get(&relation).into_iter().flatten() {
-            let charged = self.ledger.write_set.work.charge(ROW_SCANNED);
-            charged.map_err(|code| (code, Violation::constraint(other, name), Some(*row)))?;
-            let before = self.ledger.row_before(*row).and_then(|row| live(&row.record));
-            let Some(before) = before else { continue };
-            self.charge_key((other, name), (definition, columns), before)?;
-            let Some(key) = key_of(definition, values_of(before), columns, false) else { continue };
-            let values: Vec<&Value> = definition.values(values_of(before), columns).collect();
-            if self.find(relation, columns, &values).is_some() {
-                continue;
+        values: &[&Value],
+    ) -> Result<Option<RowKey>, ResultCode> {
+        let record = self.ledger.latest_relation(relation).ok_or(ResultCode::NoSuchRelation)?;
+        self.ledger.check_unlocked(record)?;
+        let definition = working_rows(record).ok_or(ResultCode::NoSuchRelation)?;
+        let values = values.iter().copied();
+        self.ledger.write_set.work.charge(CONSTRAINT_KEY + work::of_key(values.clone()))?;
+        if definition.key == columns {
+            return Ok(
+                row_key(relation, values).filter(|key| self.ledger.current_row(*key).is_some())
+            );
+        }
+        let plain = plain_key(columns);
+        let key = definition.unique_over(columns).map_or(&plain, |(_, key)| key);
+        self.indexed((relation, key), key_bytes(&sort_key(values)), None)
+    }
+
+    /// Checks a stored row's key, types, NOT NULL and CHECK constraints.
+    pub(super) fn check_row(
+        &self,
+        (relation, definition): TableOf<'_>,
+        row: &RowRecord,
+    ) -> Result<(), Failure> {
+        let work = &self.ledger.write_set.work;
+        // The price of deriving the row key.
+        work.add(CONSTRAINT_KEY);
+        match validate_row(relation, definition, values_of(row), work) {
+            Ok(key) if key == row.key => Ok(()),
+            Ok(_) => Err(Failure::new(ResultCode::KeyChanged, relation).row(row.key)),
+            Err(failure) => Err(failure.row(row.key)),
+        }
+    }
+
+    pub(super) fn check_unique(
+        &self,
+        (relation, definition): TableOf<'_>,
+        row: &RowRecord,
+    ) -> Result<(), Failure> {
+        let work = &self.ledger.write_set.work;
+        for (constraint, key) in
+            definition.unique_keys().filter(|(_, key)| !is_row_key(definition, key))
+        {
+            let failure =
+                |code| Failure::new(code, relation).constraint(&constraint.name).row(row.key);
+            let bytes = index_key(definition, key, values_of(row), work).map_err(failure)?;
+            work.check().map_err(failure)?;
+            if let Some(bytes) = bytes
+                && let Some(other) =
+                    self.indexed((relation, key), bytes, Some(row.key)).map_err(failure)?
+            {
+                // Of two written rows, the later change is at fault.
+                let origin = |key: &RowKey| self.ledger.write_set.relations.rows.get(key).copied();
+                let later = [row.key, other].into_iter().max_by_key(origin).unwrap_or(row.key);
+                return Err(failure(ResultCode::NotUnique).row(later));
             }
-            let mut referencing = self.ledger.relation_index.referencing(other, name, &key);
-            // Referencing rows that were also written are checked with their new values instead.
-            if referencing.any(|row| !written_there.is_some_and(|keys| keys.contains(&row))) {
-                let violation = Violation::constraint(other, name);
-                return Err((ResultCode::StillReferenced, violation, Some(*row)));
+        }
+        Ok(())
+    }
+
+    /// Returns the targets of a row's foreign keys. With `may_dangle`, a missing one is no error.
+    pub(super) fn targets(
+        &self,
+        (relation, definition): TableOf<'_>,
+        row: &RowRecord,
+        may_dangle: bool,
+    ) -> Result<Vec<LinkTarget>, Failure> {
+        let target = |(constraint, key): (&Constraint, &ForeignKey)| {
+            let failure =
+                |code| Failure::new(code, relation).constraint(&constraint.name).row(row.key);
+            let values: Vec<&Value> = definition.values(values_of(row), &key.columns).collect();
+            let found = self.target(key, &values).map_err(failure)?;
+            found
+                .or(may_dangle.then_some(LinkTarget::Null))
+                .ok_or_else(|| failure(ResultCode::ForeignKeyViolation))
+        };
+        definition.foreign_keys().map(target).collect()
+    }
+
+    fn target(
+        &self,
+        key: &ForeignKey,
+        values: &[&Value],
+    ) -> Result<Option<LinkTarget>, ResultCode> {
+        let work = &self.ledger.write_set.work;
+        work.charge(ROW_SCANNED)?;
+        if values.iter().any(|value| value.is_null()) {
+            return Ok(Some(LinkTarget::Null));
+        }
+        match &key.target {
+            ForeignKeyTarget::Rows { relation, columns } => Ok(self
+                .find(*relation, columns, values)?
+                .map(|key| LinkTarget::Auxiliary(Table::Rows, key))),
+            ForeignKeyTarget::Ledger(table) => {
+                work.charge(CONSTRAINT_KEY + work::of_key(values.iter().copied()))?;
+                Ok(values.first().and_then(|value| self.ledger.ledger_row(*table, value)))
+            }
+        }
+    }
+
+    /// Checks that no foreign key references the `old` values of a row, unless a row has them now.
+    pub(super) fn check_released(
+        &self,
+        (relation, definition): TableOf<'_>,
+        dependents: &[Dependent<'_>],
+        row: RowKey,
+        old: &[Value],
+    ) -> Result<(), Failure> {
+        for Dependent { table, constraint, key, target } in dependents {
+            let failure =
+                |code| Failure::new(code, table.number).constraint(&constraint.name).row(row);
+            self.ledger.write_set.work.charge(ROW_SCANNED).map_err(failure)?;
+            let values: Vec<&Value> = definition.values(old, target).collect();
+            let is_released = !values.iter().any(|value| value.is_null())
+                && self.find(relation, target, &values).map_err(failure)?.is_none();
+            if is_released
+                && self.find(table.number, &key.columns, &values).map_err(failure)?.is_some()
+            {
+                return Err(failure(ResultCode::StillReferenced));
             }
         }
         Ok(())

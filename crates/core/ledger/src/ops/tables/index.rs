@@ -1,46 +1,137 @@
-//! In-memory indexes over user-defined tables: relation names, unique keys and foreign keys.
+//! In-memory indexes over user-defined tables: relation names, unique keys, foreign keys, and the
+//! heights at which rows changed.
 //!
 //! # Invariants
 //! - The indexes are derived from the rows. They are [stale](RelationIndex::stale) during crash
-//!   recovery, when partitions are at different heights, and are rebuilt before the next
-//!   transaction or block.
-//! - `tables` has an index for each unique constraint and each foreign key to rows of every table
-//!   that is not dropped. Each index holds all live rows, except those that a null exempts from the
-//!   constraint.
+//!   recovery, when partitions are at different heights, and after a rollback. They are rebuilt
+//!   before the next transaction.
+//! - A table has one index for each of its [`indexed_keys`]. It holds the latest values of all live
+//!   rows that have that key. Under a lease it can have duplicates, and a new index can lack rows
+//!   until the lease has passed [`LeaseState::Indexing`]. No rule consults it before that, because
+//!   a rebuild fills it at once.
+//! - `changes` holds exactly the rows that were written in a later block than their table's record.
 
-use super::{live, relation_of};
+use super::expression::{WorkBudget, unique_key_within};
+use super::{live, possible_rows, relation_of, working_rows};
+use crate::execute::work::CONSTRAINT_KEY;
 use crate::ledger::Ledger;
+use crate::state::rows::AuxiliaryRow;
+use crate::state::table::Row as _;
 use kanjo_types::hash::{self, TAG_ROW_KEY};
+use kanjo_types::invariant::narrow;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::relation::{Constraint, Definition, ForeignKeyTarget, RelationRecord};
-use kanjo_types::row::Value;
-use kanjo_types::{RelationId, codec};
+use kanjo_types::relation::{Definition, LeaseState, RelationRecord, UniqueKey, UniqueKind};
+use kanjo_types::row::{RowRecord, Value};
+use kanjo_types::{RelationId, ResultCode, codec};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The encoded values of a row's key columns, or their digest if they are long.
-pub(super) type KeyBytes = Vec<u8>;
+/// A short sort key, padded and followed by its length, or the digest of a long one. Indexes only
+/// test for equality, so their size need not depend on the size of the values.
+pub(super) type KeyBytes = [u8; 32];
+/// Rows by key.
+pub(super) type Entries = BTreeSet<(KeyBytes, RowKey)>;
 
-/// Maximum length of a key that is stored as it is. A digest takes one byte more.
-const PLAIN_KEY_BYTES_MAX: usize = 32;
 /// Number of entries of dropped indexes that are freed per block.
 const FREED_PER_BLOCK_MAX: usize = 16_384;
 
-/// Returns the index key of these values. Indexes only test for equality, so a digest serves for a
-/// long key, and the size of an index does not depend on the size of the values.
-pub(super) fn key_bytes(values: &[&Value]) -> KeyBytes {
-    let bytes = codec::to_bytes(&values);
-    if bytes.len() <= PLAIN_KEY_BYTES_MAX {
-        return bytes;
-    }
-    [&hash::digest(TAG_ROW_KEY, &[b"index", &bytes]).0[..], &[0]].concat()
+pub(super) fn key_bytes(sort_key: &[u8]) -> KeyBytes {
+    let (mut bytes, last) = match sort_key.len() {
+        length @ ..32 => (std::array::from_fn(|at| sort_key.get(at).copied().unwrap_or(0)), length),
+        _ => (hash::digest(TAG_ROW_KEY, &[b"index", sort_key]).0, 32),
+    };
+    bytes[31] = narrow(last, "the length is at most 32");
+    bytes
 }
 
-/// An index of rows by the values in a constraint's columns.
-pub(super) enum ConstraintIndex {
-    /// A unique constraint: one row per key.
-    Unique(BTreeMap<KeyBytes, RowKey>),
-    /// A foreign key: the referencing rows for each key.
-    Foreign(BTreeSet<(KeyBytes, RowKey)>),
+/// Returns the key under which a row is indexed, or `None` if it has none, and adds the work.
+pub(super) fn index_key(
+    definition: &Definition,
+    key: &UniqueKey,
+    values: &[Value],
+    work: &WorkBudget,
+) -> Result<Option<KeyBytes>, ResultCode> {
+    // Finding the index compares the expressions of keys.
+    work.add(CONSTRAINT_KEY + if key.is_plain() { 0 } else { codec::length(key) });
+    Ok(unique_key_within(definition, key, values, work)?.map(|key| key_bytes(&key)))
+}
+
+/// Returns whether two keys give the same index.
+pub(super) fn is_same_index(a: &UniqueKey, b: &UniqueKey) -> bool {
+    (&a.columns, a.nulls_equal, &a.computed, &a.filter)
+        == (&b.columns, b.nulls_equal, &b.computed, &b.filter)
+}
+
+/// Returns the key by which the rows with a foreign key over `columns` are indexed.
+pub(super) fn plain_key(columns: &[u16]) -> UniqueKey {
+    UniqueKey::new(UniqueKind::Constraint, columns.to_vec())
+}
+
+/// Returns whether the row key serves as the index for `key`.
+pub(super) fn is_row_key(definition: &Definition, key: &UniqueKey) -> bool {
+    key.is_plain() && key.columns == definition.key
+}
+
+/// Returns the keys by which a table is indexed, whether its lease is published or not.
+pub(super) fn indexed_keys(record: &RelationRecord) -> Vec<UniqueKey> {
+    let mut keys: Vec<UniqueKey> = Vec::new();
+    for definition in possible_rows(record) {
+        let unique = definition.unique_keys().map(|(_, key)| key.clone());
+        let foreign = definition.foreign_keys().filter(|(_, key)| key.rows().is_some());
+        for key in unique.chain(foreign.map(|(_, key)| plain_key(&key.columns))) {
+            if !is_row_key(definition, &key) && !keys.iter().any(|other| is_same_index(other, &key))
+            {
+                keys.push(key);
+            }
+        }
+    }
+    keys
+}
+
+/// Adds the work of indexing a row, or of removing it from the indexes, which commit does.
+pub(super) fn add_indexing_work(
+    definition: &Definition,
+    keys: &[UniqueKey],
+    values: &[Value],
+    work: &WorkBudget,
+) {
+    keys.iter().for_each(|key| _ = index_key(definition, key, values, work));
+}
+
+/// Returns the key from which a table's rows may be missing from its new indexes, if any can be.
+pub(super) fn unindexed_from(record: &RelationRecord) -> Option<RowKey> {
+    match record.open_lease().filter(|lease| lease.checks_all)?.state {
+        LeaseState::Writing => Some(RowKey::MIN),
+        LeaseState::Indexing(from) => Some(from),
+        _ => None,
+    }
+}
+
+/// The indexes of one table.
+#[derive(Default)]
+struct TableIndexes {
+    keys: Vec<(UniqueKey, Entries)>,
+    /// The rows by the height of their latest version.
+    changes: BTreeSet<(u64, RowKey)>,
+}
+
+/// Inserts a row version into indexes if `is_present`, and removes it otherwise.
+fn index_row(
+    indexes: &mut [(UniqueKey, Entries)],
+    definition: &Definition,
+    row: &RowRecord,
+    is_present: bool,
+) {
+    let Some(values) = &row.values else { return };
+    for (key, entries) in indexes {
+        // A row whose key cannot be computed fails validation.
+        if let Ok(Some(key)) = index_key(definition, key, values, &WorkBudget::default()) {
+            let _ = if is_present {
+                entries.insert((key, row.key))
+            } else {
+                entries.remove(&(key, row.key))
+            };
+        }
+    }
 }
 
 /// All indexes over user-defined tables.
@@ -48,218 +139,149 @@ pub(super) enum ConstraintIndex {
 pub(crate) struct RelationIndex {
     /// Whether the indexes must be rebuilt.
     pub stale: bool,
-    /// Rows written by the current transaction, if it also adds constraints. The new indexes must
-    /// hold the new versions of these rows and not the old ones.
-    pub changing: BTreeSet<RowKey>,
     /// The relations that are not dropped, by schema and name.
     pub names: BTreeMap<(String, String), RelationId>,
-    /// The constraint indexes, by table and constraint name.
-    tables: BTreeMap<RelationId, BTreeMap<String, ConstraintIndex>>,
-    /// For each table, the tables that reference it.
-    referencing_tables: BTreeMap<RelationId, BTreeSet<RelationId>>,
-    /// Indexes of dropped tables and constraints. Freeing a large one at once would stall a block.
-    retired: Vec<ConstraintIndex>,
+    /// The relations that an open lease is about to create.
+    pub unpublished: BTreeSet<RelationId>,
+    tables: BTreeMap<RelationId, TableIndexes>,
+    pub(super) references: References,
+    /// Discarded indexes, which iterating frees. Freeing a large one at once would stall a block.
+    retired: Vec<Box<dyn Iterator<Item = ()> + Send + Sync>>,
 }
 
-/// Encodes the values in `columns`. Returns `None` if one is null and `nulls_count` is false, in
-/// which case the constraint does not apply to the row.
-pub(super) fn key_of(
-    definition: &Definition,
-    values: &[Value],
-    columns: &[u16],
-    nulls_count: bool,
-) -> Option<KeyBytes> {
-    let values: Vec<&Value> = definition.values(values, columns).collect();
-    let applies = nulls_count || !values.iter().any(|value| value.is_null());
-    applies.then(|| key_bytes(&values))
-}
+/// Each table with each table that references it, in that order.
+pub(super) type References = BTreeSet<(RelationId, RelationId)>;
 
-impl ConstraintIndex {
-    /// Returns an empty index, or `None` if this kind of constraint needs none.
-    fn empty(constraint: &Constraint) -> Option<Self> {
-        match constraint {
-            Constraint::Unique { .. } => Some(Self::Unique(BTreeMap::new())),
-            Constraint::Foreign { target: ForeignKeyTarget::Rows { .. }, .. } => {
-                Some(Self::Foreign(BTreeSet::new()))
-            }
-            _ => None,
-        }
-    }
-
-    /// Inserts a row if `is_present`, and removes it otherwise.
-    fn put(&mut self, key: KeyBytes, row: RowKey, is_present: bool) {
-        match self {
-            Self::Unique(rows) if is_present => drop(rows.insert(key, row)),
-            // Another row may have taken over the key in the same transaction.
-            Self::Unique(rows) if rows.get(&key) == Some(&row) => drop(rows.remove(&key)),
-            Self::Unique(_) => {}
-            Self::Foreign(rows) if is_present => drop(rows.insert((key, row))),
-            Self::Foreign(rows) => drop(rows.remove(&(key, row))),
-        }
-    }
-}
-
-/// Returns the key under which a row is indexed for a constraint.
-pub(super) fn constraint_key(
-    definition: &Definition,
-    constraint: &Constraint,
-    values: &[Value],
-) -> Option<KeyBytes> {
-    match constraint {
-        Constraint::Unique { columns, nulls_distinct, .. } => {
-            key_of(definition, values, columns, !nulls_distinct)
-        }
-        Constraint::Foreign { columns, .. } => key_of(definition, values, columns, false),
-        Constraint::Check { .. } => None,
-    }
+/// Returns the [`References`] of one referencing table.
+pub(super) fn references_of(
+    record: &RelationRecord,
+) -> impl Iterator<Item = (RelationId, RelationId)> {
+    let keys = possible_rows(record).flat_map(Definition::foreign_keys);
+    keys.filter_map(|(_, key)| Some((key.rows()?.0, record.number)))
 }
 
 impl RelationIndex {
-    /// Frees a bounded part of the dropped indexes.
+    /// Frees a bounded part of the discarded indexes.
     pub(crate) fn free_retired(&mut self) {
         for _ in 0..FREED_PER_BLOCK_MAX {
-            let is_empty = match self.retired.last_mut() {
-                Some(ConstraintIndex::Unique(rows)) => rows.pop_last().is_none(),
-                Some(ConstraintIndex::Foreign(rows)) => rows.pop_last().is_none(),
-                None => return,
-            };
-            if is_empty {
+            let Some(entries) = self.retired.last_mut() else { return };
+            if entries.next().is_none() {
                 self.retired.pop();
             }
         }
     }
 
-    /// Returns the row that has `key` in a unique constraint.
-    pub(super) fn unique(&self, of: RelationId, constraint: &str, key: &[u8]) -> Option<RowKey> {
-        match self.tables.get(&of)?.get(constraint)? {
-            ConstraintIndex::Unique(rows) => rows.get(key).copied(),
-            ConstraintIndex::Foreign(_) => None,
+    fn retire<T: Send + Sync + 'static>(&mut self, entries: BTreeSet<T>) {
+        if !entries.is_empty() {
+            self.retired.push(Box::new(entries.into_iter().map(drop)));
         }
     }
 
-    /// Returns the rows whose foreign key has the value `key`.
-    pub(super) fn referencing<'a>(
-        &'a self,
-        of: RelationId,
-        constraint: &str,
-        key: &'a [u8],
-    ) -> impl Iterator<Item = RowKey> + 'a {
-        let found = self.tables.get(&of).and_then(|table| table.get(constraint));
-        let rows = found.and_then(|index| match index {
-            ConstraintIndex::Foreign(rows) => Some(rows),
-            ConstraintIndex::Unique(_) => None,
-        });
-        let from = (key.to_vec(), RowKey::MIN);
-        let rows = rows.into_iter().flat_map(move |rows| rows.range(from.clone()..));
-        rows.take_while(move |(other, _)| other == key).map(|(_, row)| *row)
+    /// Returns a table's index for a key.
+    pub(super) fn entries(&self, of: RelationId, key: &UniqueKey) -> Option<&Entries> {
+        let found = self.tables.get(&of)?.keys.iter().find(|(other, _)| is_same_index(other, key));
+        found.map(|(_, entries)| entries)
     }
 
-    /// Returns the tables with a foreign key to table `of`, excluding pending writes.
-    pub(super) fn referencing_tables(
+    /// Returns the rows written above `height`, which must be at least that of the table's record.
+    pub(super) fn changed_above(
         &self,
         of: RelationId,
-    ) -> impl Iterator<Item = RelationId> + '_ {
-        self.referencing_tables.get(&of).into_iter().flatten().copied()
+        height: u64,
+    ) -> impl Iterator<Item = RowKey> + '_ {
+        let from = (height.saturating_add(1), RowKey::MIN);
+        let table = self.tables.get(&of).into_iter();
+        table.flat_map(move |table| table.changes.range(from..)).map(|(_, key)| *key)
     }
 
-    fn remove_relation(&mut self, old: &RelationRecord) {
-        let name = (old.schema.clone(), old.name.clone());
-        if self.names.get(&name) == Some(&old.number) {
-            self.names.remove(&name);
-        }
-        for tables in self.referencing_tables.values_mut() {
-            tables.remove(&old.number);
-        }
-        self.referencing_tables.retain(|_, tables| !tables.is_empty());
-    }
-
-    /// Updates the indexes for a new version of a relation. `rows` are the relation's rows.
-    fn index_relation<'a>(
+    /// Updates the indexes for a new version of a relation.
+    fn index_relation(
         &mut self,
+        ledger: &Ledger,
         old: Option<&RelationRecord>,
         new: &RelationRecord,
-        rows: impl Iterator<Item = &'a Record>,
     ) {
-        if let Some(old) = old.filter(|old| !old.dropped) {
-            self.remove_relation(old);
-        }
         let number = new.number;
-        if !new.dropped {
-            self.names.insert((new.schema.clone(), new.name.clone()), number);
-        }
-        let Some(definition) = new.table() else {
-            self.retired.extend(self.tables.remove(&number).unwrap_or_default().into_values());
-            return;
-        };
-        for constraint in &definition.constraints {
-            if let Constraint::Foreign { target: ForeignKeyTarget::Rows { relation, .. }, .. } =
-                constraint
-            {
-                self.referencing_tables.entry(*relation).or_default().insert(number);
+        let name_of = |record: &RelationRecord| (record.schema.clone(), record.name.clone());
+        if let Some(old) = old {
+            references_of(old).for_each(|pair| _ = self.references.remove(&pair));
+            // Another relation may have taken over the name in the same transaction.
+            if self.names.get(&name_of(old)) == Some(&number) {
+                self.names.remove(&name_of(old));
             }
         }
-        let mut before = self.tables.remove(&number).unwrap_or_default();
-        let old = old.and_then(RelationRecord::table);
-        let is_old = |constraint: &&Constraint| {
-            old.and_then(|old| old.constraint(constraint.name())) == Some(*constraint)
+        self.references.extend(references_of(new));
+        self.names.extend((!new.dropped).then(|| (name_of(new), number)));
+        self.unpublished.remove(&number);
+        self.unpublished.extend((new.dropped && new.open_lease().is_some()).then_some(number));
+        let TableIndexes { keys: before, changes } =
+            self.tables.remove(&number).unwrap_or_default();
+        self.retire(changes);
+        let wanted = indexed_keys(new);
+        let (mut keys, unwanted): (Vec<_>, Vec<_>) = before
+            .into_iter()
+            .partition(|(key, _)| wanted.iter().any(|other| is_same_index(key, other)));
+        unwanted.into_iter().for_each(|(_, entries)| self.retire(entries));
+        let Some(definition) = working_rows(new) else { return };
+        let kept = keys.len();
+        let is_new = |key: &UniqueKey| !keys.iter().any(|(other, _)| is_same_index(key, other));
+        let created: Vec<_> =
+            wanted.into_iter().filter(is_new).map(|key| (key, Entries::new())).collect();
+        keys.extend(created);
+        // A lease fills its indexes step by step. Otherwise new ones are filled at once.
+        let (from, to, filled) = match (old.and_then(unindexed_from), old.and(new.open_lease())) {
+            (Some(from), Some(_)) => (from, unindexed_from(new), &mut keys[..]),
+            (None, Some(_)) => (RowKey::MIN, None, Default::default()),
+            (_, None) => (RowKey::MIN, None, keys.get_mut(kept..).unwrap_or_default()),
         };
-        let (kept, new): (Vec<_>, Vec<_>) = definition.constraints.iter().partition(is_old);
-        let kept = kept.into_iter().filter_map(|of| before.remove_entry(of.name()));
-        let mut indexes: BTreeMap<String, ConstraintIndex> = kept.collect();
-        self.retired.extend(before.into_values());
-        let mut created: Vec<(&Constraint, ConstraintIndex)> =
-            new.into_iter().filter_map(|of| Some((of, ConstraintIndex::empty(of)?))).collect();
-        if !created.is_empty() {
-            let changing = &self.changing;
-            for row in rows.filter_map(live).filter(|row| !changing.contains(&row.key)) {
-                let values = row.values.as_deref().unwrap_or_default();
-                for (constraint, index) in &mut created {
-                    if let Some(key) = constraint_key(definition, constraint, values) {
-                        index.put(key, row.key, true);
-                    }
-                }
-            }
+        if !filled.is_empty() {
+            let rows = ledger.rows_between(number, from, RowKey::MAX);
+            let rows = rows.take_while(|row| to.is_none_or(|to| row.key < to));
+            rows.filter_map(|row| live(&row.record))
+                .for_each(|row| index_row(filled, definition, row, true));
         }
-        indexes.extend(created.into_iter().map(|(of, index)| (of.name().to_owned(), index)));
-        self.tables.insert(number, indexes);
+        self.tables.insert(number, TableIndexes { keys, changes: BTreeSet::new() });
     }
 
-    /// Adds a row version to its table's indexes if `is_present`, and removes it otherwise.
-    fn index_row(&mut self, definition: &Definition, record: &Record, is_present: bool) {
-        let Some(row) = live(record) else { return };
-        let Some(indexes) = self.tables.get_mut(&row.relation) else { return };
-        let values = row.values.as_deref().unwrap_or_default();
-        for constraint in &definition.constraints {
-            if let Some(index) = indexes.get_mut(constraint.name())
-                && let Some(key) = constraint_key(definition, constraint, values)
-            {
-                index.put(key, row.key, is_present);
-            }
+    /// Updates the indexes for a new version of a row, which is written at `height`.
+    fn index_version(
+        &mut self,
+        ledger: &Ledger,
+        old: Option<&AuxiliaryRow>,
+        row: &RowRecord,
+        height: u64,
+    ) {
+        let Some((record, at)) = ledger.recorded_relation(row.relation) else { return };
+        let Some((table, definition)) =
+            self.tables.get_mut(&row.relation).zip(working_rows(record))
+        else {
+            return;
+        };
+        if let Some(old) = old {
+            table.changes.remove(&(old.location().height, row.key));
+            live(&old.record)
+                .into_iter()
+                .for_each(|old| index_row(&mut table.keys, definition, old, false));
         }
+        table.changes.extend((height > at.location().height).then_some((height, row.key)));
+        index_row(&mut table.keys, definition, row, true);
     }
 }
 
 impl Ledger {
-    /// Updates the indexes for a record version that is about to be installed.
-    pub(crate) fn update_relation_index(&mut self, table: Table, key: RowKey, record: &Record) {
-        if self.relation_index.stale || !matches!(table, Table::Relations | Table::Rows) {
+    /// Updates the indexes for a record version that is about to be installed at `height`.
+    pub(crate) fn update_relation_index(&mut self, record: &Record, height: u64) {
+        if self.relation_index.stale || !matches!(record, Record::Relation(_) | Record::Row(_)) {
             return;
         }
         let mut index = std::mem::take(&mut self.relation_index);
-        let old = self.auxiliary(table).get(&key).map(|row| &row.record);
         match record {
-            Record::Relation(relation) => {
-                let rows = self.rows_of(relation.number).map(|row| &row.record);
-                index.index_relation(old.and_then(relation_of), relation, rows);
+            Record::Relation(new) => {
+                let old = self.recorded_relation(new.number).map(|(old, _)| old);
+                index.index_relation(self, old, new);
             }
             Record::Row(row) => {
-                let relation = self.auxiliary(Table::Relations);
-                let relation = relation.get(&RowKey::relation(row.relation));
-                let relation = relation.and_then(|of| relation_of(&of.record));
-                if let Some(definition) = relation.and_then(RelationRecord::table) {
-                    old.into_iter().for_each(|old| index.index_row(definition, old, false));
-                    index.index_row(definition, record, true);
-                }
+                index.index_version(self, self.auxiliary(Table::Rows).get(&row.key), row, height)
             }
             _ => {}
         }
@@ -273,10 +295,14 @@ impl Ledger {
         }
         let mut index = RelationIndex::default();
         for partition in crate::ledger::partitions() {
-            for row in self.auxiliary(Table::Relations).rows(partition) {
-                if let Some(relation) = relation_of(&row.record) {
-                    let rows = self.rows_of(relation.number).map(|row| &row.record);
-                    index.index_relation(None, relation, rows);
+            for stored in self.auxiliary(Table::Relations).rows(partition) {
+                let Some(relation) = relation_of(&stored.record) else { continue };
+                index.index_relation(self, None, relation);
+                if let Some(table) = index.tables.get_mut(&relation.number) {
+                    let rows =
+                        self.rows_of(relation.number).map(|row| (row.location().height, row.key));
+                    table.changes =
+                        rows.filter(|(height, _)| *height > stored.location().height).collect();
                 }
             }
         }

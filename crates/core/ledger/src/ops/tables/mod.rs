@@ -1,23 +1,30 @@
 //! User-defined tables: their definitions, rows and constraints.
 //!
 //! ```text
-//! define ─▶ stage the relation ┐                     ┌▶ unique keys, foreign keys, new constraints
-//! write  ─▶ stage each row     ┴─▶ end of operations ┴▶ row order, hash links ─▶ commit
+//! define ─▶ the relation's record ┐                     ┌▶ names, foreign key targets, constraints
+//! write  ─▶ each row's record     ┴─▶ end of operations ┴▶ row order, hash links ─▶ commit
 //!           types, NULL, CHECK
 //! ```
-//! Unique and foreign key constraints are deferred until all operations have succeeded, so a
-//! transaction may violate them temporarily. `expected` hashes and conditions refer to the state
+//! Everything that spans rows or relations is checked when all operations have succeeded, so a
+//! transaction may violate it temporarily. `expected` hashes and conditions refer to the state
 //! before the transaction and ignore its pending writes, because that is the state its author read.
+//!
+//! The rules see a leased table as it will be once the lease is published: its *working* definition
+//! and the latest values of its rows. That is sound because only the lease's own steps get to see
+//! it; anything else that needs the table fails with `table_locked`.
 
 mod condition;
 mod constraints;
 mod define;
 pub mod expression;
 mod index;
+mod lease;
 mod links;
 mod purge;
+mod references;
 mod write;
 
+use index::References;
 pub(crate) use index::RelationIndex;
 pub(crate) use links::LinkTarget;
 
@@ -25,14 +32,10 @@ use crate::ledger::Ledger;
 use crate::state::rows::AuxiliaryRow;
 use crate::state::table::Row as _;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::relation::{Constraint, Definition, ForeignKeyTarget, RelationRecord};
+use kanjo_types::relation::{Definition, LeaseState, RelationKind, RelationRecord};
 use kanjo_types::row::{RowRecord, relation_bounds};
-use kanjo_types::{Hash, RelationId, ResultCode};
+use kanjo_types::{Hash, RelationId, ResultCode, TransactionId};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Limit on the rows that the conditions and new constraints of one transaction may scan.
-const READ_ROWS_MAX: usize = 1 << 17;
-const _: () = assert!(kanjo_types::relation::CHECKED_ROWS_MAX <= READ_ROWS_MAX);
 
 /// The location of a failure in a user-defined table. The receipt holds only the result code and
 /// the operation.
@@ -48,21 +51,32 @@ pub struct Violation {
     pub constraint: Option<String>,
 }
 
-impl Violation {
-    pub(crate) fn of(relation: RelationId) -> Self {
-        Self { relation, change: None, column: None, constraint: None }
+/// A failure in a user-defined table.
+struct Failure {
+    code: ResultCode,
+    violation: Violation,
+    /// The row that caused it, if any.
+    row: Option<RowKey>,
+}
+
+impl Failure {
+    fn new(code: ResultCode, relation: RelationId) -> Self {
+        let violation = Violation { relation, change: None, column: None, constraint: None };
+        Self { code, violation, row: None }
     }
 
-    fn constraint(relation: RelationId, name: &str) -> Self {
-        Self { constraint: Some(name.to_owned()), ..Self::of(relation) }
+    fn constraint(mut self, name: &str) -> Self {
+        self.violation.constraint = Some(name.to_owned());
+        self
+    }
+
+    fn row(self, key: RowKey) -> Self {
+        Self { row: Some(key), ..self }
     }
 }
 
-/// A result whose error includes the location of the violation.
-pub(crate) type ViolationResult<T> = Result<T, (ResultCode, Violation)>;
-
 /// The operation and the change that wrote a row.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Origin {
     pub operation: u32,
     pub change: u32,
@@ -72,18 +86,23 @@ pub(crate) struct Origin {
 /// in the write set.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RelationWrites {
-    /// The relations written.
-    pub relations: BTreeSet<RelationId>,
+    /// The relations whose name or definition may have changed, each with the last operation that
+    /// changed it.
+    pub relations: BTreeMap<RelationId, u32>,
+    /// The foreign keys that those have had in this transaction.
+    pub references: References,
     /// The number of relations created.
     pub created: u32,
     /// The rows written, each with the last change that wrote it.
     pub rows: BTreeMap<RowKey, Origin>,
-    /// The constraints added, each with the operation that added it.
-    pub constraints: BTreeMap<(RelationId, String), u32>,
+    /// The tables that were redefined after rows had been written to them.
+    pub rescanned: BTreeSet<RelationId>,
+    /// The open lease of which this transaction is a step.
+    pub lease: Option<TransactionId>,
+    /// The relations that this transaction has published.
+    pub published: BTreeSet<RelationId>,
     /// The foreign key targets of the written rows. Set at the end of the transaction.
     pub links: BTreeMap<RowKey, Vec<LinkTarget>>,
-    /// The number of rows scanned.
-    pub read: usize,
     /// The location of the failure, if the transaction failed.
     pub violation: Option<Violation>,
 }
@@ -95,14 +114,31 @@ impl RelationWrites {
 
     /// Returns `true` if there is any state to clear.
     pub(crate) fn is_used(&self) -> bool {
-        !self.is_untouched() || self.violation.is_some() || self.read > 0
+        !self.is_untouched() || self.violation.is_some() || self.lease.is_some() || self.created > 0
     }
 
-    /// Counts scanned rows against [`READ_ROWS_MAX`].
-    fn read(&mut self, rows: usize) -> Result<(), ResultCode> {
-        self.read = self.read.saturating_add(rows);
-        if self.read > READ_ROWS_MAX { Err(ResultCode::WorkLimit) } else { Ok(()) }
+    /// Returns the keys of a table's written rows.
+    fn rows_of(&self, relation: RelationId) -> impl Iterator<Item = RowKey> + '_ {
+        let (first, last) = relation_bounds(relation);
+        self.rows.range(first..=last).map(|(key, _)| *key)
     }
+}
+
+/// Returns the definition that a relation has once its open lease, if any, is published.
+fn working_kind(record: &RelationRecord) -> Option<&RelationKind> {
+    let recorded = Some(&record.kind).filter(|_| !record.dropped);
+    record.open_lease().map(|lease| &lease.kind).or(recorded)
+}
+
+/// Returns the definition of the rows under the [`working_kind`].
+fn working_rows(record: &RelationRecord) -> Option<&Definition> {
+    working_kind(record)?.rows()
+}
+
+/// Returns the definitions that a table can have after its lease, or the one that it has.
+fn possible_rows(record: &RelationRecord) -> impl Iterator<Item = &Definition> {
+    let recorded = record.kind.rows().filter(|_| !record.dropped);
+    recorded.into_iter().chain(record.open_lease().and_then(|lease| lease.kind.rows()))
 }
 
 /// Returns the row record, unless it is a tombstone or another kind of record.
@@ -120,23 +156,6 @@ pub(crate) fn relation_of(record: &Record) -> Option<&RelationRecord> {
     }
 }
 
-/// Returns the name, columns and target columns of each foreign key in `definition` that references
-/// table `of`.
-fn foreign_keys(
-    definition: &Definition,
-    of: RelationId,
-) -> impl Iterator<Item = (&str, &[u16], &[u16])> {
-    definition.constraints.iter().filter_map(move |constraint| match constraint {
-        Constraint::Foreign {
-            name,
-            columns,
-            target: ForeignKeyTarget::Rows { relation, columns: to },
-            ..
-        } if *relation == of => Some((&**name, &**columns, &**to)),
-        _ => None,
-    })
-}
-
 impl Ledger {
     /// Returns where the last executed transaction failed, if it failed in a user-defined table.
     #[must_use]
@@ -144,23 +163,66 @@ impl Ledger {
         self.write_set.relations.violation.as_ref()
     }
 
-    /// Returns the latest version of a relation, including pending writes, unless it is dropped.
-    pub(crate) fn current_relation(&self, relation: RelationId) -> Option<&RelationRecord> {
-        let record = self.auxiliary_record(Table::Relations, RowKey::relation(relation))?;
-        relation_of(record).filter(|record| !record.dropped)
+    /// Notes where an operation failed, and returns its code.
+    fn note(&mut self, failure: Failure) -> ResultCode {
+        self.write_set.relations.violation = Some(failure.violation);
+        failure.code
     }
 
-    /// Returns the definition of a table, including pending writes.
-    fn current_table(&self, relation: RelationId) -> Option<&Definition> {
-        self.current_relation(relation)?.table()
+    /// Returns the latest version of a relation, including pending writes, even if it is dropped.
+    fn latest_relation(&self, relation: RelationId) -> Option<&RelationRecord> {
+        relation_of(self.auxiliary_record(Table::Relations, RowKey::relation(relation))?)
+    }
+
+    /// Returns the latest version of a relation, including pending writes, unless it is dropped.
+    fn current_relation(&self, relation: RelationId) -> Result<&RelationRecord, ResultCode> {
+        let record = self.latest_relation(relation).filter(|record| !record.dropped);
+        record.ok_or(ResultCode::NoSuchRelation)
+    }
+
+    /// Returns a relation as it was before this transaction, even if it was dropped, and its row.
+    fn recorded_relation(&self, relation: RelationId) -> Option<(&RelationRecord, &AuxiliaryRow)> {
+        let row = self.auxiliary(Table::Relations).get(&RowKey::relation(relation))?;
+        Some((relation_of(&row.record)?, row))
     }
 
     /// Returns the hash of a relation's record before this transaction, or zero if it was absent or
-    /// dropped.
+    /// dropped, or if this transaction has published it.
     fn relation_before(&self, relation: RelationId) -> Hash {
-        let row = self.auxiliary(Table::Relations).get(&RowKey::relation(relation));
-        let live = row.filter(|row| relation_of(&row.record).is_some_and(|of| !of.dropped));
-        live.map_or(Hash::ZERO, |row| row.hash())
+        let is_published = self.write_set.relations.published.contains(&relation);
+        let found = self.recorded_relation(relation).filter(|(of, _)| !of.dropped && !is_published);
+        found.map_or(Hash::ZERO, |(_, row)| row.hash())
+    }
+
+    /// Fails if the relation's latest rows or definition may yet be undone by another's lease.
+    fn check_unlocked(&self, record: &RelationRecord) -> Result<(), ResultCode> {
+        let own = self.write_set.relations.lease;
+        let lease = record.lease.as_deref().filter(|lease| lease.state != LeaseState::Published);
+        if lease.is_some_and(|lease| Some(lease.id) != own) {
+            Err(ResultCode::TableLocked)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Checks what spans rows or relations, and sorts the written rows for commit. On failure
+    /// returns the code and the index of the operation responsible.
+    pub(crate) fn finish_relations(&mut self) -> Result<(), (ResultCode, u32)> {
+        match self.check_definitions().and_then(|()| self.check_constraints()) {
+            Ok(links) => {
+                self.write_set.relations.links = links;
+                self.order_rows();
+                Ok(())
+            }
+            Err(Failure { code, mut violation, row }) => {
+                let writes = &mut self.write_set.relations;
+                let origin = row.and_then(|row| writes.rows.get(&row)).copied();
+                violation.change = origin.map(|origin| origin.change);
+                let defining = writes.relations.get(&violation.relation).copied();
+                writes.violation = Some(violation);
+                Err((code, origin.map(|origin| origin.operation).or(defining).unwrap_or(0)))
+            }
+        }
     }
 
     /// Returns the latest version of a row, including pending writes, unless it is deleted.

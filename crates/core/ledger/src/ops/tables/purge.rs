@@ -1,82 +1,106 @@
-//! Dropping a relation, and the purge that then deletes its rows in bounded steps.
+//! Dropping a relation, and the purge that cleans up a table's rows in bounded steps.
 //!
 //! A drop frees the name, the definition and the creator's count of relations at once. Each purge
-//! step is a system transaction that replaces rows by tombstones, which frees their values and the
-//! storage quota that those held. The slots of the rows remain, and so does their share of the
-//! storage quota, because the state trees only grow.
+//! step is a system transaction. After a drop it replaces rows by tombstones, which frees their
+//! values and the storage quota that those held. The slots of the rows remain, and so does their
+//! share of the storage quota, because the state trees only grow. After a lease, it restores or
+//! forgets the values that staged rows replaced, and the last step unlocks the table.
 
-use super::{live, relation_of};
+use super::index::{add_indexing_work, indexed_keys};
+use super::working_rows;
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
-use crate::execute::work::ROW_SCANNED;
+use crate::execute::work::{self, DUE_WORK_MAX, ROW_SCANNED};
 use crate::ledger::Ledger;
-use kanjo_types::RelationId;
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::relation::{Definition, Purge, RelationKind, RelationRecord};
-use kanjo_types::row::{RowRecord, relation_bounds};
+use kanjo_types::record::{Record, RowKey};
+use kanjo_types::relation::{Purge, RelationRecord};
+use kanjo_types::row::{ReplacedRow, RowOrigin, RowRecord, relation_bounds};
 use kanjo_types::transaction::LEDGER;
+use kanjo_types::{RelationId, codec};
 
-/// Number of rows, including tombstones, that one purge step examines.
-const PURGE_STEP_ROWS: usize = 1_024;
+/// The work after which a purge step takes no further row, in units.
+const STEP_WORK: u64 = DUE_WORK_MAX / 4;
+
+/// Returns the version with which the purge of `table` replaces a row, if it does.
+fn purged(table: &RelationRecord, row: &RowRecord) -> Option<RowRecord> {
+    let RowRecord { relation, key, links, .. } = *row;
+    let version = |writer, values, references, origin| RowRecord {
+        relation,
+        key,
+        links,
+        writer,
+        values,
+        references,
+        origin,
+    };
+    let tombstone = |origin| version(LEDGER, None, Vec::new(), origin);
+    match row.replaced() {
+        replaced if table.dropped => {
+            (row.values.is_some() || replaced.is_some()).then(|| tombstone(RowOrigin::Direct))
+        }
+        Some(ReplacedRow { writer, values, references }) if row.is_unpublished(table) => {
+            Some(version(*writer, Some(values.clone()), references.clone(), RowOrigin::Restored))
+        }
+        Some(_) => Some(version(
+            row.writer,
+            row.values.clone(),
+            row.references.clone(),
+            RowOrigin::Confirmed,
+        )),
+        None => row.is_unpublished(table).then(|| tombstone(RowOrigin::Restored)),
+    }
+}
 
 impl Ledger {
     /// Turns `record` into the record of a dropped relation.
-    pub(super) fn drop_relation(
-        &self,
-        ctx: &ExecutionContext<'_>,
-        record: &mut RelationRecord,
-    ) -> OperationResult {
+    pub(super) fn drop_relation(&self, ctx: &ExecutionContext<'_>, record: &mut RelationRecord) {
         let number = record.number;
-        if self.referencing_tables(number)?.iter().any(|other| *other != number) {
-            return Err(ResultCode::RelationInUse);
-        }
-        let (first, last) = relation_bounds(number);
         let has_rows = self.rows_of(number).next().is_some()
-            || self.write_set.relations.rows.range(first..=last).next().is_some();
+            || self.write_set.relations.rows_of(number).next().is_some();
         record.dropped = true;
-        record.purge = has_rows.then(|| Purge { from: first, due_ms: ctx.time_ms() });
-        record.indexes = Vec::new();
-        record.kind = match record.kind {
-            RelationKind::Table(_) => RelationKind::Table(Definition {
-                columns: Vec::new(),
-                primary: Vec::new(),
-                constraints: Vec::new(),
-            }),
-            RelationKind::View(_) => RelationKind::View(String::new()),
-        };
-        Ok(())
+        record.purge =
+            has_rows.then(|| Purge { from: relation_bounds(number).0, due_ms: ctx.time_ms() });
+        record.kind = record.kind.emptied();
+        (record.lease, record.comment) = (None, None);
     }
 
-    /// Runs one purge step. It is a system transaction for a table that is being purged, and cannot
-    /// fail then.
+    /// Aborts an expired lease, or runs one purge step. It is a system transaction for a relation
+    /// whose timer is due, and cannot fail then.
     pub(crate) fn purge_relation(
         &mut self,
         ctx: &ExecutionContext<'_>,
         relation: RelationId,
     ) -> OperationResult {
-        let record = self.auxiliary_record(Table::Relations, RowKey::relation(relation));
-        let mut record = record.and_then(relation_of).ok_or(ResultCode::NoSuchRelation)?.clone();
-        let from = record.purge.ok_or(ResultCode::NoSuchRelation)?.from;
-        self.write_set.work.add(PURGE_STEP_ROWS * ROW_SCANNED);
-        let mut rows = self.rows_between(relation, from, RowKey::MAX);
-        let step = rows.by_ref().take(PURGE_STEP_ROWS);
-        let keys: Vec<RowKey> = step.filter_map(|row| Some(live(&row.record)?.key)).collect();
-        // The next step queues behind the timers that are already due.
-        record.purge = rows.next().map(|row| Purge { from: row.key, due_ms: ctx.time_ms() });
-        drop(rows);
-        self.stage_auxiliary(Record::Relation(Box::new(record)));
-        for key in keys {
-            self.stage_auxiliary(Record::Row(Box::new(RowRecord {
-                relation,
-                key,
-                links: Links::default(),
-                writer: LEDGER,
-                values: None,
-                references: Vec::new(),
-            })));
+        let mut record = self.latest_relation(relation).ok_or(ResultCode::NoSuchRelation)?.clone();
+        if let Some(lease) = record.open_lease() {
+            self.abort_lease(ctx, &lease.relations);
+            return Ok(());
         }
+        let from = record.purge.ok_or(ResultCode::NoSuchRelation)?.from;
+        let (work, keys) = (&self.write_set.work, indexed_keys(&record));
+        // `writing` is the work that writing the versions will add.
+        let (mut versions, mut writing, mut next) = (Vec::new(), 0, None);
+        for stored in self.rows_between(relation, from, RowKey::MAX) {
+            if work.spent() + writing >= STEP_WORK {
+                next = Some(stored.key);
+                break;
+            }
+            work.add(ROW_SCANNED);
+            let Record::Row(row) = &stored.record else { continue };
+            let Some(version) = purged(&record, row) else { continue };
+            if let Some(definition) = working_rows(&record) {
+                let both = row.values.iter().chain(&version.values);
+                both.for_each(|values| add_indexing_work(definition, &keys, values, work));
+            }
+            writing += work::of_record(codec::length(&version)) as u64;
+            versions.push(version);
+        }
+        // The next step queues behind the timers that are already due.
+        record.purge = next.map(|from| Purge { from, due_ms: ctx.time_ms() });
+        record.lease = record.lease.filter(|_| next.is_some());
+        self.stage_auxiliary(Record::Relation(Box::new(record)));
+        versions.into_iter().for_each(|row| self.stage_auxiliary(Record::Row(Box::new(row))));
         Ok(())
     }
 }

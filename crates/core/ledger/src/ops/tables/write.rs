@@ -1,24 +1,25 @@
 //! DML: inserting, updating and deleting rows of user-defined tables.
 //!
-//! Checks run in this order: the relation exists and is a table; the signers have the right for
-//! each kind of change; the definition is the one that the changes were planned against. Then, for
-//! each change: the row has the expected version; types and NOT NULL by column; the row size; CHECK
-//! by constraint; and for an insert, that its key is free.
+//! Checks run in this order: the relation exists and has rows; the signers have the right for each
+//! kind of change; it has no lease; the definition is the one that the changes were planned
+//! against. Then, for each change: the row has the expected version; the row size; types and NOT
+//! NULL by column; CHECK by constraint; and for an insert, that its key is free.
 
-use super::{Origin, Violation, ViolationResult, live};
+use super::expression::holds;
+use super::{Failure, Origin, working_kind, working_rows};
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
-use crate::execute::work::{self, ROW_SCANNED, WorkBudget};
+use crate::execute::work::WorkBudget;
 use crate::ledger::Ledger;
-use crate::ops::tables::expression::holds;
 use crate::state::table::Row as _;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{Record, RowKey};
+use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{
-    Constraint, Definition, RIGHT_DELETE, RIGHT_INSERT, RIGHT_UPDATE, RelationRecord,
+    Definition, RIGHT_DELETE, RIGHT_INSERT, RIGHT_UPDATE, RelationKind, RelationRecord, Rule,
+    Sequence,
 };
-use kanjo_types::row::{ROW_BYTES_MAX, RowChange, RowRecord, Value, row_key};
+use kanjo_types::row::{ROW_BYTES_MAX, ReplacedRow, RowChange, RowOrigin, RowRecord, Value};
 use kanjo_types::{Hash, RelationId, codec};
 
 fn right_for(change: &RowChange) -> u8 {
@@ -29,6 +30,11 @@ fn right_for(change: &RowChange) -> u8 {
     }
 }
 
+/// Returns whether a signer has a right on a relation.
+pub(super) fn permits(ctx: &ExecutionContext<'_>, record: &RelationRecord, right: u8) -> bool {
+    ctx.signers().any(|signer| record.permits(&signer, right))
+}
+
 impl Ledger {
     pub(crate) fn write(
         &mut self,
@@ -37,16 +43,32 @@ impl Ledger {
         definition: Hash,
         changes: &[RowChange],
     ) -> OperationResult {
-        self.check_write(ctx, relation, definition, changes).inspect_err(|_| {
-            self.write_set.relations.violation = Some(Violation::of(relation));
-        })?;
+        let checked = self.current_relation(relation).and_then(|record| {
+            self.check_rights(ctx, record, changes)?;
+            match record.lease {
+                Some(_) => Err(ResultCode::TableLocked),
+                None if self.relation_before(relation) != definition => {
+                    Err(ResultCode::DefinitionChanged)
+                }
+                None => Ok(()),
+            }
+        });
+        checked.map_err(|code| self.note(Failure::new(code, relation)))?;
+        self.write_rows(ctx, relation, changes)
+    }
+
+    /// Adds the row versions that the changes produce to the write set.
+    pub(super) fn write_rows(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        relation: RelationId,
+        changes: &[RowChange],
+    ) -> OperationResult {
         for (change, number) in changes.iter().zip(0u32..) {
-            let row =
-                self.new_row_version(ctx, relation, change).map_err(|(code, violation)| {
-                    let violation = Violation { change: Some(number), ..violation };
-                    self.write_set.relations.violation = Some(violation);
-                    code
-                })?;
+            let row = self.new_row_version(ctx, relation, change).map_err(|mut failure| {
+                failure.violation.change = Some(number);
+                self.note(failure)
+            })?;
             let origin = Origin { operation: ctx.number, change: number };
             self.write_set.relations.rows.insert(row.key, origin);
             self.stage_auxiliary(Record::Row(Box::new(row)));
@@ -55,27 +77,52 @@ impl Ledger {
         Ok(())
     }
 
-    fn check_write(
+    pub(super) fn check_rights(
         &self,
         ctx: &ExecutionContext<'_>,
-        relation: RelationId,
-        definition: Hash,
+        record: &RelationRecord,
         changes: &[RowChange],
     ) -> OperationResult {
-        let record = self.current_relation(relation).ok_or(ResultCode::NoSuchRelation)?;
-        record.table().ok_or(ResultCode::NotATable)?;
-        let needed = changes.iter().fold(0, |all, change| all | right_for(change));
-        let rights = [RIGHT_INSERT, RIGHT_UPDATE, RIGHT_DELETE].into_iter();
-        let mut missing = rights.filter(|right| {
-            needed & right != 0 && !ctx.signers().any(|signer| record.permits(&signer, *right))
-        });
-        if missing.next().is_some() {
-            return Err(ResultCode::NotPermitted);
-        }
-        if self.relation_before(relation) != definition {
-            return Err(ResultCode::DefinitionChanged);
-        }
-        Ok(())
+        let is_permitted = match working_kind(record) {
+            Some(RelationKind::Table(_)) => {
+                let needed = changes.iter().fold(0, |all, change| all | right_for(change));
+                let mut rights = [RIGHT_INSERT, RIGHT_UPDATE, RIGHT_DELETE].into_iter();
+                rights.all(|right| needed & right == 0 || permits(ctx, record, right))
+            }
+            Some(RelationKind::Sequence(sequence)) => {
+                permits(ctx, record, RIGHT_UPDATE)
+                    || self.may_advance(ctx, record, sequence, changes)
+            }
+            _ => return Err(ResultCode::NotATable),
+        };
+        if is_permitted { Ok(()) } else { Err(ResultCode::NotPermitted) }
+    }
+
+    /// Returns whether the changes only advance a sequence, for a signer who may insert into it or
+    /// into the table that owns it.
+    fn may_advance(
+        &self,
+        ctx: &ExecutionContext<'_>,
+        record: &RelationRecord,
+        sequence: &Sequence,
+        changes: &[RowChange],
+    ) -> bool {
+        let ([RowChange::Insert { values }] | [RowChange::Update { values, .. }]) = changes else {
+            return false;
+        };
+        let position = |values| {
+            let counter = sequence.counter(values);
+            (
+                i128::from(counter.last_value) * i128::from(sequence.increment.signum()),
+                counter.is_called,
+            )
+        };
+        let old = self.current_row(Sequence::counter_key(record.number));
+        let is_forward =
+            position(Some(values)) >= position(old.and_then(|row| row.values.as_deref()));
+        let table = sequence.owned_by.and_then(|owner| self.current_relation(owner.relation).ok());
+        let may_insert = table.into_iter().chain([record]).any(|of| permits(ctx, of, RIGHT_INSERT));
+        may_insert && (is_forward || sequence.cycle)
     }
 
     /// Validates a change and returns the row version that it produces.
@@ -84,54 +131,54 @@ impl Ledger {
         ctx: &ExecutionContext<'_>,
         relation: RelationId,
         change: &RowChange,
-    ) -> ViolationResult<RowRecord> {
-        let work = &self.write_set.work;
-        let at_table = |code| (code, Violation::of(relation));
-        let definition = self.current_relation(relation).and_then(RelationRecord::table);
-        let definition = definition.ok_or(at_table(ResultCode::NoSuchRelation))?;
-        let version = |key, values| RowRecord {
-            relation,
-            key,
-            links: Links::default(),
-            writer: ctx.author,
-            values,
-            references: Vec::new(),
-        };
-        match change {
+    ) -> Result<RowRecord, Failure> {
+        let failure = |code| Failure::new(code, relation);
+        let record = self.latest_relation(relation).ok_or(failure(ResultCode::NoSuchRelation))?;
+        let definition = working_rows(record).ok_or(failure(ResultCode::NotATable))?;
+        let validate =
+            |values| validate_new_row(relation, definition, values, &self.write_set.work);
+        let (key, values) = match change {
             RowChange::Insert { values } => {
-                let key = validate_row(relation, definition, values, work)?;
+                let key = validate(values)?;
                 if self.current_row(key).is_some() {
-                    return Err(at_table(ResultCode::RowExists));
+                    return Err(failure(ResultCode::RowExists));
                 }
-                Ok(version(key, Some(values.clone())))
+                (key, Some(values.clone()))
             }
             RowChange::Update { key, expected, values } => {
-                self.check_expected(relation, *key, *expected).map_err(at_table)?;
-                self.charge_unindexing(definition, *key).map_err(at_table)?;
-                if validate_row(relation, definition, values, work)? != *key {
-                    return Err(at_table(ResultCode::KeyChanged));
+                self.check_expected(relation, *key, *expected).map_err(failure)?;
+                if validate(values)? != *key {
+                    return Err(failure(ResultCode::KeyChanged));
                 }
-                Ok(version(*key, Some(values.clone())))
+                (*key, Some(values.clone()))
             }
             RowChange::Delete { key, expected } => {
-                self.check_expected(relation, *key, *expected).map_err(at_table)?;
-                self.charge_unindexing(definition, *key).map_err(at_table)?;
-                Ok(version(*key, None))
+                self.check_expected(relation, *key, *expected).map_err(failure)?;
+                (*key, None)
             }
-        }
+        };
+        let origin = self.origin_of(record, key).map_err(failure)?;
+        let (links, references) = (Links::default(), Vec::new());
+        Ok(RowRecord { relation, key, links, writer: ctx.author, values, references, origin })
     }
 
-    /// Charges for removing the recorded version of a row from the indexes, which commit does.
-    fn charge_unindexing(&self, definition: &Definition, key: RowKey) -> OperationResult {
-        let before = self.row_before(key).and_then(|row| live(&row.record)?.values.as_deref());
-        let Some(values) = before else { return Ok(()) };
-        definition.constraints.iter().try_for_each(|constraint| match constraint {
-            Constraint::Unique { columns, .. } | Constraint::Foreign { columns, .. } => {
-                let key = work::of_key(definition.values(values, columns));
-                self.write_set.work.charge(ROW_SCANNED + key)
+    /// Returns the origin of a row's next version. Fails if the row is already staged.
+    fn origin_of(&self, table: &RelationRecord, key: RowKey) -> Result<RowOrigin, ResultCode> {
+        let Some(lease) = table.open_lease() else { return Ok(RowOrigin::Direct) };
+        let replaced = match self.auxiliary_record(Table::Rows, key) {
+            Some(Record::Row(old)) if old.is_unpublished(table) => {
+                return Err(ResultCode::RowChanged);
             }
-            Constraint::Check { .. } => Ok(()),
-        })
+            Some(Record::Row(old)) => old.values.clone().map(|values| {
+                Box::new(ReplacedRow {
+                    writer: old.writer,
+                    values,
+                    references: old.references.clone(),
+                })
+            }),
+            _ => None,
+        };
+        Ok(RowOrigin::Staged { tag: lease.tag, replaced })
     }
 
     /// Checks that the row exists and that its version before this transaction is the one that the
@@ -143,55 +190,54 @@ impl Ledger {
     }
 }
 
-/// Checks types, NOT NULL, size and CHECK constraints, and returns the row's key.
-fn validate_row(
+/// Checks the values of a change, and returns the row's key.
+fn validate_new_row(
     relation: RelationId,
     definition: &Definition,
     values: &[Value],
     work: &WorkBudget,
-) -> ViolationResult<RowKey> {
-    let at_table = |code| (code, Violation::of(relation));
-    if values.len() != definition.columns.len() {
-        return Err(at_table(ResultCode::WrongType));
+) -> Result<RowKey, Failure> {
+    let mut cells = definition.columns.iter().zip(values);
+    if values.len() != definition.columns.len()
+        || cells.any(|(of, value)| of.is_dropped() && !value.is_null())
+    {
+        return Err(Failure::new(ResultCode::WrongType, relation));
     }
-    for ((column, value), position) in definition.columns.iter().zip(values).zip(0u16..) {
-        let at_column = |code| {
-            (code, Violation { column: Some(column.name.clone()), ..Violation::of(relation) })
+    if values.iter().map(codec::length).sum::<usize>() > ROW_BYTES_MAX {
+        return Err(Failure::new(ResultCode::RowTooLarge, relation));
+    }
+    validate_row(relation, definition, values, work)
+}
+
+/// Checks types, NOT NULL and CHECK constraints, and returns the row's key.
+pub(super) fn validate_row(
+    relation: RelationId,
+    definition: &Definition,
+    values: &[Value],
+    work: &WorkBudget,
+) -> Result<RowKey, Failure> {
+    let failure = |code| Failure::new(code, relation);
+    for (position, column) in (0u16..).zip(&definition.columns) {
+        let value = definition.value(values, position);
+        work.charge(1 + value.variable_bytes() / 8).map_err(failure)?;
+        let checked = match value {
+            _ if column.is_dropped() => Ok(()),
+            Value::Null if definition.key.contains(&position) => Err(ResultCode::NullValue),
+            _ => column.check_value(value),
         };
-        let needed = column.not_null || definition.primary.contains(&position);
-        if needed && value.is_null() {
-            return Err(at_column(ResultCode::NullValue));
-        }
-        column.kind.check(value).map_err(at_column)?;
+        checked.map_err(|code| {
+            let mut failure = failure(code);
+            failure.violation.column = Some(column.name.clone());
+            failure
+        })?;
     }
-    if values_bytes(values) > ROW_BYTES_MAX {
-        return Err(at_table(ResultCode::RowTooLarge));
-    }
-    let key = row_key(relation, definition.values(values, &definition.primary));
-    let key = key.ok_or(at_table(ResultCode::RowTooLarge))?;
+    let key = definition.row_key(relation, values).ok_or(failure(ResultCode::RowTooLarge))?;
     for constraint in &definition.constraints {
-        check_constraint(relation, definition, constraint, values, work)?;
+        let Rule::Check { expression, .. } = &constraint.rule else { continue };
+        let violated = |code| failure(code).constraint(&constraint.name);
+        if !holds(expression, definition, values, work).map_err(violated)? {
+            return Err(violated(ResultCode::CheckFailed));
+        }
     }
     Ok(key)
-}
-
-fn values_bytes(values: &[Value]) -> usize {
-    values.iter().map(codec::length).sum()
-}
-
-/// Checks a row against `constraint` if that is a CHECK constraint.
-pub(super) fn check_constraint(
-    relation: RelationId,
-    definition: &Definition,
-    constraint: &Constraint,
-    values: &[Value],
-    work: &WorkBudget,
-) -> ViolationResult<()> {
-    let Constraint::Check { name, expression } = constraint else { return Ok(()) };
-    let violated = |code| (code, Violation::constraint(relation, name));
-    match holds(expression, definition, values, work) {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(violated(ResultCode::CheckFailed)),
-        Err(code) => Err(violated(code)),
-    }
 }

@@ -90,7 +90,7 @@ fn check_quotas(ledger: &Ledger) {
             matches!(one.status, ActionStatus::Proposed | ActionStatus::Waiting(_))
                 .then_some(one.maker)
         }
-        Record::Relation(one) if !one.dropped => Some(one.creator),
+        Record::Relation(one) if !one.dropped || one.open_lease().is_some() => Some(one.creator),
         _ => None,
     };
     for (table, resource) in [

@@ -21,7 +21,11 @@ impl ScenarioState {
         let first = text.split_whitespace().next().unwrap_or_default();
         let one = match first {
             "inserts" | "updates" | "deletes" | "alters" => self.table_operation(text),
-            "creates" if text.starts_with("creates table") || text.starts_with("creates view") => {
+            "leases" | "stages" | "validates" | "publishes" | "aborts" => {
+                self.staging_operation(text)
+            }
+            "requires" if text.starts_with("requires rows") => self.unchanged_operation(text),
+            "creates" if matches!(text.split(' ').nth(1), Some("table" | "view" | "sequence")) => {
                 self.table_operation(text)
             }
             "sets" if text.starts_with("sets quota") => self.quota_operation(text),

@@ -1,4 +1,5 @@
-//! SQL transactions with optimistic concurrency control. Each becomes one ledger transaction.
+//! SQL transactions with optimistic concurrency control. Each takes effect in one ledger
+//! transaction; a large one is [staged](staging) before that.
 //!
 //! ```text
 //!  snapshot ─▶ statements ─▶ read set  ─▶ preconditions ┐
@@ -9,75 +10,37 @@
 //! - Everything it reads from user tables becomes a precondition, which makes transactions
 //!   serializable: of two that conflict, the later one fails with SQLSTATE 40001.
 
+pub(crate) mod commit;
+mod memory;
+mod operations;
 mod read_set;
+mod staging;
 mod write_set;
 
+pub(crate) use commit::result_error;
+pub(crate) use memory::UncommittedMemory;
 pub(crate) use read_set::ReadSet;
-pub(crate) use write_set::{PendingWrite, WriteSet};
+pub(crate) use write_set::{PendingWrite, WriteSet, next_row_id};
 
-use crate::error::{SqlError, code};
+use crate::dml::Deferred;
 use kanjo_mvcc::Snapshot;
+use kanjo_sql_types::Timestamp;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// Maximum number of savepoints per transaction.
-const SAVEPOINTS_MAX: usize = 64;
-
-/// An open SQL transaction.
+/// What an SQL transaction has read and written.
+#[derive(Default)]
 pub(crate) struct Transaction {
     /// The snapshot, taken by the first statement that reads.
     pub snapshot: Option<Arc<Snapshot>>,
     pub writes: Arc<WriteSet>,
     pub reads: Arc<Mutex<ReadSet>>,
-    pub read_only: bool,
-    /// The value of `now()` in column defaults, in microseconds since the Unix epoch.
-    pub now: Option<i64>,
-    /// The height set by `SET LOCAL kanjo.as_of`, if any.
-    pub as_of: Option<u64>,
-    savepoints: Vec<(String, Arc<WriteSet>)>,
-}
-
-impl Transaction {
-    pub(crate) fn new(read_only: bool) -> Self {
-        Self {
-            snapshot: None,
-            writes: Arc::default(),
-            reads: Arc::default(),
-            read_only,
-            now: None,
-            as_of: None,
-            savepoints: Vec::new(),
-        }
-    }
-
-    pub(crate) fn save(&mut self, name: &str) -> Result<(), SqlError> {
-        if self.savepoints.len() >= SAVEPOINTS_MAX {
-            let message = format!("a transaction may have at most {SAVEPOINTS_MAX} savepoints");
-            return Err(SqlError::new(code::LIMIT_EXCEEDED, message));
-        }
-        self.savepoints.push((name.to_owned(), Arc::clone(&self.writes)));
-        Ok(())
-    }
-
-    fn savepoint(&self, name: &str) -> Result<usize, SqlError> {
-        let found = self.savepoints.iter().rposition(|(of, _)| of == name);
-        found.ok_or_else(|| SqlError::new("3B001", format!("savepoint \"{name}\" does not exist")))
-    }
-
-    /// Discards the writes made since a savepoint, but keeps the savepoint.
-    pub(crate) fn roll_back_to(&mut self, name: &str) -> Result<(), SqlError> {
-        let at = self.savepoint(name)?;
-        self.savepoints.truncate(at + 1);
-        if let Some((_, drafts)) = self.savepoints.last() {
-            self.writes = Arc::clone(drafts);
-        }
-        Ok(())
-    }
-
-    /// Removes a savepoint and all later ones.
-    pub(crate) fn release(&mut self, name: &str) -> Result<(), SqlError> {
-        let at = self.savepoint(name)?;
-        self.savepoints.truncate(at);
-        Ok(())
-    }
+    /// The constraints that are checked before the commit.
+    pub deferred: Deferred,
+    /// The value of `now()`, once the transaction has started.
+    pub start: Option<Timestamp>,
+    /// Whether it has run a query, after which it cannot become writable.
+    pub has_queried: bool,
+    /// Whether a duplicate key at commit is a reason to repeat an autocommit statement.
+    pub retry_on_duplicate: bool,
 }

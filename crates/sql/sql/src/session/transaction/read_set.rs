@@ -1,206 +1,169 @@
-//! The read set of an SQL transaction, and its conversion into preconditions of the ledger
-//! transaction.
+//! The read set of an SQL transaction: the definitions, rows and wallet states that must still be
+//! unchanged when it commits.
+//!
+//! Rows are recorded as ranges of row keys or of column values. The ledger compares those with the
+//! rows that changed after the snapshot, so the cost does not depend on how many rows were read.
+//!
+//! # Invariant
+//! A range that was recorded stays covered. To bound the size, neighbouring ranges are joined,
+//! which can only add conflicts.
 
-use super::WriteSet;
-use crate::error::{SqlError, code};
-use crate::query::catalog::Catalog;
-use kanjo_mvcc::{Content, Snapshot};
-use kanjo_types::money::Condition;
-use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::row::{RANGE_ROWS_MAX, range_digest, relation_bounds};
+use kanjo_types::record::RowKey;
+use kanjo_types::row::{ByteRange, RANGE_BYTES_MAX, RowSelection, relation_bounds};
 use kanjo_types::{Hash, RelationId, TokenId, WalletId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 
-/// Maximum number of rows that the preconditions of one transaction cover, as the ledger counts
-/// them.
-const ROWS_MAX: usize = 1 << 17;
-/// Maximum number of individually tracked keys and ranges, and of preconditions.
-const CONDITIONS_MAX: usize = 4_000;
+/// The encoded size of all ranges at which they are made coarser, in bytes.
+const RANGES_BYTES_MAX: usize = 256 << 10;
 
-/// The relations, key ranges and wallet states that a transaction has read.
+/// Inclusive ranges, which may overlap.
+type Ranges = BTreeSet<(Vec<u8>, Vec<u8>)>;
+
+/// The relations, rows and wallet states that a transaction has read.
 #[derive(Debug, Default)]
 pub(crate) struct ReadSet {
-    relations: BTreeSet<RelationId>,
-    /// Inclusive ranges of row keys. For a single row, both ends are equal.
-    ranges: BTreeSet<(RelationId, RowKey, RowKey)>,
-    states: BTreeMap<(WalletId, TokenId), Hash>,
+    /// For each relation, the ranges by their columns. Those of row keys have no columns.
+    relations: BTreeMap<RelationId, BTreeMap<Vec<u16>, Ranges>>,
+    bytes: usize,
+    pub(super) states: BTreeMap<(WalletId, TokenId), Hash>,
+}
+
+fn encoded_bytes((from, to): &(Vec<u8>, Vec<u8>)) -> usize {
+    8 + from.len() + to.len()
 }
 
 impl ReadSet {
-    pub(crate) fn range(&mut self, relation: RelationId, from: RowKey, to: RowKey) {
-        self.relations.insert(relation);
-        self.ranges.insert((relation, from, to));
-        if self.ranges.len() > CONDITIONS_MAX {
-            // Too many to list in a commit: escalate to whole tables.
-            self.ranges = self
-                .relations
-                .iter()
-                .map(|relation| {
-                    let (from, to) = relation_bounds(*relation);
-                    (*relation, from, to)
-                })
-                .collect();
-        }
-    }
-
+    /// Records that a relation's definition was used.
     pub(crate) fn relation(&mut self, relation: RelationId) {
-        self.relations.insert(relation);
+        self.relations.entry(relation).or_default();
     }
 
+    /// Records a scan of a whole table.
+    pub(crate) fn all(&mut self, relation: RelationId) {
+        let (from, to) = relation_bounds(relation);
+        self.range(relation, from, to);
+    }
+
+    /// Records a read of the row keys from `from` to `to`, which are equal for a single row.
+    pub(crate) fn range(&mut self, relation: RelationId, from: RowKey, to: RowKey) {
+        self.add(relation, &[], from.0.0.to_vec(), to.0.0.to_vec());
+    }
+
+    /// Records a search for the rows whose [`kanjo_types::row::sort_key`] in `columns` is from
+    /// `from` to `to`, or begins with `to`. That detects rows that enter the range. To detect those
+    /// that leave it, each row found must be recorded with [`ReadSet::range`].
+    pub(crate) fn values(
+        &mut self,
+        relation: RelationId,
+        columns: &[u16],
+        (from, to): (&[u8], &[u8]),
+    ) {
+        let from = from.iter().copied().take(RANGE_BYTES_MAX).collect();
+        let to = to.iter().copied().chain([0xff]).take(RANGE_BYTES_MAX).collect();
+        self.add(relation, columns, from, to);
+    }
+
+    /// Records the hash of a wallet's state.
     pub(crate) fn state(&mut self, wallet: WalletId, token: TokenId, hash: Hash) {
         self.states.insert((wallet, token), hash);
     }
 
-    /// Returns the preconditions, omitting those that the writes already imply.
-    pub(crate) fn conditions(
-        &self,
-        snapshot: &Snapshot,
-        writes: &WriteSet,
-        catalog: &Catalog,
-    ) -> Result<Vec<Condition>, SqlError> {
-        let mut conditions = Vec::new();
-        for relation in &self.relations {
-            let Some(found) = catalog.get(*relation) else { continue };
-            let is_new = found.hash.is_zero();
-            if !is_new && !writes.modifies(*relation) && !writes.relations.contains_key(relation) {
-                conditions.push(Condition::RelationIs { relation: *relation, hash: found.hash });
-            }
+    fn add(&mut self, relation: RelationId, columns: &[u16], from: Vec<u8>, to: Vec<u8>) {
+        let ranges =
+            self.relations.entry(relation).or_default().entry(columns.to_vec()).or_default();
+        let range = (from, to);
+        let bytes = encoded_bytes(&range);
+        if range.0 <= range.1 && ranges.insert(range) {
+            self.bytes += bytes;
         }
-        let mut rows_left = ROWS_MAX;
-        for (relation, from, to) in merged(&self.ranges) {
-            if catalog.get(relation).is_some_and(|found| found.hash.is_zero()) {
-                continue;
-            }
-            if from == to {
-                // An update or delete already carries the row's expected hash.
-                let before = writes.rows.get(&from).map(|pending| pending.before);
-                if before.is_none_or(|before| before.is_zero()) {
-                    let hash = row_hash(snapshot, from)?;
-                    conditions.push(Condition::RowIs { relation, key: from, hash });
-                }
-                continue;
-            }
-            digests(snapshot, (relation, from, to), &mut rows_left, &mut conditions)?;
+        if self.bytes > RANGES_BYTES_MAX {
+            self.coarsen();
         }
-        // The ledger can only check wallet states that exist.
-        let states = self.states.iter().filter(|(_, state)| !state.is_zero());
-        conditions.extend(states.map(|((wallet, token), state)| Condition::StateIs {
-            wallet: *wallet,
-            token: *token,
-            state: *state,
-        }));
-        if conditions.len() > CONDITIONS_MAX {
-            return Err(read_set_too_large());
+    }
+
+    /// Halves the number of ranges in every list that takes more than its share of the limit.
+    fn coarsen(&mut self) {
+        let lists: Vec<&mut Ranges> =
+            self.relations.values_mut().flat_map(BTreeMap::values_mut).collect();
+        let share = RANGES_BYTES_MAX / 2 / lists.len().max(1);
+        self.bytes = 0;
+        for ranges in lists {
+            if ranges.iter().map(encoded_bytes).sum::<usize>() > share {
+                let join = |pair: &[ByteRange]| {
+                    Some((pair.first()?.from.clone(), pair.last()?.to.clone()))
+                };
+                *ranges = merged(ranges).chunks(2).filter_map(join).collect();
+            }
+            // A list's last range is not counted, because it cannot shrink.
+            self.bytes += ranges.iter().skip(1).map(encoded_bytes).sum::<usize>();
         }
-        Ok(conditions)
+    }
+
+    /// Iterates over the relations used, each with the rows read from it.
+    pub(super) fn selections(&self) -> impl Iterator<Item = (RelationId, Vec<RowSelection>)> {
+        self.relations.iter().map(|(relation, lists)| {
+            let selection = |(columns, ranges): (&Vec<u16>, &Ranges)| RowSelection {
+                columns: columns.clone(),
+                ranges: merged(ranges),
+            };
+            (*relation, lists.iter().map(selection).collect())
+        })
     }
 }
 
-fn read_set_too_large() -> SqlError {
-    let message = "the transaction has read more data than the ledger can validate at commit";
-    SqlError::new(code::LIMIT_EXCEEDED, message)
-        .hint("read by primary key, or use smaller transactions")
-}
-
 /// Merges overlapping ranges.
-fn merged(ranges: &BTreeSet<(RelationId, RowKey, RowKey)>) -> Vec<(RelationId, RowKey, RowKey)> {
-    let mut merged: Vec<(RelationId, RowKey, RowKey)> = Vec::new();
-    for (relation, from, to) in ranges {
+fn merged(ranges: &Ranges) -> Vec<ByteRange> {
+    let mut merged: Vec<ByteRange> = Vec::new();
+    for (from, to) in ranges {
         match merged.last_mut() {
-            Some((last, _, end)) if last == relation && from <= end => *end = (*end).max(*to),
-            _ => merged.push((*relation, *from, *to)),
+            Some(last) if *to <= last.to => {}
+            Some(last) if *from <= last.to => last.to.clone_from(to),
+            _ => merged.push(ByteRange { from: from.clone(), to: to.clone() }),
         }
     }
     merged
 }
 
-/// Returns the hash of a row's record in the snapshot, or zero if it is absent or deleted.
-pub(crate) fn row_hash(snapshot: &Snapshot, key: RowKey) -> Result<Hash, SqlError> {
-    let found = snapshot.get(Table::Rows, &key)?;
-    Ok(found.filter(|version| is_live(&version.content)).map_or(Hash::ZERO, |found| found.hash))
-}
-
-fn is_live(content: &Content) -> bool {
-    match content {
-        Content::Record(record) => match record.as_ref() {
-            Record::Row(row) => row.values.is_some(),
-            _ => false,
-        },
-        _ => false,
-    }
-}
-
-/// Adds digest preconditions for a range, split into chunks of at most `RANGE_ROWS_MAX` rows.
-fn digests(
-    snapshot: &Snapshot,
-    (relation, from, to): (RelationId, RowKey, RowKey),
-    rows_left: &mut usize,
-    conditions: &mut Vec<Condition>,
-) -> Result<(), SqlError> {
-    let mut start = from;
-    loop {
-        let (rows, next) =
-            snapshot.scan(Table::Rows, Bound::Included(start), to, RANGE_ROWS_MAX)?;
-        *rows_left = rows_left.checked_sub(rows.len()).ok_or_else(read_set_too_large)?;
-        let end = match (&next, rows.last()) {
-            (Some(_), Some((last, _))) => *last,
-            _ => to,
-        };
-        let live = rows.iter().filter(|(_, version)| is_live(&version.content));
-        let digest = range_digest(live.map(|(key, version)| (*key, version.hash)));
-        conditions.push(Condition::RangeIs { relation, from: start, to: end, digest });
-        if next.is_none() {
-            return Ok(());
-        }
-        start = successor(end);
-    }
-}
-
-/// Returns the next key in order.
-fn successor(key: RowKey) -> RowKey {
-    let mut bytes = key.0.0;
-    for byte in bytes.iter_mut().rev() {
-        let (sum, carry) = byte.overflowing_add(1);
-        *byte = sum;
-        if !carry {
-            break;
-        }
-    }
-    RowKey(Hash(bytes))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kanjo_types::codec;
+    use kanjo_types::row::{Value, sort_key};
+    use proptest::prelude::*;
 
-    fn key(byte: u8) -> RowKey {
-        RowKey(Hash([byte; 32]))
+    const TABLE: RelationId = RelationId(1);
+
+    fn selection(reads: &ReadSet) -> RowSelection {
+        reads.selections().next().expect("a table").1.remove(0)
+    }
+
+    proptest! {
+        #[test]
+        fn a_search_covers_all_rows_between_its_bounds(
+            searches in prop::collection::vec(["a{0,140}[a-c]{0,2}", "a{0,140}[a-c]{0,2}", "a{0,140}[a-c]{0,2}"], 1..8),
+        ) {
+            let mut reads = ReadSet::default();
+            let mut rows = Vec::new();
+            for mut texts in searches {
+                texts.sort();
+                let [from, row, to] = texts.map(Value::Text);
+                reads.values(TABLE, &[1, 2], (&sort_key([&from]), &sort_key([&to])));
+                rows.extend([from, row, to].map(|first| sort_key([&first, &Value::Null])));
+            }
+            let selection = selection(&reads);
+            prop_assert!(selection.is_valid());
+            prop_assert!(rows.iter().all(|row| selection.contains(row)));
+        }
     }
 
     #[test]
-    fn ranges_that_overlap_become_one() {
-        let one = RelationId(1);
-        let ranges = [
-            (one, key(1), key(3)),
-            (one, key(2), key(2)),
-            (one, key(3), key(5)),
-            (one, key(7), key(7)),
-            (RelationId(2), key(1), key(9)),
-        ];
-        let merged = merged(&ranges.into_iter().collect());
-        let expected =
-            [(one, key(1), key(5)), (one, key(7), key(7)), (RelationId(2), key(1), key(9))];
-        assert_eq!(merged, expected);
-    }
-
-    #[test]
-    fn the_successor_of_a_key_carries() {
-        let mut bytes = [0; 32];
-        bytes[31] = 0xff;
-        bytes[30] = 0xff;
-        bytes[29] = 4;
-        let next = successor(RowKey(Hash(bytes)));
-        assert_eq!(next.0.0[28..], [0, 5, 0, 0]);
+    fn many_searches_stay_covered_within_the_size_limit() {
+        let key = |number: i64| sort_key([&Value::Integer(number * 7_919 % 100_003)]);
+        let mut reads = ReadSet::default();
+        (0..40_000).for_each(|number| reads.values(TABLE, &[1], (&key(number), &key(number))));
+        let selection = selection(&reads);
+        assert!(selection.is_valid() && codec::length(&selection) < RANGES_BYTES_MAX + 512);
+        assert!((0..40_000).all(|number| selection.contains(&key(number))));
+        assert!(!selection.contains(&sort_key([&Value::Integer(-1)])));
     }
 }

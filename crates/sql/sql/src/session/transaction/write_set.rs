@@ -1,74 +1,106 @@
 //! The write set of an SQL transaction: its changes that are not on the ledger yet.
+//!
+//! It holds the final state of each changed relation and row, not the statements that led there.
+//! The ledger checks final states too, so DDL and DML can come in any order.
+//!
+//! # Invariants
+//! - Cloning takes constant time, so that every statement and savepoint can keep its own version.
+//! - `indexes` holds exactly the live pending rows, for each list of columns by which their table
+//!   is searched.
 
-use crate::ddl::{DdlChange, Relation};
-use crate::dml::lookup::Fingerprint;
-use crate::error::{SqlError, code};
-use crate::query::catalog::Catalog;
+use super::memory::{Reservation, UncommittedMemory};
+use crate::error::{Result, SqlError, code};
+use crate::query::catalog::{Catalog, Relation};
+use imbl::{OrdMap, OrdSet, Vector};
 use kanjo_types::record::RowKey;
-use kanjo_types::record::auxiliary::Links;
-use kanjo_types::relation::{
-    Constraint, Definition, ForeignKeyTarget, RelationChange, RelationKind, RelationRecord,
-};
-use kanjo_types::row::{RowChange, Value};
-use kanjo_types::transaction::{Operation, TRANSACTION_BYTES_MAX};
+use kanjo_types::relation::{Definition, Index, RelationKind, RelationRecord};
+use kanjo_types::row::{Value, relation_bounds, relation_of_key, sort_key};
+use kanjo_types::transaction::{OPERATIONS_MAX, Operation};
 use kanjo_types::{Hash, RelationId, UserId, codec};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
+
+/// The memory of a pending row apart from its values, and of an index entry apart from its key, in
+/// bytes.
+const ROW_BYTES: usize = 160;
+const ENTRY_BYTES: usize = 96;
 
 /// The pending state of one row.
 #[derive(Debug, Clone)]
 pub(crate) struct PendingWrite {
-    pub relation: RelationId,
     /// The hash of the row's record before the transaction; zero if it did not exist.
     pub before: Hash,
-    /// The new values; `None` if the row is deleted.
+    /// The new values, possibly without columns that were added later; `None` if it is deleted.
     pub values: Option<Arc<Vec<Value>>>,
 }
+
+/// Pending rows by the [`sort_key`] of some columns.
+type PendingIndex = (Arc<[u16]>, OrdSet<(Vec<u8>, RowKey)>);
 
 /// All pending changes of a transaction.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct WriteSet {
-    /// The relations that it created or altered, in their new state.
-    pub relations: BTreeMap<RelationId, Arc<Relation>>,
-    defines: Vec<(RelationId, RelationChange)>,
-    pub rows: BTreeMap<RowKey, PendingWrite>,
-    /// Fingerprints of constrained values, with the rows that have or had those values.
-    pub marks: BTreeSet<(Fingerprint, RowKey)>,
-    payments: Vec<Operation>,
+    /// The relations that it created, altered or dropped, in their new state.
+    pub relations: OrdMap<RelationId, Arc<Relation>>,
+    pub rows: OrdMap<RowKey, PendingWrite>,
+    indexes: OrdMap<RelationId, Vec<PendingIndex>>,
+    pub(super) payments: Vector<Operation>,
+    /// The estimated memory of this version.
     bytes: usize,
+    /// The memory of the largest version.
+    reservation: Arc<Reservation>,
 }
 
-/// The size of a row change excluding its values: key, hash and tags.
-const CHANGE_OVERHEAD_BYTES: usize = 80;
+/// Returns a value for a table's hidden row id. Ids increase in the order of the calls, so rows are
+/// scanned in the order of their insertion.
+pub(crate) fn next_row_id() -> Value {
+    use std::hash::{BuildHasher as _, RandomState};
+    use std::sync::atomic::{AtomicU64, Ordering};
+    static LAST: AtomicU64 = AtomicU64::new(0);
+    // Separates the ids of different servers.
+    static PROCESS: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(0));
+    LAST.fetch_max(kanjo_client::now_ms() << 16, Ordering::Relaxed);
+    let counter = LAST.fetch_add(1, Ordering::Relaxed);
+    Value::Uuid((u128::from(counter) << 64 | u128::from(*PROCESS)).to_be_bytes())
+}
+
+/// Returns empty indexes for the columns of a table's constraints and declared indexes.
+fn empty_indexes(definition: &Definition) -> Vec<PendingIndex> {
+    let unique = definition.unique_keys().map(|(_, key)| key.columns.clone());
+    let foreign = definition.foreign_keys().map(|(_, key)| key.columns.clone());
+    let declared = definition.indexes.iter().map(Index::leading_columns);
+    let all: BTreeSet<Vec<u16>> = unique.chain(foreign).chain(declared).collect();
+    let needed =
+        all.into_iter().filter(|columns| !columns.is_empty() && *columns != definition.key);
+    needed.map(|columns| (columns.into(), OrdSet::new())).collect()
+}
+
+/// Adds a row to the indexes or removes it, and returns the memory that it takes.
+fn index_row(
+    indexes: &mut [PendingIndex],
+    definition: &Definition,
+    (key, pending): (RowKey, &PendingWrite),
+    is_present: bool,
+) -> usize {
+    let Some(values) = &pending.values else { return ROW_BYTES };
+    let mut bytes = ROW_BYTES + values.iter().map(Value::memory_bytes).sum::<usize>();
+    for (columns, entries) in indexes {
+        let entry = (sort_key(definition.values(values, columns)), key);
+        bytes += ENTRY_BYTES + entry.0.len();
+        drop(if is_present { entries.insert(entry) } else { entries.remove(&entry) });
+    }
+    bytes
+}
 
 impl WriteSet {
     pub(crate) fn is_empty(&self) -> bool {
-        self.defines.is_empty() && self.rows.is_empty() && self.payments.is_empty()
+        self.relations.is_empty() && self.rows.is_empty() && self.payments.is_empty()
     }
 
-    /// Records the new values of a row, or its deletion.
-    pub(crate) fn write(&mut self, key: RowKey, pending: PendingWrite) -> Result<(), SqlError> {
-        let bytes = pending.values.as_ref().map_or(0, |values| codec::length(values.as_ref()));
-        self.charge_bytes(CHANGE_OVERHEAD_BYTES + bytes)?;
-        if pending.before.is_zero() && pending.values.is_none() {
-            self.rows.remove(&key);
-        } else {
-            self.rows.insert(key, pending);
-        }
-        Ok(())
-    }
-
-    /// Records a payment operation.
-    pub(crate) fn pay(&mut self, operation: Operation) -> Result<(), SqlError> {
-        self.charge_bytes(codec::length(&operation))?;
-        self.payments.push(operation);
-        Ok(())
-    }
-
-    /// Returns the relations whose definition or rows it changes.
-    pub(crate) fn tables(&self) -> BTreeSet<RelationId> {
-        let of_rows = self.rows.values().map(|pending| pending.relation);
-        of_rows.chain(self.relations.keys().copied()).collect()
+    /// Makes this write set, and all its versions, count against a limit.
+    pub(crate) fn within(&mut self, memory: &Arc<UncommittedMemory>) -> &mut Self {
+        self.reservation.memory.get_or_init(|| Arc::clone(memory));
+        self
     }
 
     /// Returns the number of payments.
@@ -76,175 +108,141 @@ impl WriteSet {
         self.payments.len()
     }
 
-    fn charge_bytes(&mut self, bytes: usize) -> Result<(), SqlError> {
-        self.bytes += bytes;
-        if self.bytes > TRANSACTION_BYTES_MAX {
-            let message = format!(
-                "the transaction's changes exceed {TRANSACTION_BYTES_MAX} bytes, the limit \
-                    for one ledger transaction"
-            );
-            let hint = "split it into smaller transactions";
-            return Err(SqlError::new(code::LIMIT_EXCEEDED, message).hint(hint));
-        }
-        Ok(())
-    }
-
-    /// Records a DDL change and returns the relation's number.
-    pub(crate) fn define(
-        &mut self,
-        catalog: &Catalog,
-        author: UserId,
-        change: DdlChange,
-    ) -> Result<RelationId, SqlError> {
-        self.charge_bytes(codec::length(&change.change))?;
-        let (number, relation) = match (change.relation, &change.change) {
-            (None, RelationChange::Create { schema, name, kind }) => {
-                let number = self.next_number(catalog);
-                let record = RelationRecord {
-                    number,
-                    links: Links::default(),
-                    schema: schema.clone(),
-                    name: name.clone(),
-                    owner: author,
-                    creator: author,
-                    kind: resolved(kind.clone(), number),
-                    grants: Vec::new(),
-                    indexes: Vec::new(),
-                    dropped: false,
-                    purge: None,
-                };
-                (number, Relation { record, hash: Hash::ZERO })
-            }
-            (Some(number), _) => {
-                let uncommitted = self.relations.get(&number);
-                let found = uncommitted.or_else(|| catalog.get(number)).ok_or_else(|| {
-                    let message = format!("relation {} does not exist", number.0);
-                    SqlError::new(code::NO_TABLE, message)
-                })?;
-                let mut relation = found.as_ref().clone();
-                apply(&mut relation.record, &change.change);
-                (number, relation)
-            }
-            (None, _) => {
-                let message = "a DDL change neither creates nor names a relation";
-                return Err(SqlError::new(code::INTERNAL, message));
-            }
-        };
-        self.relations.insert(number, Arc::new(relation));
-        self.defines.push((number, change.change));
-        Ok(number)
-    }
-
-    /// Returns the next free relation number. One statement can create several relations, which its
-    /// catalog does not know about.
-    fn next_number(&self, catalog: &Catalog) -> RelationId {
-        let last = self.relations.keys().next_back().map_or(0, |number| number.0);
-        RelationId(catalog.next_number().0.max(last.saturating_add(1)))
-    }
-
-    /// Returns the hash of a relation's record before the transaction.
-    fn base_hash(&self, catalog: &Catalog, number: RelationId) -> Hash {
-        let uncommitted = self.relations.get(&number);
-        uncommitted.or_else(|| catalog.get(number)).map_or(Hash::ZERO, |relation| relation.hash)
+    /// Returns a table's pending rows, including deletions, in key order.
+    pub(crate) fn rows_of(
+        &self,
+        relation: RelationId,
+    ) -> impl DoubleEndedIterator<Item = (&RowKey, &PendingWrite)> {
+        let (first, last) = relation_bounds(relation);
+        self.rows.range(first..=last)
     }
 
     /// Returns whether it changes any row of the relation.
-    pub(crate) fn modifies(&self, number: RelationId) -> bool {
-        self.rows.values().any(|pending| pending.relation == number)
+    pub(crate) fn modifies(&self, relation: RelationId) -> bool {
+        self.rows_of(relation).next().is_some()
     }
 
-    /// Returns the operations of the ledger transaction: DDL, then row changes by table, then
-    /// payments.
-    pub(crate) fn operations(&self, catalog: &Catalog) -> Vec<Operation> {
-        let mut ops = Vec::new();
-        let defines = self.defines.iter().map(|(number, change)| {
-            let expected = self.base_hash(catalog, *number);
-            Operation::Define {
-                relation: Some(*number),
-                expected,
-                change: Box::new(change.clone()),
-            }
-        });
-        ops.extend(defines);
-        let mut tables: BTreeMap<RelationId, Vec<RowChange>> = BTreeMap::new();
-        for (key, pending) in &self.rows {
-            let relation = self.relations.get(&pending.relation);
-            let relation = relation.or_else(|| catalog.get(pending.relation));
-            let Some(definition) = relation.and_then(|relation| relation.record.table()) else {
+    /// Returns the relations whose definition or rows it changes.
+    pub(crate) fn tables(&self) -> BTreeSet<RelationId> {
+        let with_rows = self.indexes.keys().filter(|relation| self.modifies(**relation));
+        with_rows.chain(self.relations.keys()).copied().collect()
+    }
+
+    /// Returns the keys of the live pending rows whose [`sort_key`] in `columns` is from `from` to
+    /// `to`, or begins with `to`. They come in no particular order. This is a scan of the table's
+    /// pending rows, unless `columns` lead a constraint or index other than the row key.
+    pub(crate) fn rows_by(
+        &self,
+        relation: &Relation,
+        columns: &[u16],
+        (from, to): (&[u8], &[u8]),
+    ) -> Vec<RowKey> {
+        let number = relation.record.number;
+        let is_within = |key: &[u8]| key <= to || key.starts_with(to);
+        let mut indexes = self.indexes.get(&number).into_iter().flatten();
+        if let Some((_, entries)) = indexes.find(|(indexed, _)| indexed.starts_with(columns)) {
+            let entries = entries.range((from.to_vec(), RowKey::MIN)..);
+            return entries.take_while(|(key, _)| is_within(key)).map(|(_, row)| *row).collect();
+        }
+        let matches = |pending: &PendingWrite| {
+            let row = pending.values.as_ref().zip(relation.record.kind.rows());
+            let key = row.map(|(values, definition)| sort_key(definition.values(values, columns)));
+            key.is_some_and(|key| from <= &key[..] && is_within(&key))
+        };
+        self.rows_of(number).filter(|(_, pending)| matches(pending)).map(|(key, _)| *key).collect()
+    }
+
+    /// Records the new values of a row of a table or sequence, or its deletion. `before` is the
+    /// hash of its record in the snapshot, or zero; it is ignored if the row is already pending.
+    pub(crate) fn write(
+        &mut self,
+        relation: &Relation,
+        key: RowKey,
+        before: Hash,
+        values: Option<Arc<Vec<Value>>>,
+    ) -> Result<()> {
+        let number = relation.record.number;
+        let definition = relation.record.kind.rows().filter(|_| relation_of_key(key) == number);
+        let definition = definition.ok_or_else(|| SqlError::internal("a row has no table"))?;
+        let indexes = self.indexes.entry(number).or_insert_with(|| empty_indexes(definition));
+        let mut pending = PendingWrite { before, values };
+        if let Some(old) = self.rows.get(&key) {
+            self.bytes =
+                self.bytes.saturating_sub(index_row(indexes, definition, (key, old), false));
+            pending.before = old.before;
+        }
+        if pending.before.is_zero() && pending.values.is_none() {
+            self.rows.remove(&key);
+        } else {
+            self.bytes += index_row(indexes, definition, (key, &pending), true);
+            self.rows.insert(key, pending);
+        }
+        self.reservation.grow_to(self.bytes)
+    }
+
+    /// Records a payment operation.
+    pub(crate) fn pay(&mut self, operation: Operation) -> Result<()> {
+        if self.payments.len() >= OPERATIONS_MAX {
+            let message = format!("a transaction may make at most {OPERATIONS_MAX} payments");
+            return Err(SqlError::new(code::LIMIT_EXCEEDED, message));
+        }
+        self.bytes += ROW_BYTES + codec::length(&operation);
+        self.payments.push_back(operation);
+        self.reservation.grow_to(self.bytes)
+    }
+
+    /// Returns the number of the next relation to be created. One statement can create several,
+    /// which its catalog does not know about.
+    pub(crate) fn next_number(&self, catalog: &Catalog) -> RelationId {
+        let last = self.relations.get_max().map_or(0, |(number, _)| number.0);
+        RelationId(catalog.next_number().0.max(last.saturating_add(1)))
+    }
+
+    /// Creates a relation. Foreign keys to relation 0 reference the table itself.
+    pub(crate) fn create(
+        &mut self,
+        catalog: &Catalog,
+        author: UserId,
+        name: (&str, &str),
+        kind: &RelationKind,
+    ) -> Result<Arc<Relation>> {
+        let record = RelationRecord::new(self.next_number(catalog), author, name, kind);
+        self.define(Relation { record, hash: Hash::ZERO })
+    }
+
+    /// Records the new state of a relation: any of its name, definition, grants, owner, comment and
+    /// `dropped`. `relation.hash` remains that of its record before the transaction.
+    pub(crate) fn define(&mut self, relation: Relation) -> Result<Arc<Relation>> {
+        let (record, number) = (&relation.record, relation.record.number);
+        if !record.dropped {
+            let is_valid = record.check_name().and(record.kind.check());
+            is_valid.map_err(|result| super::result_error(result, &record.name))?;
+        }
+        let size = |relation: &Relation| ROW_BYTES + 4 * codec::length(&relation.record);
+        self.bytes += size(&relation);
+        self.bytes -= self.relations.get(&number).map_or(0, |old| size(old).min(self.bytes));
+        if let Some(definition) = record.kind.rows() {
+            self.reindex(number, definition);
+        }
+        let relation = Arc::new(relation);
+        self.relations.insert(number, Arc::clone(&relation));
+        self.reservation.grow_to(self.bytes).map(|()| relation)
+    }
+
+    /// Adapts the indexes of a table's pending rows to its new definition.
+    fn reindex(&mut self, number: RelationId, definition: &Definition) {
+        let Some(old) = self.indexes.remove(&number) else { return };
+        let mut indexes = empty_indexes(definition);
+        for (columns, entries) in &mut indexes {
+            if let Some((_, kept)) = old.iter().find(|(indexed, _)| indexed == columns) {
+                entries.clone_from(kept);
                 continue;
-            };
-            tables.entry(pending.relation).or_default().push(row_change(*key, pending, definition));
-        }
-        ops.extend(tables.into_iter().map(|(relation, mut changes)| {
-            // Deletes come first, so that they free keys for updates and inserts.
-            changes.sort_by_key(|change| match change {
-                RowChange::Delete { .. } => 0,
-                RowChange::Update { .. } => 1,
-                RowChange::Insert { .. } => 2,
-            });
-            Operation::Write { relation, definition: self.base_hash(catalog, relation), changes }
-        }));
-        ops.extend(self.payments.iter().cloned());
-        ops
-    }
-}
-
-fn row_change(key: RowKey, pending: &PendingWrite, definition: &Definition) -> RowChange {
-    let Some(values) = &pending.values else {
-        return RowChange::Delete { key, expected: pending.before };
-    };
-    // A column may have been added since the row was written.
-    let columns = (0u16..).take(definition.columns.len());
-    let values = columns.map(|column| definition.value(values, column).clone()).collect();
-    match pending.before.is_zero() {
-        true => RowChange::Insert { values },
-        false => RowChange::Update { key, expected: pending.before, values },
-    }
-}
-
-/// Resolves self-referencing foreign keys to the table's number, as the ledger does.
-fn resolved(mut kind: RelationKind, number: RelationId) -> RelationKind {
-    if let RelationKind::Table(definition) = &mut kind {
-        definition.constraints.iter_mut().for_each(|constraint| resolve(constraint, number));
-    }
-    kind
-}
-
-fn resolve(constraint: &mut Constraint, number: RelationId) {
-    if let Constraint::Foreign { target: ForeignKeyTarget::Rows { relation, .. }, .. } = constraint
-        && relation.0 == 0
-    {
-        *relation = number;
-    }
-}
-
-/// Applies a DDL change so that later statements see it. The ledger validates the change at commit.
-fn apply(record: &mut RelationRecord, change: &RelationChange) {
-    let number = record.number;
-    if let RelationKind::Table(definition) = &mut record.kind {
-        match change {
-            RelationChange::AddColumn { column } => definition.columns.push(column.clone()),
-            RelationChange::AddConstraint { constraint } => {
-                let mut constraint = constraint.clone();
-                resolve(&mut constraint, number);
-                definition.constraints.push(constraint);
             }
-            RelationChange::DropConstraint { name } => {
-                definition.constraints.retain(|constraint| constraint.name() != name);
-            }
-            _ => {}
+            let live =
+                self.rows_of(number).filter_map(|(key, row)| Some((*key, row.values.as_ref()?)));
+            entries.extend(live.map(|(key, row)| (sort_key(definition.values(row, columns)), key)));
+            self.bytes += entries.iter().map(|(key, _)| ENTRY_BYTES + key.len()).sum::<usize>();
         }
-    }
-    match change {
-        RelationChange::AddIndex { index } => record.indexes.push(index.clone()),
-        RelationChange::DropIndex { name } => record.indexes.retain(|index| index.name != *name),
-        RelationChange::SetGrants { grants } => record.grants.clone_from(grants),
-        RelationChange::Rename { schema, name } => {
-            record.schema.clone_from(schema);
-            record.name.clone_from(name);
-        }
-        RelationChange::SetOwner { owner } => record.give_to(*owner),
-        RelationChange::Drop => record.dropped = true,
-        _ => {}
+        self.indexes.insert(number, indexes);
     }
 }

@@ -26,9 +26,20 @@ pub const INITIAL_BALANCE: u128 = 1_000;
 #[derive(Default)]
 pub struct MemoryLog(Mutex<BTreeMap<u64, Arc<Block>>>);
 
+impl MemoryLog {
+    /// Makes all requests hang until the result is dropped.
+    pub fn hang(&self) -> impl Drop {
+        self.0.lock()
+    }
+}
+
 impl LogSource for MemoryLog {
     fn newest(&self) -> Result<u64, LogError> {
         Ok(self.0.lock().keys().next_back().copied().unwrap_or(0))
+    }
+
+    fn try_newest(&self, timeout: std::time::Duration) -> Option<u64> {
+        self.0.try_lock_for(timeout)?.keys().next_back().copied()
     }
 
     fn block(&self, height: u64) -> Result<Arc<Block>, LogError> {

@@ -1,10 +1,11 @@
 //! Test fixture: a real single-node ledger with a few users and an SQL server.
 
 use super::super::common::text;
+use kanjo_access::handshake::Authenticator;
 use kanjo_auth::{AuthDir, LocalApi};
 use kanjo_client::{Client, ClientAuth};
 use kanjo_node::{Config, RunningNode};
-use kanjo_sql::{Follower, Limits, Role, Roles, Service, SqlServer, serve};
+use kanjo_sql::{Follower, Limits, Role, Roles, Service, SqlServer, serve_with_auth};
 use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
@@ -103,6 +104,16 @@ impl Node {
         let mut config = Config::new(dir.path().join("data"));
         config.listen = "127.0.0.1:0".parse().unwrap();
         let node = kanjo_node::start(config).unwrap();
+        let (follower, server) = Self::serve_sql(&node, &dir, &genesis, limits);
+        Self { _dir: Some(dir), genesis, node: Some(node), follower, server: Some(server) }
+    }
+
+    fn serve_sql(
+        node: &RunningNode,
+        dir: &tempfile::TempDir,
+        genesis: &Genesis,
+        limits: Limits,
+    ) -> (Follower, SqlServer) {
         let url = format!("http://{}", node.address());
         let auth = replica_auth(&dir.path().join("data"));
         let client = Client::with_auth(&url, kanjo_client::Limits::default(), &auth).unwrap();
@@ -121,8 +132,21 @@ impl Node {
             limits,
         };
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let server = serve(listener, service).unwrap();
-        Self { _dir: Some(dir), genesis, node: Some(node), follower, server: Some(server) }
+        let authenticator = Authenticator::default().with_operators(genesis.user_id("alice"));
+        (follower, serve_with_auth(listener, service, Arc::new(authenticator)).unwrap())
+    }
+
+    /// Starts another SQL server on the same node.
+    pub fn second_server(&self) -> Self {
+        let (node, dir) = (self.node.as_ref().unwrap(), self._dir.as_ref().unwrap());
+        let (follower, server) = Self::serve_sql(node, dir, &self.genesis, Limits::default());
+        Self {
+            _dir: None,
+            genesis: self.genesis.clone(),
+            node: None,
+            follower,
+            server: Some(server),
+        }
     }
 
     /// Restarts the node on the same data directory.

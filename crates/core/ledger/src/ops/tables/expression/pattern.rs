@@ -14,19 +14,18 @@ enum Part {
     Literal(char),
 }
 
-fn parts(pattern: &str) -> Vec<Part> {
+fn parts(pattern: &str) -> Option<Vec<Part>> {
     let mut characters = pattern.chars();
     let mut parts = Vec::with_capacity(pattern.len());
     while let Some(character) = characters.next() {
         parts.push(match character {
             '%' => Part::Any,
             '_' => Part::One,
-            // A trailing backslash matches itself.
-            '\\' => Part::Literal(characters.next().unwrap_or('\\')),
+            '\\' => Part::Literal(characters.next()?),
             _ => Part::Literal(character),
         });
     }
-    parts
+    Some(parts)
 }
 
 /// Returns whether the whole text matches the pattern. On a mismatch it backtracks only to the last
@@ -35,7 +34,8 @@ fn parts(pattern: &str) -> Vec<Part> {
 pub(super) fn is_like(text: &str, pattern: &str, work: &WorkBudget) -> Result<bool, ResultCode> {
     work.charge(text.len() + pattern.len())?;
     let text: Vec<char> = text.chars().collect();
-    let parts = parts(pattern);
+    // Whether PostgreSQL rejects a trailing backslash depends on the text.
+    let parts = parts(pattern).ok_or(ResultCode::NotComputable)?;
     let (mut at, mut part) = (0, 0);
     // The backtrack point: the pattern position after the last `%`, and the text position tried for
     // it.

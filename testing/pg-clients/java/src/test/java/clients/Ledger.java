@@ -19,7 +19,7 @@ final class Ledger {
     private Ledger() {}
 
     private static String variable(String name) {
-        return Objects.requireNonNull(System.getenv(name), name + " is not set: cargo xtask e2e clients");
+        return Objects.requireNonNull(System.getenv(name), name + " is not set");
     }
 
     static HikariDataSource pool() {

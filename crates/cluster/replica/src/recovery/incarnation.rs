@@ -1,0 +1,30 @@
+//! Incarnation numbers, which expose the original of a copied directory.
+//!
+//! A copy knows that it is one, but its original does not. Each recovery therefore takes a new
+//! number, and waits until the members that it recovers from have stored it. One of them is in
+//! every majority that the original could join.
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_types::Hash;
+use kanjo_types::hash::{Tag, digest};
+use std::collections::BTreeMap;
+
+const TAG_INCARNATION: Tag = Tag(b"kanjo/incarnat/1");
+
+/// How often a member has recovered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Incarnation {
+    /// The number, from 1.
+    pub number: u64,
+    /// Authenticates the number to the member itself, so that no peer can suspend it by lying.
+    pub tag: Hash,
+}
+
+/// The newest known incarnation of each member that has ever recovered.
+pub type Incarnations = BTreeMap<u16, Incarnation>;
+
+impl Incarnation {
+    pub(super) fn new(secret: &Hash, number: u64) -> Self {
+        Self { number, tag: digest(TAG_INCARNATION, &[&secret.0, &number.to_le_bytes()]) }
+    }
+}

@@ -1,0 +1,135 @@
+//! Object identifiers (OIDs) of catalog objects.
+//!
+//! ```text
+//!  below 14,336     catalog tables and types, with PostgreSQL's OIDs where it fixes them
+//!  from 14,336      the ledger's tables: 32 each, by position
+//!  from 2²⁰         user-defined relations: 4,096 each, by relation id
+//!  from 3 · 2²⁷     functions, then operators, by position
+//!  from 2²⁹         history tables, by the OID of their table
+//!  from 3 · 2²⁹     schemas, by a hash of the name
+//!  from 7 · 2²⁸     roles, by a hash of the user id or name
+//! ```
+//! A relation has the first OID of its range. Its indexes, constraints and column defaults follow.
+//! Clients such as `pg_dump` treat OIDs below 16,384 as built in.
+
+use super::builtin::BUILTIN_TABLES;
+use kanjo_types::relation::{COLUMNS_MAX, CONSTRAINTS_MAX, RELATION_ID_MAX};
+use kanjo_types::{RelationId, UserId};
+use std::ops::RangeInclusive;
+
+const BUILTIN: u32 = 14_336;
+const OIDS_PER_BUILTIN: u32 = 32;
+/// The first OID that clients do not treat as built in.
+const FIRST_NORMAL: u32 = 16_384;
+const RELATIONS: u32 = 1 << 20;
+const OIDS_PER_RELATION: u32 = 4_096;
+/// The first function.
+pub(super) const FUNCTIONS: u32 = 3 << 27;
+/// The first operator.
+pub(super) const OPERATORS: u32 = FUNCTIONS + (1 << 20);
+const HISTORIES: u32 = 1 << 29;
+const SCHEMAS: u32 = 3 << 29;
+const ROLES: u32 = 7 << 28;
+
+const _: () =
+    assert!(BUILTIN_TABLES.len() < ((FIRST_NORMAL - BUILTIN) / OIDS_PER_BUILTIN) as usize);
+const _: () = assert!(RELATIONS + (RELATION_ID_MAX + 1) * OIDS_PER_RELATION < FUNCTIONS);
+// Indexes and constraints have a quarter of a range each, and column defaults have half of it.
+const _: () = assert!(2 * CONSTRAINTS_MAX < OIDS_PER_RELATION as usize / 4);
+const _: () = assert!(COLUMNS_MAX <= OIDS_PER_RELATION as usize / 2);
+
+/// The role that owns all built-in objects.
+pub(super) const LEDGER_ROLE: u32 = 10;
+/// The role that owns the schema `public`, as in PostgreSQL.
+pub(super) const DATABASE_OWNER: u32 = 6_171;
+/// The catalog tables by which `pg_depend` and `pg_description` tell the kind of an object.
+pub(super) const PG_PROC: u32 = 1_255;
+pub(super) const PG_CLASS: u32 = 1_259;
+pub(super) const PG_ATTRDEF: u32 = 2_604;
+pub(super) const PG_CONSTRAINT: u32 = 2_606;
+pub(super) const PG_NAMESPACE: u32 = 2_615;
+pub(super) const PG_REWRITE: u32 = 2_618;
+pub(super) const PG_EXTENSION: u32 = 3_079;
+/// The extension whose members are the ledger's tables.
+pub(super) const EXTENSION: u32 = 13_998;
+/// The database.
+pub(crate) const DATABASE: u32 = 16_383;
+
+/// Computes FNV-1a, which is stable across versions, unlike library hashers.
+fn hash(bytes: &[u8]) -> u32 {
+    let mix = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
+    bytes.iter().fold(0x811c_9dc5, mix)
+}
+
+/// Returns the OID of one of the ledger's tables, or 0 if there is none of that name.
+pub(crate) fn builtin(name: &str) -> u32 {
+    let mut tables = (0..).zip(BUILTIN_TABLES);
+    let found = tables.find(|(_, table)| table.name == name);
+    found.map_or(0, |(position, _)| BUILTIN + position * OIDS_PER_BUILTIN)
+}
+
+/// Returns the OID of a user-defined relation.
+pub(crate) fn relation(id: RelationId) -> u32 {
+    RELATIONS + id.0.min(RELATION_ID_MAX) * OIDS_PER_RELATION
+}
+
+/// Returns the user-defined relation that has this OID, whether or not it exists.
+pub(crate) fn relation_id(oid: u32) -> Option<RelationId> {
+    let id = RelationId(oid.checked_sub(RELATIONS)? / OIDS_PER_RELATION);
+    (relation(id) == oid).then_some(id)
+}
+
+/// Returns the OID of a table's counterpart in `kanjo_history`.
+pub(crate) fn history(table: u32) -> u32 {
+    HISTORIES.saturating_add(table)
+}
+
+pub(super) fn schema(name: &str) -> u32 {
+    match name {
+        "pg_catalog" => 11,
+        "public" => 2_200,
+        "information_schema" => 13_000,
+        "kanjo" => 13_999,
+        _ => SCHEMAS + (hash(name.as_bytes()) >> 4),
+    }
+}
+
+/// Returns the OID of the role of a ledger user.
+pub(super) fn user(user: UserId) -> u32 {
+    ROLES + (hash(&user.0) >> 4)
+}
+
+/// Returns the OID of any other role.
+pub(super) fn role(name: &str) -> u32 {
+    ROLES + (hash(name.as_bytes()) >> 4)
+}
+
+/// Returns the range of the relation to which an object belongs.
+pub(super) fn range_of(oid: u32) -> RangeInclusive<u32> {
+    let size = match oid {
+        ..BUILTIN => 1,
+        BUILTIN..FIRST_NORMAL => OIDS_PER_BUILTIN,
+        _ => OIDS_PER_RELATION,
+    };
+    oid & !(size - 1)..=oid | (size - 1)
+}
+
+/// The kinds of objects that belong to a relation.
+#[derive(Clone, Copy)]
+pub(super) enum Part {
+    Index,
+    Constraint,
+    /// A column default, or the rule of a view.
+    Default,
+}
+
+/// Returns the OID of a relation's part with a zero-based position.
+pub(super) fn part(relation: u32, part: Part, position: usize) -> u32 {
+    let quarter = (range_of(relation).end() - relation + 1) / 4;
+    let first = match part {
+        Part::Index => 1,
+        Part::Constraint => quarter,
+        Part::Default => 2 * quarter,
+    };
+    relation + first + u32::try_from(position).unwrap_or(0)
+}

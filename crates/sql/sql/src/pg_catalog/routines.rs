@@ -1,0 +1,72 @@
+//! The functions and operators of the allow-list, with the OIDs under which the catalog lists them.
+
+use super::{PG_CATALOG, oid};
+use crate::query::functions::FUNCTIONS;
+use kanjo_sql_types::function::{Body, Function};
+use kanjo_sql_types::{BaseType as B, Type, builtins};
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+/// A row of `pg_proc`.
+pub(super) struct Routine {
+    pub oid: u32,
+    pub schema: &'static str,
+    pub name: &'static str,
+    /// `None` for the input and output functions of types, which cannot be called. Drivers
+    /// recognise array types by them.
+    pub function: Option<&'static Function>,
+}
+
+/// The suffixes of a type's input, output, receive and send functions.
+const IO_SUFFIXES: [&str; 4] = ["in", "out", "recv", "send"];
+
+static IO_NAMES: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
+    Type::all().flat_map(|ty| IO_SUFFIXES.map(|suffix| io_name(ty, suffix))).collect()
+});
+
+/// All functions, in the order of their OIDs.
+pub(super) static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
+    let io = IO_NAMES.iter().map(|name| (name.as_str(), None));
+    let callable = supported(false).into_iter().map(|function| (function.name, Some(function)));
+    let routines = io.chain(callable).zip(oid::FUNCTIONS..).map(|((name, function), oid)| {
+        let (schema, name) = name.split_once('.').unwrap_or((PG_CATALOG, name));
+        Routine { oid, schema, name, function }
+    });
+    routines.collect()
+});
+
+/// Returns the operators, or else the functions, that are not refused, by name.
+pub(super) fn supported(are_operators: bool) -> Vec<&'static Function> {
+    let is_operator =
+        |function: &Function| !function.name.contains(|next: char| next.is_ascii_alphabetic());
+    let all = builtins::all()
+        .chain(FUNCTIONS.all())
+        .filter(|function| !matches!(function.body, Body::Unsupported));
+    let mut functions: Vec<&Function> =
+        all.filter(|function| is_operator(function) == are_operators).collect();
+    functions.sort_by_key(|function| function.name);
+    functions
+}
+
+pub(super) fn routine(oid: u32) -> Option<&'static Routine> {
+    ROUTINES.get(usize::try_from(oid.checked_sub(oid::FUNCTIONS)?).ok()?)
+}
+
+/// Returns the OID of one of a type's input and output functions.
+pub(super) fn io_function(ty: Type, suffix: &str) -> u32 {
+    let name = io_name(ty, suffix);
+    ROUTINES.iter().find(|routine| routine.name == name).map_or(0, |routine| routine.oid)
+}
+
+fn io_name(ty: Type, suffix: &str) -> String {
+    match ty.base {
+        _ if ty.is_array => format!("array_{suffix}"),
+        B::Json | B::Jsonb | B::Numeric | B::Uuid | B::Record | B::Void | B::PgNodeTree => {
+            format!("{}_{suffix}", ty.name())
+        }
+        B::Date | B::Time | B::Timestamp | B::Timestamptz | B::Interval => {
+            format!("{}_{suffix}", ty.name())
+        }
+        _ => format!("{}{suffix}", ty.name()),
+    }
+}

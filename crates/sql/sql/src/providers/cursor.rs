@@ -1,0 +1,157 @@
+//! Cursors that read rows from the store in batches, so that its locks are held only briefly.
+
+use super::keys::Range;
+use super::scope::Scope;
+use crate::error::{Result, SqlResultExt as _};
+use crate::proofs::Verifier;
+use crate::temporal::{chunk_rows, rows_at};
+use kanjo_mvcc::{Snapshot, Version};
+use kanjo_sql_engine::catalog::{Cursor, Row};
+use kanjo_sql_types::Environment;
+use kanjo_types::record::{RowKey, Table};
+use std::collections::VecDeque;
+use std::ops::Bound;
+
+/// The size of a scan's first batch. Batches then grow, so that a scan that is stopped early reads
+/// little, and adds little to the read set.
+const BATCH_ROWS_MIN: usize = 8;
+/// The size of the largest batch that is read under one lock.
+const BATCH_ROWS_MAX: usize = 2_048;
+
+/// The size of the next batch.
+pub(crate) struct BatchSize(usize);
+
+impl Default for BatchSize {
+    fn default() -> Self {
+        Self(BATCH_ROWS_MIN)
+    }
+}
+
+impl BatchSize {
+    pub(crate) fn next(&mut self) -> usize {
+        let next = (2 * self.0).min(BATCH_ROWS_MAX);
+        std::mem::replace(&mut self.0, next)
+    }
+}
+
+struct Batched<B: IntoIterator, F, C> {
+    batch: Option<B::IntoIter>,
+    fill: F,
+    convert: C,
+}
+
+/// Creates a cursor that gets batches from `fill` until that returns `None`, and turns their items
+/// into rows with `convert`, which may skip some.
+pub(crate) fn batched<B, F, C>(fill: F, convert: C) -> Box<dyn Cursor>
+where
+    B: IntoIterator<IntoIter: Send> + 'static,
+    F: FnMut(&dyn Environment) -> Result<Option<B>> + Send + 'static,
+    C: FnMut(B::Item, &dyn Environment) -> Result<Option<Row>> + Send + 'static,
+{
+    Box::new(Batched::<B, F, C> { batch: None, fill, convert })
+}
+
+impl<B, F, C> Cursor for Batched<B, F, C>
+where
+    B: IntoIterator<IntoIter: Send>,
+    F: FnMut(&dyn Environment) -> Result<Option<B>> + Send,
+    C: FnMut(B::Item, &dyn Environment) -> Result<Option<Row>> + Send,
+{
+    fn next_row(&mut self, env: &dyn Environment) -> Result<Option<Row>> {
+        loop {
+            for item in self.batch.iter_mut().flatten() {
+                if let Some(row) = (self.convert)(item, env)? {
+                    return Ok(Some(row));
+                }
+            }
+            env.check_interrupt()?;
+            let Some(batch) = (self.fill)(env)? else { return Ok(None) };
+            self.batch = Some(batch.into_iter());
+        }
+    }
+}
+
+/// A scan of ranges of row keys in a snapshot.
+pub(crate) struct KeyScan {
+    table: Table,
+    /// The remaining ranges, in the order of the scan.
+    ranges: VecDeque<Range>,
+    /// The position at which to resume in the first range.
+    resume: Option<Bound<RowKey>>,
+    is_reversed: bool,
+    size: BatchSize,
+}
+
+/// Rows from one range of a [`KeyScan`], in its order.
+pub(crate) struct KeyBatch {
+    pub rows: Vec<(RowKey, Version)>,
+    /// The keys that this batch covers.
+    pub keys: (Bound<RowKey>, Bound<RowKey>),
+    /// The part of the range that has been read, including earlier batches.
+    pub covered: Range,
+}
+
+impl KeyScan {
+    /// Starts a scan of disjoint ranges. A verifying client notes that they must be proven.
+    pub(crate) fn new(
+        table: Table,
+        mut ranges: Vec<Range>,
+        is_reversed: bool,
+        env: &dyn Environment,
+    ) -> Self {
+        Verifier::of(env).into_iter().for_each(|verifier| verifier.record(table, &ranges));
+        if is_reversed {
+            ranges.reverse();
+        }
+        Self { table, ranges: ranges.into(), resume: None, is_reversed, size: BatchSize::default() }
+    }
+
+    pub(crate) fn is_reversed(&self) -> bool {
+        self.is_reversed
+    }
+
+    pub(crate) fn next_batch(&mut self, snapshot: &Snapshot) -> Result<Option<KeyBatch>> {
+        let Some((low, high)) = self.ranges.front().copied() else { return Ok(None) };
+        let (first, last) = if self.is_reversed { (high, low) } else { (low, high) };
+        let (from, limit) = (self.resume.unwrap_or(Bound::Included(first)), self.size.next());
+        let (rows, resume) = match self.is_reversed {
+            true => snapshot.scan_back(self.table, from, last, limit).sql()?,
+            false => snapshot.scan(self.table, from, last, limit).sql()?,
+        };
+        let reached = rows.last().filter(|_| resume.is_some()).map_or(last, |(key, _)| *key);
+        self.resume = resume;
+        self.ranges.pop_front_if(|_| resume.is_none());
+        Ok(Some(match self.is_reversed {
+            true => {
+                KeyBatch { rows, keys: (Bound::Included(reached), from), covered: (reached, high) }
+            }
+            false => {
+                KeyBatch { rows, keys: (from, Bound::Included(reached)), covered: (low, reached) }
+            }
+        }))
+    }
+
+    /// Returns the next rows, as of a height if one is given.
+    pub(crate) fn next_rows(
+        &mut self,
+        scope: &Scope,
+        as_of: Option<u64>,
+        env: &dyn Environment,
+    ) -> Result<Option<Vec<(RowKey, Version)>>> {
+        /// The first chunk is small, in case the statement has a limit.
+        const FIRST_CHUNK_ROWS: usize = 256;
+        let wanted =
+            if self.size.0 == BATCH_ROWS_MIN { FIRST_CHUNK_ROWS } else { chunk_rows(self.table) };
+        let Some(KeyBatch { mut rows, .. }) = self.next_batch(&scope.snapshot)? else {
+            return Ok(None);
+        };
+        let Some(height) = as_of else { return Ok(Some(rows)) };
+        while rows.len() < wanted
+            && let Some(batch) = self.next_batch(&scope.snapshot)?
+        {
+            env.check_interrupt()?;
+            rows.extend(batch.rows);
+        }
+        rows_at(&scope.storage.past, self.table, height, rows, env).map(Some)
+    }
+}

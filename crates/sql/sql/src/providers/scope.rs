@@ -1,0 +1,186 @@
+//! The data that a statement reads, and the record of what it has read.
+
+use crate::error::{SqlError, code};
+use crate::proofs::Verifier;
+use crate::query::StatementContext;
+use crate::query::catalog::Catalog;
+use crate::session::transaction::{ReadSet, WriteSet};
+use crate::temporal::{self, CachedLog};
+use kanjo_access::handshake::Authenticator;
+use kanjo_auth::policy::{Reach, Rows, Viewer};
+use kanjo_client::Client;
+use kanjo_mvcc::{Content, LogSource, Snapshot};
+use kanjo_sql_types::{Environment, Result};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::{RelationId, UserId, WalletId};
+use parking_lot::Mutex;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The number of ranges of one table after which a statement counts as having read all of it.
+const RECORDED_MAX: usize = 1 << 14;
+
+/// The sources of rows besides the MVCC store, shared by all sessions.
+pub(crate) struct Storage {
+    /// The block log.
+    pub log: Arc<dyn LogSource>,
+    /// The block log behind a cache, for temporal queries.
+    pub past: CachedLog,
+    /// The audit log and the list of operators.
+    pub authenticator: Arc<Authenticator>,
+    /// The client through which proofs are requested.
+    pub client: Option<Arc<Client>>,
+}
+
+impl Storage {
+    pub(crate) fn new(
+        log: Arc<dyn LogSource>,
+        authenticator: Arc<Authenticator>,
+        client: Option<Arc<Client>>,
+    ) -> Arc<Self> {
+        let past = CachedLog::new(Arc::clone(&log));
+        Arc::new(Self { log, past, authenticator, client })
+    }
+}
+
+/// What one statement can read: a snapshot, the block log up to its height, and the changes that
+/// the transaction had made when the statement started.
+#[derive(Clone)]
+pub(crate) struct Scope {
+    pub storage: Arc<Storage>,
+    pub snapshot: Arc<Snapshot>,
+    /// The relations of the snapshot and of `writes`, or those at the height `as_of`.
+    pub catalog: Arc<Catalog>,
+    pub writes: Arc<WriteSet>,
+    /// The read set, if reads become preconditions of a commit.
+    pub reads: Option<Arc<Mutex<ReadSet>>>,
+    /// The user on whose behalf the statement reads.
+    pub user: Option<UserId>,
+    /// How much of the built-in tables the client reads. A view does not widen it.
+    pub reach: Reach,
+    /// The schemas in which unqualified names are searched, with `$user` already replaced.
+    pub search_path: Arc<[String]>,
+    /// If set, names and rows are resolved as of this height. [`Scope::at`] sets it.
+    pub as_of: Option<u64>,
+    /// The relations that the statement has used, each with the number of its recorded reads.
+    pub used: Arc<Mutex<BTreeMap<RelationId, usize>>>,
+}
+
+/// Returns the scope of the statement that runs in `env`.
+pub(crate) fn scope_of(env: &dyn Environment) -> Result<&Arc<Scope>> {
+    match Verifier::of(env) {
+        Some(verifier) => Ok(&verifier.scope),
+        None => StatementContext::of(env)?.scope(),
+    }
+}
+
+/// Makes a request to the node. On the server, a timeout or cancellation ends the wait for it.
+pub(crate) fn ask_node<T: Send + 'static>(
+    env: &dyn Environment,
+    request: impl FnOnce() -> T + Send + 'static,
+) -> Result<T> {
+    match StatementContext::of(env) {
+        Ok(context) => context.wait_for(request),
+        Err(_) => Ok(request()),
+    }
+}
+
+impl Scope {
+    /// Creates a scope without changes, read set or user, whose search path is `public`.
+    pub(crate) fn new(
+        storage: Arc<Storage>,
+        snapshot: Arc<Snapshot>,
+        catalog: Arc<Catalog>,
+    ) -> Self {
+        Self {
+            storage,
+            snapshot,
+            catalog,
+            writes: Arc::default(),
+            reads: None,
+            user: None,
+            reach: Reach::Ledger,
+            search_path: Arc::new(["public".to_owned()]),
+            as_of: None,
+            used: Arc::default(),
+        }
+    }
+
+    /// Returns a scope that resolves names and reads rows as of `height`, which must not exceed the
+    /// snapshot's. It may read the log.
+    pub(crate) fn at(&self, height: u64, env: &dyn Environment) -> Result<Self> {
+        let catalog = temporal::catalog_at(self, height, env)?;
+        Ok(Self {
+            as_of: Some(height),
+            catalog,
+            writes: Arc::default(),
+            reads: None,
+            ..self.clone()
+        })
+    }
+
+    /// Returns the client's right to read.
+    pub(crate) fn viewer(&self) -> Viewer<'_> {
+        Viewer { reach: self.reach, users: self.user.as_slice() }
+    }
+
+    /// Checks that the client may use `name`, which reads the built-in tables of all users.
+    pub(crate) fn check_reads_ledger(&self, name: &str) -> Result<()> {
+        if self.viewer().reads_ledger() {
+            return Ok(());
+        }
+        let message = format!("permission denied for {name}: it needs the scope read-all");
+        Err(SqlError::new(code::NOT_PERMITTED, message))
+    }
+
+    /// Adds definitions to the read set.
+    pub(crate) fn record_definitions(&self, relations: &[RelationId]) {
+        for relation in relations {
+            self.record(*relation, 0, |reads| reads.relation(*relation));
+        }
+    }
+
+    /// Returns the relations whose definitions are in the read set because of this statement.
+    pub(crate) fn resolved(&self) -> Vec<RelationId> {
+        self.used.lock().keys().copied().collect()
+    }
+
+    /// Adds `count` ranges of a table to the read set, if there is one.
+    pub(crate) fn record(
+        &self,
+        relation: RelationId,
+        count: usize,
+        add: impl FnOnce(&mut ReadSet),
+    ) {
+        let Some(reads) = &self.reads else { return };
+        let mut used = self.used.lock();
+        let recorded = used.entry(relation).or_default();
+        match (*recorded < RECORDED_MAX, *recorded + count < RECORDED_MAX) {
+            (true, true) => add(&mut reads.lock()),
+            (true, false) => reads.lock().all(relation),
+            (false, _) => return,
+        }
+        *recorded += count;
+    }
+}
+
+/// The current rows of a snapshot, for the authorisation rule. A row that cannot be read counts as
+/// absent, which grants nothing.
+pub(crate) struct SnapshotRows<'a>(pub &'a Snapshot);
+
+impl Rows for SnapshotRows<'_> {
+    fn owner(&self, wallet: WalletId) -> Option<UserId> {
+        match self.0.get(Table::Wallets, &RowKey::wallet(wallet)).ok()??.content {
+            Content::Wallet(owner) => Some(owner),
+            _ => None,
+        }
+    }
+
+    fn record(&self, table: Table, key: RowKey) -> Option<Cow<'_, Record>> {
+        match &self.0.get(table, &key).ok()??.content {
+            Content::Record(record) => Some(Cow::Owned(record.as_ref().clone())),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! The list of open sessions, through which they are cancelled and terminated.
+
+use super::Session;
+use parking_lot::{Condvar, Mutex};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// The open sessions, by process id.
+#[derive(Default)]
+pub(crate) struct SessionRegistry {
+    sessions: Mutex<BTreeMap<i32, Weak<Session>>>,
+    closed: Condvar,
+    last_id: AtomicU32,
+}
+
+impl SessionRegistry {
+    /// Registers the session that `create` returns for an unused, positive process id.
+    pub(super) fn add(&self, create: impl FnOnce(i32) -> Session) -> Arc<Session> {
+        let mut sessions = self.sessions.lock();
+        let id = loop {
+            let id = self.last_id.fetch_add(1, Ordering::Relaxed).cast_signed() & i32::MAX;
+            if id > 0 && !sessions.contains_key(&id) {
+                break id;
+            }
+        };
+        let session = Arc::new(create(id));
+        sessions.insert(id, Arc::downgrade(&session));
+        session
+    }
+
+    pub(super) fn remove(&self, id: i32) {
+        self.sessions.lock().remove(&id);
+        self.closed.notify_all();
+    }
+
+    pub(crate) fn get(&self, id: i32) -> Option<Arc<Session>> {
+        self.sessions.lock().get(&id)?.upgrade()
+    }
+
+    /// Terminates all sessions, and waits up to `timeout` for them to end.
+    pub(crate) fn terminate_all(&self, timeout: Duration) {
+        let open: Vec<_> = self.sessions.lock().values().cloned().collect();
+        open.iter().filter_map(Weak::upgrade).for_each(|session| session.interrupt.terminate());
+        self.closed.wait_while_for(&mut self.sessions.lock(), |open| !open.is_empty(), timeout);
+    }
+}

@@ -1,0 +1,235 @@
+//! Commit: signs a transaction's operations, submits them, and waits until they are final.
+//!
+//! All functions block, and cannot be cancelled, because that would leave the outcome unknown.
+
+use super::operations::Changes;
+use super::{ReadSet, WriteSet, staging};
+use crate::error::{Result, SqlError, code};
+use crate::query::engine::Engine;
+use crate::session::custody::{self, CustodialTransaction};
+use crate::session::roles::Role;
+use kanjo_api::SubmitOutcome;
+use kanjo_client::ClientError;
+use kanjo_mvcc::Snapshot;
+use kanjo_sql_types::ErrorSubject;
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::relation::UniqueKey;
+use kanjo_types::transaction::{Operation, SignedTransaction, TRANSACTION_BYTES_MAX};
+use kanjo_types::{TransactionId, UserId, codec};
+use std::time::Duration;
+
+/// The number of changed rows, and the size of the operations in bytes, above which a transaction
+/// does not fit into one ledger transaction.
+const SINGLE_ROWS_MAX: usize = 8_192;
+const SINGLE_BYTES_MAX: usize = TRANSACTION_BYTES_MAX - 4_096;
+/// The pause after a commit that met another transaction's lease, so that retries outlast a short
+/// one.
+const LOCKED_PAUSE: Duration = Duration::from_millis(500);
+
+/// Maximum number of relations that an error names.
+const NAMES_SHOWN_MAX: usize = 10;
+
+/// The height and the id of a successful ledger transaction.
+pub(crate) type Committed = (u64, TransactionId);
+
+/// A transaction that was not recorded, or was recorded as failed.
+#[derive(Debug)]
+pub(crate) struct CommitFailure {
+    pub error: SqlError,
+    /// The ledger's result, if it recorded the transaction.
+    pub result: Option<ResultCode>,
+}
+
+impl From<SqlError> for CommitFailure {
+    fn from(error: SqlError) -> Self {
+        Self { error, result: None }
+    }
+}
+
+impl From<CommitFailure> for SqlError {
+    fn from(failure: CommitFailure) -> Self {
+        failure.error
+    }
+}
+
+impl CommitFailure {
+    /// Returns whether an autocommit statement may be retried: after a serialization failure or,
+    /// with `retry_on_duplicate`, if another transaction took the same key.
+    pub(crate) fn is_retryable(&self, retry_on_duplicate: bool) -> bool {
+        let is_taken = matches!(self.result, Some(ResultCode::RowExists | ResultCode::NotUnique));
+        self.error.code == "40001" || retry_on_duplicate && is_taken
+    }
+}
+
+fn serialization_failure(result: ResultCode) -> SqlError {
+    let message = "could not serialize access due to a concurrent transaction";
+    SqlError::new("40001", message).detail(result.message()).hint("run the transaction again")
+}
+
+/// Converts a result code of the ledger into an error about `subject`, which may be empty.
+pub(crate) fn result_error(result: ResultCode, subject: &str) -> SqlError {
+    match result.sqlstate() {
+        state if state == "40001" => serialization_failure(result),
+        state if subject.is_empty() => SqlError::new(state, result.message()),
+        state => SqlError::new(state, format!("{subject}: {}", result.message())),
+    }
+}
+
+/// Returns the operations of a transaction that `user` signs on the client side, preconditions
+/// first. Returns none if it changes nothing.
+pub(crate) fn assemble(
+    snapshot: &Snapshot,
+    user: UserId,
+    writes: &WriteSet,
+    reads: &ReadSet,
+) -> Result<Vec<Operation>> {
+    single_transaction(&Changes::new(snapshot, user, writes, reads)?).ok_or_else(|| {
+        let message =
+            "the changes do not fit into one ledger transaction, as client-side signing needs";
+        SqlError::new(code::LIMIT_EXCEEDED, message).hint("split them into smaller transactions")
+    })
+}
+
+fn single_transaction(changes: &Changes<'_>) -> Option<Vec<Operation>> {
+    let operations =
+        (changes.writes.rows.len() <= SINGLE_ROWS_MAX).then(|| changes.single_transaction());
+    operations.filter(|operations| codec::length(operations) <= SINGLE_BYTES_MAX)
+}
+
+/// Commits a transaction with the key of `role`, in one ledger transaction or under a lease.
+/// Returns `None` if it changes nothing.
+pub(crate) fn commit(
+    engine: &Engine,
+    role: &str,
+    snapshot: std::sync::Arc<Snapshot>,
+    writes: &WriteSet,
+    reads: &ReadSet,
+) -> Result<Option<Committed>, CommitFailure> {
+    if writes.is_empty() {
+        return Ok(None);
+    }
+    let changes = Changes::new(&snapshot, role_of(engine, role)?.user, writes, reads)?;
+    let single = match single_transaction(&changes) {
+        Some(operations) if operations.is_empty() => return Ok(None),
+        Some(operations) => Some(submit(engine, role, operations, &snapshot)),
+        None => None,
+    };
+    // Staging takes long, and an old snapshot would keep the store from freeing old versions.
+    drop(snapshot);
+    let is_too_large = |failure: &CommitFailure| failure.result == Some(ResultCode::WorkLimit);
+    let done = match single {
+        Some(Err(failure)) if is_too_large(&failure) => staging::commit(engine, role, &changes),
+        Some(done) => done,
+        None => staging::commit(engine, role, &changes),
+    };
+    done.map(Some).map_err(|failure| explained(failure, &changes))
+}
+
+fn explained(mut failure: CommitFailure, changes: &Changes<'_>) -> CommitFailure {
+    if failure.result == Some(ResultCode::TableLocked) {
+        std::thread::sleep(LOCKED_PAUSE);
+    }
+    if let Some(error) = failure.result.and_then(|result| lost_race(result, changes)) {
+        return CommitFailure { error, ..failure };
+    }
+    if failure.result.is_some() && !failure.is_retryable(false) && !changes.relations.is_empty() {
+        let names = changes.relations.values().map(|of| of.new.name.as_str());
+        let more = (changes.relations.len() > NAMES_SHOWN_MAX).then_some("and others");
+        let names = names.take(NAMES_SHOWN_MAX).chain(more).collect::<Vec<_>>().join(", ");
+        failure.error = failure.error.detail(format!("The transaction changes: {names}."));
+    }
+    failure
+}
+
+/// Returns the error for a violated constraint. The statements have checked it in the snapshot, so
+/// a concurrent transaction is the cause. The ledger does not say which constraint it is: unless
+/// there is only one candidate, the client is told to retry, and then gets the statement's error.
+fn lost_race(result: ResultCode, changes: &Changes<'_>) -> Option<SqlError> {
+    use ResultCode::{
+        CheckFailed, ForeignKeyViolation, NotUnique, NullValue, RowExists, StillReferenced,
+    };
+    let retry = || serialization_failure(result);
+    match result {
+        RowExists | NotUnique => {}
+        ForeignKeyViolation | StillReferenced | CheckFailed | NullValue => return Some(retry()),
+        _ => return None,
+    }
+    let tables = changes.relations.values().filter_map(|of| Some((&of.new, of.new.kind.rows()?)));
+    let mut candidates = tables.flat_map(|(record, definition)| {
+        let is_candidate = move |key: &UniqueKey| {
+            (key.is_plain() && key.columns == definition.key) == (result == RowExists)
+        };
+        let keys = definition.unique_keys().filter(move |(_, key)| is_candidate(key));
+        // A sequence's counter has a key, but no constraint.
+        let counter = (record.table().is_none() && result == RowExists).then_some(None);
+        keys.map(move |(constraint, _)| Some((record, &constraint.name))).chain(counter)
+    });
+    let (Some(Some((record, name))), None) = (candidates.next(), candidates.next()) else {
+        return Some(retry());
+    };
+    let subject = ErrorSubject {
+        schema: record.schema.clone(),
+        table: record.name.clone(),
+        constraint: Some(name.clone()),
+        ..ErrorSubject::default()
+    };
+    let message = format!("duplicate key value violates unique constraint \"{name}\"");
+    Some(SqlError::new(result.sqlstate(), message).subject(subject))
+}
+
+fn role_of<'a>(engine: &'a Engine, name: &str) -> Result<&'a Role> {
+    engine.roles.get(name).ok_or_else(|| {
+        let message = format!("role \"{name}\" is read-only: it has no ledger user");
+        SqlError::new(code::NOT_PERMITTED, message)
+    })
+}
+
+/// Signs operations with the key of `role` and submits them as one ledger transaction.
+pub(crate) fn submit(
+    engine: &Engine,
+    role: &str,
+    operations: Vec<Operation>,
+    snapshot: &Snapshot,
+) -> Result<Committed, CommitFailure> {
+    let CustodialTransaction { transaction, spending } =
+        custody::sign(engine, (role, role_of(engine, role)?), operations, snapshot)?;
+    let done = send(engine, &transaction);
+    if done.as_ref().is_err_and(|failure| failure.error.code != code::OUTCOME_UNKNOWN) {
+        spending.refund(engine);
+    }
+    done
+}
+
+fn send(engine: &Engine, signed: &SignedTransaction) -> Result<Committed, CommitFailure> {
+    let client = engine.client.as_ref();
+    let client = client
+        .ok_or_else(|| SqlError::new(code::NOT_PERMITTED, "this SQL service is read-only"))?;
+    let id = signed.body.id();
+    let refused = |why: String| {
+        let message = format!("the ledger refused the transaction: {why}");
+        Err(SqlError::new(code::UNAVAILABLE, message).into())
+    };
+    match client.submit_binary(signed) {
+        Ok(SubmitOutcome::Recorded { height, result: ResultCode::Ok, .. }) => Ok((height, id)),
+        Ok(SubmitOutcome::Recorded { result, .. }) => {
+            Err(CommitFailure { error: result_error(result, ""), result: Some(result) })
+        }
+        Ok(SubmitOutcome::Refused { refusal, field }) => refused(format!("{refusal} ({field})")),
+        Err(error) if is_definite_refusal(&error) => refused(error.to_string()),
+        Err(error) => {
+            let message = format!("the outcome of the transaction is unknown: {error}");
+            let hint = format!("check with: SELECT * FROM transactions WHERE id = '{id}'");
+            Err(SqlError::new(code::OUTCOME_UNKNOWN, message).hint(hint).into())
+        }
+    }
+}
+
+/// Returns whether the transaction was certainly not accepted: the node refused it, rather than
+/// reporting an unknown outcome or failing to find a transaction that it accepted earlier.
+fn is_definite_refusal(error: &ClientError) -> bool {
+    match error {
+        ClientError::Refused { status, body } => *status != 404 && body.code != "outcome_unknown",
+        ClientError::BadUrl { .. } => true,
+        _ => false,
+    }
+}
