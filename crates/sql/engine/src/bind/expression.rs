@@ -222,6 +222,14 @@ impl<'a> Binder<'a> {
         let (ty, modifier) = resolve_type(name)?;
         let value = match &operand.kind {
             Syntax::Array(elements) if ty.is_array => self.array_as(elements, ty, modifier)?,
+            // PostgreSQL leaves such a field without a type, so that most uses of the record fail.
+            Syntax::Row(fields)
+                if ty == Type::RECORD
+                    && fields.iter().any(|it| matches!(it.kind, Syntax::String(_))) =>
+            {
+                let message = "casting a row with an untyped literal to record is not supported";
+                return Err(SqlError::not_supported(message).hint("Cast the literal to a type."));
+            }
             _ => self.expr(operand)?,
         };
         self.convert(value, ty, modifier, Context::Explicit)

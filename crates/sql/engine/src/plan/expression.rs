@@ -10,7 +10,7 @@ use super::{ColumnSet, Planner, Request};
 use crate::bound::{Expr, ExprKind, Node, Subquery, SubqueryKind};
 use crate::execute::evaluate;
 use kanjo_sql_types::builtins::{Comparison, comparison};
-use kanjo_sql_types::function::Volatility;
+use kanjo_sql_types::function::{Function, Volatility};
 use kanjo_sql_types::{Datum, Modifier, Result, Type};
 
 /// A constant list up to this length is searched rather than hashed.
@@ -91,7 +91,10 @@ impl Planner<'_> {
     fn fold(&mut self, expr: &mut Expr) -> Result<Option<Expr>> {
         let operands = expr.operands();
         let has_null = operands.iter().any(|operand| constant(operand).is_some_and(Datum::is_null));
-        if has_null && matches!(&expr.kind, ExprKind::Call { function, .. } if function.is_strict) {
+        // PostgreSQL passes variadic arguments as an array, which is not NULL if one of them is.
+        let is_strict = |function: &Function| function.is_strict && !function.is_variadic;
+        if has_null && matches!(&expr.kind, ExprKind::Call { function, .. } if is_strict(function))
+        {
             return Ok(Some(Expr::constant(Datum::Null, expr.ty)));
         }
         let is_immutable = own_volatility(expr).is_none_or(|own| own == Volatility::Immutable);

@@ -77,3 +77,4 @@ SELECT to_timestamp('2026-01-31 12:30:05.5 AM -03:30', 'YYYY-MM-DD HH:MI:SS.MS A
 SELECT to_date('2026-02-30', 'YYYY-MM-DD');
 SELECT to_timestamp('2026-01-31 13:00', 'YYYY-MM-DD HH:MI');
 SELECT to_date('21', 'CC'); -- refused
+SELECT timezone(interval '3000000 hours', timestamp '1969-12-31 23:59:59.5'); -- refused

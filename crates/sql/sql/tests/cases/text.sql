@@ -115,3 +115,7 @@ SELECT mode() WITHIN GROUP (ORDER BY id / 2), percentile_disc(0.5) WITHIN GROUP 
 SELECT percentile_disc(1.5) WITHIN GROUP (ORDER BY id) FROM tx_word;
 SELECT num_nulls(1, NULL, 'a'), num_nonnulls(1, NULL, 'a'), pg_typeof(1.5), pg_typeof(ARRAY['a'::varchar]), pg_typeof(NULL::timestamptz);
 SELECT a.id, b.id FROM tx_word a JOIN tx_word b ON a = b ORDER BY 1;
+SELECT substring(t, 'abc', 'abc'::text) FROM (SELECT NULL::text AS t OFFSET 0) s;
+SELECT substring(t, 'a%', '#'::text), substring('abc', t, '#'::text), substring('abc', 'a%', t) FROM (SELECT NULL::text AS t OFFSET 0) s;
+SELECT json_extract_path('{}', t, NULL) ->> regexp_substr(t, 'a', 1, 1, 'g') FROM (SELECT 'a'::text AS t OFFSET 0) s;
+SELECT ROW('1', 1)::record <= ROW('2', 1)::record; -- refused

@@ -78,7 +78,10 @@ fn timezone(call: &Call<'_>) -> Result<Datum> {
     let converted = call.timestamp(1)?.map(|time| {
         let rules = match call.arg(0)? {
             Datum::Interval(Interval { months: 0, days: 0, micros }) => {
-                Rules::Fixed(micros / SECOND)
+                // PostgreSQL truncates a larger offset to 32 bits.
+                let too_large =
+                    |_| SqlError::not_supported("an offset of more than 68 years is not supported");
+                Rules::Fixed(i32::try_from(micros / SECOND).map_err(too_large)?.into())
             }
             Datum::Interval(_) => {
                 let message = "an interval time zone must not include months or days";

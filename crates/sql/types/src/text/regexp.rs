@@ -26,12 +26,13 @@ pub(super) fn functions() -> Vec<Function> {
                 .map(|ty| Function::scalar(name, &[ty, TEXT], Type::BOOL, body)),
         );
     }
+    functions.push(Function::scalar("substring", &[TEXT; 3], TEXT, substring).accepts_null());
     // Each has an overload for every prefix of its parameters that has the required ones.
     let mut add = |name, params: &[Type], required: usize, result: Type, body| {
         let prefixes = (required..=params.len()).filter_map(|length| params.get(..length));
         functions.extend(prefixes.map(|params| Function::new(name, params, result, body)));
     };
-    add("substring", &[TEXT; 3], 2, TEXT, Body::Scalar(substring));
+    add("substring", &[TEXT; 2], 2, TEXT, Body::Scalar(substring));
     add(
         "regexp_like",
         &[TEXT; 3],
@@ -137,9 +138,17 @@ fn next_groups(call: &Call<'_>, search: &mut Search<'_>) -> Result<Option<Datum>
 
 /// `substring(text FROM regex)`, or `substring(text SIMILAR pattern ESCAPE escape)`.
 fn substring(call: &Call<'_>) -> Result<Datum> {
+    if call.args.iter().skip(1).any(Datum::is_null) {
+        return Ok(Datum::Null);
+    }
     let regex = match call.optional(2, Call::text)? {
         Some(escape) => {
-            Regex::compile(&similar_to_regex(call.text(1)?, escape, call.env)?, Options::default())?
+            // PostgreSQL translates the pattern, and so checks it, also for a NULL string.
+            let pattern = similar_to_regex(call.text(1)?, escape, call.env)?;
+            if call.is_null(0) {
+                return Ok(Datum::Null);
+            }
+            Regex::compile(&pattern, Options::default())?
         }
         None => compile(call, "", false)?,
     };
