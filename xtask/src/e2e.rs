@@ -1,7 +1,7 @@
 //! The slow test suites, run on the release build.
 //!
 //! A slow test is marked `#[ignore = "slow: cargo xtask e2e SUITE"]` and lives in a module whose
-//! name starts with the prefix of its suite, or for SQL in one of the SQL packages; a test below
+//! name starts with the prefix of its suite, or in a package of the suites `sql` and `apps`; a test
 //! checks that. The simulator and property suites instead run ordinary tests with more cases.
 
 use crate::process::{cargo, run};
@@ -22,6 +22,8 @@ pub enum Suite {
     Drills,
     /// SQL: 100,000 generated statements beside PostgreSQL, a million rows, and the larger tools.
     Sql,
+    /// The slow tests of the SDKs, the examples and the services for applications.
+    Apps,
     /// 300 seeds of the deterministic simulator.
     Sim,
     /// The ledger's property tests and the fuzz targets, with all their cases.
@@ -37,7 +39,11 @@ const SQL_PACKAGES: [&str; 2] = ["kanjo-sql", "kanjo-sql-server"];
 impl Suite {
     /// Returns the packages that hold the suite's ignored tests.
     fn packages(self) -> &'static [&'static str] {
-        if matches!(self, Self::Sql) { &SQL_PACKAGES } else { &PROCESS_PACKAGES }
+        match self {
+            Self::Sql => &SQL_PACKAGES,
+            Self::Apps => &["kanjo-apps"],
+            _ => &PROCESS_PACKAGES,
+        }
     }
 
     /// Returns the name prefix of the suite's ignored tests, if it has any.
@@ -47,7 +53,7 @@ impl Suite {
             Self::Cluster => Some("cluster_"),
             Self::Chaos => Some("chaos::"),
             Self::Drills => Some("drill_"),
-            Self::Sql => Some(""),
+            Self::Sql | Self::Apps => Some(""),
             Self::Sim | Self::Properties => None,
         }
     }
@@ -59,6 +65,11 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
         if matches!(suite, Suite::Sql) {
             tools::install_sql_suite_tools()?;
         }
+        if matches!(suite, Suite::Apps) {
+            tools::install_test_tools()?;
+            crate::sdks::install_javascript_runtimes()?;
+            run(&mut cargo(&["build", "--release", "-p", "kanjo", "-p", "kanjo-sentinel"]))?;
+        }
         // The attack drill guesses SQL passwords.
         if matches!(suite, Suite::Drills | Suite::Sql) {
             run(&mut cargo(&["build", "--release", "-p", "kanjo", "-p", "kanjo-sql-server"]))?;
@@ -69,7 +80,7 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
             Suite::Properties => {
                 test.args(["--package", "kanjo-ledger", "--package", "kanjo-fuzz"])
             }
-            Suite::Crash | Suite::Cluster | Suite::Chaos | Suite::Drills | Suite::Sql => test
+            _ => test
                 .args(suite.packages().iter().flat_map(|package| ["--package", package]))
                 .args(suite.prefix())
                 // Each test loads the whole machine.

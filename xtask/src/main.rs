@@ -8,7 +8,9 @@ mod layers;
 mod lint;
 mod modules;
 mod process;
+mod sdks;
 mod tools;
+mod types;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser};
@@ -60,8 +62,12 @@ enum Task {
         #[arg(default_value_t = 60)]
         seconds: u32,
     },
-    /// Regenerate the test vectors in spec/vectors.
+    /// Regenerate the test vectors in spec/vectors, run `types`, and write the OpenAPI documents.
     Vectors,
+    /// Regenerate spec/types.json, and from it the types and codecs of the SDKs.
+    Types,
+    /// Install the test tools and build the SDKs, as the tests of `kanjo-apps` need.
+    Sdks,
 }
 
 /// Arguments for the binary that a task starts.
@@ -96,6 +102,9 @@ fn check(package: Option<&str>, filter: Option<&str>) -> Result<()> {
         return run(&mut cargo_with_clippy(&["test", "--workspace", "--lib"]));
     };
     let package = layers::package_name(name)?;
+    if matches!(package.as_str(), "kanjo-apps" | "kanjo-bank-files") {
+        tools::install_test_tools()?;
+    }
     run(cargo_with_clippy(&["test", "--package", &package]).args(filter))
 }
 
@@ -169,7 +178,16 @@ fn execute(task: Task) -> Result<()> {
         }
         Task::Vectors => {
             let packages = ["--package", "kanjo-types", "--package", "kanjo-proof"];
-            run(cargo(&["test"]).args(packages).args(["--", "--ignored", "vectors"]))
+            run(cargo(&["test"]).args(packages).args(["--", "--ignored", "vectors"]))?;
+            execute(Task::Types)?;
+            // The documents embed the types, so they come last.
+            let servers = ["--package", "kanjo-node", "--package", "kanjo-wallets"];
+            run(cargo(&["test"]).args(servers).args(["--", "--ignored", "write_openapi"]))
+        }
+        Task::Sdks => tools::install_test_tools(),
+        Task::Types => {
+            std::fs::write(types::FILE, types::describe(&process::workspace_root())?)?;
+            sdks::generate()
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Installs the tools and client libraries that tests need, and says so.
 
-use crate::process::{cargo, run};
+use crate::process::{cargo, output, run};
+use crate::sdks;
 use anyhow::{Context, Result};
 use std::path::Path;
 use std::process::Command;
@@ -11,11 +12,16 @@ const CLIENTS: &str = "testing/pg-clients";
 const MAVEN_DOWNLOAD: [&str; 4] = ["--batch-mode", "--quiet", "test", "-DskipTests"];
 
 /// Binaries that tests start, and the Debian packages that provide them.
-const TEST_TOOLS: [(&str, &str); 12] = [
+const TEST_TOOLS: &[(&str, &str)] = &[
     ("swtpm", "swtpm"),
+    ("softhsm2-util", "softhsm2"),
     ("faketime", "faketime"),
     ("curl", "curl"),
     ("jq", "jq"),
+    ("xmllint", "libxml2-utils"),
+    ("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"),
+    ("/usr/sbin/mosquitto", "mosquitto"),
+    ("mosquitto_sub", "mosquitto-clients"),
     ("psql", "postgresql-client"),
     // The oracle of the differential tests. An absolute path is not looked up on the `PATH`.
     ("/usr/lib/postgresql/15/bin/initdb", "postgresql-15"),
@@ -43,10 +49,16 @@ pub fn install_cargo_deny() -> Result<()> {
     run(install.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_PROFILE_DEV_OPT_LEVEL", "0"))
 }
 
-/// Installs missing test tools with apt-get and downloads the PostgreSQL clients, so that the tests
-/// themselves need no network.
+/// Installs missing test tools with apt-get and downloads the PostgreSQL clients and the SDKs'
+/// dependencies, so that the tests themselves need no network.
 pub fn install_test_tools() -> Result<()> {
-    TEST_TOOLS.into_iter().try_for_each(install_package)?;
+    TEST_TOOLS.iter().copied().try_for_each(install_package)?;
+    // Debian ships `venv` without the module that it needs to install pip.
+    if output(Command::new("python3").args(["-c", "import ensurepip"])).is_err() {
+        install_package(("ensurepip", "python3-venv"))?;
+    }
+    sdks::install()?;
+    install_schemas()?;
     let target = "--target=../../../target/clients/python";
     let pip = [
         "install",
@@ -64,6 +76,16 @@ pub fn install_test_tools() -> Result<()> {
     fetch("java", "mvn", &MAVEN_DOWNLOAD)
 }
 
+/// Downloads the ISO 20022 schemas against which tests validate bank files.
+fn install_schemas() -> Result<()> {
+    let (packages, target) = ("crates/services/bank-files/tests/schemas.txt", "target/schemas");
+    let pip =
+        ["install", "--quiet", "--upgrade", "--no-compile", "--no-deps", "--only-binary=:all:"];
+    unless_installed(packages, target, || {
+        run(Command::new("pip3").args(pip).args(["--target", target, "-r", packages]))
+    })
+}
+
 /// Installs what the slow suite `sql` needs.
 pub fn install_sql_suite_tools() -> Result<()> {
     install_test_tools()?;
@@ -72,7 +94,8 @@ pub fn install_sql_suite_tools() -> Result<()> {
     fetch("spring-boot", "mvn", &MAVEN_DOWNLOAD)
 }
 
-fn install_package((binary, package): (&str, &str)) -> Result<()> {
+/// Installs a Debian package unless its binary is on the `PATH`.
+pub fn install_package((binary, package): (&str, &str)) -> Result<()> {
     if is_installed(binary) {
         return Ok(());
     }
@@ -92,11 +115,21 @@ fn fetch(suite: &str, binary: &str, args: &[&str]) -> Result<()> {
 
 /// Like [`fetch`], unless `destination` already holds the packages of this lock file.
 fn fetch_once(lock_file: &str, destination: &str, binary: &str, args: &[&str]) -> Result<()> {
-    let wanted = fs::read(Path::new(CLIENTS).join(lock_file))?;
+    let suite = lock_file.split('/').next().unwrap_or_default();
+    unless_installed(&format!("{CLIENTS}/{lock_file}"), destination, || fetch(suite, binary, args))
+}
+
+/// Runs `install`, unless the directory `destination` already holds the packages of this lock file.
+pub fn unless_installed(
+    lock_file: &str,
+    destination: &str,
+    install: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let wanted = fs::read(lock_file).with_context(|| format!("cannot read {lock_file}"))?;
     let installed = Path::new(destination).join(".installed");
     if fs::read(&installed).is_ok_and(|installed| installed == wanted) {
         return Ok(());
     }
-    fetch(lock_file.split('/').next().unwrap_or_default(), binary, args)?;
+    install()?;
     Ok(fs::write(installed, wanted)?)
 }

@@ -7,11 +7,11 @@ use kanjo::output::text::{Align, Table, bold, dim, green, grouped};
 use kanjo::say;
 use kanjo::sql::{KeyArg, access_path};
 use kanjo_access::audit::reader::{AuditError, AuditReader};
-use kanjo_access::custody::{Kind, Limits};
 use kanjo_access::handshake::roles_path;
 use kanjo_access::roles::{RoleEntry, RoleFile, RolesError, Verifier};
 use kanjo_access::tls;
-use kanjo_types::Amount;
+use kanjo_custody::pkcs11::{self, Pkcs11Uri};
+use kanjo_custody::{Kind, Limits, parse_limit};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -77,8 +77,8 @@ pub struct AddArgs {
     /// Data directory of the node.
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// Custodial key that the server holds for the role, by name or path. Append @USER if the
-    /// user's keys have changed since registration. Without a key the role is read-only.
+    /// Custodial key that the server holds for the role, by name, path or PKCS#11 URI. Append @USER
+    /// if the user's keys have changed since registration. Without a key the role is read-only.
     #[arg(long, value_name = "KEY[@USER]")]
     key: Option<String>,
     /// Kinds of statement that the key may sign: pay, write, define, grant. Default: all.
@@ -86,32 +86,14 @@ pub struct AddArgs {
     kinds: Vec<Kind>,
     /// Maximum amount per payment; repeat for several tokens. Tokens that are not listed cannot be
     /// paid.
-    #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = limit)]
+    #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = parse_limit)]
     payment_max: Vec<(String, String)>,
     /// Maximum amount per day (UTC); used like --payment-max.
-    #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = limit)]
+    #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = parse_limit)]
     daily_max: Vec<(String, String)>,
     /// File containing the password. By default you are prompted for it.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-}
-
-/// A limit is not of the form `TOKEN=AMOUNT`.
-#[derive(Debug, thiserror::Error)]
-pub enum LimitError {
-    #[error("expected TOKEN=AMOUNT, such as JPY=1000")]
-    Form,
-    #[error(transparent)]
-    Amount(#[from] kanjo_types::amount::ParseAmountError),
-}
-
-/// Parses `TOKEN=AMOUNT`.
-pub fn limit(text: &str) -> Result<(String, String), LimitError> {
-    let (token, amount) = text.split_once('=').ok_or(LimitError::Form)?;
-    // The token's decimals are unknown here; excess precision is detected when the limit is
-    // applied.
-    Amount::parse_decimal(amount, 18)?;
-    Ok((token.to_ascii_uppercase(), amount.to_owned()))
 }
 
 /// Returns a new password for a SQL role, read from `file` or typed twice.
@@ -162,18 +144,24 @@ fn access_directory(data: &Path) -> CliResult<PathBuf> {
     Ok(access_path(data))
 }
 
+/// Returns the URI or the absolute path of a key: the server may use a different home directory.
+fn locate_key(ctx: &Context, key: String) -> CliResult<PathBuf> {
+    if key.starts_with(pkcs11::SCHEME) {
+        key.parse::<Pkcs11Uri>().map_err(CliError::usage)?;
+        return Ok(key.into());
+    }
+    let name = ctx.key(&key)?.name().to_owned();
+    let is_path = key.contains('/') || Path::new(&key).is_file();
+    let file = if is_path { PathBuf::from(key) } else { ctx.home.keys().path(&name)? };
+    file.canonicalize().map_err(|error| CliError::file(&file, error))
+}
+
 fn add(ctx: &Context, args: &AddArgs) -> CliResult {
     let path = roles_path(&access_directory(&args.data)?);
     let (key, user) = match &args.key {
         Some(text) => {
             let KeyArg { key, user } = text.parse().map_err(CliError::usage)?;
-            // Check that the key exists, and store an absolute path because the server may use a
-            // different home directory.
-            let name = ctx.key(&key)?.name().to_owned();
-            let is_path = key.contains('/') || Path::new(&key).is_file();
-            let file = if is_path { PathBuf::from(key) } else { ctx.home.keys().path(&name)? };
-            let file = file.canonicalize().map_err(|error| CliError::file(&file, error))?;
-            (Some(file), user)
+            (Some(locate_key(ctx, key)?), user)
         }
         None => (None, None),
     };

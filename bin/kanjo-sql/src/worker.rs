@@ -14,8 +14,9 @@ use kanjo::sql::{anonymous_client, is_served};
 use kanjo_access::handshake::Authenticator;
 use kanjo_access::tls::Tls;
 use kanjo_client::{ApiKey, Client, ClientAuth};
+use kanjo_custody::KeySource;
 use kanjo_sql::{Follower, Limits, Role, Roles, Service, SqlServer};
-use kanjo_types::ChainId;
+use kanjo_types::{Access, ChainId, UserId};
 use std::fs::{File, TryLockError};
 use std::io::{self, Read as _};
 use std::net::{Ipv4Addr, TcpListener};
@@ -129,8 +130,11 @@ impl Prepared {
         }
         let mut roles = Roles::default();
         for role in config.roles {
-            let key = role.key.map(|file| file.unlock(None)).transpose()?.map(Arc::new);
-            roles.add(&role.name, Role { user: role.user, key });
+            let key = role.key.as_ref().map(KeySource::open).transpose()?.map(Arc::new);
+            let access = key.as_ref().map(|key| Access::Single(key.public()));
+            let user = role.user.or(access.map(|access| UserId::derive(config.chain, &access, 0)));
+            let user = user.ok_or_else(|| failed("a role has neither a user nor a key"))?;
+            roles.add(&role.name, Role { user, key });
         }
         let listener = io::stdout().as_fd().try_clone_to_owned().map_err(failed)?.into();
         let planner = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;

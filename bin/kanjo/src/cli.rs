@@ -75,6 +75,11 @@ pub enum Command {
     Cluster(ClusterCommand),
     /// Run a gateway: one API address for a cluster, with automatic failover.
     Gateway(GatewayArgs),
+    /// Deliver the ledger's events to a webhook, or to an AMQP or MQTT broker.
+    Events(crate::commands::EventsArgs),
+    /// Run a Wallets Manager: key custody, and payments as plain REST.
+    #[command(subcommand)]
+    WalletsManager(crate::commands::WalletsManagerCommand),
     /// Credentials for the API of nodes and gateways: create, list, revoke, audit.
     #[command(subcommand)]
     ApiKey(ApiKeyCommand),
@@ -94,10 +99,10 @@ pub enum Command {
     /// Signing keys on this machine: generate, list, show.
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Users, who sign transactions and own wallets: register, show, rotate keys.
+    /// Users, who sign transactions and own wallets: register, list, show, rotate keys.
     #[command(subcommand)]
     User(UserCommand),
-    /// Wallets, which hold balances: open, show, history, watch.
+    /// Wallets, which hold balances: open, list, show, watch, close.
     #[command(subcommand)]
     Wallet(WalletCommand),
     /// Tokens (currencies and assets): create, list, issue, redeem, policy, roles.
@@ -105,6 +110,8 @@ pub enum Command {
     Token(TokenCommand),
     /// Pay from one wallet to another.
     Pay(PayArgs),
+    /// Return all or part of a payment to its payer.
+    Refund(crate::commands::RefundArgs),
     /// Pending payments: reserve now, post or void later.
     #[command(subcommand)]
     Pending(PendingCommand),
@@ -138,6 +145,10 @@ pub enum Command {
     /// Key recovery: guardians assign new keys to a user who lost theirs.
     #[command(subcommand)]
     Recovery(RecoveryCommand),
+    /// Show a wallet's statement for a range of dates, proven to be complete.
+    Statement(crate::commands::StatementArgs),
+    /// Show a token's trial balance by account category.
+    TrialBalance(crate::commands::TrialBalanceArgs),
     /// Transactions: show one, or collect signatures from several keys.
     #[command(subcommand)]
     Tx(TxCommand),

@@ -6,10 +6,13 @@ use crate::connect::{ConnectArgs, admin_client};
 use crate::error::{CliError, CliResult};
 use crate::home::{AddressBook, Home};
 use crate::output::text;
+use crate::progress::Progress;
 use crate::proven::{ProvenRecords, untrusted};
 use kanjo_api::{Status, TokenView};
 use kanjo_client::keys::{KeyFile, KeyStore, Passphrase};
 use kanjo_client::{Client, ClientAuth, Limits};
+use kanjo_custody::KeySource;
+use kanjo_custody::pkcs11::{self, Pkcs11Uri};
 use kanjo_types::signature::SecretKey;
 use kanjo_types::{PublicKey, TokenId};
 use serde::Serialize;
@@ -29,6 +32,8 @@ pub struct Context {
     pub home: Home,
     /// Whether the home directory was set explicitly, by `--home` or `KANJO_HOME`.
     pub home_given: bool,
+    /// The state of the command's transaction.
+    pub(crate) progress: Progress,
     node: String,
     /// Whether `--node` was given.
     node_given: bool,
@@ -59,6 +64,7 @@ impl Context {
             json: global.json,
             home_given: global.home.is_some() || home_env,
             home: Home::choose(global.home)?,
+            progress: Progress::default(),
             node,
             node_given,
             passphrase_file: global.passphrase_file,
@@ -72,6 +78,7 @@ impl Context {
             json: self.json,
             home,
             home_given: true,
+            progress: self.progress.clone(),
             node: self.node.clone(),
             node_given: self.node_given,
             passphrase_file: self.passphrase_file.clone(),
@@ -192,10 +199,28 @@ impl Context {
         Ok(key.unlock(Some(&passphrase))?)
     }
 
-    /// Returns an unencrypted copy of a key file, obtaining the passphrase like [`Self::unlock`].
-    pub fn decrypt(&self, key: &KeyFile) -> CliResult<KeyFile> {
+    /// Unlocks a key for a server that signs with it. `text` is a name, a path or a PKCS#11 URI.
+    pub fn key_source(&self, text: &str) -> CliResult<KeySource> {
+        if let Some((uri, pin)) = self.pkcs11(text)? {
+            return Ok(KeySource::Pkcs11 { uri, pin });
+        }
+        let key = self.key(text)?;
         let passphrase = key.is_encrypted().then(|| self.passphrase_for(key.name())).transpose()?;
-        Ok(key.decrypt(passphrase.as_ref())?)
+        Ok(KeySource::File(key.decrypt(passphrase.as_ref())?))
+    }
+
+    /// If `text` is a PKCS#11 URI, returns it with the token's PIN, which is obtained like a
+    /// passphrase.
+    pub fn pkcs11(&self, text: &str) -> CliResult<Option<(Pkcs11Uri, Passphrase)>> {
+        if !text.starts_with(pkcs11::SCHEME) {
+            return Ok(None);
+        }
+        let uri: Pkcs11Uri = text.parse().map_err(CliError::usage)?;
+        let pin = match self.given_passphrase()? {
+            Some(pin) => pin,
+            None => Passphrase::new(prompt(&format!("PIN for token '{}': ", uri.token))?)?,
+        };
+        Ok(Some((uri, pin)))
     }
 
     /// Loads a key file by name or path.
@@ -207,9 +232,12 @@ impl Context {
         Ok(self.home.keys().load(text)?)
     }
 
-    /// Resolves a key name, a textual public key, or the path of a public key or key file, to a
-    /// public key.
+    /// Resolves a key name, a textual public key, a PKCS#11 URI, or the path of a public key or key
+    /// file, to a public key.
     pub fn public_key(&self, text: &str) -> CliResult<PublicKey> {
+        if text.starts_with(pkcs11::SCHEME) {
+            return Ok(self.key_source(text)?.open()?.public());
+        }
         if text.contains(':') {
             return text.parse().map_err(CliError::usage);
         }

@@ -5,6 +5,7 @@ use kanjo_client::keys::KeyError;
 use kanjo_client::{BuildError, ClientError, CosignError};
 use kanjo_node::StartError;
 use kanjo_node::member::{MemberError, OperatorError};
+use kanjo_types::TransactionId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::fmt::Display;
@@ -14,6 +15,8 @@ use std::path::Path;
 pub const EXIT_FAILED: u8 = 1;
 /// Exit code for invalid command-line arguments.
 pub const EXIT_USAGE: u8 = 2;
+/// Exit code for a command that failed although its transaction has or may have taken effect.
+pub const EXIT_UNKNOWN: u8 = 3;
 /// Error code for a failure whose details have already been printed. Such an error only sets the
 /// exit code.
 pub const ALREADY_REPORTED: &str = "reported";
@@ -31,6 +34,8 @@ pub struct CliError {
     pub field: Option<String>,
     /// Suggested next step or command.
     pub hint: Option<String>,
+    /// The transaction that is, or may be, recorded.
+    pub transaction: Option<Box<TransactionId>>,
 }
 
 /// The result of a command.
@@ -45,7 +50,18 @@ impl CliError {
             message: message.to_string(),
             field: None,
             hint: None,
+            transaction: None,
         }
+    }
+
+    /// Creates the error for a transaction that may or may not be recorded.
+    pub fn outcome_unknown(id: TransactionId, cause: &str) -> Self {
+        let error =
+            Self::new("outcome_unknown", format!("outcome unknown for transaction {id}: {cause}"));
+        Self { exit: EXIT_UNKNOWN, transaction: Some(Box::new(id)), ..error }.hint(format!(
+            "it may have taken effect, or do so until it expires; check with 'kanjo tx show {id}'. \
+             Only a command with the same --idempotency-key is safe to repeat"
+        ))
     }
 
     /// Creates a usage error, with exit code 2.
@@ -80,6 +96,7 @@ impl CliError {
             "message": self.message,
             "field": self.field,
             "hint": self.hint,
+            "transaction": self.transaction,
         }})
     }
 }
@@ -103,6 +120,15 @@ impl From<AuthError> for CliError {
     }
 }
 
+impl From<kanjo_custody::SigningKeyError> for CliError {
+    fn from(error: kanjo_custody::SigningKeyError) -> Self {
+        match error {
+            kanjo_custody::SigningKeyError::File(error) => error.into(),
+            kanjo_custody::SigningKeyError::Pkcs11(error) => Self::new("pkcs11", error),
+        }
+    }
+}
+
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         let message = error.to_string();
@@ -110,13 +136,16 @@ impl From<ClientError> for CliError {
             ClientError::Refused { body, .. } => {
                 let hint = hint_for_code(&body.code).map(str::to_owned);
                 let field = body.field.filter(|field| !field.is_empty());
-                Self { field, hint, ..Self::new(&body.code, body.message) }
+                Self { field, hint, ..Self::new(&body.code, body.detail) }
             }
+            ClientError::OutcomeUnknown { ids, cause } => match ids.as_slice() {
+                [id] => Self::outcome_unknown(*id, &cause),
+                _ => Self { exit: EXIT_UNKNOWN, ..Self::new("outcome_unknown", message) },
+            },
             ClientError::Unreachable { .. } => Self::new("unreachable", message).hint(
                 "start a local node with 'kanjo dev', or select another node with --node URL",
             ),
-            ClientError::Timeout { .. } => Self::new("timeout", message)
-                .hint("see 'kanjo status'; a submitted transaction may still become final"),
+            ClientError::Timeout { .. } => Self::new("timeout", message).hint("see 'kanjo status'"),
             ClientError::BadResponse { .. } => Self::new("bad_response", message)
                 .hint("check --node URL; it must be the address of a Kanjo node"),
             ClientError::Tls { .. } => Self::new("tls", message).hint(
@@ -152,7 +181,12 @@ pub fn hint_for_code(code: &str) -> Option<&'static str> {
         "expired" | "valid_too_long" => {
             "check this machine's clock against the ledger's (kanjo status), or change --valid-for"
         }
-        "already_used" => "see its result: kanjo tx show ID",
+        "idempotency_conflict" => "repeat the first command unchanged, or use another key",
+        "external_id_taken" => "find it: kanjo user list --external-id ID (or wallet list)",
+        "wallet_not_empty" | "wallet_closed" => "check the wallet: kanjo wallet show WALLET",
+        "refund_exceeds_payment" => {
+            "name an amount that, with earlier refunds, is within the payment"
+        }
         "unauthenticated" => "pass a credential: --api-key-file FILE, or --tls-client-cert FILE",
         "forbidden" => "ask the operator for a credential with this right (kanjo api-key create)",
         "wrong_chain" => "draft and sign it again for this ledger",

@@ -13,11 +13,25 @@ use std::fmt::Write as _;
 const TOPICS: &[(&str, &[&str])] = &[
     ("Getting started", &["demo", "dev"]),
     ("Accounts", &["key", "user", "wallet", "attribute", "recovery"]),
-    ("Money", &["pay", "token", "pending", "bundle", "schedule", "interest", "terms"]),
+    ("Money", &["pay", "refund", "token", "pending", "bundle", "schedule", "interest", "terms"]),
+    ("Accounting", &["statement", "trial-balance"]),
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "claim"]),
     ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),
     ("Netting", &["netting", "terminal"]),
-    ("Operate", &["init", "node", "cluster", "gateway", "api-key", "tls", "archive"]),
+    (
+        "Operate",
+        &[
+            "init",
+            "node",
+            "cluster",
+            "gateway",
+            "events",
+            "wallets-manager",
+            "api-key",
+            "tls",
+            "archive",
+        ],
+    ),
     ("SQL (runs kanjo-sql)", &["sql", "access"]),
     ("Lab (runs kanjo-lab)", &["bench", "drill"]),
 ];
@@ -71,7 +85,7 @@ mod tests {
     #[test]
     fn the_help_shows_topics_commands_and_options_in_100_columns() {
         let help = command().render_help().to_string();
-        assert!(help.contains("\nMoney:\n  pay        Pay from one wallet to another\n"), "{help}");
+        assert!(help.contains("\nMoney:\n  pay              Pay from one wallet"), "{help}");
         assert!(help.contains("--node <URL>") && help.contains("First steps:"), "{help}");
         assert_eq!(help.lines().find(|line| line.chars().count() > 100), None);
     }

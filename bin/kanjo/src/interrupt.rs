@@ -1,4 +1,4 @@
-//! Removes a temporary directory when the process is interrupted.
+//! Last actions of a command that is interrupted by SIGINT or SIGTERM.
 
 use std::path::PathBuf;
 use tokio::signal::unix::{SignalKind, signal};
@@ -6,27 +6,31 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Conventional exit code after SIGINT (128 + 2).
 const EXIT_INTERRUPTED: i32 = 130;
 
-/// Makes SIGINT and SIGTERM remove `directory` and exit. If the signal handlers cannot be
-/// installed, the directory is left behind.
-pub fn remove_on_interrupt(directory: PathBuf) {
+/// Makes SIGINT and SIGTERM run `action` and exit. If the signal handlers cannot be installed, the
+/// signals end the process without it.
+pub(crate) fn on_interrupt(action: impl FnOnce() + Send + 'static) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let Ok(runtime) = runtime else { return };
+    let listen = async { [SignalKind::interrupt(), SignalKind::terminate()].map(signal) };
+    let [Ok(mut interrupt), Ok(mut terminate)] = runtime.block_on(listen) else { return };
     std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let Ok(runtime) = runtime else { return };
-        let signalled = runtime.block_on(async {
-            let mut interrupt = signal(SignalKind::interrupt())?;
-            let mut terminate = signal(SignalKind::terminate())?;
+        runtime.block_on(async {
             tokio::select! {
                 _ = interrupt.recv() => {}
                 _ = terminate.recv() => {}
             }
-            std::io::Result::Ok(())
         });
-        if signalled.is_ok() {
-            // Best effort, tried twice because the node may still be writing. Anything left over is
-            // in the system's temporary directory.
-            let _ = std::fs::remove_dir_all(&directory);
-            let _ = std::fs::remove_dir_all(&directory);
-            std::process::exit(EXIT_INTERRUPTED);
-        }
+        action();
+        std::process::exit(EXIT_INTERRUPTED);
+    });
+}
+
+/// Makes SIGINT and SIGTERM remove `directory` and exit.
+pub fn remove_on_interrupt(directory: PathBuf) {
+    on_interrupt(move || {
+        // Best effort, tried twice because the node may still be writing. Anything left over is in
+        // the system's temporary directory.
+        let _ = std::fs::remove_dir_all(&directory);
+        let _ = std::fs::remove_dir_all(&directory);
     });
 }

@@ -1,7 +1,8 @@
 //! The `kanjo` command line: client commands, and the servers for a node or gateway.
 //!
 //! Every command prints human-readable text or, with `--json`, one JSON object. The exit code is 0
-//! on success, 1 if the operation was refused or failed, and 2 for a usage error.
+//! on success, 1 if the operation was refused or failed, 2 for a usage error, and 3 if the command
+//! failed although its transaction may have taken effect.
 //!
 //! # Role in the system
 //! This is the top-level crate. It parses arguments (`cli`), signs with keys from the home
@@ -27,6 +28,7 @@ pub mod interrupt;
 pub mod launch;
 pub mod load;
 pub mod output;
+mod progress;
 pub mod proven;
 pub mod sql;
 mod submit;
@@ -64,7 +66,7 @@ pub fn run_command(global: Global, command: impl FnOnce(&Context) -> CliResult) 
     let result = Context::new(global).and_then(|ctx| {
         // Make hints pasteable by using this invocation's binary path and home directory.
         let prefix = ctx.program_with_home();
-        command(&ctx).map_err(|error| error.with_command_prefix(&prefix))
+        command(&ctx).map_err(|error| ctx.progress.explain(error).with_command_prefix(&prefix))
     });
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -82,7 +84,9 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Init(args) => commands::init(ctx, &args),
         Command::Node(args) => commands::node(ctx, &args),
         Command::Gateway(args) => commands::gateway(ctx, &args),
+        Command::Events(args) => commands::events(ctx, &args),
         Command::Cluster(command) => commands::cluster(ctx, &command),
+        Command::WalletsManager(command) => commands::wallets_manager(ctx, &command),
         Command::ApiKey(command) => commands::api_key(ctx, &command),
         Command::Tls(command) => commands::tls(ctx, &command),
         Command::Status => commands::status(ctx),
@@ -93,6 +97,9 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Wallet(command) => commands::wallet(ctx, command),
         Command::Token(command) => commands::token(ctx, command),
         Command::Pay(args) => commands::pay(ctx, &args),
+        Command::Statement(args) => commands::statement(ctx, &args),
+        Command::TrialBalance(args) => commands::trial_balance(ctx, &args),
+        Command::Refund(args) => commands::refund(ctx, &args),
         Command::Pending(command) => commands::pending(ctx, command),
         Command::Bundle(command) => commands::bundle(ctx, command),
         Command::Schedule(command) => commands::schedule(ctx, command),

@@ -78,7 +78,7 @@ impl Outcome {
 }
 
 /// Creates a latency histogram with three significant digits and a range of ten minutes.
-fn histogram() -> CliResult<Histogram<u64>> {
+pub fn histogram() -> CliResult<Histogram<u64>> {
     Histogram::new_with_bounds(1, 600_000_000, 3).map_err(|error| CliError::new("histogram", error))
 }
 

@@ -16,8 +16,8 @@
 use crate::error::{CliError, CliResult};
 use crate::home::Home;
 use crate::output::text::note;
-use kanjo_client::{Client, ClientError, DraftProofs, table_name};
-use kanjo_proof::{Fact, ProofError, ProofFile, TrustPolicy};
+use kanjo_client::{Client, ClientError, DraftProofs, Prover, table_name};
+use kanjo_proof::{Fact, ProofError, ProofFile, Statement, Subject, TrustPolicy};
 use kanjo_types::record::{RowKey, Table, TokenRecord};
 use kanjo_types::{ChainId, Genesis, Membership, Record, TokenId};
 use serde::{Deserialize, Serialize};
@@ -187,17 +187,12 @@ impl ProvenRecords {
             return found.map(Some).ok_or_else(|| missing_proof(&name()));
         };
         let text = fetch(client)?;
-        match self.verify(ProofFile::from_json(&text).map_err(untrusted)?)? {
-            Fact::State { record } if record.table_and_key() == Some((table, key)) => {
-                Ok(Some(record))
-            }
-            Fact::Absence { table: of, key: absent } if (of, absent) == (table, key) => Ok(None),
-            _ => Err(untrusted(format!("the proof is not about {}", name()))),
-        }
+        let fact = self.verify(ProofFile::from_json(&text).map_err(untrusted)?)?;
+        Prover::row_of(fact, table, key).map_err(untrusted)
     }
 
-    /// Verifies a proof, and remembers it if it shows a row.
-    fn verify(&self, proof: ProofFile) -> CliResult<Fact> {
+    /// Verifies a proof, which must show `subject` if there is one.
+    pub fn check(&self, proof: &ProofFile, subject: Option<Subject>) -> CliResult<Statement> {
         let refused = |error| match error {
             ProofError::WeakLink { least, .. } => {
                 CliError::new(error.code(), format!("the proof is refused: {error}")).hint(format!(
@@ -208,7 +203,14 @@ impl ProvenRecords {
             }
             _ => untrusted(error),
         };
-        let fact = proof.check_with_policy(self.genesis()?, &policy()?).map_err(refused)?.fact;
+        proof
+            .check_with_policy(self.genesis()?, &TrustPolicy { subject, ..policy()? })
+            .map_err(refused)
+    }
+
+    /// Verifies a proof, and remembers it if it shows a row.
+    fn verify(&self, proof: ProofFile) -> CliResult<Fact> {
+        let fact = self.check(&proof, None)?.fact;
         if let Fact::State { record } = &fact
             && let Some(row) = record.table_and_key()
         {
@@ -219,7 +221,7 @@ impl ProvenRecords {
 }
 
 /// Returns the trust policy: the quorum floor of the genesis, unless the environment lowers it.
-fn policy() -> CliResult<TrustPolicy> {
+pub(crate) fn policy() -> CliResult<TrustPolicy> {
     let read = |variable: &str| {
         let value = std::env::var_os(variable).filter(|value| !value.is_empty());
         let parsed = value.map(|value| value.to_string_lossy().parse::<NonZeroU16>()).transpose();

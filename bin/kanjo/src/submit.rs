@@ -29,6 +29,17 @@ pub struct SignArgs {
     /// Write an unsigned draft to FILE instead of submitting; sign it with 'kanjo tx sign'.
     #[arg(long, value_name = "FILE")]
     pub draft: Option<PathBuf>,
+    /// Makes the command safe to repeat: the ledger executes only the signer's first transaction
+    /// with this key, and answers repeats with its outcome.
+    #[arg(long, value_name = "KEY")]
+    pub idempotency_key: Option<String>,
+}
+
+impl Default for SignArgs {
+    fn default() -> Self {
+        let valid_for = kanjo_client::VALID_FOR_DEFAULT;
+        Self { keys: Vec::new(), valid_for, draft: None, idempotency_key: None }
+    }
 }
 
 /// The operations of a transaction, together with their author.
@@ -53,6 +64,8 @@ pub enum SendOutcome {
         height: u64,
         /// Position in the block.
         position: u32,
+        /// Whether it had been recorded before, so that this command changed nothing.
+        replayed: bool,
     },
     /// The transaction was written to a draft file and awaits signatures.
     Drafted {
@@ -74,8 +87,9 @@ impl SendOutcome {
     /// Returns a one-line, human-readable summary.
     pub fn summary(&self) -> String {
         match self {
-            Self::Recorded { id, height, position } => {
-                format!("final in block {height}, position {position}; transaction {id}")
+            Self::Recorded { id, height, position, replayed } => {
+                let before = if *replayed { "done earlier and not repeated: " } else { "" };
+                format!("{before}final in block {height}, position {position}; transaction {id}")
             }
             Self::Drafted { draft, .. } => format!(
                 "draft written to {0}; each signer runs: kanjo tx sign {0} --key KEY",
@@ -158,11 +172,14 @@ pub fn cosigning(
     session: &Session,
     signers: Vec<Signer>,
     operations: Vec<Operation>,
-    valid_for: Duration,
+    sign: &SignArgs,
 ) -> CliResult<Cosigning> {
     let author = signers.first().ok_or_else(|| CliError::usage("no signer specified"))?.user;
-    let draft = TransactionBuilder::new(session.status.chain, author);
-    let body = draft.operations(operations).valid_for(valid_for).body()?;
+    let mut draft = TransactionBuilder::new(session.status.chain, author);
+    if let Some(key) = &sign.idempotency_key {
+        draft = draft.idempotency_key(key);
+    }
+    let body = draft.operations(operations).valid_for(sign.valid_for).body()?;
     Ok(Cosigning::with_signers(body, signers)?)
 }
 
@@ -173,13 +190,25 @@ fn send_signed(
     operations: Vec<Operation>,
     sign: &SignArgs,
 ) -> CliResult<SendOutcome> {
-    let mut cosigning = cosigning(session, signers, operations, sign.valid_for)?;
+    let mut cosigning = cosigning(session, signers, operations, sign)?;
     if let Some(path) = &sign.draft {
         let id = draft::create(session, path, cosigning)?.id();
         return Ok(SendOutcome::Drafted { draft: path.clone(), id });
     }
     sign_locally(ctx, &mut cosigning, &sign.keys)?;
-    submit(&session.client, &cosigning.finish()?)
+    submit_tracked(ctx, &session.client, &cosigning.finish()?)
+}
+
+/// Submits like [`submit`], and makes every later way out of the command name the transaction.
+pub fn submit_tracked(
+    ctx: &Context,
+    client: &Client,
+    signed: &SignedTransaction,
+) -> CliResult<SendOutcome> {
+    ctx.progress.begin(signed.body.id(), ctx.json);
+    let sent = submit(client, signed);
+    ctx.progress.end(sent.as_ref().ok().map(SendOutcome::id));
+    sent
 }
 
 /// Chooses a signer: the user named with `--as`, or else the first of `candidates` who owns a key
@@ -304,13 +333,17 @@ fn foreign_key(ctx: &Context, name: &str, keys: &[PublicKey]) -> CliError {
 /// Submits a transaction and waits for finality. Both a refusal and a recorded failure are returned
 /// as errors.
 pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutcome> {
-    match client.submit(signed)? {
-        SubmitOutcome::Recorded { id, height, position, result, .. } if result.is_ok() => {
-            Ok(SendOutcome::Recorded { id, height, position })
+    match client.submit_for_outcome(signed)? {
+        SubmitOutcome::Recorded { id, height, position, result, replayed, .. }
+            if result.is_ok() =>
+        {
+            Ok(SendOutcome::Recorded { id, height, position, replayed })
         }
         SubmitOutcome::Recorded { id, height, result, failed_operation, .. } => {
-            let parties = |one: &&Operation| matches!(one, Operation::Parties { .. });
-            let count = signed.body.operations.iter().filter(|one| !parties(one)).count();
+            let is_implied = |one: &&Operation| {
+                matches!(one, Operation::Parties { .. } | Operation::Label { .. })
+            };
+            let count = signed.body.operations.iter().filter(|one| !is_implied(one)).count();
             let at = failed_operation.filter(|_| count > 1);
             let at = at.map_or_else(String::new, |at| format!(" at operation {}", at + 1));
             let message = format!(
@@ -318,7 +351,10 @@ pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutc
                  {id}.",
                 result.message()
             );
-            let fail = CliError::new(result.code(), message);
+            let fail = CliError {
+                transaction: Some(Box::new(id)),
+                ..CliError::new(result.code(), message)
+            };
             Err(match hint_for_code(result.code()) {
                 Some(next) => fail.hint(next),
                 None => fail,

@@ -370,16 +370,12 @@ fn classify_outcome(payment: &Payment, outcome: SubmitOutcome) -> ClientOutcome 
     }
 }
 
-/// Classifies a client error. Every error code except `outcome_unknown` guarantees that nothing was
-/// recorded.
+/// Classifies a client error. Every error but an unknown outcome claims that nothing was recorded.
 fn classify_error(error: &ClientError) -> ClientOutcome {
-    match error.code() {
-        Some(code) if code != "outcome_unknown" => ClientOutcome::Refused(code.to_owned()),
-        Some(code) => ClientOutcome::Unknown(code.to_owned()),
-        None if matches!(error, ClientError::Timeout { .. }) => {
-            ClientOutcome::Unknown("timeout".to_owned())
-        }
-        None => ClientOutcome::Unknown("unreachable".to_owned()),
+    let code = error.code().unwrap_or("unreachable").to_owned();
+    match error {
+        ClientError::OutcomeUnknown { .. } => ClientOutcome::Unknown(code),
+        _ => ClientOutcome::Refused(code),
     }
 }
 

@@ -17,6 +17,7 @@
 
 pub mod api;
 mod auth;
+mod bank_files;
 pub mod binary;
 pub mod netting;
 pub mod proofs;
@@ -31,6 +32,7 @@ pub mod wire;
 
 pub use api::{http_frames, submit_answer};
 pub use auth::api_access;
+pub use bank_files::bank_file;
 pub use binary::{
     decode_access, decode_block, decode_block_head, decode_certificate, decode_compact,
     decode_evidence, decode_genesis, decode_header, decode_notice, decode_receipt, decode_record,
@@ -55,6 +57,7 @@ pub type Target = fn(&[u8]);
 pub const TARGETS: &[(&str, Target)] = &[
     ("amount_text", amount_text),
     ("api_access", api_access),
+    ("bank_file", bank_file),
     ("checkpoint", checkpoint),
     ("decode_access", decode_access),
     ("decode_block", decode_block),

@@ -5,7 +5,8 @@ use crate::binary::decode;
 use crate::sample::{Sample, sample};
 use kanjo_ledger::block::rows_root;
 use kanjo_proof::light_client::VerifiedHeader;
-use kanjo_proof::{Fact, ProofBundle, ProofFile, Statement, check_bytes};
+use kanjo_proof::{Fact, ProofBundle, ProofFile, Statement, VerifiedStatement, check_bytes};
+use kanjo_types::journal::block_lines;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Block, genesis_receipt};
 use kanjo_types::{Receipt, Record, Table, codec};
@@ -140,5 +141,24 @@ fn is_true(sample: &Sample, statement: &Statement) -> Option<bool> {
                 && is_row(Record::Action(Box::new(action.clone())))
                 && (reversal.original, reversal.action) == (receipt.id, action.id)
         }
+        Fact::Statement(proven) => is_statement(sample, proven, statement.at.height)?,
+    })
+}
+
+/// Returns whether a statement has the wallet's lines up to `height`, or a page consecutive ones.
+fn is_statement(sample: &Sample, proven: &VerifiedStatement, height: u64) -> Option<bool> {
+    let mut lines = Vec::new();
+    for block in
+        sample.blocks.iter().filter(|block| proven.is_final || block.header.height <= height)
+    {
+        lines.extend(block_lines(block).ok()?.into_iter().filter(|line| {
+            (line.account().wallet(), line.posting.token) == (Some(proven.wallet), proven.token)
+                && (proven.from_ms..proven.to_ms).contains(&line.time_ms)
+        }));
+    }
+    Some(match (proven.after, proven.next, proven.lines.len()) {
+        (None, None, _) => lines == proven.lines,
+        (_, _, 0) => true,
+        (_, _, count) => lines.windows(count).any(|page| page == proven.lines),
     })
 }

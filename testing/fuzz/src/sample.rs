@@ -90,6 +90,7 @@ fn genesis() -> Option<Genesis> {
         time_ms: 1_000_000,
         rules: Rules {
             replay_window_ms: 60_000,
+            idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
             operators: vec!["alice".to_owned()],
@@ -271,6 +272,7 @@ fn execute(genesis: &Genesis, ledger: &mut Ledger, context: BlockContext) -> Opt
             valid_until_ms: context.time_ms + 1_000,
             salt: u64::from(position),
             operations,
+            idempotency_key: None,
         };
         let prepared = prepare_value(&body.sign(&key), genesis.chain_id()).ok()?;
         let keys = ledger.author_keys(prepared.transaction());

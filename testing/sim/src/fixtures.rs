@@ -101,6 +101,7 @@ pub fn genesis(executors: u16, witnesses: u16, accounts: u64) -> Genesis {
         time_ms: START_MS,
         rules: Rules {
             replay_window_ms: 120_000,
+            idempotency_window_ms: 86_400_000,
             open_registration: false,
             open_tokens: false,
             operators: Vec::new(),
@@ -139,7 +140,15 @@ pub fn signed(
 ) -> Option<SignedTransaction> {
     let author: UserId = genesis.user_id(name)?;
     let chain = genesis.chain_id();
-    let body = TransactionBody { version: 1, chain, author, valid_until_ms, salt, operations };
+    let body = TransactionBody {
+        version: 1,
+        chain,
+        author,
+        valid_until_ms,
+        salt,
+        operations,
+        idempotency_key: None,
+    };
     Some(body.sign(&user_key(name)?))
 }
 

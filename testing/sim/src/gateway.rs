@@ -16,7 +16,7 @@ use crate::rng::SimRng;
 use crate::time::{ms, since_start, sleep, timeout};
 use bytes::Bytes;
 use kanjo_api::SubmitOutcome;
-use kanjo_gateway::route::{Action, Event, NodeResponse, Submission, Verdict};
+use kanjo_api::retry::{Action, Event, NodeResponse, Submission, Verdict};
 use kanjo_types::TransactionId;
 use kanjo_types::outcome::Refusal;
 use std::time::Duration;
@@ -116,9 +116,14 @@ async fn send(
     let Some(outcome) = answer.flatten() else { return Event::Lost };
     *answered = Some(outcome);
     let outcome = match outcome {
-        Outcome::Recorded { id, height, position, result } => {
-            SubmitOutcome::Recorded { id, height, position, result, failed_operation: None }
-        }
+        Outcome::Recorded { id, height, position, result } => SubmitOutcome::Recorded {
+            id,
+            height,
+            position,
+            result,
+            failed_operation: None,
+            replayed: false,
+        },
         Outcome::Refused(refusal) => SubmitOutcome::Refused { refusal, field: String::new() },
     };
     Event::Answered(NodeResponse::Outcomes(vec![outcome]))
@@ -160,7 +165,14 @@ async fn look_up(
     }
     let member = sim.net.member(any_member(sim, rng)?)?;
     let (height, position, result) = sim.checker.inclusion_of(id)?;
-    let outcome = SubmitOutcome::Recorded { id, height, position, result, failed_operation: None };
+    let outcome = SubmitOutcome::Recorded {
+        id,
+        height,
+        position,
+        result,
+        failed_operation: None,
+        replayed: false,
+    };
     let has_it = member.next_final() > height && sim.net.client_hop().await;
     has_it.then_some((0, outcome))
 }

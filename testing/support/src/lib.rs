@@ -7,6 +7,7 @@
 
 pub mod binaries;
 pub mod postgres;
+pub mod softhsm;
 mod swtpm;
 
 pub use swtpm::Swtpm;

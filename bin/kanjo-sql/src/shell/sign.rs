@@ -12,8 +12,8 @@ use kanjo::output::text::{bold, dim, note, utc};
 use kanjo::say;
 use kanjo::sql::KeyArg;
 use kanjo::submit;
-use kanjo_access::custody::{self, Kind, TokenAmount};
 use kanjo_api::sql::{AUTHORIZATION_MS_MAX, SqlPlan, SqlPlanRequest};
+use kanjo_custody::{self as custody, Kind, TokenAmount};
 use kanjo_sql_engine::syntax::{self, SyntaxLimits};
 use kanjo_types::{Access, Amount, ChainId, Operation, UserId};
 use serde_json::json;
@@ -28,7 +28,7 @@ pub struct Consent {
     #[arg(long, requires = "sign_with")]
     yes: bool,
     /// With --yes, sign payments of up to this total in a token. Can be repeated.
-    #[arg(long, value_name = "TOKEN=AMOUNT", requires = "yes", value_parser = crate::access::limit)]
+    #[arg(long, value_name = "TOKEN=AMOUNT", requires = "yes", value_parser = custody::parse_limit)]
     pay_at_most: Vec<(String, String)>,
     /// With --yes, sign grants and changes of ownership.
     #[arg(long, requires = "yes")]

@@ -3,6 +3,7 @@
 
 use crate::common;
 use crate::common::{Harness, RunningProcess, program};
+use kanjo_testing::softhsm::SoftHsm;
 use serde_json::Value;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -194,4 +195,32 @@ fn sign_with_signs_on_the_client() {
     let printed = refused(&mut sign("SELECT 1"));
     assert!(printed.contains("0A000"), "{printed}");
     node.stop();
+}
+
+#[test]
+fn a_role_signs_with_a_p256_key_in_a_pkcs11_token() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (harness, data) = (ledger(dir.path()), dir.path().join("ledger"));
+    let (hsm, uri) = (SoftHsm::create(dir.path()).expect("SoftHSM"), SoftHsm::uri("till"));
+    success_stdout(hsm.attach(&mut harness.command(&["key", "new", &uri, "--kind", "p256"])));
+    let mut command = harness.command(&["node", "--listen", "127.0.0.1:0", "--sql", "127.0.0.1:0"]);
+    hsm.attach(&mut command).args(["--sql-role", &format!("till={uri}"), "--data"]).arg(&data);
+    let node = RunningProcess::start(command);
+    let text = |json: &Value| json.as_str().expect("text").to_owned();
+    let (api, url) = (text(&node.announcement["api"]), text(&node.announcement["sql"]));
+    let register =
+        ["user", "create", "till", "--key", &uri, "--with-wallet", "--sponsor", "operator"];
+    success_stdout(hsm.attach(&mut harness.command_to(&api, &register)));
+    harness.cli_at(&api, &["pay", "operator", "till", "100", "--token", "VSM"]);
+    let show = |name| harness.cli_at(&api, &["wallet", "show", name]);
+    let [till, bob] =
+        ["till", "bob"].map(|name| text(common::find(&show(name), "id").expect("an id")));
+    let pay = format!("SELECT kanjo.pay('{till}', '{bob}', 'VSM', 1)");
+    let url = url.replace("://", "://till@");
+    // Half of the token's signatures have the high `s` that the ledger refuses.
+    for _ in 0..12 {
+        success_stdout(Command::new(program()).args(["sql", "--url", &url, "-c", &pay]));
+    }
+    assert_ne!(kanjo_harness::balance(&show("bob")), "0");
+    node.terminate();
 }

@@ -1,6 +1,7 @@
 //! Human-readable descriptions of operations, conditions and actions, shown to signers (clear
 //! signing) and in listings.
 
+use crate::commands::accounts::label::label_text;
 use crate::context::Session;
 use crate::error::CliResult;
 use crate::home::AddressBook;
@@ -9,12 +10,13 @@ use crate::output::text::{duration, group_digits, note, short, utc};
 use crate::proven::{Denomination, ProvenRecords};
 use crate::say;
 use kanjo_client::table_name;
+use kanjo_types::label::LabelTarget;
 use kanjo_types::membership::{
     Attestor, MemberKind, MembershipChange, NodeCertificate, Notice, Register,
 };
 use kanjo_types::money::{
-    AdminAction, Condition, Direction, FreezeTarget, Grant, Leg, OnInsufficientFunds, Recurrence,
-    ReversalEvidence,
+    AdminAction, CalendarUnit, Condition, Direction, FreezeTarget, Grant, Leg, OnInsufficientFunds,
+    Recurrence, ReversalEvidence,
 };
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{RelationChange, StagingStep};
@@ -255,6 +257,18 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
         Operation::Require { condition } => {
             format!("only if {}", condition_text(condition, labels))
         }
+        Operation::Label { target, external_id, category, metadata } => {
+            let target = match target {
+                LabelTarget::User(id) => format!("user {}", user(id)),
+                LabelTarget::Wallet(id) => format!("wallet {}", wallet(id)),
+                LabelTarget::Operation(index) => format!("operation {}", u64::from(*index) + 1),
+            };
+            format!(
+                "label {target}: {}",
+                label_text(external_id.as_ref(), category.as_ref(), metadata)
+            )
+        }
+        Operation::CloseWallet { wallet: id } => format!("close wallet {}", wallet(id)),
         _ => payment_operation_text(operation, labels),
     }
 }
@@ -309,11 +323,19 @@ fn payment_operation_text(operation: &Operation, labels: &Labels<'_>) -> String 
                 labels.money(*token, *amount),
                 wallet(from),
                 wallet(to),
-                every.map_or_else(|| "once".to_owned(), recurrence_text),
+                every.as_ref().map_or_else(|| "once".to_owned(), recurrence_text),
                 utc(*first_ms),
                 times.map_or_else(String::new, |times| format!(", {times} times")),
                 insufficient_funds_text(*on_insufficient_funds),
                 reference_suffix(reference)
+            )
+        }
+        Operation::Refund { payment, token, from, to, amount, reference, .. } => {
+            let (money, reference) = (labels.money(*token, *amount), reference_suffix(reference));
+            format!(
+                "refund {money} of payment {payment} from {} to {}{reference}",
+                wallet(from),
+                wallet(to)
             )
         }
         Operation::CancelSchedule { schedule } => format!("cancel scheduled payment {schedule}"),
@@ -597,11 +619,18 @@ pub fn leg_text(leg: &Leg, labels: &Labels<'_>) -> String {
 }
 
 /// Describes a schedule's recurrence.
-pub fn recurrence_text(every: Recurrence) -> String {
+pub fn recurrence_text(every: &Recurrence) -> String {
+    let counted = |count: &u16, unit| match count {
+        1 => format!("every {unit}"),
+        _ => format!("every {count} {unit}s"),
+    };
     match every {
-        Recurrence::Milliseconds(ms) => format!("every {}", duration(ms)),
-        Recurrence::Months(1) => "every month".to_owned(),
-        Recurrence::Months(months) => format!("every {months} months"),
+        Recurrence::Milliseconds(ms) => format!("every {}", duration(*ms)),
+        Recurrence::Months(months) => counted(months, "month"),
+        Recurrence::Local { unit, count, time_zone } => {
+            let unit = if *unit == CalendarUnit::Days { "day" } else { "month" };
+            format!("{} in time zone {}", counted(count, unit), time_zone.escape_debug())
+        }
     }
 }
 

@@ -66,6 +66,9 @@ pub fn grouped(number: impl Into<u128>) -> String {
 
 /// Inserts thousands separators into the integer part of a decimal number.
 pub fn group_digits(number: &str) -> String {
+    if let Some(magnitude) = number.strip_prefix('-') {
+        return format!("-{}", group_digits(magnitude));
+    }
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let mut out = String::with_capacity(number.len() + number.len() / 3);
     for (position, digit) in whole.chars().enumerate() {

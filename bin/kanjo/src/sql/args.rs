@@ -7,11 +7,10 @@ use crate::error::{CliError, CliResult};
 use crate::external::Binary;
 use crate::home::Home;
 use clap::Args;
-use kanjo_client::keys::KeyStore;
 use kanjo_types::{ChainId, UserId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
@@ -19,8 +18,6 @@ use std::str::FromStr;
 const MEMORY_MIB_DEFAULT: u32 = 4_096;
 /// Default SQL port of `kanjo dev` and `kanjo sql`.
 pub const PORT_DEFAULT: u16 = 5433;
-/// Number of ports to try, starting at [`PORT_DEFAULT`], before falling back to any free port.
-const PORTS_TRIED: u16 = 16;
 
 /// SQL options of `kanjo node`.
 #[derive(Debug, Default, Args)]
@@ -37,8 +34,8 @@ pub struct ServeArgs {
     #[arg(long, value_name = "FILE", requires = "sql_tls_cert")]
     sql_tls_key: Option<PathBuf>,
     /// A SQL role that can write: connections as NAME act as the key's user, and the SQL server
-    /// holds the key unlocked. KEY is a name or a path. USER is needed if the user's keys have
-    /// changed since registration. Can be repeated. Needs --sql.
+    /// holds the key unlocked. KEY is a name, a path or a PKCS#11 URI. USER is needed if the user's
+    /// keys have changed since registration. Can be repeated. Needs --sql.
     #[arg(long, value_name = "NAME=KEY[@USER]", requires = "sql", value_parser = role)]
     sql_role: Vec<RoleArg>,
     #[command(flatten)]
@@ -137,7 +134,7 @@ struct RoleFile {
 
 #[derive(Deserialize)]
 struct RoleKey {
-    key: Option<PathBuf>,
+    key: Option<String>,
     user: Option<UserId>,
 }
 
@@ -202,8 +199,8 @@ impl ServeArgs {
         sql.tls = self.sql_tls_cert.clone().zip(self.sql_tls_key.clone());
         sql.limits = self.limits.clone();
         for (name, role) in roles.iter().flat_map(|roles| &roles.roles) {
-            if let Some(path) = &role.key {
-                sql.add_key(ctx, name, role.user, &KeyStore::load_file(path)?)?;
+            if let Some(key) = &role.key {
+                sql.add_key(ctx, name, role.user, key)?;
             }
         }
         for role in &self.sql_role {
@@ -213,8 +210,7 @@ impl ServeArgs {
                 return Err(CliError::new("access", message)
                     .hint(format!("set one: kanjo access add {name} --data {data}")));
             }
-            let file = ctx.key(&role.key)?;
-            sql.add_key(ctx, &role.name, role.user, &file)?;
+            sql.add_key(ctx, &role.name, role.user, &role.key)?;
         }
         Ok(sql)
     }
@@ -267,10 +263,7 @@ impl DevServeArgs {
         if self.no_sql {
             return Ok(Sql::default());
         }
-        let usual = (PORT_DEFAULT..).take(PORTS_TRIED.into());
-        let mut ports = usual.chain(std::iter::once(0));
-        let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok();
-        let Some(listener) = ports.find_map(bind) else {
+        let Some(listener) = crate::commands::operate::dev::bind_near(PORT_DEFAULT) else {
             return Err(CliError::new("start", "there is no free port for SQL on 127.0.0.1")
                 .hint("disable SQL with --no-sql"));
         };

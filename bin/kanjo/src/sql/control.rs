@@ -11,8 +11,8 @@
 
 use super::LimitArgs;
 use crate::error::CliError;
-use kanjo_client::keys::KeyFile;
 use kanjo_client::{ApiKey, ClientAuth};
+use kanjo_custody::KeySource;
 use kanjo_types::{ChainId, UserId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -49,15 +49,16 @@ pub struct WorkerConfig {
 }
 
 /// A SQL role that acts as a ledger user.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WorkerRole {
     /// The role's name.
     pub name: String,
-    /// The ledger user.
-    pub user: UserId,
-    /// The custodial key, decrypted. A role without one is read-only.
-    pub key: Option<KeyFile>,
+    /// The ledger user; by default the one that was registered with the key.
+    pub user: Option<UserId>,
+    /// The custodial key. A role without one is read-only. Only the SQL process opens it, so no
+    /// PKCS#11 module is loaded into a node.
+    pub key: Option<KeySource>,
 }
 
 /// The SQL process's response to its configuration. It precedes loading the rows, so that a node

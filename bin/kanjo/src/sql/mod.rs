@@ -23,10 +23,10 @@ use crate::external::Binary;
 use crate::home::Home;
 use control::{WorkerConfig, WorkerRole};
 use kanjo_auth::{AuthDir, LocalApi};
-use kanjo_client::keys::KeyFile;
 use kanjo_client::{Client, ClientAuth, ClientError, Limits};
+use kanjo_custody::KeySource;
 use kanjo_node::{PlannerAddress, RunningNode};
-use kanjo_types::{Access, ChainId, UserId};
+use kanjo_types::{ChainId, UserId};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use supervisor::{Launcher, Supervisor};
@@ -58,13 +58,6 @@ pub fn is_served(client: &Client) -> Option<bool> {
     }
 }
 
-/// A custodial key: a decrypted key that the SQL server holds for a role.
-struct CustodialKey {
-    role: String,
-    user: Option<UserId>,
-    key: KeyFile,
-}
-
 /// The SQL server of this process: disabled, bound and waiting for its node, or running. Dropping
 /// it stops the server and releases the address.
 #[derive(Default)]
@@ -72,7 +65,8 @@ pub struct Sql {
     listener: Option<TcpListener>,
     /// Whether SQL is disabled only because `kanjo-sql` has not been built.
     is_not_built: bool,
-    keys: Vec<CustodialKey>,
+    /// The roles that have a custodial key.
+    keys: Vec<WorkerRole>,
     /// Home directory whose users become roles, for a development ledger.
     home: Option<Home>,
     /// The data directory, which holds the login roles and the audit log.
@@ -85,15 +79,9 @@ pub struct Sql {
 }
 
 impl Sql {
-    /// Decrypts a key and holds it as the custodial key of `role`.
-    fn add_key(
-        &mut self,
-        ctx: &Context,
-        role: &str,
-        user: Option<UserId>,
-        key: &KeyFile,
-    ) -> CliResult {
-        self.keys.push(CustodialKey { role: role.to_owned(), user, key: ctx.decrypt(key)? });
+    /// Unlocks a key, given by name, path or PKCS#11 URI, as the custodial key of `role`.
+    fn add_key(&mut self, ctx: &Context, role: &str, user: Option<UserId>, key: &str) -> CliResult {
+        self.keys.push(WorkerRole { name: role.to_owned(), user, key: Some(ctx.key_source(key)?) });
         Ok(())
     }
 
@@ -144,14 +132,11 @@ impl Sql {
             for file in home.keys().list()? {
                 let Some(user) = book.users.get(file.name()).copied() else { continue };
                 let name = file.name().to_owned();
-                roles.push(WorkerRole { name, user, key: (!file.is_encrypted()).then_some(file) });
+                let key = (!file.is_encrypted()).then_some(KeySource::File(file));
+                roles.push(WorkerRole { name, user: Some(user), key });
             }
         }
-        for CustodialKey { role, user, key } in &self.keys {
-            let derived = || UserId::derive(chain, &Access::Single(key.public()), 0);
-            let user = user.unwrap_or_else(derived);
-            roles.push(WorkerRole { name: role.clone(), user, key: Some(key.clone()) });
-        }
+        roles.extend(self.keys.iter().cloned());
         Ok(roles)
     }
 

@@ -99,6 +99,7 @@ fn new_genesis(name: &str) -> Genesis {
         time_ms: 1_700_000_000_000,
         rules: Rules {
             replay_window_ms: 86_400_000,
+            idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
             operators: vec!["u0".to_owned()],
@@ -273,6 +274,14 @@ fn client(node: &Process) -> Client {
     Client::with_limits(node.api().expect("an address"), limits).expect("a client")
 }
 
+fn assert_replayed(client: &Client, transaction: &SignedTransaction, first: &SubmitOutcome) {
+    let mut expected = first.clone();
+    if let SubmitOutcome::Recorded { replayed, .. } = &mut expected {
+        *replayed = true;
+    }
+    assert_eq!(client.submit(transaction), Ok(expected));
+}
+
 fn look_up(client: &Client, id: TransactionId) -> Option<SubmitOutcome> {
     match client.transaction(id) {
         Ok(view) => Some(view.outcome()),
@@ -373,9 +382,8 @@ impl Ledger {
             let found = look_up(client, transaction.body.id());
             assert_eq!(found.as_ref(), Some(outcome), "acknowledged many kills ago");
         }
-        for (transaction, _) in acknowledged.iter().rev().take(3) {
-            let error = client.submit(transaction).expect_err("never twice");
-            assert_eq!(error.code(), Some("already_used"), "{error}");
+        for (transaction, outcome) in acknowledged.iter().rev().take(3) {
+            assert_replayed(client, transaction, outcome);
         }
         self.model.sampled.extend(acknowledged.into_iter().take(2));
         self.model.sampled.truncate(60);
@@ -387,8 +395,7 @@ impl Ledger {
         for (number, transaction) in std::mem::take(&mut self.model.unknown).iter().enumerate() {
             match look_up(client, transaction.body.id()) {
                 Some(outcome) => {
-                    let error = client.submit(transaction).expect_err("never twice");
-                    assert_eq!(error.code(), Some("already_used"), "{error}");
+                    assert_replayed(client, transaction, &outcome);
                     self.model.apply(self.chain, transaction, &outcome);
                 }
                 None => {
@@ -396,8 +403,7 @@ impl Ledger {
                     if number % 2 == 0 {
                         let outcome = client.submit(transaction).expect("accepted on resubmission");
                         self.model.apply(self.chain, transaction, &outcome);
-                        let error = client.submit(transaction).expect_err("never twice");
-                        assert_eq!(error.code(), Some("already_used"), "{error}");
+                        assert_replayed(client, transaction, &outcome);
                     }
                 }
             }

@@ -115,7 +115,7 @@ fn a_multisig_user_pays_only_with_enough_signatures() {
     refused("tx sign draft.json --key operator", "wrong_key");
     done("tx sign draft.json --key ann");
     done("tx submit draft.json");
-    refused("tx submit draft.json", "already_used");
+    assert!(text(&call("tx submit draft.json").stdout).contains("not repeated"));
     refused("pay board operator 1000 --token VSM", "insufficient_funds");
     refused("pay board nobody 1 --token VSM", "unknown_wallet_name");
     refused("pay board operator 1 --token ABC", "unknown_token");

@@ -5,8 +5,13 @@ use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 
-/// Starts a proxy that passes each request line and each response body through `rewrite`.
-fn proxy(api: &str, rewrite: impl Fn(&str) -> String + Send + 'static) -> String {
+/// Starts a proxy that passes each request line and each response body through `rewrite`. It drops
+/// the response unless `relays` accepts the request line.
+pub fn proxy(
+    api: &str,
+    rewrite: impl Fn(&str) -> String + Send + 'static,
+    relays: impl Fn(&str) -> bool + Send + 'static,
+) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let node = api.trim_start_matches("http://").to_owned();
@@ -25,6 +30,9 @@ fn proxy(api: &str, rewrite: impl Fn(&str) -> String + Send + 'static) -> String
             upstream.write_all(&body).unwrap();
             let mut response = Vec::new();
             upstream.read_to_end(&mut response).unwrap();
+            if !relays(&head[0]) {
+                continue;
+            }
 
             if let Ok(text) = std::str::from_utf8(&response) {
                 let (head, body) = text.split_once("\r\n\r\n").unwrap();
@@ -45,7 +53,7 @@ fn through(fixture: &mut Fixture, replacements: &[(&str, &str)], test: impl FnOn
     let replace = move |text: &str| {
         pairs.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
     };
-    let url = proxy(&fixture.api, replace);
+    let url = proxy(&fixture.api, replace, |_| true);
     let direct = std::mem::replace(&mut fixture.api, url);
     test(fixture);
     fixture.api = direct;
@@ -177,4 +185,39 @@ fn an_offline_signer_sees_proven_amounts_and_every_operation() {
     write(&draft);
     let shown = fixture.run_ok("tx sign payment.json --key alice");
     assert!(shown.contains("pay 95.00 GBP from alice"), "{shown}");
+}
+
+#[test]
+fn a_statement_is_never_shown_with_an_entry_or_a_period_that_a_proxy_changed() {
+    let mut fixture = with_pounds();
+    fixture.run_ok("pay alice bob 12.50 --token GBP --reference rent");
+    let command = "statement bob --token GBP";
+    for lie in [("\"rent\"", "\"gift\""), ("from_ms=0", "from_ms=9000000000000")] {
+        through(&mut fixture, &[lie], |fixture| fixture.refused(command, "invalid_proof"));
+    }
+    through(&mut fixture, &[], |fixture| {
+        assert_eq!(fixture.json(command)["closing_balance"], "1250")
+    });
+}
+
+#[test]
+fn the_pages_of_a_long_statement_join_up_into_one_proof() {
+    let mut fixture = Fixture::with(&["alice"]);
+    fixture.run_ok("pay operator alice 1000 --token VSM");
+    let receivers = ["alice"; 600].join(" ");
+    for _ in 0..3 {
+        fixture.run_ok(&format!(
+            "interest pay --token VSM --from operator --rate 1% --days 1 {receivers}"
+        ));
+    }
+    let statement = fixture.json("statement alice --token VSM --proof alice.proof");
+    assert_eq!(statement["entries"].as_array().unwrap().len(), 1_801);
+    assert_eq!(statement["closing_balance"], fixture.balance("alice", "VSM"));
+    fixture.run_ok("genesis --out genesis.json");
+    let checked = fixture
+        .json("proof check alice.proof --genesis genesis.json --expect statement:alice/VSM/..");
+    assert_eq!(checked["statement"]["fact"]["lines"].as_array().unwrap().len(), 1_801);
+    through(&mut fixture, &[("after=3", "after=4")], |fixture| {
+        fixture.refused("statement alice --token VSM", "invalid_proof");
+    });
 }

@@ -2,6 +2,7 @@
 #![allow(missing_docs, dead_code, reason = "tests")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
+mod accounting;
 mod attestor;
 mod clock;
 mod cluster;

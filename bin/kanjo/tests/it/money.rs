@@ -57,8 +57,13 @@ impl Fixture {
     }
 
     fn call(&self, line: &str, json: bool) -> Output {
+        self.command_at(&self.api, line, json).output().expect("runs")
+    }
+
+    /// Returns a command that uses the node or proxy at `api`.
+    pub fn command_at(&self, api: &str, line: &str, json: bool) -> Command {
         let mut command = Command::new(KANJO);
-        command.args(["--node", &self.api, "--home", "ledger/home"]).args(words(line));
+        command.args(["--node", api, "--home", "ledger/home"]).args(words(line));
         if json {
             command.arg("--json");
         }
@@ -66,9 +71,8 @@ impl Fixture {
             .current_dir(self.dir())
             .env_remove("KANJO_HOME")
             .env_remove("KANJO_NODE")
-            .stdin(Stdio::null())
-            .output()
-            .expect("runs")
+            .stdin(Stdio::null());
+        command
     }
 
     /// Runs a command that must succeed and returns its text output.

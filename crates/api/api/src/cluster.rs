@@ -4,6 +4,7 @@
 //! replication lag) and not final blocks. Values that come from the ledger (members, their status,
 //! the epoch) are marked as such.
 
+use crate::schema;
 use kanjo_types::membership::{Measurement, MemberKind, MemberStatus};
 use kanjo_types::quorum::QuorumRules;
 use kanjo_types::{ChainId, Hash, Table};
@@ -16,7 +17,7 @@ pub struct ClusterStatus {
     /// Name of the ledger.
     pub ledger: String,
     /// Chain id.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::ChainId)]
     pub chain: ChainId,
     /// Member number of the responding node.
     pub member: u16,
@@ -48,7 +49,7 @@ pub struct ClusterStatus {
     pub quorum_executors: usize,
     /// The finality mode (`majority` or `byzantine`), the `floor` below which the quorum never
     /// falls, and the floor's `base`, which is null if the floor is fixed.
-    #[schema(value_type = Object)]
+    #[schema(value_type = schema::QuorumRules)]
     pub quorum_rules: QuorumRules,
     /// Replication progress of this node.
     pub heights: Heights,
@@ -61,7 +62,7 @@ pub struct ClusterStatus {
     /// Status of the sentinel, the process that signs for this node.
     pub sentinel: SentinelView,
     /// The binaries that nodes may run. If empty, binaries are not checked.
-    #[schema(value_type = Vec<Object>)]
+    #[schema(value_type = Vec<schema::Measurement>)]
     pub measurements: Vec<Measurement>,
     /// Suspected misbehaviour of other members that this node has observed.
     pub suspicions: Vec<SuspicionView>,
@@ -145,10 +146,10 @@ pub struct NodeView {
     /// Member name.
     pub name: String,
     /// Executor or witness.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::MemberKind)]
     pub kind: MemberKind,
     /// The member's status according to the ledger.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::MemberStatus)]
     pub status: MemberStatus,
     /// The epoch since which the member has had this status.
     pub since_epoch: u64,
@@ -191,7 +192,7 @@ pub struct NodeView {
     pub attestation: Option<AttestationView>,
     /// SHA-256 of the member's binary, as measured by its sentinel and reported by the member.
     #[serde(default)]
-    #[schema(value_type = Option<String>)]
+    #[schema(value_type = Option<schema::Hash>)]
     pub binary_hash: Option<Hash>,
     /// Whether that binary is allowed. Votes from a binary that is not allowed never count,
     /// whatever the member reports.
@@ -236,7 +237,7 @@ pub struct SentinelView {
     pub attestor: Option<String>,
     /// SHA-256 of this node's binary, as measured by the sentinel.
     #[serde(default)]
-    #[schema(value_type = Option<String>)]
+    #[schema(value_type = Option<schema::Hash>)]
     pub binary_hash: Option<Hash>,
     /// Whether that binary is allowed.
     #[serde(default)]
@@ -371,10 +372,10 @@ pub struct TableRoots {
     /// Height of the block, which is final.
     pub height: u64,
     /// Header hash of the block.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Hash)]
     pub header: Hash,
     /// State root over all tables, computed from this node's trees.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Hash)]
     pub state_root: Hash,
     /// Roots of each table.
     pub tables: Vec<TableRoot>,
@@ -384,14 +385,14 @@ pub struct TableRoots {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TableRoot {
     /// The table.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Table)]
     pub table: Table,
     /// Number of rows.
     pub rows: u64,
     /// Root of the table: the state tree node above its partitions.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Hash)]
     pub root: Hash,
     /// Roots of its 64 partitions.
-    #[schema(value_type = Vec<String>)]
+    #[schema(value_type = Vec<schema::Hash>)]
     pub partitions: Vec<Hash>,
 }

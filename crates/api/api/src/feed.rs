@@ -12,6 +12,7 @@
 //! - Rows are never deleted and keep their position, so a cursor stays valid across restarts and on
 //!   every node of the ledger.
 
+use crate::schema;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::record::{Record, RowKey, StateExtra};
 use kanjo_types::{Access, Amount, ChainId, Hash, Table, UserId};
@@ -29,12 +30,12 @@ pub const RESPONSE_BYTES_TARGET: usize = 1 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FeedTip {
     /// The ledger's chain id.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::ChainId)]
     pub chain: ChainId,
     /// The block's height.
     pub height: u64,
     /// The hash of the block's header.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Hash)]
     pub header_hash: Hash,
 }
 

@@ -5,15 +5,27 @@
 //!
 //! # Invariants
 //! - Responses reflect only final blocks, that is, blocks that are certified and on disk.
-//! - Every error has a stable `code`, a message and, where one applies, the offending field
-//!   ([`ErrorBody`]).
+//! - Every error is an RFC 9457 problem with a stable `code` ([`ErrorBody`]).
 #![forbid(unsafe_code)]
 
+pub mod accounts;
 pub mod cluster;
+pub mod events;
 pub mod feed;
 pub mod frames;
 pub mod health;
+pub mod journal;
+mod problem;
+pub mod retry;
+pub mod schema;
 pub mod sql;
+mod statement;
+pub mod submit;
+pub mod time_zone;
+mod token_ref;
+
+pub use problem::{ErrorBody, PROBLEM_MEDIA_TYPE, status_of};
+pub use token_ref::{TokenRef, TokenRefError};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::block::TokenAmount;
@@ -54,18 +66,6 @@ pub const OUTCOMES_MAX: usize = 100;
 /// Maximum number of items in one page of a listing.
 pub const PAGE_MAX: usize = 1_000;
 
-/// The body of an error response.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ErrorBody {
-    /// Stable error code, such as `bad_signature`.
-    pub code: String,
-    /// Human-readable description of the error.
-    pub message: String,
-    /// Path of the request field that caused the error, such as `body.operations[0].amount`.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub field: Option<String>,
-}
-
 /// A client that a server is refusing repeatedly.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Alert {
@@ -90,22 +90,25 @@ pub enum SubmitOutcome {
     /// The transaction is in a final block; `result` tells whether it succeeded.
     Recorded {
         /// Transaction id: the digest of the signed body.
-        #[schema(value_type = String)]
+        #[schema(value_type = schema::TransactionId)]
         id: TransactionId,
         /// Height of the block.
         height: u64,
         /// Position in the block.
         position: u32,
         /// `ok`, or the code of the failure.
-        #[schema(value_type = String)]
+        #[schema(value_type = schema::ResultCode)]
         result: ResultCode,
         /// Zero-based index of the operation that failed.
         failed_operation: Option<u32>,
+        /// Whether this is the outcome of an earlier submission: of the same transaction, or of the
+        /// first one with the same idempotency key. Nothing new was recorded.
+        replayed: bool,
     },
     /// The transaction was refused, and nothing was recorded.
     Refused {
         /// The reason for the refusal.
-        #[schema(value_type = String)]
+        #[schema(value_type = schema::Refusal)]
         refusal: Refusal,
         /// The field that caused the refusal.
         field: String,
@@ -149,12 +152,12 @@ pub struct Status {
     /// Name of the ledger.
     pub ledger: String,
     /// Chain id.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::ChainId)]
     pub chain: ChainId,
     /// Height of the latest final block.
     pub height: u64,
     /// Header hash of that block.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Hash)]
     pub header_hash: Hash,
     /// Time of that block, in milliseconds since 1970-01-01 UTC.
     pub time_ms: u64,
@@ -192,10 +195,10 @@ pub struct RowCounts {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordView {
     /// Hash of the record.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Hash)]
     pub hash: Hash,
     /// The record.
-    #[schema(value_type = Object)]
+    #[schema(value_type = schema::Record)]
     pub record: Record,
     /// Height of the block that created this version.
     pub height: u64,
@@ -204,7 +207,7 @@ pub struct RecordView {
     /// Time of the block, in milliseconds since 1970-01-01 UTC.
     pub time_ms: u64,
     /// Id of the transaction (the chain id for records of the genesis).
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::TransactionId)]
     pub transaction_id: TransactionId,
 }
 
@@ -212,34 +215,34 @@ pub struct RecordView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BalanceView {
     /// Token id.
-    #[schema(value_type = u32)]
+    #[schema(value_type = schema::TokenId)]
     pub token: TokenId,
     /// Token symbol.
     pub symbol: String,
     /// Decimal places of the token.
     pub decimals: u8,
     /// Balance in the token's smallest unit. It can be spent subject to the floor and any freezes.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Amount)]
     pub balance: Amount,
     /// Amount reserved for open pending payments; not included in the balance.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Amount)]
     #[serde(default)]
     pub reserved: Amount,
     /// Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Amount)]
     #[serde(default)]
     pub overdraft: Amount,
     /// Sum of the open claims that the wallet owes.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Amount)]
     #[serde(default)]
     pub claims: Amount,
     /// Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the
     /// floor plus the remaining credit. Zero while the wallet owes claims.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Amount)]
     #[serde(default)]
     pub available: Amount,
     /// Direction of the payments that active freezes of the wallet, its owner or the token block.
-    #[schema(value_type = Option<String>)]
+    #[schema(value_type = Option<schema::Direction>)]
     #[serde(default)]
     pub frozen: Option<Direction>,
     /// The terms that the approver set for this wallet, if any.
@@ -248,7 +251,7 @@ pub struct BalanceView {
     /// Version of the wallet state.
     pub version: u64,
     /// Hash of the wallet state.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Hash)]
     pub state: Hash,
 }
 
@@ -260,10 +263,10 @@ pub struct TermsView {
     /// The wallet's class.
     pub class: u8,
     /// Credit limit: the maximum overdraft.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Amount)]
     pub credit: Amount,
     /// Minimum balance that must remain in the wallet.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Amount)]
     pub floor: Amount,
 }
 
@@ -271,18 +274,22 @@ pub struct TermsView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WalletView {
     /// Wallet id.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::WalletId)]
     pub id: WalletId,
     /// The user who owns the wallet.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::UserId)]
     pub owner: UserId,
     /// Hash of the wallet's record.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Hash)]
     pub record: Hash,
+    /// The wallet's label, if any.
+    pub label: Option<accounts::LabelView>,
+    /// Whether the wallet is closed.
+    pub closed: bool,
     /// Balances, in ascending order of token id. A response has at most [`PAGE_MAX`].
     pub balances: Vec<BalanceView>,
     /// If the wallet has further balances, pass this as `from_token` to get them.
-    #[schema(value_type = Option<u32>)]
+    #[schema(value_type = Option<schema::TokenId>)]
     #[serde(default)]
     pub next_token: Option<TokenId>,
     /// The response reflects at least this block height.
@@ -293,17 +300,19 @@ pub struct WalletView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UserView {
     /// User id.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::UserId)]
     pub id: UserId,
     /// The user's current record.
     pub current: RecordView,
+    /// The user's label, if any.
+    pub label: Option<accounts::LabelView>,
     /// The user's wallets in ascending order of id; at most [`PAGE_MAX`].
-    #[schema(value_type = Vec<String>)]
+    #[schema(value_type = Vec<schema::WalletId>)]
     pub wallets: Vec<WalletId>,
     /// The user's usage and limits; absent for an operator, who has none.
     pub quotas: Option<QuotasView>,
     /// The suspension in force, if any.
-    #[schema(value_type = Option<Object>)]
+    #[schema(value_type = Option<schema::SuspensionRecord>)]
     pub suspension: Option<SuspensionRecord>,
 }
 
@@ -311,10 +320,10 @@ pub struct UserView {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QuotasView {
     /// The current usage.
-    #[schema(value_type = Object)]
+    #[schema(value_type = schema::Quotas)]
     pub used: Quotas,
     /// The limits in force: those that an operator set, and otherwise those of the genesis.
-    #[schema(value_type = Object)]
+    #[schema(value_type = schema::Quotas)]
     pub limits: Quotas,
 }
 
@@ -322,7 +331,7 @@ pub struct QuotasView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenView {
     /// Token id.
-    #[schema(value_type = u32)]
+    #[schema(value_type = schema::TokenId)]
     pub id: TokenId,
     /// Short unique name.
     pub symbol: String,
@@ -331,35 +340,35 @@ pub struct TokenView {
     /// Decimal places.
     pub decimals: u8,
     /// The user who issues and redeems the token.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::UserId)]
     pub issuer: UserId,
     /// Total ever issued, in the smallest unit.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Amount)]
     pub issued: Amount,
     /// Total ever redeemed, in the smallest unit.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Amount)]
     pub redeemed: Amount,
     /// Amount in circulation: issued − redeemed, which equals the sum of all balances and
     /// reservations minus overdrafts.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Amount)]
     pub supply: Amount,
     /// The policy currently in force.
-    #[schema(value_type = Object)]
+    #[schema(value_type = schema::Policy)]
     #[serde(default)]
     pub policy: Policy,
     /// The policy that the token was created with. No later policy may be stricter for holders.
-    #[schema(value_type = Object)]
+    #[schema(value_type = schema::Policy)]
     #[serde(default)]
     pub charter: Policy,
     /// A policy that has been announced but is not in force yet.
-    #[schema(value_type = Option<Object>)]
+    #[schema(value_type = Option<schema::ScheduledPolicy>)]
     #[serde(default)]
     pub scheduled_policy: Option<ScheduledPolicy>,
     /// The holders of each of the token's six roles, in role order.
     #[serde(default)]
     pub authorities: Vec<AuthorityView>,
     /// The active freeze of the whole token, if any.
-    #[schema(value_type = Option<Object>)]
+    #[schema(value_type = Option<schema::Freeze>)]
     #[serde(default)]
     pub frozen: Option<Freeze>,
 }
@@ -368,10 +377,10 @@ pub struct TokenView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuthorityView {
     /// The role.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Role)]
     pub role: Role,
     /// Holders in ascending order of id. Defaults to the issuer alone.
-    #[schema(value_type = Vec<String>)]
+    #[schema(value_type = Vec<schema::UserId>)]
     pub holders: Vec<UserId>,
     /// Number of holders who must approve an action.
     pub threshold: u8,
@@ -404,10 +413,10 @@ pub struct HistoryPage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TransactionView {
     /// Transaction id: the digest of the signed body.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::TransactionId)]
     pub id: TransactionId,
     /// Hash of the transaction record.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Hash)]
     pub hash: Hash,
     /// Height of the block.
     pub height: u64,
@@ -416,19 +425,21 @@ pub struct TransactionView {
     /// Time of the block, in milliseconds since 1970-01-01 UTC.
     pub time_ms: u64,
     /// `ok`, or the code of the failure.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::ResultCode)]
     pub result: ResultCode,
     /// Zero-based index of the operation that failed.
     pub failed_operation: Option<u32>,
     /// The signed transaction.
-    #[schema(value_type = Object)]
+    #[schema(value_type = schema::SignedTransaction)]
     pub transaction: SignedTransaction,
     /// The transaction record, which holds its hash links. `spent` needs the scope `read-all`.
-    #[schema(value_type = Object)]
+    #[schema(value_type = schema::Record)]
     pub record: Record,
     /// The record versions that the transaction created, as far as the client may read them.
-    #[schema(value_type = Vec<Object>)]
+    #[schema(value_type = Vec<schema::Record>)]
     pub rows: Vec<Record>,
+    /// The journal entries, as far as the client may read their wallets.
+    pub entries: Vec<journal::JournalEntry>,
     /// Zero-based indexes of the operations that the client may not read. If there are any, they
     /// and the salt are missing from `transaction`, whose signatures then do not verify.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -445,6 +456,7 @@ impl TransactionView {
             position: self.position,
             result: self.result,
             failed_operation: self.failed_operation,
+            replayed: false,
         }
     }
 }
@@ -463,10 +475,10 @@ pub struct BlockSummary {
     /// Number of transactions.
     pub transactions: u32,
     /// Fees by token.
-    #[schema(value_type = Vec<Object>)]
+    #[schema(value_type = Vec<schema::TokenAmount>)]
     pub fees: Vec<TokenAmount>,
     /// Hash of the header.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Hash)]
     pub hash: Hash,
 }
 
@@ -483,22 +495,15 @@ pub struct BlockPage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlockView {
     /// Hash of the header.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::Hash)]
     pub hash: Hash,
     /// The header.
-    #[schema(value_type = Object)]
+    #[schema(value_type = schema::Header)]
     pub header: Header,
     /// The block's quorum certificate.
-    #[schema(value_type = Object)]
+    #[schema(value_type = schema::Certificate)]
     pub certificate: Certificate,
     /// Ids of the block's transactions, in order; empty without the scope `read-all`.
-    #[schema(value_type = Vec<String>)]
+    #[schema(value_type = Vec<schema::TransactionId>)]
     pub transactions: Vec<TransactionId>,
-}
-
-/// An event in the change stream of a wallet.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct WalletEvent {
-    /// New version of one of the wallet's states.
-    pub version: RecordView,
 }

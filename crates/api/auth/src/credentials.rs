@@ -38,11 +38,14 @@ pub enum Scope {
     Administer,
     /// Make requests on behalf of other clients.
     Proxy,
+    /// At a Wallets Manager: move money out of its treasury or to a wallet that it does not hold,
+    /// and top up and withdraw.
+    Fund,
 }
 
 impl Scope {
     /// Every scope.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Submit,
         Self::ReadOwn,
         Self::ReadAll,
@@ -50,6 +53,7 @@ impl Scope {
         Self::Monitor,
         Self::Administer,
         Self::Proxy,
+        Self::Fund,
     ];
 
     /// Returns the scope's name, such as `read-own`.
@@ -63,6 +67,7 @@ impl Scope {
             Self::Monitor => "monitor",
             Self::Administer => "administer",
             Self::Proxy => "proxy",
+            Self::Fund => "fund",
         }
     }
 
@@ -81,7 +86,7 @@ impl std::str::FromStr for Scope {
 }
 
 /// A set of scopes. `replicate` includes `read-all`, which includes `read-own`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(from = "Vec<Scope>", into = "Vec<Scope>")]
 pub struct Scopes(u8);
 

@@ -10,7 +10,7 @@ pub enum Denial {
     #[error("The Host header names another server; the operator can add it with --allow-host.")]
     Host,
     /// A web page of another site made the request.
-    #[error("Requests from web pages of other sites are refused.")]
+    #[error("Web pages of other sites are refused; the operator can add one with --allow-origin.")]
     CrossSite,
     /// The request has no credential, but needs one.
     #[error("This request needs an API key or a client certificate.")]
@@ -28,10 +28,10 @@ pub enum Denial {
     #[error("The header kanjo-on-behalf-of is malformed.")]
     OnBehalfOf,
     /// No route has the path.
-    #[error("There is nothing at this path.")]
+    #[error("There is nothing at this path; see /docs.")]
     Path,
     /// No route has the method.
-    #[error("This path does not support this method; see /v1/openapi.json.")]
+    #[error("This path does not support this method; see /docs.")]
     Method,
     /// The credentials file is unusable, so nobody's rights are known.
     #[error("The server cannot read its credentials; its log has the reason.")]
@@ -56,7 +56,7 @@ impl Denial {
             Self::OnBehalfOf => {
                 (StatusCode::BAD_REQUEST, "bad_request", crate::ON_BEHALF_OF_HEADER)
             }
-            Self::Path => (StatusCode::NOT_FOUND, "unknown_path", "path; see /v1/openapi.json"),
+            Self::Path => (StatusCode::NOT_FOUND, "unknown_path", "path"),
             Self::Method => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", "method"),
             Self::CredentialsUnavailable => (unavailable, "credentials_unavailable", "server"),
             Self::AuditUnavailable => (unavailable, "audit_unavailable", "server"),

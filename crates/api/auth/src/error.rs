@@ -33,9 +33,7 @@ pub enum AuthError {
     #[error("not an API key: expected 'kanjo_sk_' and 64 hexadecimal digits")]
     NotAKey,
     /// The text names no scope.
-    #[error(
-        "'{0}' is not one of submit, read-own, read-all, replicate, monitor, administer, proxy"
-    )]
+    #[error("'{0}' is not one of {all}", all = crate::Scope::ALL.map(crate::Scope::name).join(", "))]
     UnknownScope(String),
     /// A credential is invalid.
     #[error("credential '{name}': {problem}")]
@@ -63,6 +61,12 @@ pub enum AuthError {
     /// The text is neither a DNS name nor an IP address.
     #[error("'{0}' is neither a host name nor an IP address")]
     NotAHost(String),
+    /// The text is not the origin of a web page.
+    #[error(
+        "'{0}' is not an origin; write it like https://app.example or http://localhost:5173, in \
+            lowercase, without a wildcard, path or default port"
+    )]
+    NotAnOrigin(String),
     /// The audit log cannot be opened.
     #[error("the audit log cannot be opened: {0}; if it is damaged, move its directory aside")]
     Audit(#[from] AuditError),

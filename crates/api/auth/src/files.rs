@@ -85,15 +85,19 @@ pub fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, AuthError> {
 
 /// A value that changes whenever a file's content or mode does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FileVersion {
+pub enum FileVersion {
+    /// The file does not exist.
     Missing,
+    /// Its metadata cannot be read.
     Unreadable,
     /// Inode, size, mode and the time of the last change.
     Present(u64, u64, u32, (i64, i64)),
 }
 
 impl FileVersion {
-    pub(crate) fn of(path: &Path) -> Self {
+    /// Returns the current version of the file at `path`.
+    #[must_use]
+    pub fn of(path: &Path) -> Self {
         match fs::metadata(path) {
             Ok(it) => Self::Present(it.ino(), it.size(), it.mode(), (it.ctime(), it.ctime_nsec())),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Self::Missing,

@@ -14,7 +14,7 @@ use crate::client::LocalApi;
 use crate::credentials::{Credential, Fingerprint, LOCAL_PREFIX};
 use crate::journal::{Journal, request_line};
 use crate::principal::{SERVICE_HEADER, names_anonymous};
-use crate::routes::{self, ADMINISTER, NoRoute, Right};
+use crate::routes::{self, ADMINISTER, NoRoute, Right, Routes};
 use crate::store::{CredentialStore, Index};
 use crate::tls::{ServerTls, certificate_fingerprint};
 use crate::{ApiKey, AuthDir, AuthError, ClientAuth, Denial, ON_BEHALF_OF_HEADER, Principal};
@@ -37,6 +37,8 @@ pub struct AccessConfig {
     /// Host names to accept besides `localhost`, the server's addresses and its certificate's
     /// names.
     pub hosts: Vec<String>,
+    /// Origins whose web pages may call the API, such as `https://app.example`.
+    pub origins: Vec<String>,
 }
 
 /// The two ends of a connection, and the client's certificate.
@@ -91,6 +93,9 @@ pub struct Gate {
     local: Vec<Credential>,
     tls: Option<ServerTls>,
     hosts: Vec<String>,
+    origins: Vec<HeaderValue>,
+    routes: Routes,
+    /// Whether the server listens on loopback and may admit anonymous requests there.
     is_loopback: bool,
     service: ClientAuth,
     /// `None` for a gateway without a directory, and after [`Gate::close`].
@@ -133,6 +138,8 @@ impl Gate {
             local: Vec::new(),
             tls: tls.transpose()?,
             hosts: config.hosts.clone(),
+            origins: config.origins.iter().map(|it| origin::parse(it)).collect::<Result<_, _>>()?,
+            routes: routes::ROUTES,
             is_loopback: listen.ip().to_canonical().is_loopback(),
             service: dir.map(ClientAuth::service).transpose()?.unwrap_or_default(),
             journal: RwLock::default(),
@@ -192,6 +199,28 @@ impl Gate {
         }
     }
 
+    /// Opens the gate of a service with its own routes, such as the Wallets Manager. It never
+    /// admits anonymous requests.
+    ///
+    /// # Errors
+    /// As [`Gate::check`], and if the logs cannot be written.
+    pub fn for_service(
+        data: &Path,
+        listen: SocketAddr,
+        config: &AccessConfig,
+        routes: Routes,
+    ) -> Result<Self, AuthError> {
+        let dir = AuthDir::create(data)?;
+        let gate = Self::load(Some(&dir), listen, config)?;
+        Self { routes, is_loopback: false, ..gate }.with_journal(&dir)
+    }
+
+    /// Returns the server's route table.
+    #[must_use]
+    pub fn routes(&self) -> Routes {
+        self.routes
+    }
+
     fn with_journal(self, dir: &AuthDir) -> Result<Self, AuthError> {
         let journal = Journal::open(dir)?;
         // Changes that were made while the server was down show as a difference in this line.
@@ -224,6 +253,12 @@ impl Gate {
     #[must_use]
     pub fn tls(&self) -> Option<Arc<rustls::ServerConfig>> {
         self.tls.as_ref().map(ServerTls::config)
+    }
+
+    /// Returns the origins whose web pages may call the API.
+    #[must_use]
+    pub fn origins(&self) -> &[HeaderValue] {
+        &self.origins
     }
 
     /// Returns `https` or `http`.
@@ -316,12 +351,18 @@ impl Gate {
         if !origin::names_only(&request.uri, &request.headers, |it| self.is_own_host(it, peer)) {
             return Err(Denial::Host);
         }
-        if origin::is_cross_site(&request.headers) {
+        // Any site may link to the reference page, which is the same for every client.
+        let is_page = request.method == http::Method::GET && request.uri.path() == "/docs";
+        if !is_page && origin::is_cross_site(&request.headers, &self.origins) {
             return Err(Denial::CrossSite);
         }
-        let right = routes::right_of(request.method.as_str(), request.uri.path());
+        let right = routes::right_in(self.routes, request.method.as_str(), request.uri.path());
         if right == Ok(Right::Open) {
             return Ok((Right::Open, None));
+        }
+        // The routes are public, in the OpenAPI document.
+        if right == Err(NoRoute::Method) {
+            return Err(Denial::Method);
         }
         let mut claim = Claim::of(request, peer)?;
         if request.headers.contains_key(SERVICE_HEADER)
@@ -334,8 +375,7 @@ impl Gate {
         *who = self.caller(&claim)?;
         *who = self.client(who, &claim)?;
         match right {
-            Err(NoRoute::Path) => Err(Denial::Path),
-            Err(NoRoute::Method) => Err(Denial::Method),
+            Err(_) => Err(Denial::Path),
             Ok(Right::Scope(scope)) if !who.has(scope) => {
                 Err(if who.name().is_some() { Denial::Scope(scope) } else { Denial::NoCredential })
             }

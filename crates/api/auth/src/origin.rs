@@ -1,8 +1,9 @@
 //! Checks of where a request comes from and where it goes: DNS rebinding, cross-site requests, and
 //! secrets on unencrypted connections.
 
+use crate::AuthError;
 use http::uri::Authority;
-use http::{HeaderMap, Uri, header};
+use http::{HeaderMap, HeaderValue, Uri, header};
 use std::net::IpAddr;
 
 /// Removes the brackets around an IPv6 address.
@@ -37,10 +38,29 @@ pub(crate) fn names_only(uri: &Uri, headers: &HeaderMap, is_own: impl Fn(&str) -
 /// The request headers by which a browser reveals the page that made a request.
 pub(crate) const BROWSER_HEADERS: [&str; 2] = ["origin", "sec-fetch-site"];
 
-/// Returns whether a browser made the request for a page of another origin.
-pub(crate) fn is_cross_site(headers: &HeaderMap) -> bool {
+/// Parses an origin in the form in which browsers send it. Any other form would never match.
+pub(crate) fn parse(origin: &str) -> Result<HeaderValue, AuthError> {
+    let is_canonical = |(scheme, default_port)| {
+        let Some(rest) = origin.strip_prefix(scheme) else { return false };
+        let Ok(authority) = rest.parse::<Authority>() else { return false };
+        let (host, port) = (authority.host(), authority.port_u16());
+        let suffix = port.filter(|it| *it != default_port).map(|it| format!(":{it}"));
+        rustls::pki_types::ServerName::try_from(bare(host)).is_ok()
+            && rest == host.to_ascii_lowercase() + &suffix.unwrap_or_default()
+    };
+    let is_valid = [("https://", 443), ("http://", 80)].into_iter().any(is_canonical);
+    let value = HeaderValue::from_str(origin).ok().filter(|_| is_valid);
+    value.ok_or_else(|| AuthError::NotAnOrigin(origin.to_owned()))
+}
+
+/// Returns whether a browser made the request for a page of another origin that is not `allowed`.
+pub(crate) fn is_cross_site(headers: &HeaderMap, allowed: &[HeaderValue]) -> bool {
+    let mut origins = headers.get_all(header::ORIGIN).iter();
+    if origins.next().is_some_and(|it| allowed.contains(it)) && origins.next().is_none() {
+        return false;
+    }
     let host = headers.get(header::HOST).map_or(&[][..], |host| host.as_bytes());
-    let is_foreign = |origin: &http::HeaderValue| {
+    let is_foreign = |origin: &HeaderValue| {
         let origin = origin.as_bytes();
         let authority = origin.strip_prefix(b"https://").or(origin.strip_prefix(b"http://"));
         !authority.is_some_and(|authority| authority.eq_ignore_ascii_case(host))

@@ -12,6 +12,7 @@
 //! - What is not known to be permitted is hidden, so a new table or operation starts hidden from
 //!   [`Reach::Own`].
 
+use kanjo_types::label::{LabelSubject, LabelTarget};
 use kanjo_types::money::{AdminAction, Condition, FreezeTarget, ReversalEvidence, Scope};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{Record, RowKey, Table};
@@ -68,6 +69,11 @@ fn leading_id(key: RowKey) -> [u8; 16] {
     key.0.0.first_chunk().copied().unwrap_or_default()
 }
 
+/// Returns the namespace with which the key of an external id ends.
+fn trailing_id(key: RowKey) -> [u8; 16] {
+    key.0.0.last_chunk().copied().unwrap_or_default()
+}
+
 fn signers(body: &TransactionBody) -> impl Iterator<Item = UserId> + '_ {
     std::iter::once(body.author).chain(body.parties().iter().copied())
 }
@@ -122,9 +128,13 @@ impl Viewer<'_> {
             Table::Users | Table::Attributes | Table::Quotas | Table::Suspensions => {
                 id.is_some_and(|id| self.is(UserId(id)))
             }
-            Table::Wallets | Table::WalletStates | Table::Terms => {
+            Table::Wallets | Table::WalletStates | Table::Terms | Table::Closures => {
                 id.is_some_and(|id| self.owns(rows, WalletId(id)))
             }
+            Table::Labels if id.is_some_and(|id| self.is(UserId(id))) => true,
+            Table::Labels if id.is_some_and(|id| self.owns(rows, WalletId(id))) => true,
+            // The namespace alone decides, so that a key does not reveal whose id it is.
+            Table::ExternalIds => from == to && self.is(UserId(trailing_id(from))),
             _ => from == to && rows.record(table, from).is_some_and(|it| self.may_read(rows, &it)),
         }
     }
@@ -187,6 +197,15 @@ impl Viewer<'_> {
             Record::NettingAccount(it) => self.is_member(rows, it.netting),
             Record::NettingLimit(it) => owns(it.from),
             Record::Suspension(it) => self.is(it.user),
+            Record::Label(it) => match it.subject {
+                _ if self.is(it.namespace) => true,
+                LabelSubject::User(user) => self.is(user),
+                LabelSubject::Wallet(wallet) => owns(wallet),
+                LabelSubject::Payment { .. } => false,
+            },
+            Record::ExternalId(it) => self.is(it.namespace),
+            Record::Refund(it) => owns(it.payer) || owns(it.payee),
+            Record::Closure(it) => owns(it.wallet),
             _ => false,
         }
     }
@@ -302,11 +321,15 @@ impl Viewer<'_> {
             Operation::Reserve { from, to, agent, .. } => {
                 owns(from) || owns(to) || agent.is_some_and(|agent| self.is(agent))
             }
-            Operation::Issue { to: wallet, .. } | Operation::Redeem { from: wallet, .. } => {
-                owns(wallet)
-            }
+            // The evidence for a refund shows the balance of the wallet that pays it.
+            Operation::Refund { from: wallet, .. }
+            | Operation::Issue { to: wallet, .. }
+            | Operation::Redeem { from: wallet, .. }
+            | Operation::Label { target: LabelTarget::Wallet(wallet), .. }
+            | Operation::CloseWallet { wallet } => owns(wallet),
             Operation::PayInterest { to, .. } => to.iter().all(owns),
             Operation::CreateWallet { owner: user, .. }
+            | Operation::Label { target: LabelTarget::User(user), .. }
             | Operation::RotateKeys { user, .. }
             | Operation::SetAttribute { user, .. }
             | Operation::SuspendUser { user, .. }

@@ -18,7 +18,7 @@ pub const ON_BEHALF_OF_HEADER: &str = "kanjo-on-behalf-of";
 pub const SERVICE_HEADER: &str = "kanjo-service";
 
 /// The client behind a request. Every handler finds one in the request's extensions.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Principal {
     name: Option<Arc<str>>,
     scopes: Scopes,

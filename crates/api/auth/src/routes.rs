@@ -37,11 +37,15 @@ pub const ADMINISTER: Right = Right::Scope(Scope::Administer);
 /// Every path with this prefix requires [`ADMINISTER`], whatever its method.
 pub const ADMIN_PREFIX: &str = "/v1/admin/";
 
-/// The method, path and right of every route outside [`ADMIN_PREFIX`].
-pub const ROUTES: &[(&str, &str, Right)] = &[
+/// A route table: the method, path and right of every route outside [`ADMIN_PREFIX`].
+pub type Routes = &'static [(&'static str, &'static str, Right)];
+
+/// The routes of nodes and gateways.
+pub const ROUTES: Routes = &[
     ("GET", "/health/live", Right::Open),
     ("GET", "/health/ready", Right::Open),
     ("GET", "/v1/openapi.json", Right::Open),
+    ("GET", "/docs", Right::Open),
     ("GET", "/metrics", Right::Scope(Scope::Monitor)),
     ("GET", "/v1/alerts", Right::Scope(Scope::Monitor)),
     ("POST", "/v1/transactions", SUBMIT),
@@ -49,6 +53,7 @@ pub const ROUTES: &[(&str, &str, Right)] = &[
     ("POST", "/v1/cluster/leave", ADMINISTER),
     ("GET", "/v1/status", Right::Public),
     ("GET", "/v1/genesis", Right::Public),
+    ("GET", "/v1/time-zones", Right::Public),
     ("GET", "/v1/tokens", Right::Public),
     ("GET", "/v1/tokens/{id}", Right::Public),
     ("GET", "/v1/blocks", Right::Public),
@@ -64,10 +69,20 @@ pub const ROUTES: &[(&str, &str, Right)] = &[
     // A client that resends a transaction looks up its outcome.
     ("GET", "/v1/transactions", Right::Public),
     ("GET", "/v1/transactions/{id}", READ_OWN),
+    ("GET", "/v1/users", READ_OWN),
+    ("GET", "/v1/wallets", READ_OWN),
     ("GET", "/v1/users/{id}", READ_OWN),
+    ("GET", "/v1/users/{id}/idempotency-keys/{key}", READ_OWN),
     ("GET", "/v1/wallets/{id}", READ_OWN),
     ("GET", "/v1/wallets/{id}/history", READ_OWN),
+    ("GET", "/v1/wallets/{id}/journal", READ_OWN),
+    ("GET", "/v1/wallets/{id}/statement", READ_OWN),
+    ("GET", "/v1/proofs/wallets/{id}/statement", READ_OWN),
+    ("GET", "/v1/payments", READ_OWN),
+    ("GET", "/v1/payments/{id}", READ_OWN),
     ("GET", "/v1/wallets/{id}/states/{token}", READ_OWN),
+    ("GET", "/v1/events", READ_OWN),
+    ("GET", "/v1/stream/events", READ_OWN),
     ("GET", "/v1/stream/wallets/{id}", READ_OWN),
     ("GET", "/v1/records/{table}", READ_OWN),
     ("GET", "/v1/records/{table}/{key}", READ_OWN),
@@ -81,6 +96,7 @@ pub const ROUTES: &[(&str, &str, Right)] = &[
     // These hold the balances of both sides of a payment.
     ("GET", "/v1/transactions/{id}/reversal-evidence", READ_ALL),
     ("GET", "/v1/proofs/reversals/{id}", READ_ALL),
+    ("GET", "/v1/trial-balance", READ_ALL),
     ("GET", "/v1/cluster/tables", READ_ALL),
     ("GET", "/v1/feed/rows", REPLICATE),
     ("GET", "/v1/feed/blocks", REPLICATE),
@@ -104,17 +120,33 @@ fn matches(pattern: &str, path: &str) -> bool {
     pattern.split('/').all(is_next) && segments.next().is_none()
 }
 
+/// Returns the methods of a path, as the value of an `Allow` header.
+#[must_use]
+pub fn methods_of(routes: Routes, path: &str) -> String {
+    let routes = routes.iter().filter(|(_, pattern, _)| matches(pattern, path));
+    let methods = routes.map(|(method, ..)| if *method == "GET" { "GET, HEAD" } else { method });
+    methods.collect::<Vec<_>>().join(", ")
+}
+
 /// Returns the right that a request requires. `HEAD` counts as `GET`.
 ///
 /// # Errors
 /// Returns [`NoRoute`] if the request is not in the table.
 pub fn right_of(method: &str, path: &str) -> Result<Right, NoRoute> {
+    right_in(ROUTES, method, path)
+}
+
+/// Returns the right that a request requires, like [`right_of`], at a server with other routes.
+///
+/// # Errors
+/// Returns [`NoRoute`] if the request is not in the table.
+pub fn right_in(routes: Routes, method: &str, path: &str) -> Result<Right, NoRoute> {
     if path.starts_with(ADMIN_PREFIX) {
         return Ok(ADMINISTER);
     }
     let method = if method == "HEAD" { "GET" } else { method };
     let mut missing = NoRoute::Path;
-    for (expected, _, right) in ROUTES.iter().filter(|(_, pattern, _)| matches(pattern, path)) {
+    for (expected, _, right) in routes.iter().filter(|(_, pattern, _)| matches(pattern, path)) {
         if *expected == method {
             return Ok(*right);
         }

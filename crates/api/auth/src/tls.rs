@@ -163,7 +163,7 @@ impl ServerTls {
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(Arc::new(ProofOfPossession))
             .with_cert_resolver(identity.clone());
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(Self { identity, config: Arc::new(config) })
     }
 

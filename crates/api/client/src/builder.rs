@@ -37,6 +37,7 @@ pub struct TransactionBuilder {
     valid_for: Duration,
     now_ms: Option<u64>,
     operations: Vec<Operation>,
+    idempotency_key: Option<String>,
 }
 
 impl TransactionBuilder {
@@ -49,6 +50,7 @@ impl TransactionBuilder {
             valid_for: VALID_FOR_DEFAULT,
             now_ms: None,
             operations: Vec::with_capacity(1),
+            idempotency_key: None,
         }
     }
 
@@ -63,6 +65,14 @@ impl TransactionBuilder {
     #[must_use]
     pub fn operations(mut self, operations: impl IntoIterator<Item = Operation>) -> Self {
         self.operations.extend(operations);
+        self
+    }
+
+    /// Sets the idempotency key. The ledger executes only the author's first transaction with this
+    /// key, and answers a rebuilt one with the first outcome.
+    #[must_use]
+    pub fn idempotency_key(mut self, key: impl Into<String>) -> Self {
+        self.idempotency_key = Some(key.into());
         self
     }
 
@@ -104,6 +114,7 @@ impl TransactionBuilder {
             valid_until_ms: self.now_ms.unwrap_or_else(now_ms).saturating_add(valid_for_ms),
             salt,
             operations: self.operations,
+            idempotency_key: self.idempotency_key,
         }
     }
 

@@ -1,5 +1,6 @@
 //! The [`Client`] type and its read and proof requests.
 
+use crate::coalescer::Coalescer;
 use crate::error::ClientError;
 use crate::transport::{Limits, Transport};
 use kanjo_api::{
@@ -10,6 +11,7 @@ use kanjo_api::{
 use kanjo_auth::ClientAuth;
 use kanjo_types::{Genesis, TokenId, TransactionId, UserId, WalletId};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Maximum number of pages of balances or tokens that one call fetches.
 const PAGES_MAX: usize = 64;
@@ -28,6 +30,7 @@ pub struct Page {
 #[derive(Debug, Clone)]
 pub struct Client {
     pub(crate) transport: Transport,
+    pub(crate) coalescer: Arc<Coalescer>,
 }
 
 impl Client {
@@ -67,7 +70,7 @@ impl Client {
     /// [`ClientError::BadUrl`] if a URL is invalid, or would carry the key unencrypted to another
     /// machine; [`ClientError::Tls`] if a certificate or its key is unusable.
     pub fn with_auth(url: &str, limits: Limits, auth: &ClientAuth) -> Result<Self, ClientError> {
-        Ok(Self { transport: Transport::new(url, limits, auth)? })
+        Ok(Self { transport: Transport::new(url, limits, auth)?, coalescer: Arc::default() })
     }
 
     /// Returns the URL currently in use.
@@ -122,6 +125,17 @@ impl Client {
             all.append(&mut response.recorded());
         }
         Ok(all)
+    }
+
+    /// Fetches the outcome of the first transaction of `author` with an idempotency key.
+    ///
+    /// # Errors
+    /// Any [`ClientError`]; [`ClientError::is_not_found`] if no final transaction in the
+    /// idempotency window has the key.
+    pub fn outcome_by_key(&self, author: UserId, key: &str) -> Result<SubmitOutcome, ClientError> {
+        // A valid key has no space, which a path would not decode from this form.
+        let key: String = form_urlencoded::byte_serialize(key.as_bytes()).collect();
+        self.transport.get_json(&format!("/v1/users/{author}/idempotency-keys/{key}"))
     }
 
     /// Fetches a wallet and its balances, up to 64,000. If it has more, the result has a

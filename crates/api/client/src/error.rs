@@ -1,6 +1,7 @@
 //! The error type of client requests.
 
 use kanjo_api::ErrorBody;
+use kanjo_types::TransactionId;
 
 /// An error from a request to a node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -13,6 +14,15 @@ pub enum ClientError {
         /// The stable error code, message and field.
         body: ErrorBody,
     },
+    /// A submission may or may not be recorded. Submitting the same transactions again is safe,
+    /// and returns their outcomes.
+    #[error("the outcome of {} is unknown: {cause}", transactions_text(.ids))]
+    OutcomeUnknown {
+        /// The ids of the request's transactions.
+        ids: Vec<TransactionId>,
+        /// Why no outcome was received.
+        cause: String,
+    },
     /// The connection could not be established, or it broke and retries failed.
     #[error("no response from {url}: {reason}")]
     Unreachable {
@@ -21,7 +31,7 @@ pub enum ClientError {
         /// The underlying error.
         reason: String,
     },
-    /// The request timed out. A submitted transaction may still become final: look it up by its id.
+    /// The request timed out.
     #[error("no response from {url} within {after_ms} ms")]
     Timeout {
         /// URL of the node.
@@ -55,10 +65,17 @@ pub enum ClientError {
     },
 }
 
+fn transactions_text(ids: &[TransactionId]) -> String {
+    match ids {
+        [id] => format!("transaction {id}"),
+        _ => format!("{} transactions", ids.len()),
+    }
+}
+
 fn refusal_text(body: &ErrorBody) -> String {
     match &body.field {
-        Some(field) if !field.is_empty() => format!("{} (field: {field})", body.message),
-        _ => body.message.clone(),
+        Some(field) if !field.is_empty() => format!("{} (field: {field})", body.detail),
+        _ => body.detail.clone(),
     }
 }
 
@@ -69,11 +86,12 @@ impl ClientError {
         matches!(self, Self::Refused { status: 404, .. })
     }
 
-    /// Returns the stable error code, if this is a refusal.
+    /// Returns the stable error code, if this is a refusal or an unknown outcome.
     #[must_use]
     pub fn code(&self) -> Option<&str> {
         match self {
             Self::Refused { body, .. } => Some(&body.code),
+            Self::OutcomeUnknown { .. } => Some("outcome_unknown"),
             _ => None,
         }
     }
@@ -82,7 +100,7 @@ impl ClientError {
     #[must_use]
     pub fn is_temporary(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::Timeout { .. } => true,
+            Self::Unreachable { .. } | Self::Timeout { .. } | Self::OutcomeUnknown { .. } => true,
             Self::Refused { status, .. } => matches!(status, 429 | 503 | 507),
             Self::BadResponse { .. } | Self::Tls { .. } | Self::BadUrl { .. } => false,
         }

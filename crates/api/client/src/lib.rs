@@ -32,19 +32,23 @@
 //! - The library never exits or aborts its host process; every failed call returns a
 //!   [`ClientError`].
 //! - Submission is idempotent, because the ledger records each transaction id only once. After a
-//!   lost connection the client resends the same bytes a bounded number of times; if the ledger
-//!   then reports `already_used`, the client fetches the recorded outcome.
+//!   lost connection the client resends the same bytes a bounded number of times, and then reports
+//!   [`ClientError::OutcomeUnknown`] with the id.
 //! - All timeouts, retries and response sizes are bounded ([`Limits`]).
 #![forbid(unsafe_code)]
 
+mod accounts;
 mod attribute;
 mod builder;
 mod client;
 mod cluster;
+mod coalescer;
 mod cosign;
 mod error;
 mod feed;
+mod journal;
 pub mod keys;
+mod prover;
 mod records;
 mod sql;
 mod stream;
@@ -58,8 +62,9 @@ pub use client::{Client, Page};
 pub use cosign::{CosignError, Cosigning, DraftProofs, Signer, SignerProgress};
 pub use error::ClientError;
 pub use kanjo_auth::{ApiKey, ClientAuth};
+pub use prover::{ProveError, ProvenToken, Prover};
 pub use records::{ReversalParts, Subject, table_name};
-pub use stream::{BlockStream, WalletStream};
+pub use stream::{EventQuery, Subscription};
 pub use transport::Limits;
 
 pub use kanjo_api as api;

@@ -55,6 +55,10 @@ pub fn table_name(table: Table) -> &'static str {
         Table::NettingLimits => "netting_limits",
         Table::Quotas => "quotas",
         Table::Suspensions => "suspensions",
+        Table::Labels => "labels",
+        Table::ExternalIds => "external_ids",
+        Table::Refunds => "refunds",
+        Table::Closures => "closures",
     }
 }
 

@@ -1,73 +1,57 @@
 //! Transaction submission with idempotent retries, which can never pay twice.
 //!
-//! ```text
-//! send ─▶ response ─▶ done
-//!      ─▶ connection lost, no leader, overloaded ─▶ back off ─▶ resend the same bytes (bounded),
-//!             │                                                 to the next address if any
-//!             ├─▶ already_used ─▶ an earlier attempt was recorded: fetch its outcome
-//!             └─▶ another refusal ─▶ fetch the outcome in case it was recorded anyway
-//! ```
-//! An `already_used` refusal on the *first* attempt means that the caller submitted a duplicate,
-//! and is returned unchanged.
+//! This module performs the I/O of the [retry state machine](kanjo_api::retry), which gateways use
+//! too. It always resends the same bytes, to the next address if there is one.
+//!
+//! # Invariants
+//! - If any attempt may have been recorded and its outcome was not seen, the error is
+//!   [`ClientError::OutcomeUnknown`]. Every other error means that nothing was recorded.
 
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::transport::{Accept, RequestBody, TransportError};
+use kanjo_api::retry::{Action, Event, NodeResponse, Submission, Verdict};
 use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody, SubmitOutcome, frames};
-use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::decode_signed;
-use kanjo_types::transaction::SignedTransaction;
+use kanjo_types::transaction::{RefusalError, SignedTransaction};
 use kanjo_types::{TransactionId, codec};
+use std::ops::Range;
 
 const PATH: &str = "/v1/transactions";
 
 impl Client {
-    /// Submits one transaction and blocks until it is final or refused.
-    ///
-    /// A refusal is returned as [`SubmitOutcome::Refused`] or [`ClientError::Refused`], and means
-    /// that nothing was recorded. A recorded transaction may still have failed: check its `result`.
+    /// Submits one transaction and blocks until it is final. It may still have failed: check its
+    /// `result`. Concurrent calls on this client and its clones share requests.
     ///
     /// # Errors
-    /// Any [`ClientError`]. After [`ClientError::Timeout`] or [`ClientError::Unreachable`], or a
-    /// refusal with the code `outcome_unknown`, the transaction may still become final until its
-    /// `valid_until_ms`. Resubmitting the same bytes is safe.
+    /// After [`ClientError::OutcomeUnknown`], the transaction may be recorded, or become so until
+    /// its `valid_until_ms`; submit the same transaction again to find out. After any other error,
+    /// such as [`ClientError::Refused`], this call has had no effect.
     pub fn submit(&self, transaction: &SignedTransaction) -> Result<SubmitOutcome, ClientError> {
-        let id = transaction.body.id();
-        let bytes = serde_json::to_vec(transaction)
-            .map_err(|error| self.transport.bad_response(&format!("can't write JSON: {error}")))?;
-        let content = RequestBody { media_type: "application/json", bytes: &bytes };
-        let (response, sent_before) = self.send(content, Accept::Json);
-        let outcome = match response {
-            Ok(response) => self.transport.parse_json::<SubmitOutcome>(&response)?,
-            Err(error) => {
-                let ambiguous = refusal_of(&error).filter(|refusal| may_be_recorded(*refusal));
-                let Some(refusal) = ambiguous.filter(|_| sent_before) else { return Err(error) };
-                let mut outcome = SubmitOutcome::Refused { refusal, field: String::new() };
-                self.resolve_refusals(vec![(&mut outcome, id)])?;
-                if refused(&outcome).is_some() {
-                    return Err(error);
-                }
-                outcome
+        match self.submit_for_outcome(transaction)? {
+            SubmitOutcome::Refused { refusal, field } => {
+                let body = ErrorBody::from(RefusalError::new(refusal, field));
+                Err(ClientError::Refused { status: body.status, body })
             }
-        };
-        self.note_outcomes(std::slice::from_ref(&outcome));
-        Ok(outcome)
+            recorded => Ok(recorded),
+        }
     }
 
-    /// Submits one transaction like [`Client::submit`], but in the binary encoding. This is cheaper
-    /// for large transactions, whose JSON is several times longer.
+    /// Works like [`Client::submit`], but returns a refusal of the transaction as its outcome.
     ///
     /// # Errors
-    /// Any [`ClientError`]; see [`Client::submit`].
-    pub fn submit_binary(
+    /// See [`Client::submit`].
+    pub fn submit_for_outcome(
         &self,
         transaction: &SignedTransaction,
     ) -> Result<SubmitOutcome, ClientError> {
-        let mut frame = Vec::new();
-        frames::append(&codec::to_bytes(transaction), &mut frame);
-        let outcome = self.submit_frames(&frame)?.outcomes.pop();
-        outcome.ok_or_else(|| {
-            self.transport.bad_response("the response contains no outcome for the transaction")
+        let send = |frames: &[u8]| self.submit_frames(frames).map(|response| response.outcomes);
+        self.coalescer.submit(&codec::to_bytes(transaction), send).map_err(|error| match error {
+            // The request may have held the transactions of other callers too.
+            ClientError::OutcomeUnknown { cause, .. } => {
+                ClientError::OutcomeUnknown { ids: vec![transaction.body.id()], cause }
+            }
+            error => error,
         })
     }
 
@@ -75,209 +59,142 @@ impl Client {
     /// until all are final or refused, and returns their outcomes in the same order.
     ///
     /// # Errors
-    /// Any [`ClientError`]; see [`Client::submit`].
+    /// See [`Client::submit`].
     pub fn submit_frames(&self, frames: &[u8]) -> Result<BatchSubmitResponse, ClientError> {
-        let content = RequestBody { media_type: BINARY_MEDIA_TYPE, bytes: frames };
-        let limits = &self.transport.limits;
-        let mut earlier_outcomes: Vec<SubmitOutcome> = Vec::new();
-        let (mut is_repeated, mut was_lost) = (false, false);
-        let mut attempt = 0;
+        // A node refuses a malformed sequence as a whole.
+        let ranges = frames::split(frames).unwrap_or_default();
+        let mut request = Request { client: self, frames, ranges, lost: None };
+        let outcomes = request.run()?;
+        self.transport.note_height(kanjo_api::retry::highest_block(&outcomes));
+        Ok(BatchSubmitResponse { outcomes })
+    }
+}
+
+/// The response to one attempt.
+type Attempt = Result<Vec<SubmitOutcome>, ClientError>;
+
+/// A submit request across all its attempts.
+struct Request<'a> {
+    client: &'a Client,
+    frames: &'a [u8],
+    ranges: Vec<Range<usize>>,
+    /// The error of the latest attempt that a node may have received.
+    lost: Option<ClientError>,
+}
+
+impl Request<'_> {
+    fn run(&mut self) -> Attempt {
+        let transport = &self.client.transport;
+        let mut submission = Submission::new(self.ranges.len());
+        let (mut event, mut latest) = self.send(1);
         loop {
-            std::thread::sleep(limits.backoff_before(attempt));
-            attempt += 1;
-            let base = self.transport.base().to_owned();
-            let (response, sent_before) = self.send(content, Accept::Binary);
-            is_repeated |= sent_before;
-            was_lost |= sent_before;
-            let mut response: BatchSubmitResponse = codec::from_bytes(&response?)
-                .map_err(|error| self.transport.bad_response(&error.to_string()))?;
-            // Keep the outcomes that an earlier attempt reported as recorded.
-            for (now, before) in response.outcomes.iter_mut().zip(earlier_outcomes) {
-                if matches!(before, SubmitOutcome::Recorded { .. }) {
-                    *now = before;
+            event = match submission.on(event) {
+                Action::Send { .. } if submission.attempts() > transport.attempts() => {
+                    Event::Deadline
                 }
-            }
-            let has = |wanted: fn(Refusal) -> bool| {
-                response.outcomes.iter().any(|outcome| refused(outcome).is_some_and(wanted))
+                Action::Send { .. } => {
+                    std::thread::sleep(transport.limits.backoff_before(submission.attempts() - 1));
+                    let next;
+                    (next, latest) = self.send(submission.attempts());
+                    next
+                }
+                Action::LookUp { positions, pause_ms } => {
+                    std::thread::sleep(std::time::Duration::from_millis(pause_ms));
+                    Event::LookedUp(self.look_up(&positions))
+                }
+                Action::Finish(Verdict::RelayResponse | Verdict::NotAccepted(_)) => return latest,
+                Action::Finish(Verdict::Outcomes(outcomes)) => return Ok(outcomes),
+                Action::Finish(Verdict::Unknown) => return Err(self.outcome_unknown()),
             };
-            if has(|refusal| refusal == Refusal::NoLeader) && attempt < limits.attempts {
-                earlier_outcomes = response.outcomes;
-                is_repeated = true;
-                self.transport.fail_over_from(&base);
-                continue;
-            }
-            if is_repeated {
-                let ranges = frames::split(frames).unwrap_or_default();
-                let id = |range| decode_signed(frames.get(range)?).ok().map(|(_, id)| id);
-                let all = response.outcomes.iter_mut().zip(ranges);
-                let all = all.filter(|(outcome, _)| refused(outcome).is_some_and(may_be_recorded));
-                self.resolve_refusals(
-                    all.filter_map(|(outcome, at)| Some((outcome, id(at)?))).collect(),
-                )?;
-            }
-            // A refusal due to the node's state does not show whether a lost attempt was recorded.
-            let is_unresolved = |outcome| refused(outcome).is_some_and(is_node_unavailable);
-            if was_lost && response.outcomes.iter().any(is_unresolved) {
-                return Err(outcome_unknown());
-            }
-            self.note_outcomes(&response.outcomes);
-            return Ok(response);
         }
     }
 
-    /// Remembers the highest block among `outcomes`, so that later reads see it (read-your-writes).
-    fn note_outcomes(&self, outcomes: &[SubmitOutcome]) {
-        let height = |outcome: &SubmitOutcome| match outcome {
-            SubmitOutcome::Recorded { height, .. } => *height,
-            SubmitOutcome::Refused { .. } => 0,
+    /// Makes attempt number `attempt`, counted from 1, and fails over if the node cannot serve it.
+    fn send(&mut self, attempt: u32) -> (Event, Attempt) {
+        let transport = &self.client.transport;
+        let base = transport.base().to_owned();
+        let content = RequestBody { media_type: BINARY_MEDIA_TYPE, bytes: self.frames };
+        let response = transport.post_once(PATH, content, Accept::Binary);
+        let failure = match response.and_then(|bytes| self.decode(&bytes)) {
+            Ok(outcomes) => {
+                if outcomes.iter().any(kanjo_api::retry::needs_another_node) {
+                    transport.fail_over_from(&base);
+                }
+                return (Event::Answered(NodeResponse::Outcomes(outcomes.clone())), Ok(outcomes));
+            }
+            Err(failure) => failure,
         };
-        self.transport.note_height(outcomes.iter().map(height).max().unwrap_or(0));
-    }
-
-    /// Posts `content` with retries and failover. Also returns whether an earlier attempt may have
-    /// been received.
-    fn send(
-        &self,
-        content: RequestBody<'_>,
-        accept: Accept,
-    ) -> (Result<Vec<u8>, ClientError>, bool) {
-        let limits = &self.transport.limits;
-        let has_others = self.transport.has_alternatives();
-        let mut sent_before = false;
-        let mut lost_before = None;
-        let mut attempt = 0;
-        loop {
-            std::thread::sleep(limits.backoff_before(attempt));
-            attempt += 1;
-            let may_retry = attempt < self.transport.attempts();
-            let base = self.transport.base().to_owned();
-            match self.transport.post_once(PATH, content, accept) {
-                Ok(response) => return (Ok(response), sent_before),
-                Err(TransportError::Throttled(_, wait)) if may_retry => {
+        let has_others = transport.has_alternatives();
+        let (event, error) = match failure {
+            // A limit is no reason to fail over.
+            TransportError::Throttled(error, wait) => {
+                if attempt < transport.attempts() {
                     std::thread::sleep(wait);
-                    continue;
                 }
-                Err(TransportError::Unknown(error)) if may_retry => {
-                    sent_before = true;
-                    lost_before = Some(error);
-                }
-                Err(TransportError::NotSent(_)) if may_retry && (sent_before || has_others) => {}
-                Err(TransportError::Final(error))
-                    if may_retry && error.code() == Some(OUTCOME_UNKNOWN) =>
-                {
-                    sent_before = true;
-                    lost_before = Some(error);
-                }
-                Err(TransportError::Final(error))
-                    if may_retry && is_retryable(&error, has_others) =>
-                {
-                    // An overloaded node is no reason to fail over.
-                    if refusal_of(&error) == Some(Refusal::Overloaded) {
-                        continue;
-                    }
-                }
-                Err(lost) => {
-                    let error = lost.into_error();
-                    // A refusal due to the node's state does not show whether a lost attempt was
-                    // recorded.
-                    let error = match lost_before {
-                        Some(lost) if refusal_of(&error).is_none_or(is_node_unavailable) => lost,
-                        _ => error,
-                    };
-                    return (Err(error), sent_before);
-                }
+                return (Event::NotSent, Err(error));
             }
-            self.transport.fail_over_from(&base);
-        }
-    }
-
-    /// Replaces refusals that an earlier attempt may have caused with the recorded outcomes. An
-    /// accepted transaction may still be in flight, so this polls a bounded number of times.
-    fn resolve_refusals(
-        &self,
-        mut unresolved: Vec<(&mut SubmitOutcome, TransactionId)>,
-    ) -> Result<(), ClientError> {
-        let limits = &self.transport.limits;
-        for attempt in 0..limits.attempts {
-            if unresolved.is_empty() {
-                return Ok(());
+            TransportError::Unknown(error) => (Event::Lost, error),
+            TransportError::NotSent(error) if has_others || self.lost.is_some() => {
+                (Event::NotSent, error)
             }
-            std::thread::sleep(limits.backoff_before(attempt));
-            let ids: Vec<TransactionId> = unresolved.iter().map(|(_, id)| *id).collect();
-            let found = match self.outcomes(&ids) {
-                Ok(found) => found,
-                Err(error) if error.is_temporary() => continue,
-                Err(error) => return Err(error),
-            };
-            unresolved.retain_mut(|(outcome, id)| match found.get(id) {
-                Some(found) => {
-                    **outcome = found.clone();
-                    false
-                }
-                // Not on the ledger: keep polling after `already_used`; any other refusal stands.
-                None => refused(outcome).is_some_and(is_already_used),
-            });
+            TransportError::NotSent(error) => (Event::Deadline, error),
+            TransportError::Final(error) => (event_of(&error, has_others), error),
+        };
+        if event == Event::Lost {
+            self.lost = Some(error.clone());
         }
-        if unresolved.is_empty() { Ok(()) } else { Err(outcome_unknown()) }
+        if event != Event::Deadline {
+            transport.fail_over_from(&base);
+        }
+        (event, Err(error))
+    }
+
+    fn decode(&self, bytes: &[u8]) -> Result<Vec<SubmitOutcome>, TransportError> {
+        let invalid = |why: &str| TransportError::Unknown(self.client.transport.bad_response(why));
+        let response: BatchSubmitResponse =
+            codec::from_bytes(bytes).map_err(|error| invalid(&error.to_string()))?;
+        if response.outcomes.len() != self.ranges.len() {
+            return Err(invalid("there is not one outcome per transaction"));
+        }
+        Ok(response.outcomes)
+    }
+
+    /// Returns the id of the transaction at `position`, unless it is malformed.
+    fn id(&self, position: usize) -> Option<TransactionId> {
+        let raw = self.frames.get(self.ranges.get(position)?.clone())?;
+        decode_signed(raw).ok().map(|(_, id)| id)
+    }
+
+    /// Returns the outcomes that a node has for these positions; none if it cannot be asked.
+    fn look_up(&self, positions: &[usize]) -> Vec<(usize, SubmitOutcome)> {
+        let known = positions.iter().filter_map(|position| Some((*position, self.id(*position)?)));
+        let (positions, ids): (Vec<usize>, Vec<TransactionId>) = known.unzip();
+        let found = self.client.outcomes(&ids).unwrap_or_default();
+        let outcome = |(position, id)| Some((position, found.get(&id)?.clone()));
+        positions.into_iter().zip(ids).filter_map(outcome).collect()
+    }
+
+    fn outcome_unknown(&self) -> ClientError {
+        let ids = (0..self.ranges.len()).filter_map(|position| self.id(position)).collect();
+        let cause = self.lost.as_ref().map(ToString::to_string);
+        let cause = cause.unwrap_or_else(|| "no node has reported a receipt".to_owned());
+        ClientError::OutcomeUnknown { ids, cause }
     }
 }
 
-/// Error code for a request whose outcome is unknown.
-const OUTCOME_UNKNOWN: &str = "outcome_unknown";
-
-fn outcome_unknown() -> ClientError {
-    let message = "An earlier attempt got no response, and no node is accepting the request now. Resend \
-        the same bytes later, or look the transactions up.";
-    let body =
-        ErrorBody { code: OUTCOME_UNKNOWN.to_owned(), message: message.to_owned(), field: None };
-    ClientError::Refused { status: 503, body }
-}
-
-fn refused(outcome: &SubmitOutcome) -> Option<Refusal> {
-    match outcome {
-        SubmitOutcome::Refused { refusal, .. } => Some(*refusal),
-        SubmitOutcome::Recorded { .. } => None,
-    }
-}
-
-fn refusal_of(error: &ClientError) -> Option<Refusal> {
-    let code = error.code()?;
-    Refusal::ALL.iter().copied().find(|refusal| refusal.code() == code)
-}
-
-fn is_already_used(refusal: Refusal) -> bool {
-    refusal == Refusal::AlreadyUsed
-}
-
-/// Returns whether a retry can get this refusal even though an earlier attempt was recorded: the id
-/// is now used, the transaction has expired since, or the author's keys have changed.
-fn may_be_recorded(refusal: Refusal) -> bool {
-    matches!(
-        refusal,
-        Refusal::AlreadyUsed
-            | Refusal::Expired
-            | Refusal::ValidTooLong
-            | Refusal::UnknownAuthor
-            | Refusal::SignatureCount
-            | Refusal::SignatureOrder
-            | Refusal::UnknownKey
-            | Refusal::BadSignature
-    )
-}
-
-/// Returns whether the refusal is due to the node's state rather than to the transaction.
-fn is_node_unavailable(refusal: Refusal) -> bool {
-    matches!(
-        refusal,
-        Refusal::NoLeader | Refusal::Overloaded | Refusal::StorageFull | Refusal::Stopping
-    )
-}
-
-/// Returns whether the same request may succeed shortly afterwards or at another address.
-fn is_retryable(error: &ClientError, has_others: bool) -> bool {
-    match refusal_of(error) {
-        Some(Refusal::Overloaded | Refusal::NoLeader) => true,
-        Some(Refusal::Stopping | Refusal::StorageFull) => has_others,
-        _ => has_others && error.code() == Some("witness"),
+/// Interprets an error response to a whole request. Unlike a gateway, which passes them on, the
+/// client also retries after the refusals that time or another address can cure.
+fn event_of(error: &ClientError, has_others: bool) -> Event {
+    let ClientError::Refused { body, .. } = error else { return Event::Deadline };
+    match Event::of_problem(body) {
+        Event::Answered(NodeResponse::NotAccepted(refusal)) => {
+            let passes = matches!(&*body.code, "no_leader" | "overloaded");
+            if passes || (has_others && refusal.is_temporary()) {
+                Event::NotSent
+            } else {
+                Event::Deadline
+            }
+        }
+        event => event,
     }
 }

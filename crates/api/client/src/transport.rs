@@ -3,6 +3,7 @@
 
 use crate::error::ClientError;
 use crate::tls::TlsConnector;
+use kanjo_api::events::{EventId, LAST_EVENT_ID_HEADER};
 use kanjo_api::{AT_LEAST_HEADER, BINARY_MEDIA_TYPE, ErrorBody};
 use kanjo_auth::{ClientAuth, is_safe_for_secrets};
 use serde::de::DeserializeOwned;
@@ -99,6 +100,10 @@ pub(crate) struct RequestBody<'a> {
 
 /// The longest `Retry-After` that is waited for. A longer one is returned as an error.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
+
+/// Time after which a stream's connection is renewed. The agent has no idle timeout, so a
+/// connection that broke silently would otherwise be read for ever.
+const STREAM_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Maximum number of addresses per client.
 const ADDRESSES_MAX: usize = 64;
@@ -243,21 +248,25 @@ impl Transport {
         self.read_response(response, self.limits.submit)
     }
 
-    /// Opens a stream of server-sent events. It is unbounded, so only the response headers have a
-    /// timeout.
-    pub(crate) fn open_stream(&self, path: &str) -> Result<ureq::BodyReader<'static>, ClientError> {
-        let base = self.base().to_owned();
-        let request = self
-            .authorized(self.agent.get(format!("{base}{path}")))
-            .header("accept", "text/event-stream")
-            .config()
-            .timeout_recv_response(Some(self.limits.read))
-            .build();
-        let response = request.call().map_err(|error| {
-            let error = self.classify_error(error, self.limits.read).into_error();
-            self.fail_over_from(&base);
-            error
-        })?;
+    /// Opens a stream of server-sent events, which resumes after `last_id` if there is one.
+    pub(crate) fn open_stream(
+        &self,
+        path: &str,
+        last_id: Option<EventId>,
+    ) -> Result<ureq::BodyReader<'static>, ClientError> {
+        let request = self.authorized(self.agent.get(format!("{}{path}", self.base())));
+        let mut request = request.header("accept", "text/event-stream");
+        // A node that lags would start "now" before this client's own writes.
+        if let height @ 1.. = self.height.load(Ordering::Acquire) {
+            request = request.header(AT_LEAST_HEADER, height.to_string());
+        }
+        if let Some(id) = last_id {
+            request = request.header(LAST_EVENT_ID_HEADER, id.to_string());
+        }
+        let config = request.config().timeout_recv_response(Some(self.limits.read));
+        let response = config.timeout_recv_body(Some(STREAM_LIFETIME)).build().call();
+        let response =
+            response.map_err(|error| self.classify_error(error, self.limits.read).into_error())?;
         if response.status() != StatusCode::OK {
             let refused = self.read_response(response, self.limits.read);
             return Err(refused.err().map_or_else(
@@ -353,7 +362,8 @@ impl Transport {
                     status.as_u16(),
                     start.trim()
                 );
-                self.bad_response(&problem)
+                // A proxy can respond with any status after it has passed the request on.
+                return Err(TransportError::Unknown(self.bad_response(&problem)));
             }
         };
         Err(match wait {
@@ -393,7 +403,7 @@ impl Transport {
                 url: self.base().to_owned(),
                 problem: error.to_string(),
             }),
-            other => TransportError::Final(self.bad_response(&other.to_string())),
+            other => TransportError::Unknown(self.bad_response(&other.to_string())),
         }
     }
 }

@@ -1,27 +1,30 @@
-//! The HTTP accept loop of nodes and gateways. It terminates TLS and puts every request through the
-//! [`Gate`] and the [`Limiter`], so no router can be served without access control and limits.
+//! The HTTP accept loop of nodes and gateways. It terminates TLS, speaks HTTP/1.1 and HTTP/2, and
+//! puts every request through the [`Gate`] and the [`Limiter`], so no router can be served without
+//! access control and limits.
 //!
 //! # Invariants
 //! - A new connection never waits for others to close. At the limit, the client that holds most
 //!   loses its idlest one, so slow or idle clients (a Slowloris attack) lock nobody out.
 //! - A connection is closed if its client sends no request, or reads no response, for a time.
 
+use crate::cors::allow_origins;
 use crate::guard::guard;
-use crate::limits::enforce;
 use crate::write_timeout::WriteTimeout;
 use axum::Router;
 use axum::extract::ConnectInfo;
-use hyper::Request;
+use axum::http::{HeaderValue, Request, Version, header};
 use hyper::body::Incoming;
 use hyper::service::Service as _;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use kanjo_auth::{Gate, Peer};
 use kanjo_limits::{ClientId, Lease, Limiter, Permit};
 use parking_lot::Mutex;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -46,6 +49,17 @@ const LISTEN_BACKLOG: i32 = 4_096;
 const CLOSING_MAX: usize = 32;
 /// Size limit of a connection's buffers, and so of a request's headers.
 const BUFFER_BYTES_MAX: usize = 128 << 10;
+/// Concurrent requests on an HTTP/2 connection.
+const HTTP2_STREAMS_MAX: u32 = 128;
+/// Size limit of the headers of an HTTP/2 request.
+const HTTP2_HEADER_BYTES_MAX: u32 = 32 << 10;
+/// Flow-control window for the request bodies of an HTTP/2 connection, in bytes.
+const HTTP2_WINDOW_BYTES: u32 = 256 << 10;
+/// Size of the send buffer of an HTTP/2 stream. With [`HTTP2_STREAMS_MAX`], it bounds the memory of
+/// responses that a client does not read.
+pub(crate) const HTTP2_SEND_BYTES: usize = 4 << 10;
+/// Number of connections that an HTTP/2 connection counts as, because it can hold more memory.
+const HTTP2_WEIGHT: usize = 4;
 
 /// An open connection, which every request has in its extensions.
 pub(crate) struct Connection {
@@ -54,6 +68,10 @@ pub(crate) struct Connection {
     pub number: u64,
     evicted: Arc<Notify>,
     slot: Mutex<Slot>,
+    /// The protocol, which is known from the first request on.
+    version: OnceLock<Version>,
+    /// Whether a request or response has made progress since the last check for idleness.
+    is_active: AtomicBool,
 }
 
 /// The limit that a connection counts against.
@@ -68,7 +86,40 @@ impl Connection {
         let lease = limiter.connections.admit(client, 1, evicted.clone());
         let slot = Mutex::new(Slot::Requests(lease));
         let number = RandomState::new().hash_one(from);
-        Arc::new(Self { limiter: limiter.clone(), number, evicted, slot })
+        let (version, is_active) = Default::default();
+        Arc::new(Self { limiter: limiter.clone(), number, evicted, slot, version, is_active })
+    }
+
+    /// Notes a new request.
+    fn begin_request(&self, version: Version, from: SocketAddr) {
+        self.note_progress();
+        if self.version.set(version).is_ok() && version == Version::HTTP_2 {
+            let (client, evicted) = (ClientId::of_address(from.ip()), self.evicted.clone());
+            let lease = self.limiter.connections.admit(client, HTTP2_WEIGHT, evicted);
+            *self.slot.lock() = Slot::Requests(lease);
+        }
+    }
+
+    /// Returns whether the connection carries many requests at a time.
+    pub(crate) fn is_http2(&self) -> bool {
+        self.version.get() == Some(&Version::HTTP_2)
+    }
+
+    /// Keeps the connection from being closed as idle.
+    pub(crate) fn note_progress(&self) {
+        self.is_active.store(true, Ordering::Relaxed);
+    }
+
+    /// Completes once nothing has happened for a whole [`HEADER_TIMEOUT`]. The HTTP/1 server has
+    /// timeouts of its own, but HTTP/2 and the detection of the protocol have none.
+    async fn idle(&self) {
+        loop {
+            tokio::time::sleep(HEADER_TIMEOUT).await;
+            let is_http1 = self.version.get().is_some() && !self.is_http2();
+            if !self.is_active.swap(false, Ordering::Relaxed) && !is_http1 {
+                return;
+            }
+        }
     }
 
     /// Marks the connection as used, and charges it to `client`.
@@ -78,7 +129,7 @@ impl Connection {
         }
     }
 
-    /// Counts the connection as a stream from now on. It must close when the stream ends.
+    /// Counts an HTTP/1 connection as a stream from now on. It must close when the stream ends.
     pub(crate) fn begin_stream(&self, permit: Permit) {
         *self.slot.lock() = Slot::Stream { _permit: permit };
     }
@@ -99,8 +150,8 @@ pub async fn serve_connections(
     limiter: Arc<Limiter>,
     mut stopped: watch::Receiver<bool>,
 ) {
-    let router = router.layer(axum::middleware::from_fn(enforce));
     let router = router.layer(axum::middleware::from_fn_with_state(gate.clone(), guard));
+    let router = allow_origins(router, &gate);
     let tls = gate.tls().map(TlsAcceptor::from);
     tokio::spawn(maintain(gate, stopped.clone()));
     if let Err(error) = socket2::SockRef::from(&listener).listen(LISTEN_BACKLOG) {
@@ -177,27 +228,29 @@ async fn accept(
 }
 
 async fn serve(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     (from, connection): (SocketAddr, Arc<Connection>),
     peer: Peer,
     router: Router,
     mut stopped: watch::Receiver<bool>,
 ) {
     let router = TowerToHyperService::new(router);
+    let state = connection.clone();
     let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
+        connection.begin_request(request.version(), from);
+        if connection.is_http2() {
+            add_host(&mut request);
+        }
         request.extensions_mut().insert(ConnectInfo(from));
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(connection.clone());
         router.call(request)
     });
-    let connection = hyper::server::conn::http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_TIMEOUT)
-        .max_buf_size(BUFFER_BYTES_MAX)
-        .serve_connection(TokioIo::new(stream), service);
-    let mut connection = std::pin::pin!(connection);
+    let builder = builder();
+    let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
         ended = &mut connection => return log_end(ended),
+        () = state.idle() => {}
         _ = stopped.wait_for(|stopped| *stopped) => {}
     }
     connection.as_mut().graceful_shutdown();
@@ -206,7 +259,33 @@ async fn serve(
     }
 }
 
-fn log_end(ended: Result<(), hyper::Error>) {
+fn builder() -> auto::Builder<TokioExecutor> {
+    let mut builder = auto::Builder::new(TokioExecutor::new());
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADER_TIMEOUT)
+        .max_buf_size(BUFFER_BYTES_MAX);
+    builder
+        .http2()
+        .max_concurrent_streams(HTTP2_STREAMS_MAX)
+        .max_header_list_size(HTTP2_HEADER_BYTES_MAX)
+        .initial_connection_window_size(HTTP2_WINDOW_BYTES)
+        .initial_stream_window_size(HTTP2_WINDOW_BYTES)
+        .max_send_buf_size(HTTP2_SEND_BYTES);
+    builder
+}
+
+/// Derives `Host` from the `:authority` of an HTTP/2 request (RFC 9113 §8.3.1), so that the gate
+/// checks both protocols alike.
+fn add_host(request: &mut Request<Incoming>) {
+    let authority = request.uri().authority().map(|it| HeaderValue::from_str(it.as_str()));
+    if let Some(Ok(host)) = authority {
+        request.headers_mut().entry(header::HOST).or_insert(host);
+    }
+}
+
+fn log_end(ended: Result<(), Box<dyn std::error::Error + Send + Sync>>) {
     if let Err(error) = ended {
         tracing::debug!(%error, "connection closed with an error");
     }

@@ -1,21 +1,24 @@
-//! Forwards submissions to the leader by performing the actions that [`crate::route`] returns.
+//! Forwards submissions to the leader by performing the actions that [`kanjo_api::retry`] returns.
 
+use crate::coalescer::Lanes;
 use crate::nodes::Directory;
-use crate::route::{Action, Event, NodeResponse, Submission, Verdict};
-use crate::upstream::{Upstream, UpstreamError};
-use crate::wire::{self, BufferedResponse, WireFormat};
-use axum::body::Body;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
-use axum::response::Response;
+use crate::submit::outcome_unknown;
+use crate::upstream::{BufferedResponse, Upstream, UpstreamError};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use bytes::Bytes;
 use futures_util::StreamExt;
+use kanjo_api::retry::{self, Action, Event, NodeResponse, Submission, Verdict};
 use kanjo_api::{
-    BatchSubmitResponse, CONNECTION_HEADER, FORWARDED_HEADER, OUTCOMES_MAX, SubmitOutcome,
-    outcomes_path,
+    BINARY_MEDIA_TYPE, BatchSubmitResponse, CONNECTION_HEADER, ErrorBody, FORWARDED_HEADER,
+    OUTCOMES_MAX, SubmitOutcome, frames, outcomes_path,
 };
 use kanjo_auth::{AuthError, ClientAuth, Principal};
-use kanjo_types::TransactionId;
+use kanjo_http::ApiError;
 use kanjo_types::outcome::Refusal;
+use kanjo_types::stored::decode_signed;
+use kanjo_types::transaction::RefusalError;
+use kanjo_types::{TransactionId, codec};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -54,26 +57,20 @@ impl Default for ForwardOptions {
 pub struct ForwardCounts {
     /// Submissions received.
     pub submissions: AtomicU64,
-    /// Attempts beyond the first of each submission.
+    /// Requests into which the submissions were coalesced.
+    pub requests: AtomicU64,
+    /// Attempts beyond the first of each request.
     pub retries: AtomicU64,
     /// Receipts looked up.
     pub lookups: AtomicU64,
-    /// Submissions whose outcome was still unknown at the deadline.
+    /// Requests whose outcome was still unknown at the deadline.
     pub unknown: AtomicU64,
     /// Submissions currently in flight.
     pub in_flight: AtomicU64,
 }
 
 /// Guard that counts one submission as in flight until dropped.
-struct InFlight(Arc<ForwardCounts>);
-
-impl InFlight {
-    fn of(counts: &Arc<ForwardCounts>) -> Self {
-        counts.submissions.fetch_add(1, Ordering::Relaxed);
-        counts.in_flight.fetch_add(1, Ordering::Relaxed);
-        Self(counts.clone())
-    }
-}
+pub(crate) struct InFlight(Arc<ForwardCounts>);
 
 impl Drop for InFlight {
     fn drop(&mut self) {
@@ -81,34 +78,27 @@ impl Drop for InFlight {
     }
 }
 
-/// The result of forwarding a submission.
-#[derive(Debug)]
-pub struct SubmitResponse {
-    /// The HTTP response for the client.
-    pub response: Response,
-    /// The highest block height in the outcomes, or 0 if there is none.
-    pub height: u64,
-}
+/// The result of forwarding: one outcome per transaction, or the error of the whole request.
+pub type Reply = Result<Vec<SubmitOutcome>, ApiError>;
 
 /// Forwards submissions to the leader and resends the same bytes to its successor after a failover.
 #[derive(Clone)]
 pub struct Forwarder {
     pub(crate) upstream: Upstream,
+    pub(crate) lanes: Arc<Lanes>,
     directory: Arc<dyn Directory>,
     options: ForwardOptions,
     counts: Arc<ForwardCounts>,
 }
 
-/// The state of one submission that is being forwarded.
+/// The state of one request that is being forwarded.
 struct Job<'a> {
     forwarder: &'a Forwarder,
-    form: WireFormat,
     headers: HeaderMap,
-    body: Bytes,
-    count: usize,
+    frames: &'a Bytes,
+    ranges: Vec<Range<usize>>,
     deadline: Instant,
-    last_response: Option<BufferedResponse>,
-    height: u64,
+    latest: Option<Reply>,
     /// The node that the latest attempt was sent to.
     last_target: Option<Arc<str>>,
 }
@@ -124,7 +114,8 @@ impl Forwarder {
         options: ForwardOptions,
         auth: &ClientAuth,
     ) -> Result<Self, AuthError> {
-        Ok(Self { upstream: Upstream::new(auth)?, directory, options, counts: Arc::default() })
+        let (lanes, counts) = Default::default();
+        Ok(Self { upstream: Upstream::new(auth)?, lanes, directory, options, counts })
     }
 
     /// Returns the forwarding metrics.
@@ -133,55 +124,47 @@ impl Forwarder {
         &self.counts
     }
 
-    /// Forwards the body of `client`'s submit request to the leader. `headers` are the headers of
-    /// that request. Returns the outcomes or the refusal reported by the cluster, or
-    /// `outcome_unknown` if a transaction is still in doubt at the deadline.
-    pub async fn submit(
-        &self,
-        client: &Principal,
-        headers: &HeaderMap,
-        body: Bytes,
-    ) -> SubmitResponse {
-        let _in_flight = InFlight::of(&self.counts);
-        let form = WireFormat::of(headers);
-        let mut job = Job {
-            forwarder: self,
-            form,
-            headers: self.headers(client, headers),
-            count: form.count(&body),
-            body,
-            deadline: Instant::now() + self.options.deadline,
-            last_response: None,
-            height: 0,
-            last_target: None,
-        };
-        let verdict = job.run().await;
-        let (last, height) = (job.last_response, job.height);
-        let response = match verdict {
-            Verdict::RelayResponse => last.map_or_else(wire::unknown_response, relay),
-            Verdict::Outcomes(outcomes) => {
-                let height = height.max(wire::height_of(&outcomes));
-                let response = wire::outcomes_response(form, outcomes);
-                return SubmitResponse { response, height };
-            }
-            Verdict::NotAccepted(refusal) => wire::refusal_response(refusal),
-            Verdict::Unknown => {
-                self.counts.unknown.fetch_add(1, Ordering::Relaxed);
-                wire::unknown_response()
-            }
-        };
-        SubmitResponse { response, height }
+    /// Counts a submission, and as in flight until the guard is dropped.
+    pub(crate) fn count_submission(&self) -> InFlight {
+        self.counts.submissions.fetch_add(1, Ordering::Relaxed);
+        self.counts.in_flight.fetch_add(1, Ordering::Relaxed);
+        InFlight(self.counts.clone())
     }
 
-    fn headers(&self, client: &Principal, from: &HeaderMap) -> HeaderMap {
-        let mut headers = HeaderMap::new();
-        self.upstream.name_client(client, &mut headers);
-        let connection = HeaderName::from_static(CONNECTION_HEADER);
-        for name in [header::CONTENT_TYPE, header::ACCEPT, connection] {
-            if let Some(value) = from.get(&name) {
-                headers.insert(name, value.clone());
+    /// Sends well-formed `frames` to the leader for `client`, as if from its `connection`.
+    pub(crate) async fn forward(
+        &self,
+        client: &Principal,
+        connection: u64,
+        frames: &Bytes,
+    ) -> Reply {
+        self.counts.requests.fetch_add(1, Ordering::Relaxed);
+        let mut job = Job {
+            forwarder: self,
+            headers: self.headers(client, connection),
+            frames,
+            ranges: frames::split(frames).unwrap_or_default(),
+            deadline: Instant::now() + self.options.deadline,
+            latest: None,
+            last_target: None,
+        };
+        match (job.run().await, job.latest) {
+            (Verdict::Outcomes(outcomes), _) => Ok(outcomes),
+            (Verdict::RelayResponse, Some(latest)) => latest,
+            (Verdict::NotAccepted(_), Some(Err(error))) if error.body.status < 500 => Err(error),
+            (Verdict::NotAccepted(refusal), _) => Err(RefusalError::new(refusal, "node").into()),
+            (Verdict::Unknown | Verdict::RelayResponse, _) => {
+                self.counts.unknown.fetch_add(1, Ordering::Relaxed);
+                Err(outcome_unknown())
             }
         }
+    }
+
+    fn headers(&self, client: &Principal, connection: u64) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        self.upstream.name_client(client, &mut headers);
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(BINARY_MEDIA_TYPE));
+        headers.insert(CONNECTION_HEADER, HeaderValue::from(connection));
         if self.options.is_node {
             headers.insert(FORWARDED_HEADER, HeaderValue::from_static("1"));
         }
@@ -227,7 +210,7 @@ impl Forwarder {
 
 impl Job<'_> {
     async fn run(&mut self) -> Verdict {
-        let mut submission = Submission::new(self.count);
+        let mut submission = Submission::new(self.ranges.len());
         let mut action = Action::Send { pause_ms: 0 };
         loop {
             let event = match action {
@@ -282,21 +265,17 @@ impl Job<'_> {
             }
             tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         };
-        let is_retry = self.last_target.replace(leader.clone()).is_some();
+        self.last_target = Some(leader.clone());
         let directory = &self.forwarder.directory;
         match self.attempt(&leader).await {
-            // Being turned away says nothing about an earlier attempt, which may be recorded.
-            Ok(answer) if is_retry && answer.is_denial() => Event::Deadline,
-            Ok(answer) => {
-                let read = answer.read(self.form, self.count);
-                self.last_response = Some(answer);
-                if let Some(NodeResponse::Outcomes(outcomes)) = &read {
-                    self.height = self.height.max(wire::height_of(outcomes));
-                }
-                if read.as_ref().is_none_or(indicates_lost_leadership) {
+            Ok(response) => {
+                let reply = reply_of(&response);
+                let event = reply.as_ref().map_or(Event::Lost, event_of);
+                if indicates_lost_leadership(&event) {
                     directory.suspect(&leader);
                 }
-                read.map_or(Event::Lost, Event::Answered)
+                self.latest = reply;
+                event
             }
             Err(failed) => {
                 tracing::debug!(node = &*leader, error = %failed, "retrying a submission");
@@ -312,7 +291,7 @@ impl Job<'_> {
     /// Sends the submission once and waits for the response as long as the node remains the leader.
     async fn attempt(&self, leader: &Arc<str>) -> Result<BufferedResponse, UpstreamError> {
         let url = format!("{leader}/v1/transactions");
-        let (headers, body) = (self.headers.clone(), self.body.clone());
+        let (headers, body) = (self.headers.clone(), self.frames.clone());
         let upstream = &self.forwarder.upstream;
         let mut sent = std::pin::pin!(upstream.send_buffered(
             Method::POST,
@@ -336,7 +315,12 @@ impl Job<'_> {
     }
 
     async fn look_up(&self, positions: &[usize]) -> Event {
-        let ids = self.form.ids(&self.body, positions);
+        // A transaction that cannot be decoded cannot have been recorded.
+        let id = |position: &usize| {
+            let raw = self.frames.get(self.ranges.get(*position)?.clone())?;
+            decode_signed(raw).ok().map(|(_, id)| (*position, id))
+        };
+        let ids: Vec<_> = positions.iter().filter_map(id).collect();
         let parts = ids.chunks(OUTCOMES_MAX).map(<[_]>::to_vec).collect::<Vec<_>>();
         let receipts = parts.into_iter().map(|ids| self.forwarder.receipts(ids, self.deadline));
         let receipts =
@@ -348,25 +332,35 @@ impl Job<'_> {
     }
 }
 
-fn indicates_lost_leadership(answer: &NodeResponse) -> bool {
-    let gone = |refusal: &Refusal| matches!(refusal, Refusal::NoLeader | Refusal::Stopping);
-    match answer {
-        NodeResponse::NotAccepted(refusal) => gone(refusal),
-        NodeResponse::Outcomes(outcomes) => outcomes.iter().any(
-            |outcome| matches!(outcome, SubmitOutcome::Refused { refusal, .. } if gone(refusal)),
-        ),
-        NodeResponse::Invalid => false,
+/// Parses a node's response. Returns `None` if it is not one of this API.
+fn reply_of(response: &BufferedResponse) -> Option<Reply> {
+    if response.status == StatusCode::OK {
+        let batch = codec::from_bytes::<BatchSubmitResponse>(&response.body).ok()?;
+        return Some(Ok(batch.outcomes));
+    }
+    let error = ApiError::from(serde_json::from_slice::<ErrorBody>(&response.body).ok()?);
+    let wait = response.headers.get(header::RETRY_AFTER).and_then(|it| it.to_str().ok());
+    Some(Err(match wait.and_then(|seconds| seconds.parse().ok()) {
+        Some(seconds) => error.retry_after(seconds),
+        None => error,
+    }))
+}
+
+fn event_of(reply: &Reply) -> Event {
+    match reply {
+        Ok(outcomes) => Event::Answered(NodeResponse::Outcomes(outcomes.clone())),
+        Err(error) => Event::of_problem(&error.body),
     }
 }
 
-/// Relays a node's response unchanged.
-fn relay(upstream: BufferedResponse) -> Response {
-    let mut response = Response::new(Body::from(upstream.body));
-    *response.status_mut() = upstream.status;
-    for name in [header::CONTENT_TYPE, header::RETRY_AFTER] {
-        if let Some(value) = upstream.headers.get(&name) {
-            response.headers_mut().insert(name, value.clone());
+fn indicates_lost_leadership(event: &Event) -> bool {
+    match event {
+        Event::Answered(NodeResponse::NotAccepted(refusal)) => {
+            matches!(refusal, Refusal::NoLeader | Refusal::Stopping)
         }
+        Event::Answered(NodeResponse::Outcomes(outcomes)) => {
+            outcomes.iter().any(retry::needs_another_node)
+        }
+        other => *other == Event::Lost,
     }
-    response
 }

@@ -1,32 +1,24 @@
 //! The middleware that puts every request of a node or gateway through its [`Gate`].
 
-use crate::limits::throttle_denial;
-use crate::wire::error_response;
+use crate::limits::{enforce, throttle_denial};
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::header;
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
-use kanjo_auth::{Denial, Gate, Pass, Peer};
+use kanjo_auth::{Denial, Gate, Pass, Peer, routes};
+use kanjo_http::{ApiError, Withheld};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Interval at which the credential of an idle stream is checked again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A response extension: the handler refused the request, or answered as if something did not
-/// exist, for lack of a right. The refusal is written to the audit log.
-#[derive(Debug, Clone, Copy)]
-pub struct Withheld;
-
-fn denied(denial: &Denial) -> Response {
-    let (status, code, field) = denial.describe();
-    let mut response = error_response(status, code, &denial.to_string(), field);
-    if status == StatusCode::UNAUTHORIZED {
-        response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-    }
-    response
+fn denied(gate: &Gate, denial: Denial, path: &str) -> Response {
+    let allow = || [(header::ALLOW, routes::methods_of(gate.routes(), path))];
+    let allow = (denial == Denial::Method).then(allow);
+    (allow, ApiError::from(denial)).into_response()
 }
 
 /// Admits or refuses a request. Handlers find the [`kanjo_auth::Principal`] in its extensions.
@@ -40,9 +32,12 @@ pub(crate) async fn guard(State(gate): State<Arc<Gate>>, request: Request, next:
     };
     let mut pass = match pass {
         Ok(pass) => pass,
-        Err(denial) => return throttle_denial(parts, denied(&denial)).await,
+        Err(denial) => {
+            let response = denied(&gate, denial, parts.uri.path());
+            return throttle_denial(parts, response).await;
+        }
     };
-    let response = next.run(Request::from_parts(parts, body)).await;
+    let response = enforce(Request::from_parts(parts, body), next).await;
     let is_refusal = response.extensions().get::<Withheld>().is_some();
     pass.record_response(response.status().as_u16(), is_refusal);
     let media_type = response.headers().get(header::CONTENT_TYPE);

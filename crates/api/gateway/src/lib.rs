@@ -9,8 +9,8 @@
 //! Followers forward submissions to the leader with the same code ([`Forwarder`]).
 //!
 //! # Structure
-//! The gateway is an HTTP client of `kanjo-node`. [`route`] is the retry state machine (pure, so
-//! the simulator can drive it), [`Forwarder`] performs its I/O, [`Nodes`] tracks the leader, and
+//! The gateway is an HTTP client of `kanjo-node`. [`Forwarder`] coalesces submissions and performs
+//! the I/O of the [retry state machine](kanjo_api::retry), [`Nodes`] tracks the leader, and
 //! [`start`] runs the server.
 //!
 //! # Invariants
@@ -23,25 +23,26 @@
 //!   has returned for a submission ([`kanjo_api::AT_LEAST_HEADER`]).
 #![forbid(unsafe_code)]
 
+mod coalescer;
 mod connections;
+mod cors;
 mod forward;
 mod guard;
 mod limits;
 mod metrics;
 mod nodes;
 mod read;
-pub mod route;
 mod server;
+mod submit;
 mod upstream;
 mod watch;
-mod wire;
 mod write_timeout;
 
 pub use connections::serve_connections;
-pub use forward::{ForwardCounts, ForwardOptions, Forwarder, SubmitResponse};
-pub use guard::Withheld;
+pub use forward::{ForwardCounts, ForwardOptions, Forwarder, Reply};
 pub use kanjo_limits::Limits;
-pub use limits::{current_alerts, describe_limit, read_submission};
+pub use limits::{current_alerts, read_submission};
 pub use metrics::register_limit_metrics;
 pub use nodes::{Directory, Leader, NodeHealth, Nodes};
 pub use server::{Config, GatewayHandle, StartError, start};
+pub use submit::{ResponseFormat, Transactions, read_transactions};

@@ -7,13 +7,11 @@
 //! - A refusal by a limit is typed, has `Retry-After`, and means that the request had no effect.
 //! - Such a refusal is delayed, so a client that ignores it cannot make the server spin.
 //! - Health probes are never refused.
-//! - A stream is counted until its connection closes, and takes no connection from requests.
+//! - A stream is counted until it ends. Over HTTP/1 it takes no connection from requests.
 
-use crate::connections::Connection;
-use crate::guard::Withheld;
-use crate::wire::error_response;
+use crate::connections::{Connection, HTTP2_SEND_BYTES};
 use axum::body::{Body, BodyDataStream};
-use axum::extract::{Extension, Request};
+use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
@@ -21,10 +19,13 @@ use axum::response::{IntoResponse, Response};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
-use kanjo_api::{Alert, CONNECTION_HEADER, ErrorBody, PAGE_MAX, SUBMIT_BYTES_MAX};
+use kanjo_api::{Alert, CONNECTION_HEADER, PAGE_MAX, SUBMIT_BYTES_MAX};
 use kanjo_auth::{Principal, Scope};
+use kanjo_http::{ApiError, Withheld};
 use kanjo_limits::{Caller, ClientId, Lease, LimitError, Limiter, Permit, Reason, RequestKind};
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
+use kanjo_types::transaction::RefusalError;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -34,9 +35,8 @@ use std::time::{Duration, Instant};
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for which a refusal is held back.
 const REFUSAL_DELAY: Duration = Duration::from_millis(200);
-/// Size of the chunks in which a response is handed to its connection. The memory of a response
-/// that is no larger is not tracked.
-const CHUNK_BYTES: usize = 64 << 10;
+/// Size of the chunks in which a response is handed to an HTTP/1 connection.
+const HTTP1_CHUNK_BYTES: usize = 64 << 10;
 
 /// Returns the client that a principal's requests are charged to.
 fn client_of(principal: &Principal) -> ClientId {
@@ -58,12 +58,11 @@ fn kind_of(request: &Request) -> RequestKind {
 }
 
 /// Admits or refuses an authenticated request. Handlers find its [`Caller`] in the extensions.
-pub(crate) async fn enforce(
-    Extension(connection): Extension<Arc<Connection>>,
-    Extension(principal): Extension<Principal>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+pub(crate) async fn enforce(mut request: Request, next: Next) -> Response {
+    let extensions = request.extensions();
+    let known = extensions.get::<Arc<Connection>>().cloned().zip(extensions.get().cloned());
+    let (connection, principal): (_, Principal) =
+        guaranteed(known, "the accept loop and the gate have added both");
     // Anyone may set the header: it gains no more than opening another connection does.
     let relayed = request.headers().get(CONNECTION_HEADER).and_then(|it| it.to_str().ok());
     let number = relayed.and_then(|number| number.parse().ok()).unwrap_or(connection.number);
@@ -80,9 +79,10 @@ pub(crate) async fn enforce(
         Ok(permit) => (next.run(request).await, permit),
         Err(error) => (refuse(error, request.into_body().into_data_stream()).await, None),
     };
-    let permit = permit.filter(|_| kind == RequestKind::Stream && response.status().is_success());
+    let mut permit =
+        permit.filter(|_| kind == RequestKind::Stream && response.status().is_success());
     note_refusal(&caller, kind, &response).await;
-    if let Some(permit) = permit {
+    if let Some(permit) = permit.take_if(|_| !connection.is_http2()) {
         connection.begin_stream(permit);
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         return response;
@@ -91,11 +91,19 @@ pub(crate) async fn enforce(
     let owner = principal.via().map_or(caller.client().clone(), |via| ClientId::Peer(via.into()));
     connection.renew(owner, response.status().is_success());
     let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
-    if bytes <= CHUNK_BYTES {
+    let is_large = bytes > chunk_bytes(&connection);
+    if !is_large && permit.is_none() {
         return response;
     }
-    let lease = connection.hold_response(caller.client(), bytes);
-    response.map(|body| Body::new(HeldBody { body, rest: Bytes::new(), _lease: lease }))
+    let lease = is_large.then(|| connection.hold_response(caller.client(), bytes));
+    let rest = Bytes::new();
+    response.map(|body| Body::new(HeldBody { body, rest, connection, _shares: (lease, permit) }))
+}
+
+/// Returns the size of the chunks in which a response is handed to `connection`. The memory of a
+/// response that is no larger is not tracked.
+fn chunk_bytes(connection: &Connection) -> usize {
+    if connection.is_http2() { HTTP2_SEND_BYTES } else { HTTP1_CHUNK_BYTES }
 }
 
 /// Counts a response towards the alerts if it is a refusal, and delays it if a limit caused it.
@@ -137,28 +145,7 @@ pub(crate) async fn throttle_denial(request: Parts, response: Response) -> Respo
     tokio::time::sleep(REFUSAL_DELAY).await;
     let is_guess =
         reason == Reason::Authentication && request.headers.contains_key(header::AUTHORIZATION);
-    if is_guess { limit_response(error) } else { response }
-}
-
-/// Returns the status, the body and the seconds of `Retry-After` for a refusal by a limit.
-#[must_use]
-pub fn describe_limit(error: LimitError) -> (StatusCode, ErrorBody, u64) {
-    let too_many = StatusCode::TOO_MANY_REQUESTS;
-    let (status, code, limit, wait_s) = match error {
-        LimitError::Client { limit, wait } => (too_many, "rate_limited", limit, wait.as_secs()),
-        LimitError::Server { limit } => (too_many, Refusal::Overloaded.code(), limit, 1),
-        LimitError::TooLarge { limit } => {
-            (StatusCode::PAYLOAD_TOO_LARGE, Refusal::TooLarge.code(), limit, 0)
-        }
-    };
-    let (code, field) = (code.to_owned(), Some(limit.to_owned()));
-    (status, ErrorBody { code, message: error.to_string(), field }, wait_s)
-}
-
-fn limit_response(error: LimitError) -> Response {
-    let (status, body, wait_s) = describe_limit(error);
-    let retry_after = (wait_s > 0).then(|| [(header::RETRY_AFTER, HeaderValue::from(wait_s))]);
-    (status, retry_after, axum::Json(body)).into_response()
+    if is_guess { ApiError::from(error).into_response() } else { response }
 }
 
 /// Discards the rest of a request's body and refuses it. A client that is still sending would
@@ -173,7 +160,7 @@ async fn refuse(error: LimitError, mut rest: BodyDataStream) -> Response {
         }
     };
     let _ = tokio::time::timeout(BODY_TIMEOUT, discard).await;
-    limit_response(error)
+    ApiError::from(error).into_response()
 }
 
 /// Reads the body of a submission within the limits on size, memory and time. The memory is charged
@@ -186,10 +173,8 @@ pub async fn read_submission(
     headers: &HeaderMap,
     body: Body,
 ) -> Result<(Bytes, Option<Permit>), Response> {
-    let too_large = || {
-        let (status, refusal) = (StatusCode::PAYLOAD_TOO_LARGE, Refusal::TooLarge);
-        error_response(status, refusal.code(), refusal.message(), "request")
-    };
+    let too_large =
+        || ApiError::from(RefusalError::new(Refusal::TooLarge, "request")).into_response();
     let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
     if length.and_then(|it| it.parse().ok()).is_some_and(|it: u64| it > SUBMIT_BYTES_MAX as u64) {
         return Err(too_large());
@@ -197,14 +182,8 @@ pub async fn read_submission(
     let read = async {
         let (mut bytes, mut permit, mut chunks) = (BytesMut::new(), None, body.into_data_stream());
         while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.map_err(|error| {
-                error_response(
-                    StatusCode::BAD_REQUEST,
-                    "bad_request",
-                    &error.to_string(),
-                    "request",
-                )
-            })?;
+            let chunk = chunk
+                .map_err(|it| ApiError::bad_request(it.to_string(), "request").into_response())?;
             if bytes.len() + chunk.len() > SUBMIT_BYTES_MAX {
                 return Err(too_large());
             }
@@ -218,8 +197,8 @@ pub async fn read_submission(
     };
     let Ok(read) = tokio::time::timeout(BODY_TIMEOUT, read).await else {
         let message = "The request took more than 30 seconds to arrive; nothing was submitted.";
-        let status = StatusCode::REQUEST_TIMEOUT;
-        return Err(error_response(status, "request_timeout", message, "request"));
+        let error = ApiError::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", message);
+        return Err(error.field("request").into_response());
     };
     read
 }
@@ -238,13 +217,14 @@ pub fn current_alerts(limiter: &Limiter) -> Vec<Alert> {
     alerts.map(view).collect()
 }
 
-/// A response body that keeps its lease until the connection has taken its last chunk. The
-/// connection takes a chunk only when it has sent most of the earlier ones.
+/// A response body that keeps its shares of the limits until the connection has taken its last
+/// chunk. The connection takes a chunk only when it has sent most of the earlier ones.
 struct HeldBody {
     body: Body,
     /// What is left of the frame that `body` yielded last.
     rest: Bytes,
-    _lease: Lease,
+    connection: Arc<Connection>,
+    _shares: (Option<Lease>, Option<Permit>),
 }
 
 impl HttpBody for HeldBody {
@@ -255,16 +235,18 @@ impl HttpBody for HeldBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let chunk_bytes = chunk_bytes(&self.connection);
+        self.connection.note_progress();
         if self.rest.is_empty() {
             match ready!(Pin::new(&mut self.body).poll_frame(context)) {
-                Some(Ok(frame)) if frame.data_ref().is_some_and(|it| it.len() > CHUNK_BYTES) => {
+                Some(Ok(frame)) if frame.data_ref().is_some_and(|it| it.len() > chunk_bytes) => {
                     self.rest = frame.into_data().unwrap_or_default();
                 }
                 other => return Poll::Ready(other),
             }
         }
         // A copy, because a slice that the connection still holds would keep the whole frame alive.
-        let length = self.rest.len().min(CHUNK_BYTES);
+        let length = self.rest.len().min(chunk_bytes);
         let chunk = Bytes::copy_from_slice(&self.rest.split_to(length));
         Poll::Ready(Some(Ok(Frame::data(chunk))))
     }

@@ -1,15 +1,15 @@
 //! Read path: proxies queries to any executor and streams the responses back.
 
 use crate::server::Gateway;
-use crate::wire;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use kanjo_api::AT_LEAST_HEADER;
 use kanjo_auth::Principal;
+use kanjo_http::ApiError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -42,8 +42,8 @@ pub(crate) async fn read(
     if !matches!(parts.method, Method::GET | Method::HEAD) {
         let message = "A gateway accepts only POST /v1/transactions and GET requests; send other \
             requests directly to a node.";
-        let status = StatusCode::METHOD_NOT_ALLOWED;
-        return wire::error_response(status, "method_not_allowed", message, "method");
+        let error = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message);
+        return ([(header::ALLOW, "")], error.field("method")).into_response();
     }
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
     let mut headers = gateway.query_headers(&parts.headers);
@@ -96,7 +96,8 @@ fn is_temporary(status: StatusCode) -> bool {
 
 fn no_node_response() -> Response {
     let message = "No node is available at the moment; try again shortly.";
-    wire::error_response(StatusCode::SERVICE_UNAVAILABLE, "no_node", message, "gateway")
+    let error = ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "no_node", message);
+    error.field("gateway").into_response()
 }
 
 impl Gateway {

@@ -1,11 +1,12 @@
 //! The gateway's HTTP server: configuration, resource limits and routes.
 
 use crate::connections::serve_connections;
-use crate::forward::{ForwardOptions, Forwarder, SubmitResponse};
-use crate::limits::{current_alerts, read_submission};
+use crate::forward::{ForwardOptions, Forwarder};
+use crate::limits::current_alerts;
 use crate::metrics::{self, Counts};
 use crate::nodes::{Directory, Nodes};
 use crate::read::read;
+use crate::submit::read_transactions;
 use crate::watch;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
@@ -13,7 +14,9 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
+use kanjo_api::retry::highest_block;
 use kanjo_auth::{AccessConfig, AuthError, Gate, Principal, is_safe_for_secrets};
+use kanjo_http::{ApiError, QueryRules};
 use kanjo_limits::{Caller, Limiter, Limits};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -204,10 +207,17 @@ fn router(gateway: Arc<Gateway>) -> Router {
         .route("/health/live", get(|| async { "live\n" }))
         .route("/health/ready", get(ready))
         .route("/metrics", get(own_metrics))
+        // The fallbacks are added later, because a node checks the requests that they pass on.
+        .route_layer(middleware::map_request(refuse_parameters))
         .fallback(read)
         .method_not_allowed_fallback(read)
         .layer(middleware::from_fn_with_state(gateway.clone(), count))
         .with_state(gateway)
+}
+
+/// Refuses any query parameter, since the gateway's own routes have none.
+async fn refuse_parameters(request: Request) -> Result<Request, ApiError> {
+    QueryRules::default().check(&request).map(|()| request)
 }
 
 async fn count(State(gateway): State<Arc<Gateway>>, request: Request, next: Next) -> Response {
@@ -240,13 +250,11 @@ async fn submit(
     Extension(caller): Extension<Caller>,
     request: Request,
 ) -> Response {
-    let (parts, body) = request.into_parts();
-    let (body, _permit) = match read_submission(&caller, &parts.headers, body).await {
+    let (transactions, format) = match read_transactions(&caller, request).await {
         Ok(read) => read,
         Err(refused) => return refused,
     };
-    let SubmitResponse { response, height } =
-        gateway.forwarder.submit(&client, &parts.headers, body).await;
-    gateway.height.fetch_max(height, Ordering::AcqRel);
-    response
+    let reply = gateway.forwarder.submit(&client, &caller, transactions).await;
+    gateway.height.fetch_max(reply.as_deref().map_or(0, highest_block), Ordering::AcqRel);
+    format.respond(&caller, reply).await
 }

@@ -1,8 +1,7 @@
 //! HTTP client for requests to nodes, with TLS, this server's own key, connection pooling,
 //! timeouts and a response size limit.
 
-use crate::wire::BufferedResponse;
-use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, header};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
@@ -31,6 +30,14 @@ pub(crate) enum UpstreamError {
     /// The node may have received the request.
     #[error("no response: {0}")]
     Lost(String),
+}
+
+/// A fully buffered response from a node.
+#[derive(Debug)]
+pub(crate) struct BufferedResponse {
+    pub status: StatusCode,
+    pub headers: HeaderMap,
+    pub body: Bytes,
 }
 
 /// A pool of connections to nodes. Clones are cheap and share the pool.

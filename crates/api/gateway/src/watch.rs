@@ -111,7 +111,7 @@ async fn poll_node(upstream: &Upstream, url: Arc<str>) -> (Arc<str>, NodeHealth)
             term: 0,
             leader: Some(Leader { number: 0, api: url.clone() }),
         },
-        Ok(response) if response.is_denial() => {
+        Ok(response) if matches!(response.status.as_u16(), 401 | 403) => {
             let error = String::from_utf8_lossy(&response.body);
             tracing::warn!(node = &*url, %error, "the node refuses this gateway");
             down

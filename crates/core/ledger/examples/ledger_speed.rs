@@ -71,6 +71,7 @@ fn genesis(accounts: usize, step: usize) -> Genesis {
         time_ms: TIME_MS,
         rules: Rules {
             replay_window_ms: 3_600_000,
+            idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
             operators: Vec::new(),
@@ -114,6 +115,7 @@ fn raw_payments(chain: ChainId, genesis: &Genesis, step: usize, payments: usize)
             valid_until_ms: TIME_MS + 1_800_000,
             salt: raws.len() as u64,
             operations: vec![transfer],
+            idempotency_key: None,
         };
         raws.push(codec::to_bytes(&body.sign(&secret(from))));
     }

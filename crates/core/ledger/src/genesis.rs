@@ -1,5 +1,6 @@
 //! The rows of the genesis block.
 
+use kanjo_types::journal::StateJournal;
 use kanjo_types::policy::TokenRules;
 use kanjo_types::record::{Record, TokenRecord, UserRecord, WalletRecord, WalletStateRecord};
 use kanjo_types::stored::{Location, Row};
@@ -77,8 +78,10 @@ pub fn genesis_rows(genesis: &Genesis) -> Vec<Row> {
         };
         let balances: BTreeMap<TokenId, Amount> =
             wallet.balances.iter().filter_map(named).filter(|(_, amount)| amount.0 > 0).collect();
-        rows.extend(balances.into_iter().map(|(token, balance)| {
-            row(Record::WalletState(WalletStateRecord {
+        for (token, balance) in balances {
+            let start = (chain, genesis.time_ms);
+            let journal = StateJournal::of_genesis(start, rows.len(), (id, token), balance);
+            rows.push(row(Record::WalletState(WalletStateRecord {
                 wallet: id,
                 token,
                 version: 1,
@@ -87,8 +90,9 @@ pub fn genesis_rows(genesis: &Genesis) -> Vec<Row> {
                 previous: Hash::ZERO,
                 transaction: chain.0,
                 wallet_record,
-            }))
-        }));
+                journal: journal.hash(),
+            })));
+        }
     }
     rows
 }

@@ -8,6 +8,7 @@ use crate::execute::prefetch;
 use crate::execute::write_set::WriteSet;
 use crate::ops::tables::RelationIndex;
 use crate::state::dedup::{DedupKey, DedupSnapshot, DedupWindow};
+use crate::state::idempotency::{IdempotencyWindow, KeyRecord};
 use crate::state::rows::{AuxiliaryRow, PackedLocation, StateRow, TokenRow, UserRow, WalletRow};
 use crate::state::spill::lazy::{RowFile, RowReader};
 use crate::state::spill::{Spill, SpillableRows};
@@ -49,8 +50,8 @@ pub struct BlockEffects {
     pub fees: Vec<TokenAmount>,
 }
 
-/// A partition checkpoint: one partition's rows in every table and its deduplication ids, at one
-/// height.
+/// A partition checkpoint: one partition's rows in every table, its deduplication ids and its
+/// idempotency keys, at one height.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct PartitionSnapshot {
     /// Users and wallets, which rarely change.
@@ -93,6 +94,7 @@ pub struct OtherRows {
     /// One entry per auxiliary table, in the order of [`record::Table::AUXILIARY`].
     auxiliary: Vec<Chunked<AuxiliaryRow>>,
     dedup_window: DedupSnapshot,
+    idempotency_keys: Vec<KeyRecord>,
 }
 
 /// A partition checkpoint that is already sorted and indexed, so that [`Ledger::load`] is cheap.
@@ -104,6 +106,7 @@ pub struct PreparedPartition {
     states: IndexedRows<StateRow>,
     auxiliary: Vec<IndexedRows<AuxiliaryRow>>,
     dedup_window: DedupSnapshot,
+    idempotency_keys: Vec<KeyRecord>,
 }
 
 // Not generic, for the same reason as `RowReader`.
@@ -159,6 +162,7 @@ impl PreparedPartition {
             states: IndexedRows::new(others.states),
             auxiliary: others.auxiliary.into_iter().map(IndexedRows::new).collect(),
             dedup_window: others.dedup_window,
+            idempotency_keys: others.idempotency_keys,
         }
     }
 
@@ -200,6 +204,7 @@ fn tree_of<R: Row>(
 pub struct Ledger {
     chain: ChainId,
     pub(crate) replay_window_ms: u64,
+    pub(crate) idempotency_window_ms: u64,
     open_registration: bool,
     pub(crate) open_tokens: bool,
     operators: BTreeSet<UserId>,
@@ -227,6 +232,7 @@ pub struct Ledger {
     pub(crate) relation_index: RelationIndex,
     pub(crate) symbols: BTreeMap<String, TokenId>,
     pub(crate) dedup_window: DedupWindow,
+    pub(crate) idempotency_window: IdempotencyWindow,
     /// The time of the latest block. Ids are evicted by this time, so it must never decrease.
     time_ms: u64,
     /// The sum of all balances and netting holdings, indexed by token number − 1.
@@ -256,6 +262,7 @@ impl Ledger {
         Self {
             chain: genesis.chain_id(),
             replay_window_ms: genesis.rules.replay_window_ms,
+            idempotency_window_ms: genesis.rules.idempotency_window_ms,
             open_registration: genesis.rules.open_registration,
             open_tokens: genesis.rules.open_tokens,
             operators: ids(&genesis.rules.operators),
@@ -275,6 +282,7 @@ impl Ledger {
             relation_index: RelationIndex::default(),
             symbols: BTreeMap::new(),
             dedup_window: DedupWindow::default(),
+            idempotency_window: IdempotencyWindow::default(),
             time_ms: 0,
             circulating: Vec::new(),
             dirty: Vec::new(),
@@ -366,7 +374,7 @@ impl Ledger {
         &self.dedup_window
     }
 
-    /// Begins a block and evicts the ids that have expired.
+    /// Begins a block and evicts the ids and keys that have expired.
     ///
     /// # Panics
     /// Panics if the time is before that of the previous block, because an evicted id could then be
@@ -374,8 +382,9 @@ impl Ledger {
     pub fn begin_block(&mut self, block: BlockContext) {
         assert!(block.time_ms >= self.time_ms, "ledger time never decreases");
         let evicted = self.dedup_window.evict_before(block.time_ms);
+        let evicted_keys = self.idempotency_window.evict_before(block.time_ms);
         if let Some(undo) = &mut self.undo {
-            undo.begin(block.height, self.time_ms, evicted);
+            undo.begin(block.height, self.time_ms, evicted, evicted_keys);
         }
         self.time_ms = block.time_ms;
     }
@@ -723,10 +732,12 @@ impl Ledger {
             if let Some(key) = dedup_key_of(entry).filter(|key| applies(key.partition())) {
                 self.dedup_window.insert(key);
             }
+            self.redo_key(entry, &applies);
             entry.rows.iter().for_each(|row| self.redo_row(row, at(position), &applies));
         }
         self.time_ms = self.time_ms.max(block.header.time_ms);
         self.dedup_window.evict_before(block.header.time_ms);
+        self.idempotency_window.evict_before(block.header.time_ms);
         let changed = self.dirty.iter().map(|(table, slot)| (*table, slot.partition));
         let changed = changed.filter(|(table, _)| *table != record::Table::WalletStates).collect();
         self.clear_block_changes();
@@ -758,6 +769,7 @@ impl Ledger {
             states: copy_rows(&self.states, partition),
             auxiliary: self.auxiliary.iter().map(|table| copy_rows(table, partition)).collect(),
             dedup_window: self.dedup_window.snapshot(partition),
+            idempotency_keys: self.idempotency_window.snapshot(partition),
         }
     }
 
@@ -805,6 +817,7 @@ impl Ledger {
         self.tokens.load(partition, ready.tokens);
         self.states.load(partition, ready.states);
         self.dedup_window.load(partition, ready.dedup_window);
+        self.idempotency_window.load(partition, ready.idempotency_keys);
         if let Some(spill) = self.spill.clone() {
             self.spill_partition(partition, &spill);
         }

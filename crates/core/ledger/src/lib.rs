@@ -22,6 +22,8 @@
 //!   ledger keep or do later.
 //! - An id is recorded at most once. It is remembered until its `valid_until` has passed, after
 //!   which the transaction is refused as expired.
+//! - Of an author's transactions with one idempotency key, at most one is recorded in any
+//!   idempotency window.
 #![forbid(unsafe_code)]
 
 pub mod admission;
@@ -47,3 +49,4 @@ pub use ledger::{
 };
 pub use ops::governance::membership::NoticeError;
 pub use ops::tables::{Violation, expression};
+pub use state::idempotency::FirstOutcome;

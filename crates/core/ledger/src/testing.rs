@@ -70,6 +70,7 @@ impl TestLedger {
             time_ms: START_MS,
             rules: Rules {
                 replay_window_ms: 60_000,
+                idempotency_window_ms: 86_400_000,
                 open_registration: false,
                 open_tokens: true,
                 operators: Vec::new(),
@@ -130,6 +131,7 @@ impl TestLedger {
             valid_until_ms: self.time_ms + 60_000,
             salt: self.salt,
             operations: all,
+            idempotency_key: None,
         };
         let digest = body.id().0;
         let names = signers[..1].iter().copied().chain(parties.iter().map(|(_, name)| *name));

@@ -42,5 +42,9 @@ pub mod settlement;
 pub mod shuffle;
 pub mod terminal;
 
+/// The message with which a member leaves a round that has ended. It is no [`round::Message`]; the
+/// ledger counts it as all the member's remaining messages.
+pub const LEAVE_MESSAGE: &[u8] = &[0];
+
 pub use obligation::{Obligation, Party};
 pub use roster::Roster;

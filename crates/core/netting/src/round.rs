@@ -135,6 +135,11 @@ impl Round {
         &self.excluded
     }
 
+    /// Returns the pairs whose payer has deferred payments, for lack of funds or at a limit.
+    pub fn deferred(&self) -> impl Iterator<Item = Pair> {
+        self.shortened.keys().copied()
+    }
+
     /// Returns whether the round is waiting for a message from `party`.
     #[must_use]
     pub fn waits_for(&self, party: Party) -> bool {

@@ -90,6 +90,7 @@ impl Proof {
             Self::Extends(proof) => proof.check(light_client)?,
             Self::Reversal(proof) => proof.check(light_client)?,
             Self::Ranges(proof) => proof.check(light_client)?,
+            Self::Statement(proof) => proof.check(light_client)?,
         };
         let trust = policy.check_links(light_client, (self, &at), history)?;
         policy.max_age.map_or(Ok(()), |max_age| max_age.check(at.time_ms))?;
@@ -157,6 +158,10 @@ fn kind(record: &Record) -> &'static str {
         Record::NettingLimit(_) => "netting limits",
         Record::Quota(_) => "quotas",
         Record::Suspension(_) => "suspensions",
+        Record::Label(_) => "labels",
+        Record::ExternalId(_) => "external ids",
+        Record::Refund(_) => "refunds",
+        Record::Closure(_) => "closures",
     }
 }
 
@@ -172,7 +177,7 @@ impl ProvenRow {
 }
 
 impl StateProof {
-    fn check(&self, light_client: &LightClient) -> CheckResult {
+    pub(crate) fn check(&self, light_client: &LightClient) -> CheckResult {
         let at = light_client.check(&self.at)?;
         self.row.check(&self.at.header)?;
         Ok((at, Fact::State { record: self.row.record.clone() }))
@@ -180,7 +185,7 @@ impl StateProof {
 }
 
 impl AbsenceProof {
-    fn check(&self, light_client: &LightClient) -> CheckResult {
+    pub(crate) fn check(&self, light_client: &LightClient) -> CheckResult {
         let at = light_client.check(&self.at)?;
         let BlindedLeaf { key: low, next, .. } = self.low.leaf;
         if !(low < self.key && self.key < next) {
@@ -277,7 +282,7 @@ impl ProvenReceipt {
 
     /// Verifies the receipt against the header, and that `record` is among the receipt's rows at
     /// the index and path in `inclusion`.
-    fn check_row(
+    pub(crate) fn check_row(
         &self,
         header: &Header,
         record: &Record,
@@ -341,7 +346,7 @@ impl ProvenTransaction {
 }
 
 impl VersionProof {
-    fn check(&self, light_client: &LightClient) -> CheckResult {
+    pub(crate) fn check(&self, light_client: &LightClient) -> CheckResult {
         let at = light_client.check(&self.at)?;
         if self.record.table_and_key().is_none() {
             let found = kind(&self.record);

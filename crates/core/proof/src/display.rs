@@ -1,8 +1,12 @@
 //! One-line, human-readable descriptions of records and row keys.
 
+use crate::account_display::{write_closure, write_external_id, write_label, write_refund};
 use crate::utc::{Span, Utc};
+use kanjo_types::label::LabelSubject;
 use kanjo_types::membership::{MemberStatus, Membership};
-use kanjo_types::money::{AdminAction, Direction, FreezeTarget, Reason, Recurrence, Role, Scope};
+use kanjo_types::money::{
+    AdminAction, CalendarUnit, Direction, FreezeTarget, Reason, Recurrence, Role, Scope,
+};
 use kanjo_types::netting::{NettingAccount, NettingLimit, NettingRecord};
 use kanjo_types::policy::{ClawbackPolicy, Policy, TokenRules};
 use kanjo_types::quota::{QuotaRecord, Resource, SuspensionRecord};
@@ -51,6 +55,10 @@ impl Display for RecordLine<'_> {
             Record::NettingLimit(limit) => write_netting_limit(f, limit)?,
             Record::Quota(quota) => write_quota(f, quota)?,
             Record::Suspension(suspension) => write_suspension(f, suspension)?,
+            Record::Label(label) => write_label(f, label)?,
+            Record::ExternalId(id) => write_external_id(f, id)?,
+            Record::Refund(refund) => write_refund(f, refund)?,
+            Record::Closure(closure) => write_closure(f, closure)?,
         }
         write!(f, " (version {})", self.0.version())
     }
@@ -182,14 +190,19 @@ fn write_schedule(f: &mut Formatter<'_>, schedule: &ScheduleRecord) -> fmt::Resu
     let ScheduleRecord { id, token, from, to, amount, first_ms, .. } = schedule;
     write!(f, "scheduled payment {id}: ")?;
     write_payment(f, (*amount, *token), (*from, *to))?;
-    match schedule.every {
+    match &schedule.every {
         None => write!(f, " at {}", Utc(*first_ms))?,
         Some(Recurrence::Milliseconds(every)) => {
-            write!(f, " every {} from {}", Span(every), Utc(*first_ms))?;
+            write!(f, " every {} from {}", Span(*every), Utc(*first_ms))?;
         }
         Some(Recurrence::Months(1)) => write!(f, " every month from {}", Utc(*first_ms))?,
         Some(Recurrence::Months(months)) => {
             write!(f, " every {months} months from {}", Utc(*first_ms))?;
+        }
+        Some(Recurrence::Local { unit, count, time_zone }) => {
+            let unit = if *unit == CalendarUnit::Days { "day" } else { "month" };
+            let period = if *count == 1 { unit.to_owned() } else { format!("{count} {unit}s") };
+            write!(f, " every {period} in time zone {time_zone:?} from {}", Utc(*first_ms))?;
         }
     }
     let times = if schedule.paid == 1 { "time" } else { "times" };
@@ -489,6 +502,15 @@ impl Display for RowKeyLine {
             Table::Users if is(RowKey::user(user)) => write!(f, "user {user}"),
             Table::Quotas if is(RowKey::user(user)) => write!(f, "quota record of user {user}"),
             Table::Suspensions if is(RowKey::user(user)) => write!(f, "suspension of user {user}"),
+            Table::Labels if is(RowKey::label(LabelSubject::User(user))) => {
+                write!(f, "label of user {user}")
+            }
+            Table::Labels if is(RowKey::label(LabelSubject::Wallet(wallet))) => {
+                write!(f, "label of wallet {wallet}")
+            }
+            Table::Closures if is(RowKey::wallet(wallet)) => {
+                write!(f, "closure of wallet {wallet}")
+            }
             Table::Wallets if is(RowKey::wallet(wallet)) => write!(f, "wallet {wallet}"),
             Table::Tokens if is(RowKey::token(first)) => write!(f, "token {first}"),
             Table::WalletStates if is(RowKey::wallet_state(wallet, suffix_token)) => {

@@ -1,5 +1,6 @@
 //! Proof verification errors.
 
+use crate::account_statement::StatementError;
 use crate::merkle::MerkleError;
 use crate::path::StatePathError;
 use crate::trust::Link;
@@ -272,6 +273,9 @@ pub enum ProofError {
         /// The original transaction.
         original: TransactionId,
     },
+    /// The versions of a wallet state do not prove the statement.
+    #[error(transparent)]
+    Statement(#[from] StatementError),
     /// The file does not connect the proof to the trusted header.
     #[error("the file has no link between the proof and the trusted header")]
     NotLinked,
@@ -366,6 +370,7 @@ impl ProofError {
             Self::ActionMismatch { .. } => "action_mismatch",
             Self::ActionNotExecuted(_) => "action_not_executed",
             Self::NotOrdered { .. } => "not_ordered",
+            Self::Statement(error) => error.code(),
             Self::NotLinked => "not_linked",
             Self::OtherHistory { .. } => "other_history",
             Self::OtherVoters { .. } => "other_voters",

@@ -7,6 +7,7 @@
 //! - [`proof`] and [`ranges`]: the proofs that a node produces and a verifier checks. [`statement`]
 //!   describes the proven fact, [`file`](mod@file) is the JSON format, and [`error`] lists the
 //!   verification errors.
+//! - [`account_statement`] and [`payment`]: proofs of a wallet's journal.
 //! - [`trust`] and [`subject`]: what a verifier demands of a proof beyond its validity.
 //! - [`chunked`]: the chunked vector that stores the trees and the ledger's tables.
 //!
@@ -31,6 +32,8 @@
 //! `spec/format-proofs.md` specifies the trees and proofs byte by byte.
 #![forbid(unsafe_code)]
 
+mod account_display;
+pub mod account_statement;
 mod check;
 pub mod chunked;
 mod display;
@@ -41,6 +44,7 @@ pub mod light_client;
 pub mod merkle;
 mod parallel;
 pub mod path;
+pub mod payment;
 pub mod proof;
 pub mod ranges;
 pub mod state;
@@ -51,6 +55,7 @@ mod tree;
 pub mod trust;
 mod utc;
 
+pub use account_statement::{StatementProof, VerifiedStatement};
 pub use check::check_bytes;
 pub use error::ProofError;
 pub use file::ProofFile;

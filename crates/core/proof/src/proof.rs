@@ -14,6 +14,7 @@
 //! Every edge is a digest that the verifier recomputes bottom-up, so changing any byte requires
 //! forging votes or finding a hash collision.
 
+use crate::account_statement::StatementProof;
 use crate::light_client::SignedHeader;
 use crate::path::StatePath;
 use crate::ranges::RangesProof;
@@ -277,6 +278,8 @@ pub enum Proof {
     Reversal(Box<ReversalProof>),
     /// Several lists of rows are complete.
     Ranges(RangesProof),
+    /// A wallet's journal is complete in a range of time.
+    Statement(Box<StatementProof>),
 }
 
 impl Proof {
@@ -289,6 +292,7 @@ impl Proof {
             Self::Range(proof) => &[&proof.at],
             Self::Wallet(proof) => &[&proof.at],
             Self::Ranges(proof) => &[&proof.at],
+            Self::Statement(proof) => &[proof.anchor.at()],
             Self::Version(proof) => &[&proof.at],
             Self::Transaction(proof) => &[&proof.at],
             Self::Block(proof) => match &proof.within {

@@ -1,5 +1,6 @@
 //! The statement that a verified proof establishes, as structured data and as human-readable text.
 
+use crate::account_statement::VerifiedStatement;
 use crate::display::{ReasonLine, RecordLine, RowKeyLine, reversal_name, write_extra};
 use crate::light_client::VerifiedHeader;
 use crate::proof::TokenRange;
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// Maximum number of rows listed in the human-readable form. Further rows are only counted.
-const ROWS_SHOWN_MAX: usize = 20;
+pub(crate) const ROWS_SHOWN_MAX: usize = 20;
 
 /// The result of verifying a proof.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +118,8 @@ pub enum Fact {
         /// The action that ordered the reversal.
         action: ActionRecord,
     },
+    /// These are all journal lines of a wallet in a token and a range of time, or one page of them.
+    Statement(Box<VerifiedStatement>),
 }
 
 impl fmt::Display for Statement {
@@ -147,6 +150,7 @@ impl fmt::Display for Fact {
                 write!(f, "{} rows of {rows:?} from {} to {}", records.len(), from.0, to.0)?;
                 write_lines(f, records.iter())
             }
+            Self::Statement(statement) => statement.fmt(f),
             Self::Ranges { ranges } => write!(f, "{}", RangesDisplay(ranges)),
             Self::Wallet { wallet, tokens, states } => {
                 write!(f, "wallet {} of user {} holds", wallet.id, wallet.owner)?;
@@ -219,7 +223,7 @@ fn write_lines<'a>(
     write_rest(f, count)
 }
 
-fn write_rest(f: &mut fmt::Formatter<'_>, count: usize) -> fmt::Result {
+pub(crate) fn write_rest(f: &mut fmt::Formatter<'_>, count: usize) -> fmt::Result {
     match count.saturating_sub(ROWS_SHOWN_MAX) {
         0 => Ok(()),
         rest => write!(f, "\n  … and {rest} more"),

@@ -1,9 +1,11 @@
 //! The expected subject of a proof. A valid proof about something else, or about an earlier version
 //! of the right row, must not pass as the answer to a question.
 
+use crate::account_statement::VerifiedStatement;
 use crate::display::RowKeyLine;
 use crate::proof::TokenRange;
 use crate::statement::{Fact, Statement};
+use crate::utc::TimeRange;
 use kanjo_types::record::RowKey;
 use kanjo_types::{Table, TokenId, TransactionId, WalletId};
 use serde::{Deserialize, Serialize};
@@ -73,6 +75,30 @@ pub enum Subject {
         /// The later height.
         to: u64,
     },
+    /// The whole statement of a wallet in a token and a range of time.
+    Statement {
+        /// The wallet.
+        wallet: WalletId,
+        /// The token.
+        token: TokenId,
+        /// The start of the range, in milliseconds since 1970-01-01 UTC.
+        from_ms: u64,
+        /// The first millisecond after the range.
+        to_ms: u64,
+    },
+    /// One page of such a statement. The statement says whether another follows.
+    StatementPage {
+        /// The wallet.
+        wallet: WalletId,
+        /// The token.
+        token: TokenId,
+        /// The start of the range, in milliseconds since 1970-01-01 UTC.
+        from_ms: u64,
+        /// The first millisecond after the range.
+        to_ms: u64,
+        /// The last version of the previous page; `None` for the first page.
+        after: Option<u64>,
+    },
 }
 
 impl Subject {
@@ -114,6 +140,12 @@ impl Subject {
             (Self::Extends { from, to }, Fact::Extends { earlier }) => {
                 (*from, *to) == (earlier.height, statement.at.height)
             }
+            (_, Fact::Statement(page)) => {
+                let VerifiedStatement { wallet, token, from_ms, to_ms, after, next, .. } = **page;
+                let is_whole = after.is_none() && next.is_none();
+                *self == Self::StatementPage { wallet, token, from_ms, to_ms, after }
+                    || is_whole && *self == Self::Statement { wallet, token, from_ms, to_ms }
+            }
             _ => false,
         }
     }
@@ -143,6 +175,7 @@ fn current_ranges(fact: &Fact) -> Vec<KeyRange> {
         Fact::Version { .. }
         | Fact::Transaction { .. }
         | Fact::Block { .. }
+        | Fact::Statement(_)
         | Fact::Extends { .. } => Vec::new(),
     }
 }
@@ -165,6 +198,15 @@ impl fmt::Display for Subject {
             Self::Transaction { id } => write!(f, "transaction {id}"),
             Self::Block { height } => write!(f, "block {height}"),
             Self::Extends { from, to } => write!(f, "the extension from height {from} to {to}"),
+            Self::Statement { wallet, token, from_ms, to_ms }
+            | Self::StatementPage { wallet, token, from_ms, to_ms, .. } => {
+                let range = TimeRange(*from_ms, *to_ms);
+                write!(f, "the statement of wallet {wallet} in token {token} {range}")?;
+                match self {
+                    Self::StatementPage { after: Some(it), .. } => write!(f, " after version {it}"),
+                    _ => Ok(()),
+                }
+            }
         }
     }
 }

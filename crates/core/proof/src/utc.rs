@@ -30,6 +30,18 @@ impl fmt::Display for Utc {
     }
 }
 
+/// Displays a range of milliseconds since 1970, without its end if that is beyond the calendar.
+pub(crate) struct TimeRange(pub u64, pub u64);
+
+impl fmt::Display for TimeRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match OffsetDateTime::from_unix_timestamp((self.1 / 1_000).cast_signed()) {
+            Ok(_) => write!(f, "from {} until {}", Utc(self.0), Utc(self.1)),
+            Err(_) => write!(f, "from {} on", Utc(self.0)),
+        }
+    }
+}
+
 /// Displays a duration in milliseconds, using the largest unit that divides it evenly.
 pub(crate) struct Span(pub u64);
 

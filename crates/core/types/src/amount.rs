@@ -132,6 +132,108 @@ impl<'de> Deserialize<'de> for Amount {
     }
 }
 
+/// An amount with a sign, from −(2¹²⁸ − 1) to 2¹²⁸ − 1: a balance less an overdraft, or a change.
+/// The JSON form is a string of decimal digits, after a `-` if it is negative.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SignedAmount {
+    /// Never true for zero.
+    negative: bool,
+    magnitude: u128,
+}
+
+impl SignedAmount {
+    fn new(negative: bool, magnitude: u128) -> Self {
+        Self { negative: negative && magnitude > 0, magnitude }
+    }
+
+    /// Returns `after - before`.
+    #[must_use]
+    pub fn between(before: u128, after: u128) -> Self {
+        Self::new(after < before, after.abs_diff(before))
+    }
+
+    /// Returns the amount with the opposite sign.
+    #[must_use]
+    pub fn negated(self) -> Self {
+        Self::new(!self.negative, self.magnitude)
+    }
+
+    /// Returns the sum, or `None` if it is out of range.
+    #[must_use]
+    pub fn checked_add(self, other: Self) -> Option<Self> {
+        if self.negative == other.negative {
+            let magnitude = self.magnitude.checked_add(other.magnitude)?;
+            return Some(Self::new(self.negative, magnitude));
+        }
+        let (plus, minus) = if self.negative { (other, self) } else { (self, other) };
+        Some(Self::between(minus.magnitude, plus.magnitude))
+    }
+
+    /// Returns the difference, or `None` if it is out of range.
+    #[must_use]
+    pub fn checked_sub(self, other: Self) -> Option<Self> {
+        self.checked_add(other.negated())
+    }
+
+    /// Returns the magnitude if the amount is positive, otherwise zero.
+    #[must_use]
+    pub fn gain(self) -> u128 {
+        if self.negative { 0 } else { self.magnitude }
+    }
+
+    /// Returns the magnitude if the amount is negative, otherwise zero.
+    #[must_use]
+    pub fn loss(self) -> u128 {
+        if self.negative { self.magnitude } else { 0 }
+    }
+
+    /// Returns whether the amount is zero.
+    #[must_use]
+    pub fn is_zero(self) -> bool {
+        self.magnitude == 0
+    }
+
+    /// Formats the amount in whole tokens: `-1250` with two decimals is `-12.50`.
+    #[must_use]
+    pub fn to_decimal(self, decimals: u8) -> String {
+        let sign = if self.negative { "-" } else { "" };
+        format!("{sign}{}", Amount(self.magnitude).to_decimal(decimals))
+    }
+}
+
+impl From<Amount> for SignedAmount {
+    fn from(amount: Amount) -> Self {
+        Self::new(false, amount.0)
+    }
+}
+
+impl fmt::Display for SignedAmount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.to_decimal(0))
+    }
+}
+
+impl FromStr for SignedAmount {
+    type Err = ParseAmountError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let digits = text.strip_prefix('-');
+        Ok(Self::new(digits.is_some(), digits.unwrap_or(text).parse::<Amount>()?.0))
+    }
+}
+
+impl Serialize for SignedAmount {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for SignedAmount {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        crate::id::deserialize_text(deserializer)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -151,6 +253,23 @@ mod tests {
         ));
         let above = "340282366920938463463374607431768211456";
         assert!(matches!(above.parse::<Amount>(), Err(ParseAmountError::TooLarge(_))));
+    }
+
+    #[test]
+    fn signed_sums_are_exact_to_the_bounds() {
+        const MAX: u128 = u128::MAX;
+        let plus = |amount| SignedAmount::between(0, amount);
+        let minus = |amount| SignedAmount::between(amount, 0);
+        assert_eq!(minus(0), SignedAmount::default(), "there is no negative zero");
+        assert_eq!(plus(5).checked_add(minus(7)), Some(minus(2)));
+        assert_eq!(minus(5).checked_add(plus(7)), Some(plus(2)));
+        assert_eq!(minus(MAX).checked_add(plus(MAX)), Some(SignedAmount::default()));
+        assert_eq!(plus(MAX).checked_add(plus(1)), None);
+        assert_eq!(minus(MAX).checked_sub(plus(1)), None);
+        assert_eq!((minus(3).gain(), minus(3).loss()), (0, 3));
+        assert_eq!((plus(3).gain(), plus(3).loss()), (3, 0));
+        assert_eq!(minus(5).to_decimal(2), "-0.05");
+        assert_eq!(minus(MAX).to_string().parse(), Ok(minus(MAX)));
     }
 
     proptest! {

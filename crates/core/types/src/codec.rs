@@ -3,6 +3,7 @@
 use crate::invariant::guaranteed;
 use borsh::io::{Error, ErrorKind, Read, Result as IoResult, Write};
 use borsh::{BorshDeserialize, BorshSerialize};
+use std::collections::BTreeMap;
 
 /// The bytes are not the canonical encoding of the expected type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -48,6 +49,19 @@ pub fn from_bytes<T: BorshDeserialize>(bytes: &[u8]) -> Result<T, DecodeError> {
     let value =
         T::deserialize(&mut rest).map_err(|error| DecodeError::Malformed(error.to_string()))?;
     if rest.is_empty() { Ok(value) } else { Err(DecodeError::TrailingBytes(rest.len())) }
+}
+
+/// Reads a map in canonical (strictly ascending) order. Borsh alone accepts unordered and duplicate
+/// keys.
+pub(crate) fn read_ascending<R: Read, V: BorshDeserialize>(
+    reader: &mut R,
+) -> IoResult<BTreeMap<String, V>> {
+    let pairs = Vec::<(String, V)>::deserialize_reader(reader)?;
+    if !pairs.is_sorted_by(|(a, _), (b, _)| a < b) {
+        let text = "the keys of a map must be distinct and in ascending order";
+        return Err(Error::new(ErrorKind::InvalidData, text));
+    }
+    Ok(pairs.into_iter().collect())
 }
 
 /// An unsigned LEB128 varint. Only the shortest encoding is accepted.

@@ -5,9 +5,10 @@
 
 use crate::access::{Access, AccessError, PublicKey};
 use crate::amount::Amount;
-use crate::codec;
+use crate::codec::{self, read_ascending};
 use crate::hash::{self, TAG_GENESIS};
 use crate::id::{ChainId, UserId, WalletId};
+use crate::idempotency::IDEMPOTENCY_WINDOW_DEFAULT_MS;
 use crate::membership::{
     Attestor, MEASUREMENTS_MAX, MEMBERS_MAX, Measurement, MemberKind, Membership, NodeCertificate,
 };
@@ -15,7 +16,6 @@ use crate::policy::Policy;
 use crate::quorum::{FinalityMode, Quorum};
 use crate::quota::{QUOTA_MAX, Quotas, Resource};
 use crate::transaction::check_token;
-use borsh::io::{Error, ErrorKind, Read, Result as IoResult};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +30,10 @@ pub struct Rules {
     /// Replay window: how far `valid_until_ms` may lie in the future, and therefore how long
     /// transaction ids are remembered.
     pub replay_window_ms: u64,
+    /// Idempotency window: for how long after a transaction with an idempotency key a repeat of it
+    /// can be signed and is still recognised, in milliseconds.
+    #[serde(default = "default_idempotency_window_ms")]
+    pub idempotency_window_ms: u64,
     /// Whether anyone may register a user and open wallets for it. Otherwise only operators may
     /// register users.
     pub open_registration: bool,
@@ -40,6 +44,10 @@ pub struct Rules {
     pub operators: Vec<String>,
     /// The limits of each user for whom no operator has set others.
     pub quotas: Quotas,
+}
+
+fn default_idempotency_window_ms() -> u64 {
+    IDEMPOTENCY_WINDOW_DEFAULT_MS
 }
 
 /// A voter of the genesis membership.
@@ -175,17 +183,6 @@ pub struct GenesisWallet {
     pub balances: BTreeMap<String, Amount>,
 }
 
-/// Reads a map in canonical (strictly ascending) order. Borsh alone accepts unordered and duplicate
-/// keys.
-fn read_ascending<R: Read>(reader: &mut R) -> IoResult<BTreeMap<String, Amount>> {
-    let pairs = Vec::<(String, Amount)>::deserialize_reader(reader)?;
-    if !pairs.is_sorted_by(|(a, _), (b, _)| a < b) {
-        let text = "balances must be in ascending order of distinct symbols";
-        return Err(Error::new(ErrorKind::InvalidData, text));
-    }
-    Ok(pairs.into_iter().collect())
-}
-
 /// The initial state of a ledger and its rules.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(remote = "Self", deny_unknown_fields)]
@@ -222,6 +219,11 @@ pub enum GenesisError {
     /// The replay window is outside 1 s … 7 days.
     #[error("rules.replay_window_ms is {0}; it must be 1,000 (1 s) to 604,800,000 (7 days)")]
     ReplayWindow(u64),
+    /// The idempotency window is outside 1 s … 30 days.
+    #[error(
+        "rules.idempotency_window_ms is {0}; it must be 1,000 (1 s) to 2,592,000,000 (30 days)"
+    )]
+    IdempotencyWindow(u64),
     /// A default quota is too large.
     #[error("rules.quotas.{0} must be at most 9007199254740991, which in effect means no limit")]
     Quota(&'static str),
@@ -334,6 +336,9 @@ impl Genesis {
         }
         if !(1_000..=604_800_000).contains(&self.rules.replay_window_ms) {
             return Err(GenesisError::ReplayWindow(self.rules.replay_window_ms));
+        }
+        if !(1_000..=2_592_000_000).contains(&self.rules.idempotency_window_ms) {
+            return Err(GenesisError::IdempotencyWindow(self.rules.idempotency_window_ms));
         }
         let is_too_large = |resource: &Resource| self.rules.quotas.get(*resource) > QUOTA_MAX;
         if let Some(resource) = Resource::ALL.into_iter().find(is_too_large) {
@@ -479,6 +484,7 @@ mod tests {
     fn genesis(key: [u8; 32]) -> Genesis {
         let rules = Rules {
             replay_window_ms: 1_000,
+            idempotency_window_ms: 1_000,
             open_registration: false,
             open_tokens: false,
             operators: Vec::new(),

@@ -80,6 +80,8 @@ pub const TAG_TRANSACTION: Tag = Tag(b"kanjo/tx-id/v1\0\0");
 pub const TAG_WITNESS: Tag = Tag(b"kanjo/witness/1\0");
 /// One version of a record.
 pub const TAG_RECORD: Tag = Tag(b"kanjo/record/1\0\0");
+/// The postings that led to a version of a wallet state.
+pub const TAG_JOURNAL: Tag = Tag(b"kanjo/journal/1\0");
 /// A block header.
 pub const TAG_HEADER: Tag = Tag(b"kanjo/header/1\0\0");
 /// A vote for a header.
@@ -108,6 +110,12 @@ pub const TAG_ITEM: Tag = Tag(b"kanjo/item/1\0\0\0\0");
 pub const TAG_NETTING: Tag = Tag(b"kanjo/net-id/1\0\0");
 /// A salted commitment to a personal attribute.
 pub const TAG_ATTRIBUTE: Tag = Tag(b"kanjo/attrib/1\0\0");
+/// An author's idempotency key.
+pub const TAG_IDEMPOTENCY: Tag = Tag(b"kanjo/idem-key/1");
+/// The content of a transaction that has an idempotency key.
+pub const TAG_CONTENT: Tag = Tag(b"kanjo/content/1\0");
+/// An external id.
+pub const TAG_EXTERNAL_ID: Tag = Tag(b"kanjo/ext-id/1\0\0");
 /// The user records of all signers of a multi-party transaction.
 pub const TAG_SIGNERS: Tag = Tag(b"kanjo/signers/1\0");
 /// The digest suffix of a row key in a user-defined table.

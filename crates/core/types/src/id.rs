@@ -212,6 +212,54 @@ hash_id!(
     TransactionId
 );
 
+/// The id of a payment: a posting of a transaction. Text form `<64 hexadecimal digits>-<number>`.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
+)]
+pub struct PaymentId {
+    /// The transaction.
+    pub transaction: TransactionId,
+    /// Zero-based number of the posting in the transaction.
+    pub posting: u32,
+}
+
+/// An error in parsing a [`PaymentId`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("'{0}' is not a payment id: expected 64 hexadecimal digits, a hyphen and a number")]
+pub struct ParsePaymentIdError(String);
+
+impl fmt::Display for PaymentId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.transaction, self.posting)
+    }
+}
+
+impl FromStr for PaymentId {
+    type Err = ParsePaymentIdError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parse = |(transaction, digits): (&str, &str)| {
+            let posting =
+                digits.parse().ok().filter(|number: &u32| number.to_string() == digits)?;
+            Some(Self { transaction: transaction.parse().ok()?, posting })
+        };
+        let parsed = text.trim().split_once('-').and_then(parse);
+        parsed.ok_or_else(|| ParsePaymentIdError(text.chars().take(80).collect()))
+    }
+}
+
+impl Serialize for PaymentId {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for PaymentId {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserialize_text(deserializer)
+    }
+}
+
 macro_rules! numbered_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*

@@ -28,6 +28,7 @@
 pub mod access;
 pub mod amount;
 pub mod block;
+pub mod calendar;
 pub mod codec;
 pub mod erased_serde;
 pub mod expression;
@@ -35,8 +36,11 @@ pub mod fast_path;
 pub mod genesis;
 pub mod hash;
 pub mod id;
+pub mod idempotency;
 pub mod invariant;
+pub mod journal;
 pub mod json;
+pub mod label;
 pub mod membership;
 pub mod money;
 pub mod netting;
@@ -56,13 +60,13 @@ mod validate;
 pub mod wide_integer;
 
 pub use access::{Access, KeySignature, PublicKey};
-pub use amount::Amount;
+pub use amount::{Amount, SignedAmount};
 pub use block::{Certificate, Header, Receipt, SupplyChange, Vote};
 pub use genesis::Genesis;
 pub use hash::Hash;
 pub use id::{
-    ActionId, BundleId, ChainId, ClaimId, NettingId, PendingId, RelationId, ScheduleId, TokenId,
-    TransactionId, UserId, WalletId,
+    ActionId, BundleId, ChainId, ClaimId, NettingId, PaymentId, PendingId, RelationId, ScheduleId,
+    TokenId, TransactionId, UserId, WalletId,
 };
 pub use membership::Membership;
 pub use outcome::{Refusal, ResultCode};

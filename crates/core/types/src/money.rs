@@ -4,6 +4,7 @@
 use crate::access::Access;
 use crate::amount::Amount;
 use crate::block::{Header, Receipt};
+use crate::calendar::parse_time_zone;
 use crate::hash::{self, Hash, TAG_ATTRIBUTE};
 use crate::id::{RelationId, TokenId, TransactionId, UserId, WalletId};
 use crate::outcome::Refusal;
@@ -132,17 +133,36 @@ pub struct Leg {
 /// Maximum amount of a payment queued for netting, chosen so that sums of many fit in 127 bits.
 pub const WAITING_MAX: Amount = Amount(1 << 106);
 
-/// The period of a recurring payment.
+/// A unit of the calendar.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
+pub enum CalendarUnit {
+    /// Days, which a clock change makes shorter or longer.
+    Days,
+    /// Months.
+    Months,
+}
+
+/// The period of a recurring payment.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Recurrence {
     /// A fixed interval in milliseconds.
     Milliseconds(u64),
     /// An interval in calendar months (UTC), on the day of the month of the first date, or on the
     /// last day of a shorter month.
     Months(u16),
+    /// An interval in the calendar of a time zone, at the local time of the first date.
+    Local {
+        /// The unit.
+        unit: CalendarUnit,
+        /// 1 … 3,660 days, or 1 … 120 months.
+        count: u16,
+        /// A POSIX TZ rule, such as `JST-9`.
+        time_zone: String,
+    },
 }
 
 /// The behaviour of a scheduled payment that cannot be paid when it is due.
@@ -584,12 +604,19 @@ impl ActionRequest {
 }
 
 impl Recurrence {
-    pub(crate) fn check(self) -> FieldResult {
+    pub(crate) fn check(&self) -> FieldResult {
         match self {
-            Self::Milliseconds(length) if length < INTERVAL_MIN_MS => {
+            Self::Milliseconds(length) if *length < INTERVAL_MIN_MS => {
                 Err((Refusal::InvalidSchedule, "every.milliseconds"))
             }
             Self::Months(0 | 121..) => Err((Refusal::InvalidSchedule, "every.months")),
+            Self::Local { unit: CalendarUnit::Days, count: 0 | 3_661.., .. }
+            | Self::Local { unit: CalendarUnit::Months, count: 0 | 121.., .. } => {
+                Err((Refusal::InvalidSchedule, "every.local.count"))
+            }
+            Self::Local { time_zone, .. } if parse_time_zone(time_zone).is_none() => {
+                Err((Refusal::InvalidTimeZone, "every.local.time_zone"))
+            }
             _ => Ok(()),
         }
     }
@@ -622,8 +649,8 @@ pub struct ReversalEvidence {
     pub path: Vec<Hash>,
     /// All record versions that the transaction created, in order.
     pub rows: Vec<Record>,
-    /// The previous versions of the wallet states and claims in `rows` that have one, in the same
-    /// order.
+    /// The previous versions of the wallet states, claims and refunds in `rows` that have one, in
+    /// the same order.
     pub before: Vec<Record>,
 }
 

@@ -194,6 +194,18 @@ codes! {
         WrongLeaseState = 124, "wrong_lease_state", "Rows must be staged before validation, and validated before they are published.";
         NothingToValidate = 125, "nothing_to_validate", "All rows of the lease are validated; publish it.";
         NotComputable = 126, "not_computable", "The ledger cannot evaluate a constraint's expression for these values.";
+        NotLabeller = 127, "not_labeller", "Only the user or its sponsor may label a user or its wallets, and the user may not \
+            replace its sponsor's label.";
+        ExternalIdTaken = 128, "external_id_taken", "The author has already given this external id to something else of this kind.";
+        ExternalIdPermanent = 129, "external_id_permanent", "The user or wallet already has another external id, which cannot be \
+            changed.";
+        WalletNotEmpty = 130, "wallet_not_empty", "The wallet still has a balance, a reservation, an overdraft or a claim in some token.";
+        WalletClosed = 131, "wallet_closed", "The paying or the receiving wallet, or the one that the operation names, is closed.";
+        NotRefundable = 132, "not_refundable", "Only a payment between two wallets can be refunded; a refund, fee, issue or \
+            reversal cannot.";
+        RefundMismatch = 133, "refund_mismatch", "A refund must be in the payment's token, from the wallet that received it to \
+            the one that paid.";
+        RefundExceedsPayment = 134, "refund_exceeds_payment", "The refunds of this payment would add up to more than its amount.";
     }
 }
 
@@ -220,7 +232,8 @@ codes! {
         InvalidParties = 15, "invalid_parties", "'parties' must be the first operation, appear once, and list 1 to 15 distinct \
             users in ascending order, excluding the author.";
         InvalidBundle = 16, "invalid_bundle", "A bundle must have 1 to 64 legs and at most 64 conditions.";
-        InvalidSchedule = 17, "invalid_schedule", "An interval must be at least one minute, or 1 to 120 months; 'times' requires 'every'.";
+        InvalidSchedule = 17, "invalid_schedule", "An interval must be at least one minute, 1 to 3,660 days, or 1 to 120 months; \
+            'times' requires 'every'.";
         InvalidReason = 18, "invalid_reason", "A reason code must have 1 to 16 characters of A-Z, 0-9 and _.";
         InvalidTerms = 19, "invalid_terms", "The class must be 0 to 7, and a wallet may have a credit limit or a floor, but \
             not both.";
@@ -248,6 +261,16 @@ codes! {
         NumberTooLarge = 38, "number_too_large", "A time, duration or counter exceeds 253,402,300,799,999. Times are in \
             milliseconds, up to the end of the year 9999.";
         SignerSuspended = 39, "signer_suspended", "An operator has suspended the author or a party; ask the ledger's operators.";
+        InvalidIdempotencyKey = 40, "invalid_idempotency_key", "An idempotency key must have 1 to 128 visible ASCII characters.";
+        IdempotencyConflict = 41, "idempotency_conflict", "The author has used this idempotency key for other operations; \
+            use a new key.";
+        IdempotencyLimit = 42, "idempotency_limit", "The author has too many idempotency keys in the window; wait until some \
+            expire, or ask an operator to raise its storage quota.";
+        InvalidLabel = 43, "invalid_label", "A label may have an external id of 1 to 128 bytes, a category of 1 to 64, and 16 \
+            metadata keys of 1 to 64 with values of at most 256, without control characters; an operation that it names \
+            must be an earlier payment without another label.";
+        InvalidTimeZone = 44, "invalid_time_zone", "The time zone must be a POSIX TZ rule of at most 64 bytes, such as JST-9; \
+            GET /v1/time-zones returns the rule for a name.";
     }
 }
 

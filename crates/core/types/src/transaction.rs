@@ -2,12 +2,14 @@
 
 use crate::access::{Access, KeySignature};
 use crate::amount::Amount;
-use crate::codec;
+use crate::codec::{self, read_ascending};
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{
-    ActionId, BundleId, ChainId, ClaimId, NettingId, PendingId, RelationId, ScheduleId, TokenId,
-    TransactionId, UserId, WalletId,
+    ActionId, BundleId, ChainId, ClaimId, NettingId, PaymentId, PendingId, RelationId, ScheduleId,
+    TokenId, TransactionId, UserId, WalletId,
 };
+use crate::idempotency::is_valid_key;
+use crate::label::LabelTarget;
 use crate::membership::{MembershipChange, Notice, NoticeSignature};
 use crate::money::{
     ActionRequest, AdminAction, Condition, Grant, Leg, ORIGINALS_MAX, OnInsufficientFunds, Reason,
@@ -23,6 +25,7 @@ use crate::signature::{self, SecretKey};
 use crate::validate::ValidationError;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The current version of the transaction body.
 pub const BODY_VERSION: u8 = 1;
@@ -34,8 +37,8 @@ pub const KEYS_MAX: usize = 8_190;
 /// Maximum size of a signed transaction, in bytes; enough for a full batch of the largest common
 /// operation.
 pub const TRANSACTION_BYTES_MAX: usize = 2 << 20;
-/// Maximum size of a transaction that carries reversal proofs, in bytes. The records that a large
-/// batch creates are bigger than the batch, which must remain reversible.
+/// Maximum size of a transaction that carries evidence for a reversal or refund, in bytes. The
+/// records that a large batch creates are bigger than the batch, which must remain reversible.
 pub const REVERSAL_BYTES_MAX: usize = 24 << 20;
 /// Maximum length of a payment reference, in bytes.
 pub const REFERENCE_BYTES_MAX: usize = 64;
@@ -499,6 +502,50 @@ pub enum Operation {
         /// The step.
         step: Box<StagingStep>,
     },
+    /// Labels a user, a wallet or a payment. Labels are permanent in the history, so they must not
+    /// contain personal data. The author must be the user, the wallet's owner, or their sponsor.
+    Label {
+        /// What is labelled.
+        target: LabelTarget,
+        /// An id of at most 128 bytes from the author's own systems. It is unique among the
+        /// author's ids for this kind of target, and cannot be changed. If absent, the target keeps
+        /// the one that it has.
+        #[serde(default)]
+        external_id: Option<String>,
+        /// A category of at most 64 bytes, which replaces the earlier one.
+        #[serde(default)]
+        category: Option<String>,
+        /// At most 16 pairs, with keys of at most 64 bytes and values of at most 256, which replace
+        /// the earlier ones.
+        #[serde(default)]
+        #[borsh(deserialize_with = "read_ascending")]
+        metadata: BTreeMap<String, String>,
+    },
+    /// Closes a wallet that is empty in all tokens. Signed by its owner.
+    CloseWallet {
+        /// The wallet.
+        wallet: WalletId,
+    },
+    /// Returns all or part of an earlier payment, without a fee. Signed by the owner of the wallet
+    /// that received it.
+    Refund {
+        /// The payment.
+        payment: PaymentId,
+        /// The payment's token.
+        token: TokenId,
+        /// The wallet that received the payment.
+        from: WalletId,
+        /// The wallet that made the payment.
+        to: WalletId,
+        /// The amount, which with earlier refunds must not exceed the payment.
+        amount: Amount,
+        /// Payment reference of at most 64 bytes. It is public and permanent.
+        #[serde(default)]
+        reference: String,
+        /// Inclusion proof of the payment, as a node serves it. JSON form: hexadecimal digits.
+        #[serde(with = "crate::row::hexadecimal")]
+        evidence: Vec<u8>,
+    },
 }
 
 crate::compiled_once!(Operation);
@@ -525,6 +572,10 @@ pub struct TransactionBody {
     pub salt: u64,
     /// 1 … [`OPERATIONS_MAX`] operations, executed atomically.
     pub operations: Vec<Operation>,
+    /// 1 to 128 visible ASCII characters. Within the idempotency window, the ledger records only
+    /// the first of the author's transactions that have this key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idempotency_key: Option<String>,
 }
 
 /// A body with its author's signatures.
@@ -573,7 +624,7 @@ impl TransactionBody {
         }
     }
 
-    /// Returns the number of reversal proofs in all operations.
+    /// Returns the number of proofs for reversals and refunds in all operations.
     #[must_use]
     pub fn evidence_count(&self) -> usize {
         self.operations.iter().map(Operation::evidence).sum()
@@ -635,12 +686,16 @@ impl TransactionBody {
                 .map_err(|error| error.within(&format!("operations[{position}]")))?;
         }
         self.check_staging()?;
+        self.check_label_targets()?;
         // Each proof may require the header of a different block.
         if self.evidence_count() > ORIGINALS_MAX {
             return Err(RefusalError::new(
                 Refusal::TooLarge,
-                "operations: at most 256 reversal proofs",
+                "operations: at most 256 reversal proofs and refunds",
             ));
+        }
+        if self.idempotency_key.as_deref().is_some_and(|key| !is_valid_key(key)) {
+            return Err(RefusalError::new(Refusal::InvalidIdempotencyKey, "idempotency_key"));
         }
         Ok(())
     }
@@ -711,10 +766,11 @@ impl Operation {
         }
     }
 
-    /// Returns the number of reversal proofs in the operation.
+    /// Returns the number of proofs for reversals and refunds in the operation.
     fn evidence(&self) -> usize {
         match self {
             Self::Action { evidence, .. } | Self::ApproveAction { evidence, .. } => evidence.len(),
+            Self::Refund { .. } => 1,
             _ => 0,
         }
     }

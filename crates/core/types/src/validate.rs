@@ -74,7 +74,8 @@ impl Operation {
             }
             Self::Issue { amount, .. } | Self::Redeem { amount, .. } => Ok(check_positive(amount)?),
             Self::Transfer { from, to, amount, reference, .. }
-            | Self::Reserve { from, to, amount, reference, .. } => {
+            | Self::Reserve { from, to, amount, reference, .. }
+            | Self::Refund { from, to, amount, reference, .. } => {
                 Ok(check_payment(*from, *to, amount, reference)?)
             }
             Self::Parties { users } => Ok(check_parties(users, "users")?),
@@ -85,16 +86,7 @@ impl Operation {
             }
             Self::Schedule { from, to, amount, every, times, on_insufficient_funds, reference, .. } => {
                 check_payment(*from, *to, amount, reference)?;
-                every.map_or(Ok(()), Recurrence::check)?;
-                if *times == Some(0) || (times.is_some() && every.is_none()) {
-                    return Err(ValidationError::new(Refusal::InvalidSchedule, "times"));
-                }
-                on_insufficient_funds.check()?;
-                let waits = matches!(on_insufficient_funds, OnInsufficientFunds::Wait { .. });
-                if waits && (every.is_some() || *amount > WAITING_MAX) {
-                    return Err(ValidationError::new(Refusal::InvalidSchedule, "on_insufficient_funds"));
-                }
-                Ok(())
+                Ok(check_schedule(*amount, every.as_ref(), *times, *on_insufficient_funds)?)
             }
             Self::SetAttribute { name, .. } | Self::EraseAttribute { name, .. } => {
                 Ok(check_attribute_name(name)?)
@@ -108,7 +100,9 @@ impl Operation {
             Self::PayInterest { to, rate_ppm, days, year, .. } => {
                 Ok(check_interest(to, *rate_ppm, *days, *year)?)
             }
+            Self::Label { .. } => Ok(self.as_label().map_or(Ok(()), |(_, label)| label.check())?),
             Self::CreateWallet { .. }
+            | Self::CloseWallet { .. }
             | Self::Require { .. }
             | Self::Void { .. }
             | Self::AgreeBundle { .. }
@@ -220,6 +214,24 @@ fn check_payment(from: WalletId, to: WalletId, amount: &Amount, reference: &str)
         return Err((Refusal::SameWallet, "to"));
     }
     check_reference(reference)
+}
+
+fn check_schedule(
+    amount: Amount,
+    every: Option<&Recurrence>,
+    times: Option<u32>,
+    on_insufficient_funds: OnInsufficientFunds,
+) -> FieldResult {
+    every.map_or(Ok(()), Recurrence::check)?;
+    if times == Some(0) || (times.is_some() && every.is_none()) {
+        return Err((Refusal::InvalidSchedule, "times"));
+    }
+    on_insufficient_funds.check()?;
+    let waits = matches!(on_insufficient_funds, OnInsufficientFunds::Wait { .. });
+    if waits && (every.is_some() || amount > WAITING_MAX) {
+        return Err((Refusal::InvalidSchedule, "on_insufficient_funds"));
+    }
+    Ok(())
 }
 
 fn check_bundle(conditions: &[Condition], legs: &[Leg]) -> ValidationResult {

@@ -2,22 +2,19 @@
 //! what a witness serves.
 
 use super::error::ApiError;
-use super::extract::{Path, Query};
+use super::extract::{JsonBody, Path, Query};
 use super::{Api, ApiResult};
 use crate::cluster::{LeaveError, status};
 use crate::pipeline::sequencer::ToSequencer;
 use crate::query::tables::TableQuery;
 use axum::Json;
-use axum::extract::rejection::JsonRejection;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::http::StatusCode;
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
 use crossbeam_channel::TrySendError;
-use kanjo_api::ErrorBody;
 use kanjo_api::cluster::{
     ClusterStatus, LeaveRequest, LeaveResponse, RecoveryView, TablesResponse,
 };
+use kanjo_api::schema;
 use kanjo_proof::proof::MembershipProof;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
@@ -41,8 +38,8 @@ impl Api {
 
 /// Returns this node's current view of the cluster: members, connections, leader, heights, and
 /// roles with their reasons.
-#[utoipa::path(get, path = "/v1/cluster", tag = "cluster",
-    responses((status = 200, body = ClusterStatus)))]
+#[utoipa::path(get, path = "/v1/cluster", tag = "cluster", operation_id = "get_cluster",
+    responses((status = 200, body = ClusterStatus, description = "The node's view.")))]
 pub(super) async fn cluster(State(api): State<Arc<Api>>) -> Json<ClusterStatus> {
     let not_ready = super::readiness::not_ready(&api);
     Json(ClusterStatus { not_ready, ..status::status(&api.reader, api.cluster.as_deref()) })
@@ -55,9 +52,9 @@ pub(super) struct TablesQuery {
 
 /// Returns the roots of all tables and their partitions at one exact height, by default the newest.
 /// Waits up to 10 seconds for a height that has not been reached yet.
-#[utoipa::path(get, path = "/v1/cluster/tables", tag = "cluster",
-    params(("height" = Option<u64>, Query)),
-    responses((status = 200, body = TablesResponse), (status = 429, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/cluster/tables", tag = "cluster", operation_id = "get_table_roots",
+    params(("height" = Option<u64>, Query, description = "The height.")),
+    responses((status = 200, body = TablesResponse, description = "The roots, or why there are none.")))]
 pub(super) async fn tables(
     State(api): State<Arc<Api>>,
     Query(query): Query<TablesQuery>,
@@ -83,15 +80,13 @@ pub(super) async fn tables(
 
 /// Makes this node leave the quorum before a planned shutdown. To prevent accidents, the request
 /// must name the node.
-#[utoipa::path(post, path = "/v1/cluster/leave", tag = "cluster", request_body = LeaveRequest,
-    responses((status = 200, body = LeaveResponse), (status = 403, body = ErrorBody),
-        (status = 409, body = ErrorBody), (status = 503, body = ErrorBody)))]
+#[utoipa::path(post, path = "/v1/cluster/leave", tag = "cluster", operation_id = "leave_cluster",
+    request_body = LeaveRequest,
+    responses((status = 200, body = LeaveResponse, description = "The node has left."), (status = 409)))]
 pub(super) async fn leave(
     State(api): State<Arc<Api>>,
-    request: Result<Json<LeaveRequest>, JsonRejection>,
+    JsonBody(request): JsonBody<LeaveRequest>,
 ) -> ApiResult<LeaveResponse> {
-    let Json(request) =
-        request.map_err(|rejection| ApiError::bad_request(rejection.body_text(), "body"))?;
     let refuse = |status, code, message: String| Err(ApiError::new(status, code, message));
     let Some(cluster) = &api.cluster else {
         let message = "This is a single-node ledger; there is no quorum to leave.".to_owned();
@@ -122,9 +117,9 @@ pub(super) struct MembershipsQuery {
 
 /// Returns proofs of up to 256 memberships after epoch `after` (by default 0, the genesis). Each is
 /// certified by the voters of the previous one.
-#[utoipa::path(get, path = "/v1/proofs/memberships", tag = "proofs",
-    params(("after" = Option<u64>, Query)),
-    responses((status = 200, body = serde_json::Value)))]
+#[utoipa::path(get, path = "/v1/proofs/memberships", tag = "proofs", operation_id = "prove_memberships",
+    params(("after" = Option<u64>, Query, description = "The last epoch that the client knows.")),
+    responses((status = 200, body = Vec<schema::MembershipProof>, description = "The proofs, by epoch.")))]
 pub(super) async fn memberships(
     State(api): State<Arc<Api>>,
     Query(query): Query<MembershipsQuery>,
@@ -142,9 +137,9 @@ pub(super) async fn memberships(
 }
 
 /// Returns the membership of an epoch.
-#[utoipa::path(get, path = "/v1/cluster/memberships/{epoch}", tag = "cluster",
-    params(("epoch" = u64, Path)),
-    responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/cluster/memberships/{epoch}", tag = "cluster", operation_id = "get_membership",
+    params(("epoch" = u64, Path, description = "The epoch.")),
+    responses((status = 200, body = schema::Membership, description = "The membership."), (status = 404)))]
 pub(super) async fn membership(
     State(api): State<Arc<Api>>,
     Path(epoch): Path<u64>,
@@ -165,25 +160,15 @@ pub(super) async fn membership(
 /// Returns whether a witness can serve `path`. It stores the log but holds no balances.
 fn is_served_by_witness(path: &str) -> bool {
     let is = |prefix: &str| path == prefix || path.starts_with(&format!("{prefix}/"));
-    ["/status", "/alerts", "/genesis", "/cluster", "/openapi.json", "/blocks", "/admin"]
+    ["/status", "/alerts", "/genesis", "/cluster", "/time-zones", "/blocks", "/admin"]
         .into_iter()
         .any(is)
 }
 
 /// Rejects requests that a witness cannot serve, and names the executors that can.
-pub(super) async fn restrict_witness(
-    State(api): State<Arc<Api>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let is_witness = api.is_witness();
-    let path = request.uri().path();
-    // The path may or may not have the prefix, depending on how the router is nested.
-    let path = path.strip_prefix("/v1").unwrap_or(path);
-    if !is_witness || is_served_by_witness(path) {
-        return next.run(request).await;
-    }
-    witness_error(&api).into_response()
+pub(super) fn restrict_witness(api: &Api, path: &str) -> Result<(), ApiError> {
+    let is_served = || is_served_by_witness(path.strip_prefix("/v1").unwrap_or(path));
+    if api.is_witness() && !is_served() { Err(witness_error(api)) } else { Ok(()) }
 }
 
 fn witness_error(api: &Api) -> ApiError {

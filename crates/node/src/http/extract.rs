@@ -1,34 +1,24 @@
-//! Path and query extractors that report failures in the API's error format.
+//! Request parameters: the shared extractors, and the resolution of tokens by symbol.
 
+use super::Api;
 use super::error::ApiError;
-use axum::extract::{FromRequestParts, Path as AnyPath, Query as AnyQuery};
-use axum::http::request::Parts;
-use serde::de::DeserializeOwned;
+use kanjo_api::TokenRef;
+pub(super) use kanjo_http::extract::{JsonBody, Path, Query};
+use kanjo_types::TokenId;
 
-/// The path parameters.
-pub(super) struct Path<T>(pub T);
-
-/// The query string parameters.
-pub(super) struct Query<T>(pub T);
-
-impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let AnyPath(value) = AnyPath::from_request_parts(parts, state)
-            .await
-            .map_err(|rejection| ApiError::bad_request(rejection.body_text(), "path"))?;
-        Ok(Self(value))
-    }
+pub(super) fn unknown_token() -> ApiError {
+    ApiError::not_found("unknown_token", "There is no such token in the ledger.", "token")
 }
 
-impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let AnyQuery(value) = AnyQuery::from_request_parts(parts, state)
-            .await
-            .map_err(|rejection| ApiError::bad_request(rejection.body_text(), "query"))?;
-        Ok(Self(value))
+impl Api {
+    /// Returns the number of a token. A number is returned unchecked, so that the absence of its
+    /// token can be proven. Takes the ledger's read lock.
+    pub(super) fn token(&self, token: &TokenRef) -> Result<TokenId, ApiError> {
+        match token {
+            TokenRef::Number(id) => Ok(*id),
+            TokenRef::Symbol(symbol) => {
+                self.reader.ledger.read().token_by_symbol(symbol).ok_or_else(unknown_token)
+            }
+        }
     }
 }

@@ -17,7 +17,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kanjo_api::feed::{BATCH_BLOCKS_MAX, BlockBatch, FeedTip, RESPONSE_BYTES_TARGET};
-use kanjo_api::{BINARY_MEDIA_TYPE, ErrorBody};
+use kanjo_api::{BINARY_MEDIA_TYPE, schema};
 use kanjo_limits::FairSemaphore;
 use kanjo_types::codec;
 use serde::Deserialize;
@@ -40,8 +40,8 @@ fn binary(bytes: Vec<u8>) -> Response {
 }
 
 /// Returns the newest final block. It includes every transaction that this node has acknowledged.
-#[utoipa::path(get, path = "/v1/feed/tip", tag = "feed",
-    responses((status = 200, body = FeedTip)))]
+#[utoipa::path(get, path = "/v1/feed/tip", tag = "feed", operation_id = "get_feed_tip",
+    responses((status = 200, body = FeedTip, description = "The newest final block.")))]
 pub(super) async fn tip(State(api): State<Arc<Api>>) -> ApiResult<FeedTip> {
     let tip = api.reader.tip();
     Ok(Json(FeedTip {
@@ -60,9 +60,9 @@ pub(super) struct RowsQuery {
 /// Returns a page of the current rows of all tables, as a Borsh `RowPage`. Pages reflect different
 /// heights: for a consistent copy, read the tip first, then all pages, and then redo the blocks
 /// after that tip.
-#[utoipa::path(get, path = "/v1/feed/rows", tag = "feed", params(("cursor" = Option<u64>, Query)),
-    responses((status = 200, content_type = "application/octet-stream"),
-        (status = 429, body = ErrorBody), (status = 503, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/feed/rows", tag = "feed", operation_id = "list_feed_rows",
+    params(("cursor" = Option<u64>, Query, description = "The cursor from the previous page.")),
+    responses((status = 200, body = schema::Binary, content_type = "application/octet-stream", description = "A page of rows.")))]
 pub(super) async fn rows(
     State(api): State<Arc<Api>>,
     Query(query): Query<RowsQuery>,
@@ -93,11 +93,11 @@ pub(super) struct BlocksQuery {
 /// Returns consecutive final blocks starting at height `from`, as a Borsh `BlockBatch` of about a
 /// megabyte and at most 256 blocks. If `from` is not final yet, the request waits up to a second
 /// for it and otherwise returns no blocks.
-#[utoipa::path(get, path = "/v1/feed/blocks", tag = "feed",
-    params(("from" = Option<u64>, Query), ("limit" = Option<usize>, Query)),
-    responses((status = 200, content_type = "application/octet-stream"),
-        (status = 410, body = ErrorBody), (status = 429, body = ErrorBody),
-        (status = 503, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/feed/blocks", tag = "feed", operation_id = "list_feed_blocks",
+    params(
+        ("from" = Option<u64>, Query, description = "The first height; by default 0."),
+        ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: by default 256, and in effect at most 256.")),
+    responses((status = 200, body = schema::Binary, content_type = "application/octet-stream", description = "The blocks.")))]
 pub(super) async fn blocks(
     State(api): State<Arc<Api>>,
     Query(query): Query<BlocksQuery>,

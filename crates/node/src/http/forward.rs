@@ -3,15 +3,14 @@
 
 use super::Api;
 use super::error::ApiError;
+use super::limits::caller;
 use super::lookup::wait_final;
 use crate::cluster::ClusterState;
 use axum::http::HeaderMap;
-use axum::response::Response;
-use bytes::Bytes;
 use kanjo_api::FORWARDED_HEADER;
+use kanjo_api::retry::highest_block;
 use kanjo_auth::{AuthError, Gate, Principal};
-use kanjo_gateway::{Directory, ForwardOptions, Forwarder, SubmitResponse};
-use kanjo_limits::Permit;
+use kanjo_gateway::{Directory, ForwardOptions, Forwarder, Reply, Transactions};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
 use std::sync::Arc;
@@ -56,22 +55,16 @@ pub(super) fn should_forward(api: &Api, headers: &HeaderMap) -> bool {
 
 /// Forwards a submission to the leader. The response is held briefly until its block is final
 /// locally, which gives clients of this node read-your-writes consistency.
-pub(super) async fn forward(
-    api: &Api,
-    client: &Principal,
-    headers: &HeaderMap,
-    body: Bytes,
-    _permit: Option<Permit>,
-) -> Result<Response, ApiError> {
+pub(super) async fn forward(api: &Api, client: &Principal, transactions: Transactions) -> Reply {
     let no_leader = || ApiError::from(RefusalError::new(Refusal::NoLeader, "node"));
     let forwarder = api.forwarder.as_ref().ok_or_else(no_leader)?;
     let cluster = api.cluster.as_ref().ok_or_else(no_leader)?;
     if cluster.leader_api().is_none() {
         return Err(no_leader());
     }
-    let SubmitResponse { response, height } = forwarder.submit(client, headers, body).await;
-    let locally_final = wait_final(api, height);
+    let outcomes = forwarder.submit(client, &caller(), transactions).await?;
+    let locally_final = wait_final(api, highest_block(&outcomes));
     // The outcome is final whether or not this node has caught up.
     let _ = tokio::time::timeout(LOCAL_FINALITY_WAIT, locally_final).await;
-    Ok(response)
+    Ok(outcomes)
 }

@@ -8,9 +8,8 @@ use super::Api;
 use super::error::ApiError;
 use crate::priority::lower_priority;
 use axum::Json;
-use axum::extract::{Extension, Request, State};
+use axum::extract::{Request, State};
 use axum::http::Method;
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use kanjo_api::Alert;
 use kanjo_limits::{Caller, FairSemaphore};
@@ -28,6 +27,8 @@ const URGENT: [&str; 5] =
 tokio::task_local! {
     /// The caller of the request that the current task serves.
     static CALLER: Caller;
+    /// The runtime for queries, while an urgent request is served outside it.
+    static QUERIES: Handle;
 }
 
 /// Returns the caller of the current request.
@@ -53,21 +54,25 @@ pub(super) fn query_runtime() -> io::Result<Runtime> {
         .build()
 }
 
-/// Middleware: runs a query on the runtime `queries`, and anything else in place.
+/// Returns whether a request is anything other than an ordinary query.
+pub(super) fn is_urgent(request: &Request) -> bool {
+    request.method() == Method::POST || URGENT.contains(&request.uri().path())
+}
+
+/// Handles a request of `caller`: in place if it is urgent, and otherwise on the runtime `queries`.
 pub(super) async fn isolate(
-    State(queries): State<Handle>,
-    Extension(caller): Extension<Caller>,
-    request: Request,
-    next: Next,
+    queries: &Handle,
+    caller: Caller,
+    is_urgent: bool,
+    handling: impl Future<Output = Response> + Send + 'static,
 ) -> Response {
-    let is_urgent = request.method() == Method::POST || URGENT.contains(&request.uri().path());
-    let handling = CALLER.scope(caller, next.run(request));
+    let handling = CALLER.scope(caller, handling);
     if is_urgent {
-        return handling.await;
+        return QUERIES.scope(queries.clone(), handling).await;
     }
     // Dropping the set cancels the query, which happens when the client disconnects.
     let mut task = JoinSet::new();
-    task.spawn_on(handling, &queries);
+    task.spawn_on(handling, queries);
     let response = task.join_next().await.and_then(Result::ok);
     response.unwrap_or_else(|| ApiError::stopped().into_response())
 }
@@ -77,19 +82,36 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     permits: &FairSemaphore,
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
+    run_on(Handle::current(), permits, work).await
+}
+
+/// Works like [`run_blocking`], but at the priority of queries even for an urgent request.
+pub(super) async fn run_as_query<T: Send + 'static>(
+    permits: &FairSemaphore,
+    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let queries = QUERIES.try_with(Handle::clone).unwrap_or_else(|_| Handle::current());
+    run_on(queries, permits, work).await
+}
+
+async fn run_on<T: Send + 'static>(
+    runtime: Handle,
+    permits: &FairSemaphore,
+    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
     let permit = permits.acquire(&caller()).await;
     // The job owns the permit, because it keeps running when a disconnect drops this future.
     let work = move || {
         let _permit = permit;
         work()
     };
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(ApiError::stopped()))
+    runtime.spawn_blocking(work).await.unwrap_or_else(|_| Err(ApiError::stopped()))
 }
 
 /// Returns up to 1,000 clients that this server is refusing repeatedly, those with most refusals
 /// first.
-#[utoipa::path(get, path = "/v1/alerts", tag = "operation",
-    responses((status = 200, body = Vec<Alert>)))]
+#[utoipa::path(get, path = "/v1/alerts", tag = "operation", operation_id = "list_alerts",
+    responses((status = 200, body = Vec<Alert>, description = "The alerts.")))]
 pub(super) async fn alerts(State(api): State<Arc<Api>>) -> Json<Vec<Alert>> {
     Json(kanjo_gateway::current_alerts(&api.limiter))
 }

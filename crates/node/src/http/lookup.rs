@@ -3,25 +3,27 @@
 
 use super::access::Caller;
 use super::error::ApiError;
-use super::extract::{Path, Query};
+use super::extract::{Path, Query, unknown_token};
 use super::limits::run_blocking;
 use super::responses::TrackedReader;
 use super::{Api, ApiResult};
 use crate::cluster::status::name_of;
 use crate::health::Health;
 use crate::persist::blocks::HistoryError;
+use crate::persist::index_keys::Group;
 use crate::query::history::{self, VersionScan};
 use crate::query::rows;
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use kanjo_api::{
-    AT_LEAST_HEADER, BlockPage, BlockSummary, BlockView, ErrorBody, HistoryPage, PAGE_MAX,
-    RecordView, RowCounts, Status, TokenView, UserView, WalletView,
+    AT_LEAST_HEADER, BlockPage, BlockSummary, BlockView, HistoryPage, PAGE_MAX, RecordView,
+    RowCounts, Status, TokenRef, TokenView, UserView, WalletView, schema,
 };
 use kanjo_ledger::state::table::Row as _;
 use kanjo_limits::FairSemaphore;
 use kanjo_store::index::IndexError;
+use kanjo_types::label::LabelSubject;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::Location;
@@ -52,6 +54,9 @@ pub(super) fn parse<T: FromStr>(text: &str, field: &str) -> Result<T, ApiError>
 where
     T::Err: Display,
 {
+    if text.trim() != text {
+        return Err(ApiError::bad_request("Remove the white space around the value.", field));
+    }
     text.parse().map_err(|error: T::Err| ApiError::bad_request(error.to_string(), field))
 }
 
@@ -84,12 +89,17 @@ pub(super) async fn wait_at_least(api: &Api, headers: &HeaderMap) -> Result<(), 
     let height = header_value.to_str().ok().and_then(|text| text.parse().ok());
     let height: u64 = height
         .ok_or_else(|| ApiError::bad_request("The height must be a number.", AT_LEAST_HEADER))?;
+    wait_reached(api, height, AT_LEAST_HEADER).await
+}
+
+/// Waits briefly until `height`, which the request names in `field`, is final on this node.
+pub(super) async fn wait_reached(api: &Api, height: u64, field: &str) -> Result<(), ApiError> {
     match tokio::time::timeout(AT_LEAST_WAIT, wait_final(api, height)).await {
         Ok(reached) => reached,
         Err(_) => {
             let message = "This node is behind the requested height; try another node.";
             let status = axum::http::StatusCode::SERVICE_UNAVAILABLE;
-            Err(ApiError::new(status, "behind", message).field(AT_LEAST_HEADER))
+            Err(ApiError::new(status, "behind", message).field(field))
         }
     }
 }
@@ -116,7 +126,8 @@ pub(super) fn unknown_state() -> ApiError {
 }
 
 /// Returns the status of the node and its ledger.
-#[utoipa::path(get, path = "/v1/status", tag = "ledger", responses((status = 200, body = Status)))]
+#[utoipa::path(get, path = "/v1/status", tag = "ledger", operation_id = "get_status",
+    responses((status = 200, body = Status, description = "The status.")))]
 pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
     let rows = {
         let ledger = api.reader.ledger.read();
@@ -149,8 +160,8 @@ pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
 }
 
 /// Returns the genesis, which is all that is needed to verify proofs.
-#[utoipa::path(get, path = "/v1/genesis", tag = "ledger",
-    responses((status = 200, body = serde_json::Value)))]
+#[utoipa::path(get, path = "/v1/genesis", tag = "ledger", operation_id = "get_genesis",
+    responses((status = 200, body = schema::Genesis, description = "The genesis.")))]
 pub(super) async fn genesis(State(api): State<Arc<Api>>) -> ApiResult<Genesis> {
     Ok(Json(api.reader.genesis.clone()))
 }
@@ -182,15 +193,23 @@ pub(super) fn index_error(error: &IndexError) -> ApiError {
 
 #[derive(Debug, Deserialize)]
 pub(super) struct BalancesQuery {
-    #[serde(default)]
-    pub from_token: u32,
+    from_token: Option<TokenRef>,
+}
+
+impl BalancesQuery {
+    /// Returns the lowest token to include.
+    pub(super) fn first(&self, api: &Api) -> Result<TokenId, ApiError> {
+        self.from_token.as_ref().map_or(Ok(TokenId(0)), |token| api.token(token))
+    }
 }
 
 /// Returns a wallet and up to 1,000 of its balances, starting at token `from_token`. Continue with
 /// the response's `next_token`.
-#[utoipa::path(get, path = "/v1/wallets/{id}", tag = "wallets",
-    params(("id" = String, Path), ("from_token" = Option<u32>, Query)),
-    responses((status = 200, body = WalletView), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/wallets/{id}", tag = "accounts", operation_id = "get_wallet",
+    params(
+        ("id" = schema::WalletId, Path, description = "The wallet."),
+        ("from_token" = Option<TokenRef>, Query, description = "The lowest token to include.")),
+    responses((status = 200, body = WalletView, description = "The wallet."), (status = 404)))]
 pub(super) async fn wallet(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -199,6 +218,7 @@ pub(super) async fn wallet(
 ) -> ApiResult<WalletView> {
     let id: WalletId = parse(&id, "wallet")?;
     caller.check_wallet(&api, id)?;
+    let first = query.first(&api)?;
     let (view, newest) = {
         let ledger = api.reader.ledger.read();
         let tip = api.reader.tip();
@@ -207,7 +227,7 @@ pub(super) async fn wallet(
         reader.track(row.location());
         let (mut balances, mut next_token) = (Vec::new(), None);
         let partition = RowKey::wallet(id).partition();
-        let before = TokenId(query.from_token.saturating_sub(1));
+        let before = TokenId(first.0.saturating_sub(1));
         let mut slot = Some(ledger.states().floor(partition, &(id, before)));
         while let Some(next) = slot.and_then(|slot| ledger.states().successor(slot))
             && let Some(state) = ledger.states().at(next)
@@ -224,7 +244,11 @@ pub(super) async fn wallet(
         // executed.
         let height = tip.height;
         let (owner, record) = (row.owner, row.hash);
-        (WalletView { id, owner, record, balances, next_token, height }, reader.newest)
+        let (label, closed) = (reader.label(LabelSubject::Wallet(id)), reader.is_closed(id));
+        (
+            WalletView { id, owner, record, label, closed, balances, next_token, height },
+            reader.newest,
+        )
     };
     wait_final(&api, newest).await?;
     Ok(Json(view))
@@ -232,7 +256,8 @@ pub(super) async fn wallet(
 
 #[derive(Debug, Deserialize)]
 pub(super) struct HistoryQuery {
-    pub token: Option<u32>,
+    #[serde(default)]
+    pub token: TokenRef,
     pub before: Option<u64>,
     pub cursor: Option<String>,
     pub limit: Option<usize>,
@@ -269,10 +294,14 @@ pub(super) async fn newest_state(
 /// Lists the versions of a wallet's state in one token (by default token 1), newest first. A page
 /// may be short, or even empty, when many blocks lie between versions; continue with its
 /// `next_cursor`, whose cost does not grow with depth.
-#[utoipa::path(get, path = "/v1/wallets/{id}/history", tag = "wallets",
-    params(("id" = String, Path), ("token" = Option<u32>, Query), ("before" = Option<u64>, Query),
-        ("cursor" = Option<String>, Query), ("limit" = Option<usize>, Query)),
-    responses((status = 200, body = HistoryPage), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/wallets/{id}/history", tag = "accounts", operation_id = "list_wallet_states",
+    params(
+        ("id" = schema::WalletId, Path, description = "The wallet."),
+        ("token" = Option<TokenRef>, Query, description = "The token; by default token 1."),
+        ("before" = Option<u64>, Query, description = "Lists only earlier versions."),
+        ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+$", description = "The previous page's `next_cursor`."),
+        ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: by default 50, and in effect at most 1,000.")),
+    responses((status = 200, body = HistoryPage, description = "A page of versions."), (status = 404)))]
 pub(super) async fn wallet_history(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -281,7 +310,7 @@ pub(super) async fn wallet_history(
 ) -> ApiResult<HistoryPage> {
     let id: WalletId = parse(&id, "wallet")?;
     caller.check_wallet(&api, id)?;
-    let token = TokenId(query.token.unwrap_or(1));
+    let token = api.token(&query.token)?;
     let newest = newest_state(&api, id, token).await?;
     let key = RowKey::wallet_state(id, token);
     Ok(Json(history_page(api, Table::WalletStates, key, newest, query).await?))
@@ -328,9 +357,12 @@ pub(super) struct VersionQuery {
 }
 
 /// Returns a wallet's state in one token: the newest version, or the given `version`.
-#[utoipa::path(get, path = "/v1/wallets/{id}/states/{token}", tag = "wallets",
-    params(("id" = String, Path), ("token" = u32, Path), ("version" = Option<u64>, Query)),
-    responses((status = 200, body = RecordView), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/wallets/{id}/states/{token}", tag = "accounts", operation_id = "get_wallet_state",
+    params(
+        ("id" = schema::WalletId, Path, description = "The wallet."),
+        ("token" = TokenRef, Path, description = "The token."),
+        ("version" = Option<u64>, Query, description = "A past version instead of the newest.")),
+    responses((status = 200, body = RecordView, description = "The state."), (status = 404)))]
 pub(super) async fn wallet_state(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -339,7 +371,7 @@ pub(super) async fn wallet_state(
 ) -> ApiResult<RecordView> {
     let id: WalletId = parse(&id, "wallet")?;
     caller.check_wallet(&api, id)?;
-    let token = TokenId(parse(&token, "token")?);
+    let token = api.token(&parse(&token, "token")?)?;
     let at = newest_state(&api, id, token).await?;
     Ok(Json(find_version(api, id, token, at, query.version).await?))
 }
@@ -375,8 +407,9 @@ pub(super) async fn find_version(
 }
 
 /// Returns a user with their keys, wallets, quotas and suspension.
-#[utoipa::path(get, path = "/v1/users/{id}", tag = "users", params(("id" = String, Path)),
-    responses((status = 200, body = UserView), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/users/{id}", tag = "accounts", operation_id = "get_user",
+    params(("id" = schema::UserId, Path, description = "The user.")),
+    responses((status = 200, body = UserView, description = "The user."), (status = 404)))]
 pub(super) async fn user(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -388,12 +421,13 @@ pub(super) async fn user(
     if !caller.0.viewer().may_read_user(id) {
         return Err(unknown().withheld());
     }
-    let (at, quotas, suspension, newest) = {
+    let (at, label, quotas, suspension, newest) = {
         let ledger = api.reader.ledger.read();
         let at = ledger.users().get(&id).ok_or_else(unknown)?.location();
         let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
         reader.track(at);
-        (at, reader.quotas(id), reader.suspension(id), reader.newest)
+        let label = reader.label(LabelSubject::User(id));
+        (at, label, reader.quotas(id), reader.suspension(id), reader.newest)
     };
     wait_final(&api, newest).await?;
     wait_indexed(&api).await?;
@@ -401,10 +435,10 @@ pub(super) async fn user(
         let mut block_cursor = api.reader.cursor();
         let (current, _) =
             history::version_at(&mut block_cursor, Table::Users, RowKey::user(id), at)?;
-        let wallets = api.reader.store.index.wallets_of(&id.0, PAGE_MAX, None);
+        let wallets = api.reader.store.index.members_of(&Group::Owner(id).id(), PAGE_MAX, None);
         let wallets = wallets.map_err(|error| index_error(&error))?;
         let wallets = wallets.into_iter().map(WalletId).collect();
-        Ok(UserView { id, current, wallets, quotas, suspension })
+        Ok(UserView { id, current, label, wallets, quotas, suspension })
     });
     Ok(Json(view.await?))
 }
@@ -417,18 +451,21 @@ pub(super) struct TokensQuery {
 
 /// Lists up to 1,000 tokens by number, starting at `from` (by default 1). With `symbol`, lists only
 /// the token that has it.
-#[utoipa::path(get, path = "/v1/tokens", tag = "tokens",
-    params(("from" = Option<u32>, Query), ("symbol" = Option<String>, Query)),
-    responses((status = 200, body = Vec<TokenView>)))]
+#[utoipa::path(get, path = "/v1/tokens", tag = "tokens", operation_id = "list_tokens",
+    params(
+        ("from" = Option<u32>, Query, description = "The lowest token number."),
+        ("symbol" = Option<String>, Query, description = "The symbol.")),
+    responses((status = 200, body = Vec<TokenView>, description = "The tokens.")))]
 pub(super) async fn tokens(
     State(api): State<Arc<Api>>,
     Query(query): Query<TokensQuery>,
 ) -> ApiResult<Vec<TokenView>> {
     let (tokens, newest) = {
         let ledger = api.reader.ledger.read();
-        let (first, count) = match &query.symbol {
-            Some(symbol) => ledger.token_by_symbol(symbol).map_or((1, 0), |token| (token.0, 1)),
-            None => (query.from.unwrap_or(1).max(1), PAGE_MAX),
+        let from = query.from.unwrap_or(1).max(1);
+        let (first, count) = match query.symbol.as_deref().map(|it| ledger.token_by_symbol(it)) {
+            Some(found) => found.filter(|it| it.0 >= from).map_or((1, 0), |token| (token.0, 1)),
+            None => (from, PAGE_MAX),
         };
         let rows = (first..=u32::MAX).take(count).map_while(|id| ledger.tokens().get(&TokenId(id)));
         let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
@@ -440,21 +477,20 @@ pub(super) async fn tokens(
 }
 
 /// Returns a token and its supply.
-#[utoipa::path(get, path = "/v1/tokens/{id}", tag = "tokens", params(("id" = u32, Path)),
-    responses((status = 200, body = TokenView), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/tokens/{id}", tag = "tokens", operation_id = "get_token",
+    params(("id" = TokenRef, Path, description = "The token.")),
+    responses((status = 200, body = TokenView, description = "The token."), (status = 404)))]
 pub(super) async fn token(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
 ) -> ApiResult<TokenView> {
-    let id = TokenId(parse(&id, "token")?);
+    let id = api.token(&parse(&id, "token")?)?;
     let found = {
         let ledger = api.reader.ledger.read();
         let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
         ledger.tokens().get(&id).map(|row| (reader.token(row), reader.newest))
     };
-    let (view, height) = found.ok_or_else(|| {
-        ApiError::not_found("unknown_token", "There is no such token in the ledger.", "token")
-    })?;
+    let (view, height) = found.ok_or_else(unknown_token)?;
     wait_final(&api, height).await?;
     Ok(Json(view))
 }
@@ -486,9 +522,11 @@ pub(super) fn summary(api: &Api, header: &Header) -> BlockSummary {
 }
 
 /// Lists blocks, newest first, with height, time, producer, transaction count and fees.
-#[utoipa::path(get, path = "/v1/blocks", tag = "blocks",
-    params(("before" = Option<u64>, Query), ("limit" = Option<usize>, Query)),
-    responses((status = 200, body = BlockPage)))]
+#[utoipa::path(get, path = "/v1/blocks", tag = "ledger", operation_id = "list_blocks",
+    params(
+        ("before" = Option<u64>, Query, description = "Lists only lower heights."),
+        ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: by default 50, and in effect at most 1,000.")),
+    responses((status = 200, body = BlockPage, description = "A page of blocks.")))]
 pub(super) async fn blocks(
     State(api): State<Arc<Api>>,
     Query(query): Query<PageQuery>,
@@ -513,8 +551,9 @@ pub(super) fn unknown_block(height: u64, tip: u64) -> ApiError {
 }
 
 /// Returns a block's header and certificate and, with the scope `read-all`, its transaction ids.
-#[utoipa::path(get, path = "/v1/blocks/{height}", tag = "blocks", params(("height" = u64, Path)),
-    responses((status = 200, body = BlockView), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/blocks/{height}", tag = "ledger", operation_id = "get_block",
+    params(("height" = u64, Path, description = "The height of the block.")),
+    responses((status = 200, body = BlockView, description = "The block."), (status = 404)))]
 pub(super) async fn block(
     State(api): State<Arc<Api>>,
     caller: Caller,

@@ -1,24 +1,32 @@
 //! The HTTP server: the API under `/v1`, health checks, metrics and the OpenAPI document.
 //!
-//! A new route must also be listed in [`kanjo_auth::routes`], unless it is under `/v1/admin/`.
+//! A new route must also be listed in [`kanjo_auth::routes`], unless it is under `/v1/admin/`, and
+//! in [`openapi`]. It accepts only the query parameters of its annotation.
 
 mod access;
+mod accounts;
 mod cluster;
+mod codes;
 mod error;
+mod events;
 mod extract;
 mod feed;
 mod forward;
+mod journal;
 mod limits;
 mod lookup;
 mod openapi;
+mod payment;
 mod proof;
 mod ranges;
 mod readiness;
 mod record;
+mod replay;
 mod responses;
 mod sql;
 mod stream;
 mod submit;
+mod time_zone;
 mod transaction;
 
 use crate::cluster::ClusterState;
@@ -26,20 +34,22 @@ use crate::config::{Config, PlannerAddress};
 use crate::health::{Health, HealthMonitor};
 use crate::metrics::{Gauges, Metrics};
 use crate::pipeline::PipelineHandle;
+use crate::query::events::BlockCache;
 use crate::query::reader::Reader;
-use axum::extract::{Request, State};
+use axum::extract::{Extension, Request, State};
 use axum::http::{Method, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use error::ApiError;
-use kanjo_auth::{AuthError, Gate};
+use kanjo_auth::{AuthError, Denial, Gate};
 use kanjo_gateway::{Forwarder, serve_connections};
-use kanjo_limits::Limiter;
+use kanjo_http::QueryRules;
+use kanjo_limits::{Caller, Limiter};
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -52,6 +62,18 @@ const POST_TIMEOUT: Duration = Duration::from_secs(60);
 const FLUSH_GRACE: Duration = Duration::from_millis(100);
 /// Number of HTTP worker threads.
 const HTTP_THREADS: usize = 2;
+
+/// What the OpenAPI document provides to the server.
+struct Contract {
+    rules: QueryRules,
+    /// Serve the document and the reference page.
+    routes: Router<Arc<Api>>,
+}
+
+static CONTRACT: LazyLock<Contract> = LazyLock::new(|| {
+    let document = openapi::document();
+    Contract { rules: QueryRules::of(&document), routes: document.routes() }
+});
 
 /// The state of the HTTP handlers.
 pub(crate) struct Api {
@@ -67,6 +89,7 @@ pub(crate) struct Api {
     /// Forwards submissions to the leader; `None` on a single-node ledger.
     forwarder: Option<Forwarder>,
     gate: Arc<Gate>,
+    event_blocks: BlockCache,
 }
 
 impl Api {
@@ -82,7 +105,18 @@ impl Api {
         let forwarder = cluster.clone().map(|it| forward::forwarder(it, &gate)).transpose()?;
         let limits = config.limits.within_descriptors(kanjo_limits::raise_descriptor_limit());
         let (planner, limiter) = (config.sql_planner.clone(), Limiter::new(limits));
-        Ok(Self { reader, pipeline, cluster, health, metrics, planner, limiter, forwarder, gate })
+        Ok(Self {
+            reader,
+            pipeline,
+            cluster,
+            health,
+            metrics,
+            planner,
+            limiter,
+            forwarder,
+            event_blocks: BlockCache::default(),
+            gate,
+        })
     }
 
     /// Returns whether this node is a witness, which holds the log but no state.
@@ -164,8 +198,18 @@ fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
         .route("/records/{table}/{key}/history", get(record::record_history))
         .route("/wallets/{id}", get(lookup::wallet))
         .route("/wallets/{id}/history", get(lookup::wallet_history))
+        .route("/wallets/{id}/journal", get(journal::journal))
+        .route("/wallets/{id}/statement", get(journal::statement))
+        .route("/proofs/wallets/{id}/statement", get(journal::statement_proof))
+        .route("/trial-balance", get(journal::trial_balance))
+        .route("/payments", get(payment::payments))
+        .route("/payments/{id}", get(payment::payment))
         .route("/wallets/{id}/states/{token}", get(lookup::wallet_state))
+        .route("/wallets", get(accounts::wallets))
+        .route("/users", get(accounts::users))
+        .route("/time-zones", get(time_zone::time_zone))
         .route("/users/{id}", get(lookup::user))
+        .route("/users/{id}/idempotency-keys/{key}", get(replay::idempotency_key))
         .route("/tokens", get(lookup::tokens))
         .route("/tokens/{id}", get(lookup::token))
         .route("/blocks", get(lookup::blocks))
@@ -189,58 +233,71 @@ fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
         .route("/feed/rows", get(feed::rows))
         .route("/feed/blocks", get(feed::blocks))
         .route("/stream/blocks", get(stream::blocks))
-        .route("/stream/wallets/{id}", get(stream::wallet))
-        .route("/admin/clock", post(readiness::confirm_clock))
-        .route("/openapi.json", get(openapi::document))
-        .layer(middleware::from_fn_with_state(api.clone(), readiness::require_ready))
-        .layer(middleware::from_fn_with_state(api.clone(), cluster::restrict_witness));
+        .route("/stream/events", get(events::stream_all))
+        .route("/stream/wallets/{id}", get(events::stream_wallet))
+        .route("/events", get(events::poll))
+        .route("/admin/clock", post(readiness::confirm_clock));
     Router::new()
         .nest("/v1", v1)
+        .merge(CONTRACT.routes.clone())
         .route("/health/live", get(live))
         .route("/health/ready", get(readiness::ready))
         .route("/metrics", get(metrics))
-        .fallback(not_found)
-        .method_not_allowed_fallback(method_not_allowed)
-        .layer(middleware::from_fn_with_state(api.clone(), count_and_limit))
-        .layer(middleware::from_fn_with_state(queries, limits::isolate))
+        .fallback(async || ApiError::from(Denial::Path))
+        .method_not_allowed_fallback(async || ApiError::from(Denial::Method))
+        // One layer for all checks: axum clones the inner layers of each on every request.
+        .layer(middleware::from_fn_with_state((api.clone(), queries), serve_request))
         .with_state(api)
 }
 
-async fn count_and_limit(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+async fn serve_request(
+    State((api, queries)): State<(Arc<Api>, tokio::runtime::Handle)>,
+    Extension(caller): Extension<Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_urgent = limits::is_urgent(&request);
+    limits::isolate(&queries, caller, is_urgent, check_and_run(api, request, next)).await
+}
+
+async fn check_and_run(api: Arc<Api>, request: Request, next: Next) -> Response {
     api.metrics.requests.fetch_add(1, Ordering::Relaxed);
+    if let Err(refused) = CONTRACT.rules.check(&request) {
+        return refused.into_response();
+    }
     if let Err(behind) = lookup::wait_at_least(&api, request.headers()).await {
         return behind.into_response();
     }
-    // Submissions have their own limits and may wait long for their outcome.
-    let is_other = request.method() == Method::POST && !request.uri().path().ends_with(SUBMIT);
-    if !is_other {
+    let path = request.uri().path();
+    if !path.starts_with("/v1/") || path == "/v1/openapi.json" {
         return next.run(request).await;
     }
-    let answer = tokio::time::timeout(POST_TIMEOUT, next.run(request)).await;
+    if let Err(refused) = cluster::restrict_witness(&api, path) {
+        return refused.into_response();
+    }
+    // Submissions have their own limits and may wait long for their outcome.
+    let is_other = request.method() == Method::POST && !path.ends_with(SUBMIT);
+    let handling = readiness::require_ready(api, request, next);
+    if !is_other {
+        return handling.await;
+    }
+    let answer = tokio::time::timeout(POST_TIMEOUT, handling).await;
     answer.unwrap_or_else(|_| {
         let message = "The request took more than 60 seconds, or did not arrive completely.";
         ApiError::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", message).into_response()
     })
 }
 
-async fn not_found() -> ApiError {
-    ApiError::new(StatusCode::NOT_FOUND, "unknown_path", "There is nothing at this path.")
-        .field("path; see /v1/openapi.json")
-}
-
-async fn method_not_allowed() -> ApiError {
-    let message = "This path does not support this method; see /v1/openapi.json.";
-    ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message).field("method")
-}
-
 /// Liveness probe: succeeds while the process is running.
-#[utoipa::path(get, path = "/health/live", tag = "operation", responses((status = 200)))]
+#[utoipa::path(get, path = "/health/live", tag = "operation", operation_id = "check_liveness",
+    responses((status = 200, body = String, description = "The process is running.")))]
 async fn live() -> &'static str {
     "live\n"
 }
 
 /// Returns metrics in the Prometheus text format.
-#[utoipa::path(get, path = "/metrics", tag = "operation", responses((status = 200)))]
+#[utoipa::path(get, path = "/metrics", tag = "operation", operation_id = "get_metrics",
+    responses((status = 200, body = String, content_type = "application/openmetrics-text", description = "The metrics.")))]
 async fn metrics(State(api): State<Arc<Api>>) -> Response {
     let height = api.reader.tip().height;
     let gauges = Gauges {

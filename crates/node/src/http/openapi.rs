@@ -1,38 +1,56 @@
-//! The OpenAPI document, generated from the handlers' annotations.
+//! The OpenAPI document, generated from the handlers' annotations. `spec/openapi.json` is a copy.
 
+use super::codes::CODES;
 use super::{
-    cluster, feed, limits, lookup, proof, ranges, record, sql, stream, submit, transaction,
+    accounts, cluster, feed, limits, lookup, proof, ranges, record, replay, sql, stream, submit,
+    time_zone, transaction,
 };
-use axum::Json;
-use kanjo_api::ErrorBody;
-use kanjo_auth::routes::{Right, right_of};
-use utoipa::openapi::path::Operation;
-use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
-use utoipa::openapi::{Content, Ref, ResponseBuilder};
-use utoipa::{OpenApi, ToSchema as _};
+use kanjo_api::AT_LEAST_HEADER;
+use kanjo_api::health::ALLOW_STALE_HEADER;
+use kanjo_auth::routes::right_of;
+use kanjo_http::openapi::Document;
+use serde_json::json;
+use utoipa::OpenApi;
 
 #[derive(OpenApi)]
 #[openapi(
     info(
         title = "Kanjo",
-        description = "A relational ledger for digital money. Every response reflects only final blocks, \
-            which are certified and on disk. Amounts are strings of digits in the token's \
-            smallest unit."
+        description = "The API of a Kanjo node or gateway. Every response reflects only final \
+            blocks, which are certified and on disk. Amounts are strings of digits in the token's \
+            smallest unit. An unknown query parameter is refused.\n\n\
+            A server on loopback that has no credentials also admits anonymous requests, with the \
+            scopes `submit`, `read-all` and `monitor`."
+    ),
+    servers((url = "/", description = "The server of this document.")),
+    tags(
+        (name = "transactions"), (name = "accounts"), (name = "journal"), (name = "tokens"),
+        (name = "events"), (name = "ledger"), (name = "records"), (name = "proofs")
     ),
     paths(
         lookup::status,
         limits::alerts,
         lookup::genesis,
+        time_zone::time_zone,
         submit::submit,
         transaction::outcomes,
+        replay::idempotency_key,
         transaction::transaction,
         sql::plan,
         record::evidence_of,
         record::records,
         record::record,
         record::record_history,
+        accounts::users,
+        accounts::wallets,
         lookup::wallet,
         lookup::wallet_history,
+        super::journal::journal,
+        super::journal::statement,
+        super::journal::statement_proof,
+        super::journal::trial_balance,
+        super::payment::payment,
+        super::payment::payments,
         lookup::wallet_state,
         lookup::user,
         lookup::tokens,
@@ -58,55 +76,67 @@ use utoipa::{OpenApi, ToSchema as _};
         feed::rows,
         feed::blocks,
         stream::blocks,
-        stream::wallet,
-        document,
+        super::events::poll,
+        super::events::stream_all,
+        super::events::stream_wallet,
         super::live,
         super::readiness::ready,
         super::readiness::confirm_clock,
         super::metrics,
     )
 )]
-struct Document;
+struct Annotations;
 
-const API_KEY: &str = "api_key";
-const CLIENT_CERTIFICATE: &str = "client_certificate";
-
-/// Adds an operation's right, from the route table that enforces it, and the refusals.
-fn add_security(operation: &mut Operation, right: Right) {
-    let scopes = match right {
-        Right::Open => return operation.security = Some(Vec::new()),
-        Right::Public => None,
-        Right::Scope(scope) => Some(scope.name()),
-    };
-    let requirement = |scheme| SecurityRequirement::new(scheme, scopes);
-    operation.security = Some([API_KEY, CLIENT_CERTIFICATE].map(requirement).into());
-    for (status, why) in [("401", "No valid credential"), ("403", "The credential lacks a right")] {
-        let body = Content::new(Some(Ref::from_schema_name(ErrorBody::name())));
-        let response = ResponseBuilder::new().description(why).content("application/json", body);
-        operation.responses.responses.entry(status.to_owned()).or_insert(response.build().into());
-    }
+/// Returns the complete document.
+pub(super) fn document() -> Document {
+    let at_least = "Waits up to a second until this height is final on the node, so that a client \
+        reads its own writes. Otherwise the problem is `behind`.";
+    let allow_stale = "Accepts a response from a cluster member that is not ready. The response \
+        header `kanjo-stale` then gives the reason.";
+    Document::new(Annotations::openapi(), CODES, |method, path| right_of(method, path).ok())
+        .with_query_header(
+            AT_LEAST_HEADER,
+            at_least,
+            json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX }),
+        )
+        .with_query_header(ALLOW_STALE_HEADER, allow_stale, json!({ "type": "string" }))
 }
 
-/// Returns this OpenAPI document.
-#[utoipa::path(get, path = "/v1/openapi.json", tag = "operation",
-    responses((status = 200, body = serde_json::Value)))]
-pub(super) async fn document() -> Json<utoipa::openapi::OpenApi> {
-    let mut document = Document::openapi();
-    let components = document.components.get_or_insert_default();
-    let mut bearer = Http::new(HttpAuthScheme::Bearer);
-    let about = "An API key, `kanjo_sk_…`. A server on loopback that has no credentials also admits \
-        anonymous requests, with the scopes submit, read-all and monitor.";
-    bearer.description = Some(about.to_owned());
-    components.add_security_scheme(API_KEY, SecurityScheme::Http(bearer));
-    let description = Some("A client certificate that the operator has registered.".to_owned());
-    let certificate = SecurityScheme::MutualTls { description, deprecated: None, extensions: None };
-    components.add_security_scheme(CLIENT_CERTIFICATE, certificate);
-    for (path, item) in &mut document.paths.paths {
-        for (method, operation) in [("GET", &mut item.get), ("POST", &mut item.post)] {
-            if let Some((operation, right)) = operation.as_mut().zip(right_of(method, path).ok()) {
-                add_security(operation, right);
-            }
+#[cfg(test)]
+mod tests {
+    use super::{CODES, document};
+    use kanjo_http::{Code, SQLSTATE};
+
+    const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../spec/openapi.json");
+
+    #[test]
+    fn the_committed_document_is_current() {
+        let is_current = std::fs::read_to_string(FILE).unwrap() == document().to_json();
+        assert!(is_current, "spec/openapi.json is out of date: run `cargo xtask vectors`");
+    }
+
+    #[test]
+    fn the_document_and_the_manual_list_the_same_problem_codes() {
+        let manual = include_str!("../../../../docs/reference/http-api.md");
+        let (_, table) = manual.split_once("| Code | Status | Meaning |").unwrap();
+        let first_cells = table.lines().filter_map(|row| row.split('|').nth(1));
+        let listed: Vec<_> = first_cells.flat_map(|it| it.split('`').skip(1).step_by(2)).collect();
+        let json = document().to_json();
+        for code in &listed {
+            assert!(json.contains(&format!("\"{code}\"")), "{code} is missing from codes.rs");
+        }
+        let of_transactions = include_str!("../../../../spec/codes.md");
+        for Code(_, code, _) in CODES.iter().filter(|code| code.1 != SQLSTATE) {
+            assert!(
+                listed.contains(code) || of_transactions.contains(code),
+                "{code} is not in the manual"
+            );
         }
     }
-    Json(document)
+
+    #[test]
+    #[ignore = "writes spec/openapi.json: cargo xtask vectors"]
+    fn write_openapi() {
+        std::fs::write(FILE, document().to_json()).unwrap();
+    }
 }

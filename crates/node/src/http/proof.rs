@@ -20,7 +20,7 @@ use crate::query::rows::split_key;
 use axum::Json;
 use axum::extract::State;
 use crossbeam_channel::TrySendError;
-use kanjo_api::ErrorBody;
+use kanjo_api::{TokenRef, schema};
 use kanjo_ledger::block::{receipt_hash, rows_root};
 use kanjo_limits::FairSemaphore;
 use kanjo_proof::file::ProofFile;
@@ -117,7 +117,7 @@ pub(super) fn leaf(proven: LeafWithPath) -> ProvenLeaf {
 }
 
 /// Returns a proof that the requested row exists, or that it is absent.
-fn state_proof(reader: &Reader, answer: ProofAnswer) -> Result<Proof, ApiError> {
+pub(super) fn state_proof(reader: &Reader, answer: ProofAnswer) -> Result<Proof, ApiError> {
     if answer.floor.leaf.key != answer.key {
         let ProofAnswer { at, table, key, floor, .. } = answer;
         return Ok(Proof::Absence(AbsenceProof { at, table, key, low: leaf(floor) }));
@@ -133,8 +133,9 @@ async fn row_proof(api: Arc<Api>, target: ProofTarget) -> ApiResult<ProofFile> {
 }
 
 /// Returns a proof of a user's current record, or of its absence.
-#[utoipa::path(get, path = "/v1/proofs/users/{id}", tag = "proofs", params(("id" = String, Path)),
-    responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/proofs/users/{id}", tag = "proofs", operation_id = "prove_user",
+    params(("id" = schema::UserId, Path, description = "The user.")),
+    responses((status = 200, body = schema::ProofFile, description = "A proof file."), (status = 404)))]
 pub(super) async fn user(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -147,28 +148,31 @@ pub(super) async fn user(
 
 /// Returns a proof of the newest version of a row in any table, or of its absence. The key has the
 /// same form as in `/v1/records`.
-#[utoipa::path(get, path = "/v1/proofs/records/{table}/{key}", tag = "proofs",
-    params(("table" = String, Path), ("key" = String, Path)),
-    responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/proofs/records/{table}/{key}", tag = "proofs", operation_id = "prove_record",
+    params(
+        ("table" = schema::Table, Path, description = "The table."),
+        ("key" = String, Path, pattern = "^[0-9A-Za-z-]+$", description = "The row's id, or the 64 hexadecimal digits of its key.")),
+    responses((status = 200, body = schema::ProofFile, description = "A proof file."), (status = 404)))]
 pub(super) async fn record(
     State(api): State<Arc<Api>>,
     caller: Caller,
     Path((table, key)): Path<(String, String)>,
 ) -> ApiResult<ProofFile> {
     let table = parse_table(&table)?;
-    let key = parse_key(table, &key)?;
+    let key = parse_key(&api, table, &key)?;
     caller.check_key(&api, table, key)?;
     row_proof(api, ProofTarget::Row(table, key)).await
 }
 
 /// Returns a proof of a token's current record, or of its absence.
-#[utoipa::path(get, path = "/v1/proofs/tokens/{id}", tag = "proofs", params(("id" = u32, Path)),
-    responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/proofs/tokens/{id}", tag = "proofs", operation_id = "prove_token",
+    params(("id" = TokenRef, Path, description = "The token.")),
+    responses((status = 200, body = schema::ProofFile, description = "A proof file."), (status = 404)))]
 pub(super) async fn token(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
 ) -> ApiResult<ProofFile> {
-    let id = TokenId(parse(&id, "token")?);
+    let id = api.token(&parse(&id, "token")?)?;
     if id == TokenId(0) || id == TokenId(u32::MAX) {
         return Err(ApiError::bad_request("Token numbers are 1 to 4,294,967,294.", "token"));
     }
@@ -177,9 +181,11 @@ pub(super) async fn token(
 
 /// Returns a proof of a wallet and all its balances, or of its absence. If it has more than 1,000,
 /// the proof is complete for a range of tokens that it states; continue with `from_token`.
-#[utoipa::path(get, path = "/v1/proofs/wallets/{id}", tag = "proofs",
-    params(("id" = String, Path), ("from_token" = Option<u32>, Query)),
-    responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/proofs/wallets/{id}", tag = "proofs", operation_id = "prove_wallet",
+    params(
+        ("id" = schema::WalletId, Path, description = "The wallet."),
+        ("from_token" = Option<TokenRef>, Query, description = "The lowest token to include.")),
+    responses((status = 200, body = schema::ProofFile, description = "A proof file."), (status = 404)))]
 pub(super) async fn wallet(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -188,7 +194,7 @@ pub(super) async fn wallet(
 ) -> ApiResult<ProofFile> {
     let id: WalletId = parse(&id, "wallet")?;
     caller.check_wallet(&api, id)?;
-    let first = TokenId(query.from_token);
+    let first = query.first(&api)?;
     let answer = query_state(&api, ProofTarget::Wallet(id, first)).await?;
     blocking(move || {
         let reader = &api.reader;
@@ -216,9 +222,12 @@ pub(super) async fn wallet(
 
 /// Returns a proof of a wallet's current state in one token, or of its absence. With `version`, it
 /// proves that past version instead.
-#[utoipa::path(get, path = "/v1/proofs/wallets/{id}/states/{token}", tag = "proofs",
-    params(("id" = String, Path), ("token" = u32, Path), ("version" = Option<u64>, Query)),
-    responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/proofs/wallets/{id}/states/{token}", tag = "proofs", operation_id = "prove_wallet_state",
+    params(
+        ("id" = schema::WalletId, Path, description = "The wallet."),
+        ("token" = TokenRef, Path, description = "The token."),
+        ("version" = Option<u64>, Query, description = "A past version instead of the newest.")),
+    responses((status = 200, body = schema::ProofFile, description = "A proof file."), (status = 404)))]
 pub(super) async fn state(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -227,7 +236,7 @@ pub(super) async fn state(
 ) -> ApiResult<ProofFile> {
     let id: WalletId = parse(&id, "wallet")?;
     caller.check_wallet(&api, id)?;
-    let token = TokenId(parse(&token, "token")?);
+    let token = api.token(&parse(&token, "token")?)?;
     if token == TokenId(0) || token == TokenId(u32::MAX) {
         return Err(ApiError::bad_request("Token numbers are 1 to 4,294,967,294.", "token"));
     }
@@ -253,6 +262,17 @@ pub(super) async fn state(
 
 fn signed_header(block: &Block) -> SignedHeader {
     SignedHeader { header: block.header.clone(), certificate: block.certificate.clone() }
+}
+
+/// Returns the proof of the version of a wallet state that was written at `at`. It leaves out the
+/// transaction, whose record has the hashes of other wallets' states.
+pub(super) fn state_version_proof(
+    block: &Block,
+    (wallet, token): (WalletId, TokenId),
+    at: Location,
+) -> Result<VersionProof, ApiError> {
+    let proof = version_proof(block, Table::WalletStates, RowKey::wallet_state(wallet, token), at);
+    proof.map(|proof| VersionProof { transaction: None, ..proof }).ok_or_else(|| damaged(at.height))
 }
 
 fn version_proof(block: &Block, table: Table, key: RowKey, at: Location) -> Option<VersionProof> {
@@ -290,8 +310,9 @@ fn proven_transaction(block: &Block, position: u32) -> Option<ProvenTransaction>
 }
 
 /// Returns a proof of a transaction and its outcome.
-#[utoipa::path(get, path = "/v1/proofs/transactions/{id}", tag = "proofs", params(("id" = String, Path)),
-    responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/proofs/transactions/{id}", tag = "proofs", operation_id = "prove_transaction",
+    params(("id" = schema::TransactionId, Path, description = "The transaction.")),
+    responses((status = 200, body = schema::ProofFile, description = "A proof file."), (status = 404)))]
 pub(super) async fn transaction(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -339,15 +360,18 @@ fn transaction_proof(
 
 #[derive(Debug, Deserialize)]
 pub(super) struct TokenQuery {
-    token: Option<u32>,
+    #[serde(default)]
+    token: TokenRef,
 }
 
 /// Returns a proof that a transaction was reversed in a token (by default token 1), or that funds
 /// were traced through it. The proof holds the transaction, the reversal and the administrative
 /// action that ordered it. If there was no reversal, it proves that instead.
-#[utoipa::path(get, path = "/v1/proofs/reversals/{id}", tag = "proofs",
-    params(("id" = String, Path), ("token" = Option<u32>, Query)),
-    responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/proofs/reversals/{id}", tag = "proofs", operation_id = "prove_reversal",
+    params(
+        ("id" = schema::TransactionId, Path, description = "The transaction."),
+        ("token" = Option<TokenRef>, Query, description = "The token; by default token 1.")),
+    responses((status = 200, body = schema::ProofFile, description = "A proof file."), (status = 404)))]
 pub(super) async fn reversal(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -356,8 +380,7 @@ pub(super) async fn reversal(
 ) -> ApiResult<ProofFile> {
     let id: TransactionId = parse(&id, "id")?;
     let at = locate(&api, id).await?;
-    let answer =
-        query_state(&api, ProofTarget::Reversal(id, TokenId(query.token.unwrap_or(1)))).await?;
+    let answer = query_state(&api, ProofTarget::Reversal(id, api.token(&query.token)?)).await?;
     blocking(move || {
         let reader = &api.reader;
         let ProofAnswer { at: header, table, floor, action: Some(action), .. } = answer else {
@@ -391,8 +414,9 @@ fn later(reader: &Reader, height: u64, later: SignedHeader) -> Result<LaterHeade
 }
 
 /// Returns a proof that a block is final and part of the newest block's history.
-#[utoipa::path(get, path = "/v1/proofs/blocks/{height}", tag = "proofs", params(("height" = u64, Path)),
-    responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/proofs/blocks/{height}", tag = "proofs", operation_id = "prove_block",
+    params(("height" = u64, Path, description = "The height of the block.")),
+    responses((status = 200, body = schema::ProofFile, description = "A proof file."), (status = 404)))]
 pub(super) async fn block(
     State(api): State<Arc<Api>>,
     Path(height): Path<String>,
@@ -417,9 +441,11 @@ pub(super) struct ExtendsQuery {
 
 /// Returns a consistency proof: the ledger at height `to` (by default the newest) extends the
 /// ledger at height `from`.
-#[utoipa::path(get, path = "/v1/proofs/extends", tag = "proofs",
-    params(("from" = u64, Query), ("to" = Option<u64>, Query)),
-    responses((status = 200, body = serde_json::Value), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/proofs/extends", tag = "proofs", operation_id = "prove_extension",
+    params(
+        ("from" = u64, Query, description = "The earlier height."),
+        ("to" = Option<u64>, Query, description = "The later height, which must be above `from`.")),
+    responses((status = 200, body = schema::ProofFile, description = "A proof file."), (status = 404)))]
 pub(super) async fn extends(
     State(api): State<Arc<Api>>,
     Query(query): Query<ExtendsQuery>,

@@ -11,7 +11,7 @@ use crate::query::proofs::{
 };
 use crate::query::reader::Reader;
 use axum::extract::State;
-use kanjo_api::ErrorBody;
+use kanjo_api::schema;
 use kanjo_proof::file::ProofFile;
 use kanjo_proof::proof::{Proof, ProvenRow};
 use kanjo_proof::ranges::{ProvenRange, RangesProof};
@@ -34,8 +34,10 @@ pub(super) struct RangesQuery {
 /// Returns a proof of all rows in the given key ranges, with none omitted. `of` is a
 /// comma-separated list of `TABLE.FROM.TO`, where the first and last key have 64 hexadecimal digits
 /// each.
-#[utoipa::path(get, path = "/v1/proofs/ranges", tag = "proofs", params(("of" = String, Query)),
-    responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/proofs/ranges", tag = "proofs", operation_id = "prove_ranges",
+    params(("of" = String, Query, pattern = "^[a-z_]+([.][0-9a-fA-F]{64}){2}(,[a-z_]+([.][0-9a-fA-F]{64}){2})*$",
+        description = "The ranges.")),
+    responses((status = 200, body = schema::ProofFile, description = "A proof file.")))]
 pub(super) async fn ranges(
     State(api): State<Arc<Api>>,
     caller: Caller,

@@ -13,18 +13,17 @@
 //! The data of a single-node ledger is always current, so only its submissions are affected.
 
 use super::error::ApiError;
+use super::extract::JsonBody;
 use super::{Api, ApiResult};
 use crate::cluster::control::watchdog;
 use crate::health::Health;
 use axum::Json;
 use axum::body::Body;
-use axum::extract::rejection::JsonRejection;
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt as _;
-use kanjo_api::ErrorBody;
 use kanjo_api::health::{
     ALLOW_STALE_HEADER, ClockStatus, ConfirmClockRequest, Problem, STALE_HEADER,
 };
@@ -86,8 +85,10 @@ pub(super) fn not_ready(api: &Api) -> Option<Problem> {
 
 /// Readiness probe: 200 if the node serves current data and transactions can become final,
 /// otherwise 503 with a code and the reason.
-#[utoipa::path(get, path = "/health/ready", tag = "operation",
-    responses((status = 200), (status = 503)))]
+#[utoipa::path(get, path = "/health/ready", tag = "operation", operation_id = "check_readiness",
+    responses(
+        (status = 200, body = String, description = "The node is ready."),
+        (status = 503, body = String, description = "The node is not ready.")))]
 pub(super) async fn ready(State(api): State<Arc<Api>>) -> Response {
     let Some(problem) = not_ready(&api) else { return "ready\n".into_response() };
     let retry = [(header::RETRY_AFTER, "1")];
@@ -97,14 +98,13 @@ pub(super) async fn ready(State(api): State<Arc<Api>>) -> Response {
 /// Confirms that the node's wall clock is right, after it has jumped or after a long downtime.
 /// Everything that is due by then is executed, and the ledger's time can never go back. A cluster
 /// adopts the time only if the wall clocks of a majority agree; until then the alert remains.
-#[utoipa::path(post, path = "/v1/admin/clock", tag = "operation", request_body = ConfirmClockRequest,
-    responses((status = 200, body = ClockStatus), (status = 409, body = ErrorBody)))]
+#[utoipa::path(post, path = "/v1/admin/clock", tag = "operation", operation_id = "confirm_clock",
+    request_body = ConfirmClockRequest,
+    responses((status = 200, body = ClockStatus, description = "The clocks."), (status = 409)))]
 pub(super) async fn confirm_clock(
     State(api): State<Arc<Api>>,
-    request: Result<Json<ConfirmClockRequest>, JsonRejection>,
+    JsonBody(ConfirmClockRequest { time_ms }): JsonBody<ConfirmClockRequest>,
 ) -> ApiResult<ClockStatus> {
-    let Json(ConfirmClockRequest { time_ms }) =
-        request.map_err(|rejection| ApiError::bad_request(rejection.body_text(), "body"))?;
     api.reader.clock.now().confirm(time_ms).map_err(|error| {
         let message = format!("Nothing was confirmed: {error}.");
         ApiError::new(StatusCode::CONFLICT, "clock_mismatch", message).field("time_ms")
@@ -128,7 +128,7 @@ fn kind(method: &Method, path: &str) -> Kind {
     let path = path.strip_prefix("/v1").unwrap_or(path);
     let segments: Vec<&str> = path.split('/').skip(1).take(4).collect();
     match segments.as_slice() {
-        ["status" | "genesis" | "openapi.json"]
+        ["status" | "genesis" | "time-zones"]
         | ["cluster" | "admin", ..]
         | ["proofs", "memberships"]
         | ["feed", "blocks"] => Kind::Independent,
@@ -150,11 +150,7 @@ fn stale(reason: NotReady) -> Response {
 }
 
 /// Applies the node's readiness to a request under `/v1`.
-pub(super) async fn require_ready(
-    State(api): State<Arc<Api>>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(super) async fn require_ready(api: Arc<Api>, request: Request, next: Next) -> Response {
     match kind(request.method(), request.uri().path()) {
         Kind::Submission => submit(&api, request, next).await,
         Kind::Independent => next.run(request).await,

@@ -15,16 +15,17 @@ use crate::query::reversal_proof::{PROOF_BLOCKS_MAX, ReversalProofError, reversa
 use crate::query::rows;
 use axum::Json;
 use axum::extract::State;
-use kanjo_api::{ErrorBody, HistoryPage, RecordPage, RecordView};
+use kanjo_api::{HistoryPage, RecordPage, RecordView, schema};
 use kanjo_ledger::state::table::Row as _;
 use kanjo_store::index::{RowLocation, Subject};
+use kanjo_types::label::LabelSubject;
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
 use kanjo_types::{
-    ActionId, BundleId, ClaimId, Hash, NettingId, PendingId, RelationId, ScheduleId, TokenId,
-    TransactionId, UserId, WalletId,
+    ActionId, BundleId, ClaimId, Hash, NettingId, PendingId, RelationId, ScheduleId, TransactionId,
+    UserId, WalletId,
 };
 use serde::Deserialize;
 use std::sync::Arc;
@@ -38,14 +39,19 @@ pub(super) fn parse_table(name: &str) -> Result<Table, ApiError> {
 }
 
 /// Parses a row key: the text form of the row's id where it has one, or 64 hexadecimal digits.
-pub(super) fn parse_key(table: Table, text: &str) -> Result<RowKey, ApiError> {
+pub(super) fn parse_key(api: &Api, table: Table, text: &str) -> Result<RowKey, ApiError> {
     if let Some(key) = rows::key_of_hex(text) {
         return Ok(key);
     }
     Ok(match table {
         Table::Users | Table::Quotas | Table::Suspensions => RowKey::user(parse(text, "key")?),
-        Table::Wallets => RowKey::wallet(parse(text, "key")?),
-        Table::Tokens => RowKey::token(TokenId(parse(text, "key")?)),
+        Table::Wallets | Table::Closures => RowKey::wallet(parse(text, "key")?),
+        Table::Labels => RowKey::label(match text.parse() {
+            Ok(user) => LabelSubject::User(user),
+            Err(_) => LabelSubject::Wallet(parse(text, "key")?),
+        }),
+        Table::Refunds => RowKey::refund(parse(text, "key")?),
+        Table::Tokens => RowKey::token(api.token(&parse(text, "key")?)?),
         Table::PendingPayments => RowKey::item(parse::<PendingId>(text, "key")?.0),
         Table::Bundles => RowKey::item(parse::<BundleId>(text, "key")?.0),
         Table::Schedules => RowKey::item(parse::<ScheduleId>(text, "key")?.0),
@@ -61,6 +67,7 @@ pub(super) fn parse_key(table: Table, text: &str) -> Result<RowKey, ApiError> {
         | Table::Reversals
         | Table::Attributes
         | Table::Rows
+        | Table::ExternalIds
         | Table::NettingAccounts
         | Table::NettingLimits => RowKey(parse::<Hash>(text, "key")?),
     })
@@ -92,6 +99,10 @@ pub(super) fn unknown_row(table: Table) -> ApiError {
         | Table::Rows
         | Table::NettingLimits
         | Table::Quotas
+        | Table::Labels
+        | Table::ExternalIds
+        | Table::Refunds
+        | Table::Closures
         | Table::Suspensions => {
             let message = "There is no row with this key in the table.";
             ApiError::not_found("unknown_record", message, "key")
@@ -108,7 +119,7 @@ async fn find(
     key: &str,
 ) -> Result<(Table, RowKey, Location), ApiError> {
     let table = parse_table(table)?;
-    let key = parse_key(table, key)?;
+    let key = parse_key(api, table, key)?;
     caller.check_key(api, table, key)?;
     let at = rows::newest_location(&api.reader.ledger.read(), table, key);
     let at = at.ok_or_else(|| unknown_row(table))?;
@@ -119,10 +130,11 @@ async fn find(
 /// Returns the newest version of a row in any table. The key is the text form of the row's id where
 /// it has one (user, wallet, token, pending payment, bundle, schedule, administrative action,
 /// claim, netting, epoch), and otherwise the 64 hexadecimal digits of its key.
-#[utoipa::path(get, path = "/v1/records/{table}/{key}", tag = "records",
-    params(("table" = String, Path), ("key" = String, Path)),
-    responses((status = 200, body = RecordView), (status = 400, body = ErrorBody),
-        (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/records/{table}/{key}", tag = "records", operation_id = "get_record",
+    params(
+        ("table" = schema::Table, Path, description = "The table."),
+        ("key" = String, Path, pattern = "^[0-9A-Za-z-]+$", description = "The row's id, or the 64 hexadecimal digits of its key.")),
+    responses((status = 200, body = RecordView, description = "The newest version."), (status = 404)))]
 pub(super) async fn record(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -138,11 +150,14 @@ pub(super) async fn record(
 
 /// Lists the versions of a row in any table, newest first. A page may be short, or even empty, when
 /// many blocks lie between versions; continue with its `next_cursor`.
-#[utoipa::path(get, path = "/v1/records/{table}/{key}/history", tag = "records",
-    params(("table" = String, Path), ("key" = String, Path), ("before" = Option<u64>, Query),
-        ("cursor" = Option<String>, Query), ("limit" = Option<usize>, Query)),
-    responses((status = 200, body = HistoryPage), (status = 400, body = ErrorBody),
-        (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/records/{table}/{key}/history", tag = "records", operation_id = "list_record_versions",
+    params(
+        ("table" = schema::Table, Path, description = "The table."),
+        ("key" = String, Path, pattern = "^[0-9A-Za-z-]+$", description = "The row's id, or the 64 hexadecimal digits of its key."),
+        ("before" = Option<u64>, Query, description = "Lists only earlier versions."),
+        ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+$", description = "The previous page's `next_cursor`."),
+        ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: by default 50, and in effect at most 1,000.")),
+    responses((status = 200, body = HistoryPage, description = "A page of versions."), (status = 404)))]
 pub(super) async fn record_history(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -167,9 +182,9 @@ fn subject(api: &Api, caller: &Caller, table: Table, text: &str) -> Result<Subje
         let message = "This credential lists only the rows of its own users and their wallets.";
         is_permitted.then_some(subject).ok_or_else(|| forbidden(message))
     };
-    if let Ok(number) = text.parse() {
+    if let Ok(token) = text.parse() {
         let is_permitted = caller.reads_ledger() || table == Table::Authorities;
-        return permitted(index_keys::token(TokenId(number)), is_permitted);
+        return permitted(index_keys::token(api.token(&token)?), is_permitted);
     }
     if text.starts_with("kju1") {
         let user: UserId = parse(text, "of")?;
@@ -179,7 +194,7 @@ fn subject(api: &Api, caller: &Caller, table: Table, text: &str) -> Result<Subje
         let wallet: WalletId = parse(text, "of")?;
         return permitted(index_keys::wallet(wallet), caller.check_wallet(api, wallet).is_ok());
     }
-    let message = "Specify a user (kju1…), a wallet (kjw1…) or a token (its number).";
+    let message = "Specify a user (kju1…), a wallet (kjw1…) or a token (its number or symbol).";
     Err(ApiError::bad_request(message, "of"))
 }
 
@@ -200,10 +215,13 @@ fn parse_row_cursor(text: &str) -> Result<RowLocation, ApiError> {
 /// Supported tables: `pending_payments`, `bundles`, `schedules`, `authorities`, `actions`, `terms`,
 /// `freezes`, `reversals`, `claims`, `attributes`, `nettings`, `netting_accounts`,
 /// `netting_limits`, `quotas`, `suspensions`. A page may be short; continue with its `next_cursor`.
-#[utoipa::path(get, path = "/v1/records/{table}", tag = "records",
-    params(("table" = String, Path), ("of" = String, Query), ("cursor" = Option<String>, Query),
-        ("limit" = Option<usize>, Query)),
-    responses((status = 200, body = RecordPage), (status = 400, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/records/{table}", tag = "records", operation_id = "list_records",
+    params(
+        ("table" = schema::Table, Path, description = "The table."),
+        ("of" = String, Query, pattern = "^[0-9A-Za-z]+$", description = "A user id, a wallet id, or a token's number or symbol."),
+        ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+[.][0-9]+$", description = "The previous page's `next_cursor`."),
+        ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: by default 50, and in effect at most 256.")),
+    responses((status = 200, body = RecordPage, description = "A page of rows."), (status = 404)))]
 pub(super) async fn records(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -260,10 +278,9 @@ async fn newest_versions(
 
 /// Returns the effects of a transaction, provable against the hash of its block header. An action
 /// that reverses the transaction must include this proof.
-#[utoipa::path(get, path = "/v1/transactions/{id}/reversal-evidence", tag = "transactions",
-    params(("id" = String, Path)),
-    responses((status = 200, body = serde_json::Value), (status = 400, body = ErrorBody),
-        (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/transactions/{id}/reversal-evidence", tag = "transactions", operation_id = "get_reversal_evidence",
+    params(("id" = schema::TransactionId, Path, description = "The transaction.")),
+    responses((status = 200, body = schema::ReversalEvidence, description = "The evidence."), (status = 404)))]
 pub(super) async fn evidence_of(
     State(api): State<Arc<Api>>,
     caller: Caller,

@@ -1,20 +1,22 @@
 //! API representations of wallets and tokens, under the rules currently in force.
 
+use kanjo_api::accounts::LabelView;
 use kanjo_api::{AuthorityView, BalanceView, QuotasView, TermsView, TokenView};
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::rows::{StateRow, TokenRow};
 use kanjo_ledger::state::table::Row as _;
+use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{Direction, FreezeTarget, Role, Scope};
 use kanjo_types::policy::Policy;
 use kanjo_types::quota::{QuotaRecord, SuspensionRecord};
 use kanjo_types::record::auxiliary::Freeze;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
-use kanjo_types::{Amount, Record, TokenId, UserId};
+use kanjo_types::{Amount, Record, TokenId, UserId, WalletId};
 
 /// A table reader that tracks the newest block from which it has read anything.
 pub(super) struct TrackedReader<'a> {
-    ledger: &'a Ledger,
+    pub ledger: &'a Ledger,
     time_ms: u64,
     pub newest: u64,
 }
@@ -52,6 +54,19 @@ impl<'a> TrackedReader<'a> {
         };
         let limits = record.limits(self.ledger.default_quotas());
         (!self.ledger.is_operator(&user)).then_some(QuotasView { used: record.used, limits })
+    }
+
+    /// Returns the label of a user or wallet.
+    pub(super) fn label(&mut self, subject: LabelSubject) -> Option<LabelView> {
+        match self.auxiliary_record(Table::Labels, RowKey::label(subject))? {
+            Record::Label(record) => Some(LabelView::from(record.as_ref())),
+            _ => None,
+        }
+    }
+
+    pub(super) fn is_closed(&mut self, wallet: WalletId) -> bool {
+        let closure = self.auxiliary_record(Table::Closures, RowKey::wallet(wallet));
+        matches!(closure, Some(Record::Closure(closure)) if closure.closed)
     }
 
     /// Returns the suspension of a user that is in force.

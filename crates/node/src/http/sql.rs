@@ -3,13 +3,13 @@
 
 use super::access::{Caller, forbidden};
 use super::error::ApiError;
+use super::extract::JsonBody;
 use super::limits;
 use super::lookup::blocking;
 use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::{FromRequest as _, Request, State};
 use axum::http::StatusCode;
-use kanjo_api::ErrorBody;
 use kanjo_api::sql::{PLAN_MESSAGE_BYTES_MAX, PlanResponse, RelayedPlanRequest};
 use kanjo_api::sql::{SqlPlan, SqlPlanRequest};
 use kanjo_auth::{Scope, now_ms};
@@ -26,10 +26,9 @@ const RELAY_TIMEOUT: Duration = Duration::from_secs(59);
 /// Plans SQL statements into one unsigned transaction. Review it, sign its digest and submit it
 /// like any other. The client must be the named user, by its credential or by a signature. The code
 /// of an error in a statement is its SQLSTATE.
-#[utoipa::path(post, path = "/v1/sql/plan", tag = "transactions", request_body = SqlPlanRequest,
-    responses((status = 200, body = SqlPlan), (status = 400, body = ErrorBody),
-        (status = 404, body = ErrorBody), (status = 422, body = ErrorBody),
-        (status = 429, body = ErrorBody), (status = 503, body = ErrorBody)))]
+#[utoipa::path(post, path = "/v1/sql/plan", tag = "planning", operation_id = "plan_sql",
+    request_body = SqlPlanRequest,
+    responses((status = 200, body = SqlPlan, description = "The unsigned transaction."), (status = 404), (status = 422)))]
 pub(super) async fn plan(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -42,9 +41,7 @@ pub(super) async fn plan(
     let client = limits::caller();
     let permit = client.take_plan(Instant::now())?;
     // Read the body only now, so that the permit also bounds the memory for bodies.
-    let Json(request) = Json::<SqlPlanRequest>::from_request(request, &())
-        .await
-        .map_err(|rejection| ApiError::bad_request(rejection.body_text(), "body"))?;
+    let JsonBody(request) = JsonBody::<SqlPlanRequest>::from_request(request, &()).await?;
     let reads_ledger = caller.reads_ledger();
     let SqlPlanRequest { user, sql, .. } =
         blocking(move || authorize(&api, &caller, request)).await?;
@@ -61,7 +58,7 @@ pub(super) async fn plan(
     });
     match relayed.await.map_err(|_| ApiError::stopped())? {
         Ok(Ok(plan)) => Ok(Json(plan)),
-        Ok(Err(error)) => Err(sql_error(&error.code, error.message)),
+        Ok(Err(error)) => Err(sql_error(&error.code, error.detail)),
         Err(error) => Err(unavailable(format!("did not respond ({error})"))),
     }
 }

@@ -1,33 +1,39 @@
-//! Streams of server-sent events: final blocks, and the changes of one wallet.
+//! Server-sent events: what all streams share, and the stream of final blocks.
 //!
 //! # Invariants
 //! - A stream's task ends when its client disconnects, whatever it is waiting for.
 //! - Streams read and decode blocks only in their client's turn, like any query.
+//! - A stream resumes only after an id that is final on this node, so it never skips blocks that
+//!   the client cannot have seen.
 
 use super::Api;
-use super::access::Caller;
 use super::error::ApiError;
-use super::extract::{Path, Query};
+use super::extract::Query;
 use super::limits::in_request;
-use super::lookup::{blocking, parse, summary, unknown_wallet};
+use super::lookup::{blocking, parse, summary, wait_reached};
 use crate::health::Health;
-use crate::pipeline::publish::FinalBlock;
 use axum::extract::State;
+use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
-use futures_util::Stream;
-use kanjo_api::{ErrorBody, RecordView, WalletEvent};
-use kanjo_types::{Record, WalletId};
+use axum::response::{IntoResponse as _, Response};
+use futures_util::StreamExt as _;
+use kanjo_api::BlockSummary;
+use kanjo_api::events::{BLOCK_EVENT, EventId, LAST_EVENT_ID_HEADER, PROGRESS_EVENT};
 use serde::{Deserialize, Serialize};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 
-/// Number of events buffered for a slow client before the stream blocks.
-const EVENT_BUFFER: usize = 64;
+/// The header's name in errors.
+pub(super) const LAST_EVENT_ID: &str = "Last-Event-ID";
+/// Number of blocks buffered for a slow client before the stream blocks.
+const BLOCK_BUFFER: usize = 64;
 /// Number of past headers that are read at a time.
 const CATCH_UP_BLOCKS: u64 = 64;
-/// Number of blocks by which a stream may start ahead of this node, which may be a lagging one.
+/// Number of blocks by which a client may be ahead of this node, which may be a lagging one.
 const AHEAD_MAX: u64 = 100_000;
 /// A stream that has caught up pauses for this long per open stream, up to a maximum. Many streams
 /// then send several events per write, instead of all waking up for every block.
@@ -36,24 +42,24 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// Number of open streams up to which none pauses.
 const UNPACED_STREAMS_MAX: usize = 16;
 
-type Events = mpsc::Sender<Result<Event, Infallible>>;
+/// The channel from a stream's task to its response. It carries batches of events.
+pub(super) type Sender = mpsc::Sender<Vec<Event>>;
 
-#[derive(Debug, Deserialize)]
-pub(super) struct FromQuery {
-    from: Option<u64>,
+pub(super) fn frame(name: &str, id: EventId, content: &impl Serialize) -> Option<Event> {
+    Event::default().event(name).id(id.to_string()).json_data(content).ok()
 }
 
-fn event(name: &str, id: u64, content: &impl Serialize) -> Option<Result<Event, Infallible>> {
-    Event::default().event(name).id(id.to_string()).json_data(content).ok().map(Ok)
+pub(super) fn progress(id: EventId) -> Event {
+    Event::default().event(PROGRESS_EVENT).id(id.to_string()).data("{}")
 }
 
-/// Runs `produce` until it ends or the client disconnects, and responds with its events.
-fn sse<P, F>(produce: P) -> Sse<impl Stream<Item = Result<Event, Infallible>> + use<P, F>>
+/// Runs `produce` until it ends or the client disconnects, and responds with its events. Up to
+/// `buffer` batches wait for a slow client.
+pub(super) fn sse<F>(buffer: usize, produce: impl FnOnce(Sender) -> F) -> Response
 where
-    P: FnOnce(Events) -> F,
     F: Future<Output = Option<()>> + Send + 'static,
 {
-    let (sender, events) = mpsc::channel(EVENT_BUFFER);
+    let (sender, batches) = mpsc::channel(buffer);
     let producing = produce(sender.clone());
     tokio::spawn(in_request(async move {
         tokio::select! {
@@ -61,153 +67,137 @@ where
             () = sender.closed() => {}
         }
     }));
-    let stream = tokio_stream::wrappers::ReceiverStream::new(events);
-    Sse::new(stream).keep_alive(KeepAlive::default())
+    let events = ReceiverStream::new(batches).flat_map(futures_util::stream::iter);
+    Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::default()).into_response()
 }
 
-/// Sends an event. Returns `None` if the client has disconnected, which the write timeout
-/// enforces if it reads nothing.
-async fn deliver(events: &Events, event: Result<Event, Infallible>) -> Option<()> {
-    events.send(event).await.ok()
+/// Sends events. Returns `None` if the client has disconnected, which the write timeout enforces if
+/// it reads nothing.
+pub(super) async fn deliver(sender: &Sender, events: Vec<Event>) -> Option<()> {
+    sender.send(events).await.ok()
 }
 
-/// Waits for the next final block. Returns `Closed` when the node stops.
-async fn next_block(
-    api: &Api,
-    live: &mut broadcast::Receiver<Arc<FinalBlock>>,
-) -> Result<Arc<FinalBlock>, broadcast::error::RecvError> {
+/// Pauses a stream that has caught up, if there are many.
+pub(super) async fn pace(api: &Api) {
     let streams = api.limiter.streams.used();
-    if streams > UNPACED_STREAMS_MAX && live.is_empty() {
+    if streams > UNPACED_STREAMS_MAX {
         let streams = u32::try_from(streams).unwrap_or(u32::MAX);
         tokio::time::sleep(PAUSE_MAX.min(PAUSE_PER_STREAM * streams)).await;
     }
+}
+
+/// Waits for `next`. Returns `None` when the node stops.
+pub(super) async fn unless_stopping<T>(api: &Api, next: impl Future<Output = T>) -> Option<T> {
     let mut health = api.health.subscribe();
     let is_stopping = |health: &Health| {
         matches!(health, Health::Stopping | Health::Stopped(_) | Health::RollingBack { .. })
     };
     tokio::select! {
-        block = live.recv() => block,
-        _ = health.wait_for(is_stopping) => Err(broadcast::error::RecvError::Closed),
+        biased;
+        _ = health.wait_for(is_stopping) => None,
+        next = next => Some(next),
     }
 }
 
-/// Sends the past blocks from `next` up to the tip. Returns the height after the last one sent.
-async fn catch_up(api: &Arc<Api>, events: &Events, mut next: u64) -> Option<u64> {
-    while next <= api.reader.tip().height {
-        let (api, first) = (api.clone(), next);
-        let read = move || {
-            let last = api.reader.tip().height.min(first + CATCH_UP_BLOCKS - 1);
-            let read =
-                |height| Ok(summary(&api, &api.reader.store.log.signed_header(height)?.header));
-            (first..=last).map(read).collect::<Result<Vec<_>, ApiError>>()
-        };
-        for block in blocking(read).await.ok()? {
-            deliver(events, event("block", next, &block)?).await?;
+/// Returns the id in the `Last-Event-ID` header. An empty one means none, as in browsers.
+pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<EventId>, ApiError> {
+    let value = headers.get(LAST_EVENT_ID_HEADER).filter(|value| !value.is_empty());
+    value.map(|value| parse(&String::from_utf8_lossy(value.as_bytes()), LAST_EVENT_ID)).transpose()
+}
+
+/// Checks that the block of `id` is final here. A cluster member may lag, and waits briefly.
+pub(super) async fn check_reached(api: &Api, id: EventId, field: &str) -> Result<(), ApiError> {
+    let height = api.reader.tip().height;
+    if id.height.saturating_sub(height) > if api.cluster.is_some() { AHEAD_MAX } else { 0 } {
+        let message =
+            format!("The newest block is {height}, so the id {id} is not from this ledger.");
+        return Err(ApiError::bad_request(message, field));
+    }
+    wait_reached(api, id.height, field).await
+}
+
+/// Reads the next few final blocks from `first` on.
+async fn summaries(api: &Arc<Api>, first: u64) -> Result<Vec<BlockSummary>, ApiError> {
+    let api = api.clone();
+    blocking(move || {
+        let last = api.reader.tip().height.min(first + CATCH_UP_BLOCKS - 1);
+        let read = |height| Ok(summary(&api, &api.reader.store.log.signed_header(height)?.header));
+        (first..=last).map(read).collect()
+    })
+    .await
+}
+
+/// Sends `blocks`, which start at `next`, and then every later block.
+async fn follow(
+    api: Arc<Api>,
+    sender: Sender,
+    mut next: u64,
+    mut blocks: Vec<BlockSummary>,
+) -> Option<()> {
+    let mut live = api.pipeline.streams.subscribe();
+    loop {
+        for block in blocks {
+            deliver(&sender, vec![frame(BLOCK_EVENT, EventId::end_of_block(next), &block)?])
+                .await?;
             next += 1;
         }
+        // Headers are broadcast after the tip advances; whatever the channel lacks is in the log.
+        let is_behind = live.is_empty() && next <= api.reader.tip().height;
+        if live.is_empty() && !is_behind {
+            pace(&api).await;
+        }
+        let received =
+            if is_behind { None } else { Some(unless_stopping(&api, live.recv()).await?) };
+        blocks = match received {
+            Some(Ok(header)) if header.height < next => Vec::new(),
+            Some(Ok(header)) if header.height == next => vec![summary(&api, &header)],
+            Some(Err(RecvError::Closed)) => return None,
+            _ => summaries(&api, next).await.ok()?,
+        };
     }
-    Some(next)
 }
 
-/// Streams final blocks (`event: block`, each a `BlockSummary`), starting at height `from` if
-/// given. A client that falls far behind is served from the log, so no block is skipped. `from` may
-/// be at most 100,000 above the newest final block.
-#[utoipa::path(get, path = "/v1/stream/blocks", tag = "streams", params(("from" = Option<u64>, Query)),
-    responses((status = 200, content_type = "text/event-stream"), (status = 400, body = ErrorBody),
-        (status = 429, body = ErrorBody)))]
+#[derive(Debug, Deserialize)]
+pub(super) struct FromQuery {
+    from: Option<u64>,
+}
+
+/// Streams final blocks as server-sent events named `block`, whose id is the height. A slow client
+/// is served from the log and misses none. Without a start, an event named `progress` first gives
+/// the id to resume from.
+#[utoipa::path(get, path = "/v1/stream/blocks", tag = "events", operation_id = "stream_blocks",
+    params(
+        ("from" = Option<u64>, Query, description = "The first height: by default the next one, and at most 100,000 ahead."),
+        ("Last-Event-ID" = Option<u64>, Header, description = "Resume after this height. It overrides `from`.")),
+    responses((status = 200, body = BlockSummary, content_type = "text/event-stream", description = "The data of each event."),
+        (status = 410)))]
 pub(super) async fn blocks(
     State(api): State<Arc<Api>>,
+    headers: HeaderMap,
     Query(query): Query<FromQuery>,
-) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
-    let mut live = api.pipeline.streams.subscribe();
+) -> Result<Response, ApiError> {
     let height = api.reader.tip().height;
-    let from = query.from.unwrap_or(height + 1);
-    if from.saturating_sub(height) > AHEAD_MAX {
-        let message = format!("The newest block is {height}; a stream cannot start so far ahead.");
-        return Err(ApiError::bad_request(message, "from"));
-    }
-    Ok(sse(move |sender| async move {
-        let mut next = catch_up(&api, &sender, from).await?;
-        loop {
-            match next_block(&api, &mut live).await {
-                Ok(block) if block.header.height < next => {}
-                Ok(block) => {
-                    let height = block.header.height;
-                    let event = event("block", height, &summary(&api, &block.header))?;
-                    // Do not keep the block in memory while a slow client is waited for.
-                    drop(block);
-                    deliver(&sender, event).await?;
-                    next = height + 1;
-                }
-                Err(broadcast::error::RecvError::Lagged(_)) => {
-                    next = catch_up(&api, &sender, next).await?;
-                }
-                Err(broadcast::error::RecvError::Closed) => return None,
-            }
+    let start = match (last_event_id(&headers)?, query.from) {
+        (Some(id), _) if !id.is_end_of_block() => {
+            return Err(ApiError::bad_request("The id of a block is its height.", LAST_EVENT_ID));
         }
-    }))
-}
-
-async fn changes(api: &Api, block: Arc<FinalBlock>, wallet: WalletId) -> Vec<RecordView> {
-    let chain = api.reader.chain();
-    // The block was sealed before this stream started. Decoding it on this thread would delay other
-    // requests.
-    if block.content.decoded().is_none() {
-        let block = Arc::clone(&block);
-        let _ = blocking(move || Ok(block.content.entries(chain).len())).await;
-    }
-    let mut found = Vec::new();
-    for entry in block.content.entries(chain).iter() {
-        for row in &entry.rows {
-            if matches!(&row.record, Record::WalletState(state) if state.wallet == wallet) {
-                found.push(RecordView {
-                    hash: row.hash,
-                    record: row.record.clone(),
-                    height: block.header.height,
-                    position: entry.record.position,
-                    time_ms: block.header.time_ms,
-                    transaction_id: entry.record.id,
-                });
-            }
+        (Some(id), _) => {
+            check_reached(&api, id, LAST_EVENT_ID).await.map(|()| Some(id.height + 1))?
         }
-    }
-    found
-}
-
-/// Streams new versions of a wallet's states as they become final (`event: change`, each a
-/// `WalletEvent`). A client that falls more than 64 blocks behind receives `event: lagged` and
-/// should read the wallet's history.
-#[utoipa::path(get, path = "/v1/stream/wallets/{id}", tag = "streams", params(("id" = String, Path)),
-    responses((status = 200, content_type = "text/event-stream"), (status = 404, body = ErrorBody),
-        (status = 429, body = ErrorBody)))]
-pub(super) async fn wallet(
-    State(api): State<Arc<Api>>,
-    caller: Caller,
-    Path(id): Path<String>,
-) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
-    let id: WalletId = parse(&id, "wallet")?;
-    caller.check_wallet(&api, id)?;
-    if api.reader.ledger.read().wallets().find(&id).is_none() {
-        return Err(unknown_wallet());
-    }
-    let mut live = api.pipeline.streams.subscribe();
-    Ok(sse(move |sender| async move {
-        loop {
-            let batch = match next_block(&api, &mut live).await {
-                Ok(block) => changes(&api, block, id)
-                    .await
-                    .into_iter()
-                    .filter_map(|version| event("change", version.height, &WalletEvent { version }))
-                    .collect(),
-                Err(broadcast::error::RecvError::Lagged(missed)) => {
-                    vec![Ok(Event::default().event("lagged").data(missed.to_string()))]
-                }
-                Err(broadcast::error::RecvError::Closed) => return None,
-            };
-            for event in batch {
-                deliver(&sender, event).await?;
-            }
+        (None, Some(from)) if from.saturating_sub(height) > AHEAD_MAX => {
+            let message =
+                format!("The newest block is {height}; a stream cannot start so far ahead.");
+            return Err(ApiError::bad_request(message, "from"));
         }
+        (None, from) => from,
+    };
+    let from = start.unwrap_or(height + 1);
+    let blocks = if from <= height { summaries(&api, from).await? } else { Vec::new() };
+    Ok(sse(BLOCK_BUFFER, move |sender| async move {
+        if start.is_none() {
+            deliver(&sender, vec![progress(EventId::end_of_block(height))]).await?;
+        }
+        follow(api, sender, from, blocks).await
     }))
 }
 
@@ -223,7 +213,7 @@ mod tests {
             let _held = held;
             std::future::pending().await
         };
-        as_caller(async { drop(sse(silent)) }).await;
+        as_caller(async { drop(sse(1, silent)) }).await;
         let freed = tokio::time::timeout(Duration::from_secs(60), freed).await;
         assert!(freed.is_ok(), "the producer is still waiting");
     }

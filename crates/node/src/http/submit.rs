@@ -4,145 +4,82 @@ use super::Api;
 use super::access::check_conditions;
 use super::error::ApiError;
 use super::forward;
-use super::limits::{caller, run_blocking};
+use super::limits::caller;
+use super::replay;
 use crate::health::Health;
 use crate::pipeline::submission::Submission;
+use axum::Extension;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
+use axum::http::StatusCode;
+use axum::response::Response;
 use bytes::Bytes;
-use kanjo_api::frames::{self, FrameError};
-use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody, SubmitOutcome};
+use kanjo_api::submit::Submitted;
+use kanjo_api::{BatchSubmitResponse, SubmitOutcome, schema};
 use kanjo_auth::Principal;
-use kanjo_gateway::read_submission;
-use kanjo_limits::{FairSemaphore, Permit};
-use kanjo_types::codec;
+use kanjo_gateway::read_transactions;
+use kanjo_limits::Permit;
 use kanjo_types::outcome::Refusal;
-use kanjo_types::transaction::{RefusalError, SignedTransaction};
+use kanjo_types::transaction::RefusalError;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// Size of a JSON body, and number of outcomes, above which the conversion would hold up the other
-/// requests of an HTTP thread.
-const INLINE_JSON_BYTES_MAX: usize = 64 << 10;
-const INLINE_JSON_OUTCOMES_MAX: usize = 1_024;
-
-/// Limits large JSON conversions to one at a time.
-static CONVERTERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1));
+/// The JSON response to one transaction as JSON, or to binary frames.
+#[derive(utoipa::ToSchema)]
+#[serde(untagged)]
+#[expect(dead_code, reason = "it only describes the response in the OpenAPI document")]
+enum SubmitResponse {
+    One(Submitted),
+    Frames(BatchSubmitResponse),
+}
 
 /// Submits one transaction as JSON, or up to 65,536 as binary frames, and responds once they are
 /// final.
 ///
-/// JSON: the body is one `SignedTransaction`, and the response is its outcome. Binary
+/// JSON: the body is one `SignedTransaction`, and only its success gets status 200. Binary
 /// (`application/octet-stream`): the body is a sequence of `length: u32 little-endian, canonical
 /// bytes`, and the response is a Borsh `BatchSubmitResponse`, or JSON if the `Accept` header asks
 /// for `application/json`. Transactions in a request keep their order. If a request is refused as a
 /// whole, none of its transactions is recorded.
-#[utoipa::path(post, path = "/v1/transactions", tag = "transactions",
-    request_body(content(
-        (serde_json::Value = "application/json"), (Vec<u8> = "application/octet-stream"))),
+#[utoipa::path(post, path = "/v1/transactions", tag = "transactions", operation_id = "submit",
+    request_body(content((schema::SignedTransaction = "application/json"), (schema::Binary = "application/octet-stream"))),
     responses(
-        (status = 200, body = SubmitOutcome,
-            description = "The transaction was recorded; for binary requests, one outcome per transaction"),
-        (status = 400, body = ErrorBody), (status = 403, body = ErrorBody),
-        (status = 408, body = ErrorBody), (status = 409, body = ErrorBody),
-        (status = 413, body = ErrorBody), (status = 415, body = ErrorBody),
-        (status = 422, body = ErrorBody), (status = 429, body = ErrorBody),
-        (status = 503, body = ErrorBody), (status = 507, body = ErrorBody)))]
+        (status = 200, content((SubmitResponse = "application/json"), (schema::Binary = "application/octet-stream")),
+            description = "The transaction succeeded; for frames, one outcome each, successful or not."),
+        (status = 422, description = "The transaction was refused, or was recorded as failed and has an `outcome`."),
+        (status = 409), (status = 504)))]
 pub(super) async fn submit(
     State(api): State<Arc<Api>>,
     Extension(client): Extension<Principal>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let (parts, body) = request.into_parts();
-    let headers = parts.headers;
-    check_health(&api, &headers)?;
-    let (body, permit) = match read_submission(&caller(), &headers, body).await {
+    let is_follower = forward::should_forward(&api, request.headers());
+    check_health(&api, is_follower)?;
+    let caller = caller();
+    let (transactions, format) = match read_transactions(&caller, request).await {
         Ok(read) => read,
         Err(refused) => return Ok(refused),
     };
-    if forward::should_forward(&api, &headers) {
-        return forward::forward(&api, &client, &headers, body, permit).await;
-    }
-    let media_type = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
-    let sent = media_type(header::CONTENT_TYPE);
-    if sent.starts_with(BINARY_MEDIA_TYPE) {
-        let answer = submit_frames(&api, &client, &body, permit).await?;
-        if media_type(header::ACCEPT).contains("application/json") {
-            return to_json(answer).await;
-        }
-        let bytes = codec::to_bytes(&answer);
-        return Ok(([(header::CONTENT_TYPE, BINARY_MEDIA_TYPE)], bytes).into_response());
-    }
-    if !sent.starts_with("application/json") {
-        let message =
-            "Send application/json (one transaction) or application/octet-stream (frames).";
-        let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-        return Err(ApiError::new(status, "unsupported_media_type", message).field("content-type"));
-    }
-    let mut outcomes = run(&api, &client, vec![from_json(body).await?], permit).await?;
-    match outcomes.pop() {
-        Some(SubmitOutcome::Refused { refusal, field }) => {
-            Err(RefusalError::new(refusal, field).into())
-        }
-        Some(outcome) => Ok(Json(outcome).into_response()),
-        None => Err(ApiError::stopped()),
-    }
-}
-
-/// Converts a transaction from JSON to its canonical bytes.
-async fn from_json(body: Bytes) -> Result<Bytes, ApiError> {
-    let is_small = body.len() <= INLINE_JSON_BYTES_MAX;
-    let convert = move || {
-        let transaction: SignedTransaction = serde_json::from_slice(&body)
-            .map_err(|error| RefusalError::new(Refusal::Malformed, error.to_string()))?;
-        Ok(Bytes::from(codec::to_bytes(&transaction)))
+    let reply = if transactions.raws.is_empty() {
+        Ok(Vec::new())
+    } else if is_follower {
+        forward::forward(&api, &client, transactions).await
+    } else {
+        run(&api, &client, transactions.raws, transactions.permit).await
     };
-    if is_small { convert() } else { run_blocking(&CONVERTERS, convert).await }
+    Ok(format.respond(&caller, reply).await)
 }
 
-async fn to_json(answer: BatchSubmitResponse) -> Result<Response, ApiError> {
-    let is_small = answer.outcomes.len() <= INLINE_JSON_OUTCOMES_MAX;
-    let convert = move || Ok(Json(answer).into_response());
-    if is_small { convert() } else { run_blocking(&CONVERTERS, convert).await }
-}
-
-fn check_health(api: &Api, headers: &HeaderMap) -> Result<(), ApiError> {
+fn check_health(api: &Api, is_follower: bool) -> Result<(), ApiError> {
     let refusal = match api.health.current() {
         Health::Running => return Ok(()),
         // A forwarded request needs no local disk space.
-        Health::StorageFull if forward::should_forward(api, headers) => return Ok(()),
+        Health::StorageFull if is_follower => return Ok(()),
         Health::StorageFull => Refusal::StorageFull,
         Health::Stopping | Health::Stopped(_) => Refusal::Stopping,
         Health::RollingBack { .. } => Refusal::NoLeader,
     };
     Err(RefusalError::new(refusal, "node").into())
-}
-
-async fn submit_frames(
-    api: &Api,
-    client: &Principal,
-    body: &Bytes,
-    permit: Option<Permit>,
-) -> Result<BatchSubmitResponse, ApiError> {
-    let ranges = frames::split(body).map_err(|error| match error {
-        FrameError::Truncated { offset } => {
-            RefusalError::new(Refusal::Malformed, format!("frame at byte {offset} is truncated"))
-        }
-        FrameError::TooMany => {
-            RefusalError::new(Refusal::TooLarge, "request: at most 65,536 frames")
-        }
-        FrameError::TooLong { offset } => {
-            RefusalError::new(Refusal::TooLarge, format!("frame at byte {offset}"))
-        }
-    })?;
-    let raws: Vec<Bytes> = ranges.into_iter().map(|range| body.slice(range)).collect();
-    if raws.is_empty() {
-        return Ok(BatchSubmitResponse { outcomes: Vec::new() });
-    }
-    Ok(BatchSubmitResponse { outcomes: run(api, client, raws, permit).await? })
 }
 
 async fn run(
@@ -157,17 +94,24 @@ async fn run(
     let (submission, outcomes) = Submission::new(caller, &raws, permits);
     api.pipeline
         .admission
-        .submit(submission, raws)
+        .submit(submission, raws.clone())
         .map_err(|refusal| ApiError::from(RefusalError::new(refusal, "node")))?;
     let mut health = api.health.subscribe();
     let failed =
         health.wait_for(|health| matches!(health, Health::Stopped(_) | Health::RollingBack { .. }));
-    tokio::select! {
+    let (mut outcomes, _permits) = tokio::select! {
         biased;
         outcomes = outcomes => outcomes.map_err(|_| ApiError::stopped()),
         _ = failed => Err(ApiError::stopped()),
-        () = leadership_lost(api) => Err(ApiError::leadership_lost()),
-    }
+        () = leadership_lost(api) => Err(ApiError::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "outcome_unknown",
+            "The node is no longer the leader. In-flight transactions may or may not be recorded: \
+             look them up by id, or send the same bytes again.",
+        )),
+    }?;
+    replay::resolve(api, raws, &mut outcomes).await;
+    Ok(outcomes)
 }
 
 /// Interval at which a waiting request checks that this node still leads.

@@ -6,9 +6,10 @@ use super::extract::{Path, Query};
 use super::lookup::{blocking, index_error, parse, wait_indexed};
 use super::{Api, ApiResult};
 use crate::pipeline::submission::recorded;
+use crate::query::journal;
 use axum::Json;
 use axum::extract::State;
-use kanjo_api::{BatchSubmitResponse, ErrorBody, OUTCOMES_MAX, TransactionView};
+use kanjo_api::{BatchSubmitResponse, OUTCOMES_MAX, TransactionView, schema};
 use kanjo_types::stored::{Block, Entry, Location, decode_signed};
 use kanjo_types::{Record, TransactionId};
 use serde::Deserialize;
@@ -42,8 +43,14 @@ async fn locations(api: &Api, ids: Vec<TransactionId>) -> Result<Vec<Option<Loca
 
 /// Returns the location of one transaction; see [`locations`].
 pub(super) async fn locate(api: &Api, id: TransactionId) -> Result<Location, ApiError> {
-    let found = locations(api, vec![id]).await?.pop().flatten();
-    found.ok_or_else(unknown_transaction)
+    find_location(api, id).await?.ok_or_else(unknown_transaction)
+}
+
+pub(super) async fn find_location(
+    api: &Api,
+    id: TransactionId,
+) -> Result<Option<Location>, ApiError> {
+    Ok(locations(api, vec![id]).await?.pop().flatten())
 }
 
 pub(super) fn unknown_transaction() -> ApiError {
@@ -53,8 +60,9 @@ pub(super) fn unknown_transaction() -> ApiError {
 
 /// Returns a transaction and its outcome, without the operations and rows that the client may not
 /// read.
-#[utoipa::path(get, path = "/v1/transactions/{id}", tag = "transactions", params(("id" = String, Path)),
-    responses((status = 200, body = TransactionView), (status = 404, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/transactions/{id}", tag = "transactions", operation_id = "get_transaction",
+    params(("id" = schema::TransactionId, Path, description = "The transaction.")),
+    responses((status = 200, body = TransactionView, description = "The transaction."), (status = 404)))]
 pub(super) async fn transaction(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -64,7 +72,7 @@ pub(super) async fn transaction(
     let at = locate(&api, id).await?;
     let view = blocking(move || {
         let block = api.reader.store.log.read(at.height)?;
-        view(&api, &caller, &block, at).ok_or_else(|| unknown_transaction().withheld())
+        view(&api, &caller, &block, at)
     });
     Ok(Json(view.await?))
 }
@@ -74,23 +82,35 @@ fn only<T>(items: impl IntoIterator<Item = T>, is_visible: &[bool]) -> Vec<T> {
     items.into_iter().zip(is_visible).filter_map(|(item, is)| is.then_some(item)).collect()
 }
 
-fn view(api: &Api, caller: &Caller, block: &Block, at: Location) -> Option<TransactionView> {
-    let entry = block.entries.get(at.position as usize)?;
-    let (mut transaction, _) = decode_signed(&entry.raw).ok()?;
-    let visible = caller.visible(api, entry, &transaction.body)?;
+fn view(
+    api: &Api,
+    caller: &Caller,
+    block: &Block,
+    at: Location,
+) -> Result<TransactionView, ApiError> {
+    let unknown = || unknown_transaction().withheld();
+    let entry = block.entries.get(at.position as usize).ok_or_else(unknown)?;
+    let (mut transaction, _) = decode_signed(&entry.raw).map_err(|_| unknown())?;
+    let visible = caller.visible(api, entry, &transaction.body).ok_or_else(unknown)?;
+    let entries =
+        journal::entries(&api.reader.ledger, caller.0.viewer(), entry, &transaction.body)?;
     let mut record = entry.record.clone();
     if !visible.has_all_operations() {
         let body = &mut transaction.body;
         body.operations = only(std::mem::take(&mut body.operations), &visible.operations);
         // With the salt, the id would confirm a guess of what is missing.
         body.salt = 0;
+        // The key is often the same order number as the external id of a withheld label.
+        if !caller.0.viewer().may_read_user(body.author) {
+            body.idempotency_key = None;
+        }
     }
     if !caller.reads_ledger() {
         // These hashes would confirm a guess of a counterparty's balance.
         record.spent.clear();
     }
     let withheld = (0u32..).zip(&visible.operations).filter(|(_, is_visible)| !**is_visible);
-    Some(TransactionView {
+    Ok(TransactionView {
         id: entry.record.id,
         hash: entry.hash,
         height: at.height,
@@ -101,6 +121,7 @@ fn view(api: &Api, caller: &Caller, block: &Block, at: Location) -> Option<Trans
         transaction,
         record: Record::Transaction(record.into()),
         rows: only(entry.rows.iter().map(|row| row.record.clone()), &visible.rows),
+        entries,
         withheld_operations: withheld.map(|(index, _)| index).collect(),
     })
 }
@@ -114,8 +135,9 @@ pub(super) struct OutcomesQuery {
 /// Transactions that are not in a final block, or that the client may not know of, are omitted. Use
 /// it after a large request has timed out: it is much cheaper than single lookups, because
 /// transactions of one request share blocks.
-#[utoipa::path(get, path = "/v1/transactions", tag = "transactions", params(("ids" = String, Query)),
-    responses((status = 200, body = BatchSubmitResponse), (status = 400, body = ErrorBody)))]
+#[utoipa::path(get, path = "/v1/transactions", tag = "transactions", operation_id = "list_outcomes",
+    params(("ids" = String, Query, pattern = "^[0-9a-fA-F]{64}(,[0-9a-fA-F]{64}){0,99}$", description = "Transaction ids.")),
+    responses((status = 200, body = BatchSubmitResponse, description = "The outcomes.")))]
 pub(super) async fn outcomes(
     State(api): State<Arc<Api>>,
     caller: Caller,

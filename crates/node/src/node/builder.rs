@@ -137,7 +137,6 @@ impl NodeBuilder {
         let sealer = Sealer {
             chain: builder.reader.chain(),
             history: builder.reader.history.clone(),
-            streams: builder.pipeline.streams.clone(),
             metrics: builder.metrics.clone(),
             batches,
             next,

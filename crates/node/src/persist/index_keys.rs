@@ -1,15 +1,52 @@
 //! Secondary index keys: the users, wallets and tokens under which rows of the auxiliary tables are
-//! indexed.
+//! indexed, and the groups in which users and wallets are listed.
 
-use kanjo_store::index::{IndexEntry, Subject};
+use kanjo_store::index::{Index, IndexEntry, IndexError, Subject};
+use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::{AdminAction, FreezeTarget, Scope};
-use kanjo_types::record::Table;
 use kanjo_types::record::auxiliary::ActionRecord;
-use kanjo_types::{Record, TokenId, UserId, WalletId};
+use kanjo_types::record::{Table, TransactionRecord, WalletStateRecord};
+use kanjo_types::stored::Location;
+use kanjo_types::{Record, TokenId, UserId, WalletId, codec};
+use sha2::{Digest as _, Sha256};
 
 const USER: u8 = 0;
 const WALLET: u8 = 1;
 const TOKEN: u8 = 2;
+const STATE_VERSION: u8 = 3;
+
+/// The versions of a wallet state whose numbers are multiples of this are indexed.
+pub(crate) const VERSION_STRIDE: u64 = 64;
+
+/// A set of users or wallets that the index lists in order of their ids. A member stays after its
+/// label has changed, so readers check the current one.
+#[derive(Clone, Copy)]
+pub(crate) enum Group<'a> {
+    /// The wallets of a user.
+    Owner(UserId),
+    /// The users that a user has registered.
+    Sponsor(UserId),
+    /// The users or wallets that a user has labelled.
+    Namespace(LabelKind, UserId),
+    /// The users or wallets of a category.
+    Category(LabelKind, &'a str),
+}
+
+impl Group<'_> {
+    pub(crate) fn id(self) -> [u8; 16] {
+        let digest = |prefix: [u8; 2], name: &[u8]| {
+            let digest: [u8; 32] =
+                Sha256::new_with_prefix(prefix).chain_update(name).finalize().into();
+            digest.first_chunk().copied().unwrap_or_default()
+        };
+        match self {
+            Self::Owner(owner) => owner.0,
+            Self::Sponsor(sponsor) => digest([0, 0], &sponsor.0),
+            Self::Namespace(kind, namespace) => digest([1, kind as u8], &namespace.0),
+            Self::Category(kind, name) => digest([2, kind as u8], name.as_bytes()),
+        }
+    }
+}
 
 fn subject(kind: u8, id: &[u8]) -> Subject {
     let mut subject = [0u8; 17];
@@ -28,6 +65,38 @@ pub(crate) fn wallet(id: WalletId) -> Subject {
 
 pub(crate) fn token(id: TokenId) -> Subject {
     subject(TOKEN, &id.0.to_be_bytes())
+}
+
+fn state_version(key: (WalletId, TokenId), version: u64) -> Subject {
+    subject(STATE_VERSION, &Sha256::digest(codec::to_bytes(&(key, version))))
+}
+
+/// Returns the location of an indexed version of a wallet state, and its time in milliseconds.
+pub(crate) fn find_state_version(
+    index: &Index,
+    key: (WalletId, TokenId),
+    version: u64,
+) -> Result<Option<(Location, u64)>, IndexError> {
+    let found =
+        index.rows_of(&state_version(key, version), Table::WalletStates as u8, 1, None)?.pop();
+    Ok(found.and_then(|(at, value)| {
+        let time_ms = u64::from_be_bytes(*value.first_chunk()?);
+        Some((Location { height: at.height, position: at.position }, time_ms))
+    }))
+}
+
+/// Returns the index entry of a version of a wallet state, if it is indexed. The entry holds the
+/// time in place of a row key.
+pub(crate) fn state_version_entry(
+    state: &WalletStateRecord,
+    by: &TransactionRecord,
+) -> Option<IndexEntry> {
+    state.version.is_multiple_of(VERSION_STRIDE).then(|| {
+        let (subject, mut key) = (state_version(state.key(), state.version), [0; 32]);
+        key.iter_mut().zip(by.time_ms.to_be_bytes()).for_each(|(to, from)| *to = from);
+        let (table, position) = (Table::WalletStates as u8, by.position);
+        IndexEntry::RowOfSubject { subject, table, key, position, row: 0, may_repeat: false }
+    })
 }
 
 fn scope(scope: Scope) -> Subject {
@@ -93,6 +162,12 @@ fn record_subjects(record: &Record) -> Vec<Subject> {
         }
         Record::Quota(quota) => vec![user(quota.user)],
         Record::Suspension(suspension) => vec![user(suspension.user)],
+        Record::Label(label) => vec![user(label.namespace)],
+        Record::ExternalId(id) => vec![user(id.namespace)],
+        Record::Refund(refund) => {
+            vec![wallet(refund.payer), wallet(refund.payee), token(refund.token)]
+        }
+        Record::Closure(closure) => vec![wallet(closure.wallet)],
         // These are looked up by epoch, name or key.
         Record::Membership(_)
         | Record::Relation(_)
@@ -113,16 +188,27 @@ pub(crate) fn index_items(
     row: u32,
     index_items: &mut Vec<IndexEntry>,
 ) {
-    if let Record::Wallet(wallet) = record {
-        index_items.push(IndexEntry::WalletOfUser { user: wallet.owner.0, wallet: wallet.id.0 });
-        return;
-    }
-    if matches!(record, Record::WalletState(_)) {
-        return;
+    let mut join = |group: Group<'_>, member| {
+        index_items.push(IndexEntry::GroupMember { group: group.id(), member });
+    };
+    match record {
+        Record::WalletState(_) => return,
+        Record::Wallet(wallet) => return join(Group::Owner(wallet.owner), wallet.id.0),
+        Record::User(user) => return join(Group::Sponsor(user.sponsor), user.id.0),
+        Record::Label(label) => {
+            let kind = label.subject.kind();
+            if let LabelSubject::User(UserId(id)) | LabelSubject::Wallet(WalletId(id)) =
+                label.subject
+            {
+                join(Group::Namespace(kind, label.namespace), id);
+                label.category.iter().for_each(|name| join(Group::Category(kind, name), id));
+            }
+        }
+        _ => {}
     }
     let Some((table, key)) = record.table_and_key() else { return };
-    // Holders and custodians can change; all other subjects are fixed by the first version.
-    let may_repeat = matches!(table, Table::Authorities | Table::Attributes);
+    // Holders, custodians and labellers can change; other subjects are fixed by the first version.
+    let may_repeat = matches!(table, Table::Authorities | Table::Attributes | Table::Labels);
     if record.version() > 1 && !may_repeat {
         return;
     }

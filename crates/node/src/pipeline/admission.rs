@@ -21,7 +21,6 @@ use crate::query::reader::Reader;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use kanjo_ledger::admission::{AuthorKeys, VerificationBatch, verify_lists};
-use kanjo_ledger::state::dedup::DedupKey;
 use kanjo_ledger::{
     DecodedTransaction, Ledger, PreparedTransaction, VerifiedTransaction, decode_all, verify_one,
 };
@@ -103,12 +102,19 @@ impl NeedsRecheck {
     /// Verifies the signatures again if the author's keys have changed.
     ///
     /// # Errors
-    /// Returns the new refusal, or the original one if the keys are unchanged.
-    pub(crate) fn recheck(self, ledger: &Ledger) -> Result<VerifiedTransaction, RefusalError> {
-        match self.new_keys(ledger) {
+    /// Returns the first refusal that applies at `time_ms`. A transaction that has expired or is
+    /// already recorded is refused for that reason, whatever has become of its keys.
+    pub(crate) fn recheck(
+        self,
+        ledger: &Ledger,
+        time_ms: u64,
+    ) -> Result<VerifiedTransaction, RefusalError> {
+        let invalid = ledger.check_validity(&self.prepared, time_ms).err();
+        let verified = match self.new_keys(ledger) {
             None => Err(self.refused),
             Some(keys) => verify_one(self.prepared, keys),
-        }
+        };
+        verified.map_err(|refused| invalid.unwrap_or(refused))
     }
 }
 
@@ -209,24 +215,25 @@ pub(crate) struct AdmissionContext {
 /// signatures are verified. That is cheaper, and yields the refusal that comes first in the
 /// documented order. The block's time will be `now_ms` or slightly later; a node that cannot date a
 /// block cannot judge validity either.
-fn check_time_and_id(
+///
+/// A transaction that may repeat another by its idempotency key is let through: the sequencer
+/// answers it with the first outcome, but only if it is signed.
+fn precheck(
     ledger: &Ledger,
     now_ms: Option<u64>,
     item: &PreparedTransaction,
 ) -> Result<(), RefusalError> {
-    let valid_until_ms = item.transaction().body.valid_until_ms;
-    let refuse = |refusal, field: &str| Err(RefusalError::new(refusal, field));
-    let Some(now_ms) = now_ms else { return refuse(Refusal::NoLeader, "node") };
-    if valid_until_ms < now_ms {
-        return refuse(Refusal::Expired, "body.valid_until_ms");
+    let now_ms = now_ms.ok_or_else(|| RefusalError::new(Refusal::NoLeader, "node"))?;
+    let check = || ledger.check_validity(item, now_ms).and_then(|()| ledger.precheck_proofs(item));
+    if item.transaction().body.idempotency_key.is_none() {
+        return check();
     }
-    if valid_until_ms - now_ms > ledger.replay_window_ms() {
-        return refuse(Refusal::ValidTooLong, "body.valid_until_ms");
+    match ledger.first_outcome(item, now_ms) {
+        Some(first) if first.id == item.id() => Err(RefusalError::new(Refusal::AlreadyUsed, "id")),
+        // Proofs are too expensive to verify on the chance that the first one is still queued.
+        None if item.proofs() > 0 => check(),
+        _ => Ok(()),
     }
-    if ledger.dedup_window().contains(DedupKey::of(item)) {
-        return refuse(Refusal::AlreadyUsed, "id");
-    }
-    ledger.check_not_suspended(&item.transaction().body)
 }
 
 /// The jobs whose keys are looked up together; one part of a signature batch.
@@ -270,8 +277,7 @@ impl LookupGroup {
                 Err(refused) => return Some(refused),
             };
             let author = authors.next().flatten();
-            let checked = check_time_and_id(ledger, now_ms, &item);
-            if let Err(refused) = checked.and_then(|()| ledger.precheck_proofs(&item)) {
+            if let Err(refused) = precheck(ledger, now_ms, &item) {
                 return Some(refused);
             }
             let keys = ledger.author_keys_at(item.transaction(), author);

@@ -1,20 +1,14 @@
 //! Block summary: the data extracted from a block's entries when it is sealed.
 //!
 //! Entries are several times larger than their encoding and have left the CPU cache by the time the
-//! block is final. Everything that later stages need is therefore extracted in one pass, and the
-//! entries are kept only for streams.
+//! block is final. Everything that later stages need is therefore extracted in one pass.
 
 use crate::persist::indexer::add_index_entries;
-use crate::pipeline::entry_pool::Entries;
 use bytes::Bytes;
 use kanjo_ledger::block::{Roots, roots_with_visitor};
 use kanjo_store::index::IndexEntry;
-use kanjo_types::ChainId;
 use kanjo_types::block::{Certificate, Header};
-use kanjo_types::stored::{
-    BlockComparison, Entry, append_entry, append_head, append_tail, decode_block,
-};
-use std::sync::{Arc, OnceLock};
+use kanjo_types::stored::{BlockComparison, Entry, append_entry, append_head, append_tail};
 
 /// Bytes reserved for the block's head, which is computed last. A longer head costs a copy of the
 /// block.
@@ -74,47 +68,13 @@ pub(crate) fn compare(
     (comparison.finish(), roots, summary)
 }
 
-/// The entries of a sealed block, for consumers that need them once it is final.
-pub(crate) struct BlockContent {
-    entries: OnceLock<Arc<Entries>>,
-    /// The encoded block, if the entries were not kept.
-    bytes: Bytes,
-}
-
-impl BlockContent {
-    /// Keeps the decoded entries, for a block that already has consumers.
-    pub(crate) fn from_entries(entries: Entries) -> Self {
-        Self { entries: Arc::new(entries).into(), bytes: Bytes::new() }
-    }
-
-    /// Keeps only the encoding. There is no consumer yet, but a stream may start before the block
-    /// is final.
-    pub(crate) fn from_bytes(bytes: Bytes) -> Self {
-        Self { entries: OnceLock::new(), bytes }
-    }
-
-    /// Returns the entries if they are available without decoding.
-    pub(crate) fn decoded(&self) -> Option<&Arc<Entries>> {
-        self.entries.get()
-    }
-
-    /// Returns the entries, decoding them on first use. The block must be final, which guarantees
-    /// that its bytes are this node's own encoding of them.
-    pub(crate) fn entries(&self, chain: ChainId) -> &Arc<Entries> {
-        self.entries.get_or_init(|| match decode_block(&self.bytes, chain) {
-            Ok(block) => Arc::new(block.entries.into()),
-            Err(error) => unreachable!("a final block always decodes: {error}"),
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::persist::indexer::index_entries;
     use crate::pipeline::entry_pool::tests::entry;
     use kanjo_types::codec;
-    use kanjo_types::stored::{Block, encode_block};
+    use kanjo_types::stored::{Block, decode_block, encode_block};
     use kanjo_types::transaction::SignedTransaction;
 
     fn zeros<T: borsh::BorshDeserialize>() -> T {
@@ -147,7 +107,6 @@ mod tests {
             let (is_same, _, compared) = compare(&block.header, &block.entries, &bytes);
             assert!(is_same);
             assert_eq!(compared.index_items, summary.index_items);
-            assert_eq!(BlockContent::from_bytes(bytes).entries(zeros()).as_slice(), block.entries);
         }
     }
 

@@ -92,6 +92,7 @@ pub(crate) mod tests {
             result: ResultCode::Ok,
             failed_operation: None,
             rows: Vec::new(),
+            stored_postings: Vec::new(),
         }
     }
 

@@ -7,7 +7,7 @@ use crate::persist::checkpointer::PartitionCheckpoint;
 use crate::persist::indexer::IndexJob;
 use crate::persist::store::BlockStore;
 use crate::persist::witness;
-use crate::pipeline::block_summary::{BlockContent, SealedSummary};
+use crate::pipeline::block_summary::SealedSummary;
 use crate::pipeline::sealer::{SealedBatch, SealedBlock};
 use crate::pipeline::submission::Reply;
 use crate::query::proofs::PendingProof;
@@ -21,14 +21,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::broadcast;
 
-/// A final block for the streams.
-pub(crate) struct FinalBlock {
-    pub header: Header,
-    pub content: BlockContent,
-}
-
-/// The channel on which streams receive final blocks.
-pub(crate) type BlockStreams = broadcast::Sender<Arc<FinalBlock>>;
+/// The channel on which block streams receive the headers of final blocks.
+pub(crate) type BlockStreams = broadcast::Sender<Arc<Header>>;
 
 /// Publishes everything that was waiting for finality.
 pub(crate) struct Publisher {
@@ -99,14 +93,14 @@ impl Publisher {
     }
 
     fn publish_block(&self, block: SealedBlock) -> (u64, SealedSummary) {
-        let SealedBlock { header, hash, content, summary, .. } = block;
+        let SealedBlock { header, hash, summary, .. } = block;
         let metrics = &self.metrics;
         metrics.blocks.fetch_add(1, Ordering::Relaxed);
         metrics.transactions.fetch_add(u64::from(header.transactions), Ordering::Relaxed);
         let height = header.height;
         self.store.advance_tip(&header, hash);
         if self.streams.receiver_count() > 0 {
-            let _ = self.streams.send(Arc::new(FinalBlock { header, content }));
+            let _ = self.streams.send(Arc::new(header));
         }
         (height, summary)
     }

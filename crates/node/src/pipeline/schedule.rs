@@ -31,6 +31,7 @@ pub(crate) fn estimate_us(transaction: &SignedTransaction) -> u64 {
     let of = |operation: &Operation| match operation {
         Operation::Transfer { .. } => 3,
         Operation::Write { changes, .. } => 50 + 3 * changes.len() as u64,
+        Operation::Refund { evidence, .. } => 50 + evidence.len() as u64 / 256,
         Operation::Stage { .. } => EXPENSIVE_US,
         _ => 50,
     };

@@ -5,9 +5,8 @@
 use crate::metrics::{Metrics, Stage};
 use crate::persist::checkpointer::PartitionCheckpoint;
 use crate::persist::data::Voter;
-use crate::pipeline::block_summary::{self, BlockContent, EncodedBody, SealedSummary};
+use crate::pipeline::block_summary::{self, EncodedBody, SealedSummary};
 use crate::pipeline::in_flight::InFlightLimiter;
-use crate::pipeline::publish::BlockStreams;
 use crate::pipeline::sequencer::{Batch, Origin, UnsealedBlock};
 use crate::pipeline::submission::Reply;
 use crate::query::proofs::PendingProof;
@@ -47,7 +46,6 @@ pub(crate) struct SealedBlock {
     pub hash: Hash,
     /// The encoded block, if it was produced locally.
     pub bytes: Bytes,
-    pub content: BlockContent,
     pub summary: SealedSummary,
     /// Whether the block was produced locally; in a cluster it still has to be proposed.
     pub is_local: bool,
@@ -79,7 +77,6 @@ pub(crate) struct Sealer {
     /// The tree over all header hashes, which only this stage extends.
     pub history: Arc<RwLock<AppendTree>>,
     /// Checked for subscribers, which need a block's decoded entries.
-    pub streams: BlockStreams,
     pub metrics: Arc<Metrics>,
     pub batches: Receiver<Batch>,
     pub next: NextStage,
@@ -160,12 +157,6 @@ impl Sealer {
                 (header, Certificate::no_votes(), Bytes::new(), summary, difference)
             }
         };
-        let has_consumers = self.streams.receiver_count() > 0;
-        let content = match &origin {
-            Origin::Local if !has_consumers => BlockContent::from_bytes(bytes.clone()),
-            Origin::Remote(_, bytes) if !has_consumers => BlockContent::from_bytes(bytes.clone()),
-            _ => BlockContent::from_entries(entries),
-        };
         let hash = header.hash();
         {
             let mut history = self.history.write();
@@ -178,7 +169,6 @@ impl Sealer {
             header,
             hash,
             bytes,
-            content,
             summary,
             is_local: matches!(origin, Origin::Local),
             membership,

@@ -14,7 +14,7 @@ use crate::persist::store::BlockStore;
 use crate::pipeline::admission::{CheckedJob, Item};
 use crate::pipeline::entry_pool::{Entries, EntryPool};
 use crate::pipeline::schedule::{Schedule, Turn};
-use crate::pipeline::submission::{Reply, recorded};
+use crate::pipeline::submission::{Reply, recorded, replayed};
 use crate::query::proofs::{ProofQuery, ResolvedQuery};
 use crate::query::reversal_proof::HeaderSource;
 use crate::query::tables::TableQuery;
@@ -24,7 +24,7 @@ use kanjo_api::SubmitOutcome;
 use kanjo_ledger::block::chain::CommittedHeader;
 use kanjo_ledger::block::estimated_bytes;
 use kanjo_ledger::block::validate::{CheckedBlock, Reexecution};
-use kanjo_ledger::{BlockContext, BlockEffects, Ledger, VerifiedTransaction};
+use kanjo_ledger::{BlockContext, BlockEffects, FirstOutcome, Ledger, VerifiedTransaction};
 use kanjo_replica::production::{Mode, ProductionState};
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{Membership, Notice, NoticeSignature};
@@ -210,8 +210,13 @@ impl OpenBlock {
             && self.barriers.is_empty()
     }
 
-    /// Adds an execution result to the block and returns the outcome for the client.
-    fn record(&mut self, entry: Result<Entry, RefusalError>) -> SubmitOutcome {
+    /// Adds an execution result to the block and returns the outcome for the client. `first` looks
+    /// up the transaction that this one repeats by its idempotency key.
+    fn record(
+        &mut self,
+        entry: Result<Entry, RefusalError>,
+        first: impl FnOnce() -> Option<FirstOutcome>,
+    ) -> SubmitOutcome {
         match entry {
             Ok(entry) => {
                 let outcome = recorded(&entry);
@@ -219,7 +224,10 @@ impl OpenBlock {
                 self.entries.push(entry);
                 outcome
             }
-            Err(RefusalError { refusal, field }) => SubmitOutcome::Refused { refusal, field },
+            Err(RefusalError { refusal, field }) => {
+                let first = (refusal == Refusal::AlreadyUsed).then(first).flatten();
+                first.map_or(SubmitOutcome::Refused { refusal, field }, replayed)
+            }
         }
     }
 }
@@ -570,6 +578,9 @@ impl Sequencer {
         let mut ledger = self.handles.ledger.write();
         let (mut recheck_spent, mut since_yield) = (0, 0);
         let slice_end = ledger.block_work() + SLICE_WORK;
+        let first_outcome = |ledger: &Ledger, repeat: &VerifiedTransaction| {
+            ledger.first_outcome(repeat.prepared(), context.time_ms)
+        };
         while !items.as_slice().is_empty() && !ledger.is_block_full() {
             let is_over = ledger.block_work() >= slice_end || recheck_spent >= SLICE_RECHECKS;
             if is_over && self.has_other_work() {
@@ -584,42 +595,46 @@ impl Sequencer {
             let next = items.as_slice().iter().map_while(Item::verified).take_while(|_| !is_full);
             let together = ledger.execute_batch(context, position, next);
             if !together.is_empty() {
-                since_yield += together.len();
+                let count = together.len();
+                outcomes.extend(together.into_iter().zip(items.as_slice()).map(|(entry, item)| {
+                    self.open.record(entry, || first_outcome(&ledger, item.verified()?))
+                }));
+                since_yield += count;
                 // Skip the items in place, because they are large.
-                items.nth(together.len() - 1);
-                outcomes.extend(together.into_iter().map(|entry| self.open.record(entry)));
+                items.nth(count - 1);
                 continue;
             }
             since_yield += 1;
             let Some(item) = items.next() else { break };
             let recheck_cost = item.recheck_cost(&ledger);
             recheck_spent += recheck_cost;
-            let verified = match item {
+            let mut verified = match item {
                 _ if recheck_cost > 0 && recheck_spent > RECHECK_BUDGET => {
                     Err(RefusalError::new(Refusal::Overloaded, "signatures"))
                 }
                 _ if is_full => Err(RefusalError::new(Refusal::Overloaded, "block")),
                 Item::Verified(verified) => Ok(verified),
                 Item::Refused(refused) => Err(refused),
-                Item::NeedsRecheck(unverified) => unverified.recheck(&ledger),
+                Item::NeedsRecheck(unverified) => unverified.recheck(&ledger, context.time_ms),
             };
-            let entry = verified.and_then(|mut verified| {
+            let entry = verified.as_mut().map_err(|refused| refused.clone()).and_then(|verified| {
                 if !verified.required_header_heights().is_empty() {
                     // This may block, so let readers in. Only this thread modifies the ledger.
-                    let set = || self.handles.headers.set_headers(&mut verified, context.height);
+                    let set = || self.handles.headers.set_headers(verified, context.height);
                     RwLockWriteGuard::unlocked(&mut ledger, set)?;
                 }
-                ledger.execute(context, position, &verified)
+                ledger.execute(context, position, verified)
             });
-            outcomes.push(self.open.record(entry));
+            let first = || first_outcome(&ledger, verified.as_ref().ok()?);
+            outcomes.push(self.open.record(entry, first));
         }
         self.open.is_out_of_work = ledger.is_block_full();
         drop(ledger);
         let outcomes: Vec<_> = (job.first..).zip(outcomes).collect();
         job.first += outcomes.len();
         job.submission.detach(self.open.entries.get_mut(before..).unwrap_or_default());
-        // Refusals also wait until everything before them is final, so that "already used" is true
-        // when it is reported.
+        // Refusals and replayed outcomes also wait until everything before them is final, because
+        // they may depend on a block that is later rolled back.
         self.open.replies.push(Reply { submission: job.submission.clone(), outcomes });
     }
 

@@ -3,6 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 use kanjo_api::SubmitOutcome;
+use kanjo_ledger::FirstOutcome;
 use kanjo_limits::{Caller, Permit};
 use kanjo_types::TransactionId;
 use kanjo_types::outcome::Refusal;
@@ -12,6 +13,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use tokio::sync::oneshot;
+
+/// The outcomes of a request, and its shares of the limits.
+pub(crate) type Completion = (Vec<SubmitOutcome>, Vec<Permit>);
 
 /// An in-flight submit request, which collects an outcome for each of its transactions.
 pub(crate) struct Submission {
@@ -26,9 +30,9 @@ pub(crate) struct Submission {
     bytes: usize,
     outcomes: Mutex<Vec<Option<SubmitOutcome>>>,
     remaining: AtomicUsize,
-    done: Mutex<Option<oneshot::Sender<Vec<SubmitOutcome>>>>,
-    /// The request's shares of the limits. They are released when the last transaction has an
-    /// outcome, and no earlier if the client disconnects.
+    done: Mutex<Option<oneshot::Sender<Completion>>>,
+    /// The request's shares of the limits. They are held until the last transaction has an
+    /// outcome, even if the client disconnects.
     permits: Mutex<Vec<Permit>>,
 }
 
@@ -40,7 +44,7 @@ impl Submission {
         caller: Caller,
         raws: &[Bytes],
         permits: Vec<Permit>,
-    ) -> (Arc<Self>, oneshot::Receiver<Vec<SubmitOutcome>>) {
+    ) -> (Arc<Self>, oneshot::Receiver<Completion>) {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let (sender, receiver) = oneshot::channel();
         let count = raws.len();
@@ -92,11 +96,11 @@ impl Submission {
             }
         }
         if completed > 0 && self.remaining.fetch_sub(completed, Ordering::AcqRel) == completed {
-            self.permits.lock().clear();
+            let permits = std::mem::take(&mut *self.permits.lock());
             let all = std::mem::take(&mut *self.outcomes.lock());
             if let Some(done) = self.done.lock().take() {
                 // The client may have disconnected; its transactions are still recorded.
-                let _ = done.send(all.into_iter().flatten().collect());
+                let _ = done.send((all.into_iter().flatten().collect(), permits));
             }
         }
     }
@@ -122,7 +126,15 @@ pub(crate) fn recorded(entry: &Entry) -> SubmitOutcome {
         position: entry.record.position,
         result: entry.result,
         failed_operation: entry.failed_operation,
+        replayed: false,
     }
+}
+
+/// Returns the outcome of a transaction that repeats `first`.
+pub(crate) fn replayed(first: FirstOutcome) -> SubmitOutcome {
+    let FirstOutcome { id, at, result, failed_operation } = first;
+    let (height, position) = (at.height, at.position);
+    SubmitOutcome::Recorded { id, height, position, result, failed_operation, replayed: true }
 }
 
 #[cfg(test)]

@@ -1,10 +1,14 @@
 //! The read path: current rows, history and proofs. A query never returns data that is not final.
 
+pub(crate) mod events;
 pub(crate) mod history;
+pub(crate) mod journal;
 pub(crate) mod memberships;
 pub(crate) mod proofs;
 pub(crate) mod reader;
 pub(crate) mod reversal_proof;
 pub(crate) mod rows;
 pub(crate) mod snapshot;
+pub(crate) mod state_history;
 pub(crate) mod tables;
+pub(crate) mod trial_balance;

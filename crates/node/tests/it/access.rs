@@ -19,14 +19,14 @@ use std::net::{IpAddr, Ipv4Addr};
 const SALARIES: RelationId = RelationId(1);
 const SECRET: &str = "top secret";
 
-struct Bank {
-    ledger: TestLedger,
-    node: RunningNode,
-    admin: Client,
+pub struct Bank {
+    pub ledger: TestLedger,
+    pub node: RunningNode,
+    pub admin: Client,
 }
 
 impl Bank {
-    fn start() -> Self {
+    pub fn start() -> Self {
         let ledger = TestLedger::new(4);
         let node = ledger.start();
         Self { admin: admin(&ledger.data()), ledger, node }
@@ -39,7 +39,7 @@ impl Bank {
         file.write(&path).unwrap();
     }
 
-    fn key(&self, name: &str, scopes: &[Scope], user: usize) -> ApiKey {
+    pub fn key(&self, name: &str, scopes: &[Scope], user: usize) -> ApiKey {
         let key = ApiKey::generate().unwrap();
         let credential = Credential::new(name, key.fingerprint(), Scopes::of(scopes));
         let users = vec![self.ledger.users[user]];
@@ -47,18 +47,18 @@ impl Bank {
         key
     }
 
-    fn client(&self, key: Option<&ApiKey>) -> Client {
+    pub fn client(&self, key: Option<&ApiKey>) -> Client {
         let auth = ClientAuth { api_key: key.cloned(), ..ClientAuth::default() };
         Client::with_auth(self.node.url(), Limits::default(), &auth).unwrap()
     }
 
-    fn send(&self, key: Option<&ApiKey>, method: &str, path: &str) -> HttpResponse {
+    pub fn send(&self, key: Option<&ApiKey>, method: &str, path: &str) -> HttpResponse {
         let bearer = key.map(|key| format!("Bearer {}", key.expose()));
         let headers: Vec<_> = bearer.iter().map(|it| ("authorization", it.as_str())).collect();
         request(self.node.address(), method, path, &headers, b"")
     }
 
-    fn run(&self, author: usize, operations: Vec<Operation>) -> TransactionId {
+    pub fn run(&self, author: usize, operations: Vec<Operation>) -> TransactionId {
         match self.admin.submit(&self.ledger.sign(author, operations)).unwrap() {
             SubmitOutcome::Recorded { id, result, .. } if result.is_ok() => id,
             outcome => panic!("{outcome:?}"),
@@ -293,7 +293,7 @@ fn revocation_ends_a_stream_and_the_logs_say_who_did_what() {
     let bank = Bank::start();
     let (ledger, key) = (&bank.ledger, bank.key("one", &[Scope::ReadOwn], 1));
     let client = bank.client(Some(&key));
-    let mut events = client.stream_wallet(ledger.wallets[1]).unwrap();
+    let mut events = client.stream_wallet(ledger.wallets[1], None).unwrap();
     bank.run(0, vec![ledger.transfer(0, 1, 1)]);
     assert!(events.next().unwrap().is_ok());
     assert!(client.wallet(ledger.wallets[2]).is_err() && client.leave("node-1").is_err());

@@ -6,9 +6,9 @@
 use crate::common;
 
 use common::{
-    GENESIS_BALANCE, HttpResponse, JPY, ManualClock, Model, NOON, TestLedger, VSM, access, balance,
-    client, client_at, framed, get, is_recorded, key, load, load_at, look_up, post_binary,
-    post_json, request, submit_all, succeeded, transfer, wait_until, with_timeout,
+    GENESIS_BALANCE, HttpResponse, JPY, ManualClock, Model, NOON, TestLedger, VSM, access,
+    as_replayed, balance, client, client_at, framed, get, is_recorded, key, load, load_at, look_up,
+    post_binary, post_json, request, submit_all, succeeded, transfer, wait_until, with_timeout,
 };
 use kanjo_api::{OUTCOMES_MAX, SUBMIT_BYTES_MAX, SUBMIT_TRANSACTIONS_MAX, SubmitOutcome, frames};
 use kanjo_client::{Client, Page};
@@ -94,6 +94,11 @@ fn malformed_requests_are_refused_with_a_code_and_change_nothing() {
         assert_eq!((answer.status, answer.code().as_str()), (422, "malformed"), "{shown}");
         assert!(!answer.field().is_empty() && answer.text().len() < 2_000, "{shown}");
     }
+    let misspelt = post_json(address, with("\"salt\"", "\"sal\"").as_bytes());
+    assert_refused(&misspelt, 422, "malformed", "body.sal");
+    let headers = [("content-type", "application/json"), ("idempotency-key", "unsigned")];
+    let keyed = request(address, "POST", "/v1/transactions", &headers, good.as_bytes());
+    assert_refused(&keyed, 400, "bad_request", "Idempotency-Key");
     let not_text = post_json(address, &[0xff, 0xfe, 0x80]);
     assert_refused(&not_text, 422, "malformed", "");
     for kind in ["text/plain", "", "application/xml", "multipart/form-data; boundary=x"] {
@@ -342,7 +347,7 @@ fn each_bad_transaction_has_its_stable_code_and_field_and_changes_nothing() {
     for (transaction, refusal, status, field) in &cases {
         let answer = post_json(address, &json(transaction));
         assert_refused(&answer, *status, refusal.code(), field);
-        assert_eq!(answer.json()["message"], refusal.message());
+        assert_eq!(answer.json()["detail"], refusal.message());
     }
     // The same cases in one binary request, around one valid payment.
     let mut transactions: Vec<SignedTransaction> =
@@ -417,15 +422,17 @@ fn rule_violations_are_recorded_as_failed_and_move_nothing() {
         let fine = ledger.transfer(author, (author + 1) % 3, 1);
         let transaction = ledger.sign(author, vec![fine, operation]);
         let answer = post_json(address, &json(&transaction)).json();
-        assert_eq!(answer["result"], expected.code(), "{answer}");
+        assert_eq!(answer["code"], expected.code(), "{answer}");
+        let mut outcome = answer["outcome"].clone();
         assert_eq!(
-            (&answer["outcome"], &answer["failed_operation"]),
-            (&"recorded".into(), &1.into())
+            (&outcome["replayed"], &outcome["failed_operation"]),
+            (&false.into(), &1.into())
         );
         assert_eq!(state_root(&client), before, "{expected:?} moves nothing");
         // A failed id never succeeds later.
         let again = post_json(address, &json(&transaction));
-        assert_refused(&again, 409, "already_used", "id");
+        outcome["replayed"] = true.into();
+        assert_eq!((again.status, &again.json()["outcome"]), (422, &outcome));
     }
     assert_eq!(ledger.balances(&client), [GENESIS_BALANCE; 3]);
     stop(node);
@@ -461,11 +468,6 @@ fn amounts_at_the_edge_of_u128_are_exact() {
     ledger.assert_audit_clean(Arc::new(RealDisk));
 }
 
-fn refusals(outcomes: &[SubmitOutcome], refusal: Refusal) -> usize {
-    let is = |outcome: &&SubmitOutcome| matches!(outcome, SubmitOutcome::Refused { refusal: found, .. } if *found == refusal);
-    outcomes.iter().filter(is).count()
-}
-
 #[test]
 fn the_same_bytes_are_recorded_once_however_they_are_sent() {
     let ledger = TestLedger::new(3);
@@ -478,8 +480,9 @@ fn the_same_bytes_are_recorded_once_however_they_are_sent() {
     request.extend((0..1_200).map(|_| ledger.pay(2, 1, 1)));
     request.push(payment.clone());
     let outcomes = submit_all(&client, &request);
-    assert_eq!(refusals(&outcomes, Refusal::AlreadyUsed), 2);
-    assert!(succeeded(&outcomes[0]), "the first one counts");
+    let repeated = as_replayed(&outcomes[0]);
+    assert!(succeeded(&outcomes[0]) && outcomes[0] != repeated, "the first one counts");
+    assert_eq!([&outcomes[1], &outcomes[1_202]], [&repeated; 2]);
     paid += 1;
     // Duplicates in concurrent requests.
     for _ in 0..15 {
@@ -489,15 +492,14 @@ fn the_same_bytes_are_recorded_once_however_they_are_sent() {
             let threads: Vec<_> = (0..4).map(|_| scope.spawn(send)).collect();
             threads.into_iter().flat_map(|thread| thread.join().expect("sent")).collect()
         });
-        assert_eq!(outcomes.iter().filter(|outcome| succeeded(outcome)).count(), 20);
-        assert_eq!(refusals(&outcomes, Refusal::AlreadyUsed), 60);
+        assert!(outcomes.iter().all(succeeded));
+        assert_eq!(outcomes.iter().filter(|it| **it == as_replayed(it)).count(), 60);
         paid += 20;
     }
     // A different signature over the same body: the id covers only the body.
     let mut resigned = payment.clone();
     resigned.signatures[0].signature[0] ^= 1;
-    let error = client.submit(&resigned).expect_err("refused");
-    assert!(["already_used", "bad_signature"].contains(&error.code().unwrap_or_default()));
+    assert_eq!(client.submit(&resigned).expect("recorded"), repeated);
     // After a restart, first from checkpoints and then from the log alone.
     let address = node.address();
     let found = look_up(&client_at(address), payment.body.id());
@@ -505,7 +507,7 @@ fn the_same_bytes_are_recorded_once_however_they_are_sent() {
     for _ in 0..2 {
         let node = ledger.start();
         let client = common::client(&node);
-        assert_eq!(client.submit(&payment).expect_err("refused").code(), Some("already_used"));
+        assert_eq!(client.submit(&payment).expect("recorded"), repeated);
         assert_eq!(look_up(&client, payment.body.id()), found, "as it was recorded");
         assert_eq!(balance(&client, ledger.wallets[0], VSM), GENESIS_BALANCE - paid);
         stop(node);
@@ -696,10 +698,13 @@ fn example_path(path: &str, ledger: &TestLedger, payment: &SignedTransaction) ->
     if path.ends_with("/records/{table}") {
         return filled.replace("{table}", "actions") + "?of=1";
     }
+    let filled = filled.replace("idempotency-keys/{key}", "idempotency-keys/first");
     let wallet = ledger.wallets[0].to_string();
     let filled = filled.replace("{table}", "wallets").replace("{key}", &wallet);
     let query = match path {
         _ if path.ends_with("/transactions") => format!("?ids={id}"),
+        _ if path.ends_with("/payments") => format!("?external_id=1&namespace={}", ledger.users[0]),
+        _ if path.ends_with("/time-zones") => "?name=UTC".to_owned(),
         _ if path.ends_with("/extends") => "?from=0&to=1".to_owned(),
         _ if path.ends_with("/ranges") => {
             format!("?of=tokens.{}.{}", "00".repeat(32), "ff".repeat(32))
@@ -739,7 +744,8 @@ fn the_openapi_document_and_the_router_agree() {
     let ledger = TestLedger::new(2);
     let node = ledger.start();
     let (client, address) = (client(&node), node.address());
-    let payment = ledger.pay(0, 1, 1);
+    let payment = ledger.draft(0).operations([ledger.transfer(0, 1, 1)]).idempotency_key("first");
+    let payment = payment.sign(&key(0)).expect("a transaction");
     client.submit(&payment).expect("final");
     let document = get(address, "/v1/openapi.json");
     assert_eq!(document.status, 200);
@@ -783,7 +789,7 @@ fn the_openapi_document_and_the_router_agree() {
         assert!(described, "{route} is not in the document");
         served += 1;
     }
-    assert_eq!(served, paths.len(), "and nothing else is described");
+    assert_eq!(served + 2, paths.len(), "only the document and its page are described besides");
     stop(node);
 }
 
@@ -850,7 +856,7 @@ fn wrong_paths_methods_and_parameters_are_refused_with_a_code() {
         assert_eq!((answer.status, answer.code().as_str()), (400, "bad_request"), "{path}");
     }
     // The page size is bounded, whatever limit is requested.
-    for limit in ["0", "1000000", "18446744073709551615"] {
+    for limit in ["1", "1000000", "18446744073709551615"] {
         let page = get(address, &format!("/v1/blocks?limit={limit}"));
         assert_eq!(page.status, 200, "{}", page.text());
     }
@@ -889,7 +895,7 @@ fn metrics_parse_and_counters_move_with_what_happens() {
     submit_all(&client, &[ledger.pay(0, 1, 1), ledger.pay(0, 1, 1), ledger.pay(1, 2, u128::MAX)]);
     let used = ledger.pay(2, 1, 1);
     client.submit(&used).expect("final");
-    client.submit(&used).expect_err("already used");
+    assert!(matches!(client.submit(&used), Ok(SubmitOutcome::Recorded { replayed: true, .. })));
     let after = metrics(address);
     let moved = |name: &str| value(&after, name) - value(&before, name);
     let exactly = |name: &str, by: u32| {
@@ -918,7 +924,7 @@ fn streams_leave_nothing_out_while_load_runs() {
     let address = node.address();
     let wallet = ledger.wallets[1];
     submit_all(&client(&node), &(0..40).map(|_| ledger.pay(0, 2, 1)).collect::<Vec<_>>());
-    let mut changes = client(&node).stream_wallet(wallet).expect("a stream");
+    let mut changes = client(&node).stream_wallet(wallet, None).expect("a stream");
     let mut blocks = client(&node).stream_blocks(Some(0)).expect("a stream");
     let mut live = client(&node).stream_blocks(None).expect("a stream");
     let mut model = load(&ledger, &node, 3, 60);
@@ -930,9 +936,8 @@ fn streams_leave_nothing_out_while_load_runs() {
     }
     let last = client.submit(&ledger.pay(3, 1, 1)).expect("final");
     let SubmitOutcome::Recorded { height: last, .. } = last else { panic!("recorded") };
-    let page = Page { before: None, limit: Some(1_000) };
+    let page = Page { before: None, limit: Some(1) };
     let newest = client.history(wallet, VSM, page).expect("a history").versions;
-    let Record::WalletState(newest) = &newest[0].record else { panic!("a state") };
     let seen = with_timeout("the streams", move || {
         let mut transactions = 0;
         for height in 0..=last {
@@ -944,26 +949,17 @@ fn streams_leave_nothing_out_while_load_runs() {
         for height in first + 1..=last {
             assert_eq!(live.next().expect("open").expect("a block").height, height);
         }
-        let mut states = Vec::new();
-        loop {
-            let view = changes.next().expect("open").expect("a change").version;
-            let at = (view.height, view.position);
-            let Record::WalletState(state) = view.record else { panic!("a state") };
-            states.push((at, state));
-            if at.0 == last {
-                return (transactions, states);
-            }
+        let mut places = Vec::new();
+        while places.last().is_none_or(|(height, _)| *height < last) {
+            let id = changes.next().expect("open").expect("a change").id;
+            places.push((id.height, id.position));
         }
+        (transactions, places)
     });
-    let (transactions, states) = seen;
+    let (transactions, places) = seen;
     assert_eq!(transactions, client.status().expect("a status").transactions);
-    let versions: Vec<u64> = states.iter().map(|(_, state)| state.version).collect();
-    assert_eq!(versions, (2..=newest.version).collect::<Vec<_>>(), "every change, in order");
-    assert!(states.is_sorted_by(|(a, _), (b, _)| a < b));
-    let linked = states.iter().zip(states.iter().skip(1));
-    for ((_, older), (_, newer)) in linked {
-        assert_eq!(newer.previous, Record::WalletState(older.clone()).hash());
-    }
+    assert_eq!(places.len() as u64, newest[0].record.version() - 1, "every change");
+    assert!(places.is_sorted_by(|a, b| a < b), "once, and in order");
     model.unknown.clear();
     stop(node);
 }
@@ -973,7 +969,7 @@ fn a_stream_of_a_stopping_node_ends() {
     let ledger = TestLedger::new(2);
     let node = ledger.start();
     let mut blocks = client(&node).stream_blocks(Some(0)).expect("a stream");
-    let mut changes = client(&node).stream_wallet(ledger.wallets[0]).expect("a stream");
+    let mut changes = client(&node).stream_wallet(ledger.wallets[0], None).expect("a stream");
     assert!(blocks.next().expect("open").is_ok());
     stop(node);
     let ended = with_timeout("the streams", move || (blocks.next(), changes.next()));
@@ -1056,7 +1052,7 @@ fn a_clock_that_jumps_ahead_and_back_does_not_let_a_payment_in_twice() {
     let clock = ManualClock::at(NOON);
     let node = ledger.start_with_clock(clock.clone());
     let payment = pay_until(&ledger, NOON + 60_000);
-    assert!(succeeded(&client(&node).submit(&payment).expect("final")));
+    let repeated = as_replayed(&client(&node).submit(&payment).expect("final"));
     // The clock jumps far ahead. Only refused transactions arrive, so no block records that time.
     clock.set(NOON + 10_000_000);
     let late = pay_until(&ledger, NOON + 1);
@@ -1064,14 +1060,12 @@ fn a_clock_that_jumps_ahead_and_back_does_not_let_a_payment_in_twice() {
     assert_eq!(error.code(), Some("expired"));
     // The clock is set back. The id must still be in the deduplication window.
     clock.set(NOON + 5);
-    let error = client(&node).submit(&payment).expect_err("never twice");
-    assert!(["already_used", "expired"].contains(&error.code().unwrap_or_default()), "{error}");
+    assert_eq!(client(&node).submit(&payment).expect("recorded"), repeated);
     assert_eq!(balance(&client(&node), ledger.wallets[0], VSM), GENESIS_BALANCE - 5);
     stop(node);
     // The same must hold after a restart from the checkpoints written meanwhile.
     let node = ledger.start_with_clock(clock);
-    let error = client(&node).submit(&payment).expect_err("never twice");
-    assert!(["already_used", "expired"].contains(&error.code().unwrap_or_default()), "{error}");
+    assert_eq!(client(&node).submit(&payment).expect("recorded"), repeated);
     assert_eq!(balance(&client(&node), ledger.wallets[0], VSM), GENESIS_BALANCE - 5);
     stop(node);
     ledger.assert_audit_clean(Arc::new(RealDisk));

@@ -84,6 +84,9 @@ fn pruning_removes_only_old_payments() {
     let node = ledger.start();
     let answer = proof_of(&node, first);
     assert_eq!((answer.status, answer.code().as_str()), (410, "dropped"));
+    for path in ["/v1/events?after=1", "/v1/stream/events?after=1", "/v1/stream/blocks?from=1"] {
+        assert_eq!(get(node.address(), path).code(), "dropped", "{path}");
+    }
     let paid = ledger.pay(0, 1, 1);
     client(&node).submit(&paid).expect("payments still work");
     let file = ProofFile::from_json(&proof_of(&node, paid.body.id()).text()).expect("a proof");

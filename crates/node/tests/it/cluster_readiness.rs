@@ -69,7 +69,7 @@ fn start_with_proxies(cluster: &mut Cluster) -> Vec<Arc<AtomicBool>> {
     is_deaf
 }
 
-fn start_gateway(cluster: &Cluster) -> (tokio::runtime::Runtime, kanjo_gateway::GatewayHandle) {
+pub fn start_gateway(cluster: &Cluster) -> (tokio::runtime::Runtime, kanjo_gateway::GatewayHandle) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let nodes = cluster.members.iter().map(|member| format!("http://{}", member.api));
     let mut config = kanjo_gateway::Config::new(nodes.collect());
@@ -89,7 +89,10 @@ fn a_leader_that_hears_nothing_steps_down_and_leaves_no_request_waiting() {
     let leader = cluster.wait_leader();
     let (api, wallet) = (cluster.members[leader].api, cluster.wallets[3]);
     let mut stream = cluster.client(leader).stream_blocks(None).unwrap();
-    let payment = cluster.transaction(2, 3, 7);
+    let [payment, repeat] = [(); 2].map(|()| {
+        let body = cluster.transaction(2, 3, 7).body;
+        kanjo_types::TransactionBody { idempotency_key: Some("k".into()), ..body }.sign(&key(2))
+    });
     let (frame, height) = (framed(std::slice::from_ref(&payment)), cluster.tip(leader).0);
 
     is_deaf[leader].store(true, Ordering::Release);
@@ -97,11 +100,13 @@ fn a_leader_that_hears_nothing_steps_down_and_leaves_no_request_waiting() {
     wait_until("the payment is in flight", || {
         paying.is_finished() || get(api, "/metrics").text().contains("kanjo_in_flight 1")
     });
+    let repeating = std::thread::spawn(move || client_at(api).submit(&repeat));
     let reads = [format!("/v1/proofs/wallets/{wallet}"), format!("/v1/wallets/{wallet}")];
     let reading = reads.clone().map(|path| std::thread::spawn(move || get(api, &path)));
     wait_for_readiness(&mut cluster, &[leader], "no_leader");
     assert!(!cluster.leads(leader));
     money::assert_code(&paying.join().unwrap(), 503, "outcome_unknown");
+    assert!(repeating.join().unwrap().is_err(), "a repeat gets no outcome that is not final");
     for (waiting, path) in reading.into_iter().zip(&reads) {
         let answer = waiting.join().unwrap();
         // A read that came just before the payment's execution had nothing to wait for.
@@ -115,10 +120,7 @@ fn a_leader_that_hears_nothing_steps_down_and_leaves_no_request_waiting() {
     // The others go on, and the gateway with them. The payment is recorded exactly once.
     let through_gateway = client_at(gateway.address());
     wait(&mut cluster, "the gateway records the payment", |_| {
-        match through_gateway.submit(&payment) {
-            Ok(outcome) => succeeded(&outcome),
-            Err(error) => error.code() == Some("already_used"),
-        }
+        through_gateway.submit(&payment).is_ok_and(|outcome| succeeded(&outcome))
     });
     for _ in 0..6 {
         assert_eq!(balance(&through_gateway, wallet, VSM), GENESIS_BALANCE + 7);

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod access;
+mod accounts;
 mod api;
 mod archive;
 mod audit;
@@ -17,9 +18,13 @@ mod cluster_quarantine;
 mod cluster_quorum;
 mod cluster_readiness;
 mod common;
+mod conventions;
+mod events;
 mod faults;
 mod forward;
+mod idempotency;
 mod integrity;
+mod journal;
 mod money;
 mod overload;
 mod quotas;

@@ -212,7 +212,7 @@ fn fees_appear_in_the_block_list_and_in_the_receiver_stream() {
     let (ledger, _, node) = start(3);
     let client = client(&node);
     create_token(&ledger, &client, policy(&ledger), Vec::new());
-    let mut changes = client.stream_wallet(ledger.wallets[0]).expect("a stream");
+    let mut changes = client.stream_wallet(ledger.wallets[0], None).expect("a stream");
     let mut blocks = client.stream_blocks(None).expect("a stream");
     let two = vec![pay(&ledger, EUR, 1, 2, 100), pay(&ledger, EUR, 1, 2, 1_000)];
     submit_ok(&client, &signed(&ledger, 1, two));
@@ -222,11 +222,11 @@ fn fees_appear_in_the_block_list_and_in_the_receiver_stream() {
     let taken = vec![TokenAmount { token: EUR, amount: Amount(2 + 11) }];
     assert_eq!(fees, [vec![], taken.clone(), vec![]]);
     let (change, block) = with_timeout("the streams", move || {
-        let change = changes.next().expect("open").expect("a change").version;
+        let change = changes.next().expect("open").expect("a change");
         (change, blocks.next().expect("open").expect("a block"))
     });
-    let Record::WalletState(state) = change.record else { panic!("a state") };
-    assert_eq!((state.token, state.balance.0), (EUR, 13));
+    let earned: Vec<_> = change.entries.iter().map(|it| (it.token, it.amount.0)).collect();
+    assert_eq!(earned, [(EUR, 2), (EUR, 11)]);
     assert_eq!(block.fees, taken);
     assert_eq!(held(&client, ledger.wallets[0], EUR).balance.0, 13);
     stop_and_audit(&ledger, node);

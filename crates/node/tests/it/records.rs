@@ -194,12 +194,13 @@ fn rows_of_every_table_can_be_read_traced_listed_and_proven() {
     let rows = make_rows(&ledger, address, &client);
     let sample_keys = sample_keys(&ledger, &rows);
     // The remaining tables are tested elsewhere: memberships in `cluster_api`, user tables and
-    // netting limits in the ledger's tests, nettings in the terminal's, and quotas and suspensions
-    // in `quotas`.
+    // netting limits in the ledger's tests, nettings in the terminal's, quotas and suspensions in
+    // `quotas`, and the last four in `accounts` and `idempotency`.
     let mut tables: Vec<_> = sample_keys.iter().map(|(table, _, _)| *table).collect();
     tables.extend([Table::Memberships, Table::Relations, Table::Rows]);
     tables.extend([Table::Nettings, Table::NettingAccounts, Table::NettingLimits]);
     tables.extend([Table::Quotas, Table::Suspensions]);
+    tables.extend([Table::Labels, Table::ExternalIds, Table::Refunds, Table::Closures]);
     assert_eq!(tables, Table::ALL);
     for (table, text, key) in &sample_keys {
         let table_name = name(*table);
@@ -351,13 +352,13 @@ fn missing_rows_and_invalid_requests_get_specific_error_codes() {
         (format!("/v1/records/wallets?of={user}"), "table"),
         (format!("/v1/records/nothing/{absent}"), "table"),
         (format!("/v1/proofs/records/nothing/{absent}"), "table"),
-        ("/v1/records/actions".to_owned(), "query"),
+        ("/v1/records/actions".to_owned(), "of"),
         ("/v1/records/actions?of=".to_owned(), "of"),
         ("/v1/records/actions?of=me".to_owned(), "of"),
         ("/v1/records/actions?of=-1".to_owned(), "of"),
         ("/v1/records/actions?of=kju1xyz".to_owned(), "of"),
         ("/v1/records/actions?of=kjw1xyz".to_owned(), "of"),
-        (format!("/v1/records/actions?of={user}&limit=x"), "query"),
+        (format!("/v1/records/actions?of={user}&limit=x"), "limit"),
         (format!("/v1/records/actions?of={user}&cursor=x"), "cursor"),
         (format!("/v1/records/actions?of={user}&cursor=1.2"), "cursor"),
         (format!("/v1/records/actions?of={user}&cursor=1.2.3.4"), "cursor"),
@@ -372,7 +373,8 @@ fn missing_rows_and_invalid_requests_get_specific_error_codes() {
     }
     let unknown = get(address, &format!("/v1/transactions/{absent}/reversal-evidence"));
     assert_code(&unknown, 404, "unknown_transaction");
-    for limit in ["0", "1000000"] {
+    assert_code(&get(address, "/v1/records/actions?of=1&limit=0"), 400, "bad_request");
+    for limit in ["1", "1000000"] {
         let page: RecordPage = read(address, &format!("/v1/records/actions?of=1&limit={limit}"));
         assert_eq!(page.records, []);
     }

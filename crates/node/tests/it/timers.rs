@@ -193,7 +193,7 @@ fn a_schedule_records_failed_runs_and_the_payee_stream_sees_successful_ones() {
     let operations = vec![empty, schedule(&ledger, VSM, 1, 0, NOON + 1_000, 2)];
     let id = submit_ok(&client(&node), &signed(&ledger, 1, operations));
     let schedule_id = ScheduleId::derive(id, 1, 0);
-    let mut changes = client(&node).stream_wallet(ledger.wallets[0]).expect("a stream");
+    let mut changes = client(&node).stream_wallet(ledger.wallets[0], None).expect("a stream");
     clock.set(NOON + 65_000);
     wait_until("it ends", || paid(&node, schedule_id).1 == ScheduleStatus::Ended);
     let Record::Schedule(record) = record(node.address(), "schedules", schedule_id).record else {
@@ -203,8 +203,7 @@ fn a_schedule_records_failed_runs_and_the_payee_stream_sees_successful_ones() {
     assert_eq!(record.paid, 1);
     let change =
         with_timeout("the stream", move || changes.next().expect("open").expect("a change"));
-    let Record::WalletState(state) = change.version.record else { panic!("a state") };
-    assert_eq!(state.balance.0, GENESIS_BALANCE + 10);
+    assert_eq!(change.entries[0].balance, Some(kanjo_types::Amount(GENESIS_BALANCE + 10).into()));
     let page = Page { before: None, limit: None };
     let history = client(&node).history(ledger.wallets[0], VSM, page).expect("a history");
     assert_eq!(history.versions.len(), 2);

@@ -8,6 +8,8 @@
 //! DIR/control            socket for commands, while the terminal runs
 //! ```
 
+use jiff::Timestamp;
+use kanjo_client::api::journal::Period;
 use kanjo_netting::bilateral::ChainError;
 use kanjo_netting::commitment::PairSecret;
 use kanjo_netting::roster::Member;
@@ -85,6 +87,9 @@ pub enum SetupError {
         characters"
     )]
     InvalidName(usize),
+    /// The time zone is not in the IANA database.
+    #[error("there is no time zone '{0}': specify an IANA name, such as Asia/Tokyo")]
+    TimeZone(String),
     /// The arrangement has fewer than two banks.
     #[error("an arrangement needs at least two banks")]
     TooFewBanks,
@@ -120,6 +125,9 @@ pub struct PeerInfo {
     /// The bank's business identifier code (ISO 9362), used in imported and exported files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bic: Option<String>,
+    /// The bank's clearing system member ids, each as `ID` or `SYSTEM:ID`, such as `JPZGN:0005`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub member_ids: Vec<String>,
     /// The terminal's address, as `host:port`.
     pub address: String,
     /// The public key that verifies the bank's signatures.
@@ -134,7 +142,7 @@ pub struct PeerInfo {
 
 impl PeerInfo {
     fn names(&self) -> impl Iterator<Item = &str> {
-        [Some(self.name.as_str()), self.bic.as_deref()].into_iter().flatten()
+        [&self.name].into_iter().chain(&self.bic).chain(&self.member_ids).map(String::as_str)
     }
 }
 
@@ -168,6 +176,9 @@ pub struct Arrangement {
     pub currency: String,
     /// Decimal places of the currency.
     pub decimals: u8,
+    /// The IANA time zone in which a settlement date begins; UTC by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
     /// The settlement ledger. Without one, terminals only record obligations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ledger: Option<LedgerConfig>,
@@ -200,6 +211,7 @@ impl Arrangement {
         if self.banks.len() < 2 {
             return Err(SetupError::TooFewBanks);
         }
+        self.today()?;
         let is_bad = |name: &str| name.trim().is_empty() || name.contains(char::is_control);
         if let Some(index) = self.banks.iter().position(|card| card.names().any(is_bad)) {
             return Err(SetupError::InvalidName(index + 1));
@@ -226,9 +238,19 @@ impl Arrangement {
         found.map_or(Ok(()), |(what, _)| Err(SetupError::Duplicate(what)))
     }
 
+    /// Returns the current date in the arrangement's time zone, as `YYYY-MM-DD`.
+    ///
+    /// # Errors
+    /// [`SetupError::TimeZone`].
+    pub fn today(&self) -> Result<String, SetupError> {
+        let period = Period::parse(None, None, self.time_zone.as_deref());
+        let unknown = |_| SetupError::TimeZone(self.time_zone.clone().unwrap_or_default());
+        Ok(Timestamp::now().to_zoned_datetime(period.map_err(unknown)?.zone).date().to_string())
+    }
+
     /// Returns the roster context: a digest of the name, currency, ledger, token, and the banks'
-    /// names, codes and connection keys. Addresses and timeouts may change, and the roster itself
-    /// covers the other keys.
+    /// names, BICs and connection keys. Addresses, member ids, timeouts and the time zone may
+    /// change, and the roster itself covers the other keys.
     #[must_use]
     pub fn context(&self) -> Hash {
         let banks = self.banks.iter().map(|card| (&card.name, &card.bic, card.transport_key));
@@ -255,7 +277,7 @@ impl Arrangement {
         Roster::new(&self.context(), self.members())
     }
 
-    /// Finds a bank by name or BIC, ignoring case.
+    /// Finds a bank by name, BIC or member id, ignoring case.
     #[must_use]
     pub fn find(&self, query: &str) -> Option<Party> {
         let is = |name: &str| normalized(name).eq(normalized(query));
@@ -315,6 +337,7 @@ impl MasterSecret {
         Ok(PeerInfo {
             name: name.to_owned(),
             bic,
+            member_ids: Vec::new(),
             address: address.to_owned(),
             signing_key: self.signing()?.public(),
             agreement_key: PairSecret::public(&self.derive(AGREEMENT)),

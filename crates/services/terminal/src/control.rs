@@ -6,12 +6,14 @@
 //! the running terminal may still use an older `arrangement.json`.
 
 use crate::config::PeerInfo;
-use crate::files::EntryError;
+use crate::files::{EntryError, named_bank};
 use crate::ledger::LedgerError;
 use crate::limits::{PreferenceChange, PreferencesFile};
 use crate::rings::{RingRequest, RingStatus};
 use crate::rounds::{RoundDriver, RoundError};
 use crate::service::{Service, TerminalError};
+use crate::state_machine::Booking;
+use jiff::civil::Date;
 use kanjo_netting::round::Phase;
 use kanjo_netting::{Obligation, Party};
 use kanjo_types::{Hash, NettingId, UserId, WalletId};
@@ -45,8 +47,18 @@ pub struct Instruction {
     pub to: String,
     /// The amount in smallest units.
     pub amount: u64,
-    /// The payment reference, which must be unique per payee.
+    /// The payment reference, which must be unique per payee. A UETR must be unique overall.
     pub reference: String,
+    /// The settlement date, as `YYYY-MM-DD`.
+    pub date: Option<String>,
+}
+
+impl Instruction {
+    /// Returns the settlement date if it is after `today`.
+    #[must_use]
+    pub fn held_until(&self, today: &str) -> Option<&str> {
+        self.date.as_deref().filter(|date| *date > today)
+    }
 }
 
 /// A command.
@@ -55,6 +67,8 @@ pub struct Instruction {
 pub enum Request {
     /// Adds these obligations atomically.
     Owe(Vec<Instruction>),
+    /// Checks these obligations without adding them.
+    Check(Vec<Instruction>),
     /// Returns the terminal's status.
     Status,
     /// Lists all obligations.
@@ -113,6 +127,8 @@ pub struct BilateralPosition {
     pub payable: u128,
     /// The amount that it has not accepted yet.
     pub unaccepted: u128,
+    /// The amount that is held until a later settlement date.
+    pub held: u128,
     /// The error from the last delivery attempt, if any.
     pub error: Option<String>,
 }
@@ -130,6 +146,10 @@ pub struct ListedObligation {
     pub reference: String,
     /// Whether both banks have signed it.
     pub signed: bool,
+    /// The round that settled it.
+    pub settled_in: Option<u64>,
+    /// The settlement date for which it waits.
+    pub held_until: Option<String>,
 }
 
 /// The response to a command.
@@ -151,6 +171,8 @@ pub enum Response {
         /// The status on the ledger, if the arrangement has one.
         ledger: Option<Box<LedgerStatus>>,
     },
+    /// The zero-based position and the reason of every instruction that would be rejected.
+    Problems(Vec<(usize, String)>),
     /// All obligations.
     List(Vec<ListedObligation>),
     /// The latest ring, if any.
@@ -234,6 +256,12 @@ fn with_path_hint(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
         ErrorKind::InvalidInput => io::Error::new(ErrorKind::InvalidInput, why),
         _ => error,
     }
+}
+
+/// Returns whether a terminal is running in `dir`.
+#[must_use]
+pub fn is_running(dir: &Path) -> bool {
+    UnixStream::connect(socket(dir)).is_ok()
 }
 
 /// Sends a command to the terminal running in `dir`. `roster` identifies the arrangement that the
@@ -341,9 +369,16 @@ fn serve(stream: UnixStream, service: &Arc<Service>) -> io::Result<()> {
 
 fn answer(service: &Arc<Service>, request: Request) -> Response {
     match request {
-        Request::Owe(instructions) => owe(service, instructions),
+        Request::Owe(instructions) => with_bookings(service, instructions, |all| {
+            let count = all.len() as u64;
+            service.owe(all).map(|()| Response::Done(count))
+        }),
+        Request::Check(instructions) => with_bookings(service, instructions, |all| {
+            let problems = service.check(&all)?.into_iter();
+            Ok(Response::Problems(problems.map(|(at, why)| (at, why.to_string())).collect()))
+        }),
         Request::Status => status(service),
-        Request::List => list(service),
+        Request::List => service.obligations().map_or_else(Response::from, Response::List),
         Request::PayIn(amount, force) => on_ledger(service, |rounds| rounds.pay_in(amount, force)),
         Request::PayOut(amount, force) => {
             on_ledger(service, |rounds| rounds.pay_out(service, amount, force))
@@ -404,34 +439,42 @@ fn ledger_status(service: &Service) -> Option<Box<LedgerStatus>> {
     }))
 }
 
-fn owe(service: &Service, instructions: Vec<Instruction>) -> Response {
-    let count = instructions.len() as u64;
-    let read =
-        |(place, one): (usize, Instruction)| obligation(service, one).map_err(|why| (place, why));
-    let all: Result<Vec<Obligation>, _> = (1..).zip(instructions).map(read).collect();
-    match all.map(|all| service.owe(all)) {
-        Ok(Ok(())) => Response::Done(count),
-        Ok(Err(error)) => error.into(),
+fn with_bookings(
+    service: &Service,
+    instructions: Vec<Instruction>,
+    action: impl FnOnce(Vec<Booking>) -> Result<Response, TerminalError>,
+) -> Response {
+    let today = match service.arrangement().today() {
+        Ok(today) => today,
+        Err(error) => return Response::Refused(error.to_string()),
+    };
+    let read = |(place, one): (usize, Instruction)| {
+        booking(service, one, &today).map_err(|why| (place, why))
+    };
+    match (1..).zip(instructions).map(read).collect() {
+        Ok(all) => action(all).unwrap_or_else(Response::from),
         Err((place, why)) => Response::Refused(format!("instruction {place}: {why}")),
     }
 }
 
-fn obligation(service: &Service, one: Instruction) -> Result<Obligation, EntryError> {
-    let Instruction { to, amount, reference } = one;
+fn booking(service: &Service, one: Instruction, today: &str) -> Result<Booking, EntryError> {
+    let held_until = one.held_until(today).map(str::to_owned);
+    let Instruction { to, amount, reference, date } = one;
+    let is_date = |text: &str| {
+        text.len() == 10 && text.parse::<Date>().is_ok_and(|it| it.to_string() == text)
+    };
+    if !date.as_deref().is_none_or(is_date) {
+        return Err(EntryError::Date);
+    }
     let reference = reference.trim().to_owned();
     // Checked here rather than in the state machine, since old journals may contain empty
     // references.
     if reference.is_empty() {
         return Err(EntryError::NoReference);
     }
-    let all = service.arrangement();
-    let payee = all.find(&to).ok_or_else(|| {
-        EntryError::UnknownBank(
-            to.clone(),
-            all.banks.iter().map(|card| card.name.clone()).collect(),
-        )
-    })?;
-    Ok(Obligation { payer: service.me(), payee, amount, reference })
+    let payee = named_bank(&to, service.arrangement())?;
+    let obligation = Obligation { payer: service.me(), payee, amount, reference };
+    Ok(Booking { obligation, held_until })
 }
 
 fn status(service: &Service) -> Response {
@@ -445,6 +488,7 @@ fn status(service: &Service) -> Response {
             receivable: amounts.receivable,
             payable: amounts.payable,
             unaccepted: amounts.unaccepted,
+            held: amounts.held,
             error: service.last_error(party),
         }
     };
@@ -452,19 +496,4 @@ fn status(service: &Service) -> Response {
     let (bank, counterparties) = (all.name_of(me), others.map(counterparties).collect());
     let (fatal_error, ledger) = (service.halted(), ledger_status(service));
     Response::Status { bank, position, counterparties, fatal_error, ledger }
-}
-
-fn list(service: &Service) -> Response {
-    let all = service.arrangement();
-    let listed = |(one, signed): (Obligation, bool)| ListedObligation {
-        from: all.name_of(one.payer),
-        to: all.name_of(one.payee),
-        amount: one.amount,
-        reference: one.reference,
-        signed,
-    };
-    match service.obligations() {
-        Ok(found) => Response::List(found.into_iter().map(listed).collect()),
-        Err(error) => error.into(),
-    }
 }

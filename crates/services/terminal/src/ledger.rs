@@ -122,7 +122,7 @@ impl LedgerClient {
 
     fn submit(&self, operations: Vec<Operation>) -> Result<TransactionId, LedgerError> {
         let draft = TransactionBuilder::new(self.config.chain, self.user).operations(operations);
-        match self.client.submit_binary(&draft.sign(&self.key)?)? {
+        match self.client.submit_for_outcome(&draft.sign(&self.key)?)? {
             SubmitOutcome::Recorded { id, result: ResultCode::Ok, .. } => Ok(id),
             SubmitOutcome::Recorded { result, .. } => Err(LedgerError::Failed(result)),
             SubmitOutcome::Refused { refusal, field } => {

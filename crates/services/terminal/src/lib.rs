@@ -21,13 +21,15 @@
 //! # Invariants
 //! - Every event is durable before any resulting message is sent or command is acknowledged. After
 //!   a crash, a terminal therefore repeats the same offers and signatures, never different ones.
-//! - An instruction is rejected if it reuses a reference for the same payee, so importing a file
-//!   twice has no further effect.
+//! - An instruction is rejected if it reuses a UETR, or another reference for the same payee, so
+//!   importing a file twice has no further effect.
+//! - An instruction with a future settlement date is neither offered nor owed before that date.
 //! - The work and storage that another bank can cause are bounded: one offer at a time, and a
 //!   limited number of unsettled obligations.
 //! - Every signature is bound to the shared arrangement, including its names and keys.
 #![forbid(unsafe_code)]
 
+mod agents;
 pub mod config;
 pub mod control;
 pub mod files;

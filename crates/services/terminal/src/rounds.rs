@@ -7,16 +7,17 @@
 //!                └─ changes to this bank's balance ──▶ state machine, journal
 //! ```
 //! This module has no durable state: after a restart it rebuilds the round from the ledger. A
-//! settlement takes effect only once it is on the ledger.
+//! settlement takes effect only once it is on the ledger. When a round has ended, the terminal
+//! leaves it; once all participants have, the ledger lets the next one open.
 
 use crate::ledger::{BoardEntry, BoardEvent, LedgerClient, LedgerError};
 use crate::limits::PreferenceChange;
 use crate::service::{Service, TerminalError};
 use crate::state_machine::BalanceChange;
-use kanjo_netting::Party;
 use kanjo_netting::round::{Message, MessageError, Phase, Round, Timeouts};
 use kanjo_netting::settlement::{Books, SettledChain, Settlement};
-use kanjo_types::netting::NettingRecord;
+use kanjo_netting::{LEAVE_MESSAGE, Party};
+use kanjo_types::netting::{MESSAGES_MAX, NettingRecord};
 use kanjo_types::{Amount, Hash, ResultCode, codec};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,6 +36,8 @@ const GRACE_MS: u64 = 1_000;
 const SUBMIT_STAGGER: Duration = Duration::from_millis(700);
 /// Time after which a response that has not appeared on the board is posted again.
 const REPOST_AFTER: Duration = Duration::from_secs(3);
+/// Maximum time that opening a round waits for the participants to leave the one that has ended.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An error in polling a round or executing a command.
 #[derive(Debug, thiserror::Error)]
@@ -72,6 +75,8 @@ pub struct RoundStatus {
     pub error: Option<String>,
     /// The latest time at which the current round ends.
     until: Option<Instant>,
+    /// Whether the latest round has ended, but not all participants have left it.
+    is_closing: bool,
 }
 
 /// The driver that takes part in rounds while the terminal runs.
@@ -184,26 +189,67 @@ impl RoundDriver {
         }
         let now_ms = state.now_ms(time_ms).saturating_sub(GRACE_MS);
         if let Some(round) = state.round.take_if(|round| round.phase() == Phase::Empty) {
-            self.end(&round, "had nothing to settle");
+            let is_deferred = round.deferred().next().is_some();
+            let how = if is_deferred { "settled nothing" } else { "had nothing to settle" };
+            self.end(service, &round, how);
         } else if !netting.is_open(time_ms.max(now_ms))
             && let Some(round) = state.round.take()
         {
-            self.end(&round, "ended without a settlement");
+            self.end(service, &round, "ended without a settlement");
         }
+        let is_present = |count: &u8| netting.is_open(now_ms) && (1..MESSAGES_MAX).contains(count);
+        let phase = state.round.as_ref().map(Round::phase);
         {
             let mut status = self.status.lock();
-            status.phase = state.round.as_ref().map(Round::phase);
+            status.phase = phase;
             let left = Duration::from_millis(netting.until_ms().saturating_sub(now_ms));
-            status.until = status.phase.and_then(|_| Instant::now().checked_add(left));
-            status.netting = Some(netting);
+            status.until = phase.and_then(|_| Instant::now().checked_add(left));
+            status.is_closing = phase.is_none() && netting.message_counts.iter().any(is_present);
+            status.netting = Some(netting.clone());
         }
-        self.respond(service, state, now_ms)
+        // An expired phase ends only with the next block, which this bank's message may have to
+        // trigger. So respond to the state that the round will have then.
+        let mut advanced = state.round.clone();
+        advanced.iter_mut().for_each(|round| round.tick(now_ms));
+        match advanced.filter(|round| round.phase() != Phase::Empty) {
+            Some(round) => self.respond(service, state, &round),
+            None if netting
+                .message_counts
+                .get(usize::from(self.ledger.me.0))
+                .is_some_and(is_present) =>
+            {
+                self.post(netting.round, LEAVE_MESSAGE.to_vec())
+            }
+            None => Ok(()),
+        }
     }
 
-    fn end(&self, round: &Round, how: &str) {
-        let out = round.excluded().iter().map(|(party, fault)| format!("; {party} {fault}"));
-        let last = format!("round {} {how}{}", round.number(), out.collect::<String>());
-        self.status.lock().last = Some(last);
+    /// Records the outcome of a round, with the deferrals that concern this bank.
+    fn end(&self, service: &Service, round: &Round, how: &str) {
+        let (me, all) = (self.ledger.me, service.arrangement());
+        let mut notes = vec![format!("round {} {how}", round.number())];
+        let payees = round.deferred().filter(|(payer, _)| *payer == me);
+        let payees: Vec<String> = payees.map(|(_, payee)| all.name_of(payee)).collect();
+        if !payees.is_empty() {
+            let limits = service.preferences();
+            let (cause, remedy) = match limits.multilateral.is_none() && limits.bilateral.is_empty()
+            {
+                true => ("short of funds", "pay in more"),
+                false => ("short of funds or at a limit", "pay in more or raise the limit"),
+            };
+            let payees = payees.join(", ");
+            notes
+                .push(format!("this bank was {cause} and deferred payments to {payees}: {remedy}"));
+        }
+        for (payer, _) in round.deferred().filter(|(_, payee)| *payee == me) {
+            let payer = all.name_of(payer);
+            notes.push(format!(
+                "{payer} was short or at a limit and deferred payments to this bank"
+            ));
+        }
+        notes.extend(round.excluded().iter().map(|(party, fault)| format!("{party} {fault}")));
+        let mut status = self.status.lock();
+        (status.last, status.is_closing) = (Some(notes.join("; ")), true);
     }
 
     /// Processes all events of one version of the netting's row. Changes to this bank's balance are
@@ -222,9 +268,13 @@ impl RoundDriver {
         let opened = opened.filter(|item| item.time_ms == netting.opened_ms);
         let books = opened.map(|item| self.ledger.books(item.at)).transpose()?;
         let changes = items.iter().filter_map(|item| self.change(item)).collect();
+        if items.iter().any(|item| matches!(item.event, BoardEvent::Settled(_))) {
+            // A command that sees the new balance must also wait for the round to close.
+            self.status.lock().is_closing = true;
+        }
         service.apply_ledger_changes(version, changes)?;
         for item in items {
-            self.apply_entry(state, netting, item, books.as_ref());
+            self.apply_entry(service, state, netting, item, books.as_ref());
         }
         state.seen = Some(version);
         Ok(())
@@ -251,6 +301,7 @@ impl RoundDriver {
     /// Applies an event to the current round.
     fn apply_entry(
         &self,
+        service: &Service,
         state: &mut State,
         netting: &NettingRecord,
         item: &BoardEntry,
@@ -281,18 +332,18 @@ impl RoundDriver {
                     round.changed(by, time_ms);
                 }
             }
-            BoardEvent::Settled(settlement) => self.settled(state, time_ms, settlement),
+            BoardEvent::Settled(settlement) => self.settled(service, state, time_ms, settlement),
         }
     }
 
-    fn settled(&self, state: &mut State, time_ms: u64, settlement: &Settlement) {
+    fn settled(&self, service: &Service, state: &mut State, time_ms: u64, settlement: &Settlement) {
         let Some(mut round) = state.round.take() else { return };
         round.tick(time_ms);
         let is_whole = round.settlement().is_some_and(|whole| whole.chains == settlement.chains);
         if is_whole {
             let debts = settlement.chains.len();
             let word = if debts == 1 { "debt" } else { "debts" };
-            return self.end(&round, &format!("settled {debts} {word} between banks"));
+            return self.end(service, &round, &format!("settled {debts} {word} between banks"));
         }
         // A subset settled among themselves, which invalidates their proofs for the others.
         settlement.parties.iter().for_each(|one| round.changed(one.party, time_ms));
@@ -300,17 +351,17 @@ impl RoundDriver {
     }
 
     /// Posts the message that the round is waiting for, or submits the settlement.
-    fn respond(&self, service: &Service, state: &mut State, now_ms: u64) -> Result<(), RoundError> {
-        let Some(round) = &state.round else { return Ok(()) };
-        // An expired phase ends only with the next block, which this bank's message may have to
-        // trigger. So respond to the state that the round will have then.
-        let mut advanced = round.clone();
-        advanced.tick(now_ms);
+    fn respond(
+        &self,
+        service: &Service,
+        state: &mut State,
+        advanced: &Round,
+    ) -> Result<(), RoundError> {
         if let Some(settlement) = advanced.settlement() {
             return self.submit_settlement(state, &settlement);
         }
         state.proven = None;
-        let Some(message) = service.round_message(&advanced, &random()?)? else { return Ok(()) };
+        let Some(message) = service.round_message(advanced, &random()?)? else { return Ok(()) };
         let me = self.ledger.me;
         let subject = (advanced.phase(), advanced.consent(me), advanced.must_defer_all(me));
         let is_posted =
@@ -318,9 +369,12 @@ impl RoundDriver {
         if state.posted.is_some_and(is_posted) {
             return Ok(());
         }
-        let posted = self.ledger.post(advanced.number(), codec::to_bytes(&message));
         state.posted = Some((subject, Instant::now()));
-        match posted {
+        self.post(advanced.number(), codec::to_bytes(&message))
+    }
+
+    fn post(&self, round: u64, message: Vec<u8>) -> Result<(), RoundError> {
+        match self.ledger.post(round, message) {
             // The round has expired.
             Err(LedgerError::Failed(ResultCode::NoSuchRound)) => Ok(()),
             posted => Ok(posted?),
@@ -400,6 +454,12 @@ impl RoundDriver {
     /// # Errors
     /// [`RoundError`] if the transaction fails.
     pub fn open(&self) -> Result<(), RoundError> {
+        let start = Instant::now();
+        let is_ending =
+            |status: RoundStatus| status.is_closing || status.phase == Some(Phase::Settled);
+        while is_ending(self.status()) && start.elapsed() < LEAVE_TIMEOUT {
+            std::thread::sleep(POLL_INTERVAL / 5);
+        }
         Ok(self.ledger.open()?)
     }
 }

@@ -8,14 +8,15 @@
 //! ```
 
 use crate::config::{Arrangement, PeerInfo, SetupError, secret};
-use crate::control::{self, ControlSocket};
+use crate::control::{self, ControlSocket, ListedObligation};
 use crate::journal::{Journal, JournalError};
 use crate::ledger::LedgerClient;
 use crate::limits::{PreferenceChange, PreferenceError, PreferencesFile};
 use crate::rings::Rings;
 use crate::rounds::{self, RoundDriver};
 use crate::state_machine::{
-    BalanceChange, BilateralAmounts, Event, OFFER_BATCH_MAX, StateMachine, StateMachineError,
+    BalanceChange, BilateralAmounts, Booking, Event, InstructionError, OFFER_BATCH_MAX,
+    StateMachine, StateMachineError,
 };
 use bytes::Bytes;
 use kanjo_client::Client;
@@ -43,6 +44,8 @@ pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Initial and maximum delay of the exponential back-off between delivery attempts.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+/// Interval between checks for held instructions that are due.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum size of an incoming offer, in bytes.
 const OFFER_BYTES_MAX: usize = 512 << 10;
 // Our own offers fit: the overhead is 16 bytes per obligation and 152 bytes per offer.
@@ -203,18 +206,40 @@ impl Service {
     ///
     /// # Errors
     /// [`TerminalError`] if an instruction is invalid or the journal cannot be written.
-    pub fn owe(&self, all: Vec<Obligation>) -> Result<(), TerminalError> {
-        let payees: Vec<Party> = all.iter().map(|one| one.payee).collect();
+    pub fn owe(&self, all: Vec<Booking>) -> Result<(), TerminalError> {
+        self.queue(|state| Ok(Some(state.instruct(all)?)))
+    }
+
+    /// Returns the instructions that [`Self::owe`] would reject, by zero-based position.
+    pub(crate) fn check(
+        &self,
+        all: &[Booking],
+    ) -> Result<Vec<(usize, InstructionError)>, TerminalError> {
+        Ok(self.durable.lock().state()?.check(all))
+    }
+
+    /// Journals a change to the queues of instructions, and wakes the tasks that deliver them.
+    fn queue(
+        &self,
+        change: impl FnOnce(&mut StateMachine) -> Result<Option<Event>, StateMachineError>,
+    ) -> Result<(), TerminalError> {
         let mut durable = self.durable.lock();
-        let event = durable.state()?.instruct(all)?;
+        let Some(event) = change(durable.state()?)? else { return Ok(()) };
         durable.persist(Some(&event))?;
         drop(durable);
-        for payee in payees {
-            if let Some(other) = self.counterparties.get(&payee) {
-                other.instructed.notify_one();
-            }
-        }
+        self.counterparties.values().for_each(|other| other.instructed.notify_one());
         Ok(())
+    }
+
+    /// Queues held instructions on their dates, until the terminal halts or stops.
+    async fn release_when_due(self: Arc<Self>) {
+        while let Ok(today) = self.arrangement.today() {
+            let service = self.clone();
+            if blocking(move || service.queue(|state| Ok(state.release(&today)))).await.is_err() {
+                return;
+            }
+            tokio::time::sleep(RELEASE_INTERVAL).await;
+        }
     }
 
     /// Returns the driver of netting rounds, if the arrangement has a ledger.
@@ -354,22 +379,36 @@ impl Service {
         peers.iter().any(|one| one.peer.number == party.0 && one.connected.iter().all(|is| *is))
     }
 
-    /// Returns every obligation of this bank, and whether both parties have signed it.
+    /// Returns every obligation of this bank, with its state.
     ///
     /// # Errors
     /// [`TerminalError`] if the terminal has halted or stopped, since the latest obligations may
     /// not be durable.
-    pub fn obligations(&self) -> Result<Vec<(Obligation, bool)>, TerminalError> {
+    pub fn obligations(&self) -> Result<Vec<ListedObligation>, TerminalError> {
         let mut durable = self.durable.lock();
         let state = durable.state()?;
-        let terminal = state.terminal();
+        let unsigned = |one: &Obligation| ListedObligation {
+            from: self.arrangement.name_of(one.payer),
+            to: self.arrangement.name_of(one.payee),
+            amount: one.amount,
+            reference: one.reference.clone(),
+            signed: false,
+            settled_in: None,
+            held_until: None,
+        };
         let mut all = Vec::new();
-        for (pair, _) in terminal.unsettled_amounts() {
-            let Some(chain) = terminal.chain(pair) else { continue };
-            let signed = (0..).map(|place: u64| place < chain.agreed());
-            all.extend(chain.obligations().iter().cloned().zip(signed));
+        for (pair, _) in state.terminal().unsettled_amounts() {
+            let Some(chain) = state.terminal().chain(pair) else { continue };
+            all.extend((0..).zip(chain.obligations()).map(|(index, one)| ListedObligation {
+                signed: index < chain.agreed(),
+                settled_in: state.settled_in(pair, index),
+                ..unsigned(one)
+            }));
         }
-        all.extend(state.waiting().map(|one| (one.clone(), false)));
+        all.extend(state.waiting().map(unsigned));
+        for (date, one) in state.held() {
+            all.push(ListedObligation { held_until: Some(date.clone()), ..unsigned(one) });
+        }
         Ok(all)
     }
 
@@ -608,7 +647,8 @@ pub async fn start(
         rounds::start(rounds, &service).map_err(StartError::Thread)?;
     }
     let deliver = |payee: &Party| tokio::spawn(service.clone().deliver(*payee));
-    let tasks = service.counterparties.keys().map(deliver).collect();
+    let release = tokio::spawn(service.clone().release_when_due());
+    let tasks = service.counterparties.keys().map(deliver).chain([release]).collect();
     Ok(RunningTerminal { service, mesh, tasks, controls })
 }
 

@@ -3,9 +3,10 @@
 //! It is deterministic and does no I/O, so replaying the journal restores it after a restart.
 
 use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_bank_files::interbank::is_uetr;
 use kanjo_netting::bilateral::{Acceptance, ChainError, ObligationChain, Offer};
 use kanjo_netting::obligation::ObligationError;
-use kanjo_netting::settlement::Settlement;
+use kanjo_netting::settlement::{Pair, Settlement};
 use kanjo_netting::terminal::{Preferences, StateMismatch, Terminal};
 use kanjo_netting::{Obligation, Party};
 use kanjo_types::invariant::narrow;
@@ -15,11 +16,37 @@ use std::ops::Range;
 /// Maximum number of obligations that a terminal puts in one offer.
 pub const OFFER_BATCH_MAX: usize = 1_000;
 
+/// An obligation that this bank instructs.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Booking {
+    /// The obligation.
+    pub obligation: Obligation,
+    /// The date before which it is not offered, as `YYYY-MM-DD`, which sorts chronologically.
+    pub held_until: Option<String>,
+}
+
+impl From<Obligation> for Booking {
+    fn from(obligation: Obligation) -> Self {
+        Self { obligation, held_until: None }
+    }
+}
+
+/// The key by which duplicates are detected: a reference, and the payee that it is unique for.
+pub(crate) type Identity = (Option<Party>, String);
+
+/// Returns an obligation's identity. A UETR names one payment, whichever bank it is routed through.
+pub(crate) fn identity(one: &Obligation) -> Identity {
+    match is_uetr(&one.reference) {
+        true => (None, one.reference.to_ascii_lowercase()),
+        false => (Some(one.payee), one.reference.clone()),
+    }
+}
+
 /// A state transition, as recorded in the journal.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Event {
     /// The bank instructed these obligations, atomically.
-    Instructed(Vec<Obligation>),
+    Instructed(Vec<Booking>),
     /// The oldest queued instructions for a payee were signed and offered to it.
     Offered {
         /// The payee.
@@ -38,6 +65,8 @@ pub enum Event {
         /// The changes in that version.
         changes: Vec<BalanceChange>,
     },
+    /// The instructions that were held until this date or an earlier one were queued.
+    Released(String),
 }
 
 /// A change to this bank's balance that is recorded on the ledger.
@@ -51,20 +80,29 @@ pub enum BalanceChange {
     Settled(Box<Settlement>),
 }
 
+/// The reason an instruction was rejected.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InstructionError {
+    /// The obligation is invalid.
+    #[error(transparent)]
+    Obligation(#[from] ObligationError),
+    /// The reference is that of an earlier instruction.
+    #[error("the reference '{0}' was already used for this bank")]
+    DuplicateReference(String),
+    /// The UETR is that of an earlier instruction.
+    #[error("the payment with the UETR {0} was already recorded")]
+    DuplicateUetr(String),
+    /// The obligation could never be offered.
+    #[error(transparent)]
+    Chain(#[from] ChainError),
+}
+
 /// The reason an input was rejected. The state is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StateMachineError {
-    /// An instruction is invalid.
+    /// The instruction at this one-based position is invalid.
     #[error("instruction {0}: {1}")]
-    Instruction(usize, ObligationError),
-    /// An instruction reuses a reference.
-    #[error("instruction {place}: the reference '{reference}' was already used for this bank")]
-    DuplicateReference {
-        /// The instruction's one-based position.
-        place: usize,
-        /// Its reference.
-        reference: String,
-    },
+    Instruction(usize, InstructionError),
     /// The journal records an offer of more obligations than were instructed.
     #[error("{count} obligations were offered to {payee}, but only {waiting} were instructed")]
     NotInstructed {
@@ -95,13 +133,21 @@ pub struct BilateralAmounts {
     pub receivable: u128,
     /// The amount that this bank has instructed and the other has not accepted yet.
     pub unaccepted: u128,
+    /// The amount that this bank has instructed for a later date.
+    pub held: u128,
 }
 
 /// A terminal's protocol state, with the instructions that are queued for each payee.
 pub struct StateMachine {
     terminal: Terminal,
     waiting: BTreeMap<Party, VecDeque<Obligation>>,
-    references: BTreeSet<(Party, String)>,
+    /// The instructions that wait for their settlement date, by date.
+    held: BTreeMap<String, Vec<Obligation>>,
+    /// For each payee, the sum of the unsettled instructions, whether held, queued or offered.
+    instructed: BTreeMap<Party, u128>,
+    references: BTreeSet<Identity>,
+    /// For each chain, the number of settled obligations after each settlement, and its round.
+    settlements: BTreeMap<Pair, Vec<(u64, u64)>>,
     /// For each payer, the chain index ranges of its unsettled offers, oldest first.
     unsettled_offers: BTreeMap<Party, VecDeque<Range<u64>>>,
     /// The latest version of the netting's row that changed this bank's balance.
@@ -112,9 +158,16 @@ impl StateMachine {
     /// Creates the initial state.
     #[must_use]
     pub fn new(terminal: Terminal) -> Self {
-        let (waiting, references, unsettled_offers) =
-            (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-        Self { terminal, waiting, references, unsettled_offers, applied_version: 0 }
+        Self {
+            terminal,
+            waiting: BTreeMap::new(),
+            held: BTreeMap::new(),
+            instructed: BTreeMap::new(),
+            references: BTreeSet::new(),
+            settlements: BTreeMap::new(),
+            unsettled_offers: BTreeMap::new(),
+            applied_version: 0,
+        }
     }
 
     /// Returns the protocol state.
@@ -128,34 +181,64 @@ impl StateMachine {
         self.terminal.set_preferences(preferences);
     }
 
-    /// Queues instructions atomically.
-    ///
-    /// # Errors
-    /// [`StateMachineError`] for the first invalid instruction.
-    pub fn instruct(&mut self, all: Vec<Obligation>) -> Result<Event, StateMachineError> {
-        let mut new = BTreeSet::new();
-        for (place, one) in (1..).zip(&all) {
-            one.check().map_err(|error| StateMachineError::Instruction(place, error))?;
+    /// Returns the zero-based position and the reason of every instruction that would be rejected.
+    #[must_use]
+    pub fn check(&self, all: &[Booking]) -> Vec<(usize, InstructionError)> {
+        let (mut new, mut instructed) = (BTreeSet::new(), self.instructed.clone());
+        let roster = self.terminal.roster();
+        let mut check = |one: &Obligation| {
+            one.check()?;
             if one.payer != self.terminal.me() {
                 return Err(ChainError::OtherPair(one.payer, one.payee).into());
             }
-            if self.terminal.roster().member(one.payee).is_none() {
-                return Err(ChainError::Unknown(one.payee).into());
-            }
-            let key = (one.payee, one.reference.clone());
-            let is_duplicate = self.references.contains(&key) || !new.insert(key);
-            if !one.reference.is_empty() && is_duplicate {
-                return Err(StateMachineError::DuplicateReference {
-                    place,
-                    reference: one.reference.clone(),
+            roster.member(one.payee).ok_or(ChainError::Unknown(one.payee))?;
+            let key = identity(one);
+            if !one.reference.is_empty() && (self.references.contains(&key) || !new.insert(key)) {
+                return Err(match is_uetr(&one.reference) {
+                    true => InstructionError::DuplicateUetr(one.reference.clone()),
+                    false => InstructionError::DuplicateReference(one.reference.clone()),
                 });
             }
+            // An offer above the limit would block all later instructions to this payee.
+            let (sum, max) = (instructed.entry(one.payee).or_default(), roster.unsettled_max());
+            if *sum + u128::from(one.amount) > max.into() {
+                return Err(ChainError::TooMuch(one.payer, one.payee, max).into());
+            }
+            *sum += u128::from(one.amount);
+            Ok(())
+        };
+        (0..).zip(all).filter_map(|(at, one)| Some((at, check(&one.obligation).err()?))).collect()
+    }
+
+    /// Queues or holds instructions atomically.
+    ///
+    /// # Errors
+    /// [`StateMachineError`] for the first invalid instruction.
+    pub fn instruct(&mut self, all: Vec<Booking>) -> Result<Event, StateMachineError> {
+        if let Some((index, why)) = self.check(&all).into_iter().next() {
+            return Err(StateMachineError::Instruction(index + 1, why));
         }
-        self.references.append(&mut new);
-        for one in &all {
-            self.waiting.entry(one.payee).or_default().push_back(one.clone());
+        for Booking { obligation: one, held_until } in all.iter().cloned() {
+            self.references.insert(identity(&one));
+            *self.instructed.entry(one.payee).or_default() += u128::from(one.amount);
+            match held_until {
+                Some(date) => self.held.entry(date).or_default().push(one),
+                None => self.waiting.entry(one.payee).or_default().push_back(one),
+            }
         }
         Ok(Event::Instructed(all))
+    }
+
+    /// Queues the held instructions that are due on `today`. Returns no event if there are none.
+    pub fn release(&mut self, today: &str) -> Option<Event> {
+        let mut event = None;
+        while let Some(due) = self.held.first_entry().filter(|it| it.key().as_str() <= today) {
+            for one in due.remove() {
+                self.waiting.entry(one.payee).or_default().push_back(one);
+            }
+            event = Some(Event::Released(today.to_owned()));
+        }
+        event
     }
 
     /// Returns the offer to send to `payee`: the unaccepted one if there is one, or else a new one
@@ -256,6 +339,15 @@ impl StateMachine {
     fn settle(&mut self, settlement: &Settlement) -> Result<(), StateMachineError> {
         self.terminal.settle(settlement)?;
         let me = self.terminal.me();
+        for settled in &settlement.chains {
+            let (pair, count) = (settled.pair(), settled.after.count);
+            self.settlements.entry(pair).or_default().push((count, settlement.round));
+            if let Some(chain) = self.terminal.chain(pair).filter(|_| pair.0 == me) {
+                let sum = |count| chain.sum(count).unwrap_or(0).unsigned_abs();
+                let paid = sum(count).saturating_sub(sum(settled.before.count));
+                self.instructed.entry(pair.1).and_modify(|sum| *sum = sum.saturating_sub(paid));
+            }
+        }
         for (from, offers) in &mut self.unsettled_offers {
             let settled = self.terminal.chain((*from, me)).map_or(0, ObligationChain::settled);
             offers.retain(|range| range.end > settled);
@@ -291,6 +383,10 @@ impl StateMachine {
             Event::LedgerChanged { version, changes } => {
                 self.apply_ledger_changes(version, changes).map(|_| ())
             }
+            Event::Released(today) => {
+                self.release(&today);
+                Ok(())
+            }
         }
     }
 
@@ -313,7 +409,22 @@ impl StateMachine {
                 all.entry(*payee).or_default().unaccepted += sum;
             }
         }
+        for (_, one) in self.held() {
+            all.entry(one.payee).or_default().held += u128::from(one.amount);
+        }
         all
+    }
+
+    /// Returns the round that settled the obligation at `index` of a chain, if any did.
+    #[must_use]
+    pub fn settled_in(&self, pair: Pair, index: u64) -> Option<u64> {
+        let all = self.settlements.get(&pair)?;
+        all.get(all.partition_point(|(count, _)| *count <= index)).map(|(_, round)| *round)
+    }
+
+    /// Returns the held instructions with their dates, earliest first.
+    pub fn held(&self) -> impl Iterator<Item = (&String, &Obligation)> {
+        self.held.iter().flat_map(|(date, all)| all.iter().map(move |one| (date, one)))
     }
 
     /// Returns the instructions that have not been offered yet, by payee and oldest first.

@@ -12,9 +12,8 @@
 //! - Connections that have not logged in are limited in number and time, and cannot keep others
 //!   out.
 
-use crate::audit::reader::{AuditError, AuditReader};
-use crate::audit::writer::{AuditEvent, AuditLog};
-use crate::custody::{DAY_MS, DailySpending, Limits};
+use crate::audit::reader::AuditError;
+use crate::audit::writer::{AuditEvent, AuditLog, Durability};
 use crate::incoming::{Incoming, MemoryBudget, ReadError, first};
 use crate::message::{BadMessage, FIRST_BYTES_MAX, StartupRequest};
 use crate::outgoing::Outgoing;
@@ -22,7 +21,7 @@ use crate::roles::{RoleFile, RolesError};
 use crate::throttle::Throttle;
 use crate::tls::Tls;
 use bytes::{Buf as _, BytesMut};
-use kanjo_auth::now_ms;
+use kanjo_custody::{Custodian, Limits};
 use kanjo_limits::{Alerts, ClientId, Pool, Reason};
 use kanjo_types::UserId;
 use parking_lot::Mutex;
@@ -185,12 +184,11 @@ pub struct ClientLimits {
 pub struct Authenticator {
     tls: Option<Tls>,
     roles: Option<RoleCache>,
-    audit_log: Option<AuditLog>,
     throttle: Throttle,
     /// The refusals so far.
     pub alerts: Arc<Alerts>,
-    /// The amounts that custodial keys have signed for today.
-    pub spent: DailySpending,
+    /// Signs with the custodial keys, and owns the audit log.
+    pub custodian: Custodian,
     /// The users who may read the audit log.
     operators: BTreeSet<UserId>,
     is_open: Option<OpenProbe>,
@@ -214,18 +212,9 @@ impl Authenticator {
     /// Returns [`AuthenticatorError`] if the roles file or the audit log is unusable.
     pub fn open(directory: &Path, tls: Option<Tls>) -> Result<Self, AuthenticatorError> {
         let roles = RoleCache::open(&roles_path(directory))?;
-        let spent = DailySpending::default();
-        for line in AuditReader::since(directory, now_ms() / DAY_MS)? {
-            let line = line?;
-            let role = line.role.unwrap_or_default();
-            match line.event.as_str() {
-                "signed" => spent.add(&role, &line.paid, line.time_ms),
-                "undone" => spent.refund(&role, &line.paid, line.time_ms),
-                _ => {}
-            }
-        }
-        let record = Some(AuditLog::open(directory)?);
-        Ok(Self { tls, roles, audit_log: record, spent, ..Self::default() })
+        // SQL attaches no idempotency keys, so no signature repeats another.
+        let custodian = Custodian::open(directory, Durability::File, 0)?;
+        Ok(Self { tls, roles, custodian, ..Self::default() })
     }
 
     /// Sets the users who may read the audit log through SQL.
@@ -276,12 +265,12 @@ impl Authenticator {
     /// Returns the audit log, if there is one.
     #[must_use]
     pub fn audit_log(&self) -> Option<&AuditLog> {
-        self.audit_log.as_ref()
+        self.custodian.audit_log()
     }
 
     /// Writes an event to the audit log, if there is one.
     pub fn audit(&self, event: AuditEvent) {
-        if let Some(record) = &self.audit_log {
+        if let Some(record) = self.audit_log() {
             record.append(event);
         }
     }
@@ -401,7 +390,7 @@ impl Authenticator {
             return Err(Refusal { kind: RefusalKind::Violation, ..Refusal::new("28000", message) });
         }
         self.check_open().await?;
-        let audit_error = self.audit_log.as_ref().and_then(AuditLog::write_error);
+        let audit_error = self.audit_log().and_then(AuditLog::write_error);
         if let Some(audit_error) = audit_error.filter(|_| has_key(&client.name)) {
             let message = format!(
                 "roles with a signing key cannot log in while the audit log is unwritable: \

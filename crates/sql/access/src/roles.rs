@@ -1,8 +1,8 @@
 //! The roles file: login roles with their SCRAM verifiers. Passwords are never stored.
 
-use crate::custody::Limits;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use kanjo_custody::Limits;
 use kanjo_types::UserId;
 use pgwire::api::auth::sasl::scram::{ScramSecret, gen_salted_password};
 use serde::{Deserialize, Serialize};
@@ -128,7 +128,7 @@ impl Verifier {
 pub struct RoleEntry {
     /// The verifier for the role's password.
     pub password: Verifier,
-    /// Path of the role's custodial key. A role without a key is read-only.
+    /// Path or PKCS#11 URI of the role's custodial key. A role without a key is read-only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
     /// The user that the key signs for. Defaults to the user that was registered with the key.

@@ -69,7 +69,7 @@ fn any_id(rng: &mut SeededRng) -> [u8; 32] {
 /// Returns the index entries of a new account.
 fn account(id: [u8; 32], _position: u32) -> [IndexEntry; 1] {
     let (user, wallet) = (*id.first_chunk().unwrap(), *id.last_chunk().unwrap());
-    [IndexEntry::WalletOfUser { user, wallet }]
+    [IndexEntry::GroupMember { group: user, member: wallet }]
 }
 
 fn measure_index<const N: usize>(

@@ -18,7 +18,7 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// The token that is transferred: VSM, the first token of the genesis.
-const TOKEN: TokenId = TokenId(1);
+pub const TOKEN: TokenId = TokenId(1);
 /// The ledger's deduplication window for transaction ids.
 const WINDOW: Duration = Duration::from_secs(7 * 86_400);
 /// Validity period of signed payments.
@@ -210,10 +210,8 @@ impl Workload {
         let mut payments: Vec<PreparedRequest> = Vec::new();
         let mut payers = Vec::new();
         for number in first..=last {
-            let key = key(SEED_ACCOUNT, number)?;
+            let (key, user, wallet) = self.payer(number)?;
             let access = Access::Single(key.public());
-            let user = UserId::derive(self.chain, &access, 0);
-            let wallet = WalletId::derive(self.chain, user, 0);
             let amount = self.balance(number);
             if self.round == 0 {
                 operations.push(Operation::CreateUser { access, number: 0 });
@@ -226,7 +224,7 @@ impl Workload {
                 payers.push((number, key, user, wallet));
             }
         }
-        for time in 0..self.config.times {
+        for time in (0..self.config.times).take_while(|_| !payers.is_empty()) {
             for (number, key, user, wallet) in &payers {
                 let operation = self.payment(*wallet, *number);
                 let draft = TransactionBuilder::new(self.chain, *user)
@@ -241,8 +239,15 @@ impl Workload {
         Ok(Chunk { setup, payments, accounts })
     }
 
+    /// Returns the key, user and wallet of account `number`, counted from 1.
+    pub fn payer(&self, number: u64) -> CliResult<(SecretKey, UserId, WalletId)> {
+        let key = key(SEED_ACCOUNT, number)?;
+        let user = UserId::derive(self.chain, &Access::Single(key.public()), 0);
+        Ok((key, user, WalletId::derive(self.chain, user, 0)))
+    }
+
     /// Returns the initial balance of an account.
-    fn balance(&self, number: u64) -> Amount {
+    pub fn balance(&self, number: u64) -> Amount {
         Amount(u128::from(number) * u128::from(self.config.times))
     }
 

@@ -9,6 +9,7 @@
 //! ```
 
 pub mod accounts;
+mod apps;
 mod cluster;
 mod cluster_report;
 mod energy;
@@ -47,6 +48,11 @@ pub enum BenchCommand {
         The node runs as a separate process. Payments are signed before timing starts and sent\n\
         over loopback HTTP. Afterwards the total received must equal 1 + 2 + … + N.")]
     Emoney(EmoneyArgs),
+    /// Measure one payment per request, between random accounts, against the batched rate.
+    #[command(after_help = "Example:\n  kanjo bench apps\n  kanjo bench apps --nodes 3 --json\n\n\
+        The same number of payments is sent in batches, as JSON over HTTP/1.1 and HTTP/2, through\n\
+        the Rust client, and through the Wallets Manager. Afterwards the balances are checked.")]
+    Apps(apps::AppsArgs),
     /// Measure payment cost and restart time as accounts and history grow.
     #[command(after_help = "Example:\n  kanjo bench growth\n  \
         kanjo bench growth --accounts 10000,1000000 --payments 10000000,50000000 --json\n\n\
@@ -132,6 +138,7 @@ pub fn count(min: u64, max: u64) -> clap::builder::RangedU64ValueParser<usize> {
 pub fn run(ctx: &Context, command: &BenchCommand) -> CliResult {
     match command {
         BenchCommand::Emoney(args) => emoney(ctx, args),
+        BenchCommand::Apps(args) => apps::run(ctx, args),
         BenchCommand::Growth(args) => growth::run(ctx, args),
         BenchCommand::Netting(args) => netting::run(ctx, args),
         BenchCommand::Sql(args) => sql::run(ctx, args),

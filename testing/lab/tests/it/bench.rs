@@ -32,6 +32,18 @@ fn the_batched_benchmark_on_a_cluster_conserves_money() {
     assert_eq!(json["phases"][0]["payments"], 3_000, "{json:#}");
 }
 
+/// The benchmark fails unless every payment succeeds once, over each protocol.
+#[test]
+fn single_payments_reach_a_cluster_through_its_gateway() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let args =
+        ["apps", "--nodes", "2", "--accounts", "50", "--payments", "400", "--connections", "40"];
+    let json = bench(dir.path(), &args);
+    let loads = json["loads"].as_array().expect("loads");
+    let payments: Vec<_> = loads.iter().map(|load| &load["payments"]).collect();
+    assert_eq!(payments, [400, 400, 400, 400, 100], "{json:#}");
+}
+
 #[test]
 fn the_netting_benchmark_includes_the_hidden_round() {
     let dir = tempfile::tempdir().expect("a directory");

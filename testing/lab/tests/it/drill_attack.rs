@@ -68,12 +68,12 @@ fn every_attack_is_refused_and_honest_payments_go_through() {
     };
     assert!(responses("forge").contains(&"refused: bad_signature"), "{json:#}");
     assert!(responses("forge").contains(&"refused: invalid_keys"), "{json:#}");
-    assert!(responses("replay").contains(&"refused: already_used"), "{json:#}");
+    assert!(responses("replay").contains(&"the earlier outcome"), "{json:#}");
     assert!(responses("replay").contains(&"refused: wrong_chain"), "{json:#}");
     assert!(responses("replay").contains(&"refused: expired"), "{json:#}");
     assert!(responses("reorder").contains(&"refused: bad_signature"), "{json:#}");
     assert!(responses("reorder").contains(&"recorded as failed: insufficient_funds"), "{json:#}");
-    assert!(responses("reorder").contains(&"refused: already_used"), "{json:#}");
+    assert!(responses("reorder").contains(&"the earlier outcome"), "{json:#}");
     assert!(
         responses("double-spend").contains(&"recorded as failed: insufficient_funds"),
         "{json:#}"

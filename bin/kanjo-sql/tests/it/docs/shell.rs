@@ -19,7 +19,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 static ADDRESS: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"127\.0\.0\.1:([0-9]+)").unwrap());
 
 /// Default addresses of servers. The test passes them explicitly so that it can map their ports.
-const DEFAULTS: [(&str, &str, &str); 4] = [
+const DEFAULTS: [(&str, &str, &str); 6] = [
+    ("kanjo dev", "--wallets", "127.0.0.1:8490"),
+    ("kanjo wallets-manager serve", "--listen", "127.0.0.1:8490"),
     ("kanjo dev", "--listen", "127.0.0.1:8480"),
     ("kanjo dev", "--sql", "127.0.0.1:5433"),
     ("kanjo node", "--listen", "127.0.0.1:8480"),

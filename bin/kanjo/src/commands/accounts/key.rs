@@ -6,6 +6,7 @@ use crate::output::text::{Align, Table, bold, note};
 use crate::say;
 use clap::{Subcommand, ValueEnum};
 use kanjo_client::keys::{KdfCost, KeyFile, Protection};
+use kanjo_custody::SigningKeyError;
 use kanjo_types::signature::KeyKind;
 use serde::Serialize;
 use serde_json::json;
@@ -16,9 +17,11 @@ use std::path::PathBuf;
 pub enum KeyCommand {
     /// Generate a key and store it, encrypted, in the home directory.
     #[command(after_help = "Example:\n  kanjo key new alice\n  \
-        kanjo key new till-7 --kind p256 --passphrase-file secret.txt")]
+        kanjo key new till-7 --kind p256 --passphrase-file secret.txt\n  \
+        kanjo key new 'pkcs11:token=bank;object=shop?module-path=/usr/lib/softhsm/libsofthsm2.so'")]
     New {
-        /// Name of the key and of its file.
+        /// Name of the key and of its file. Or a PKCS#11 URI, to generate a key for a server inside
+        /// a token, whose PIN is read like a passphrase.
         name: String,
         /// Signature algorithm.
         #[arg(long, value_enum, default_value_t = KeyKindArg::Ed25519)]
@@ -94,6 +97,13 @@ impl KeyView {
 pub fn key(ctx: &Context, command: KeyCommand) -> CliResult {
     match command {
         KeyCommand::New { name, kind, no_passphrase } => {
+            if let Some((uri, pin)) = ctx.pkcs11(&name)? {
+                let public = uri.generate(&pin, kind.into()).map_err(SigningKeyError::from)?;
+                return ctx.output(&json!({ "name": uri.object, "public": public }), || {
+                    say!("Generated key {} in token {}.", bold(&uri.object), uri.token);
+                    say!("  public  {public}");
+                });
+            }
             let (key, path) = new_key(ctx, &name, kind.into(), no_passphrase)?;
             ctx.output(&KeyView::of(ctx, &key), || {
                 say!("Generated key {}.", bold(&name));

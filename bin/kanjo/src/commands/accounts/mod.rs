@@ -2,6 +2,8 @@
 
 pub(crate) mod attribute;
 pub(crate) mod key;
+pub(crate) mod label;
+mod list;
 pub(crate) mod quota;
 pub(crate) mod recovery;
 pub(crate) mod user;

@@ -1,6 +1,8 @@
-//! `kanjo user`: register, show, change keys, limit, suspend.
+//! `kanjo user`: register, list, show, label, change keys, limit, suspend.
 
 use crate::args::ArgError;
+use crate::commands::accounts::label::{LabelArgs, RelabelArgs, label_text, relabel};
+use crate::commands::accounts::list::{self, FilterArgs};
 use crate::commands::accounts::quota::{self, QuotaArgs, SuspensionArgs};
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
@@ -8,13 +10,14 @@ use crate::home::check_name;
 use crate::output::describe::reason_text;
 use crate::output::text::{bold, dim, utc};
 use crate::say;
-use crate::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, send};
+use crate::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, pick_signer, send};
 use clap::{Args, Subcommand};
+use kanjo_types::label::LabelTarget;
 use kanjo_types::record::Record;
 use kanjo_types::{Access, Operation, UserId, WalletId};
 use serde_json::json;
 
-/// Users: register, show, change keys, limit, suspend.
+/// Users: register, list, show, label, change keys, limit, suspend.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
     /// Register a user with a single key, or with several keys and a signature threshold.
@@ -22,11 +25,30 @@ pub enum UserCommand {
         kanjo user create board --shared \"2 of ann,ben,cleo\"\n  \
         kanjo user create bob --key bob.pub --sponsor operator")]
     Create(CreateArgs),
+    /// List users, or find one by its external id.
+    #[command(after_help = "Example:\n  kanjo user list\n  kanjo user list --external-id C-1001")]
+    List {
+        /// Only those that this user has registered.
+        #[arg(long, value_name = "USER")]
+        sponsor: Option<String>,
+        #[command(flatten)]
+        filter: FilterArgs,
+    },
     /// Show a user's keys and wallets.
     #[command(after_help = "Example:\n  kanjo user show alice")]
     Show {
         /// User id or local name.
         user: String,
+    },
+    /// Set a user's external id, and replace its category and metadata.
+    #[command(
+        after_help = "Example:\n  kanjo user label alice --external-id C-1001 --category retail"
+    )]
+    Label {
+        /// User id or local name.
+        user: String,
+        #[command(flatten)]
+        label: RelabelArgs,
     },
     /// Replace a user's keys. The current keys sign.
     #[command(after_help = "Example:\n  kanjo key new alice-2\n  \
@@ -72,12 +94,15 @@ pub struct CreateArgs {
     /// Also open the user's first wallet, in the same transaction.
     #[arg(long)]
     with_wallet: bool,
-    /// The user who signs the registration. Default: the new user.
+    /// The user who signs the registration. Default: the new user; with --external-id an operator,
+    /// among whose external ids it must then be unique.
     #[arg(long, value_name = "USER")]
     sponsor: Option<String>,
     /// The sponsor's key, if it is not found automatically.
     #[arg(long, value_name = "KEY", requires = "sponsor")]
     sponsor_key: Vec<String>,
+    #[command(flatten)]
+    label: LabelArgs,
 }
 
 /// Options that specify a user's new keys.
@@ -143,7 +168,13 @@ fn access_of_keys(
 pub fn user(ctx: &Context, command: UserCommand) -> CliResult {
     match command {
         UserCommand::Create(args) => create(ctx, &args),
+        UserCommand::List { sponsor, filter } => list::users(ctx, sponsor.as_ref(), &filter),
         UserCommand::Show { user } => show(ctx, &user),
+        UserCommand::Label { user, label } => {
+            let session = ctx.session()?;
+            let id = session.book.user(&user)?;
+            relabel(ctx, &session, (LabelTarget::User(id), id), &label)
+        }
         UserCommand::RotateKeys(args) => rotate(ctx, &args),
         UserCommand::Quota(args) => quota::quota(ctx, &args),
         UserCommand::Suspend(args) => quota::set_suspended(ctx, &args, true),
@@ -171,14 +202,15 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     if args.with_wallet {
         operations.push(Operation::CreateWallet { owner: id, number: 0 });
     }
-    let (author, author_access, keys) = match &args.sponsor {
-        Some(sponsor) => {
-            let sponsor = session.book.user(sponsor)?;
-            (sponsor, access_of(&session.client, sponsor)?, args.sponsor_key.clone())
-        }
-        None => (id, access, Vec::new()),
+    operations.extend(args.label.operation(LabelTarget::User(id))?);
+    let sign = SignArgs { keys: args.sponsor_key.clone(), ..SignArgs::default() };
+    let (author, author_access) = if args.sponsor.is_some() || args.label.has_external_id() {
+        let operators = quota::operators(&session)?;
+        let sponsor = pick_signer(ctx, &session, &operators, args.sponsor.as_ref(), &sign)?;
+        (sponsor, access_of(&session.client, sponsor)?)
+    } else {
+        (id, access)
     };
-    let sign = SignArgs { keys, valid_for: kanjo_client::VALID_FOR_DEFAULT, draft: None };
     let authored = AuthoredOperations { author, access: author_access, operations };
     let sent = send(ctx, &session, authored, &sign)
         .map_err(|fail| explain_closed_registration(fail, args))?;
@@ -254,6 +286,12 @@ fn show(ctx: &Context, user: &str) -> CliResult {
             say!("  version   {}", record.version);
         }
         say!("  since     block {}, {}", view.current.height, utc(view.current.time_ms));
+        if let Some(it) = &view.label {
+            say!(
+                "  label     {}",
+                label_text(it.external_id.as_ref(), it.category.as_ref(), &it.metadata)
+            );
+        }
         if let Some(suspension) = &view.suspension {
             let (since, by) = (utc(suspension.since_ms), session.user_label(suspension.operator));
             say!(

@@ -1,25 +1,40 @@
-//! `kanjo wallet`: open, show, history, watch.
+//! `kanjo wallet`: open, list, show, history, watch, label, close.
 
-use crate::context::{Context, Session, print_json};
+use crate::commands::accounts::label::{LabelArgs, RelabelArgs, label_text, relabel};
+use crate::commands::accounts::list::{self, FilterArgs};
+use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
 use crate::home::check_name;
 use crate::output::describe::direction_text;
 use crate::output::text::{Align, Table, bold, dim, group_digits, short, utc};
 use crate::say;
-use crate::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, send};
+use crate::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, send, send_cosigned};
 use clap::{Args, Subcommand};
+use kanjo_api::journal::AccountKind;
 use kanjo_api::{BalanceView, HistoryPage, RecordView, TermsView, TokenView, WalletView};
 use kanjo_client::Page;
+use kanjo_types::label::LabelTarget;
 use kanjo_types::record::{Record, WalletStateRecord};
 use kanjo_types::{Amount, Operation, UserId, WalletId};
 use serde_json::json;
 
-/// Wallets: open, show, history, watch.
+/// Wallets: open, list, show, history, watch, label, close.
 #[derive(Debug, Subcommand)]
 pub enum WalletCommand {
     /// Open a wallet for a user.
     #[command(after_help = "Example:\n  kanjo wallet create savings --user alice")]
     Create(CreateArgs),
+    /// List wallets, or find one by its external id.
+    #[command(
+        after_help = "Example:\n  kanjo wallet list --owner alice\n  kanjo wallet list --category revenue"
+    )]
+    List {
+        /// Only those of this user.
+        #[arg(long, value_name = "USER")]
+        owner: Option<String>,
+        #[command(flatten)]
+        filter: FilterArgs,
+    },
     /// Show a wallet's balances.
     #[command(after_help = "Example:\n  kanjo wallet show alice")]
     Show {
@@ -37,6 +52,22 @@ pub enum WalletCommand {
         /// Stop after this many changes.
         #[arg(long, value_name = "N")]
         count: Option<u64>,
+    },
+    /// Set a wallet's external id, and replace its category and metadata.
+    #[command(after_help = "Example:\n  kanjo wallet label fees --category revenue")]
+    Label {
+        /// Wallet id or local name.
+        wallet: String,
+        #[command(flatten)]
+        label: RelabelArgs,
+    },
+    /// Close an empty wallet for good, so that nothing can be paid to it. Its owner signs.
+    #[command(after_help = "Example:\n  kanjo wallet close savings")]
+    Close {
+        /// Wallet id or local name.
+        wallet: String,
+        #[command(flatten)]
+        sign: SignArgs,
     },
     /// Assign a local name to a wallet id.
     #[command(after_help = "Example:\n  kanjo wallet name bob kjw1…")]
@@ -63,6 +94,8 @@ pub struct CreateArgs {
     #[arg(long = "as", value_name = "USER")]
     author: Option<String>,
     #[command(flatten)]
+    label: LabelArgs,
+    #[command(flatten)]
     sign: SignArgs,
 }
 
@@ -86,9 +119,16 @@ pub struct HistoryArgs {
 pub fn wallet(ctx: &Context, command: WalletCommand) -> CliResult {
     match command {
         WalletCommand::Create(args) => create(ctx, &args),
+        WalletCommand::List { owner, filter } => list::wallets(ctx, owner.as_ref(), &filter),
         WalletCommand::Show { wallet } => show(ctx, &wallet),
         WalletCommand::History(args) => history(ctx, &args),
         WalletCommand::Watch { wallet, count } => watch(ctx, &wallet, count),
+        WalletCommand::Label { wallet, label } => {
+            let session = ctx.session()?;
+            let view = find(&session, session.book.wallet(&wallet)?)?;
+            relabel(ctx, &session, (LabelTarget::Wallet(view.id), view.owner), &label)
+        }
+        WalletCommand::Close { wallet, sign } => close(ctx, &wallet, &sign),
         WalletCommand::Name { name, id } => {
             check_name(&name)?;
             let mut session = ctx.session()?;
@@ -131,7 +171,8 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     }
     let author = args.author.as_ref().map_or(Ok(owner), |author| session.book.user(author))?;
     let access = access_of(&session.client, author)?;
-    let operations = vec![Operation::CreateWallet { owner, number }];
+    let mut operations = vec![Operation::CreateWallet { owner, number }];
+    operations.extend(args.label.operation(LabelTarget::Wallet(id))?);
     let sent = send(ctx, &session, AuthoredOperations { author, access, operations }, &args.sign)?;
     session.book.wallets.insert(name.clone(), id);
     ctx.home.save_book(&session.book)?;
@@ -145,6 +186,20 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
             say!("  {}", dim(&sent.summary()));
         },
     )
+}
+
+fn close(ctx: &Context, wallet: &str, sign: &SignArgs) -> CliResult {
+    let session = ctx.session()?;
+    let wallet = session.book.wallet(wallet)?;
+    let owner = find(&session, wallet)?.owner;
+    let sent =
+        send_cosigned(ctx, &session, &[owner], vec![Operation::CloseWallet { wallet }], sign)?;
+    ctx.output(&json!({ "wallet": wallet, "sent": sent }), || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            say!("Wallet {} closed.", bold(&session.wallet_label(wallet)));
+        }
+        say!("  {}", dim(&sent.summary()));
+    })
 }
 
 /// Maximum number of wallet numbers to probe for an unused one.
@@ -172,6 +227,15 @@ fn show(ctx: &Context, wallet: &str) -> CliResult {
         say!("Wallet {}", bold(&session.wallet_label(id)));
         say!("  id     {id}");
         say!("  owner  {}", session.user_label(view.owner));
+        if let Some(it) = &view.label {
+            say!(
+                "  label  {}",
+                label_text(it.external_id.as_ref(), it.category.as_ref(), &it.metadata)
+            );
+        }
+        if view.closed {
+            say!("  {}", bold("closed"));
+        }
         say!();
         if view.balances.is_empty() {
             say!("  no balances yet");
@@ -337,26 +401,26 @@ fn watch(ctx: &Context, wallet: &str, count: Option<u64>) -> CliResult {
     let session = ctx.session()?;
     let id = session.book.wallet(wallet)?;
     find(&session, id)?;
-    let tokens = session.client.tokens()?;
-    let stream = session.client.stream_wallet(id)?;
+    let stream = session.client.stream_wallet(id, None)?;
     if !ctx.json {
         say!("Watching {}; press Ctrl-C to stop.", bold(&session.wallet_label(id)));
     }
     for (seen, event) in (1..).zip(stream) {
         let event = event?;
-        if ctx.json {
-            print_json(&event);
-        } else if let Some(state) = state(&event.version) {
-            let token = tokens.iter().find(|token| token.id == state.token);
-            let (symbol, decimals) =
-                token.map_or(("?", 0), |token| (token.symbol.as_str(), token.decimals));
-            say!(
-                "{}  {} {symbol}  {}",
-                utc(event.version.time_ms),
-                group_digits(&state.balance.to_decimal(decimals)),
-                dim(&format!("version {}, block {}", state.version, event.version.height))
-            );
-        }
+        ctx.output(&event, || {
+            for entry in event.entries.iter().filter(|entry| entry.account == AccountKind::Balance)
+            {
+                let shown = |amount: String| format!("{} {}", group_digits(&amount), entry.symbol);
+                say!(
+                    "{}  {}  {} {}  {}",
+                    utc(event.time_ms),
+                    shown(entry.balance.unwrap_or_default().to_decimal(entry.decimals)),
+                    entry.direction.name(),
+                    shown(entry.amount.to_decimal(entry.decimals)),
+                    dim(&format!("{}, event {}", entry.kind.name(), event.id))
+                );
+            }
+        })?;
         if count.is_some_and(|count| seen >= count) {
             break;
         }

@@ -2,6 +2,7 @@
 
 pub(crate) mod block;
 pub(crate) mod proof;
+pub(crate) mod statement;
 pub(crate) mod status;
 mod subject;
 pub(crate) mod tx;

@@ -135,6 +135,7 @@ pub enum ProofCommand {
     kanjo proof check alice.proof --genesis genesis.json --expect wallet:alice --max-age 10m\n\n\
     Subjects: wallet:WALLET, state:WALLET/TOKEN, user:USER, token:TOKEN, tx:ID, block:HEIGHT,\n\
     extends:FROM..TO, reversal:TX/TOKEN, or TABLE:KEY with a key as in 'kanjo help proof record'.\n\
+    statement:WALLET/TOKEN/FROM..TO@ZONE is a whole statement; the dates and @ZONE are optional.\n\
     KEY@N is version N of a row, and TABLE:KEY..KEY a range of rows. A token that is not in the\n\
     genesis is given by its number.\n\n\
     Exits with 0 if the proof is accepted, and with 1 if it is not.")]

@@ -3,9 +3,11 @@
 use crate::args::{ArgError, parse_role};
 use crate::error::{CliError, CliResult};
 use crate::home::AddressBook;
+use kanjo_api::journal::Period;
 use kanjo_client::table_name;
 use kanjo_proof::Subject;
 use kanjo_types::id::ParseIdError;
+use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{FreezeTarget, Role, Scope};
 use kanjo_types::record::RowKey;
 use kanjo_types::{
@@ -44,13 +46,26 @@ pub(super) fn parse_subject(names: &Names<'_>, text: &str) -> CliResult<Subject>
     let table = match kind {
         "wallet" => return Ok(Subject::Wallet { wallet: names.book.wallet(key)? }),
         "tx" => {
-            let id = key.parse().map_err(|error| CliError::new("bad_id", error))?;
+            let id = key.parse().map_err(bad_id)?;
             return Ok(Subject::Transaction { id });
         }
         "block" => return Ok(Subject::Block { height: number(key)? }),
         "extends" => {
             let (from, to) = key.split_once("..").ok_or_else(usage)?;
             return Ok(Subject::Extends { from: number(from)?, to: number(to)? });
+        }
+        "statement" => {
+            let (key, zone) =
+                key.split_once('@').map_or((key, None), |(key, zone)| (key, Some(zone)));
+            let [wallet, token, dates] = key.split('/').collect::<Vec<_>>()[..] else {
+                return Err(usage());
+            };
+            let (from, to) = dates.split_once("..").ok_or_else(usage)?;
+            let [from, to] = [from, to].map(|date| Some(date).filter(|date| !date.is_empty()));
+            let Period { from_ms, to_ms, .. } =
+                Period::parse(from, to, zone).map_err(CliError::usage)?;
+            let (wallet, token) = (names.book.wallet(wallet)?, (names.token)(token)?);
+            return Ok(Subject::Statement { wallet, token, from_ms, to_ms });
         }
         "state" => Table::WalletStates,
         "user" => Table::Users,
@@ -77,6 +92,10 @@ fn number<T: FromStr<Err = ParseIntError>>(text: &str) -> CliResult<T> {
     text.parse().map_err(|error| CliError::usage(format!("'{text}': {error}")))
 }
 
+fn bad_id(error: impl std::fmt::Display) -> CliError {
+    CliError::new("bad_id", error)
+}
+
 /// Parses the command-line form of a row key for `table`.
 pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<RowKey> {
     if text.len() == 64
@@ -85,9 +104,7 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
         return Ok(RowKey(key));
     }
     let Names { book, token } = names;
-    let item = |id: Result<[u8; 16], ParseIdError>| {
-        id.map(RowKey::item).map_err(|error| CliError::new("bad_id", error))
-    };
+    let item = |id: Result<[u8; 16], ParseIdError>| id.map(RowKey::item).map_err(bad_id);
     let parts = || {
         text.split_once('/').ok_or_else(|| {
             CliError::usage(format!(
@@ -98,7 +115,7 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
     };
     match table {
         Table::Users | Table::Quotas | Table::Suspensions => Ok(RowKey::user(book.user(text)?)),
-        Table::Wallets => Ok(RowKey::wallet(book.wallet(text)?)),
+        Table::Wallets | Table::Closures => Ok(RowKey::wallet(book.wallet(text)?)),
         Table::Tokens => Ok(RowKey::token(token(text)?)),
         Table::PendingPayments => item(text.parse::<PendingId>().map(|id| id.0)),
         Table::Bundles => item(text.parse::<BundleId>().map(|id| id.0)),
@@ -108,12 +125,18 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
         Table::Nettings => item(text.parse::<NettingId>().map(|id| id.0)),
         Table::NettingAccounts => {
             let (netting, member) = parts()?;
-            let netting = netting.parse().map_err(|error| CliError::new("bad_id", error))?;
+            let netting = netting.parse().map_err(bad_id)?;
             Ok(RowKey::netting_account(netting, number(member)?))
         }
         Table::Memberships => Ok(RowKey::epoch(number(text)?)),
         Table::Relations => Ok(RowKey::relation(RelationId(number(text)?))),
-        Table::Rows | Table::NettingLimits => {
+        Table::Refunds => Ok(RowKey::refund(text.parse().map_err(bad_id)?)),
+        Table::Labels => Ok(RowKey::label(match parts()? {
+            ("user", user) => LabelSubject::User(book.user(user)?),
+            ("wallet", wallet) => LabelSubject::Wallet(book.wallet(wallet)?),
+            _ => return Err(CliError::usage("a key of labels is user/NAME or wallet/NAME")),
+        })),
+        Table::Rows | Table::NettingLimits | Table::ExternalIds => {
             let table = table_name(table);
             Err(CliError::usage(format!("a key of {table} must be 64 hexadecimal digits")))
         }
@@ -145,7 +168,7 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
         }
         Table::Reversals => {
             let (tx, symbol) = parts()?;
-            let tx = tx.parse().map_err(|error| CliError::new("bad_id", error))?;
+            let tx = tx.parse().map_err(bad_id)?;
             Ok(RowKey::reversal(tx, token(symbol)?))
         }
         Table::Attributes => {

@@ -9,7 +9,7 @@ use crate::output::describe::{Labels, describe, operation_text};
 use crate::output::text::{bold, dim, green, parse_duration, red, utc};
 use crate::proven::ProvenRecords;
 use crate::say;
-use crate::submit::{SignArgs, sign_locally, submit};
+use crate::submit::{SignArgs, sign_locally, submit_tracked};
 use clap::{Args, Subcommand};
 use kanjo_client::Cosigning;
 use kanjo_types::TransactionId;
@@ -78,7 +78,7 @@ pub fn tx(ctx: &Context, command: TxCommand) -> CliResult {
     match command {
         TxCommand::Show { id } => show(ctx, id),
         TxCommand::Draft(DraftArgs { payment, out, valid_for }) => {
-            let sign = SignArgs { keys: Vec::new(), valid_for, draft: Some(out) };
+            let sign = SignArgs { valid_for, draft: Some(out), ..SignArgs::default() };
             pay_with(ctx, &payment, &sign)
         }
         TxCommand::Review { file } => review(ctx, &file),
@@ -89,12 +89,7 @@ pub fn tx(ctx: &Context, command: TxCommand) -> CliResult {
 
 /// Submits a fully signed draft file.
 pub fn submit_file(ctx: &Context, file: &Path) -> CliResult {
-    let draft = draft::read(file)?;
-    let (id, signed) = (draft.id(), draft.finish()?);
-    let sent = submit(&ctx.client()?, &signed).map_err(|fail| {
-        let used = fail.code == "already_used";
-        if used { fail.hint(format!("see its result: kanjo tx show {id}")) } else { fail }
-    })?;
+    let sent = submit_tracked(ctx, &ctx.client()?, &draft::read(file)?.finish()?)?;
     ctx.output(&sent, || {
         say!("Done.");
         say!("  {}", dim(&sent.summary()));

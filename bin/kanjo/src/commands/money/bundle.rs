@@ -181,7 +181,8 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
     });
     let operations = conditions.chain(payments).collect();
     let (signers, operations) = with_parties(&session, &content.payers, operations)?;
-    let file = cosigning(&session, signers, operations, args.valid_for)?;
+    let sign = SignArgs { valid_for: args.valid_for, ..SignArgs::default() };
+    let file = cosigning(&session, signers, operations, &sign)?;
     let file = draft::create(&session, &args.out, file)?;
     let (_, needed) = file.progress();
     let labels = Labels::of(&session);

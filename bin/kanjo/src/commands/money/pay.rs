@@ -1,6 +1,7 @@
 //! `kanjo pay`: transfers tokens between two wallets, optionally under conditions.
 
 use crate::args::{ConditionArg, parse_condition};
+use crate::commands::accounts::label::LabelArgs;
 use crate::commands::accounts::wallet;
 use crate::commands::money::token::parse_amount;
 use crate::context::{Context, Session};
@@ -49,6 +50,8 @@ pub struct PaymentArgs {
     reference: String,
     #[command(flatten)]
     conditions: ConditionArgs,
+    #[command(flatten)]
+    label: LabelArgs,
 }
 
 /// Preconditions of a payment. If one fails, nothing is paid.
@@ -109,8 +112,10 @@ pub fn pay_with(ctx: &Context, args: &PaymentArgs, sign: &SignArgs) -> CliResult
     let reference = args.reference.clone();
     let conditions = args.conditions.resolve(&session, from, &token)?;
     let transfer = Operation::Transfer { token: token.id, from, to, amount, reference };
+    let position = u32::try_from(conditions.len()).unwrap_or(u32::MAX);
     let requirements = conditions.into_iter().map(|condition| Operation::Require { condition });
     let operations = requirements.chain([transfer]).collect();
+    let operations = args.label.after_payment(operations, position, &[author])?;
     let sent = send(ctx, &session, AuthoredOperations { author, access, operations }, sign)?;
     let fee = fee(&token, from, amount);
     let json = json!({

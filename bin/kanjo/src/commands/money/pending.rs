@@ -1,6 +1,7 @@
 //! `kanjo pending`: two-phase payments.
 
 use crate::args::{LegArg, millis, parse_leg};
+use crate::commands::accounts::label::LabelArgs;
 use crate::commands::accounts::wallet;
 use crate::commands::listing::{self, ListArgs};
 use crate::commands::parse_amount;
@@ -73,6 +74,8 @@ pub struct ReserveArgs {
     #[arg(long, value_name = "PAYMENT", value_parser = parse_leg)]
     also: Vec<LegArg>,
     #[command(flatten)]
+    label: LabelArgs,
+    #[command(flatten)]
     sign: SignArgs,
 }
 
@@ -138,10 +141,15 @@ fn reserve(ctx: &Context, args: &ReserveArgs) -> CliResult {
         linked: number > 0,
         reference: leg.reference.clone(),
     });
-    let sent = send_cosigned(ctx, &session, &signers, operations.collect(), &args.sign)?;
+    let operations = args.label.after_payment(operations.collect(), 0, &signers)?;
+    let sent = send_cosigned(ctx, &session, &signers, operations, &args.sign)?;
     let id = |number| PendingId::derive(sent.id(), operation_number(&signers, number), 0);
     let ids: Vec<PendingId> = (0u32..).zip(&legs).map(|(number, _)| id(number)).collect();
     let head = id(0);
+    let expires_ms = match sent {
+        SendOutcome::Recorded { replayed: true, .. } => read(&session, head)?.expires_ms,
+        _ => expires_ms,
+    };
     let labels = Labels::of(&session);
     let json = json!({ "pending": head, "chain": ids, "expires_ms": expires_ms, "sent": sent });
     ctx.output(&json, || {

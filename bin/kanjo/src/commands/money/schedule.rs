@@ -1,19 +1,21 @@
 //! `kanjo schedule`: one-off and recurring payments that the ledger executes automatically, and
 //! netting of those that are queued for lack of funds.
 
-use crate::args::{parse_on_insufficient_funds, parse_recurrence};
+use super::calendar::CalendarArgs;
+use crate::args::parse_on_insufficient_funds;
+use crate::commands::accounts::label::LabelArgs;
 use crate::commands::accounts::{quota, wallet};
 use crate::commands::listing::{self, ListArgs};
 use crate::commands::parse_amount;
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
 use crate::output::describe::{Labels, insufficient_funds_text, operation_text, recurrence_text};
-use crate::output::text::{Align, Table, TimeArg, bold, dim, parse_when, utc};
+use crate::output::text::{Align, Table, bold, dim, utc};
 use crate::say;
 use crate::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
 use clap::{Args, Subcommand};
 use kanjo_client::{Subject, now_ms};
-use kanjo_types::money::{CANCELLED_SCHEDULES_MAX, OnInsufficientFunds, Recurrence};
+use kanjo_types::money::{CANCELLED_SCHEDULES_MAX, OnInsufficientFunds};
 use kanjo_types::netting::NETTED_MAX;
 use kanjo_types::record::auxiliary::{ScheduleRecord, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
@@ -28,8 +30,8 @@ const CANCEL_TRANSACTIONS_MAX: usize = 256;
 pub enum ScheduleCommand {
     /// Schedule a one-off or recurring payment. The owner of the paying wallet signs.
     #[command(after_help = "Example:\n  \
-        kanjo schedule new alice landlord 900 --token JPY --first 2026-12-01T09:00:00Z \\\n    \
-        --every 1month --on-insufficient-funds retry:1d:3\n  \
+        kanjo schedule new alice landlord 900 --token JPY --first 2027-03-01T09:00 \\\n    \
+        --time-zone Asia/Tokyo --every 1month --on-insufficient-funds retry:1d:3\n  \
         kanjo schedule new alice bob 5 --token JPY --first 24h\n  \
         kanjo schedule new alice bob 500 --token JPY --first 1s --on-insufficient-funds wait")]
     New(NewArgs),
@@ -80,12 +82,8 @@ pub struct NewArgs {
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
-    /// First due date: a time (2026-12-01T09:00:00Z) or a duration from now (24h).
-    #[arg(long, value_name = "TIME", value_parser = parse_when)]
-    first: TimeArg,
-    /// Interval between payments, such as 7d or 1month. Default: pay once.
-    #[arg(long, value_name = "INTERVAL", value_parser = parse_recurrence)]
-    every: Option<Recurrence>,
+    #[command(flatten)]
+    calendar: CalendarArgs,
     /// Total number of due dates. Default: unlimited.
     #[arg(long, value_name = "N", requires = "every")]
     times: Option<u32>,
@@ -98,6 +96,8 @@ pub struct NewArgs {
     /// data.
     #[arg(long, value_name = "TEXT", default_value = "")]
     reference: String,
+    #[command(flatten)]
+    label: LabelArgs,
     #[command(flatten)]
     sign: SignArgs,
 }
@@ -172,19 +172,21 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
     let to = session.book.wallet(&args.to)?;
     let amount = parse_amount(&args.amount, token.decimals)?;
     let owner = wallet::find(&session, from)?.owner;
-    let first_ms = args.first.ms(now_ms());
+    let (first_ms, every) = args.calendar.resolve(now_ms())?;
+    let frequency = every.as_ref().map_or_else(|| "once".to_owned(), recurrence_text);
     let operation = Operation::Schedule {
         token: token.id,
         from,
         to,
         amount,
         first_ms,
-        every: args.every,
+        every,
         times: args.times,
         on_insufficient_funds: args.on_insufficient_funds,
         reference: args.reference.clone(),
     };
-    let sent = send_cosigned(ctx, &session, &[owner], vec![operation], &args.sign)?;
+    let operations = args.label.after_payment(vec![operation], 0, &[owner])?;
+    let sent = send_cosigned(ctx, &session, &[owner], operations, &args.sign)?;
     let id = ScheduleId::derive(sent.id(), operation_number(&[owner], 0), 0);
     let labels = Labels::of(&session);
     let json = json!({ "schedule": id, "first_ms": first_ms, "sent": sent });
@@ -192,7 +194,6 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
         if matches!(sent, SendOutcome::Recorded { .. }) {
             let money = bold(&labels.money(token.id, amount));
             let (from, to) = (session.wallet_label(from), session.wallet_label(to));
-            let frequency = args.every.map_or_else(|| "once".to_owned(), recurrence_text);
             say!("Scheduled: {money} from {from} to {to}, {frequency}.");
             say!("  schedule  {id}");
             say!("  first     {}", utc(first_ms));
@@ -420,7 +421,7 @@ fn show(ctx: &Context, id: ScheduleId) -> CliResult {
         say!("  from    {}", session.wallet_label(record.from));
         say!("  to      {}", session.wallet_label(record.to));
         say!("  amount  {}", labels.money(record.token, record.amount));
-        let frequency = record.every.map_or_else(|| "once".to_owned(), recurrence_text);
+        let frequency = record.every.as_ref().map_or_else(|| "once".to_owned(), recurrence_text);
         let times = record.times.map_or_else(String::new, |times| format!(", {times} times"));
         say!(
             "  repeat  {frequency}{times}; {}",
@@ -460,7 +461,7 @@ fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
             session.wallet_label(one.from),
             session.wallet_label(one.to),
             labels.money(one.token, one.amount),
-            one.every.map_or_else(|| "once".to_owned(), recurrence_text),
+            one.every.as_ref().map_or_else(|| "once".to_owned(), recurrence_text),
             if one.status == ScheduleStatus::Active { utc(one.next_ms) } else { String::new() },
             one.paid.to_string(),
         ]),

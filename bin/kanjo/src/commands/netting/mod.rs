@@ -2,7 +2,8 @@
 //! ledger.
 
 pub(crate) mod terminal;
-pub(crate) mod terminal_ring;
+pub(crate) mod terminal_files;
+mod terminal_ring;
 
 use crate::context::{Context, print_json};
 use crate::demo::netting::Banks;

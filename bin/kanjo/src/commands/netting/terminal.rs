@@ -1,6 +1,7 @@
 //! `kanjo terminal`: runs and controls a bank's netting terminal, which records bilaterally signed
 //! obligations with other banks.
 
+use super::terminal_files::{ExportArgs, ImportArgs, ListArgs, export, import, list};
 use super::terminal_ring::{RingArgs, print_ring_status, ring};
 use crate::args::millis;
 use crate::commands::operate::node::{ShutdownSignal, log_to_stderr};
@@ -18,11 +19,10 @@ use kanjo_terminal::control::{
 };
 use kanjo_terminal::limits::{PreferenceChange, PreferencesFile};
 use kanjo_terminal::rings::JoinPolicy;
-use kanjo_terminal::{files, service};
+use kanjo_terminal::service;
 use kanjo_types::Amount;
 use kanjo_types::netting::NettingTimeouts;
 use serde_json::json;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -62,13 +62,19 @@ pub enum TerminalCommand {
     )]
     Owe(OweArgs),
     /// Record the obligations in a CSV, ISO 20022 pacs.008 or pacs.009 file.
-    #[command(after_help = "Example:\n  kanjo terminal import --data ./asa payments.csv\n\n\
-        The CSV columns are to, amount and reference. Each reference is recorded once per bank.\n\
-        A file is imported completely or not at all.")]
+    #[command(after_help = "Examples:\n  kanjo terminal import --data ./asa payments.csv\n  \
+        kanjo terminal import --data ./asa --dry-run pacs008.xml\n\n\
+        The CSV columns are to, amount and reference, and optionally currency and date. An ISO\n\
+        20022 payment is owed by its instructing agent to its instructed agent. A payment with a\n\
+        future date is held until then. A file is imported completely or not at all, and one\n\
+        that repeats a recorded payment is refused.")]
     Import(ImportArgs),
-    /// Write all obligations of this bank to standard output.
-    #[command(after_help = "Example:\n  kanjo terminal export --data ./asa > obligations.csv\n  \
-        kanjo terminal export --data ./asa --format pacs009 > obligations.xml\n\n\
+    /// List this bank's obligations, and show which are held, signed or settled.
+    #[command(after_help = "Example:\n  kanjo terminal list --data ./asa --only unsettled")]
+    List(ListArgs),
+    /// Write the obligations of this bank to standard output.
+    #[command(after_help = "Examples:\n  kanjo terminal export --data ./asa > obligations.csv\n  \
+        kanjo terminal export --data ./asa --format pacs009 --only settled > settled.xml\n\n\
         A pacs.009 message contains only obligations that both banks have signed.")]
     Export(ExportArgs),
     /// Deposit funds from the bank's ledger wallet into the netting.
@@ -118,7 +124,7 @@ pub enum TerminalCommand {
 pub struct TerminalDirArgs {
     /// Directory of the terminal.
     #[arg(long, value_name = "DIR")]
-    data: PathBuf,
+    pub(super) data: PathBuf,
 }
 
 /// Options of `kanjo terminal new`.
@@ -129,9 +135,13 @@ pub struct NewArgs {
     /// The bank's name.
     #[arg(long)]
     name: String,
-    /// The bank's business identifier code (BIC, ISO 9362), required for ISO 20022 files.
+    /// The bank's business identifier code (BIC, ISO 9362), by which ISO 20022 files name it.
     #[arg(long)]
     bic: Option<String>,
+    /// A clearing system member id by which ISO 20022 files name the bank, such as 0005 or
+    /// JPZGN:0005. Can be repeated.
+    #[arg(long = "member-id", value_name = "[SYSTEM:]ID")]
+    member_ids: Vec<String>,
     /// Address at which other terminals reach this one.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9101")]
     address: String,
@@ -150,13 +160,16 @@ pub struct ArrangeArgs {
     #[arg(long, value_name = "N", default_value_t = 0, conflicts_with = "token",
         value_parser = clap::value_parser!(u8).range(0..=18))]
     decimals: u8,
+    /// The IANA time zone in which settlement dates begin, such as Asia/Tokyo. Default: UTC.
+    #[arg(long, value_name = "ZONE")]
+    time_zone: Option<String>,
     /// Settle on the ledger, in this token.
     #[arg(long, value_name = "SYMBOL")]
     token: Option<String>,
     /// Timeout for each phase of a round: declaring obligations, and proving the ability to pay.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10s")]
     phase: Duration,
-    /// Timeout for a whole round, after which the next one can open.
+    /// Timeout for a whole round. The next one can open as soon as it has ended.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "2m")]
     round: Duration,
     /// The banks' cards.
@@ -248,34 +261,6 @@ pub struct MoneyArgs {
     now: bool,
 }
 
-/// Options of `kanjo terminal import`.
-#[derive(Debug, Args)]
-pub struct ImportArgs {
-    #[command(flatten)]
-    at: TerminalDirArgs,
-    /// The file to import.
-    file: PathBuf,
-}
-
-/// Export formats.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Format {
-    /// Comma-separated values.
-    Csv,
-    /// ISO 20022: credit transfers between banks.
-    Pacs009,
-}
-
-/// Options of `kanjo terminal export`.
-#[derive(Debug, Args)]
-pub struct ExportArgs {
-    #[command(flatten)]
-    at: TerminalDirArgs,
-    /// Output format.
-    #[arg(long, value_enum, default_value_t = Format::Csv)]
-    format: Format,
-}
-
 /// Runs `kanjo terminal`.
 pub fn terminal(ctx: &Context, command: &TerminalCommand) -> CliResult {
     match command {
@@ -284,6 +269,7 @@ pub fn terminal(ctx: &Context, command: &TerminalCommand) -> CliResult {
         TerminalCommand::Run(args) => run(ctx, args),
         TerminalCommand::Owe(args) => owe(ctx, args),
         TerminalCommand::Import(args) => import(ctx, args),
+        TerminalCommand::List(args) => list(ctx, args),
         TerminalCommand::Export(args) => export(args),
         TerminalCommand::PayIn(args) => pay(ctx, args, Request::PayIn),
         TerminalCommand::PayOut(args) => pay(ctx, args, Request::PayOut),
@@ -298,7 +284,7 @@ pub fn terminal(ctx: &Context, command: &TerminalCommand) -> CliResult {
     }
 }
 
-fn setup_error(error: SetupError) -> CliError {
+pub(super) fn setup_error(error: SetupError) -> CliError {
     CliError::new("terminal", error)
 }
 
@@ -307,13 +293,15 @@ pub(crate) fn load_arrangement(dir: &Path) -> CliResult<Arrangement> {
 }
 
 fn new(ctx: &Context, args: &NewArgs) -> CliResult {
-    let NewArgs { at, name, bic, address } = args;
+    let NewArgs { at, name, bic, member_ids, address } = args;
     let card = config::create(&at.data, name, bic.clone(), address).map_err(setup_error)?;
+    let (card, path) =
+        (PeerInfo { member_ids: member_ids.clone(), ..card }, at.data.join("card.json"));
+    config::write_json(&path, &card).map_err(setup_error)?;
     if ctx.json {
         print_json(&json!(card));
         return Ok(());
     }
-    let path = at.data.join("card.json");
     say!("{} created the terminal of {}", green("✓"), bold(name));
     say!("  card   {}", path.display());
     say!("  {}", dim("Next: kanjo terminal arrange, with the cards of all banks."));
@@ -324,7 +312,8 @@ fn arrange(ctx: &Context, args: &ArrangeArgs) -> CliResult {
     let read = |path: &PathBuf| config::read_json::<PeerInfo>(path).map_err(setup_error);
     let banks = args.cards.iter().map(read).collect::<CliResult<Vec<PeerInfo>>>()?;
     let (name, currency) = (args.name.clone(), args.currency.clone().unwrap_or_default());
-    let mut all = Arrangement { name, currency, decimals: args.decimals, ledger: None, banks };
+    let (decimals, time_zone) = (args.decimals, args.time_zone.clone());
+    let mut all = Arrangement { name, currency, decimals, time_zone, ledger: None, banks };
     if let Some(symbol) = &args.token {
         let session = ctx.session()?;
         let token = session.token(symbol)?;
@@ -397,16 +386,11 @@ pub(crate) fn call_terminal(
     }
 }
 
-fn record_obligations(
-    ctx: &Context,
+pub(super) fn record_obligations(
     dir: &Path,
     all: &Arrangement,
     owed: Vec<Instruction>,
 ) -> CliResult {
-    let reference = match owed.as_slice() {
-        [one] => Some(one.reference.clone()),
-        _ => None,
-    };
     let answer = call_terminal(dir, all, &Request::Owe(owed)).map_err(|fail| {
         if !matches!(fail.code.as_str(), "outcome_unknown" | "no_response") {
             return fail;
@@ -417,18 +401,13 @@ fn record_obligations(
             dir.display()
         ))
     })?;
-    let Response::Done(count) = answer else {
-        return Err(CliError::new("terminal", "unexpected response from the terminal"));
-    };
-    if ctx.json {
-        print_json(&json!({ "obligations": count, "reference": reference }));
-    } else {
-        say!("{} {} recorded, awaiting countersignature", green("✓"), obligations(count));
+    match answer {
+        Response::Done(_) => Ok(()),
+        _ => Err(CliError::new("terminal", "unexpected response from the terminal")),
     }
-    Ok(())
 }
 
-fn obligations(count: u64) -> String {
+pub(super) fn obligations(count: u64) -> String {
     if count == 1 { "1 obligation".to_owned() } else { format!("{} obligations", grouped(count)) }
 }
 
@@ -461,47 +440,12 @@ fn owe(ctx: &Context, args: &OweArgs) -> CliResult {
             generated
         }
     };
-    let to = args.to.clone();
-    record_obligations(ctx, &args.at.data, &all, vec![Instruction { to, amount, reference }])
-}
-
-fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
-    let dir = &args.at.data;
-    let all = load_arrangement(dir)?;
-    let text = std::fs::read_to_string(&args.file).map_err(|error| match error.kind() {
-        ErrorKind::InvalidData => CliError::file(&args.file, "not valid UTF-8")
-            .hint("save it as UTF-8, then import it again"),
-        _ => CliError::file(&args.file, error),
-    })?;
-    let read = if text.trim_start_matches('\u{feff}').trim_start().starts_with('<') {
-        let secret = config::secret(dir).map_err(setup_error)?;
-        let me = secret.terminal(dir, &all).map_err(setup_error)?.me();
-        files::read_iso20022(&text, &all, me)
-    } else {
-        files::read_csv(&text, &all)
-    };
-    let read = read.map_err(|error| CliError::new("file", error).hint("nothing was imported"))?;
-    record_obligations(ctx, dir, &all, read)
-}
-
-fn export(args: &ExportArgs) -> CliResult {
-    let (dir, now) = (&args.at.data, now_ms());
-    let all = load_arrangement(dir)?;
-    let Response::List(listed) = call_terminal(dir, &all, &Request::List)? else {
-        return Err(CliError::new("terminal", "unexpected response from the terminal"));
-    };
-    let text = match args.format {
-        Format::Csv => files::write_csv(&listed, &all),
-        Format::Pacs009 => {
-            let left_out = listed.iter().filter(|one| !one.signed).count() as u64;
-            if left_out > 0 {
-                note(&format!("{} left out: not yet signed by both banks", obligations(left_out)));
-            }
-            files::write_iso20022(&listed, &all, &format!("KANJO-{now}"), &utc(now))
-        }
-    };
-    say!("{}", text.map_err(|error| CliError::new("file", error))?.trim_end());
-    Ok(())
+    let owed =
+        Instruction { to: args.to.clone(), amount, reference: reference.clone(), date: None };
+    record_obligations(&args.at.data, &all, vec![owed])?;
+    ctx.output(&json!({ "obligations": 1, "reference": reference }), || {
+        say!("{} 1 obligation recorded, awaiting countersignature", green("✓"));
+    })
 }
 
 fn pay(ctx: &Context, args: &MoneyArgs, request: fn(u64, bool) -> Request) -> CliResult {
@@ -558,9 +502,18 @@ fn print_preferences(preferences: &PreferencesFile, all: &Arrangement) {
     }
 }
 
-fn print_ledger_status(ledger: &control::LedgerStatus, all: &Arrangement) {
+/// Returns the amount that the bank lacks if everything that is signed settles.
+fn shortfall(ledger: &control::LedgerStatus, position: i128) -> i128 {
+    (-position - ledger.balance).max(0)
+}
+
+fn print_ledger_status(ledger: &control::LedgerStatus, position: i128, all: &Arrangement) {
     let amount = Amount(ledger.balance.unsigned_abs()).to_decimal(all.decimals);
     say!("  has {amount} {} in the netting; its wallet is {}", all.currency, ledger.wallet);
+    if shortfall(ledger, position) > 0 {
+        let shortfall = signed(shortfall(ledger, position), all);
+        say!("  is short by {shortfall} {}: pay that in to settle all it owes", all.currency);
+    }
     if let Some(phase) = &ledger.phase {
         say!("  round {} is {phase}", ledger.rounds.unwrap_or_default());
     }
@@ -590,6 +543,7 @@ fn status(ctx: &Context, dir: &Path) -> CliResult {
             "decimals": all.decimals,
             "position": position.to_string(),
             "fatal_error": fatal_error,
+            "short_by": ledger.as_ref().map(|ledger| shortfall(ledger, position).to_string()),
             "ledger": ledger,
             "counterparties": counterparties.iter().map(|one| json!({
                 "bank": one.bank,
@@ -597,6 +551,7 @@ fn status(ctx: &Context, dir: &Path) -> CliResult {
                 "owes_us": one.receivable.to_string(),
                 "we_owe": one.payable.to_string(),
                 "not_signed_yet": one.unaccepted.to_string(),
+                "held": one.held.to_string(),
                 "error": one.error,
             })).collect::<Vec<_>>(),
         }));
@@ -612,18 +567,21 @@ fn status(ctx: &Context, dir: &Path) -> CliResult {
         ("not signed yet", Align::Right),
     ])
     .indented(2);
-    let mut problems = Vec::new();
-    for BilateralPosition { bank, connected, receivable, payable, unaccepted, error } in
+    let mut notes = Vec::new();
+    for BilateralPosition { bank, connected, receivable, payable, unaccepted, held, error } in
         counterparties
     {
-        problems.extend(error.map(|why| format!("{bank} has not signed: {why}")));
+        notes.extend(error.map(|why| format!("{bank} has not signed: {why}")));
+        if held > 0 {
+            notes.push(format!("{} to {bank} is held until its settlement date", amount(held)));
+        }
         let connected = if connected { "yes" } else { "no" }.to_owned();
         table.row([bank, connected, amount(receivable), amount(payable), amount(unaccepted)]);
     }
     table.print();
-    problems.iter().for_each(|error| say!("  {error}"));
+    notes.iter().for_each(|note| say!("  {note}"));
     if let Some(ledger) = &ledger {
-        print_ledger_status(ledger, &all);
+        print_ledger_status(ledger, position, &all);
     }
     if let Some(ring) = &ring {
         print_ring_status(ring, &all);

@@ -11,6 +11,7 @@ use kanjo_auth::{
     ApiKey, AuthDir, Credential, Credentials, Fingerprint, Scope, Scopes, now_ms, pki,
 };
 use kanjo_types::UserId;
+use kanjo_wallets::directory::Directory;
 use serde_json::json;
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::File;
@@ -48,8 +49,8 @@ pub enum ApiKeyCommand {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 pub struct Location {
-    /// Directory of a node, a gateway, or a cluster with all the directories in it. Can be
-    /// repeated.
+    /// Directory of a node, a gateway, a Wallets Manager, or a cluster with all the directories in
+    /// it. Can be repeated.
     #[arg(long, value_name = "DIR")]
     data: Vec<PathBuf>,
     /// A credentials file that servers use with --credentials. Can be repeated.
@@ -69,7 +70,8 @@ pub struct Location {
     replicate   read everything, including raw blocks and private tables\n  \
     monitor     read /metrics\n  \
     administer  administer a node\n  \
-    proxy       act for other clients; see 'kanjo cluster enroll'\n\n\
+    proxy       act for other clients; see 'kanjo cluster enroll'\n  \
+    fund        at a Wallets Manager: top up, withdraw, pay from its treasury or to other wallets\n\n\
     Only a hash of the key is stored. From the first credential on, anonymous requests are refused.")]
 pub struct CreateArgs {
     /// Name under which the client appears in logs and limits. It is never reused.
@@ -104,7 +106,9 @@ pub(crate) fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
     }
     let entries = std::fs::read_dir(dir).map_err(|error| CliError::file(dir, error))?;
     let inside = entries.filter_map(Result::ok).map(|entry| entry.path());
-    let inside: BTreeSet<PathBuf> = inside.filter(|path| has_auth(path)).collect();
+    // A credential for the ledger must not gain rights at a Wallets Manager in its directory.
+    let inside = inside.filter(|path| has_auth(path) && !Directory::new(path).exists());
+    let inside: BTreeSet<PathBuf> = inside.collect();
     Ok([dir.to_owned()].into_iter().chain(inside).collect())
 }
 
@@ -189,7 +193,7 @@ pub fn api_key(ctx: &Context, command: &ApiKeyCommand) -> CliResult {
         ApiKeyCommand::Create(args) => create(ctx, args),
         ApiKeyCommand::List(location) => list(ctx, location),
         ApiKeyCommand::Revoke { name, location } => revoke(ctx, name, location),
-        ApiKeyCommand::Audit { data, limit } => audit(ctx, data, *limit),
+        ApiKeyCommand::Audit { data, limit } => audit(ctx, &AuthDir::of(data).audit(), *limit),
     }
 }
 
@@ -217,7 +221,9 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         return Err(CliError::usage("the credential or its certificate has expired already"));
     }
     let mut files = args.location.open()?;
-    let was_open = files.files.iter().any(|(_, file)| !file.has_clients());
+    // A Wallets Manager never admits anonymous requests.
+    let is_manager = args.location.data.iter().any(|dir| Directory::new(dir).exists());
+    let was_open = !is_manager && files.files.iter().any(|(_, file)| !file.has_clients());
     files.add(&credential)?;
     if let Some((key, path)) = key.as_ref().zip(args.out.as_ref()) {
         key.write(path)?;
@@ -288,13 +294,21 @@ fn revoke(ctx: &Context, name: &str, location: &Location) -> CliResult {
     })
 }
 
-fn audit(ctx: &Context, data: &Path, limit: usize) -> CliResult {
-    let dir = AuthDir::of(data).audit();
+/// Returns what an entry says besides its time, event and client.
+fn detail(entry: &AuditEntry) -> Option<String> {
+    let Some(transaction) = entry.transaction else { return entry.detail.clone() };
+    let kinds = entry.kinds.iter().map(|kind| format!("{kind} "));
+    let paid = entry.paid.iter().map(|paid| format!("{} of token {} ", paid.amount, paid.token));
+    Some(kinds.chain(paid).chain([format!("in {transaction}")]).collect())
+}
+
+/// Verifies the audit log in `dir`, and shows its newest entries.
+pub(crate) fn audit(ctx: &Context, dir: &Path, limit: usize) -> CliResult {
     if !dir.is_dir() {
-        return Err(CliError::file(&dir, "not found: no node or gateway has run here"));
+        return Err(CliError::file(dir, "not found: no server has run here"));
     }
     let broken = |error| CliError::new("audit_log", error);
-    let mut reader = AuditReader::open(&dir).map_err(broken)?;
+    let mut reader = AuditReader::open(dir).map_err(broken)?;
     let (mut newest, mut count, mut first) = (VecDeque::<AuditEntry>::new(), 0u64, None);
     for entry in reader.by_ref() {
         let entry = entry.map_err(broken)?;
@@ -309,7 +323,7 @@ fn audit(ctx: &Context, data: &Path, limit: usize) -> CliResult {
         let columns = ["time", "event", "credential", "address", "detail"];
         let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
         for entry in &newest {
-            let texts = [&entry.role, &entry.address, &entry.detail];
+            let texts = [&entry.role, &entry.address, &detail(entry)];
             let texts = texts.map(|text| text.clone().unwrap_or_default());
             table.row([utc(entry.time_ms), entry.event.clone()].into_iter().chain(texts));
         }

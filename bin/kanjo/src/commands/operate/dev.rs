@@ -3,8 +3,9 @@
 use crate::commands::operate::crypto::CryptoArgs;
 use crate::commands::operate::init::{development_plan, save_genesis_names};
 use crate::commands::operate::node::{
-    ListenArgs, ShutdownSignal, log_to_stderr, run_until_shutdown, start,
+    ListenArgs, ShutdownSignal, log_to_stderr, run_until_shutdown, start, wait,
 };
+use crate::commands::operate::wallets_manager::{DevWallets, DevWalletsArgs};
 use crate::context::Context;
 use crate::error::CliResult;
 use crate::home::{AddressBook, Home};
@@ -14,10 +15,20 @@ use crate::sql::{DevServeArgs, Sql};
 use clap::Args;
 use kanjo_node::RunningNode;
 use serde_json::json;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
 /// The downtime that needs no confirmation of the clock: a development ledger often rests for days.
 const DOWNTIME_MAX_MS: u64 = 90 * 86_400_000;
+
+/// Number of ports to try, starting at a service's default, before falling back to any free port.
+const PORTS_TRIED: usize = 16;
+
+/// Binds the first free port on loopback from `port` onwards.
+pub(crate) fn bind_near(port: u16) -> Option<TcpListener> {
+    let mut ports = (port..).take(PORTS_TRIED).chain([0]);
+    ports.find_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok())
+}
 
 /// Options of `kanjo dev`.
 #[derive(Debug, Args)]
@@ -33,6 +44,8 @@ pub struct DevArgs {
     #[command(flatten)]
     sql: DevServeArgs,
     #[command(flatten)]
+    wallets: DevWalletsArgs,
+    #[command(flatten)]
     crypto: CryptoArgs,
 }
 
@@ -40,6 +53,7 @@ pub struct DevArgs {
 pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     let mut config = args.listen.config(&args.data, args.listen.listen)?;
     let mut sql = args.sql.listen(ctx, &args.data)?;
+    let wallets = args.wallets.listen()?;
     let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.data.join("home")) };
     let ctx = &ctx.with_home(home);
     if sql.is_local() {
@@ -54,11 +68,23 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     config.downtime_max_ms = DOWNTIME_MAX_MS;
     config.sql_planner = sql.planner();
     let node = start(config, &mut sql)?;
+    let wallets = wallets.map(|listener| DevWallets::start(ctx, &args.data, listener)).transpose();
+    let wallets = match wallets {
+        Ok(wallets) => wallets.flatten(),
+        Err(error) => {
+            drop(sql);
+            let _ = node.stop();
+            return Err(error);
+        }
+    };
     // Install the signal handlers before announcing readiness, so that an immediate signal still
     // causes a clean shutdown.
     let shutdown = ShutdownSignal::listen(false)?;
     let book = ctx.home.book(node.chain())?;
-    announce(ctx, args, &node, &sql, &book, is_new);
+    announce(ctx, args, &node, (&sql, wallets.as_ref()), &book, is_new);
+    // The manager stops first, so that the node can still answer its requests in flight.
+    wait(&node, &shutdown);
+    drop(wallets);
     run_until_shutdown(node, sql, &shutdown)?;
     if !ctx.json {
         say!();
@@ -76,7 +102,7 @@ fn announce(
     ctx: &Context,
     args: &DevArgs,
     node: &RunningNode,
-    sql: &Sql,
+    (sql, wallets): (&Sql, Option<&DevWallets>),
     book: &AddressBook,
     is_new: bool,
 ) {
@@ -86,6 +112,8 @@ fn announce(
             "address": node.address().to_string(), "api": api, "chain": node.chain(),
             "height": node.height(), "data": args.data, "home": ctx.home.directory(),
             "new": is_new, "sql": sql.url(), "sql_build_command": sql.build_command(),
+            "wallets": wallets.map(|it| it.server.url()),
+            "wallets_key_file": wallets.map(|it| &it.key_file),
         });
         crate::output::text::line(&json.to_string());
         return;
@@ -101,6 +129,10 @@ fn announce(
     say!();
     say!("  ledger    {data} ({state})");
     say!("  API       {api}/v1, described at {api}/v1/openapi.json");
+    if let Some(DevWallets { server, key_file }) = wallets {
+        let (url, key_file) = (server.url(), key_file.display());
+        say!("  wallets   {url}/v1, described at {url}/docs; API key in {key_file}");
+    }
     if let Some(url) = sql.url() {
         say!("  SQL       {url}, for psql and other clients");
     }

@@ -104,7 +104,7 @@ fn announce(ctx: &Context, args: &GatewayArgs, gateway: &GatewayHandle) {
 }
 
 /// Sets up logging to standard error, as text or as one JSON object per line.
-fn init_logging(ctx: &Context) {
+pub(crate) fn init_logging(ctx: &Context) {
     if !ctx.json {
         return super::node::log_to_stderr();
     }

@@ -66,6 +66,9 @@ pub struct InitArgs {
     /// 1s to 7d.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "24h")]
     replay_window: Duration,
+    /// How long an idempotency key is remembered at least.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "24h")]
+    idempotency_window: Duration,
 }
 
 /// The initial contents and rules of a new ledger.
@@ -82,6 +85,8 @@ pub struct GenesisPlan {
     pub quotas: Quotas,
     /// Maximum validity period of a transaction.
     pub replay_window: Duration,
+    /// How long an idempotency key is remembered at least.
+    pub idempotency_window: Duration,
     /// Initial tokens.
     pub tokens: Vec<GenesisToken>,
     /// Initial wallets.
@@ -106,6 +111,7 @@ impl GenesisPlan {
             open_tokens: false,
             quotas: Quotas::DEFAULT,
             replay_window: Duration::from_secs(86_400),
+            idempotency_window: Duration::from_secs(86_400),
             tokens: Vec::new(),
             wallets: Vec::new(),
             time_ms: now_ms(),
@@ -130,6 +136,7 @@ impl GenesisPlan {
             time_ms: self.time_ms,
             rules: Rules {
                 replay_window_ms: millis(self.replay_window),
+                idempotency_window_ms: millis(self.idempotency_window),
                 open_registration: self.open_registration,
                 open_tokens: self.open_tokens,
                 operators: self.operators.iter().map(|(name, _)| name.clone()).collect(),
@@ -217,6 +224,7 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         *plan.quotas.get_mut(*resource) = limit.unwrap_or_else(|| Quotas::DEFAULT.get(*resource));
     }
     plan.replay_window = args.replay_window;
+    plan.idempotency_window = args.idempotency_window;
     plan.tokens = vsm_and_jpy(&first);
     plan.wallets = vec![wallet_with_vsm(&first, supply)];
     let genesis = plan.create(&args.dir)?;

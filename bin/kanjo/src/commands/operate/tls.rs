@@ -29,6 +29,11 @@ pub struct AccessArgs {
     /// repeated.
     #[arg(long, value_name = "NAME")]
     allow_host: Vec<String>,
+    /// Let web pages of this exact origin call the API (CORS), such as https://app.example. Can be
+    /// repeated.
+    #[arg(long, value_name = "ORIGIN")]
+    #[allow(rustdoc::bare_urls, clippy::doc_markdown, reason = "this is help text")]
+    allow_origin: Vec<String>,
 }
 
 impl AccessArgs {
@@ -38,6 +43,7 @@ impl AccessArgs {
             credentials: self.credentials.clone(),
             tls: self.tls_cert.clone().zip(self.tls_key.clone()),
             hosts: self.allow_host.clone(),
+            origins: self.allow_origin.clone(),
         }
     }
 }

@@ -23,7 +23,7 @@ pub struct AuditEntry {
     /// SHA-256 of the previous line; zero for the first entry.
     pub previous: Hash,
     /// `start`, `refused` or `lost`; at the API also `admin`, `admin_result` or `credentials`; in
-    /// SQL also `login`, `signed` or `undone`.
+    /// SQL also `login`; for custodial keys `signed` or `undone`.
     pub event: String,
     /// The name of the SQL role or of the API credential.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -34,9 +34,15 @@ pub struct AuditEntry {
     /// The user whose key signed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<UserId>,
+    /// The other users for whom the key signed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parties: Vec<UserId>,
     /// The transaction that was signed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction: Option<TransactionId>,
+    /// Its idempotency key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idempotency_key: Option<String>,
     /// The kinds of operation in the transaction.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub kinds: BTreeSet<Kind>,
@@ -58,7 +64,9 @@ impl AuditEntry {
             role: None,
             address: None,
             user: None,
+            parties: Vec::new(),
             transaction: None,
+            idempotency_key: None,
             kinds: BTreeSet::new(),
             paid: Vec::new(),
             detail: None,

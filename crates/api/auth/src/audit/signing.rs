@@ -1,7 +1,8 @@
 //! The audit log entry for a transaction that a custodial key has signed.
 
-use kanjo_types::{Amount, TokenId};
+use kanjo_types::{Amount, TokenId, TransactionId, UserId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -20,6 +21,16 @@ pub enum Kind {
     Define,
     /// Grants privileges or transfers ownership.
     Grant,
+    /// Reserves money, or posts or voids a reservation.
+    Hold,
+    /// Refunds a payment.
+    Refund,
+    /// Issues or redeems money.
+    Supply,
+    /// Creates a user, or opens or closes a wallet.
+    Account,
+    /// Sets an external id, a category or metadata.
+    Label,
     /// Any other operation. A key with limits never signs these.
     Other,
 }
@@ -31,6 +42,11 @@ impl fmt::Display for Kind {
             Self::Write => "write",
             Self::Define => "define",
             Self::Grant => "grant",
+            Self::Hold => "hold",
+            Self::Refund => "refund",
+            Self::Supply => "supply",
+            Self::Account => "account",
+            Self::Label => "label",
             Self::Other => "other",
         })
     }
@@ -59,4 +75,23 @@ pub struct TokenAmount {
     pub token: TokenId,
     /// The amount, in the token's smallest units.
     pub amount: Amount,
+}
+
+/// A transaction that a custodial key has signed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SignedEntry {
+    /// The SQL role, or the client of the Wallets Manager, that asked for the signature.
+    pub role: String,
+    /// The transaction's author.
+    pub user: UserId,
+    /// The other users for whom the key signed.
+    pub parties: Vec<UserId>,
+    /// The transaction.
+    pub transaction: TransactionId,
+    /// Its idempotency key.
+    pub idempotency_key: Option<String>,
+    /// The kinds of its operations.
+    pub kinds: BTreeSet<Kind>,
+    /// The amounts that it moves or reserves.
+    pub paid: Vec<TokenAmount>,
 }

@@ -11,13 +11,13 @@
 //! - [`AuditLog::append`] never blocks on the disk. Events that cannot be written are held in a
 //!   bounded queue and retried. Meanwhile [`AuditLog::write_error`] reports the failure, and roles
 //!   with a signing key cannot log in.
-//! - An event confirmed by [`AuditLog::append_and_wait`] survives a crash of the process. A power
-//!   failure can still lose the last second.
+//! - An event confirmed by [`AuditLog::append_and_wait`] survives a crash of the process, and with
+//!   [`Durability::Disk`] a power failure.
 
 use crate::audit::reader::{self, AuditEntry, AuditError};
-use crate::audit::signing::{Kind, TokenAmount};
+use crate::audit::signing::SignedEntry;
 use crate::now_ms;
-use kanjo_types::{Hash, TransactionId, UserId};
+use kanjo_types::Hash;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 use std::fs::{DirBuilder, File, OpenOptions};
@@ -40,8 +40,19 @@ const BATCH_MAX: usize = 1_024;
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// How long [`AuditLog::append_and_wait`] waits for the write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same with [`Durability::Disk`]: a busy disk can take seconds for one sync.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum length of client-supplied text, in characters.
 const TEXT_MAX: usize = 64;
+
+/// How far an event has got when [`AuditLog::append_and_wait`] returns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Durability {
+    /// It is in the file. A power failure can lose the last second.
+    File,
+    /// The file has been synced. The events that wait together share one sync (group commit).
+    Disk,
+}
 
 /// An event for the audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,27 +78,9 @@ pub enum AuditEvent {
         why: String,
     },
     /// A custodial key signed a transaction.
-    Signed {
-        /// The role that owns the key.
-        role: String,
-        /// The transaction's author.
-        user: UserId,
-        /// The transaction.
-        transaction: TransactionId,
-        /// The kinds of operation in the transaction.
-        kinds: BTreeSet<Kind>,
-        /// The amounts paid.
-        paid: Vec<TokenAmount>,
-    },
+    Signed(SignedEntry),
     /// A signed transaction had no effect.
-    Undone {
-        /// The role that owns the key.
-        role: String,
-        /// The transaction.
-        transaction: TransactionId,
-        /// The amounts that it would have paid.
-        paid: Vec<TokenAmount>,
-    },
+    Undone(SignedEntry),
     /// An event at the HTTP API of a node or gateway.
     Api {
         /// `admin`, `admin_result`, `refused` or `credentials`.
@@ -111,6 +104,13 @@ fn sanitize(text: &str) -> String {
         .collect()
 }
 
+fn signed_line(event: &str, entry: SignedEntry) -> AuditEntry {
+    let SignedEntry { role, user, parties, transaction, idempotency_key, kinds, paid } = entry;
+    let (role, user, transaction) = (Some(role), Some(user), Some(transaction));
+    let line = AuditEntry::new(event);
+    AuditEntry { role, user, parties, transaction, idempotency_key, kinds, paid, ..line }
+}
+
 impl AuditEvent {
     fn line(self) -> AuditEntry {
         match self {
@@ -127,20 +127,10 @@ impl AuditEvent {
                 detail: Some(why),
                 ..AuditEntry::new("refused")
             },
-            Self::Signed { role, user, transaction, kinds, paid } => AuditEntry {
-                role: Some(role),
-                user: Some(user),
-                transaction: Some(transaction),
-                kinds,
-                paid,
-                ..AuditEntry::new("signed")
-            },
-            Self::Undone { role, transaction, paid } => AuditEntry {
-                role: Some(role),
-                transaction: Some(transaction),
-                paid,
-                ..AuditEntry::new("undone")
-            },
+            Self::Signed(entry) => signed_line("signed", entry),
+            Self::Undone(entry) => {
+                signed_line("undone", SignedEntry { kinds: BTreeSet::new(), ..entry })
+            }
             Self::Api { event, name, from, detail } => AuditEntry {
                 role: name,
                 address: from,
@@ -188,6 +178,7 @@ pub struct AuditLog {
     queue: Option<SyncSender<QueuedEvent>>,
     state: Arc<State>,
     directory: PathBuf,
+    timeout: Duration,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -197,8 +188,8 @@ impl AuditLog {
     ///
     /// # Errors
     /// Returns [`AuditError`] if the log cannot be opened or its last line is invalid.
-    pub fn open(directory: &Path) -> Result<Self, AuditError> {
-        Self::with_queue(directory, QUEUE_MAX)
+    pub fn open(directory: &Path, durability: Durability) -> Result<Self, AuditError> {
+        Self::start(Writer { durability, ..Writer::open(directory, FILE_BYTES_MAX)? }, QUEUE_MAX)
     }
 
     /// Opens the log like [`AuditLog::open`], with room for `queue_max` waiting events.
@@ -211,7 +202,13 @@ impl AuditLog {
         file_bytes_max: u64,
         queue_max: usize,
     ) -> Result<Self, AuditError> {
-        let writer = Writer::open(directory, file_bytes_max)?;
+        Self::start(Writer::open(directory, file_bytes_max)?, queue_max)
+    }
+
+    fn start(writer: Writer, queue_max: usize) -> Result<Self, AuditError> {
+        let directory = writer.directory.clone();
+        let timeout =
+            if writer.durability == Durability::Disk { SYNC_TIMEOUT } else { WRITE_TIMEOUT };
         let (queue, events) = sync_channel(queue_max);
         let state = Arc::<State>::default();
         let work = {
@@ -219,13 +216,8 @@ impl AuditLog {
             move || writer.run(&events, &state)
         };
         let thread = std::thread::Builder::new().name("kanjo-access".to_owned()).spawn(work);
-        let thread = thread.map_err(|error| AuditError::io(directory, error))?;
-        let record = Self {
-            queue: Some(queue),
-            state,
-            directory: directory.to_owned(),
-            thread: Some(thread),
-        };
+        let thread = thread.map_err(|error| AuditError::io(&directory, error))?;
+        let record = Self { queue: Some(queue), state, directory, timeout, thread: Some(thread) };
         record.append(AuditEvent::Start);
         Ok(record)
     }
@@ -244,11 +236,11 @@ impl AuditLog {
     /// Queues an event and blocks until it is in the file.
     ///
     /// # Errors
-    /// Returns [`WriteTimeout`] if the queue is full or the write takes more than two seconds.
+    /// Returns [`WriteTimeout`] if the queue is full or the write takes too long.
     pub fn append_and_wait(&self, event: AuditEvent) -> Result<(), WriteTimeout> {
         let (written, confirmation) = sync_channel(1);
         self.enqueue(event, Some(written));
-        confirmation.recv_timeout(WRITE_TIMEOUT).map_err(|_| WriteTimeout)
+        confirmation.recv_timeout(self.timeout).map_err(|_| WriteTimeout)
     }
 
     fn enqueue(&self, event: AuditEvent, written: Option<SyncSender<()>>) {
@@ -283,6 +275,7 @@ impl Drop for AuditLog {
 struct Writer {
     directory: PathBuf,
     file_bytes_max: u64,
+    durability: Durability,
     file: File,
     number: u32,
     length: u64,
@@ -293,7 +286,11 @@ struct Writer {
 
 fn open_file(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    options.create(true).truncate(false).read(true).write(true).mode(0o600).open(path)
+    let file =
+        options.create(true).truncate(false).read(true).write(true).mode(0o600).open(path)?;
+    // Syncing a new file does not make its name durable.
+    path.parent().map(|directory| File::open(directory)?.sync_all()).transpose()?;
+    Ok(file)
 }
 
 impl Writer {
@@ -312,6 +309,7 @@ impl Writer {
         Ok(Self {
             directory: directory.to_owned(),
             file_bytes_max,
+            durability: Durability::File,
             file,
             number: end.file,
             length: end.length,
@@ -387,7 +385,12 @@ impl Writer {
             bytes.extend_from_slice(&line);
             bytes.push(b'\n');
         }
-        if let Err(error) = self.file.write_all(&bytes) {
+        let is_awaited = pending.iter().any(|queued| queued.written.is_some());
+        let mut written = self.file.write_all(&bytes);
+        if written.is_ok() && is_awaited && self.durability == Durability::Disk {
+            written = self.file.sync_data();
+        }
+        if let Err(error) = written {
             // Remove any partial line, which would corrupt the next one.
             self.file.set_len(self.length)?;
             self.file.seek(SeekFrom::Start(self.length))?;

@@ -192,6 +192,32 @@ fn foreign_hosts_and_cross_site_requests_are_refused() {
 }
 
 #[test]
+fn only_the_exact_allowed_origin_is_admitted_and_it_gains_no_rights() {
+    let data = tempfile::tempdir().unwrap();
+    let open = |origin: &str| {
+        let config = AccessConfig { origins: vec![origin.to_owned()], ..Default::default() };
+        Gate::for_node(data.path(), "127.0.0.1:1".parse().unwrap(), &config).map(Arc::new)
+    };
+    let urls = ["*.example", "a.example/", "a.example:443", "a.example:", "A.example", "u@a", ""];
+    for wrong in
+        urls.map(|it| format!("https://{it}")).into_iter().chain(["*".into(), "null".into()])
+    {
+        assert!(matches!(open(&wrong), Err(AuthError::NotAnOrigin(_))), "{wrong}");
+    }
+    assert!(open("http://[::1]:5173").is_ok());
+    let server = Server { gate: open("https://app.example").unwrap(), data };
+    let page = [("origin", "https://app.example"), ("sec-fetch-site", "cross-site")];
+    assert!(server.status(&page).is_ok());
+    for other in ["http://app.example", "https://app.example:1", "https://app.example.evil", "null"]
+    {
+        assert_eq!(server.status(&[("origin", other)]), Err(Denial::CrossSite), "{other}");
+        assert_eq!(server.status(&[page[0], ("origin", other)]), Err(Denial::CrossSite));
+    }
+    server.add("shop", &[Scope::Submit]);
+    assert_eq!(server.status(&page), Err(Denial::NoCredential));
+}
+
+#[test]
 fn an_address_that_others_reach_needs_tls_and_credentials() {
     let data = tempfile::tempdir().unwrap();
     assert!(matches!(open(data.path(), "0.0.0.0:1"), Err(AuthError::TlsRequired(_))));

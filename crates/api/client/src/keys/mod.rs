@@ -84,7 +84,7 @@ pub enum KeyError {
 }
 
 /// A passphrase. It is zeroized on drop and never printed.
-#[derive(Clone, Zeroize, ZeroizeOnDrop)]
+#[derive(Clone, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 pub struct Passphrase(String);
 
 impl Passphrase {
@@ -94,6 +94,12 @@ impl Passphrase {
     /// [`KeyError::EmptyPassphrase`].
     pub fn new(text: String) -> Result<Self, KeyError> {
         if text.is_empty() { Err(KeyError::EmptyPassphrase) } else { Ok(Self(text)) }
+    }
+
+    /// Returns the secret text.
+    #[must_use]
+    pub fn expose(&self) -> &str {
+        &self.0
     }
 }
 
@@ -208,6 +214,14 @@ impl KeyFile {
             )?),
         };
         Ok(Self { version: KEY_FILE_VERSION, name: name.to_owned(), kind, public, secret })
+    }
+
+    /// Returns the same key under another name.
+    ///
+    /// # Errors
+    /// [`KeyError::Name`].
+    pub fn renamed(self, name: &str) -> Result<Self, KeyError> {
+        check_name(name).map(|()| Self { name: name.to_owned(), ..self })
     }
 
     /// Returns the key's name.

@@ -106,9 +106,25 @@ fn json(value: &impl serde::Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("json")
 }
 
-fn error(code: &str) -> Vec<u8> {
-    let (code, message) = (code.to_owned(), "A sentence.".to_owned());
-    json(&ErrorBody { code, message, field: None })
+fn error(status: u16, code: &str) -> Step {
+    Step::Respond(status, json(&ErrorBody::new(status, code, "A sentence.")))
+}
+
+/// Returns the response to the submission of one transaction.
+fn answer(outcome: SubmitOutcome) -> Step {
+    Step::Respond(200, codec::to_bytes(&BatchSubmitResponse { outcomes: vec![outcome] }))
+}
+
+fn refusal(refusal: Refusal) -> SubmitOutcome {
+    SubmitOutcome::Refused { refusal, field: "x".to_owned() }
+}
+
+#[track_caller]
+fn assert_unknown(client: &Client, signed: &SignedTransaction) {
+    match client.submit(signed) {
+        Err(ClientError::OutcomeUnknown { ids, .. }) => assert_eq!(ids, [signed.body.id()]),
+        other => panic!("{other:?}"),
+    }
 }
 
 /// Returns the response to a look-up of outcomes.
@@ -123,6 +139,7 @@ fn recorded(signed: &SignedTransaction) -> SubmitOutcome {
         position: 3,
         result: ResultCode::Ok,
         failed_operation: None,
+        replayed: false,
     }
 }
 
@@ -131,7 +148,7 @@ fn a_lost_response_is_recovered() {
     let signed = payment();
     let (client, node) = node(vec![
         Step::Drop,
-        Step::Respond(409, error("already_used")),
+        answer(refusal(Refusal::AlreadyUsed)),
         outcomes_response(&[]),
         outcomes_response(&[recorded(&signed)]),
     ]);
@@ -142,11 +159,31 @@ fn a_lost_response_is_recovered() {
 }
 
 #[test]
-fn a_callers_own_duplicate_is_reported_as_already_used() {
+fn a_callers_own_duplicate_gets_its_outcome() {
     let signed = payment();
-    let (client, _node) = node(vec![Step::Respond(409, error("already_used"))]);
-    let answer = client.submit(&signed).expect_err("refused");
-    assert_eq!(answer.code(), Some("already_used"));
+    let used = answer(refusal(Refusal::AlreadyUsed));
+    let (client, _node) = node(vec![used, outcomes_response(&[recorded(&signed)])]);
+    assert_eq!(client.submit(&signed), Ok(recorded(&signed)));
+}
+
+#[test]
+fn every_error_after_a_possible_delivery_is_an_unknown_outcome() {
+    let html = |status| Step::Respond(status, b"<html>a proxy</html>".to_vec());
+    for steps in [
+        vec![Step::Drop],
+        vec![Step::Drop, error(401, "unauthenticated")],
+        vec![Step::Drop, error(507, "storage_full")],
+        vec![Step::Drop, html(404)],
+        vec![Step::Drop, answer(refusal(Refusal::BadSignature))],
+        vec![html(302)],
+        vec![html(404)],
+        vec![html(429)],
+        vec![html(502)],
+        vec![html(200)],
+        vec![error(500, "damaged_data")],
+    ] {
+        assert_unknown(&node(steps).0, &payment());
+    }
 }
 
 #[test]
@@ -191,18 +228,14 @@ fn a_thousand_lost_outcomes_take_ten_lookups() {
 #[test]
 fn retries_are_bounded() {
     let (client, node) = node(vec![Step::Drop, Step::Drop, Step::Drop, Step::Drop]);
-    let error = client.submit(&payment()).expect_err("no answer");
-    assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
+    assert_unknown(&client, &payment());
     assert_eq!(node.join().expect("node").len(), 4);
 }
 
 #[test]
 fn an_overloaded_node_is_retried() {
     let signed = payment();
-    let (client, _node) = node(vec![
-        Step::Respond(503, error("overloaded")),
-        Step::Respond(200, json(&recorded(&signed))),
-    ]);
+    let (client, _node) = node(vec![error(503, "overloaded"), answer(recorded(&signed))]);
     assert_eq!(client.submit(&signed), Ok(recorded(&signed)));
 }
 
@@ -210,10 +243,10 @@ fn an_overloaded_node_is_retried() {
 fn a_rate_limited_request_is_retried_at_the_same_address_after_the_wait() {
     let signed = payment();
     let (url, _node) = server(vec![
-        Step::Respond(429, error("rate_limited")),
-        Step::Respond(200, json(&recorded(&signed))),
-        Step::Respond(429, error("rate_limited")),
-        Step::Respond(404, error("unknown_transaction")),
+        error(429, "rate_limited"),
+        answer(recorded(&signed)),
+        error(429, "rate_limited"),
+        error(404, "unknown_transaction"),
     ]);
     let (client, start) = (client(&format!("{url},{UNREACHABLE_URL}")), std::time::Instant::now());
     assert_eq!(client.submit(&signed), Ok(recorded(&signed)));
@@ -232,11 +265,8 @@ fn a_foreign_server_is_a_bad_response() {
 #[test]
 fn no_leader_is_temporary() {
     let signed = payment();
-    let (client, node) = node(vec![
-        Step::Respond(503, error("no_leader")),
-        Step::Respond(503, error("no_leader")),
-        Step::Respond(200, json(&recorded(&signed))),
-    ]);
+    let (client, node) =
+        node(vec![error(503, "no_leader"), error(503, "no_leader"), answer(recorded(&signed))]);
     assert_eq!(client.submit(&signed), Ok(recorded(&signed)));
     assert_eq!(node.join().expect("node").len(), 3);
 }
@@ -245,8 +275,8 @@ fn no_leader_is_temporary() {
 fn an_unknown_outcome_from_a_gateway_is_retried() {
     let signed = payment();
     let (client, _node) = node(vec![
-        Step::Respond(504, error("outcome_unknown")),
-        Step::Respond(409, error("already_used")),
+        error(504, "outcome_unknown"),
+        answer(refusal(Refusal::AlreadyUsed)),
         outcomes_response(&[recorded(&signed)]),
     ]);
     assert_eq!(client.submit(&signed), Ok(recorded(&signed)));
@@ -255,10 +285,10 @@ fn an_unknown_outcome_from_a_gateway_is_retried() {
 #[test]
 fn an_expired_retry_reports_the_recorded_outcome() {
     let signed = payment();
-    let expired = || Step::Respond(422, error("expired"));
+    let expired = || answer(refusal(Refusal::Expired));
     let (taken, _node) = node(vec![Step::Drop, expired(), outcomes_response(&[recorded(&signed)])]);
     assert_eq!(taken.submit(&signed), Ok(recorded(&signed)));
-    let (other, _node) = node(vec![Step::Drop, expired(), outcomes_response(&[])]);
+    let (other, _node) = node(vec![expired()]);
     assert_eq!(other.submit(&signed).expect_err("refused").code(), Some("expired"));
 }
 
@@ -285,7 +315,7 @@ fn submissions_fail_over_to_the_next_address() {
     let signed = payment();
     let (first, one) = server(vec![Step::Drop]);
     let (second, two) = server(vec![
-        Step::Respond(409, error("already_used")),
+        answer(refusal(Refusal::AlreadyUsed)),
         outcomes_response(&[recorded(&signed)]),
         Step::Respond(200, b"[]".to_vec()),
     ]);
@@ -300,7 +330,7 @@ fn submissions_fail_over_to_the_next_address() {
 
 #[test]
 fn reads_fail_over_to_the_next_address() {
-    let behind = Step::Respond(503, error("behind"));
+    let behind = error(503, "behind");
     let (first, _one) = server(vec![behind]);
     let (second, _two) = server(vec![Step::Respond(200, b"[]".to_vec())]);
     let client = client(&format!("{UNREACHABLE_URL}, {first},{second}/"));
@@ -310,8 +340,7 @@ fn reads_fail_over_to_the_next_address() {
 #[test]
 fn a_lagging_node_is_retried() {
     for code in ["behind", "index_behind"] {
-        let (client, _node) =
-            node(vec![Step::Respond(503, error(code)), Step::Respond(200, b"[]".to_vec())]);
+        let (client, _node) = node(vec![error(503, code), Step::Respond(200, b"[]".to_vec())]);
         assert_eq!(client.tokens(), Ok(Vec::new()), "{code}");
     }
 }
@@ -328,10 +357,9 @@ fn requests_fail_when_all_addresses_are_unreachable() {
 #[test]
 fn an_unavailable_node_leaves_a_lost_attempt_unresolved() {
     let signed = payment();
-    let no_leader = || Step::Respond(503, error("no_leader"));
+    let no_leader = || error(503, "no_leader");
     let (one, _node) = node(vec![Step::Drop, no_leader(), no_leader(), no_leader()]);
-    let error = one.submit(&signed).expect_err("lost");
-    assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
+    assert_unknown(&one, &signed);
 
     let mut request = Vec::new();
     frames::append(&codec::to_bytes(&signed), &mut request);
@@ -350,12 +378,10 @@ fn an_unavailable_node_leaves_a_lost_attempt_unresolved() {
 #[test]
 fn a_full_disk_sends_clients_to_the_next_address() {
     let signed = payment();
-    let full = || Step::Respond(507, error("storage_full"));
+    let full = || error(507, "storage_full");
     let (first, _one) = server(vec![full(), full()]);
-    let (second, _two) = server(vec![
-        Step::Respond(200, json(&recorded(&signed))),
-        Step::Respond(200, b"[]".to_vec()),
-    ]);
+    let (second, _two) =
+        server(vec![answer(recorded(&signed)), Step::Respond(200, b"[]".to_vec())]);
     let both = client(&format!("{first},{second}"));
     assert_eq!(both.submit(&signed), Ok(recorded(&signed)));
     let other = client(&format!("{first},{second}"));

@@ -59,6 +59,8 @@ pub struct ClusterState {
     pub apis: Vec<String>,
     /// The number of upcoming look-ups that find nothing.
     pub index_lags: u32,
+    /// A transaction for which the whole request is refused.
+    pub forbidden: Option<TransactionId>,
 }
 
 pub struct Cluster {
@@ -77,8 +79,7 @@ fn response(status: u16, body: impl Into<Bytes>) -> Response<Body> {
 }
 
 fn error(status: u16, code: &str) -> Response<Body> {
-    let (code, message) = (code.to_owned(), "A sentence.".to_owned());
-    let body = ErrorBody { code, message, field: Some("here".to_owned()) };
+    let body = ErrorBody::new(status, code, "A sentence.").with_field("here");
     response(status, serde_json::to_vec(&body).expect("json"))
 }
 
@@ -146,11 +147,7 @@ async fn handle(
     let path = parts.uri.path().to_owned();
     if parts.method == Method::POST {
         let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
-        let is_frames = parts
-            .headers
-            .get("content-type")
-            .is_some_and(|kind| kind == "application/octet-stream");
-        let done = submit(number, &state, &body, is_frames)?;
+        let done = submit(number, &state, &body)?;
         match done {
             Some(done) => return Ok(done),
             None => std::future::pending::<()>().await,
@@ -220,17 +217,16 @@ fn submit(
     number: u16,
     state: &Mutex<ClusterState>,
     body: &Bytes,
-    is_frames: bool,
 ) -> Result<Option<Response<Body>>, io::Error> {
     let state = &mut *state.lock().expect("lock");
     state.bodies.push((number, body.clone()));
     let fault = state.faults.entry(number).or_default().pop_front();
-    let all: Vec<SignedTransaction> = if is_frames {
-        let ranges = frames::split(body).expect("frames");
-        ranges.into_iter().map(|range| decode_signed(&body[range]).expect("canonical").0).collect()
-    } else {
-        vec![serde_json::from_slice(body).expect("a transaction")]
-    };
+    let ranges = frames::split(body).expect("frames").into_iter();
+    let all: Vec<SignedTransaction> =
+        ranges.map(|range| decode_signed(&body[range]).expect("canonical").0).collect();
+    if all.iter().any(|one| Some(one.body.id()) == state.forbidden) {
+        return Ok(Some(error(403, "forbidden")));
+    }
     let no_leader =
         || SubmitOutcome::Refused { refusal: Refusal::NoLeader, field: "node".to_owned() };
     let outcomes: Vec<SubmitOutcome> = match fault {
@@ -251,13 +247,7 @@ fn submit(
         Some(Fault::RecordAndHang) => return Ok(None),
         _ => {}
     }
-    if is_frames {
-        return Ok(Some(response(200, codec::to_bytes(&BatchSubmitResponse { outcomes }))));
-    }
-    Ok(Some(match &outcomes[0] {
-        SubmitOutcome::Refused { refusal, .. } => error(409, refusal.code()),
-        outcome => response(200, serde_json::to_vec(outcome).expect("json")),
-    }))
+    Ok(Some(response(200, codec::to_bytes(&BatchSubmitResponse { outcomes }))))
 }
 
 impl ClusterState {
@@ -282,6 +272,7 @@ pub fn recorded(signed: &SignedTransaction, height: u64) -> SubmitOutcome {
         position: 3,
         result: ResultCode::Ok,
         failed_operation: None,
+        replayed: false,
     }
 }
 
@@ -305,6 +296,11 @@ pub struct Http(Client<HttpConnector, Full<Bytes>>);
 impl Http {
     pub fn new() -> Self {
         Self(Client::builder(TokioExecutor::new()).build_http())
+    }
+
+    /// Returns a client that sends all its requests on one HTTP/2 connection.
+    pub fn http2() -> Self {
+        Self(Client::builder(TokioExecutor::new()).http2_only(true).build_http())
     }
 
     pub async fn open(

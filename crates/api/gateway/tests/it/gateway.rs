@@ -7,7 +7,6 @@ use http_body_util::BodyExt;
 use kanjo_api::{BatchSubmitResponse, ErrorBody, SubmitOutcome};
 use kanjo_gateway::{Config, GatewayHandle, start};
 use kanjo_types::codec;
-use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::SignedTransaction;
 use std::io::{Read as _, Write as _};
 use std::time::{Duration, Instant};
@@ -15,7 +14,7 @@ use std::time::{Duration, Instant};
 const JSON: &str = "application/json";
 const FRAMES: &str = "application/octet-stream";
 
-async fn gateway(cluster: &Cluster, deadline_ms: u64) -> (GatewayHandle, String) {
+pub async fn gateway(cluster: &Cluster, deadline_ms: u64) -> (GatewayHandle, String) {
     let mut config = Config::new(cluster.urls());
     config.listen = "127.0.0.1:0".parse().expect("an address");
     config.deadline = Duration::from_millis(deadline_ms);
@@ -55,7 +54,7 @@ fn code(answer: Result<SubmitOutcome, (u16, ErrorBody)>) -> (u16, String) {
 fn check_once(cluster: &Cluster, signed: &SignedTransaction, attempts: usize) {
     let state = cluster.state();
     assert_eq!(state.bodies.len(), attempts);
-    let sent = serde_json::to_vec(signed).expect("json");
+    let sent = framed(std::slice::from_ref(signed));
     assert!(state.bodies.iter().all(|(_, body)| *body == sent));
     assert_eq!(state.recorded.len(), 1);
 }
@@ -69,8 +68,8 @@ async fn submission_is_forwarded_to_the_leader_unchanged() {
     assert_eq!(pay(&url, &signed).await, Ok(recorded(&signed, 1)));
     check_once(&cluster, &signed, 1);
     assert_eq!(cluster.state().bodies[0].0, 2);
-    // A duplicate sent by the client itself is reported as such.
-    assert_eq!(code(pay(&url, &signed).await), (409, "already_used".to_owned()));
+    // A duplicate sent by the client itself gets the first outcome.
+    assert_eq!(pay(&url, &signed).await, Ok(recorded(&signed, 1)));
     // Clients can also look up outcomes through the gateway.
     let path = kanjo_api::outcomes_path(&[signed.body.id()]);
     let (status, body) = Http::new().get(format!("{url}{path}")).await;
@@ -169,7 +168,10 @@ async fn in_doubt_transaction_is_reported_as_unknown_at_the_deadline() {
     for _ in 0..200 {
         cluster.inject(0, Fault::Respond(403, "bad_signature"));
     }
-    assert_eq!(code(pay(&url, &payment()).await), (504, "outcome_unknown".to_owned()));
+    let signed = payment();
+    let (status, problem) = pay(&url, &signed).await.expect_err("in doubt");
+    assert_eq!((status, &*problem.code), (504, "outcome_unknown"));
+    assert_eq!(problem.transaction_id.as_deref(), Some(&signed.body.id()));
     cluster.state().faults.clear();
     cluster.inject(0, Fault::RecordAndHang);
     let start = Instant::now();
@@ -217,9 +219,8 @@ async fn retried_batch_returns_the_original_outcomes() {
     let wanted: Vec<_> = all.iter().zip(1..).map(|(one, height)| recorded(one, height)).collect();
     cluster.inject(0, Fault::RecordAndDrop);
     assert_eq!(pay_all(&url, &all).await, wanted);
-    // Duplicates sent by the client itself are reported as such.
-    let used = SubmitOutcome::Refused { refusal: Refusal::AlreadyUsed, field: "id".to_owned() };
-    assert_eq!(pay_all(&url, &all).await, vec![used; 40]);
+    // So do duplicates that the client itself sends.
+    assert_eq!(pay_all(&url, &all).await, wanted);
     assert_eq!(cluster.state().recorded.len(), 40);
 }
 

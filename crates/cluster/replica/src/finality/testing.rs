@@ -43,6 +43,7 @@ pub(crate) fn genesis(kinds: &[MemberKind]) -> Genesis {
         time_ms: 5,
         rules: Rules {
             replay_window_ms: 60_000,
+            idempotency_window_ms: 86_400_000,
             open_registration: false,
             open_tokens: false,
             operators: Vec::new(),

@@ -5,7 +5,9 @@ pub(crate) mod resolved;
 
 use crate::Ledger;
 use crate::admission::resolved::{ResolvedReads, StateSlots};
+use crate::ops::money::refund::evidence_height;
 use crate::ops::netting;
+use crate::state::idempotency::Fingerprint;
 use crate::state::table::Slot;
 use bytes::Bytes;
 use kanjo_types::access::KeySignature;
@@ -29,6 +31,8 @@ pub struct PreparedTransaction {
     id: TransactionId,
     witness: Hash,
     proofs: usize,
+    /// Boxed, because most transactions have no idempotency key.
+    fingerprint: Option<Box<Fingerprint>>,
 }
 
 impl PreparedTransaction {
@@ -47,6 +51,10 @@ impl PreparedTransaction {
         check_proofs(&self)?;
         self.proofs = 0;
         Ok(self)
+    }
+
+    pub(crate) fn fingerprint(&self) -> Option<&Fingerprint> {
+        self.fingerprint.as_deref()
     }
 
     /// Returns the transaction id, which is the digest of the signed body.
@@ -103,24 +111,27 @@ impl VerifiedTransaction {
         &self.resolved
     }
 
-    /// Returns the header hashes against which the transaction's reversal proofs are checked.
+    /// Returns the header hashes against which the transaction's evidence is checked.
     pub(crate) fn headers(&self) -> &[(u64, Hash)] {
         &self.headers
     }
 
     /// Returns the heights, in ascending order, of the earlier blocks that the transaction's
-    /// reversal proofs refer to. Pass their header hashes to [`VerifiedTransaction::set_headers`]
+    /// evidence refers to. Pass their header hashes to [`VerifiedTransaction::set_headers`]
     /// before execution. The list is almost always empty.
     #[must_use]
     pub fn required_header_heights(&self) -> Vec<u64> {
         let operations = &self.prepared.transaction.body.operations;
-        let evidence = operations.iter().flat_map(|operation| match operation {
-            Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
-                evidence.as_slice()
+        let mut heights = Vec::new();
+        for operation in operations {
+            match operation {
+                Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
+                    heights.extend(evidence.iter().map(|evidence| evidence.header.height));
+                }
+                Operation::Refund { evidence, .. } => heights.extend(evidence_height(evidence)),
+                _ => {}
             }
-            _ => &[],
-        });
-        let mut heights: Vec<u64> = evidence.map(|evidence| evidence.header.height).collect();
+        }
         heights.sort_unstable();
         heights.dedup();
         heights
@@ -175,7 +186,8 @@ impl DecodedTransaction {
         if proofs > 0 {
             netting::check_single_proof_operation(&transaction)?;
         }
-        Ok(PreparedTransaction { raw, transaction, id, witness, proofs })
+        let fingerprint = Fingerprint::of(&transaction.body).map(Box::new);
+        Ok(PreparedTransaction { raw, transaction, id, witness, proofs, fingerprint })
     }
 }
 

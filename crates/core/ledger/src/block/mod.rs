@@ -38,13 +38,15 @@ pub fn rows_root(rows: &[Row]) -> Hash {
     merkle::root(&hashes)
 }
 
-/// Estimates an entry's size in a block, in bytes: the transaction, plus the records other than
-/// wallet states that it changed, with an allowance for the balances that changed with them.
+/// Estimates an entry's size in a block, in bytes: the transaction and its postings, plus the
+/// records other than wallet states that it changed, with an allowance for the balances that
+/// changed with them.
 #[must_use]
 pub fn estimated_bytes(entry: &Entry) -> usize {
     let other_rows = entry.rows.iter().filter(|row| !matches!(row.record, Record::WalletState(_)));
     let weight: usize = other_rows.map(|row| crate::execute::write_set::weight(&row.record)).sum();
-    entry.raw.len().saturating_add(weight.saturating_mul(WEIGHT_BYTES))
+    let postings: usize = entry.stored_postings.iter().map(kanjo_types::codec::length).sum();
+    (entry.raw.len() + postings).saturating_add(weight.saturating_mul(WEIGHT_BYTES))
 }
 
 /// Returns the hash of an entry's receipt.

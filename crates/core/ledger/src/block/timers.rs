@@ -180,6 +180,7 @@ impl Ledger {
             valid_until_ms: block.time_ms,
             salt,
             operations: vec![operation],
+            idempotency_key: None,
         };
         SignedTransaction { body, signatures: Default::default() }
     }
@@ -241,7 +242,7 @@ mod tests {
             assert!(!bench.ledger.is_block_full(), "payments fit into the same block");
             bench.ledger.end_block();
         }
-        assert_eq!(result, [63, 63, 63, 63, 2]);
+        assert_eq!(result, [53, 53, 53, 53, 42]);
         assert_eq!(bench.balance("ann"), 20_000);
     }
 }

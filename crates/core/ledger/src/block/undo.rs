@@ -16,6 +16,7 @@ use crate::admission::resolved::Generation;
 use crate::block::timers::TimerKeys;
 use crate::ledger::{Ledger, held_by_netting};
 use crate::state::dedup::{DedupKey, EvictedBucket};
+use crate::state::idempotency::KeyRecord;
 use crate::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
 use crate::state::table::{Slot, TableUndo};
 use kanjo_proof::state::LeafUpdate;
@@ -36,6 +37,9 @@ pub(crate) struct BlockUndo {
     /// The ids recorded.
     pub ids: Vec<DedupKey>,
     evicted: Vec<EvictedBucket>,
+    /// The partition of each idempotency key recorded.
+    pub key_partitions: Vec<u16>,
+    evicted_keys: Vec<KeyRecord>,
 }
 
 /// The undo records of the blocks that are not final yet.
@@ -53,10 +57,17 @@ impl UndoLog {
         &mut self.current
     }
 
-    pub(crate) fn begin(&mut self, height: u64, time_ms: u64, evicted: Vec<EvictedBucket>) {
+    pub(crate) fn begin(
+        &mut self,
+        height: u64,
+        time_ms: u64,
+        evicted: Vec<EvictedBucket>,
+        evicted_keys: Vec<KeyRecord>,
+    ) {
         self.current.height = height;
         self.current.time_ms = Some(time_ms);
         self.current.evicted.extend(evicted);
+        self.current.evicted_keys.extend(evicted_keys);
     }
 
     pub(crate) fn end(&mut self) {
@@ -167,6 +178,7 @@ impl Ledger {
         sums.into_iter().for_each(|(token, new, old)| self.adjust_circulating(token, new, old));
         changes.evicted.into_iter().for_each(|evicted| self.dedup_window.restore(evicted));
         changes.ids.iter().for_each(|key| self.dedup_window.remove(*key));
+        self.idempotency_window.rollback(&changes.key_partitions, changes.evicted_keys);
         time_ms.into_iter().for_each(|time_ms| self.set_time(time_ms));
         touched
     }

@@ -2,9 +2,9 @@
 //! lanes.
 //!
 //! ```text
-//!  transfer 1 ─▶ executed ─┐                 ┌▶ 3 hashes ─┐           ┌▶ rows installed
-//!  transfer 2 ─▶ executed ─┼▶ records, links ┼▶ 3 hashes  ├─ batched ─┼▶ rows installed
-//!  transfer 3 ─▶ executed ─┘                 └▶ 3 hashes ─┘           └▶ rows installed
+//!  transfer 1 ─▶ executed ─┐                 ┌▶ 4 hashes ─┐           ┌▶ rows installed
+//!  transfer 2 ─▶ executed ─┼▶ records, links ┼▶ 4 hashes  ├─ batched ─┼▶ rows installed
+//!  transfer 3 ─▶ executed ─┘                 └▶ 4 hashes ─┘           └▶ rows installed
 //! ```
 //! Each transfer is executed in order, like any other transaction. Because no two touch the same
 //! wallet state, no record contains the hash of another transfer's record, so they can be hashed in
@@ -19,6 +19,7 @@ use crate::execute::{Attempt, TransactionParts, result_of};
 use crate::ledger::{BlockContext, Ledger};
 use crate::state::table::{Row as _, Slot};
 use kanjo_types::fast_path::FastPath;
+use kanjo_types::journal::{Posting, shared_hashes};
 use kanjo_types::record::{Record, TransactionRecord};
 use kanjo_types::stored::{Entry, Location};
 use kanjo_types::transaction::RefusalError;
@@ -52,18 +53,21 @@ impl Ledger {
         }
         let mut entries = Vec::with_capacity(batch.len());
         let mut locations = SmallVec::new();
+        let mut postings = SmallVec::<[Posting; BATCH_MAX]>::new();
         let mut next = position;
         for transaction in batch {
             if self.is_block_full() {
                 break;
             }
-            entries.push(self.attempt(block, transaction).map(|attempt| {
+            entries.push(self.attempt(block, next, transaction).map(|attempt| {
                 let at = Location { height: block.height, position: next };
                 next = next.saturating_add(1);
-                self.unhashed_entry(block, at, transaction, &attempt, &mut locations)
+                let entry = self.unhashed_entry(block, at, transaction, &attempt, &mut locations);
+                postings.extend(self.write_set.postings.pop().filter(|_| entry.result.is_ok()));
+                entry
             }));
         }
-        self.finish_batch(&mut entries, locations);
+        self.finish_batch(&mut entries, &postings, locations);
         entries
     }
 
@@ -132,7 +136,9 @@ impl Ledger {
                 rows.push(row);
                 locations.push((location, at));
             }
+            self.write_set.assert_postings_explain_states();
             let is_plain = rows.len() == 2
+                && self.write_set.postings.len() == 1
                 && rows.iter().all(|row| row.implied)
                 && self.write_set.quotas.is_empty();
             assert!(is_plain, "a simple transfer changes exactly its two wallet states");
@@ -140,16 +146,31 @@ impl Ledger {
         let record = parts.record(block, at.position, spent);
         let (result, failed_operation) = result_of(attempt.failure);
         let raw = parts.raw.clone();
-        Entry { raw, record, hash: Hash::ZERO, result, failed_operation, rows }
+        Entry {
+            raw,
+            record,
+            hash: Hash::ZERO,
+            result,
+            failed_operation,
+            rows,
+            stored_postings: Vec::new(),
+        }
     }
 
-    /// Hashes the transaction records, then the wallet states that link to them, and installs those
-    /// states.
+    /// Hashes the transaction records and journals, then the wallet states that link to them, and
+    /// installs those states. `postings` holds the posting of each successful transfer.
     fn finish_batch(
         &mut self,
         entries: &mut [Result<Entry, RefusalError>],
+        postings: &[Posting],
         locations: StateLocations,
     ) {
+        let paid = entries.iter().flatten().filter(|entry| entry.result.is_ok());
+        let journals = shared_hashes(paid.map(|entry| &entry.record).zip(postings));
+        let paid = entries.iter_mut().flatten().filter(|entry| entry.result.is_ok());
+        for (entry, journal) in paid.zip(journals) {
+            entry.rows.iter_mut().for_each(|row| row.set_journal(journal));
+        }
         let records = entries.iter().flatten().map(|entry| &entry.record);
         let hashes = TransactionRecord::hashes(records);
         for (entry, hash) in entries.iter_mut().flatten().zip(hashes) {

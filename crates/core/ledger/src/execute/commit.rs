@@ -4,7 +4,10 @@ use crate::admission::resolved::ResolvedWallet;
 use crate::execute::write_set::{StateWrite, WriteKey, WriteSet};
 use crate::ledger::Ledger;
 use crate::state::table::{Row as _, Slot};
-use kanjo_types::record::{Record, RowKey, Table, UserRecord, WalletRecord, WalletStateRecord};
+use kanjo_types::journal::hash_journals;
+use kanjo_types::record::{
+    Record, RowKey, Table, TransactionRecord, UserRecord, WalletRecord, WalletStateRecord,
+};
 use kanjo_types::stored::{Location, Row, hash_rows};
 use kanjo_types::{Hash, TokenId, UserId, WalletId};
 use smallvec::SmallVec;
@@ -23,7 +26,14 @@ pub(crate) struct StateLocation {
 impl Ledger {
     /// Creates the new record versions and installs them in the tables. `named` indicates, for each
     /// written wallet state, whether it is the next one that the operations name.
-    pub(crate) fn commit(&mut self, at: Location, transaction: Hash, named: &[bool]) -> Vec<Row> {
+    pub(crate) fn commit(
+        &mut self,
+        record: &TransactionRecord,
+        transaction: Hash,
+        named: &[bool],
+    ) -> Vec<Row> {
+        self.write_set.assert_postings_explain_states();
+        let at = Location { height: record.height, position: record.position };
         let write_set = std::mem::take(&mut self.write_set);
         let count = write_set.order.len() + write_set.states.iter().count();
         let mut rows = Vec::with_capacity(count);
@@ -52,6 +62,7 @@ impl Ledger {
         // The wallet states of one transaction do not refer to each other, so they can be hashed
         // together.
         let (_, states) = rows.split_at_mut(others);
+        hash_journals(record, &write_set.postings, states);
         hash_rows(states);
         for (row, location) in states.iter().zip(locations) {
             self.install_state_row(row, location, at);
@@ -62,7 +73,8 @@ impl Ledger {
         rows
     }
 
-    /// Builds the next version of a wallet state, not yet hashed, and returns it with its slots.
+    /// Builds the next version of a wallet state, without its hash and that of its journal, and
+    /// returns it with its slots.
     pub(crate) fn state_row(
         &self,
         (wallet, token): (WalletId, TokenId),
@@ -88,6 +100,7 @@ impl Ledger {
             previous: before.map_or(Hash::ZERO, |before| before.hash),
             transaction,
             wallet_record: resolved.hash,
+            journal: Hash::ZERO,
         });
         let previous_at = before.map_or_else(Location::default, |before| before.at);
         (Row { hash: Hash::ZERO, record, previous_at, implied: named }, location)

@@ -14,7 +14,7 @@ pub(crate) struct ExecutionContext<'a> {
     pub author: UserId,
     /// The signers other than the author.
     pub parties: &'a [UserId],
-    /// The header hashes of the blocks that reversal proofs refer to, in ascending order of height.
+    /// The header hashes of the blocks that evidence refers to, in ascending order of height.
     pub headers: &'a [(u64, Hash)],
 }
 

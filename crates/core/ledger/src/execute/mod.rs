@@ -7,14 +7,16 @@
 pub(crate) mod batch;
 pub(crate) mod commit;
 pub(crate) mod context;
-pub(crate) mod delta;
+mod idempotency;
+pub(crate) mod journal;
 pub(crate) mod prefetch;
 pub(crate) mod work;
 pub(crate) mod write_set;
 
 use crate::admission::resolved::StateSlots;
 use crate::admission::{
-    SignerRecord, VerifiedTransaction, signers_record, unknown_author, verify_again,
+    PreparedTransaction, SignerRecord, VerifiedTransaction, signers_record, unknown_author,
+    verify_again,
 };
 use crate::execute::context::ExecutionContext;
 use crate::execute::write_set::{
@@ -22,15 +24,17 @@ use crate::execute::write_set::{
 };
 use crate::ledger::{BlockContext, Ledger};
 use crate::state::dedup::DedupKey;
+use crate::state::idempotency::FirstOutcome;
 use crate::state::table::Row as _;
 use bytes::Bytes;
 use kanjo_types::fast_path::FastPath;
+use kanjo_types::journal::Posting;
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::quota::Resource;
 use kanjo_types::record::{Record, RowKey, SpentState, StateExtra, Table, TransactionRecord};
 use kanjo_types::stored::{Entry, ImpliedKeys, Location, spent_states};
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Hash, Operation, TransactionId, UserId, WalletId, codec};
+use kanjo_types::{Hash, Operation, TransactionBody, TransactionId, UserId, WalletId, codec};
 
 /// For each written wallet state, whether it is the next one that the operations name.
 type NamedRows = smallvec::SmallVec<[bool; 2]>;
@@ -101,16 +105,16 @@ impl Ledger {
     ///
     /// # Errors
     /// A refusal, which changes nothing and must not be recorded: the transaction is for another
-    /// chain, has expired or is valid for too long, its id is already used, a signer is unknown or
-    /// suspended, its signatures no longer match the signers' keys, or the block
-    /// [is full](Ledger::is_block_full).
+    /// chain, has expired or is valid for too long, its id or idempotency key is already used, a
+    /// signer is unknown or suspended, its signatures no longer match the signers' keys, or the
+    /// block [is full](Ledger::is_block_full).
     pub fn execute(
         &mut self,
         block: BlockContext,
         position: u32,
         transaction: &VerifiedTransaction,
     ) -> Result<Entry, RefusalError> {
-        let Attempt { author_record, failure } = self.attempt(block, transaction)?;
+        let Attempt { author_record, failure } = self.attempt(block, position, transaction)?;
         Ok(self.conclude(
             block,
             position,
@@ -119,13 +123,14 @@ impl Ledger {
         ))
     }
 
-    /// Marks the id as used and runs the operations against the write set.
+    /// Marks the id and the idempotency key as used, and runs the operations against the write set.
     ///
     /// # Errors
     /// See [`Ledger::execute`].
     pub(crate) fn attempt(
         &mut self,
         block: BlockContext,
+        position: u32,
         transaction: &VerifiedTransaction,
     ) -> Result<Attempt, RefusalError> {
         let prepared = transaction.prepared();
@@ -134,6 +139,9 @@ impl Ledger {
         self.rebuild_stale_indexes();
         let body = &prepared.transaction().body;
         let author_record = self.author_record(transaction)?;
+        if let Some(fingerprint) = prepared.fingerprint() {
+            self.check_key_available(fingerprint, block.time_ms)?;
+        }
         let key = DedupKey::of(prepared);
         self.dedup_window.insert(key);
         if let Some(undo) = &mut self.undo {
@@ -171,6 +179,12 @@ impl Ledger {
             failure = self.finish_relations().err();
         }
         self.block_work += self.transaction_work();
+        if let Some(fingerprint) = prepared.fingerprint() {
+            let (result, failed_operation) = result_of(failure);
+            let at = Location { height: block.height, position };
+            let outcome = FirstOutcome { id: prepared.id(), at, result, failed_operation };
+            self.remember_key(*fingerprint, outcome, block.time_ms);
+        }
         Ok(Attempt { author_record, failure })
     }
 
@@ -201,14 +215,22 @@ impl Ledger {
             if failure.is_none() { self.spent(parts.operations) } else { Default::default() };
         let record = parts.record(block, position, spent);
         let hash = record.hash();
-        let rows = if failure.is_none() {
+        let (rows, stored_postings) = if failure.is_none() {
             self.stage_quota_records();
-            self.commit(Location { height: block.height, position }, hash, &named)
+            (self.commit(&record, hash, &named), self.write_set.stored_postings())
         } else {
-            Vec::new()
+            Default::default()
         };
         let (result, failed_operation) = result_of(failure);
-        Entry { raw: parts.raw.clone(), record, hash, result, failed_operation, rows }
+        Entry {
+            raw: parts.raw.clone(),
+            record,
+            hash,
+            result,
+            failed_operation,
+            rows,
+            stored_postings,
+        }
     }
 
     fn check_admissible(
@@ -221,21 +243,45 @@ impl Ledger {
         if body.chain != self.chain() {
             return Err(RefusalError::new(Refusal::WrongChain, "body.chain"));
         }
-        if body.valid_until_ms < block.time_ms {
-            return Err(RefusalError::new(Refusal::Expired, "body.valid_until_ms"));
-        }
-        if body.valid_until_ms - block.time_ms > self.replay_window_ms {
-            return Err(RefusalError::new(Refusal::ValidTooLong, "body.valid_until_ms"));
-        }
-        if self.dedup_window.contains(DedupKey::of(prepared)) {
-            return Err(RefusalError::new(Refusal::AlreadyUsed, "id"));
-        }
-        self.check_not_suspended(body)?;
+        self.check_not_repeated(transaction, block.time_ms)?;
+        self.check_validity(prepared, block.time_ms)?;
         if self.is_block_full() {
             return Err(RefusalError::new(
                 Refusal::Overloaded,
                 "block: its work budget is used up",
             ));
+        }
+        Ok(())
+    }
+
+    /// Runs the checks at `time_ms` that need no signature verification.
+    ///
+    /// # Errors
+    /// The first of [`Refusal::Expired`], [`Refusal::ValidTooLong`], [`Refusal::AlreadyUsed`] and
+    /// [`Refusal::SignerSuspended`] that applies.
+    pub fn check_validity(
+        &self,
+        transaction: &PreparedTransaction,
+        time_ms: u64,
+    ) -> Result<(), RefusalError> {
+        let body = &transaction.transaction().body;
+        if body.valid_until_ms < time_ms {
+            return Err(RefusalError::new(Refusal::Expired, "body.valid_until_ms"));
+        }
+        self.check_within_replay_window(body, time_ms)?;
+        if self.dedup_window.contains(DedupKey::of(transaction)) {
+            return Err(RefusalError::new(Refusal::AlreadyUsed, "id"));
+        }
+        self.check_not_suspended(body)
+    }
+
+    fn check_within_replay_window(
+        &self,
+        body: &TransactionBody,
+        time_ms: u64,
+    ) -> Result<(), RefusalError> {
+        if body.valid_until_ms.saturating_sub(time_ms) > self.replay_window_ms {
+            return Err(RefusalError::new(Refusal::ValidTooLong, "body.valid_until_ms"));
         }
         Ok(())
     }
@@ -328,6 +374,7 @@ impl Ledger {
         operation: &Operation,
     ) -> OperationResult {
         self.write_set.work.charge(self.operation_work(operation))?;
+        self.write_set.postings.extend(Posting::implied_by(ctx.number, operation));
         self.apply(ctx, operation)?;
         self.check_limits()
     }
@@ -335,7 +382,7 @@ impl Ledger {
     fn apply(&mut self, ctx: &ExecutionContext<'_>, operation: &Operation) -> OperationResult {
         match operation {
             Operation::CreateUser { access, number } => {
-                if !self.open_registration() && !self.is_operator(&ctx.author) {
+                if !self.may_register_users(ctx.author) {
                     return Err(ResultCode::NotPermitted);
                 }
                 let id = UserId::derive(self.chain(), access, *number);
@@ -368,6 +415,9 @@ impl Ledger {
             }
             Operation::SuspendUser { user, reason } => self.set_suspended(ctx, *user, true, reason),
             Operation::ResumeUser { user, reason } => self.set_suspended(ctx, *user, false, reason),
+            Operation::Label { .. } => self.label(ctx, operation),
+            Operation::CloseWallet { wallet } => self.close_wallet(ctx, *wallet),
+            Operation::Refund { .. } => self.refund(ctx, operation),
             _ => self.apply_extended(ctx, operation),
         }
     }
@@ -432,8 +482,8 @@ impl Ledger {
             Operation::OpenNettingRound { netting, member } => {
                 self.open_netting_round(ctx, (*netting, *member))
             }
-            Operation::PostToNetting { netting, member, round, .. } => {
-                self.post_to_netting(ctx, (*netting, *member), *round)
+            Operation::PostToNetting { netting, member, round, message } => {
+                self.post_to_netting(ctx, (*netting, *member), *round, message)
             }
             Operation::SettleNetting { netting, member, settlement } => {
                 self.settle_netting(ctx, (*netting, *member), settlement)

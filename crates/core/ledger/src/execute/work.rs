@@ -31,6 +31,8 @@ const SIGNATURE: usize = 50;
 pub(crate) const OPERATION: usize = 200;
 /// The price of writing a row, apart from its bytes.
 const ROW_WRITTEN: usize = 200;
+/// The price of a posting that is stored. That of an implied one is part of its operation.
+pub(crate) const POSTING: usize = 50;
 /// The price of reading a row in a scan.
 pub(crate) const ROW_SCANNED: usize = 16;
 /// The price of checking and indexing a row for one constraint, apart from the key's values.
@@ -112,6 +114,8 @@ impl Ledger {
             Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
                 evidence.iter().map(|proof| 64 * (proof.rows.len() + proof.before.len())).sum()
             }
+            // Covers reading the header hash and hashing the evidence.
+            Operation::Refund { evidence, .. } => 5 * OPERATION + evidence.len() / 4,
             Operation::ChangeMembership { .. } => 64 * self.membership.members.len(),
             Operation::Define { .. } => DEFINITION,
             Operation::CreateNetting { members, .. } => 1_000 * members.len(),

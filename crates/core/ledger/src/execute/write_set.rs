@@ -11,6 +11,7 @@ use crate::ops::tables::RelationWrites;
 use crate::state::table::Slot;
 use hashbrown::HashMap;
 use kanjo_types::invariant::guaranteed;
+use kanjo_types::journal::{Balances, Posting};
 use kanjo_types::money::AdminAction;
 use kanjo_types::quota::{QuotaRecord, Quotas};
 use kanjo_types::record::{Record, RowKey, StateExtra, Table, TokenRecord};
@@ -154,6 +155,7 @@ pub(crate) fn weight(record: &Record) -> usize {
         }
         Record::Relation(relation) => codec::length(relation.as_ref()) / 128,
         Record::Row(row) => codec::length(row.as_ref()) / 128,
+        Record::Label(label) => codec::length(label.as_ref()) / 128,
         Record::Netting(netting) => codec::length(netting.as_ref()) / 128,
         Record::NettingAccount(account) => codec::length(account.as_ref()) / 128,
         _ => 0,
@@ -182,6 +184,7 @@ pub(crate) struct PreviousState {
     pub transaction: Hash,
     pub at: Location,
     pub slot: Slot,
+    pub balances: Balances,
 }
 
 /// A pending write of a wallet state.
@@ -221,6 +224,7 @@ struct SavedState {
     maps: [MapMark; MAPS],
     order_len: usize,
     fees_len: usize,
+    postings_len: usize,
     weight: usize,
     is_over_quota: bool,
     chain: Option<PendingId>,
@@ -241,6 +245,8 @@ pub(crate) struct WriteSet {
     pub order: Vec<WriteKey>,
     /// The fees collected.
     pub fees: Vec<(TokenId, Amount)>,
+    /// The postings so far, in order of their numbers.
+    pub postings: Vec<Posting>,
     /// The total [`weight`] of the writes so far.
     pub weight: usize,
     /// The head of the chain of this transaction's last reservation, which the next one may join.
@@ -274,6 +280,7 @@ impl WriteSet {
         self.auxiliary.clear();
         self.order.clear();
         self.fees.clear();
+        self.postings.clear();
         self.weight = 0;
         self.chain = None;
         // The set is almost always empty, and even clearing an empty tree takes time.
@@ -304,6 +311,7 @@ impl WriteSet {
             // In `SavedState`:
             order: _,
             fees: _,
+            postings: _,
             weight: _,
             chain: _,
             new_symbols: _,
@@ -325,6 +333,7 @@ impl WriteSet {
             maps: self.maps().map(Journalled::mark),
             order_len: self.order.len(),
             fees_len: self.fees.len(),
+            postings_len: self.postings.len(),
             weight: self.weight,
             is_over_quota: self.is_over_quota,
             chain: self.chain,
@@ -341,6 +350,7 @@ impl WriteSet {
         let saved = guaranteed(self.savepoints.get(depth), "the savepoint is open");
         self.order.truncate(saved.order_len);
         self.fees.truncate(saved.fees_len);
+        self.postings.truncate(saved.postings_len);
         self.weight = saved.weight;
         self.is_over_quota = saved.is_over_quota;
         self.chain = saved.chain;

@@ -22,7 +22,8 @@ use crate::ledger::Ledger;
 use kanjo_netting::settlement::{
     Accounts, Pair, Payout, SettledPrefix, Settlement, SettlementError, paid_in,
 };
-use kanjo_netting::{Party, Roster};
+use kanjo_netting::{LEAVE_MESSAGE, Party, Roster};
+use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::money::FreezeTarget;
 use kanjo_types::netting::{
     Commitment, DECIMALS_MAX, MEMBERS_MAX, MESSAGES_MAX, NettingAccount, NettingMember,
@@ -284,6 +285,8 @@ impl Ledger {
             return Err(ResultCode::NotWalletOwner);
         }
         self.withdraw(ctx, netting.token, from, amount)?;
+        let accounts = (Account::Balance(from), Account::Netting(id));
+        self.add_posting(ctx, Posting::new(PostingKind::PayIn, netting.token, accounts, amount));
         let held = netting.held.checked_add(amount).filter(|held| held.0 <= HELD_MAX);
         netting.held = held.ok_or(ResultCode::BalanceOverflow)?;
         let units = u64::try_from(amount.0).map_err(|_| ResultCode::BalanceOverflow)?;
@@ -315,6 +318,8 @@ impl Ledger {
         let held = netting.held.checked_sub(amount);
         netting.held = held.ok_or(ResultCode::InsufficientFunds)?;
         self.deposit(ctx, netting.token, to, amount)?;
+        let accounts = (Account::Netting(id), Account::Balance(to));
+        self.add_posting(ctx, Posting::new(PostingKind::PayOut, netting.token, accounts, amount));
         self.stage_netting(netting);
         self.stage_auxiliary(Record::NettingAccount(Box::new(account)));
         Ok(())
@@ -326,7 +331,7 @@ impl Ledger {
         (id, member): (NettingId, u16),
     ) -> OperationResult {
         let (mut netting, _) = self.netting_of_signer(ctx, id, member)?;
-        if netting.is_open(ctx.time_ms()) {
+        if netting.is_open(ctx.time_ms()) && !have_all_left(&netting, ctx.time_ms()) {
             return Err(ResultCode::RoundOpen);
         }
         netting.round += 1;
@@ -342,6 +347,7 @@ impl Ledger {
         ctx: &ExecutionContext<'_>,
         (id, member): (NettingId, u16),
         round: u64,
+        message: &[u8],
     ) -> OperationResult {
         let (mut netting, _) = self.netting_of_signer(ctx, id, member)?;
         if round != netting.round || !netting.is_open(ctx.time_ms()) {
@@ -354,7 +360,7 @@ impl Ledger {
         if *message_count >= MESSAGES_MAX {
             return Err(ResultCode::TooManyMessages);
         }
-        *message_count += 1;
+        *message_count = if message == LEAVE_MESSAGE { MESSAGES_MAX } else { *message_count + 1 };
         self.stage_netting(netting);
         Ok(())
     }
@@ -403,6 +409,15 @@ impl Ledger {
         self.stage_netting(netting);
         Ok(())
     }
+}
+
+/// Returns whether every participant has left the latest round, and nobody else can still join it.
+/// A settlement does not suffice: two members could end every round by settling between themselves.
+fn have_all_left(netting: &NettingRecord, time_ms: u64) -> bool {
+    let counts = &netting.message_counts;
+    let is_gathering = time_ms < netting.opened_ms.saturating_add(netting.timeouts.gathering_ms);
+    counts.contains(&MESSAGES_MAX)
+        && counts.iter().all(|count| *count == MESSAGES_MAX || (*count == 0 && !is_gathering))
 }
 
 fn upsert_settled(owes: &mut Vec<SettledObligations>, settled: SettledObligations) {

@@ -1,7 +1,8 @@
-//! In-memory ledger state: tables, their indexes, deduplication of transaction ids, and optional
-//! spilling of rows to disk.
+//! In-memory ledger state: tables, their indexes, deduplication of transaction ids, idempotency
+//! keys, and optional spilling of rows to disk.
 
 pub mod dedup;
+pub mod idempotency;
 pub(crate) mod key_index;
 pub mod rows;
 pub mod spill;

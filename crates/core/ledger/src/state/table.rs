@@ -496,6 +496,22 @@ impl<R: Row> Table<R> {
         Slot { partition, slot: order.floor(&R::row_key(key), key_of::<R>(rows)) }
     }
 
+    /// Returns the rows with keys from `first` to `last` in key order, within the partition of
+    /// `first`.
+    pub fn range<'a>(
+        &'a self,
+        first: &R::Key,
+        last: &R::Key,
+    ) -> impl Iterator<Item = RowRef<'a, R>> + use<'a, R> {
+        let (from, to) = (R::row_key(first), R::row_key(last));
+        let start = self.floor(from.partition(), first);
+        let slots = std::iter::successors(Some(start), |slot| self.successor(*slot));
+        slots
+            .filter_map(|slot| self.at(slot))
+            .skip_while(move |row| R::row_key(&row.key()) < from)
+            .take_while(move |row| R::row_key(&row.key()) <= to)
+    }
+
     /// Returns the slot after `slot` in key order.
     #[must_use]
     pub fn successor(&self, slot: Slot) -> Option<Slot> {

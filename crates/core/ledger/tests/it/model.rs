@@ -32,6 +32,9 @@ pub struct Model {
     operators: BTreeSet<UserId>,
     window_ms: u64,
     used: BTreeSet<Hash>,
+    key_retention_ms: u64,
+    /// The time and body of the last transaction that was recorded with each idempotency key.
+    keys: BTreeMap<(UserId, String), (u64, TransactionBody)>,
     state: State,
 }
 
@@ -69,6 +72,8 @@ impl Model {
             operators: operators.map(|name| genesis.user_id(name).unwrap()).collect(),
             window_ms: genesis.rules.replay_window_ms,
             used: BTreeSet::new(),
+            key_retention_ms: genesis.rules.idempotency_window_ms + genesis.rules.replay_window_ms,
+            keys: BTreeMap::new(),
             state,
         }
     }
@@ -123,6 +128,17 @@ impl Model {
         body: &TransactionBody,
         signed_by: &Access,
     ) -> Result<(ResultCode, Option<u32>), Refusal> {
+        let key = body.idempotency_key.clone().map(|key| (body.author, key));
+        let first = key.as_ref().and_then(|key| self.keys.get(key));
+        let first = first.filter(|(at_ms, _)| time_ms <= at_ms + self.key_retention_ms);
+        let is_repeat = |first: &TransactionBody| {
+            first.operations == body.operations
+                && body.valid_until_ms <= time_ms + self.window_ms
+                && (first == body || self.check_keys(body, signed_by).is_none())
+        };
+        if first.is_some_and(|(_, first)| is_repeat(first)) {
+            return Err(Refusal::AlreadyUsed);
+        }
         if body.valid_until_ms < time_ms {
             return Err(Refusal::Expired);
         }
@@ -135,6 +151,10 @@ impl Model {
         if let Some(refusal) = self.check_keys(body, signed_by) {
             return Err(refusal);
         }
+        if first.is_some() {
+            return Err(Refusal::IdempotencyConflict);
+        }
+        self.keys.extend(key.map(|key| (key, (time_ms, body.clone()))));
         self.used.insert(body.id().0);
         let mut state = self.state.clone();
         for (number, operation) in (0u32..).zip(&body.operations) {

@@ -50,6 +50,8 @@ enum Fault {
     TooLong,
     AtTheLastMoment,
     Again(u8),
+    /// The key and operations of the author's last transaction with a key, signed anew.
+    Repeat,
     NextBlock,
 }
 
@@ -57,6 +59,7 @@ enum Fault {
 struct TransactionPlan {
     author: u8,
     fault: Fault,
+    key: Option<u8>,
     plans: Vec<Plan>,
 }
 
@@ -126,6 +129,7 @@ fn transaction_plans() -> impl Strategy<Value = TransactionPlan> {
         1 => Just(Fault::TooLong),
         1 => Just(Fault::AtTheLastMoment),
         2 => (0..40u8).prop_map(Fault::Again),
+        3 => Just(Fault::Repeat),
         2 => Just(Fault::NextBlock),
     ];
     let plans = prop_oneof![
@@ -133,9 +137,10 @@ fn transaction_plans() -> impl Strategy<Value = TransactionPlan> {
         1 => prop::collection::vec((plans(), prop::bool::weighted(0.97)), 3..14),
     ];
     let author = prop_oneof![3 => Just(0u8), 5 => 0..USERS];
-    (author, fault, plans).prop_map(|(author, fault, plans)| {
+    let key = prop::option::weighted(0.3, 0..4u8);
+    (author, fault, key, plans).prop_map(|(author, fault, key, plans)| {
         let plans = plans.into_iter().map(|(plan, honest)| biased(author, plan, honest)).collect();
-        TransactionPlan { author, fault, plans }
+        TransactionPlan { author, fault, key, plans }
     })
 }
 
@@ -214,6 +219,7 @@ impl Names {
 fn genesis_of(history: &History) -> Genesis {
     let mut genesis = common::empty_genesis();
     genesis.rules.replay_window_ms = WINDOW_MS;
+    genesis.rules.idempotency_window_ms = 1_000;
     genesis.rules.open_registration = history.open_registration;
     genesis.rules.open_tokens = history.open_tokens;
     genesis.rules.operators = vec!["0".to_owned()];
@@ -304,7 +310,14 @@ fn admit(
         _ => time_ms + WINDOW_MS / 2,
     };
     let operations = planned.plans.iter().map(|plan| names.operation(plan)).collect();
-    let body = common::body(run.chain.chain(), author, valid_until, salt, operations);
+    let mut body = common::body(run.chain.chain(), author, valid_until, salt, operations);
+    body.idempotency_key = planned.key.map(|key| key.to_string());
+    let mut own = sent_before.iter().map(|sent| &sent.body).filter(|sent| sent.author == author);
+    if let (Fault::Repeat, Some(last)) =
+        (planned.fault, own.rfind(|it| it.idempotency_key.is_some()))
+    {
+        body = kanjo_types::TransactionBody { valid_until_ms: valid_until, salt, ..last.clone() };
+    }
     let sets = names.key_sets.iter().flatten();
     let find = |access: &kanjo_types::Access| {
         sets.clone().find(|set| set.access == *access).expect("known keys").clone()

@@ -86,6 +86,7 @@ fn restart(run: &Run, history: &History) {
 struct Coverage {
     done: BTreeMap<Kind, u32>,
     codes: BTreeMap<ResultCode, u32>,
+    postings: std::collections::BTreeSet<&'static str>,
     due: usize,
     recorded: usize,
     loss_checks: usize,
@@ -105,6 +106,7 @@ impl Coverage {
             *self.codes.entry(entry.result).or_default() += 1;
             self.recorded += 1;
         }
+        self.postings.extend(&run.chain.books.kinds);
         self.due += run.executed.iter().map(|executed| executed.due.len()).sum::<usize>();
     }
 }
@@ -141,7 +143,8 @@ fn random_histories_keep_all_invariants() {
     );
     println!("{:?}\n{:?}", coverage.done, coverage.codes);
     result.unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(coverage.done.len(), 34, "every kind of operation succeeded: {:?}", coverage.done);
+    assert_eq!(coverage.done.len(), 37, "every kind of operation succeeded: {:?}", coverage.done);
+    assert!(coverage.postings.len() >= 13, "most rules moved money: {:?}", coverage.postings);
     assert!(coverage.codes.len() > 40, "many ways to fail: {:?}", coverage.codes);
     assert!(coverage.loss_checks > 1_000, "enough entries were checked for losses");
     assert!(coverage.due as u64 > cases, "enough timers fired");

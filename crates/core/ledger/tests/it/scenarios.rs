@@ -23,14 +23,14 @@ fn all_scenarios_pass_and_cover_every_result_code() {
     println!("{} scenarios", played.len());
     let seen: BTreeSet<String> = played.into_iter().flatten().flatten().collect();
     // Exempt from coverage: 4 billion tokens don't fit in a test, other limits have their own
-    // tests, the refusals from `Overloaded` onwards come from the node, and netting needs proofs
+    // tests, the refusals that follow `BadSignature` come from the node, and netting needs proofs
     // that tables cannot express.
     let results = ResultCode::ALL.iter().filter(|code| !NOT_COVERED_BY_SCENARIOS.contains(code));
     let netting = ResultCode::UnknownNetting..ResultCode::QuotaExceeded;
     let results = results.filter(|code| !netting.contains(*code));
+    let of_node = Refusal::Overloaded..Refusal::SignerSuspended;
     let in_tables = |code: &&Refusal| **code != Refusal::InvalidNetting;
-    let refusals = Refusal::ALL.iter().filter(|code| **code < Refusal::Overloaded);
-    let refusals = refusals.filter(in_tables).chain([&Refusal::SignerSuspended]);
+    let refusals = Refusal::ALL.iter().filter(|code| !of_node.contains(*code)).filter(in_tables);
     let codes = results.map(|code| code.code()).chain(refusals.map(|code| code.code()));
     let missing: Vec<&str> = codes.filter(|code| !seen.contains(*code)).collect();
     assert!(missing.is_empty(), "no scenario covers {missing:?}");

@@ -44,6 +44,7 @@ pub fn genesis(voters: u8) -> Genesis {
         time_ms: 1_767_225_600_000,
         rules: Rules {
             replay_window_ms: 60_000,
+            idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: true,
             operators: vec![],
@@ -115,6 +116,7 @@ pub fn balance(number: u64, token: u32, balance: u128, transaction: Hash) -> Rec
         previous: Hash::ZERO,
         transaction,
         wallet_record: Hash::ZERO,
+        journal: Hash::ZERO,
     })
 }
 
@@ -257,13 +259,14 @@ impl Ledger {
             version: BODY_VERSION,
             chain: self.chain,
             author: UserId(spread(1)),
-            valid_until_ms: u64::MAX,
+            valid_until_ms: (1 << 53) - 1, // The largest number that JSON may hold.
             salt: number,
             operations: vec![Operation::Issue {
                 token: TokenId(1),
                 to: WalletId(spread(2)),
                 amount: Amount(u128::from(number) + 1),
             }],
+            idempotency_key: None,
         };
         body.sign(&key(1))
     }

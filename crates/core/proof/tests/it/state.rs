@@ -69,7 +69,7 @@ fn a_leaf(number: u64) -> Leaf {
 fn the_empty_state_is_pinned() {
     let empty = StateTree::new();
     assert_eq!(empty.root(), naive_root(&BTreeMap::new()));
-    let pinned = "81979fcb37e14cf39ea64882111ab6184b866af383954923421c1d1cb1db2a21";
+    let pinned = "408bf51cadf5e332c24af3ea3d2d28c633f2c2f2a9aab49a4598afcbc1dc7223";
     assert_eq!(empty.root().to_string(), pinned);
 }
 
@@ -81,7 +81,7 @@ fn a_fixed_sequence_is_pinned() {
     ledger.put((0..300).map(|number| balance(number, 1, 7, zero)).collect());
     ledger.put((100..700).map(|number| balance(number, 1, 8, zero)).collect());
     assert_eq!(ledger.tree.root(), naive_root(&ledger.leaves));
-    let pinned = "e7ddd588e6b501dd43d5debc4de032b6cb20e7f06c04574d681dab5d92be12df";
+    let pinned = "4aecb144b9ba9697767c9c976c4f0fc9157e339a085e1c379a54bf8753f7f113";
     assert_eq!(ledger.tree.root().to_string(), pinned);
 }
 

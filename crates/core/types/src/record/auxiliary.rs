@@ -1,5 +1,5 @@
 //! Records of the auxiliary tables: pending payments, bundles, schedules, authorities, actions,
-//! terms, freezes, reversals, claims and attributes.
+//! terms, freezes, reversals, claims, attributes, refunds and closures.
 //!
 //! Like all records, they are hash-linked and provable: [`Links`] refers to the previous version
 //! and to the creating transaction.
@@ -7,7 +7,8 @@
 use crate::amount::Amount;
 use crate::hash::Hash;
 use crate::id::{
-    ActionId, BundleId, ClaimId, PendingId, ScheduleId, TokenId, TransactionId, UserId, WalletId,
+    ActionId, BundleId, ClaimId, PaymentId, PendingId, ScheduleId, TokenId, TransactionId, UserId,
+    WalletId,
 };
 use crate::money::{
     AdminAction, Condition, Direction, FreezeTarget, Leg, OnInsufficientFunds, Reason, Recurrence,
@@ -144,7 +145,8 @@ pub enum ScheduleStatus {
     Active,
     /// All due dates have been processed.
     Ended,
-    /// Ended because a payment failed, too many in a row did, or the payer was suspended.
+    /// Ended because a payment failed, too many in a row did, the payer was suspended, or a wallet
+    /// was closed.
     Stopped,
     /// Cancelled by the payer, the payee or an operator.
     Cancelled,
@@ -414,4 +416,36 @@ pub struct AttributeRecord {
     pub custodian: UserId,
     /// Ledger time at which the custodian declared the attribute erased.
     pub erased_ms: Option<u64>,
+}
+
+/// The refunds of one payment. A payment that was never refunded has no such record.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct RefundRecord {
+    /// The payment.
+    pub payment: PaymentId,
+    /// Version and hash links.
+    pub links: Links,
+    /// The token.
+    pub token: TokenId,
+    /// The wallet that made the payment.
+    pub payer: WalletId,
+    /// The wallet that received the payment.
+    pub payee: WalletId,
+    /// The amount of the payment, without its fee.
+    pub paid: Amount,
+    /// The sum of its refunds, without those that were reversed. At most `paid`.
+    pub refunded: Amount,
+}
+
+/// The closure of a wallet. A wallet that was never closed has no such record.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct ClosureRecord {
+    /// The wallet.
+    pub wallet: WalletId,
+    /// Version and hash links.
+    pub links: Links,
+    /// Whether the wallet is closed; `false` after a reversal has returned money to it.
+    pub closed: bool,
+    /// Ledger time of the change.
+    pub since_ms: u64,
 }

@@ -9,16 +9,19 @@ pub mod auxiliary;
 
 use crate::access::Access;
 use crate::amount::Amount;
-use crate::hash::{self, Hash, TAG_ITEM, TAG_RECORD};
-use crate::id::{NettingId, RelationId, TokenId, TransactionId, UserId, WalletId};
+use crate::hash::{self, Hash, TAG_EXTERNAL_ID, TAG_ITEM, TAG_RECORD};
+use crate::id::{
+    NettingId, PaymentId, RelationId, TokenId, TransactionId, UserId, WalletId, first_16,
+};
+use crate::label::{ExternalIdRecord, LabelKind, LabelRecord, LabelSubject};
 use crate::membership::Membership;
 use crate::money::{FreezeTarget, Role, Scope};
 use crate::netting::{NettingAccount, NettingLimit, NettingRecord};
 use crate::policy::TokenRules;
 use crate::quota::{QuotaRecord, SuspensionRecord};
 use crate::record::auxiliary::{
-    ActionRecord, AttributeRecord, AuthorityRecord, BundleRecord, ClaimRecord, FreezeRecord, Links,
-    PendingRecord, ReversalRecord, ScheduleRecord, TermsRecord,
+    ActionRecord, AttributeRecord, AuthorityRecord, BundleRecord, ClaimRecord, ClosureRecord,
+    FreezeRecord, Links, PendingRecord, RefundRecord, ReversalRecord, ScheduleRecord, TermsRecord,
 };
 use crate::relation::RelationRecord;
 use crate::row::RowRecord;
@@ -88,11 +91,19 @@ pub enum Table {
     Quotas = 20,
     /// Suspensions by user id.
     Suspensions = 21,
+    /// Labels of users and wallets, by their id and kind.
+    Labels = 22,
+    /// External ids, by a digest of the kind and the id, and then by namespace.
+    ExternalIds = 23,
+    /// Refunds by payment id.
+    Refunds = 24,
+    /// Closures by wallet id.
+    Closures = 25,
 }
 
 impl Table {
     /// Every table, in the order of the state root.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 26] = [
         Self::Users,
         Self::Wallets,
         Self::Tokens,
@@ -115,10 +126,14 @@ impl Table {
         Self::NettingLimits,
         Self::Quotas,
         Self::Suspensions,
+        Self::Labels,
+        Self::ExternalIds,
+        Self::Refunds,
+        Self::Closures,
     ];
 
     /// The auxiliary tables ([`crate::record::auxiliary`]), in the order of the state root.
-    pub const AUXILIARY: [Self; 18] = [
+    pub const AUXILIARY: [Self; 22] = [
         Self::PendingPayments,
         Self::Bundles,
         Self::Schedules,
@@ -137,6 +152,10 @@ impl Table {
         Self::NettingLimits,
         Self::Quotas,
         Self::Suspensions,
+        Self::Labels,
+        Self::ExternalIds,
+        Self::Refunds,
+        Self::Closures,
     ];
 }
 
@@ -191,7 +210,7 @@ impl RowKey {
         Self::padded([&id.0, &[]])
     }
 
-    /// Returns the key of a wallet.
+    /// Returns the key of a wallet, and of its closure record.
     #[inline]
     #[must_use]
     pub fn wallet(id: WalletId) -> Self {
@@ -278,6 +297,31 @@ impl RowKey {
         let (kind, to) = to.map_or((0, [0; 16]), |to| (1, to.0));
         let token = token.0.to_be_bytes();
         Self(hash::digest(TAG_ITEM, &[&from.0, b"netting limit", &token, &[kind], &to]))
+    }
+
+    /// Returns the key of the label of a user or wallet. No row has the key of a payment.
+    #[must_use]
+    pub fn label(subject: LabelSubject) -> Self {
+        let id = match subject {
+            LabelSubject::User(user) => user.0,
+            LabelSubject::Wallet(wallet) => wallet.0,
+            LabelSubject::Payment { transaction, .. } => first_16(transaction.0),
+        };
+        Self::padded([&id, &[subject.kind() as u8]])
+    }
+
+    /// Returns the key of an external id. The keys of one id in all namespaces are adjacent.
+    #[must_use]
+    pub fn external_id(kind: LabelKind, external_id: &str, namespace: UserId) -> Self {
+        let digest = hash::digest(TAG_EXTERNAL_ID, &[&[kind as u8], external_id.as_bytes()]);
+        Self::padded([&first_16(digest), &namespace.0])
+    }
+
+    /// Returns the key of a payment's refunds. The keys of one transaction's payments are adjacent.
+    #[must_use]
+    pub fn refund(payment: PaymentId) -> Self {
+        let (transaction, _) = payment.transaction.0.0.split_at(28);
+        Self::padded([transaction, &payment.posting.to_be_bytes()])
     }
 
     /// Returns the row's partition: the top six bits of the key.
@@ -404,6 +448,9 @@ pub struct WalletStateRecord {
     pub transaction: Hash,
     /// Hash of the wallet's record when this version was created.
     pub wallet_record: Hash,
+    /// Hash of the [`StateJournal`](crate::journal::StateJournal): the postings that led to this
+    /// version.
+    pub journal: Hash,
 }
 
 /// Hash links to a wallet state that a transaction spends and to the transaction that created that
@@ -492,6 +539,14 @@ pub enum Record {
     Quota(Box<QuotaRecord>),
     /// A row of `suspensions`.
     Suspension(Box<SuspensionRecord>),
+    /// A row of `labels`.
+    Label(Box<LabelRecord>),
+    /// A row of `external_ids`.
+    ExternalId(Box<ExternalIdRecord>),
+    /// A row of `refunds`.
+    Refund(Box<RefundRecord>),
+    /// A row of `closures`.
+    Closure(Box<ClosureRecord>),
 }
 
 crate::compiled_once!(Record);
@@ -515,6 +570,12 @@ impl StateExtra {
 }
 
 impl WalletStateRecord {
+    /// Returns the wallet and the token.
+    #[must_use]
+    pub fn key(&self) -> (WalletId, TokenId) {
+        (self.wallet, self.token)
+    }
+
     /// Returns the optional amounts, which are all zero if absent.
     #[must_use]
     pub fn extra(&self) -> StateExtra {
@@ -601,6 +662,13 @@ impl Record {
             }
             Self::Quota(record) => (Table::Quotas, RowKey::user(record.user)),
             Self::Suspension(record) => (Table::Suspensions, RowKey::user(record.user)),
+            Self::Label(record) => (Table::Labels, RowKey::label(record.subject)),
+            Self::ExternalId(record) => {
+                let ExternalIdRecord { subject, external_id, namespace, .. } = &**record;
+                (Table::ExternalIds, RowKey::external_id(subject.kind(), external_id, *namespace))
+            }
+            Self::Refund(record) => (Table::Refunds, RowKey::refund(record.payment)),
+            Self::Closure(record) => (Table::Closures, RowKey::wallet(record.wallet)),
         })
     }
 
@@ -626,6 +694,10 @@ impl Record {
             Self::NettingLimit(record) => &record.links,
             Self::Quota(record) => &record.links,
             Self::Suspension(record) => &record.links,
+            Self::Label(record) => &record.links,
+            Self::ExternalId(record) => &record.links,
+            Self::Refund(record) => &record.links,
+            Self::Closure(record) => &record.links,
             Self::User(_)
             | Self::Wallet(_)
             | Self::Token(_)
@@ -655,6 +727,10 @@ impl Record {
             Self::NettingLimit(record) => &mut record.links,
             Self::Quota(record) => &mut record.links,
             Self::Suspension(record) => &mut record.links,
+            Self::Label(record) => &mut record.links,
+            Self::ExternalId(record) => &mut record.links,
+            Self::Refund(record) => &mut record.links,
+            Self::Closure(record) => &mut record.links,
             Self::User(_)
             | Self::Wallet(_)
             | Self::Token(_)

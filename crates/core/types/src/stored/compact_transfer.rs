@@ -4,7 +4,8 @@
 //! transfer := author:16 valid_until:8 salt:8 token:Compact from:16 to:16 amount:Compact
 //!             length:Compact reference signature:64
 //! ```
-//! It applies to a transaction with one transfer and one signature, made by the author's first key.
+//! It applies to a transaction with one transfer, no idempotency key, and one signature, made by
+//! the author's first key.
 
 use super::{Compact, ReadResult, append_parts, invalid, take, take_count, take_value};
 use crate::codec;
@@ -13,8 +14,8 @@ use crate::transaction::BODY_VERSION;
 
 /// The bytes after the salt: an operation count of 1 and the tag of a transfer.
 const TRANSFER: &[u8] = &[1, 0, 0, 0, 5];
-/// The bytes after the reference: a signature count of 1 and key index 0.
-const SIGNED: &[u8] = &[1, 0, 0, 0, 0];
+/// The bytes after the reference: no idempotency key, a signature count of 1 and key index 0.
+const SIGNED: &[u8] = &[0, 1, 0, 0, 0, 0];
 /// Offset of the author, which follows the version and the chain id.
 const AUTHOR_OFFSET: usize = 33;
 
@@ -137,6 +138,7 @@ mod tests {
             valid_until_ms: 1_700_000_000_000,
             salt: 4,
             operations: vec![transfer; transfers],
+            idempotency_key: None,
         };
         let signatures = vec![KeySignature { key, signature: [5; 64] }];
         codec::to_bytes(&SignedTransaction { body, signatures })

@@ -2,8 +2,8 @@
 //! redundancy.
 //!
 //! Derivable data is omitted and recomputed on reading: the chain id inside each transaction,
-//! transaction ids and hashes, the keys of wallet states that the operations imply, and the spent
-//! states. All integers are little-endian or [`Compact`] (see `spec/format.md`):
+//! transaction ids and hashes, the postings and keys of wallet states that the operations imply,
+//! and the spent states. All integers are little-endian or [`Compact`] (see `spec/format.md`):
 //!
 //! ```text
 //! block  := format:u8=2  header:Header  certificate:Certificate  count:Compact  entry*count
@@ -12,6 +12,7 @@
 //!           (`stored/compact_transfer.rs`)
 //!           result:u8  failed:Compact (0, or operation + 1)  author_record:32
 //!           spent:Compact  transaction_hash:32*spent  rows:Compact  row*rows
+//!           postings:Compact  Posting*postings     (only those that the operations do not imply)
 //! row    := 0:u8 state                                      wallet state with an implied key
 //!         | 1:u8 record:Record at                           any other record
 //!         | 2:u8 wallet:16 token:Compact extra:Option<StateExtra> state    other wallet state
@@ -28,6 +29,7 @@ use crate::codec::{self, Compact, DecodeError};
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{ChainId, TokenId, TransactionId, WalletId};
 use crate::invariant::narrow;
+use crate::journal::{self, JournalError, Posting, Postings};
 use crate::outcome::ResultCode;
 use crate::record::{Record, SpentState, StateExtra, TransactionRecord, WalletStateRecord};
 use crate::transaction::{Operation, SignedTransaction, id_of_body_bytes};
@@ -41,7 +43,7 @@ mod compare;
 mod partial;
 
 pub use compare::{BlockComparison, is_stored_as};
-pub use partial::{changes_membership, decode_transactions};
+pub use partial::{IndexedBlock, changes_membership, decode_transactions};
 
 /// The current block format version.
 pub const BLOCK_FORMAT: u8 = 2;
@@ -72,6 +74,24 @@ pub struct Row {
     pub implied: bool,
 }
 
+impl Row {
+    /// Returns the record if it is a wallet state.
+    #[must_use]
+    pub fn state(&self) -> Option<&WalletStateRecord> {
+        match &self.record {
+            Record::WalletState(state) => Some(state),
+            _ => None,
+        }
+    }
+
+    /// Sets the journal hash if the record is a wallet state.
+    pub fn set_journal(&mut self, hash: Hash) {
+        if let Record::WalletState(state) = &mut self.record {
+            state.journal = hash;
+        }
+    }
+}
+
 /// A transaction in a block, with its result and effects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
@@ -88,9 +108,24 @@ pub struct Entry {
     /// The new row versions: first all records other than wallet states, then the wallet states,
     /// each in order of first access.
     pub rows: Vec<Row>,
+    /// The postings that the operations do not imply, in order. [`Entry::postings`] returns all.
+    pub stored_postings: Vec<Posting>,
 }
 
 impl Entry {
+    /// Returns all postings of the transaction in order; none if it failed.
+    ///
+    /// # Errors
+    /// Returns [`JournalError`] if `raw` is not a signed transaction.
+    pub fn postings(&self) -> Result<Postings, JournalError> {
+        if !self.result.is_ok() {
+            return Ok(Postings::new());
+        }
+        let signed: SignedTransaction =
+            codec::from_bytes(&self.raw).map_err(|_| JournalError(self.record.id))?;
+        Ok(journal::all_postings(&signed.body.operations, &self.stored_postings))
+    }
+
     /// Returns the receipt, given the Merkle root over the hashes of `rows`.
     #[must_use]
     pub fn receipt(&self, rows_root: Hash) -> Receipt {
@@ -222,6 +257,8 @@ pub fn append_entry(entry: &Entry, out: &mut Vec<u8>) {
     append_count(entry.record.spent.len(), out);
     entry.record.spent.iter().for_each(|spent| out.extend_from_slice(&spent.transaction.0));
     append_rows(&entry.rows, out);
+    append_count(entry.stored_postings.len(), out);
+    entry.stored_postings.iter().for_each(|posting| codec::append(posting, out));
 }
 
 fn append_raw(raw: &[u8], out: &mut Vec<u8>) {
@@ -385,11 +422,11 @@ fn read_block(input: &mut &[u8], chain: ChainId) -> ReadResult<Block> {
         )));
     }
     let mut entries = Vec::with_capacity(count.min(16_384));
-    let mut bodies = Vec::with_capacity(count.min(16_384));
+    let mut inputs = Vec::with_capacity(count.min(16_384));
     for position in 0..header.transactions {
-        let (entry, body) = read_entry(input, chain, &header, position)?;
+        let (entry, hash_input) = read_entry(input, chain, &header, position)?;
         entries.push(entry);
-        bodies.push(body);
+        inputs.push(hash_input);
     }
     let genesis_count = take_count(input)?;
     let mut genesis_rows = Vec::with_capacity(genesis_count.min(65_536));
@@ -399,18 +436,25 @@ fn read_block(input: &mut &[u8], chain: ChainId) -> ReadResult<Block> {
     if header.height > 0 && !genesis_rows.is_empty() {
         return Err(invalid("genesis rows in a block above height 0"));
     }
-    hash_entries(&mut entries, &bodies);
+    hash_entries(&mut entries, &inputs);
     hash_rows(&mut genesis_rows);
     Ok(Block { header, certificate, entries, genesis_rows })
 }
 
-/// Reads an entry without computing its hashes. Also returns the length of its signed body.
+/// What the hashes of an entry need besides the entry.
+struct HashInput {
+    /// The length of the signed body, in bytes.
+    body_length: usize,
+    postings: Postings,
+}
+
+/// Reads an entry without computing its hashes.
 fn read_entry(
     input: &mut &[u8],
     chain: ChainId,
     header: &Header,
     position: u32,
-) -> ReadResult<(Entry, usize)> {
+) -> ReadResult<(Entry, HashInput)> {
     let raw = read_raw(input, chain)?;
     let transaction: SignedTransaction = codec::from_bytes(&raw)
         .map_err(|error| invalid(format!("transaction {position}: {error}")))?;
@@ -441,18 +485,50 @@ fn read_entry(
         author_record,
         spent: restore_spent(operations, &rows, &spent_transactions)?,
     };
-    let body = body_length(&raw, &transaction);
-    Ok((Entry { raw, record, hash: Hash::ZERO, result, failed_operation, rows }, body))
+    let operations = if result.is_ok() { operations.as_slice() } else { &[] };
+    let stored_postings = read_postings(input, operations.len())?;
+    let postings = journal::all_postings(operations, &stored_postings);
+    let hash_input = HashInput { body_length: body_length(&raw, &transaction), postings };
+    let hash = Hash::ZERO;
+    Ok((Entry { raw, record, hash, result, failed_operation, rows, stored_postings }, hash_input))
 }
 
-/// Computes the hashes of decoded entries in three batched passes, because row hashes depend on
-/// transaction record hashes, which depend on ids. `bodies` holds the lengths of the signed bodies.
-fn hash_entries(entries: &mut [Entry], bodies: &[usize]) {
-    let raws = entries.iter().zip(bodies).map(|(entry, body)| (&entry.raw[..], *body));
+/// Reads the stored postings of a transaction that has executed this many operations successfully.
+fn read_postings(input: &mut &[u8], operations: usize) -> ReadResult<Vec<Posting>> {
+    let count = take_count(input)?;
+    let postings = (0..count).map(|_| take_value(input)).collect::<ReadResult<Vec<Posting>>>()?;
+    let is_stored = |it: &Posting| !it.is_implied() && (it.operation as usize) < operations;
+    if postings.iter().all(is_stored) && postings.is_sorted_by_key(|it| it.operation) {
+        return Ok(postings);
+    }
+    Err(invalid("a stored posting is implied, out of order, or of no successful operation"))
+}
+
+/// Sets the journal hashes of decoded entries, whose ids must be known. Those of simple payments
+/// are computed in one batch.
+fn link_journals(entries: &mut [Entry], inputs: &[HashInput]) {
+    let mut simple = Vec::with_capacity(entries.len());
+    for (entry, HashInput { postings, .. }) in entries.iter_mut().zip(inputs) {
+        match Posting::shared_by(postings, &entry.rows) {
+            Some(posting) => simple.push((entry, posting)),
+            None => journal::hash_journals(&entry.record, postings, &mut entry.rows),
+        }
+    }
+    let hashes = journal::shared_hashes(simple.iter().map(|(entry, it)| (&entry.record, *it)));
+    for ((entry, _), hash) in simple.into_iter().zip(hashes) {
+        entry.rows.iter_mut().for_each(|row| row.set_journal(hash));
+    }
+}
+
+/// Computes the hashes of decoded entries in batched passes, because row hashes depend on the
+/// hashes of journals and transaction records, which depend on ids.
+fn hash_entries(entries: &mut [Entry], inputs: &[HashInput]) {
+    let raws = entries.iter().zip(inputs).map(|(entry, it)| (&entry.raw[..], it.body_length));
     let digests = digest_transactions(raws);
     for (entry, (id, witness)) in entries.iter_mut().zip(digests) {
         (entry.record.id, entry.record.witness) = (id, witness);
     }
+    link_journals(entries, inputs);
     let hashes = TransactionRecord::hashes(entries.iter().map(|entry| &entry.record));
     for (entry, hash) in entries.iter_mut().zip(hashes) {
         entry.hash = hash;
@@ -610,6 +686,7 @@ fn read_state(
         previous,
         transaction: Hash::ZERO,
         wallet_record,
+        journal: Hash::ZERO,
     });
     Ok(Row { hash: Hash::ZERO, record, previous_at, implied })
 }

@@ -1,8 +1,9 @@
 //! Partial block decoding: reads only the needed fields and skips the rest.
 
 use super::{
-    Compact, DecodeError, Hash, Header, ReadResult, Record, ResultCode, StateExtra, invalid,
-    read_head, read_raw_into, skip_raw, take, take_count, take_location, take_value,
+    Compact, DecodeError, Entry, Hash, Header, Posting, ReadResult, Record, ResultCode, StateExtra,
+    hash_entries, invalid, read_entry, read_head, read_raw_into, skip_raw, take, take_count,
+    take_location, take_value,
 };
 use crate::id::ChainId;
 use borsh::io::Error;
@@ -44,6 +45,52 @@ pub fn changes_membership(bytes: &[u8]) -> Result<bool, DecodeError> {
     Ok(found)
 }
 
+/// An encoded block whose entries are decoded one at a time. A wallet's history needs one entry of
+/// each block, and skipping the others is much cheaper than hashing them.
+pub struct IndexedBlock {
+    /// The block's header.
+    pub header: Header,
+    bytes: Vec<u8>,
+    /// The offset of each entry in `bytes`.
+    offsets: Vec<usize>,
+}
+
+impl IndexedBlock {
+    /// Finds the entries in the encoding of a block.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError`] if the bytes are not the encoding of a block.
+    pub fn new(bytes: Vec<u8>) -> Result<Self, DecodeError> {
+        let mut offsets = Vec::new();
+        let header = scan_entries(&bytes, |input| {
+            offsets.push(bytes.len() - input.len());
+            skip_raw(input)?;
+            skip_outcome(input, &mut |_| {})
+        })?;
+        Ok(Self { header, bytes, offsets })
+    }
+
+    /// Returns the size of the encoded block, in bytes.
+    #[must_use]
+    pub fn size_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Decodes the entry at `position` and computes its hashes.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError`] if there is no such entry or it is not canonical.
+    pub fn entry(&self, position: u32) -> Result<Entry, DecodeError> {
+        let offset = self.offsets.get(position as usize);
+        let mut input = offset.and_then(|offset| self.bytes.get(*offset..)).unwrap_or_default();
+        let (mut entry, hash_input) =
+            read_entry(&mut input, self.header.chain, &self.header, position)
+                .map_err(|error| DecodeError::Malformed(error.to_string()))?;
+        hash_entries(std::slice::from_mut(&mut entry), &[hash_input]);
+        Ok(entry)
+    }
+}
+
 /// Decodes a block's header and calls `read` for each entry.
 fn scan_entries(
     bytes: &[u8],
@@ -75,6 +122,9 @@ fn skip_outcome(input: &mut &[u8], visit: &mut impl FnMut(Record)) -> ReadResult
     take(input, bytes)?;
     for _ in 0..take_count(input)? {
         skip_row(input, visit)?;
+    }
+    for _ in 0..take_count(input)? {
+        take_value::<Posting>(input)?;
     }
     Ok(())
 }

@@ -24,6 +24,7 @@ use kanjo_types::codec::{Compact, from_bytes, to_bytes};
 use kanjo_types::genesis::{Genesis, GenesisWallet};
 use kanjo_types::hash::{TAG_SIGNERS, digest};
 use kanjo_types::id::{ActionId, BundleId, ClaimId, PendingId, ScheduleId};
+use kanjo_types::journal::StateJournal;
 use kanjo_types::money::{ReversalEvidence, attribute_commitment};
 use kanjo_types::policy::Policy;
 use kanjo_types::record::{Record, RowKey};
@@ -101,6 +102,7 @@ fn generate_vectors() -> Vec<Vector> {
     let user_operations = operations().into_iter().chain(parties).chain(money::operations());
     let user_operations = user_operations.chain(cluster::operations()).chain(tables::operations());
     let user_operations = user_operations.chain(netting::operations()).chain(quota::operations());
+    let user_operations = user_operations.chain(accounts::operations());
     for (name, operation) in user_operations.chain(money::of_the_ledger()).chain(cluster::notices())
     {
         all.push(vector("Operation", name, &operation, &[]));
@@ -110,6 +112,7 @@ fn generate_vectors() -> Vec<Vector> {
         ("payment", payment()),
         ("2 of 3, every operation", by_the_board()),
         ("two signers", money::by_bank_and_board()),
+        ("idempotency key and label", accounts::keyed_payment()),
         ("by the ledger", money::by_the_ledger()),
     ] {
         let id = ("id", signed.body.id().to_string());
@@ -120,7 +123,8 @@ fn generate_vectors() -> Vec<Vector> {
     row_vectors(&mut all);
     let auxiliary_records = auxiliary::records().into_iter().chain(cluster::records());
     let auxiliary_records = auxiliary_records.chain(netting::records()).chain(quota::records());
-    for (name, record) in records().into_iter().chain(auxiliary_records).chain(tables::records()) {
+    let auxiliary_records = auxiliary_records.chain(tables::records()).chain(accounts::records());
+    for (name, record) in records().into_iter().chain(auxiliary_records) {
         let mut derived = vec![("hash", record.hash().to_string())];
         if let Some((table, key)) = record.table_and_key() {
             derived.push(("row_key", key.0.to_string()));
@@ -136,6 +140,13 @@ fn generate_vectors() -> Vec<Vector> {
     for (name, receipt) in receipts() {
         all.push(vector("Receipt", name, &receipt, &[("hash", receipt.hash().to_string())]));
     }
+    let journal = journal();
+    all.push(vector(
+        "StateJournal",
+        "every account",
+        &journal,
+        &[("hash", journal.hash().to_string())],
+    ));
     all
 }
 
@@ -339,6 +350,7 @@ fn derive(vector: &Vector) -> Vec<(String, String)> {
             check_round_trip::<Certificate>(vector);
             vec![]
         }
+        "StateJournal" => vec![derived("hash", check_round_trip::<StateJournal>(vector).hash())],
         "Receipt" => vec![derived("hash", check_round_trip::<Receipt>(vector).hash())],
         other => panic!("a vector of unknown type {other}"),
     }
@@ -368,8 +380,8 @@ fn vectors_cover_every_operation_record_and_table() {
         let of_kind = vectors.iter().filter(|vector| vector.r#type == kind);
         of_kind.map(|vector| vector.bytes[..2].to_owned()).collect()
     };
-    assert_eq!(tags("Operation").len(), 47);
-    assert_eq!(tags("Record").len(), 23);
+    assert_eq!(tags("Operation").len(), 50);
+    assert_eq!(tags("Record").len(), 27);
     assert_eq!(tags("Value").len(), 14);
     let defined = vectors.iter().filter(|vector| vector.name.starts_with("define: "));
     let changes: BTreeSet<&str> = defined
@@ -412,7 +424,7 @@ fn a_simple_transfer_matches_the_documented_layout() {
     // Matches the byte diagram in spec/format.md.
     let bytes = to_bytes(&payment());
     let (chain, author, from, to) = ids();
-    assert_eq!(bytes.len(), 195);
+    assert_eq!(bytes.len(), 196);
     assert_eq!(bytes[0], 1, "version");
     assert_eq!(bytes[1..33], chain.0.0, "chain");
     assert_eq!(bytes[33..49], author.0, "author");
@@ -425,9 +437,10 @@ fn a_simple_transfer_matches_the_documented_layout() {
     assert_eq!(bytes[90..106], to.0, "to");
     assert_eq!(bytes[106..122], 1_250u128.to_le_bytes(), "amount");
     assert_eq!(bytes[122..126], 0u32.to_le_bytes(), "no reference");
-    assert_eq!(bytes[126..130], 1u32.to_le_bytes(), "one signature");
-    assert_eq!(bytes[130], 0, "key 0");
-    assert_eq!(bytes[131..195], payment().signatures[0].signature, "signature");
+    assert_eq!(bytes[126], 0, "no idempotency key");
+    assert_eq!(bytes[127..131], 1u32.to_le_bytes(), "one signature");
+    assert_eq!(bytes[131], 0, "key 0");
+    assert_eq!(bytes[132..196], payment().signatures[0].signature, "signature");
 }
 
 #[test]

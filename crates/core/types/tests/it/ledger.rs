@@ -5,6 +5,7 @@
 use kanjo_types::access::{Access, PublicKey};
 use kanjo_types::block::{Certificate, Header, SupplyChange, TokenAmount, Vote};
 use kanjo_types::codec;
+use kanjo_types::journal::{Account, Item, Posting, PostingIndex, PostingKind, StateJournal};
 use kanjo_types::record::auxiliary::{Links, PendingRecord, PendingStatus};
 use kanjo_types::record::{
     Record, SpentState, StateExtra, TokenRecord, TransactionRecord, UserRecord, WalletRecord,
@@ -106,6 +107,7 @@ fn state_of(wallet: WalletId, token: TokenId) -> Record {
         previous: Hash::ZERO,
         transaction: Hash::ZERO,
         wallet_record: Hash([wallet.0[0]; 32]),
+        journal: Hash::ZERO,
     })
 }
 
@@ -247,6 +249,7 @@ impl Ledger {
             valid_until_ms: START_MS + 60_000,
             salt: self.height * 1_000 + u64::from(position),
             operations,
+            idempotency_key: None,
         };
         let signature = KeySignature { key: 0, signature: [0x66; 64] };
         let signatures = if is_system { vec![] } else { vec![signature] };
@@ -269,12 +272,21 @@ impl Ledger {
         let hash = record.hash();
         let Record::Transaction(record) = record else { panic!("a transaction") };
         let at = Location { height: self.height, position };
+        let postings = outcome.as_ref().map_or(&[][..], |writes| &writes.postings);
+        let stored_postings = postings.iter().filter(|it| !it.is_implied()).cloned().collect();
         let (result, failed_operation, rows) = match outcome {
-            Ok(writes) => (ResultCode::Ok, None, self.commit(writes, &implied, hash, at)),
+            Ok(mut writes) => {
+                let index = PostingIndex::new(&writes.postings);
+                for state in &mut writes.states {
+                    state.journal = StateJournal::new(&record, &index, state.key()).hash();
+                }
+                drop(index);
+                (ResultCode::Ok, None, self.commit(writes, &implied, hash, at))
+            }
             Err(failed) => (ResultCode::InsufficientFunds, Some(failed), vec![]),
         };
         let raw = codec::to_bytes(&signed).into();
-        Entry { raw, record: *record, hash, result, failed_operation, rows }
+        Entry { raw, record: *record, hash, result, failed_operation, rows, stored_postings }
     }
 
     /// Stores new versions of all rows in the write set.
@@ -338,6 +350,7 @@ impl Ledger {
 struct WriteSet {
     others: Vec<Record>,
     states: Vec<WalletStateRecord>,
+    postings: Vec<Posting>,
 }
 
 impl WriteSet {
@@ -345,7 +358,10 @@ impl WriteSet {
     fn execute(ledger: &Ledger, operations: &[Operation]) -> Result<Self, u32> {
         let mut writes = Self::default();
         for (operation, at) in operations.iter().zip(0u32..) {
+            let earlier = writes.postings.len();
+            writes.postings.extend(Posting::implied_by(at, operation));
             writes.apply(ledger, operation).ok_or(at)?;
+            writes.postings[earlier..].iter_mut().for_each(|posting| posting.operation = at);
         }
         Ok(writes)
     }
@@ -395,6 +411,13 @@ impl WriteSet {
                 for to in to {
                     self.debit(ledger, (*from, *token), Amount(1))?;
                     self.credit(ledger, (*to, *token), Amount(1))?;
+                    let accounts = (Account::Balance(*from), Account::Balance(*to));
+                    self.postings.push(Posting::new(
+                        PostingKind::Interest,
+                        *token,
+                        accounts,
+                        Amount(1),
+                    ));
                 }
                 Some(())
             }
@@ -419,6 +442,9 @@ impl WriteSet {
         let before = ledger.rows.values().filter(|stored| is_pending(&stored.record)).count();
         let here = self.others.iter().filter(|record| is_pending(record)).count();
         let id = pending(u8::try_from(before + here + 1).ok()?);
+        let accounts = (Account::Balance(*from), Account::Reserved(*from));
+        let hold = Posting::new(PostingKind::Hold, *token, accounts, *amount);
+        self.postings.push(hold.with_item(Item::Pending(id)));
         self.others.push(Record::Pending(Box::new(PendingRecord {
             id,
             links: Links::default(),
@@ -450,6 +476,9 @@ impl WriteSet {
         let (key, amount) = ((found.from, found.token), found.amount);
         self.update_extra(ledger, key, |extra| extra.reserved.0 -= amount.0);
         self.credit(ledger, key, amount)?;
+        let accounts = (Account::Reserved(found.from), Account::Balance(found.from));
+        let expiry = Posting::new(PostingKind::Expiry, found.token, accounts, amount);
+        self.postings.push(expiry.with_item(Item::Pending(id)));
         found.status = PendingStatus::Expired;
         self.others.push(Record::Pending(found));
         Some(())

@@ -15,10 +15,11 @@ use crate::common;
 use crate::ledger;
 
 use kanjo_types::codec;
+use kanjo_types::journal::PostingKind;
 use kanjo_types::record::{Record, StateExtra, WalletStateRecord};
 use kanjo_types::stored::{
-    Block, Location, append_entry, append_head, append_tail, decode_block, decode_head,
-    decode_signed, encode_block, genesis_receipt, is_stored_as,
+    Block, Entry, IndexedBlock, Location, append_entry, append_head, append_tail, decode_block,
+    decode_head, decode_signed, encode_block, genesis_receipt, is_stored_as,
 };
 use kanjo_types::transaction::{LEDGER, Operation};
 use kanjo_types::{Amount, ChainId, Hash, ResultCode, TokenId, hash};
@@ -35,6 +36,9 @@ fn assert_round_trip(block: &Block) -> Vec<u8> {
     }
     assert_eq!(decoded, *block);
     assert_eq!(encode_block(&decoded), bytes);
+    let indexed = IndexedBlock::new(bytes.clone()).expect("a block");
+    let singly = (0..).map_while(|position| indexed.entry(position).ok());
+    assert_eq!(singly.collect::<Vec<_>>(), block.entries);
     let head = decode_head(&bytes).expect("a head");
     assert_eq!(head, (block.header.clone(), block.certificate.clone()));
     bytes
@@ -270,7 +274,7 @@ fn fixtures() -> Vec<Fixture> {
 
 /// Digest of the bytes of all blocks in `spec/vectors/blocks.json`. It changes only with the
 /// format.
-const PINNED: &str = "02297891776f63d92024cedecb3ded53d5525b1d57904bdd69cd31f53b106044";
+const PINNED: &str = "803004014b03a9f6850d435d3cc55ed24b43c5a1bae67e556dfa86ccd43efcaf";
 
 #[test]
 #[ignore = "writes spec/vectors/blocks.json"]
@@ -359,11 +363,11 @@ fn block_with_row(row: &[u8]) -> Vec<u8> {
     block.entries[0].result = ResultCode::Ok;
     block.entries[0].failed_operation = None;
     let mut bytes = encode_block(&block);
-    // The last two bytes are the row counts of the entry (0) and of the genesis (0).
-    bytes.truncate(bytes.len() - 2);
+    // The last three bytes count the entry's rows and postings, and the rows of the genesis.
+    bytes.truncate(bytes.len() - 3);
     bytes.push(1);
     bytes.extend_from_slice(row);
-    bytes.push(0);
+    bytes.extend([0, 0]);
     bytes
 }
 
@@ -386,6 +390,7 @@ fn a_wallet_state_written_in_full_inside_an_entry_is_refused() {
         previous: Hash::ZERO,
         transaction: Hash::ZERO,
         wallet_record: Hash([3; 32]),
+        journal: Hash::ZERO,
     });
     let bytes = block_with_row(&full_row(&record));
     let error = decode_block(&bytes, CHAIN).expect_err("must refuse").to_string();
@@ -459,12 +464,12 @@ fn a_short_form_state_takes_the_next_implied_key() {
     let state = |n: u8| [&[0, 1, n][..], &[3; 32]].concat();
     let rows = |count: u8| {
         let mut bytes = block_with_row(&state(1));
-        let end = bytes.len() - 1;
+        let end = bytes.len() - 2;
         bytes.truncate(end);
         let at = end - state(1).len() - 1;
         bytes[at] = count;
         (1..count).for_each(|n| bytes.extend(state(n + 1)));
-        bytes.push(0);
+        bytes.extend([0, 0]);
         decode_block(&bytes, CHAIN)
     };
     let block = rows(2).expect("a block");
@@ -507,6 +512,23 @@ fn links_to_earlier_transactions_must_match_the_spent_states() {
         }
         let error = decode_block(&encode_block(&changed), CHAIN).expect_err("must refuse");
         assert!(error.to_string().contains("spent states"), "{error}");
+    }
+}
+
+#[test]
+fn a_stored_posting_must_follow_from_no_operation_and_belong_to_one() {
+    let block = samples().remove(3).1;
+    let changes: [fn(&mut Entry); 4] = [
+        |entry| entry.stored_postings[0].kind = PostingKind::Payment,
+        |entry| entry.stored_postings[0].operation = 1,
+        |entry| entry.stored_postings[1].operation = 2,
+        |entry| entry.result = ResultCode::InsufficientFunds,
+    ];
+    for change in changes {
+        let mut changed = block.clone();
+        change(&mut changed.entries[1]);
+        let error = decode_block(&encode_block(&changed), CHAIN).expect_err("must refuse");
+        assert!(error.to_string().contains("stored posting"), "{error}");
     }
 }
 

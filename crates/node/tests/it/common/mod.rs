@@ -113,6 +113,7 @@ pub fn genesis(name: &str, accounts: u64, vote_secret: [u8; 32]) -> Genesis {
         time_ms: 1_700_000_000_000,
         rules: Rules {
             replay_window_ms: 86_400_000,
+            idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
             operators: vec!["u0".to_owned()],
@@ -283,6 +284,18 @@ pub fn succeeded(outcome: &SubmitOutcome) -> bool {
     matches!(outcome, SubmitOutcome::Recorded { result: ResultCode::Ok, .. })
 }
 
+/// Returns the outcome that a repeat of a recorded transaction gets.
+pub fn as_replayed(first: &SubmitOutcome) -> SubmitOutcome {
+    with_replayed(first, true)
+}
+
+fn with_replayed(outcome: &SubmitOutcome, value: bool) -> SubmitOutcome {
+    let mut outcome = outcome.clone();
+    let SubmitOutcome::Recorded { replayed, .. } = &mut outcome else { panic!("{outcome:?}") };
+    *replayed = value;
+    outcome
+}
+
 /// Looks up a transaction's outcome; `None` if the ledger does not have it.
 pub fn look_up(client: &Client, id: TransactionId) -> Option<SubmitOutcome> {
     match client.transaction(id) {
@@ -322,15 +335,14 @@ impl Model {
         for (transaction, outcome) in &self.acknowledged {
             let id = transaction.body.id();
             let found = look_up(client, id);
-            assert_eq!(found.as_ref(), Some(outcome), "acknowledged transaction {id}");
+            assert_eq!(found, Some(with_replayed(outcome, false)), "acknowledged transaction {id}");
         }
         for transaction in std::mem::take(&mut self.unknown) {
             let before = look_up(client, transaction.body.id());
             let again = client.submit(&transaction);
             match (before, again) {
                 (Some(before), again) => {
-                    let code = again.as_ref().err().and_then(ClientError::code);
-                    assert_eq!(code, Some("already_used"), "{again:?}");
+                    assert_eq!(again.expect("the earlier outcome"), as_replayed(&before));
                     self.acknowledged.push((transaction, before));
                 }
                 (None, again) => {
@@ -442,10 +454,16 @@ pub fn with_timeout<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Se
 #[derive(Debug)]
 pub struct HttpResponse {
     pub status: u16,
+    /// The status line and the headers.
+    pub head: String,
     pub body: Vec<u8>,
 }
 
 impl HttpResponse {
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    }
+
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
@@ -458,7 +476,8 @@ impl HttpResponse {
     /// Returns the code of an error response, after checking that it also has a message.
     pub fn code(&self) -> String {
         let json = self.json();
-        let message = json["message"].as_str().expect("a message");
+        let message = json["detail"].as_str().expect("a detail");
+        assert_eq!(json["status"], self.status);
         assert!(
             message.len() > 10 && message.ends_with(['.', ')', ';', '"']) || message.len() > 20
         );
@@ -496,12 +515,12 @@ pub fn request(
 fn parse_response(bytes: &[u8]) -> HttpResponse {
     let split = bytes.windows(4).position(|window| window == b"\r\n\r\n");
     let split = split.unwrap_or_else(|| panic!("no HTTP response in {} bytes", bytes.len()));
-    let head = String::from_utf8_lossy(&bytes[..split]).to_lowercase();
+    let head = String::from_utf8_lossy(&bytes[..split]).into_owned();
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
     let rest = &bytes[split + 4..];
     let body =
         if head.contains("transfer-encoding: chunked") { unchunk(rest) } else { rest.to_vec() };
-    HttpResponse { status, body }
+    HttpResponse { status, head, body }
 }
 
 fn unchunk(mut rest: &[u8]) -> Vec<u8> {

@@ -31,7 +31,7 @@ impl Banks {
         };
         let banks = NAMES.iter().map(card).collect();
         let (name, currency) = ("test".to_owned(), "EUR".to_owned());
-        let all = Arrangement { name, currency, decimals: 2, ledger: None, banks };
+        let all = Arrangement { name, currency, decimals: 2, time_zone: None, ledger: None, banks };
         let banks = Self { dir, all, node: None };
         banks.arrange(&banks.all);
         banks
@@ -67,7 +67,7 @@ impl Banks {
 
     pub fn owe(&self, from: &str, to: &str, amount: u64, reference: &str) -> Response {
         let (to, reference) = (to.to_owned(), reference.to_owned());
-        self.request(from, &Request::Owe(vec![Instruction { to, amount, reference }]))
+        self.request(from, &Request::Owe(vec![Instruction { to, amount, reference, date: None }]))
     }
 
     pub fn status(&self, name: &str) -> (i128, Vec<BilateralPosition>) {

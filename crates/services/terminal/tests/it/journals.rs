@@ -4,7 +4,7 @@ use crate::banks::Banks;
 use kanjo_netting::{Obligation, Party};
 use kanjo_terminal::config::Arrangement;
 use kanjo_terminal::control::Response;
-use kanjo_terminal::state_machine::Event;
+use kanjo_terminal::state_machine::{Booking, Event};
 
 const ASA: Party = Party(0);
 const BOTAN: Party = Party(1);
@@ -12,7 +12,7 @@ const BOTAN: Party = Party(1);
 fn instructed(references: &[&str]) -> Event {
     let owed = |reference: &&str| {
         let reference = (*reference).to_owned();
-        Obligation { reference, ..Obligation::new(ASA, BOTAN, 5) }
+        Obligation { reference, ..Obligation::new(ASA, BOTAN, 5) }.into()
     };
     Event::Instructed(references.iter().map(owed).collect())
 }
@@ -29,6 +29,20 @@ fn exactly_what_was_offered_is_offered_again() {
     let mut asa = banks.state_machine("Asa");
     asa.replay(instructed(&["a"])).expect("new");
     assert!(asa.replay(Event::Offered { payee: BOTAN, count: 2 }).is_err(), "only one is queued");
+}
+
+#[test]
+fn a_held_instruction_is_offered_from_its_date_and_again_after_a_restart() {
+    let banks = Banks::new();
+    let obligation = Obligation::new(ASA, BOTAN, 5);
+    let held = Booking { obligation, held_until: Some("2027-06-30".to_owned()) };
+    let (mut asa, mut restarted) = (banks.state_machine("Asa"), banks.state_machine("Asa"));
+    restarted.replay(asa.instruct(vec![held]).expect("new")).expect("the same");
+    assert_eq!((asa.release("2027-06-29"), asa.offer(BOTAN)), (None, Ok(None)));
+    restarted.replay(asa.release("2027-06-30").expect("due")).expect("the same");
+    assert_eq!(asa.release("2027-07-01"), None);
+    let offer = asa.offer(BOTAN).expect("fits");
+    assert!(offer.is_some() && restarted.offer(BOTAN) == Ok(offer));
 }
 
 #[test]

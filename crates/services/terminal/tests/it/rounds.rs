@@ -21,8 +21,9 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 const EUR: TokenId = TokenId(1);
+/// No round reaches its timeout, so each must make way for the next by ending.
 const TIMES: NettingTimeouts =
-    NettingTimeouts { gathering_ms: 3_000, proving_ms: 3_000, round_ms: 20_000 };
+    NettingTimeouts { gathering_ms: 3_000, proving_ms: 3_000, round_ms: 3_600_000 };
 
 fn issuer() -> SecretKey {
     SecretKey::from_seed(KeyKind::Ed25519, [1; 32]).expect("any seed is a key")
@@ -46,6 +47,7 @@ fn node(dir: &TempDir) -> (Genesis, RunningNode) {
         time_ms: 1_700_000_000_000,
         rules: Rules {
             replay_window_ms: 86_400_000,
+            idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
             operators: vec!["bank".to_owned()],
@@ -134,6 +136,27 @@ async fn owe(banks: &Banks, owed: &[(&str, &str, u64)]) {
     }
 }
 
+/// Continues after round 3, in which Asa deferred 3 to Botan and Cha deferred 10 to Asa.
+async fn a_short_bank_is_told_and_settles_at_once_after_paying_in(banks: &Banks) {
+    let rounds = || {
+        let mut all: Vec<_> =
+            banks.list("Asa").iter().map(|it| (it.amount, it.settled_in)).collect();
+        all.sort_unstable();
+        all
+    };
+    let earlier = [(60, Some(2)), (100, Some(1)), (500, Some(1))];
+    assert_eq!(rounds(), [[(3, None), (4, Some(3)), (10, None)], earlier].concat());
+    done(banks, "Asa", &Request::SetPreference(PreferenceChange::Limit(None, Some(0)), true));
+    done(banks, "Botan", &Request::OpenRound);
+    ended(banks, "Cha", 4, "nothing; this bank was short of funds and deferred payments to Asa")
+        .await;
+    ended(banks, "Asa", 4, "Cha was short").await;
+    done(banks, "Cha", &Request::PayIn(10, false));
+    done(banks, "Cha", &Request::OpenRound);
+    ended(banks, "Asa", 5, "settled 2 debts").await;
+    assert_eq!(rounds(), [[(3, Some(5)), (4, Some(3)), (10, Some(5))], earlier].concat());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn banks_settle_on_the_ledger_even_if_one_is_offline() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -171,10 +194,7 @@ async fn banks_settle_on_the_ledger_even_if_one_is_offline() {
     owe(&banks, &[("Asa", "Botan", 60), ("Cha", "Asa", 10)]).await;
     running.pop().expect("Cha").stop().await;
     let netting = NettingId::derive(banks.all.roster().id(), EUR);
-    until("the next round can open", || {
-        banks.request("Asa", &Request::OpenRound) == Response::Done(1)
-    })
-    .await;
+    done(&banks, "Asa", &Request::OpenRound);
     for name in ["Asa", "Botan"] {
         ended(&banks, name, 2, "participant 3 missed the deadline").await;
     }
@@ -192,14 +212,12 @@ async fn banks_settle_on_the_ledger_even_if_one_is_offline() {
     assert_eq!(on_ledger(&banks, "Asa").preferences.multilateral, Some(5));
     owe(&banks, &[("Asa", "Botan", 4)]).await;
     owe(&banks, &[("Asa", "Botan", 3)]).await;
-    until("the third round can open", || {
-        banks.request("Asa", &Request::OpenRound) == Response::Done(1)
-    })
-    .await;
+    done(&banks, "Asa", &Request::OpenRound);
     for name in ["Asa", "Botan"] {
         ended(&banks, name, 3, "settled 1 debt between banks").await;
     }
     assert_eq!((has("Asa"), has("Botan"), banks.status("Asa").0), (36, 164, 7));
+    a_short_bank_is_told_and_settles_at_once_after_paying_in(&banks).await;
     for one in running {
         one.stop().await;
     }

@@ -2,13 +2,13 @@
 
 use kanjo_access::audit::reader::{AuditError, AuditReader};
 use kanjo_access::client::ClientTls;
-use kanjo_access::custody::Limits;
 use kanjo_access::handshake::{
     Authenticator, ClientLimits, StartupOutcome, roles_path, send_message,
 };
 use kanjo_access::incoming::MemoryBudget;
 use kanjo_access::roles::{RoleEntry, RoleFile, Verifier};
 use kanjo_access::tls::{Tls, self_signed};
+use kanjo_custody::Limits;
 use kanjo_limits::Pool;
 use pgwire::messages::PgWireBackendMessage as Answer;
 use pgwire::messages::response::{ReadyForQuery, TransactionStatus};

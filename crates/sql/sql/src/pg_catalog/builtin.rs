@@ -60,4 +60,18 @@ pub(crate) const BUILTIN_TABLES: &[BuiltinTable] = &[
     builtin("quotas", &["user_id"], &[("user_id", "users")]),
     builtin("suspensions", &["user_id"], &[("user_id", "users"), ("operator", "users")]),
     builtin("access", &[], &[]),
+    builtin("labels", &["subject"], &[("namespace", "users")]),
+    builtin("external_ids", &["kind", "namespace", "external_id"], &[("namespace", "users")]),
+    builtin(
+        "refunds",
+        &["payment_id"],
+        &[("token", "tokens"), ("payer", "wallets"), ("payee", "wallets")],
+    ),
+    builtin("closures", &["wallet"], &[("wallet", "wallets")]),
+    builtin(
+        "journal",
+        &["height", "position", "posting", "direction"],
+        &[("transaction_id", "transactions"), ("wallet", "wallets"), ("token", "tokens")],
+    ),
+    builtin("trial_balance", &[], &[("token", "tokens")]),
 ];

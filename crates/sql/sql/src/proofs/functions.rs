@@ -107,7 +107,7 @@ fn fetch(client: &Client, request: ProofRequest) -> Result<String, SqlError> {
 fn refused(error: &ClientError) -> SqlError {
     match error {
         ClientError::Refused { status: 400, body } => {
-            SqlError::new(code::LIMIT_EXCEEDED, body.message.clone())
+            SqlError::new(code::LIMIT_EXCEEDED, body.detail.clone())
         }
         error => SqlError::new(
             code::UNAVAILABLE,

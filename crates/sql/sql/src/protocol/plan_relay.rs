@@ -53,7 +53,7 @@ async fn respond(mut socket: TcpStream, planner: &Planner, secret: Fingerprint) 
     let planned = plan(planner, request).await;
     let response: PlanResponse = planned.map_err(|error| {
         let fields = error.into_fields();
-        ErrorBody { code: fields.code.into_owned(), message: fields.message, field: None }
+        ErrorBody::new(422, fields.code, fields.message)
     });
     socket.write_all(&serde_json::to_vec(&response)?).await?;
     socket.shutdown().await

@@ -2,6 +2,7 @@
 
 use kanjo_sql_engine::catalog::KeyRange;
 use kanjo_sql_types::Datum;
+use kanjo_types::label::LabelSubject;
 use kanjo_types::record::RowKey;
 use kanjo_types::{
     ActionId, BundleId, ClaimId, Hash, NettingId, PendingId, ScheduleId, UserId, WalletId,
@@ -27,6 +28,9 @@ pub(crate) enum KeyEncoding {
     Action,
     Claim,
     Netting,
+    /// A user or a wallet.
+    LabelSubject,
+    Payment,
     /// 2 bytes, big-endian.
     Number16,
     /// 4 bytes, big-endian.
@@ -78,6 +82,13 @@ impl KeyEncoding {
             Self::Action => id::<ActionId>(value)?.0,
             Self::Claim => id::<ClaimId>(value)?.0,
             Self::Netting => id::<NettingId>(value)?.0,
+            Self::LabelSubject => {
+                let subject = id(value)
+                    .map(LabelSubject::User)
+                    .or_else(|| id(value).map(LabelSubject::Wallet));
+                return Some(RowKey::label(subject?).0.0.to_vec());
+            }
+            Self::Payment => return Some(RowKey::refund(id(value)?).0.0.to_vec()),
             Self::Number16 | Self::Number32 | Self::Number64 => {
                 let value = Some(value).filter(|value| matches!(value, Datum::Int(_)))?;
                 return self

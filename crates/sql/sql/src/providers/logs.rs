@@ -227,6 +227,9 @@ fn transactions() -> LogTable {
             Ok(Value::hash(cell.entry()?.record.author_record))
         }),
         column("spent", Kind::Text, |cell| Ok(Value::json(&cell.entry()?.record.spent))),
+        optional("idempotency_key", Kind::Text, |cell| {
+            Ok(Value::option(cell.signed()?.body.idempotency_key.as_ref(), Value::text))
+        }),
     ];
     LogTable {
         name: "transactions",

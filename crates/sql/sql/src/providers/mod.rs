@@ -6,6 +6,7 @@
 
 mod access;
 pub(crate) mod cursor;
+mod journal;
 pub(crate) mod keys;
 mod logs;
 pub(crate) mod names;
@@ -15,6 +16,7 @@ pub(crate) mod relation;
 pub(crate) mod row_scan;
 pub(crate) mod rows;
 pub(crate) mod scope;
+mod trial_balance;
 pub(crate) mod values;
 
 pub(crate) use names::{Named, Resolver, builtin_tables};

@@ -6,10 +6,12 @@
 //! an operator.
 
 use super::access::{AccessTable, LOG_SCHEMA};
+use super::journal::JournalTable;
 use super::read_log::LoggedTable;
 use super::read_rows::StateTable;
 use super::relation::UserTable;
 use super::scope::{Scope, scope_of};
+use super::trial_balance::TrialBalanceTable;
 use crate::error::{Result, SqlError, code};
 use crate::proofs::Verifier;
 use crate::query::StatementContext;
@@ -37,11 +39,18 @@ pub(crate) enum Named {
     System(Arc<dyn Table>),
 }
 
+/// Returns the ledger's tables, as they are now or as they were at a height.
+fn ledger_tables(as_of: Option<u64>) -> impl Iterator<Item = Arc<dyn Table>> {
+    let state = StateTable::all(as_of).map(|table| Arc::new(table) as Arc<dyn Table>);
+    let logged = LoggedTable::all(as_of).map(|table| Arc::new(table) as Arc<dyn Table>);
+    let accounts: [Arc<dyn Table>; 2] =
+        [Arc::new(JournalTable { as_of }), Arc::new(TrialBalanceTable { as_of })];
+    state.chain(logged).chain(accounts)
+}
+
 /// Returns the ledger's tables and the audit log.
 pub(crate) fn builtin_tables() -> Vec<Arc<dyn Table>> {
-    let state = StateTable::all(None).map(|table| Arc::new(table) as Arc<dyn Table>);
-    let logged = LoggedTable::all(None).map(|table| Arc::new(table) as Arc<dyn Table>);
-    state.chain(logged).chain([Arc::new(AccessTable::new()) as Arc<dyn Table>]).collect()
+    ledger_tables(None).chain([Arc::new(AccessTable::new()) as Arc<dyn Table>]).collect()
 }
 
 impl Scope {
@@ -69,12 +78,9 @@ impl Scope {
 
     fn find_in(&self, schema: &str, name: &str) -> Option<Named> {
         match schema {
-            LEDGER_SCHEMA => match StateTable::named(name, self.as_of) {
-                Some(table) => Some(Named::Builtin(Arc::new(table))),
-                None => Some(Named::Builtin(Arc::new(
-                    LoggedTable::all(self.as_of).find(|it| it.schema().name == name)?,
-                ))),
-            },
+            LEDGER_SCHEMA => {
+                ledger_tables(self.as_of).find(|it| it.schema().name == name).map(Named::Builtin)
+            }
             LOG_SCHEMA => (name == "access").then(|| Named::Builtin(Arc::new(AccessTable::new()))),
             HISTORY_SCHEMA => None,
             _ if pg_catalog::SCHEMAS.contains(&schema) => {

@@ -11,8 +11,8 @@ use kanjo_sql_engine::catalog::{
     Cursor, Index, KeyRange, Privilege, Row, ScanRequest, Table, TableSchema,
 };
 use kanjo_sql_types::Environment;
-use kanjo_types::TransactionId;
-use kanjo_types::stored::{Block, decode_signed};
+use kanjo_types::stored::{Block, Entry, decode_signed};
+use kanjo_types::{SignedTransaction, TransactionId};
 use std::collections::VecDeque;
 use std::ops::{Bound, Range};
 use std::sync::{Arc, LazyLock};
@@ -160,7 +160,7 @@ impl BlockScan {
 }
 
 /// Looks a transaction up in the node's index.
-fn find(
+pub(super) fn find(
     scope: &Scope,
     id: TransactionId,
     newest: u64,
@@ -179,6 +179,12 @@ fn find(
         ));
     }
     Ok(Some((block, position..position + 1)))
+}
+
+pub(super) fn decode(entry: &Entry) -> Result<SignedTransaction> {
+    let undecodable =
+        |error| SqlError::new(code::IO, format!("cannot decode a transaction: {error}"));
+    Ok(decode_signed(&entry.raw).map_err(undecodable)?.0)
 }
 
 fn rows(
@@ -201,9 +207,7 @@ fn rows(
     }
     let mut rows = Vec::new();
     for entry in block.entries.get(positions).unwrap_or_default() {
-        let undecodable =
-            |error| SqlError::new(code::IO, format!("cannot decode a transaction: {error}"));
-        let (signed, _) = decode_signed(&entry.raw).map_err(undecodable)?;
+        let signed = decode(entry)?;
         let operations = signed.body.operations.iter().enumerate();
         let parts: Vec<usize> = match table.granularity {
             Granularity::Movement => {

@@ -16,7 +16,7 @@ use kanjo_sql_engine::catalog::{
 use kanjo_sql_types::Environment;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::{Block, Row as Stored};
-use kanjo_types::{Hash, WalletId};
+use kanjo_types::{Hash, TokenId, WalletId};
 use std::sync::{Arc, LazyLock};
 
 /// The definitions of the state tables.
@@ -169,7 +169,9 @@ impl StateReader {
         if needs_log && self.block.as_ref().is_none_or(|block| block.header.height != at.height) {
             self.block = Some(self.scope.storage.past.block(at.height, env)?);
         }
-        self.cache_token(key)?;
+        if let Some(tokens) = &mut self.tokens {
+            token_unit(tokens, &self.scope, token_of(key))?;
+        }
         let mut stored = logged;
         if let Some(block) = self.block.as_ref().filter(|_| needs_log) {
             let mut rows = rows_of(block, at.position).iter();
@@ -187,17 +189,20 @@ impl StateReader {
             Cell { key, version, stored, tokens: self.tokens.as_ref().unwrap_or(&no_tokens) };
         read_columns(&self.table.columns, &self.is_read, |column| (column.get)(&cell))
     }
+}
 
-    /// Caches the symbol and decimal places of the token in a row's key. They never change.
-    fn cache_token(&mut self, key: &RowKey) -> Result<()> {
-        let id = token_of(key);
-        if let Some(tokens) = self.tokens.as_mut().filter(|tokens| !tokens.contains_key(&id))
-            && let Some(Version { content: Content::Record(record), .. }) =
-                self.scope.snapshot.get(Table::Tokens, &RowKey::token(id)).sql()?
-            && let Record::Token(token) = record.as_ref()
-        {
-            tokens.insert(id, (token.symbol.clone(), token.decimals));
-        }
-        Ok(())
+/// Returns the symbol and decimal places of a token, and caches them. They never change.
+pub(super) fn token_unit<'a>(
+    cache: &'a mut TokenCache,
+    scope: &Scope,
+    id: TokenId,
+) -> Result<&'a (String, u8)> {
+    if !cache.contains_key(&id)
+        && let Some(Version { content: Content::Record(record), .. }) =
+            scope.snapshot.get(Table::Tokens, &RowKey::token(id)).sql()?
+        && let Record::Token(token) = record.as_ref()
+    {
+        cache.insert(id, (token.symbol.clone(), token.decimals));
     }
+    cache.get(&id).ok_or_else(|| SqlError::new(code::INTERNAL, format!("token {id} is missing")))
 }

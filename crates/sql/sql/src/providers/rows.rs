@@ -127,6 +127,8 @@ macro_rules! of {
     };
 }
 
+mod labels;
+
 /// Appends the columns that every table has: version, location, hash and hash links.
 fn with_links(mut columns: Vec<Column>, links_in_log: bool) -> Vec<Column> {
     let needs = if links_in_log { Dependency::Log } else { Dependency::Nothing };
@@ -145,7 +147,7 @@ fn with_links(mut columns: Vec<Column>, links_in_log: bool) -> Vec<Column> {
     columns
 }
 
-const WALLET_AND_TOKEN: &[KeyPart] = &[
+pub(super) const WALLET_AND_TOKEN: &[KeyPart] = &[
     KeyPart { column: "wallet", encoding: KeyEncoding::Wallet },
     KeyPart { column: "token", encoding: KeyEncoding::Number32 },
 ];
@@ -174,6 +176,10 @@ pub(crate) fn tables() -> Vec<RowTable> {
         netting_limits(),
         quotas(),
         suspensions(),
+        labels::labels(),
+        labels::external_ids(),
+        labels::refunds(),
+        labels::closures(),
     ]
 }
 

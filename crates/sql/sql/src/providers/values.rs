@@ -3,9 +3,12 @@
 use crate::error::{Result, SqlError, code};
 use crate::pg_catalog::oid;
 use kanjo_sql_engine::catalog::{Column, ColumnDefault, Index, Privilege, TableSchema};
-use kanjo_sql_types::{Datum, Modifier, Numeric, Timestamp, Type};
-use kanjo_types::{Amount, Hash};
+use kanjo_sql_types::{Date, Datum, Json, Modifier, Numeric, Timestamp, Type};
+use kanjo_types::{Amount, Hash, SignedAmount};
 use serde::Serialize;
+use std::collections::BTreeMap;
+
+const DAY_MS: u64 = 86_400_000;
 
 /// The type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +25,10 @@ pub(crate) enum Kind {
     Display,
     /// `timestamptz`, in UTC.
     Time,
+    /// `date`, in UTC.
+    Date,
+    /// `jsonb`.
+    Jsonb,
 }
 
 impl Kind {
@@ -33,6 +40,8 @@ impl Kind {
             Self::Bigint => Type::INT8,
             Self::Units | Self::Display => Type::NUMERIC,
             Self::Time => Type::TIMESTAMPTZ,
+            Self::Date => Type::DATE,
+            Self::Jsonb => Type::JSONB,
         };
         Column {
             name: name.to_owned(),
@@ -93,8 +102,13 @@ pub(crate) enum Value {
     Number(u128),
     /// An amount in smallest units, and the token's number of decimal places.
     Display(u128, u8),
+    /// The same, with a sign.
+    Signed(SignedAmount, u8),
     /// Milliseconds since the Unix epoch.
     Time(u64),
+    /// The date in UTC of a time in milliseconds since the Unix epoch.
+    Date(u64),
+    Jsonb(Json),
 }
 
 impl Value {
@@ -124,6 +138,11 @@ impl Value {
         if hash == Hash::ZERO { Self::Null } else { Self::text(hash) }
     }
 
+    pub(crate) fn metadata(pairs: &BTreeMap<String, String>) -> Self {
+        let members = pairs.iter().map(|(key, value)| (key.clone(), Json::String(value.clone())));
+        Self::Jsonb(Json::object(members.collect()))
+    }
+
     pub(crate) fn units(amount: Amount) -> Self {
         Self::Number(amount.0)
     }
@@ -144,6 +163,15 @@ impl Value {
             Self::Display(units, decimals) => {
                 Numeric::from_big(units.into(), decimals.into()).trim_scale().into()
             }
+            Self::Signed(amount, decimals) => {
+                let magnitude =
+                    Numeric::from_big((amount.gain() + amount.loss()).into(), decimals.into());
+                if amount.loss() > 0 { magnitude.negate() } else { magnitude }.trim_scale().into()
+            }
+            Self::Date(time_ms) => {
+                i32::try_from(time_ms / DAY_MS).ok().map(Date::from_unix_days).into()
+            }
+            Self::Jsonb(json) => json.into(),
             Self::Time(time_ms) => {
                 // A user-supplied time can be outside PostgreSQL's range; it becomes NULL.
                 let time_us = i64::try_from(time_ms).ok().and_then(|ms| ms.checked_mul(1_000));

@@ -1,7 +1,7 @@
 //! SQL roles: names for ledger users, with the custodial keys that the server holds for them.
 
+use kanjo_custody::SigningKey;
 use kanjo_types::UserId;
-use kanjo_types::signature::SecretKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ pub struct Role {
     /// The ledger user.
     pub user: UserId,
     /// The key that signs the user's transactions. Without one, the role is read-only.
-    pub key: Option<Arc<SecretKey>>,
+    pub key: Option<Arc<SigningKey>>,
 }
 
 impl std::fmt::Debug for Role {

@@ -12,6 +12,7 @@ mod follower;
 #[path = "common/histories.rs"]
 mod histories;
 mod indexes;
+mod journal;
 mod large_transactions;
 mod privileges;
 mod proofs;

@@ -1,5 +1,5 @@
-//! Secondary index over the log: finds a transaction's block, a user's wallets, and the rows that
-//! concern a user, wallet or token.
+//! Secondary index over the log: finds a transaction's block, the members of a group, and the rows
+//! that concern a user, wallet or token.
 //!
 //! The index is an LSM tree (fjall), updated write-behind. It is derived from the log and can be
 //! deleted at any time. Entries are buffered in memory, where lookups already see them, and are
@@ -11,7 +11,8 @@
 //! - Transactions: full 32-byte id → height and position. A 16-byte prefix would not do: an
 //!   attacker can grind ids that share one, and only a full key allows a single Bloom-filtered
 //!   lookup.
-//! - Wallets by user: user id ‖ wallet id → nothing. Read by range scan.
+//! - Members by group, such as a user's wallets: group id ‖ member id → nothing. Read by range
+//!   scan.
 //! - Rows by subject: subject ‖ table ‖ location (newest first) → row key. Read by range scan.
 //! - Known rows: subject ‖ table ‖ row key → nothing. Deduplicates rows whose subjects can change,
 //!   so that a recurring subject keeps its first location.
@@ -42,14 +43,14 @@ const RUNS_BEFORE_COMPACTION: u8 = 32;
 /// Buffered transactions that trigger a flush, at about 60 bytes each. With one more block they
 /// still fit in a hash table of 2¹⁸ slots at its 7/8 load factor.
 const BUFFERED_TRANSACTIONS_MAX: usize = 215_000;
-/// Buffered wallets that trigger a flush.
-const BUFFERED_WALLETS_MAX: usize = 250_000;
+/// Buffered group members that trigger a flush.
+const BUFFERED_MEMBERS_MAX: usize = 250_000;
 /// Buffered subject rows that trigger a flush.
 const BUFFERED_ROWS_MAX: usize = 250_000;
 const PROGRESS_KEY: &[u8] = b"next_height";
 const FORMAT_KEY: &[u8] = b"format";
 /// The index's format version.
-const FORMAT: &[u8] = &[3];
+const FORMAT: &[u8] = &[4];
 
 /// An entity that rows are indexed under: a caller-defined kind byte and a 16-byte id.
 pub type Subject = [u8; 17];
@@ -77,12 +78,12 @@ pub enum IndexEntry {
         /// The transaction's position in the block.
         position: u32,
     },
-    /// The block opened this wallet.
-    WalletOfUser {
-        /// The owner.
-        user: [u8; 16],
-        /// The wallet.
-        wallet: [u8; 16],
+    /// The block added a member to a group, for example a wallet to those of its owner.
+    GroupMember {
+        /// The group.
+        group: [u8; 16],
+        /// The member.
+        member: [u8; 16],
     },
     /// The block wrote a row that concerns this subject.
     RowOfSubject {
@@ -152,8 +153,8 @@ pub enum IndexError {
 }
 
 type TransactionId = [u8; 32];
-type UserId = [u8; 16];
-type WalletId = [u8; 16];
+type GroupId = [u8; 16];
+type MemberId = [u8; 16];
 /// Subject ‖ table ‖ bitwise-inverted location, so that the newest row sorts first.
 type LocationKey = [u8; LOCATION_KEY_BYTES];
 const LOCATION_KEY_BYTES: usize = 17 + 1 + 16;
@@ -167,7 +168,7 @@ type TransactionLocations = HashMap<TransactionId, (u64, u32)>;
 #[derive(Default)]
 struct WriteBuffer {
     transactions: TransactionLocations,
-    wallets: BTreeSet<(UserId, WalletId)>,
+    members: BTreeSet<(GroupId, MemberId)>,
     rows: BTreeMap<LocationKey, RowKey>,
     known: BTreeSet<KnownKey>,
 }
@@ -175,7 +176,7 @@ struct WriteBuffer {
 impl WriteBuffer {
     fn is_full(&self) -> bool {
         self.transactions.len() >= BUFFERED_TRANSACTIONS_MAX
-            || self.wallets.len() >= BUFFERED_WALLETS_MAX
+            || self.members.len() >= BUFFERED_MEMBERS_MAX
             || self.rows.len() >= BUFFERED_ROWS_MAX
     }
 
@@ -184,7 +185,7 @@ impl WriteBuffer {
         for (id, location) in &failed.transactions {
             self.transactions.entry(*id).or_insert(*location);
         }
-        self.wallets.extend(&failed.wallets);
+        self.members.extend(&failed.members);
         self.rows.extend(&failed.rows);
         self.known.extend(&failed.known);
     }
@@ -211,7 +212,7 @@ pub struct Index {
     path: PathBuf,
     database: Database,
     transactions: Keyspace,
-    wallets: Keyspace,
+    members: Keyspace,
     rows: Keyspace,
     known: Keyspace,
     progress: Keyspace,
@@ -268,7 +269,7 @@ impl Index {
             .map_err(failed)?;
         let keyspace = |name| database.keyspace(name, keyspace_options).map_err(failed);
         let transactions = keyspace("transactions")?;
-        let wallets = keyspace("wallets")?;
+        let members = keyspace("members")?;
         let rows = keyspace("rows")?;
         let known = keyspace("known_rows")?;
         let progress = keyspace("progress")?;
@@ -291,7 +292,7 @@ impl Index {
             path,
             database,
             transactions,
-            wallets,
+            members,
             rows,
             known,
             progress,
@@ -346,8 +347,8 @@ impl Index {
             IndexEntry::Transaction { id, position } => {
                 memory.buffer.transactions.insert(id, (height, position));
             }
-            IndexEntry::WalletOfUser { user, wallet } => {
-                memory.buffer.wallets.insert((user, wallet));
+            IndexEntry::GroupMember { group, member } => {
+                memory.buffer.members.insert((group, member));
             }
             IndexEntry::RowOfSubject { subject, table, key, position, row, may_repeat } => {
                 if may_repeat {
@@ -397,7 +398,7 @@ impl Index {
 
     fn write_run(&self, buffer: &WriteBuffer, next_height: Option<u64>) -> Result<(), IndexError> {
         let failed = self.failed("write to");
-        let WriteBuffer { transactions, wallets, rows, known } = buffer;
+        let WriteBuffer { transactions, members, rows, known } = buffer;
         // Sort copies for cache locality. The first eight bytes almost always decide the order.
         let first = |id: &TransactionId| id.first_chunk().copied().map(u64::from_be_bytes);
         let mut ids: Vec<_> = transactions.iter().map(|(id, at)| (*id, *at)).collect();
@@ -405,8 +406,9 @@ impl Index {
         let locations =
             ids.iter().map(|(id, at)| (id.as_slice(), encode_short_location(at.0, at.1)));
         ingest(&self.transactions, locations).map_err(&failed)?;
-        let wallets = wallets.iter().map(|(user, wallet)| ([&user[..], &wallet[..]].concat(), []));
-        ingest(&self.wallets, wallets).map_err(&failed)?;
+        let members =
+            members.iter().map(|(group, member)| ([&group[..], &member[..]].concat(), []));
+        ingest(&self.members, members).map_err(&failed)?;
         // Write rows before their `known` markers: after a crash, a known row is not recorded
         // again.
         let rows = rows.iter().map(|(location, key)| (location.as_slice(), *key));
@@ -452,33 +454,33 @@ impl Index {
         decode_short_location(&value).ok_or_else(malformed).map(Some)
     }
 
-    /// Returns up to `limit` of a user's wallets in id order, starting after `after`.
-    pub fn wallets_of(
+    /// Returns up to `limit` of a group's members in id order, starting after `after`.
+    pub fn members_of(
         &self,
-        user: &[u8; 16],
+        group: &[u8; 16],
         limit: usize,
         after: Option<[u8; 16]>,
     ) -> Result<Vec<[u8; 16]>, IndexError> {
         let from = match after {
-            Some(wallet) => Bound::Excluded((*user, wallet)),
-            None => Bound::Included((*user, [0; 16])),
+            Some(member) => Bound::Excluded((*group, member)),
+            None => Bound::Included((*group, [0; 16])),
         };
-        let range = (from, Bound::Included((*user, [u8::MAX; 16])));
+        let range = (from, Bound::Included((*group, [u8::MAX; 16])));
         let mut found = BTreeSet::new();
         {
             let memory = self.memory.read();
             for buffer in memory.layers() {
-                found.extend(buffer.wallets.range(range).take(limit).map(|(_, wallet)| *wallet));
+                found.extend(buffer.members.range(range).take(limit).map(|(_, member)| *member));
             }
         }
-        let key = |(user, wallet): (UserId, WalletId)| [user, wallet].concat();
-        let on_disk = self.wallets.range((range.0.map(key), range.1.map(key)));
+        let key = |(group, member): (GroupId, MemberId)| [group, member].concat();
+        let on_disk = self.members.range((range.0.map(key), range.1.map(key)));
         for guard in on_disk.take(limit) {
             let key = guard.key().map_err(self.failed("read"))?;
-            let (_, wallet) = key
+            let (_, member) = key
                 .split_last_chunk()
-                .ok_or_else(|| IndexError::Malformed { path: self.path.clone(), what: "wallet" })?;
-            found.insert(*wallet);
+                .ok_or_else(|| IndexError::Malformed { path: self.path.clone(), what: "member" })?;
+            found.insert(*member);
         }
         Ok(found.into_iter().take(limit).collect())
     }

@@ -107,9 +107,9 @@ fn wallets_are_listed_page_by_page_from_memory_and_disk() {
     let index = Index::open(dir.path()).unwrap();
     for n in 0..30u8 {
         // The wallets of adjacent user ids must not appear.
-        let entries = [4, 5, 6].map(|user| IndexEntry::WalletOfUser {
-            user: [user; 16],
-            wallet: [n.wrapping_mul(97); 16],
+        let entries = [4, 5, 6].map(|user| IndexEntry::GroupMember {
+            group: [user; 16],
+            member: [n.wrapping_mul(97); 16],
         });
         index.record(n.into(), &entries).unwrap();
         if n == 12 {
@@ -120,7 +120,7 @@ fn wallets_are_listed_page_by_page_from_memory_and_disk() {
     expected.sort_unstable();
     let mut listed = Vec::new();
     loop {
-        let page = index.wallets_of(&[5; 16], 7, listed.last().copied()).unwrap();
+        let page = index.members_of(&[5; 16], 7, listed.last().copied()).unwrap();
         assert!(page.len() <= 7);
         if page.is_empty() {
             break;
@@ -128,7 +128,7 @@ fn wallets_are_listed_page_by_page_from_memory_and_disk() {
         listed.extend(page);
     }
     assert_eq!(listed, expected);
-    assert!(index.wallets_of(&[7; 16], 10, None).unwrap().is_empty());
+    assert!(index.members_of(&[7; 16], 10, None).unwrap().is_empty());
 }
 
 #[test]

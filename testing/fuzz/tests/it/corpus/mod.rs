@@ -81,6 +81,7 @@ pub fn corpus() -> Corpus {
     typed_texts(&mut corpus);
     signatures(&mut corpus);
     api(&mut corpus);
+    bank_files(&mut corpus);
     storage(&mut corpus);
     links(&mut corpus);
     wire(&mut corpus);
@@ -89,6 +90,16 @@ pub fn corpus() -> Corpus {
     netting::netting(&mut corpus);
     proofs::proofs(&mut corpus);
     corpus
+}
+
+/// Adds the files that the tests of the bank formats and of the terminal read.
+fn bank_files(corpus: &mut Corpus) {
+    let services = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/services");
+    for name in ["bank-files", "terminal"] {
+        let files = std::fs::read_dir(services.join(name).join("tests/cases")).expect("cases");
+        let paths: BTreeSet<_> = files.map(|file| file.expect("a file").path()).collect();
+        corpus.extend(paths.iter().map(|path| ("bank_file", std::fs::read(path).expect("a case"))));
+    }
 }
 
 /// Adds a report, a conflicting certificate and a watermark.
@@ -182,6 +193,7 @@ fn api(corpus: &mut Corpus) {
         position: 3,
         result,
         failed_operation,
+        replayed: false,
     };
     let refused = |refusal: &Refusal| SubmitOutcome::Refused {
         refusal: *refusal,

@@ -247,7 +247,7 @@ impl Fixture {
 
     /// Submits a transaction that is expected to succeed and waits for finality.
     pub fn submit_expecting_success(&self, signed: &SignedTransaction) -> CliResult {
-        match self.client.submit_binary(signed)? {
+        match self.client.submit_for_outcome(signed)? {
             SubmitOutcome::Recorded { result, .. } if result.is_ok() => Ok(()),
             other => Err(CliError::new("settle", format!("a valid transaction failed: {other:?}"))),
         }
@@ -349,8 +349,11 @@ impl Fixture {
 
     /// Submits a small payment so that the cluster produces a block. The outcome is ignored.
     pub fn trigger_block(&self) {
-        let _ =
-            self.client.submit_binary(&self.attacker_payment(FILLER_WALLET, FILLER_WALLET + 1, 1));
+        let _ = self.client.submit_for_outcome(&self.attacker_payment(
+            FILLER_WALLET,
+            FILLER_WALLET + 1,
+            1,
+        ));
     }
 
     /// Returns whether `payment` succeeded. `reply` is a node's response to a request with only
@@ -367,7 +370,7 @@ impl Fixture {
             _ => {}
         }
         // Resubmitting the same bytes is idempotent.
-        match self.client.submit_binary(payment)? {
+        match self.client.submit_for_outcome(payment)? {
             SubmitOutcome::Recorded { result, .. } => Ok(result.is_ok()),
             SubmitOutcome::Refused { .. } => self.is_recorded(payment),
         }

@@ -74,6 +74,7 @@ impl Reply {
 
 fn outcome(outcome: &SubmitOutcome) -> String {
     match outcome {
+        SubmitOutcome::Recorded { replayed: true, .. } => "the earlier outcome".to_owned(),
         SubmitOutcome::Recorded { result, .. } if result.is_ok() => DONE.to_owned(),
         SubmitOutcome::Recorded { result, .. } => format!("recorded as failed: {}", result.code()),
         SubmitOutcome::Refused { refusal, .. } => format!("refused: {}", refusal.code()),
@@ -282,8 +283,8 @@ mod tests {
 
     #[test]
     fn responses_are_labelled_by_status_and_code() {
-        let text = b"HTTP/1.1 413 Payload Too Large\r\nContent-Length: 35\r\n\r\n\
-            {\"code\":\"too_large\",\"message\":\"no\"}";
+        let text = b"HTTP/1.1 413 Payload Too Large\r\nContent-Length: 47\r\n\r\n\
+            {\"status\":413,\"code\":\"too_large\",\"detail\":\"no\"}";
         let (reply, keep_alive) = read(text);
         assert_eq!(reply.labels(), ["HTTP 413 too_large"]);
         assert!(keep_alive);

@@ -55,13 +55,14 @@ fn entry_parts(entry: &Entry, builder: &mut PartsBuilder) {
     };
     let whole = encoded(entry);
     // Without its effects, an entry encodes the transaction, its result, the author's record hash
-    // and two zero counts.
+    // and three zero counts.
     let mut bare = entry.clone();
     bare.record.spent.clear();
     bare.rows.clear();
+    bare.stored_postings.clear();
     let failed = entry.failed_operation.map_or(0, |operation| u128::from(operation) + 1);
     let result = 1 + length(&Compact(failed));
-    let transaction_bytes = encoded(&bare).len().saturating_sub(result + HASH_BYTES + 2);
+    let transaction_bytes = encoded(&bare).len().saturating_sub(result + HASH_BYTES + 3);
     // A compact transfer starts with a zero byte and has one signature, whose key index (0) is
     // omitted.
     let signatures = match whole.first() {
@@ -140,6 +141,7 @@ mod tests {
             result: ResultCode::InsufficientFunds,
             failed_operation: Some(0),
             rows: Default::default(),
+            stored_postings: Vec::new(),
         };
         let header = Header {
             version: 1,

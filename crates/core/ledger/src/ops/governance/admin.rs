@@ -5,6 +5,7 @@ use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
 use crate::execute::write_set::UserWrite;
 use crate::ledger::Ledger;
+use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::{AdminAction, FreezeTarget, Grant, ReversalEvidence, Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ClawbackPolicy, Policy, ScheduledPolicy, TokenRules};
@@ -115,13 +116,21 @@ impl Ledger {
     ) -> OperationResult {
         self.check_permitted(ctx, &record.action)?;
         match &record.action {
-            AdminAction::Issue { token, to, amount } => self.issue_to(ctx, *token, *to, *amount),
+            AdminAction::Issue { token, to, amount } => {
+                let accounts = (Account::Issuance, Account::Balance(*to));
+                let posting = Posting::new(PostingKind::Issue, *token, accounts, *amount);
+                self.add_posting(ctx, posting.with_item(Item::Action(record.id)));
+                self.issue_to(ctx, *token, *to, *amount)
+            }
             AdminAction::Redeem { token, from, amount } => {
                 let owner = self.wallet_owner(*from, *token);
                 let owner = owner.ok_or(ResultCode::UnknownSourceWallet)?;
                 if !record.approved_by.contains(&owner) {
                     return Err(ResultCode::NotWalletOwner);
                 }
+                let accounts = (Account::Balance(*from), Account::Issuance);
+                let posting = Posting::new(PostingKind::Redeem, *token, accounts, *amount);
+                self.add_posting(ctx, posting.with_item(Item::Action(record.id)));
                 self.redeem_from(ctx, *token, *from, *amount)
             }
             AdminAction::Freeze { token, target, direction, until_ms } => {

@@ -45,7 +45,7 @@ struct Holding {
 /// Returns the storage that a new row takes for ever.
 fn permanent_bytes(record: &Record) -> u64 {
     let bytes = match record {
-        Record::Row(_) => ROW_BYTES,
+        Record::Row(_) | Record::Label(_) => ROW_BYTES,
         Record::Relation(_) => RELATION_ID_BYTES,
         _ => ROW_BYTES + codec::length(record),
     };
@@ -84,7 +84,16 @@ impl Ledger {
         Ok(())
     }
 
-    fn recorded_quota(&self, user: UserId) -> QuotaRecord {
+    /// Returns whether `user` may register users. Without open registration, an operator delegates
+    /// that right by giving a user a `users` quota of its own.
+    pub(crate) fn may_register_users(&self, user: UserId) -> bool {
+        let is_for_users = |one: &QuotaOverride| one.resource == Resource::Users;
+        self.open_registration()
+            || self.is_operator(&user)
+            || self.recorded_quota(user).overrides.iter().any(is_for_users)
+    }
+
+    pub(crate) fn recorded_quota(&self, user: UserId) -> QuotaRecord {
         match self.auxiliary(Table::Quotas).get(&RowKey::user(user)).map(|row| &row.record) {
             Some(Record::Quota(record)) => QuotaRecord::clone(record),
             _ => QuotaRecord::unused(user),
@@ -148,8 +157,8 @@ impl Ledger {
                 self.use_quota(user, Resource::StorageBytes, storage_bytes);
             }
         }
-        // Governors must always be able to change the membership.
-        if is_new && table != Table::Memberships {
+        // Governors must always be able to change the membership, and owners to close a wallet.
+        if is_new && !matches!(table, Table::Memberships | Table::Closures) {
             let author = self.write_set.author;
             self.use_quota(author, Resource::StorageBytes, permanent_bytes(record));
             if table == Table::Attributes {
@@ -184,6 +193,7 @@ impl Ledger {
             {
                 (action.maker, Some(Resource::Proposals), 0)
             }
+            Record::Label(label) => (label.namespace, None, codec::length(label.as_ref())),
             Record::Relation(relation) if !relation.dropped || relation.open_lease().is_some() => {
                 let pending = relation.open_lease().map_or(0, |lease| codec::length(&lease.kind));
                 let comment = relation.comment.as_ref().map_or(0, String::len);

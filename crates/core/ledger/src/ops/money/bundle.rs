@@ -5,6 +5,7 @@ use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
 use crate::execute::work::{OPERATION, ROW_SCANNED};
 use crate::ledger::Ledger;
+use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::money::{Condition, Leg};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{BundleParty, BundleRecord, BundleStatus, Links};
@@ -173,6 +174,8 @@ impl Ledger {
             }
             for leg in &bundle.legs {
                 let payment = self.payment(leg.token, leg.from, leg.to, leg.amount)?;
+                let posting = payment.posting(PostingKind::Bundle).with_reference(&leg.reference);
+                self.add_posting(ctx, posting.with_item(Item::Bundle(bundle.id)));
                 self.pay(ctx, &payment)?;
             }
             bundle.status = BundleStatus::Done;

@@ -7,6 +7,7 @@
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
 use crate::ledger::Ledger;
+use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{ClaimRecord, Links};
 use kanjo_types::record::{Record, RowKey, Table};
@@ -23,7 +24,7 @@ pub(crate) struct Debt {
 impl Ledger {
     pub(crate) fn settle_claim(
         &mut self,
-        _ctx: &ExecutionContext<'_>,
+        ctx: &ExecutionContext<'_>,
         claim: ClaimId,
     ) -> OperationResult {
         let mut record = self.claim_record(claim).ok_or(ResultCode::UnknownClaim)?.clone();
@@ -42,7 +43,11 @@ impl Ledger {
         let write = self.stage_state(debtor, token);
         write.balance = Amount(write.balance.0.saturating_sub(paid.0));
         write.extra.claims = Amount(write.extra.claims.0.saturating_sub(paid.0));
+        self.reopen(ctx, creditor);
         self.credit(creditor, token, paid)?;
+        let accounts = (Account::Balance(debtor), Account::Balance(creditor));
+        let posting = Posting::new(PostingKind::Claim, token, accounts, paid);
+        self.add_posting(ctx, posting.with_item(Item::Claim(claim)));
         record.paid = Amount(record.paid.0.saturating_add(paid.0));
         self.stage_auxiliary(Record::Claim(Box::new(record)));
         Ok(())

@@ -3,6 +3,7 @@
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
 use crate::ledger::Ledger;
+use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::share_of;
 use kanjo_types::{Amount, Operation, TokenId, UserId, WalletId};
@@ -45,6 +46,7 @@ impl Ledger {
         if !ctx.signed_by(&owner) {
             return Err(ResultCode::NotWalletOwner);
         }
+        self.check_open(token, &[from])?;
         self.check_interest(ctx, token, (from, owner), &targets)?;
         let rate = Rate { ppm: *rate_ppm, days: *days, year: *year };
         let mut paid = false;
@@ -57,6 +59,8 @@ impl Ledger {
             }
             self.charge(ctx, from, token, interest)?;
             self.credit(wallet, token, interest)?;
+            let accounts = (Account::Balance(from), Account::Balance(wallet));
+            self.add_posting(ctx, Posting::new(PostingKind::Interest, token, accounts, interest));
             paid = true;
         }
         if paid { Ok(()) } else { Err(ResultCode::NothingToPay) }

@@ -1,14 +1,15 @@
 //! Balance changes: transfers, issuance and redemption, subject to the token's rules if it has any.
 //!
 //! Wherever money moves, checks run in this order: existence of the token and wallets,
-//! authorization of the signers, freezes, allow-list approval, open claims, payment limits, funds,
-//! and the receiver's balance limit.
+//! authorization of the signers, closures, freezes, allow-list approval, open claims, payment
+//! limits, funds, and the receiver's balance limit.
 
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
 use crate::execute::write_set::{PreviousState, StateWrite};
 use crate::ledger::Ledger;
 use crate::state::table::{Row as _, Slot};
+use kanjo_types::journal::{Account, Balances, Posting, PostingKind};
 use kanjo_types::money::{Direction, FreezeTarget, Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{Fee, Policy};
@@ -65,6 +66,14 @@ pub(crate) struct Payment {
     pub to: WalletId,
     pub to_owner: UserId,
     pub amount: Amount,
+}
+
+impl Payment {
+    /// Returns the posting of the payment, without its fee.
+    pub(crate) fn posting(&self, kind: PostingKind) -> Posting {
+        let accounts = (Account::Balance(self.from), Account::Balance(self.to));
+        Posting::new(kind, self.token, accounts, self.amount)
+    }
 }
 
 impl Ledger {
@@ -139,6 +148,7 @@ impl Ledger {
             transaction: row.transaction,
             at: row.at.into(),
             slot,
+            balances: Balances::new(row.balance, &row.extra()),
         };
         let write = StateWrite { before: Some(before), balance: row.balance, extra: row.extra() };
         let wallet_slot = Slot { partition: slot.partition, slot: row.wallet_slot };
@@ -395,16 +405,23 @@ impl Ledger {
         }
     }
 
-    /// Returns the fee for a payment, or `None` on overflow. The fee is zero if the payer is the
-    /// fee's receiver.
-    pub(crate) fn fee_of(fee: Option<Fee>, from: WalletId, amount: Amount) -> Option<Amount> {
+    /// Returns the fee for a payment, or `None` on overflow. The fee is zero if its receiver is
+    /// the payer, or is closed: closing one wallet must not stop all payments in the token.
+    pub(crate) fn fee_of(
+        &self,
+        fee: Option<Fee>,
+        from: WalletId,
+        amount: Amount,
+    ) -> Option<Amount> {
         match fee {
-            Some(fee) if fee.receiver != from => fee.for_amount(amount),
+            Some(fee) if fee.receiver != from && !self.is_closed_now(fee.receiver) => {
+                fee.for_amount(amount)
+            }
             _ => Some(Amount::ZERO),
         }
     }
 
-    /// Credits a fee to its receiver, ignoring that wallet's limits.
+    /// Credits the fee for the last posting to its receiver, ignoring that wallet's limits.
     pub(crate) fn collect_fee(
         &mut self,
         token: TokenId,
@@ -414,16 +431,18 @@ impl Ledger {
         let Some(fee) = fee.filter(|_| amount.0 > 0) else { return Ok(()) };
         self.credit(fee.receiver, token, amount)?;
         self.write_set.fees.push((token, amount));
+        self.add_fee_posting(fee.receiver, amount);
         Ok(())
     }
 
     /// Executes a payment, under the token's rules if it has any. The caller must check
-    /// authorization.
+    /// authorization, and add the payment's posting first.
     pub(crate) fn pay(&mut self, ctx: &ExecutionContext<'_>, payment: &Payment) -> OperationResult {
         self.pay_under(ctx, self.rules(payment.token, ctx.time_ms()), payment)
     }
 
-    fn pay_under(
+    /// Like [`Ledger::pay`], under the given rules.
+    pub(crate) fn pay_under(
         &mut self,
         ctx: &ExecutionContext<'_>,
         rules: Option<PaymentRules>,
@@ -446,7 +465,8 @@ impl Ledger {
         rules: Option<PaymentRules>,
         payment: &Payment,
     ) -> Result<Amount, ResultCode> {
-        let Payment { token, from, amount, .. } = *payment;
+        let Payment { token, from, to, amount, .. } = *payment;
+        self.check_open(token, &[from, to])?;
         let Some(rules) = rules else {
             self.debit(from, token, amount)?;
             return Ok(Amount::ZERO);
@@ -455,7 +475,7 @@ impl Ledger {
         if rules.limited {
             self.count_payment(ctx, payment)?;
         }
-        let fee = Self::fee_of(rules.fee, from, amount).ok_or(ResultCode::InsufficientFunds)?;
+        let fee = self.fee_of(rules.fee, from, amount).ok_or(ResultCode::InsufficientFunds)?;
         let total = amount.checked_add(fee).ok_or(ResultCode::InsufficientFunds)?;
         self.charge(ctx, from, token, total)?;
         Ok(fee)

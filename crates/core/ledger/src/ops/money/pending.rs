@@ -10,6 +10,7 @@ use crate::execute::context::ExecutionContext;
 use crate::execute::work::OPERATION;
 use crate::ledger::Ledger;
 use crate::ops::money::payment::Payment;
+use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::CHAIN_MAX;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
@@ -43,7 +44,7 @@ impl Ledger {
         let chain = if *linked { self.join_chain(id, *expires_ms)? } else { id };
         let fee = self.reserve_money(ctx, &payment)?;
         self.write_set.chain = Some(chain);
-        self.stage_pending(PendingRecord {
+        let pending = PendingRecord {
             id,
             links: Links::default(),
             token: *token,
@@ -58,7 +59,11 @@ impl Ledger {
             members: Vec::new(),
             reference: reference.clone(),
             status: PendingStatus::Open,
-        });
+        };
+        let accounts = (Account::Balance(*from), Account::Reserved(*from));
+        let total = amount.checked_add(fee).ok_or(ResultCode::InsufficientFunds)?;
+        self.add_posting(ctx, posting(&pending, PostingKind::Hold, accounts, total));
+        self.stage_pending(pending);
         Ok(())
     }
 
@@ -126,17 +131,20 @@ impl Ledger {
     ) -> OperationResult {
         let PendingRecord { token, from, to, .. } = pending;
         let payment = self.payment(token, from, to, amount)?;
+        self.check_open(token, &[to])?;
         let rules = self.rules(token, ctx.time_ms());
         // Charge the current fee, capped at the fee that was reserved.
         let fee = match rules {
             None => Amount::ZERO,
             Some(rules) => {
                 self.check_freezes_and_approval(ctx, rules, &payment)?;
-                let fee = Self::fee_of(rules.fee, from, amount);
+                let fee = self.fee_of(rules.fee, from, amount);
                 fee.map_or(pending.fee, |fee| fee.min(pending.fee))
             }
         };
-        self.release(ctx, &pending, amount, fee)?;
+        self.release(ctx, &pending, PostingKind::Release, amount, fee)?;
+        let accounts = (Account::Reserved(from), Account::Balance(to));
+        self.add_posting(ctx, posting(&pending, PostingKind::Capture, accounts, amount));
         self.credit(to, token, amount)?;
         if let Some(rules) = rules {
             if rules.limited {
@@ -154,6 +162,7 @@ impl Ledger {
         &mut self,
         ctx: &ExecutionContext<'_>,
         pending: &PendingRecord,
+        kind: PostingKind,
         paid: Amount,
         fee: Amount,
     ) -> OperationResult {
@@ -167,6 +176,8 @@ impl Ledger {
         extra.reserved = reserved.ok_or(ResultCode::InsufficientFunds)?;
         let back = unpaid.checked_add(unneeded).ok_or(ResultCode::BalanceOverflow)?;
         self.credit(from, token, back)?;
+        let accounts = (Account::Reserved(from), Account::Balance(from));
+        self.add_posting(ctx, posting(pending, kind, accounts, back));
         self.uncount_payment((from, token), unpaid, pending.created_ms, ctx.time_ms());
         Ok(())
     }
@@ -197,8 +208,10 @@ impl Ledger {
         chain: Vec<PendingRecord>,
         status: PendingStatus,
     ) -> OperationResult {
+        let is_expired = status == PendingStatus::Expired;
+        let kind = if is_expired { PostingKind::Expiry } else { PostingKind::Release };
         for pending in chain {
-            self.release(ctx, &pending, Amount::ZERO, Amount::ZERO)?;
+            self.release(ctx, &pending, kind, Amount::ZERO, Amount::ZERO)?;
             self.stage_pending(PendingRecord { status, ..pending });
         }
         Ok(())
@@ -244,6 +257,17 @@ impl Ledger {
     fn stage_pending(&mut self, pending: PendingRecord) {
         self.stage_auxiliary(Record::Pending(Box::new(pending)));
     }
+}
+
+/// Returns a posting that a pending payment causes.
+fn posting(
+    pending: &PendingRecord,
+    kind: PostingKind,
+    accounts: (Account, Account),
+    amount: Amount,
+) -> Posting {
+    let posting = Posting::new(kind, pending.token, accounts, amount);
+    posting.with_reference(&pending.reference).with_item(Item::Pending(pending.id))
 }
 
 /// Checks the preconditions of posting: the payment has not expired, a chain is posted in full, and

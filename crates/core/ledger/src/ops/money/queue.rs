@@ -10,19 +10,22 @@
 //! - Each wallet pays or receives the net of the settled payments, so money is conserved.
 //! - No wallet pays more than it could spend in a single payment, or more than remains of its
 //!   netting limits.
+//! - Each settled payment has its own posting, so a running balance can be negative between them.
 
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
 use crate::ledger::Ledger;
 use crate::ops::money::payment::PaymentRules;
+use crate::ops::money::schedule;
 use kanjo_netting::gridlock::{AMOUNT_MAX, Limits, QueuedPayment, resolve};
 use kanjo_types::invariant::narrow;
+use kanjo_types::journal::{Balances, PostingKind};
 use kanjo_types::money::{OnInsufficientFunds, WAITING_MAX};
 use kanjo_types::netting::{NETTED_MAX, NettingLimit};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{Links, ScheduleAttempt, ScheduleRecord, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{Amount, ScheduleId, TokenId, WalletId};
+use kanjo_types::{Amount, ScheduleId, SignedAmount, TokenId, WalletId};
 use std::collections::BTreeMap;
 
 const _: () = assert!(WAITING_MAX.0 <= AMOUNT_MAX);
@@ -100,18 +103,21 @@ impl Ledger {
         if !resolved.settles.contains(&true) {
             return Err(ResultCode::NothingSettles);
         }
+        let settled = || resolved.settles.iter().copied();
+        let paid =
+            || queue.iter().zip(settled()).filter_map(|(one, settles)| settles.then_some(one));
+        self.stage_gross(token, paid())?;
         for (wallet, net) in &resolved.nets {
             self.apply_net(ctx, token, *wallet, *net)?;
         }
-        let settled = || resolved.settles.iter().copied();
-        let paid = queue.iter().zip(settled()).filter(|(_, settles)| *settles);
-        self.update_netting_limits(token, &flows(paid.map(|(one, _)| one)));
+        self.update_netting_limits(token, &flows(paid()));
         for (mut record, _) in waiting.into_iter().zip(settled()).filter(|(_, settles)| *settles) {
             let (due_ms, at_ms) = (record.first_ms, ctx.time_ms());
             record.last_attempt = Some(ScheduleAttempt { due_ms, at_ms, result: ResultCode::Ok });
             record.paid = record.paid.saturating_add(1);
             record.status = ScheduleStatus::Ended;
             record.failures = 0;
+            self.add_posting(ctx, schedule::posting(&record, PostingKind::Netting));
             self.stage_schedule(record);
             self.write_set.work.check()?;
         }
@@ -136,7 +142,8 @@ impl Ledger {
             }
             let ScheduleRecord { from, to, amount, .. } = **record;
             let payment = self.future_payment(token, from, to, amount)?;
-            if rules.is_none_or(|rules| self.check_can_pay(ctx, rules, &payment).is_ok()) {
+            let is_permitted = |rules| self.check_can_pay(ctx, rules, &payment).is_ok();
+            if self.check_open(token, &[from, to]).is_ok() && rules.is_none_or(is_permitted) {
                 waiting.push(ScheduleRecord::clone(record));
             }
         }
@@ -163,6 +170,26 @@ impl Ledger {
             }
         }
         limits
+    }
+
+    /// Stages the states of all payers and payees, including those whose net is zero, because each
+    /// gets postings. Checks that their running balances stay in range.
+    fn stage_gross<'a>(
+        &mut self,
+        token: TokenId,
+        payments: impl Iterator<Item = &'a QueuedPayment<WalletId>>,
+    ) -> OperationResult {
+        let mut running = BTreeMap::new();
+        for QueuedPayment { payer, payee, amount, .. } in payments {
+            let amount = SignedAmount::from(Amount(*amount));
+            for (wallet, change) in [(*payer, amount.negated()), (*payee, amount)] {
+                let write = self.stage_state(wallet, token);
+                let before = Balances::new(write.balance, &write.extra).balance;
+                let balance = running.entry(wallet).or_insert(before);
+                *balance = balance.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
+            }
+        }
+        Ok(())
     }
 
     /// Credits or debits a wallet's net amount.

@@ -15,6 +15,7 @@ use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
 use crate::execute::work::ROW_SCANNED;
 use crate::ledger::Ledger;
+use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::{
     CANCELLED_SCHEDULES_MAX, INTERVAL_MIN_MS, OnInsufficientFunds, Recurrence,
     SCHEDULE_FAILURES_MAX,
@@ -24,7 +25,6 @@ use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::record::auxiliary::{Links, ScheduleAttempt, ScheduleRecord, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Operation, ScheduleId, UserId};
-use time::{Date, Month, OffsetDateTime};
 
 /// Number of failures in a row after which a schedule does not pause yet.
 const FAILURES_WITHOUT_PAUSE: u8 = 2;
@@ -34,6 +34,13 @@ const PAUSE_MAX_MS: u64 = 256 * INTERVAL_MIN_MS;
 /// Returns `true` if the schedule can still pay.
 pub(crate) fn is_open(schedule: &ScheduleRecord) -> bool {
     matches!(schedule.status, ScheduleStatus::Active | ScheduleStatus::Waiting)
+}
+
+/// Returns the posting of one of the schedule's payments.
+pub(crate) fn posting(schedule: &ScheduleRecord, kind: PostingKind) -> Posting {
+    let accounts = (Account::Balance(schedule.from), Account::Balance(schedule.to));
+    let posting = Posting::new(kind, schedule.token, accounts, schedule.amount);
+    posting.with_reference(&schedule.reference).with_item(Item::Schedule(schedule.id))
 }
 
 impl Ledger {
@@ -60,6 +67,7 @@ impl Ledger {
         if !ctx.signed_by(&payment.from_owner) {
             return Err(ResultCode::NotWalletOwner);
         }
+        self.check_open(*token, &[*from, *to])?;
         let ahead = first_ms.checked_sub(ctx.time_ms());
         if ahead.is_none_or(|ahead| ahead == 0 || ahead > DURATION_MAX_MS) {
             return Err(ResultCode::InvalidTime);
@@ -73,7 +81,7 @@ impl Ledger {
             to: *to,
             amount: *amount,
             first_ms: *first_ms,
-            every: *every,
+            every: every.clone(),
             times: *times,
             on_insufficient_funds: *on_insufficient_funds,
             reference: reference.clone(),
@@ -165,6 +173,7 @@ impl Ledger {
         if self.is_suspended(record.payer) {
             return Err(ResultCode::UserSuspended);
         }
+        self.add_posting(ctx, posting(record, PostingKind::Schedule));
         self.transfer(ctx, record.token, record.from, record.to, record.amount)?;
         self.check_limits()
     }
@@ -193,7 +202,7 @@ fn record_run(record: &mut ScheduleRecord, result: ResultCode, now_ms: u64) {
     if result.is_ok() {
         record.paid = record.paid.saturating_add(1);
     } else {
-        let must_stop = result == ResultCode::UserSuspended
+        let must_stop = matches!(result, ResultCode::UserSuspended | ResultCode::WalletClosed)
             || record.failures >= SCHEDULE_FAILURES_MAX
             || record.on_insufficient_funds == OnInsufficientFunds::Stop;
         match record.on_insufficient_funds {
@@ -251,35 +260,14 @@ fn date_ms(record: &ScheduleRecord, date: u32) -> Option<u64> {
     if date == 0 {
         return Some(record.first_ms);
     }
-    match record.every? {
-        Recurrence::Milliseconds(length) => {
-            record.first_ms.checked_add(length.checked_mul(u64::from(date))?)
-        }
-        Recurrence::Months(months) => {
-            months_after(record.first_ms, u64::from(months).checked_mul(u64::from(date))?)
-        }
-    }
-}
-
-/// Adds calendar months to a UTC time, clamping the day to the end of a shorter month. Returns
-/// `None` beyond the year 9999.
-fn months_after(first_ms: u64, months: u64) -> Option<u64> {
-    let nanoseconds = i128::from(first_ms).checked_mul(1_000_000)?;
-    let first = OffsetDateTime::from_unix_timestamp_nanos(nanoseconds).ok()?;
-    let months_before = u64::from(u8::from(first.month())) - 1;
-    let months = months.checked_add(months_before)?;
-    let year = i32::try_from(months / 12).ok()?.checked_add(first.year())?;
-    let month = Month::try_from(u8::try_from(months % 12 + 1).ok()?).ok()?;
-    let day = first.day().min(month.length(year));
-    let date = Date::from_calendar_date(year, month, day).ok()?;
-    let milliseconds = first.replace_date(date).unix_timestamp_nanos() / 1_000_000;
-    u64::try_from(milliseconds).ok()
+    record.every.as_ref()?.time_after_ms(record.first_ms, date)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use kanjo_types::{Amount, TokenId, WalletId};
+    use time::{Date, Month};
 
     const HOUR_MS: u64 = 3_600_000;
 
@@ -324,28 +312,6 @@ mod tests {
     }
 
     #[test]
-    fn months_are_counted_from_the_first_date() {
-        let cases = [
-            (at(2023, 1, 31, 9), 1, Some(at(2023, 2, 28, 9))),
-            (at(2024, 1, 31, 9), 1, Some(at(2024, 2, 29, 9))),
-            (at(2023, 1, 31, 9), 2, Some(at(2023, 3, 31, 9))),
-            (at(2023, 1, 31, 9), 3, Some(at(2023, 4, 30, 9))),
-            (at(2024, 2, 29, 0), 12, Some(at(2025, 2, 28, 0))),
-            (at(2024, 2, 29, 0), 48, Some(at(2028, 2, 29, 0))),
-            (at(2023, 12, 15, 23), 1, Some(at(2024, 1, 15, 23))),
-            (at(2023, 11, 30, 23), 14, Some(at(2025, 1, 30, 23))),
-            (at(2023, 1, 31, 9) + 7, 1, Some(at(2023, 2, 28, 9) + 7)),
-            (at(9999, 11, 30, 9), 1, Some(at(9999, 12, 30, 9))),
-            (at(9999, 12, 1, 9), 1, None),
-            (0, u64::MAX, None),
-            (u64::MAX, 1, None),
-        ];
-        for (first_ms, months, expected) in cases {
-            assert_eq!(months_after(first_ms, months), expected, "{first_ms} + {months} months");
-        }
-    }
-
-    #[test]
     fn dates_end_at_the_repeat_count_or_on_overflow() {
         let first = at(2024, 1, 31, 9);
         let mut record =
@@ -370,7 +336,7 @@ mod tests {
         let minutely = Some(Recurrence::Milliseconds(INTERVAL_MIN_MS));
         let retry = OnInsufficientFunds::Retry { after_ms: INTERVAL_MIN_MS, times: u8::MAX };
         for (every, mode) in
-            [(minutely, OnInsufficientFunds::Skip), (minutely, retry), (None, retry)]
+            [(minutely.clone(), OnInsufficientFunds::Skip), (minutely, retry), (None, retry)]
         {
             let mut record = schedule(first, every, mode);
             let mut gaps = Vec::new();
@@ -408,16 +374,16 @@ mod tests {
         let daily = Some(Recurrence::Milliseconds(24 * HOUR_MS));
         let tomorrow = first + 24 * HOUR_MS;
 
-        let mut record = schedule(first, daily, OnInsufficientFunds::Skip);
+        let mut record = schedule(first, daily.clone(), OnInsufficientFunds::Skip);
         record_run(&mut record, short, first);
         assert_eq!(progress(&record), (1, 0, tomorrow, Active));
 
-        let mut record = schedule(first, daily, OnInsufficientFunds::Stop);
+        let mut record = schedule(first, daily.clone(), OnInsufficientFunds::Stop);
         record_run(&mut record, short, first);
         assert_eq!(progress(&record), (0, 1, first, Stopped));
 
         let retry = OnInsufficientFunds::Retry { after_ms: HOUR_MS, times: 2 };
-        let mut record = schedule(first, daily, retry);
+        let mut record = schedule(first, daily.clone(), retry);
         record_run(&mut record, short, first);
         assert_eq!(progress(&record), (0, 1, first + HOUR_MS, Active));
         record_run(&mut record, short, first + HOUR_MS + 1);

@@ -69,6 +69,7 @@ impl Ledger {
         amount: Amount,
     ) -> OperationResult {
         let owner = self.wallet_owner(to, token).ok_or(ResultCode::UnknownTargetWallet)?;
+        self.check_open(token, &[to])?;
         let time_ms = ctx.time_ms();
         let rules = self.rules(token, time_ms);
         if let Some(rules) = rules {
@@ -129,6 +130,7 @@ impl Ledger {
         amount: Amount,
     ) -> OperationResult {
         let owner = self.wallet_owner(from, token).ok_or(ResultCode::UnknownSourceWallet)?;
+        self.check_open(token, &[from])?;
         match self.rules(token, ctx.time_ms()) {
             None => self.debit(from, token, amount)?,
             Some(rules) => {

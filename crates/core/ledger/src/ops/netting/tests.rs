@@ -230,6 +230,33 @@ fn late_stale_or_unsigned_settlements_fail() {
 }
 
 #[test]
+fn the_next_round_opens_once_all_participants_have_left() {
+    let mut fixture = Fixture::new();
+    let post = |fixture: &mut Fixture, name: &str, message: &[u8]| {
+        let (netting, member, round) = (fixture.id, member_number(name), fixture.netting().round);
+        let post = Operation::PostToNetting { netting, member, round, message: message.to_vec() };
+        fixture.result(name, post)
+    };
+    let open = |fixture: &mut Fixture| fixture.result("ann", fixture.open("ann"));
+    fixture.paid_in("ann", 60);
+    fixture.owe("ann", "bob", 50);
+    let settlement = fixture.prove();
+    assert_eq!(fixture.result("ann", fixture.settle("ann", &settlement)), ResultCode::Ok);
+    fixture.bench.time_ms += TIMES.gathering_ms;
+    for name in BANKS {
+        assert_eq!(open(&mut fixture), ResultCode::RoundOpen, "{name} has not left");
+        assert_eq!(post(&mut fixture, name, LEAVE_MESSAGE), ResultCode::Ok);
+    }
+    assert_eq!(post(&mut fixture, "ann", &[1]), ResultCode::TooManyMessages);
+    assert_eq!(open(&mut fixture), ResultCode::Ok);
+
+    assert_eq!(post(&mut fixture, "ann", LEAVE_MESSAGE), ResultCode::Ok);
+    assert_eq!(open(&mut fixture), ResultCode::RoundOpen, "the others can still join");
+    fixture.bench.time_ms += TIMES.gathering_ms;
+    assert_eq!(open(&mut fixture), ResultCode::Ok, "absent members delay nothing");
+}
+
+#[test]
 fn only_members_can_post_and_only_up_to_the_limit() {
     let mut fixture = Fixture::new();
     let open = fixture.open("ann");
@@ -270,6 +297,7 @@ fn invalid_proofs_are_refused_at_admission() {
             valid_until_ms: 0,
             salt: 0,
             operations: vec![operation],
+            idempotency_key: None,
         };
         let signatures = vec![KeySignature { key: 0, signature: [0; 64] }];
         check_proofs(&SignedTransaction { body, signatures }).err().map(|refused| refused.refusal)

@@ -9,6 +9,7 @@
 
 pub mod checkpoints;
 pub mod cluster;
+mod journal;
 pub mod rules;
 
 use kanjo_ledger::block::{build_trees, genesis_block, roots};
@@ -17,10 +18,16 @@ use kanjo_ledger::{
     BlockContext, Ledger, NoticeError, PartitionSnapshot, PreparedTransaction, VerifiedTransaction,
     prepare, verify,
 };
+use kanjo_proof::account_statement::StatementVersion;
+use kanjo_proof::merkle;
+use kanjo_proof::payment::PaymentEvidence;
+use kanjo_proof::proof::ProvenReceipt;
 use kanjo_proof::state::StateTree;
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header, SupplyChange};
 use kanjo_types::genesis::{Cluster, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter};
 use kanjo_types::hash::{TAG_SIGNERS, digest};
+use kanjo_types::id::PaymentId;
+use kanjo_types::journal::{PostingIndex, StateJournal};
 use kanjo_types::membership::{Notice, NoticeSignature};
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::record::{PARTITIONS, RowKey};
@@ -93,6 +100,7 @@ impl KeySet {
 pub fn empty_genesis() -> Genesis {
     let rules = Rules {
         replay_window_ms: 60_000,
+        idempotency_window_ms: 86_400_000,
         open_registration: false,
         open_tokens: false,
         operators: Vec::new(),
@@ -157,6 +165,7 @@ pub struct Chain {
     pub work: u64,
     /// The interval, in blocks, of the expensive comparison of the trees and the redone ledger.
     pub compared_every: u64,
+    pub books: journal::Books,
     /// Overdrafts by wallet-state key.
     overdrafts: BTreeMap<RowKey, u128>,
     credits: BTreeMap<RowKey, u128>,
@@ -181,6 +190,7 @@ impl Chain {
             due: 0,
             work: 0,
             compared_every: 1,
+            books: journal::Books::default(),
             overdrafts: BTreeMap::new(),
             credits: BTreeMap::new(),
             latest: BTreeMap::new(),
@@ -188,6 +198,7 @@ impl Chain {
         };
         let link = chain.chain().0;
         chain.check_rows(&block.genesis_rows, link, Location::default());
+        chain.books.check(&block);
         chain.blocks.push(block);
         chain.check_state();
         chain
@@ -318,6 +329,7 @@ impl Chain {
         for (position, entry) in (0u32..).zip(&block.entries) {
             self.check_entry(entry, Location { height: block.header.height, position });
         }
+        self.books.check(block);
         let tokens: Vec<SupplyChange> = block.header.supply.clone();
         assert!(tokens.is_sorted_by(|a, b| a.token < b.token), "supplies by ascending token");
         let decoded = decode_block(&encode_block(block), self.chain()).expect("decodes");
@@ -442,7 +454,15 @@ pub fn body(
     salt: u64,
     operations: Vec<Operation>,
 ) -> TransactionBody {
-    TransactionBody { version: 1, chain, author, valid_until_ms, salt, operations }
+    TransactionBody {
+        version: 1,
+        chain,
+        author,
+        valid_until_ms,
+        salt,
+        operations,
+        idempotency_key: None,
+    }
 }
 
 /// Builds the reversal proof of a recorded transaction from the chain's blocks.
@@ -458,6 +478,28 @@ pub fn evidence_of(chain: &Chain, id: TransactionId) -> Option<ReversalEvidence>
         };
         let same = |other: &&Row| other.record.table_and_key() == row.record.table_and_key();
         rows.iter().find(same).map(|row| row.record.clone())
+    })
+}
+
+/// Builds the evidence for a refund from the chain's blocks. Returns `None` if there is no such
+/// posting.
+pub fn payment_evidence(chain: &Chain, id: PaymentId) -> Option<PaymentEvidence> {
+    let ReversalEvidence { header, record, receipt, path, rows, .. } =
+        evidence_of(chain, id.transaction)?;
+    let entry = &chain.blocks[header.height as usize].entries[record.position as usize];
+    let postings = entry.postings().unwrap();
+    let posting = postings.get(id.posting as usize)?;
+    let payee = (posting.to.wallet()?, posting.token);
+    let states = entry.rows.iter().map(Row::state).enumerate();
+    let (index, state) =
+        states.filter_map(|(at, it)| Some((at, it?))).find(|(_, it)| it.key() == payee)?;
+    let journal = StateJournal::new(&record, &PostingIndex::new(&postings), payee);
+    Some(PaymentEvidence {
+        header,
+        receipt: ProvenReceipt { receipt, position: record.position, path },
+        index: index.try_into().unwrap(),
+        path: merkle::inclusion(&Record::hashes(rows.iter()), index)?,
+        version: StatementVersion { state: state.clone(), journal },
     })
 }
 

@@ -126,6 +126,8 @@ pub fn check(ledger: &Ledger) {
         let key = (row.wallet, row.token);
         assert_eq!(row.extra, extra.canonical(), "the extra fields are canonical");
         assert!(row.balance.0 == 0 || extra.overdraft.0 == 0, "no balance while overdrawn");
+        let holds = [row.balance, extra.reserved, extra.overdraft].iter().any(|it| it.0 > 0);
+        assert!(!(holds && ledger.is_closed(row.wallet)), "a closed wallet holds nothing");
         assert_eq!(extra.reserved.0, reserved.remove(&key).unwrap_or(0), "open pendings");
         assert_eq!(extra.claims.0, owed.remove(&key).unwrap_or(0), "open claims");
     }
@@ -133,6 +135,8 @@ pub fn check(ledger: &Ledger) {
         reserved.values().chain(owed.values()).all(|sum| *sum == 0),
         "every reservation and claim has a wallet state"
     );
+    let is_within = |it: &Record| matches!(it, Record::Refund(it) if it.refunded <= it.paid);
+    assert!(records(ledger, Table::Refunds).all(is_within), "no more is refunded than was paid");
     check_chains(ledger);
     check_quotas(ledger);
     super::cluster::check(ledger);

@@ -100,6 +100,12 @@ impl ScenarioState {
                     _ => "unknown".to_owned(),
                 }
             }
+            "refunded" => self.refund_text(name),
+            "labels" => self.label_text(name),
+            "wallets" => {
+                let wallet = self.wallet(name);
+                if self.chain().ledger.is_closed(wallet) { "closed" } else { "open" }.to_owned()
+            }
             "members" => self.member_text(name),
             "reversals" => self.reversal_text(name, expected),
             "attributes" => self.attribute_text(name, expected),

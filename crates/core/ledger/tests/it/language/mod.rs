@@ -1,6 +1,7 @@
 //! Interpreter for the scenario tables. The language is described in `tests/scenarios/README.md`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
+mod accounts;
 mod actions;
 mod checks;
 mod cluster;

@@ -2,7 +2,9 @@
 
 use super::state::ScenarioState;
 use super::words::{Words, amount, ledger_time, seconds, wallet_ref};
-use kanjo_types::money::{Condition, Leg, OnInsufficientFunds, Recurrence, attribute_commitment};
+use kanjo_types::money::{
+    CalendarUnit, Condition, Leg, OnInsufficientFunds, Recurrence, attribute_commitment,
+};
 use kanjo_types::record::RowKey;
 use kanjo_types::{
     Access, BundleId, ClaimId, Hash, Operation, PendingId, Record, ScheduleId, Table,
@@ -33,6 +35,8 @@ impl ScenarioState {
             "creates" | "opens" | "changes" => self.registration(who, text),
             "issues" | "redeems" | "pays" => self.payment(who, text),
             "reserves" | "posts" | "voids" | "expires" => self.pending(who, text),
+            "labels" | "closes" => self.account_operation(text),
+            "refunds" => self.refund(who, text),
             "takes" | "proposes" | "agrees" | "declines" => self.bundle(text),
             "requires" => Operation::Require { condition: self.condition(&text[9..]) },
             "schedules" | "cancels" | "runs" => self.schedule(who, text),
@@ -262,7 +266,14 @@ impl ScenarioState {
         let long = words.flag("with a long reference");
         let from = words.clause("from").unwrap_or(who);
         let at = words.clause("at");
+        let zone = words.clause("in");
+        let local = |unit, count: &str| {
+            let time_zone = zone.expect("in which time zone").to_owned();
+            Recurrence::Local { unit, count: count.parse().unwrap(), time_zone }
+        };
         let every = words.measure("every").map(|(number, unit)| match unit {
+            "days" => local(CalendarUnit::Days, number),
+            "months" if zone.is_some() => local(CalendarUnit::Months, number),
             "months" => Recurrence::Months(number.parse().unwrap()),
             "s" => Recurrence::Milliseconds(seconds(number)),
             other => panic!("{other}"),

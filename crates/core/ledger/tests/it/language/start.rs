@@ -28,6 +28,7 @@ impl ScenarioState {
             ["quota", name, limit] => {
                 *rules.quotas.get_mut(resource(name)) = limit.parse().unwrap()
             }
+            ["keys", time, "s"] => rules.idempotency_window_ms = seconds(time),
             ["window", seconds, "s"] => {
                 rules.replay_window_ms = seconds.parse::<u64>().unwrap() * 1_000;
             }

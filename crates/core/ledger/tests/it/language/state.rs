@@ -174,6 +174,7 @@ impl ScenarioState {
         for part in parts {
             match part.split_whitespace().collect::<Vec<_>>()[..] {
                 ["valid", "until", time] => body.valid_until_ms = START_MS + seconds(time),
+                ["with", "key", key] => body.idempotency_key = Some(key.to_owned()),
                 ["for", "another", "ledger"] => body.chain = ChainId::default(),
                 ["in", "version", version] => body.version = version.parse().unwrap(),
                 ["altered", "afterwards"] => altered = true,

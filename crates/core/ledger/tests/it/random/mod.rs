@@ -56,6 +56,9 @@ pub enum Kind {
     Limit,
     Quota,
     Suspension,
+    Label,
+    Close,
+    Refund,
 }
 
 /// The plan of an operation. Its numbers select among the objects that exist at execution time.
@@ -98,7 +101,8 @@ fn kinds() -> impl Strategy<Value = Kind> {
         5 => Just(Kind::Reserve), 6 => Just(Kind::Post), 3 => Just(Kind::Void),
         3 => Just(Kind::Propose), 6 => Just(Kind::Agree), 1 => Just(Kind::Decline),
         4 => Just(Kind::Schedule), 1 => Just(Kind::Cancel), 1 => Just(Kind::Interest),
-        5 => Just(Kind::Net), 1 => Just(Kind::Limit),
+        5 => Just(Kind::Net), 1 => Just(Kind::Limit), 1 => Just(Kind::Label),
+        1 => Just(Kind::Close), 4 => Just(Kind::Refund),
     ];
     let actions = prop_oneof![
         1 => Just(Kind::SetAttribute), 2 => Just(Kind::EraseAttribute),

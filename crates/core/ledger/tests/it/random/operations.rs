@@ -2,14 +2,19 @@
 
 use super::run::Run;
 use super::{Kind, Plan, SECOND_MS, USERS};
+use crate::common::payment_evidence;
 use crate::common::rules::{claims, pending_payments, records};
-use kanjo_types::money::{Condition, Grant, Leg, OnInsufficientFunds, Reason, Recurrence, Role};
+use kanjo_types::journal::block_lines;
+use kanjo_types::label::LabelTarget;
+use kanjo_types::money::{
+    CalendarUnit, Condition, Grant, Leg, OnInsufficientFunds, Reason, Recurrence, Role,
+};
 use kanjo_types::quota::Resource;
 use kanjo_types::record::Table;
 use kanjo_types::record::auxiliary::{BundleStatus, PendingStatus, ScheduleStatus};
 use kanjo_types::{
     Amount, BundleId, ClaimId, Hash, Operation, PendingId, Record, ScheduleId, TokenId, UserId,
-    WalletId,
+    WalletId, codec,
 };
 
 /// Picks one item, or returns `None` if there are none.
@@ -73,6 +78,16 @@ impl Run {
                 let delay_ms = u64::from(pick % 4) * SECOND_MS;
                 (Operation::SetGuardians { grant, delay_ms }, vec![self.user(from)])
             }
+            Kind::Label => (self.label(plan), vec![self.user(from)]),
+            // Prefer the wallets that start empty.
+            Kind::Close => {
+                let owner = if plan.flag { from } else { USERS - 1 };
+                (
+                    Operation::CloseWallet { wallet: self.wallet(owner, pick) },
+                    vec![self.user(owner)],
+                )
+            }
+            Kind::Refund => return self.refund(plan),
             Kind::Settle => return self.settle(plan),
             Kind::Interest => return self.interest(plan, token),
             _ => return self.action_operation(plan, token, time_ms),
@@ -94,6 +109,28 @@ impl Run {
         }
         let pay = Operation::Transfer { token, from: payer, to: receiver, amount, reference };
         Some((pay, vec![self.user(from)]))
+    }
+
+    fn label(&self, &Plan { from, to, pick, flag, .. }: &Plan) -> Operation {
+        let user = LabelTarget::User(self.user(from));
+        Operation::Label {
+            target: if flag { user } else { LabelTarget::Wallet(self.wallet(from, pick)) },
+            external_id: (to < 2).then(|| to.to_string()),
+            category: Some("c".repeat(usize::from(to) + 1)),
+            metadata: Default::default(),
+        }
+    }
+
+    /// Refunds part of one of the latest payments.
+    fn refund(&self, plan: &Plan) -> OperationWithSigners {
+        let lines = self.chain.blocks.iter().rev().flat_map(|block| block_lines(block).unwrap());
+        let payments = lines.filter_map(|line| Some((line.payment()?, line.posting)));
+        let (payment, paid) = one_of(&payments.take(8).collect::<Vec<_>>(), plan.pick)?;
+        let (from, to) = (paid.to.wallet()?, paid.from.wallet()?);
+        let evidence = codec::to_bytes(&payment_evidence(&self.chain, payment).expect("a payment"));
+        let (token, amount, reference) = (paid.token, Amount(plan.amount / 2), String::new());
+        let refund = Operation::Refund { payment, token, from, to, amount, reference, evidence };
+        Some((refund, vec![self.owner(from)]))
     }
 
     fn reserve(&self, plan: &Plan, token: TokenId, time_ms: u64) -> OperationWithSigners {
@@ -121,7 +158,12 @@ impl Run {
         let receiver = self.wallet(to, pick.wrapping_mul(7));
         let every = match pick % 4 {
             0 => None,
-            1 => Some(Recurrence::Months(1)),
+            1 if flag => Some(Recurrence::Months(1)),
+            1 => Some(Recurrence::Local {
+                unit: CalendarUnit::Days,
+                count: 1,
+                time_zone: "JST-9".into(),
+            }),
             _ => Some(Recurrence::Milliseconds(60 * SECOND_MS)),
         };
         // Put most queueable payments in the token without rules, because the others cannot be
@@ -135,8 +177,8 @@ impl Run {
             to: receiver,
             amount,
             first_ms: time_ms + u64::from(pick % 16) * SECOND_MS + 1,
-            every,
-            times: every.filter(|_| flag).map(|_| u32::from(pick % 3) + 1),
+            every: every.clone(),
+            times: every.as_ref().filter(|_| flag).map(|_| u32::from(pick % 3) + 1),
             on_insufficient_funds: match pick % 3 {
                 _ if every.is_none() => OnInsufficientFunds::Wait { priority: pick % 3 },
                 0 => OnInsufficientFunds::Skip,

@@ -11,9 +11,9 @@ use kanjo_types::{ActionId, Amount, ChainId, Hash, Record, Table, TokenId, Walle
 const OTHER: Hash = Hash([9; 32]);
 
 /// A name, the expected verdict, and the change to a valid proof.
-type Forgery<'a, P> = (&'a str, &'a str, &'a dyn Fn(&mut P));
+pub(super) type Forgery<'a, P> = (&'a str, &'a str, &'a dyn Fn(&mut P));
 
-fn add_each<P: Clone>(
+pub(super) fn add_each<P: Clone>(
     all: &mut Vectors,
     ledger: &Ledger,
     (valid, wrap): (P, fn(P) -> Proof),

@@ -3,9 +3,10 @@
 
 mod chains;
 mod forged;
+mod statements;
 
 use crate::common::{Ledger, proofs, sample};
-use kanjo_proof::{Proof, ProofFile, Statement, TrustPolicy};
+use kanjo_proof::{Fact, Proof, ProofFile, Statement, TrustPolicy};
 use kanjo_types::Genesis;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,14 +34,18 @@ impl Vectors {
         let found = checked.as_ref().map_or_else(|error| error.code(), |_| ACCEPTED);
         assert_eq!(found, verdict, "{name}: {checked:?}");
         let chain = genesis.chain_id().to_string();
-        self.vectors.push(json!({
+        let mut vector = json!({
             "name": name,
             "verdict": verdict,
             "policy": policy,
-            "statement": checked.ok().as_ref().map(summary),
+            "statement": checked.as_ref().ok().map(summary),
             "genesis": chain,
             "file": file,
-        }));
+        });
+        if let Ok(Statement { fact: Fact::Statement(statement), .. }) = checked {
+            vector["fact"] = json!(statement);
+        }
+        self.vectors.push(vector);
         self.geneses.insert(chain, genesis.clone());
     }
 
@@ -65,6 +70,7 @@ fn generate() -> String {
     }
     forged::add(&mut all);
     chains::add(&mut all);
+    statements::add(&mut all);
     let geneses = all.geneses.iter().map(|(chain, it)| format!("{}:{}", json!(chain), json!(it)));
     let vectors = all.vectors.iter().map(Value::to_string);
     let (geneses, vectors): (Vec<_>, Vec<_>) = (geneses.collect(), vectors.collect());
@@ -118,7 +124,7 @@ fn every_error_code_has_a_forged_proof_and_is_specified() {
     let codes: Vec<&str> = arms.split('"').skip(1).step_by(2).collect();
     assert!(codes.contains(&"weak_link"), "{codes:?}");
     let page = std::fs::read_to_string(spec("format-proofs.md")).expect("the specification");
-    for code in codes {
+    for code in codes.into_iter().chain(["journal_mismatch"]) {
         // Only the binary form can fail to decode.
         assert!(covered.contains(code) || code == "decode", "no vector is refused with {code}");
         assert!(page.contains(&format!("`{code}`")), "spec/format-proofs.md lacks {code}");

@@ -1,6 +1,7 @@
 //! Shared test helpers: proptest strategies, fixed seeds and access to the test vector files.
 #![allow(dead_code, missing_docs, reason = "each test file uses a part of it")]
 
+pub mod accounts;
 pub mod auxiliary;
 pub mod cluster;
 pub mod money;
@@ -142,18 +143,23 @@ pub fn operation() -> impl Strategy<Value = Operation> {
         8 => money::operation().boxed(),
         1 => money::reversal().boxed(),
         1 => cluster::operation().boxed(),
+        1 => accounts::operation().boxed(),
     ]
 }
 
 pub fn body() -> impl Strategy<Value = TransactionBody> {
-    (any::<u8>(), hash(), user(), any::<u64>(), any::<u64>(), vec(operation(), 0..6)).prop_map(
-        |(version, chain, author, valid_until_ms, salt, operations)| TransactionBody {
-            version,
-            chain: ChainId(chain),
-            author,
-            valid_until_ms,
-            salt,
-            operations,
+    let key = option::weighted(0.2, text(8));
+    (any::<u8>(), hash(), user(), any::<(u64, u64)>(), vec(operation(), 0..6), key).prop_map(
+        |(version, chain, author, (valid_until_ms, salt), operations, idempotency_key)| {
+            TransactionBody {
+                version,
+                chain: ChainId(chain),
+                author,
+                valid_until_ms,
+                salt,
+                operations,
+                idempotency_key,
+            }
         },
     )
 }
@@ -170,6 +176,7 @@ pub fn record() -> impl Strategy<Value = Record> {
     prop_oneof![
         1 => plain_record().boxed(),
         1 => auxiliary::record().boxed(),
+        1 => accounts::record().boxed(),
         1 => cluster::membership().prop_map(|row| Record::Membership(Box::new(row))),
     ]
 }
@@ -242,6 +249,7 @@ fn plain_record() -> impl Strategy<Value = Record> {
                     previous,
                     transaction,
                     wallet_record,
+                    journal: transaction,
                 })
             }
         ),
@@ -310,6 +318,7 @@ pub fn genesis() -> impl Strategy<Value = Genesis> {
     let rules = (any::<u64>(), any::<bool>(), any::<bool>(), vec(text(8), 0..3), quota::quotas())
         .prop_map(|(replay_window_ms, open_registration, open_tokens, operators, quotas)| Rules {
             replay_window_ms,
+            idempotency_window_ms: replay_window_ms / 2,
             open_registration,
             open_tokens,
             operators,

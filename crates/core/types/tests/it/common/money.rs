@@ -3,7 +3,7 @@
 use super::*;
 use kanjo_types::id::{ActionId, BundleId, ClaimId, PendingId, ScheduleId};
 use kanjo_types::money::{
-    ActionRequest, AdminAction, Condition, Direction, FreezeTarget, Grant, Leg,
+    ActionRequest, AdminAction, CalendarUnit, Condition, Direction, FreezeTarget, Grant, Leg,
     OnInsufficientFunds, Reason, Recurrence, ReversalEvidence, Role, Scope,
 };
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
@@ -89,7 +89,9 @@ pub fn leg() -> impl Strategy<Value = Leg> {
 pub fn every() -> impl Strategy<Value = Recurrence> {
     prop_oneof![
         any::<u64>().prop_map(Recurrence::Milliseconds),
-        any::<u16>().prop_map(Recurrence::Months)
+        any::<u16>().prop_map(Recurrence::Months),
+        (select(vec![CalendarUnit::Days, CalendarUnit::Months]), any::<u16>(), text(8))
+            .prop_map(|(unit, count, time_zone)| Recurrence::Local { unit, count, time_zone }),
     ]
 }
 

@@ -8,6 +8,7 @@
     reason = "tests"
 )]
 
+mod accounts;
 mod money;
 
 use crate::common;
@@ -34,6 +35,7 @@ fn body(version: u8, operations: Vec<Operation>) -> TransactionBody {
         valid_until_ms: 1_800_000_000_000,
         salt: 7,
         operations,
+        idempotency_key: None,
     }
 }
 
@@ -410,7 +412,9 @@ proptest! {
     #[test]
     fn a_body_is_valid_exactly_when_all_its_operations_are(body in common::body()) {
         let mut body = body;
-        body.version = 1;
+        (body.version, body.idempotency_key) = (1, None);
+        // The label of a payment is valid only together with that payment.
+        prop_assume!(body.payment_labels().is_empty());
         let alone = |operation: &Operation| {
             let operations = vec![operation.clone()];
             TransactionBody { operations, ..body.clone() }.validate()

@@ -1,6 +1,7 @@
 //! Fixed test values from which `spec/vectors/encoding.json` is generated. They must never change.
 #![allow(dead_code, missing_docs, reason = "each test file uses a part of it")]
 
+pub mod accounts;
 pub mod auxiliary;
 pub mod cluster;
 pub mod money;
@@ -15,6 +16,7 @@ use kanjo_types::block::{
 use kanjo_types::genesis::{
     Cluster, Genesis, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter, VoterEndpoint,
 };
+use kanjo_types::journal::{Account, Item, NumberedPosting, Posting, PostingKind, StateJournal};
 use kanjo_types::membership::MemberKind;
 use kanjo_types::money::Role;
 use kanjo_types::policy::{Policy, ScheduledPolicy, TokenRules};
@@ -58,6 +60,7 @@ pub fn genesis() -> Genesis {
         time_ms: 1_767_225_600_000,
         rules: Rules {
             replay_window_ms: 3_600_000,
+            idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
             operators: vec!["bank".to_owned()],
@@ -138,7 +141,15 @@ pub fn pay(from: WalletId, to: WalletId, amount: u128) -> Operation {
 pub fn body(operations: Vec<Operation>) -> TransactionBody {
     let (chain, author, ..) = ids();
     let valid_until_ms = 1_767_225_660_000;
-    TransactionBody { version: 1, chain, author, valid_until_ms, salt: 0x0102_0304, operations }
+    TransactionBody {
+        version: 1,
+        chain,
+        author,
+        valid_until_ms,
+        salt: 0x0102_0304,
+        operations,
+        idempotency_key: None,
+    }
 }
 
 pub fn payment() -> SignedTransaction {
@@ -181,6 +192,7 @@ pub fn records() -> Vec<(&'static str, Record)> {
             previous,
             transaction,
             wallet_record,
+            journal: filled(0x56),
         })
     };
     let (sponsor, owner_record, issuer_record) = (user, filled(0x33), filled(0x44));
@@ -241,6 +253,29 @@ pub fn records() -> Vec<(&'static str, Record)> {
         ("wallet state with more", state(10, previous, 998_000, Some(extra))),
         ("transaction", Record::Transaction(transaction_record.into())),
     ]
+}
+
+pub fn journal() -> StateJournal {
+    let (_, _, wallet, _) = ids();
+    let (own, held) = (Account::Balance(wallet), Account::Reserved(wallet));
+    let posting = |kind, accounts| Posting::new(kind, TokenId(1), accounts, Amount(1_250));
+    let transaction = payment().body.id();
+    let refunded = Item::Payment(kanjo_types::PaymentId { transaction, posting: 2 });
+    let postings = [
+        posting(PostingKind::Issue, (Account::Issuance, own)),
+        posting(PostingKind::Hold, (own, held))
+            .with_item(Item::Pending(kanjo_types::PendingId([7; 16]))),
+        posting(PostingKind::PayIn, (own, Account::Netting(kanjo_types::NettingId([8; 16])))),
+        posting(PostingKind::Refund, (Account::Balance(WalletId([9; 16])), own))
+            .with_reference("invoice 17")
+            .with_item(refunded),
+    ];
+    let numbered = |(operation, posting)| NumberedPosting {
+        number: 2 * operation,
+        posting: Posting { operation, ..posting },
+    };
+    let postings = (0..).zip(postings).map(numbered).collect();
+    StateJournal { transaction, height: 7, position: 3, time_ms: 1_767_225_601_500, postings }
 }
 
 pub fn header() -> Header {

@@ -6,7 +6,7 @@ use super::operations::Changes;
 use super::{ReadSet, WriteSet, staging};
 use crate::error::{Result, SqlError, code};
 use crate::query::engine::Engine;
-use crate::session::custody::{self, CustodialTransaction};
+use crate::session::custody;
 use crate::session::roles::Role;
 use kanjo_api::SubmitOutcome;
 use kanjo_client::ClientError;
@@ -191,11 +191,11 @@ pub(crate) fn submit(
     operations: Vec<Operation>,
     snapshot: &Snapshot,
 ) -> Result<Committed, CommitFailure> {
-    let CustodialTransaction { transaction, spending } =
+    let (transaction, charge) =
         custody::sign(engine, (role, role_of(engine, role)?), operations, snapshot)?;
     let done = send(engine, &transaction);
     if done.as_ref().is_err_and(|failure| failure.error.code != code::OUTCOME_UNKNOWN) {
-        spending.refund(engine);
+        engine.authenticator.custodian.release(charge);
     }
     done
 }
@@ -209,27 +209,17 @@ fn send(engine: &Engine, signed: &SignedTransaction) -> Result<Committed, Commit
         let message = format!("the ledger refused the transaction: {why}");
         Err(SqlError::new(code::UNAVAILABLE, message).into())
     };
-    match client.submit_binary(signed) {
+    match client.submit_for_outcome(signed) {
         Ok(SubmitOutcome::Recorded { height, result: ResultCode::Ok, .. }) => Ok((height, id)),
         Ok(SubmitOutcome::Recorded { result, .. }) => {
             Err(CommitFailure { error: result_error(result, ""), result: Some(result) })
         }
         Ok(SubmitOutcome::Refused { refusal, field }) => refused(format!("{refusal} ({field})")),
-        Err(error) if is_definite_refusal(&error) => refused(error.to_string()),
-        Err(error) => {
-            let message = format!("the outcome of the transaction is unknown: {error}");
+        Err(ClientError::OutcomeUnknown { cause, .. }) => {
+            let message = format!("the outcome of the transaction is unknown: {cause}");
             let hint = format!("check with: SELECT * FROM transactions WHERE id = '{id}'");
             Err(SqlError::new(code::OUTCOME_UNKNOWN, message).hint(hint).into())
         }
-    }
-}
-
-/// Returns whether the transaction was certainly not accepted: the node refused it, rather than
-/// reporting an unknown outcome or failing to find a transaction that it accepted earlier.
-fn is_definite_refusal(error: &ClientError) -> bool {
-    match error {
-        ClientError::Refused { status, body } => *status != 404 && body.code != "outcome_unknown",
-        ClientError::BadUrl { .. } => true,
-        _ => false,
+        Err(error) => refused(error.to_string()),
     }
 }

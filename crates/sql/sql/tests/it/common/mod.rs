@@ -66,6 +66,7 @@ fn state(number: u8, version: u64, balance: u128, previous: Hash) -> Record {
         previous,
         transaction: Hash([9; 32]),
         wallet_record: Hash([8; 32]),
+        journal: Hash([7; 32]),
     })
 }
 

@@ -49,6 +49,7 @@ fn genesis() -> Genesis {
         time_ms: 1_700_000_000_000,
         rules: Rules {
             replay_window_ms: 86_400_000,
+            idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: true,
             operators: vec!["alice".to_owned()],
@@ -121,7 +122,7 @@ impl Node {
         let mut roles = Roles::default();
         for (seed, name) in (1u8..).zip(USERS) {
             let user = genesis.user_id(name).unwrap();
-            roles.add(name, Role { user, key: Some(Arc::new(key(seed))) });
+            roles.add(name, Role { user, key: Some(Arc::new(key(seed).into())) });
         }
         let service = Service {
             store: follower.store(),

@@ -10,15 +10,15 @@
 //! it is trusted unless it follows from the header hash.
 
 use crate::block::{receipt_hashes, rows_root};
-use crate::execute::delta::AmountDelta;
 use kanjo_proof::merkle;
 use kanjo_types::block::Header;
+use kanjo_types::journal::Balances;
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::ClaimRecord;
 use kanjo_types::record::{Record, WalletStateRecord};
 use kanjo_types::stored::{Entry, Location, Row};
-use kanjo_types::{Amount, Hash, TokenId, TransactionId, WalletId};
+use kanjo_types::{Amount, Hash, PaymentId, SignedAmount, TokenId, TransactionId, WalletId};
 use std::collections::BTreeMap;
 
 /// Builds the reversal proof for the transaction at `position` from its block's header and entries.
@@ -54,10 +54,11 @@ pub fn build(
 }
 
 /// Returns `true` if a proof must also include the previous version of `record`. This applies to
-/// wallet states and claims that have one, because the difference is the transaction's effect.
+/// wallet states, claims and refunds that have one, because the difference is the effect.
 #[must_use]
 pub fn needs_before(record: &Record) -> bool {
-    matches!(record, Record::WalletState(_) | Record::Claim(_)) && record.version() > 1
+    matches!(record, Record::WalletState(_) | Record::Claim(_) | Record::Refund(_))
+        && record.version() > 1
 }
 
 /// A transaction's effect on one wallet.
@@ -67,8 +68,10 @@ pub(crate) struct Change {
     /// The hash of the wallet state that the transaction produced.
     pub state: Hash,
     /// The change in the wallet's net worth.
-    pub delta: AmountDelta,
+    pub delta: SignedAmount,
 }
+
+type Refunds = Vec<(PaymentId, Amount)>;
 
 /// The proven effects of a transaction in one token.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,8 +82,10 @@ pub(crate) struct ProvenEffects {
     pub at: Location,
     pub time_ms: u64,
     pub result: ResultCode,
-    /// The wallets whose net worth changed, in row order.
+    /// The wallets whose state changed, in row order.
     pub changes: Vec<Change>,
+    /// The earlier payments that the transaction refunded, with the amounts.
+    pub refunds: Refunds,
     /// Whether the transaction was itself a reversal in this token. Settling a claim does not count
     /// as one and is excluded from `changes`, so nobody can make a payment irreversible by settling
     /// a claim in the same transaction.
@@ -112,13 +117,15 @@ pub(crate) fn check(
     if !is_consistent || merkle::verify_inclusion(leaf, index, size, path, root).is_err() {
         return None;
     }
+    let (changes, refunds) = effects(evidence, token, &hashes)?;
     Some(ProvenEffects {
         id,
         record: hash,
         at: Location { height: record.height, position: record.position },
         time_ms: header.time_ms,
         result: receipt.result,
-        changes: changes(evidence, token, &hashes)?,
+        changes,
+        refunds,
         is_reversal: rows.iter().any(|row| is_reversal_record(row, token)),
     })
 }
@@ -128,13 +135,17 @@ fn is_reversal_record(record: &Record, token: TokenId) -> bool {
 }
 
 /// The net amount that each wallet received through claim settlements.
-type ClaimSettlements = BTreeMap<WalletId, AmountDelta>;
+type ClaimSettlements = BTreeMap<WalletId, SignedAmount>;
 
-/// Pairs every wallet state and claim with its previous version, rejecting missing or surplus ones,
-/// and returns the changes in `token`, excluding claim settlements.
-fn changes(evidence: &ReversalEvidence, token: TokenId, hashes: &[Hash]) -> Option<Vec<Change>> {
+/// Pairs the rows with their previous versions, rejecting missing or surplus ones. Returns the
+/// changes in `token`, excluding claim settlements, and the refunds.
+fn effects(
+    evidence: &ReversalEvidence,
+    token: TokenId,
+    hashes: &[Hash],
+) -> Option<(Vec<Change>, Refunds)> {
     let mut earlier = evidence.before.iter();
-    let mut changes = Vec::new();
+    let (mut changes, mut refunds) = (Vec::new(), Refunds::new());
     let mut settled = ClaimSettlements::new();
     for (record, hash) in evidence.rows.iter().zip(hashes) {
         let before = if needs_before(record) { Some(earlier.next()?) } else { None };
@@ -145,12 +156,20 @@ fn changes(evidence: &ReversalEvidence, token: TokenId, hashes: &[Hash]) -> Opti
             Record::Claim(after) if after.token == token => {
                 add_settlement(&mut settled, before, after)?
             }
+            Record::Refund(after) if after.token == token => {
+                let earlier = match before {
+                    Some(Record::Refund(before)) => before.refunded,
+                    _ => Amount::ZERO,
+                };
+                // Only a reversal lowers the sum, and it cannot be reversed.
+                refunds.extend(after.refunded.checked_sub(earlier).map(|it| (after.payment, it)));
+            }
             Record::WalletState(after) if after.token == token => {
                 let before = match before {
                     Some(before) => Some(state(before)?),
                     None => None,
                 };
-                let delta = AmountDelta::change(before, after)?;
+                let delta = worth_change(before, after)?;
                 changes.push(Change { wallet: after.wallet, state: *hash, delta });
             }
             _ => {}
@@ -160,8 +179,17 @@ fn changes(evidence: &ReversalEvidence, token: TokenId, hashes: &[Hash]) -> Opti
         let settled = settled.get(&change.wallet).copied().unwrap_or_default();
         change.delta = change.delta.checked_add(settled.negated())?;
     }
-    changes.retain(|change| !change.delta.is_zero());
-    earlier.next().is_none().then_some(changes)
+    earlier.next().is_none().then_some((changes, refunds))
+}
+
+/// Returns the change in a wallet's net worth (balance + reserved − overdraft), or `None` if it is
+/// out of range.
+fn worth_change(
+    before: Option<&WalletStateRecord>,
+    after: &WalletStateRecord,
+) -> Option<SignedAmount> {
+    let worth = |it: Balances| it.balance.checked_add(it.reserved.into());
+    worth(Balances::of(after))?.checked_sub(worth(before.map(Balances::of).unwrap_or_default())?)
 }
 
 /// Adds the amount that was paid towards a claim to `settled`. A claim that a reversal has just
@@ -176,7 +204,7 @@ fn add_settlement(
         Some(_) => return None,
         None => Amount::ZERO,
     };
-    let paid = AmountDelta::between(before.0, after.paid.0);
+    let paid = SignedAmount::between(before.0, after.paid.0);
     for (wallet, change) in [(after.creditor, paid), (after.debtor, paid.negated())] {
         let sum = settled.entry(wallet).or_default();
         *sum = sum.checked_add(change)?;

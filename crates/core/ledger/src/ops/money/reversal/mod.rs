@@ -8,24 +8,26 @@
 //! gives to a, without touching b. If a wallet has already spent the money that it must return, the
 //! token's clawback policy decides: fail, create a claim, or follow the money along a trail of
 //! payments.
+//!
+//! What a receiver has already refunded is not taken from it again.
 
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
-use crate::execute::delta::AmountDelta;
 use crate::ledger::Ledger;
 use crate::ops::money::claim::Debt;
 use crate::ops::money::reversal::inclusion::{Change, ProvenEffects};
 use crate::state::table::Row as _;
+use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ClawbackPolicy, ReversalRule};
 use kanjo_types::record::auxiliary::{Links, ReversalKind, ReversalMove, ReversalRecord};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{ActionId, Amount, Hash, TokenId, TransactionId, WalletId};
+use kanjo_types::{ActionId, Amount, Hash, SignedAmount, TokenId, TransactionId, WalletId};
 use std::collections::BTreeMap;
 
 /// The amount that each wallet must return (positive) or receives (negative).
-type NetPositions = BTreeMap<WalletId, AmountDelta>;
+type NetPositions = BTreeMap<WalletId, SignedAmount>;
 
 /// Wallets with the amounts that they still owe or are still owed.
 type WalletAmounts = Vec<(WalletId, u128)>;
@@ -43,11 +45,17 @@ impl Ledger {
     ) -> OperationResult {
         let policy = self.policy(token, ctx.time_ms());
         let rule = policy.and_then(|policy| policy.reversal).ok_or(ResultCode::PolicyForbids)?;
-        let (originals, trail) = verify_proofs(ctx, token, (originals, trail), evidence)?;
-        for original in &originals {
+        let (mut originals, mut trail) = verify_proofs(ctx, token, (originals, trail), evidence)?;
+        // A refund is newer than its payment, so if both are reversed, it is cancelled first.
+        for original in &mut originals {
+            self.deduct_refunds(token, original)?;
             self.check_original(ctx, token, rule, original)?;
+            for (payment, amount) in &original.refunds {
+                self.cancel_refund(*payment, *amount)?;
+            }
         }
-        for followed in &trail {
+        for followed in &mut trail {
+            self.deduct_refunds(token, followed)?;
             self.check_reversible(token, followed)?;
         }
         let mut net = net_of(&originals)?;
@@ -59,7 +67,28 @@ impl Ledger {
         for (payment, moves) in trail.iter().zip(followed) {
             self.stage_reversal(action, token, payment, ReversalKind::Followed, moves);
         }
-        self.claw_back(ctx, action, token, rule.clawback, &net)
+        let payers = net.values().filter(|delta| delta.loss() > 0).count();
+        let has_one_payer = originals.len() == 1 && trail.is_empty() && payers == 1;
+        self.claw_back(ctx, action, token, rule.clawback, &net, has_one_payer)
+    }
+
+    /// Reduces a transaction's effects by the refunds of its payments, and drops the wallets on
+    /// which it then has none.
+    fn deduct_refunds(&self, token: TokenId, transaction: &mut ProvenEffects) -> OperationResult {
+        let mut returned = NetPositions::new();
+        for refund in self.refunds_of_transaction(transaction.id, token)? {
+            let amount = SignedAmount::from(refund.refunded);
+            for (wallet, change) in [(refund.payer, amount), (refund.payee, amount.negated())] {
+                let sum = returned.entry(wallet).or_default();
+                *sum = sum.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
+            }
+        }
+        for Change { wallet, delta, .. } in &mut transaction.changes {
+            let returned = returned.get(wallet).copied().unwrap_or_default();
+            *delta = delta.checked_add(returned).ok_or(ResultCode::BalanceOverflow)?;
+        }
+        transaction.changes.retain(|change| !change.delta.is_zero());
+        Ok(())
     }
 
     fn check_original(
@@ -77,7 +106,7 @@ impl Ledger {
         let sum = original
             .changes
             .iter()
-            .try_fold(AmountDelta::default(), |sum, change| sum.checked_add(change.delta));
+            .try_fold(SignedAmount::default(), |sum, change| sum.checked_add(change.delta));
         if original.changes.is_empty() || sum.is_none_or(|sum| !sum.is_zero()) {
             return Err(ResultCode::NotReversible);
         }
@@ -205,7 +234,9 @@ impl Ledger {
     }
 
     /// Claws the money back and returns it, creating claims for any shortfall if the policy allows.
-    /// Freezes, limits and the allow list do not apply.
+    /// Freezes, limits and the allow list do not apply. Unless the money goes back to the only
+    /// payer of one transaction, it passes through clearing, so that strangers are not shown to
+    /// each other as counterparties.
     fn claw_back(
         &mut self,
         ctx: &ExecutionContext<'_>,
@@ -213,37 +244,52 @@ impl Ledger {
         token: TokenId,
         clawback: ClawbackPolicy,
         net: &NetPositions,
+        has_one_payer: bool,
     ) -> OperationResult {
-        let (shortfalls, mut collected) = self.collect(token, clawback, net)?;
-        let mut missing: WalletAmounts = Vec::new();
+        let (taken, shortfalls) = self.collect(token, clawback, net)?;
+        let collected = taken.iter().try_fold(0u128, |sum, (_, amount)| sum.checked_add(*amount));
+        let mut collected = collected.ok_or(ResultCode::BalanceOverflow)?;
+        let (mut given, mut missing) = (WalletAmounts::new(), WalletAmounts::new());
         for (wallet, delta) in net.iter().filter(|(_, delta)| delta.loss() > 0) {
             let now = collected.min(delta.loss());
             collected -= now;
             if now > 0 {
                 self.wallet_owner(*wallet, token).ok_or(ResultCode::UnknownTargetWallet)?;
+                self.reopen(ctx, *wallet);
                 self.credit(*wallet, token, Amount(now))?;
+                given.push((*wallet, now));
             }
             if now < delta.loss() {
                 missing.push((*wallet, delta.loss() - now));
             }
         }
+        let payer = given.first().filter(|_| has_one_payer);
+        let to = payer.map_or(Account::Clearing, |(wallet, _)| Account::Balance(*wallet));
+        let debits =
+            taken.iter().map(|(wallet, amount)| ((Account::Balance(*wallet), to), *amount));
+        let credits = given.iter().filter(|_| !has_one_payer);
+        let credits = credits.map(|(wallet, amount)| ((to, Account::Balance(*wallet)), *amount));
+        for (accounts, amount) in debits.chain(credits) {
+            let posting = Posting::new(PostingKind::Reversal, token, accounts, Amount(amount));
+            self.add_posting(ctx, posting.with_item(Item::Action(action)));
+        }
         self.create_claims(ctx, token, action, &match_debts(&shortfalls, &missing))
     }
 
-    /// Debits what the wallets must return. Returns their shortfalls and the total collected.
+    /// Debits what the wallets must return. Returns the amounts taken, and the shortfalls.
     fn collect(
         &mut self,
         token: TokenId,
         clawback: ClawbackPolicy,
         net: &NetPositions,
-    ) -> Result<(WalletAmounts, u128), ResultCode> {
-        let (mut shortfalls, mut collected) = (WalletAmounts::new(), 0u128);
+    ) -> Result<(WalletAmounts, WalletAmounts), ResultCode> {
+        let (mut taken, mut shortfalls) = (WalletAmounts::new(), WalletAmounts::new());
         for (wallet, delta) in net.iter().filter(|(_, delta)| delta.gain() > 0) {
             self.wallet_owner(*wallet, token).ok_or(ResultCode::UnknownSourceWallet)?;
             let write = self.stage_state(*wallet, token);
             let available = write.balance.0.min(delta.gain());
             write.balance = Amount(write.balance.0 - available);
-            collected = collected.checked_add(available).ok_or(ResultCode::BalanceOverflow)?;
+            taken.push((*wallet, available));
             if available < delta.gain() {
                 if clawback != ClawbackPolicy::Claim {
                     return Err(ResultCode::FundsMoved);
@@ -251,7 +297,7 @@ impl Ledger {
                 shortfalls.push((*wallet, delta.gain() - available));
             }
         }
-        Ok((shortfalls, collected))
+        Ok((taken, shortfalls))
     }
 }
 
@@ -300,7 +346,7 @@ fn transfer_obligation(
     part: u128,
 ) -> OperationResult {
     for (wallet, change) in
-        [(from, AmountDelta::between(part, 0)), (to, AmountDelta::between(0, part))]
+        [(from, SignedAmount::between(part, 0)), (to, SignedAmount::between(0, part))]
     {
         let sum = net.entry(wallet).or_default();
         *sum = sum.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;

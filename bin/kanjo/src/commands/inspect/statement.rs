@@ -1,0 +1,274 @@
+//! `kanjo statement` and `kanjo trial-balance`: the reports of the journal.
+//!
+//! A statement is computed from proofs alone, so a node can neither omit nor invent an entry.
+
+use crate::context::{Context, Session};
+use crate::error::{CliError, CliResult};
+use crate::output::text::{
+    Align, Table, bold, dim, green, group_digits, grouped, line, note, short, utc,
+};
+use crate::proven::untrusted;
+use crate::say;
+use clap::{Args, ValueEnum};
+use jiff::Timestamp;
+use kanjo_api::TokenRef;
+use kanjo_api::journal::{JournalEntry, Period, Statement, TokenUnit};
+use kanjo_bank_files::iso20022::{MessageHeader, camt};
+use kanjo_bank_files::{WriteError, zengin};
+use kanjo_proof::light_client::VerifiedHeader;
+use kanjo_proof::{Fact, Proof, ProofFile, Subject, VerifiedStatement};
+use kanjo_types::journal::Side;
+use kanjo_types::{Amount, SignedAmount, WalletId};
+use std::io::Write;
+use std::path::PathBuf;
+
+/// Options of `kanjo statement`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo statement alice --token JPY\n  \
+    kanjo statement alice --token JPY --from 2026-03-01 --to 2026-03-31 \\\n    \
+    --time-zone Asia/Tokyo --csv --proof march.proof > march.csv\n  \
+    kanjo statement alice --token JPY --format camt.053 > statement.xml\n\n\
+    The statement is verified against the genesis. It has no labels, which proofs do not cover.")]
+pub struct StatementArgs {
+    /// Wallet id or local name.
+    wallet: String,
+    /// Token symbol or number.
+    #[arg(long, value_name = "SYMBOL")]
+    token: String,
+    /// The first date, such as 2026-03-01. Default: the start of the ledger.
+    #[arg(long, value_name = "DATE")]
+    from: Option<String>,
+    /// The last date. Default: none.
+    #[arg(long, value_name = "DATE")]
+    to: Option<String>,
+    /// The IANA time zone of the dates.
+    #[arg(long, value_name = "ZONE", default_value = "UTC")]
+    time_zone: String,
+    /// Print CSV instead of a table.
+    #[arg(long, conflicts_with = "json")]
+    csv: bool,
+    /// Write a bank file instead of a table. It shows the balance, without the reserved funds.
+    #[arg(long, value_enum, conflicts_with_all = ["json", "csv"])]
+    format: Option<BankFormat>,
+    /// The bank account that a Zengin file names, such as 0001-001-1234567. Default: zeros.
+    #[arg(long, value_name = "BANK-BRANCH-NUMBER", requires = "format")]
+    zengin_account: Option<zengin::statement::Account>,
+    /// Also write the statement's proof to FILE, for 'kanjo proof check'.
+    #[arg(long, value_name = "FILE")]
+    proof: Option<PathBuf>,
+}
+
+/// The formats of bank statements.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum BankFormat {
+    /// ISO 20022 statement.
+    #[value(name = "camt.053", alias = "camt053")]
+    Camt053,
+    /// ISO 20022 debit and credit notification.
+    #[value(name = "camt.054", alias = "camt054")]
+    Camt054,
+    /// Zengin statement (type 03), in Shift_JIS.
+    Zengin,
+}
+
+/// Options of `kanjo trial-balance`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo trial-balance --token JPY\n\n\
+    A wallet without a category has that of its owner. The sums are the node's, not proven.")]
+pub struct TrialBalanceArgs {
+    /// Token symbol or number.
+    #[arg(long, value_name = "SYMBOL")]
+    token: String,
+}
+
+/// A page of a statement that has been verified.
+struct ProvenPage {
+    file: ProofFile,
+    at: VerifiedHeader,
+    statement: Box<VerifiedStatement>,
+}
+
+impl ProvenPage {
+    fn fetch(
+        session: &Session,
+        of: (WalletId, &TokenUnit, &Period),
+        after: Option<u64>,
+    ) -> CliResult<Self> {
+        let (wallet, token, from_ms, to_ms) = (of.0, of.1.id, of.2.from_ms, of.2.to_ms);
+        let text = session.client.statement_proof((wallet, token), from_ms..to_ms, after)?;
+        let file = ProofFile::from_json(&text).map_err(untrusted)?;
+        let subject = Subject::StatementPage { wallet, token, from_ms, to_ms, after };
+        let verified = session.proven.check(&file, Some(subject))?;
+        match verified.fact {
+            Fact::Statement(statement) => Ok(Self { file, at: verified.at, statement }),
+            _ => Err(untrusted("the proof is not a statement")),
+        }
+    }
+
+    /// Appends the next page. Its versions are kept only if the proof is wanted.
+    fn append(self, mut next: Self, keeps_proof: bool) -> Self {
+        if keeps_proof
+            && let (Proof::Statement(mut proof), Proof::Statement(page)) =
+                (self.file.proof, &mut next.file.proof)
+        {
+            proof.append(page.as_ref().clone());
+            *page = proof;
+        }
+        let VerifiedStatement { opening, mut lines, .. } = *self.statement;
+        lines.append(&mut next.statement.lines);
+        *next.statement = VerifiedStatement { after: None, opening, lines, ..*next.statement };
+        next
+    }
+}
+
+/// Runs `kanjo statement`.
+pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
+    if args.zengin_account.is_some() && args.format != Some(BankFormat::Zengin) {
+        return Err(CliError::usage("--zengin-account needs --format zengin"));
+    }
+    let period = Period::parse(args.from.as_deref(), args.to.as_deref(), Some(&args.time_zone));
+    let period = period.map_err(CliError::usage)?;
+    let session = ctx.session()?;
+    let (wallet, token) = (session.book.wallet(&args.wallet)?, session.token(&args.token)?);
+    let unit = TokenUnit { id: token.id, symbol: token.symbol, decimals: token.decimals };
+    let fetch = |after| ProvenPage::fetch(&session, (wallet, &unit, &period), after);
+    let mut whole = fetch(None)?;
+    while let Some(after) = whole.statement.next {
+        whole = whole.append(fetch(Some(after))?, args.proof.is_some());
+    }
+    if let Some(path) = &args.proof {
+        let too_long = |error| CliError::new("bad_proof", error).hint("choose a shorter period");
+        let text = whole.file.to_json().map_err(too_long)?;
+        std::fs::write(path, text).map_err(|error| CliError::file(path, error))?;
+    }
+    let mut statement = Statement::new(wallet, &unit, &period, whole.statement.opening);
+    statement.is_final = whole.statement.is_final;
+    for line in whole.statement.lines {
+        let pushed = statement.push(JournalEntry::new(line, &unit, &period.zone));
+        pushed.map_err(|error| CliError::new("total_too_large", error))?;
+    }
+    let (height, time) = (whole.at.height, utc(whole.at.time_ms));
+    let coverage = match statement.is_final {
+        true => "no entry is missing, and the period is over.".to_owned(),
+        false => format!("complete up to block {height} ({time}); later blocks can add entries."),
+    };
+    if let Some(format) = args.format {
+        let file = bank_file(format, args, &statement, whole.at.time_ms);
+        let file = file.map_err(|error| CliError::new("file", error).hint("--csv can hold it"))?;
+        let written = std::io::stdout().write_all(&file).and_then(|()| std::io::stdout().flush());
+        // A closed pipe (`kanjo … | head`) is not an error.
+        if let Some(error) = written.err().filter(|it| it.kind() != std::io::ErrorKind::BrokenPipe)
+        {
+            return Err(CliError::new("file", error));
+        }
+        note(&format!("Verified against the genesis: {coverage}"));
+        return Ok(());
+    }
+    if args.csv {
+        line(String::from_utf8_lossy(&statement.to_csv(&period.zone)).trim_end_matches('\n'));
+        note(&format!("Verified against the genesis: {coverage}"));
+        return Ok(());
+    }
+    ctx.output(&statement, || {
+        print_statement(&session, &statement);
+        say!("{} Verified against the genesis: {coverage}", green("✓"));
+    })
+}
+
+fn bank_file(
+    format: BankFormat,
+    args: &StatementArgs,
+    statement: &Statement,
+    as_of_ms: u64,
+) -> Result<Vec<u8>, WriteError> {
+    let created = Timestamp::now();
+    let header = MessageHeader { id: &format!("KANJO-{}", created.as_microsecond()), created };
+    let camt = |report| camt::write(report, header, statement, as_of_ms).map(String::into_bytes);
+    match format {
+        BankFormat::Camt053 => camt(camt::Report::Statement),
+        BankFormat::Camt054 => camt(camt::Report::Notification),
+        BankFormat::Zengin => {
+            zengin::statement::write(statement, args.zengin_account.unwrap_or_default(), as_of_ms)
+        }
+    }
+}
+
+fn print_statement(session: &Session, statement: &Statement) {
+    let Statement { wallet, symbol, decimals, from, to, time_zone, .. } = statement;
+    let amount = |amount: Amount| group_digits(&amount.to_decimal(*decimals));
+    let signed = |signed: SignedAmount| match signed.loss() {
+        0 => amount(Amount(signed.gain())),
+        loss => format!("-{}", amount(Amount(loss))),
+    };
+    say!("{}", bold(&format!("Statement of {} in {symbol}", session.wallet_label(*wallet))));
+    let (from, to) = (from.as_deref().unwrap_or("the start"), to.as_deref().unwrap_or("now"));
+    say!("{}", dim(&format!("From {from} to {to}, {time_zone}")));
+    let (left, right) = (|title| (title, Align::Left), |title| (title, Align::Right));
+    let mut table = Table::new(&[
+        left("date"),
+        left("kind"),
+        left("counterparty"),
+        left("account"),
+        right("debit"),
+        right("credit"),
+        right("balance"),
+        right("reserved"),
+        left("reference"),
+    ]);
+    let summary = |kind: &str, totals: [String; 2], balance, reserved| {
+        let cells = ["", kind, "", ""].map(str::to_owned).into_iter().chain(totals);
+        cells.chain([signed(balance), amount(reserved)])
+    };
+    table.row(summary(
+        "opening",
+        Default::default(),
+        statement.opening_balance,
+        statement.opening_reserved,
+    ));
+    for entry in &statement.entries {
+        let on = |side| if entry.direction == side { amount(entry.amount) } else { String::new() };
+        let name = entry.counterparty.parse().ok().and_then(|id| session.book.wallet_name(id));
+        table.row([
+            entry.value_date.clone(),
+            entry.kind.name().to_owned(),
+            name.map_or_else(|| short(&entry.counterparty), str::to_owned),
+            entry.account.name().to_owned(),
+            on(Side::Debit),
+            on(Side::Credit),
+            entry.balance.map(signed).unwrap_or_default(),
+            entry.reserved.map(amount).unwrap_or_default(),
+            entry.reference.escape_debug().to_string(),
+        ]);
+    }
+    let totals = [statement.total_debits, statement.total_credits].map(amount);
+    table.row(summary("closing", totals, statement.closing_balance, statement.closing_reserved));
+    table.print();
+}
+
+/// Runs `kanjo trial-balance`.
+pub fn trial_balance(ctx: &Context, args: &TrialBalanceArgs) -> CliResult {
+    let session = ctx.session()?;
+    let token = session.token(&args.token)?;
+    let trial = session.client.trial_balance(&TokenRef::Number(token.id))?;
+    ctx.output(&trial, || {
+        say!("{}", bold(&format!("Trial balance of {} at block {}", token.symbol, trial.height)));
+        let (left, right) = (|title| (title, Align::Left), |title| (title, Align::Right));
+        let mut table = Table::new(&[
+            left("account"),
+            left("category"),
+            right("accounts"),
+            right("debit"),
+            right("credit"),
+        ]);
+        let amounts =
+            |amounts: [Amount; 2]| amounts.map(|it| group_digits(&it.to_decimal(token.decimals)));
+        for line in &trial.lines {
+            let category = line.category.as_deref().unwrap_or_default().escape_debug().to_string();
+            let cells = [line.account.name().to_owned(), category, grouped(line.accounts)];
+            table.row(cells.into_iter().chain(amounts([line.debit, line.credit])));
+        }
+        let total = ["total", "", ""].map(str::to_owned).into_iter();
+        table.row(total.chain(amounts([trial.total_debit, trial.total_credit])));
+        table.print();
+    })
+}

@@ -1,0 +1,79 @@
+//! `kanjo refund`: returns all or part of a payment to its payer.
+
+use crate::commands::accounts::label::LabelArgs;
+use crate::commands::accounts::wallet;
+use crate::commands::parse_amount;
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::describe::Labels;
+use crate::output::text::{bold, dim};
+use crate::say;
+use crate::submit::{SendOutcome, SignArgs, send_cosigned};
+use clap::Args;
+use kanjo_types::{Amount, Operation};
+use serde_json::json;
+
+/// Options of `kanjo refund`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  kanjo refund 3f9c…e1 2.50 --reference \"damaged item\"\n\n\
+    The owner of the wallet that received the payment signs. A payment can be refunded in parts,\n\
+    which never add up to more than its amount. Its fee is not returned.")]
+pub struct RefundArgs {
+    /// Payment id, as in a statement, or the id of a transaction that made exactly one payment.
+    payment: String,
+    /// Amount in tokens, such as 2.50. Default: the whole payment.
+    amount: Option<String>,
+    /// Payment reference, at most 64 bytes. It is public and permanent: do not include personal
+    /// data.
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    reference: String,
+    #[command(flatten)]
+    label: LabelArgs,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+/// Runs `kanjo refund`.
+pub fn refund(ctx: &Context, args: &RefundArgs) -> CliResult {
+    let session = ctx.session()?;
+    let paid = session.client.payment(&args.payment)?;
+    // The ledger checks the rest of the node's answer against the payment that is signed for.
+    let id = paid.id.to_string();
+    if ![&id, &paid.id.transaction.to_string()]
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(&args.payment))
+    {
+        return Err(crate::proven::untrusted(format!("the node returned another payment, {id}")));
+    }
+    let evidence =
+        paid.evidence.as_ref().and_then(|hex| hex::decode(hex).ok()).ok_or_else(|| {
+            CliError::new(
+                "forbidden",
+                "only a credential that reads the payee's wallet can refund it",
+            )
+        })?;
+    let decimals = session.proven.denomination(paid.token)?.decimals;
+    let amount =
+        args.amount.as_ref().map_or(Ok(paid.amount), |text| parse_amount(text, decimals))?;
+    let (token, from, to, reference) = (paid.token, paid.to, paid.from, args.reference.clone());
+    let refund =
+        Operation::Refund { payment: paid.id, token, from, to, amount, reference, evidence };
+    let signers = [wallet::find(&session, from)?.owner];
+    let operations = args.label.after_payment(vec![refund], 0, &signers)?;
+    let sent = send_cosigned(ctx, &session, &signers, operations, &args.sign)?;
+    let is_new = matches!(sent, SendOutcome::Recorded { replayed: false, .. });
+    let refunded = Amount(paid.refunded.0.saturating_add(if is_new { amount.0 } else { 0 }));
+    let json = json!({
+        "payment": paid.id, "token": token, "from": from, "to": to, "amount": amount,
+        "refunded": refunded, "sent": sent,
+    });
+    ctx.output(&json, || {
+        if matches!(sent, SendOutcome::Recorded { .. }) {
+            let money = |amount| Labels::of(&session).money(token, amount);
+            let (from, to) = (session.wallet_label(from), session.wallet_label(to));
+            say!("Refunded {} from {from} to {to}.", bold(&money(amount)));
+            say!("  in total  {} of {}", money(refunded), money(paid.amount));
+        }
+        say!("  {}", dim(&sent.summary()));
+    })
+}

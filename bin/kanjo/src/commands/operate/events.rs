@@ -1,0 +1,304 @@
+//! `kanjo events`: runs the event relay, manages its webhook secrets and shows its cursor.
+
+use crate::commands::operate::gateway::init_logging;
+use crate::commands::operate::node::ShutdownSignal;
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::text::{self, bold, dim};
+use crate::say;
+use clap::{ArgGroup, Args, Subcommand, ValueEnum, value_parser};
+use kanjo_api::events::{EventId, EventIdError, EventType};
+use kanjo_events::secrets::Secrets;
+use kanjo_events::{AmqpOptions, BrokerOptions, Config, Cursor, Destination, Endpoint, Login};
+use kanjo_events::{Relay, RelayError, Selection};
+use serde_json::json;
+use std::net::SocketAddr;
+use std::num::NonZeroU16;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Interval between checks for a shutdown request.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Options of `kanjo events`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(group(ArgGroup::new("destination").required(true)))]
+#[command(after_help = "Examples:\n  \
+    kanjo events secret --secret-file hook.secret\n  \
+    kanjo events --webhook https://shop.example/hook --secret-file hook.secret --cursor-file hook.json\n  \
+    kanjo events --amqp amqps://mq.example --login-file mq.login --queue books --cursor-file mq.json\n  \
+    kanjo events --mqtt mqtt://127.0.0.1 --per-wallet --discard-unroutable --cursor-file mqtt.json\n\n\
+    Events are delivered at least once and in order. A failed delivery is retried for ever, and\n\
+    holds up later ones. Run one relay, with its own cursor file, for each destination.")]
+pub struct EventsArgs {
+    #[command(subcommand)]
+    command: Option<EventsCommand>,
+    /// File that records how far delivery has got. It is created if it does not exist.
+    #[arg(long, value_name = "FILE", required = true)]
+    cursor_file: Option<PathBuf>,
+    /// Where a new cursor file starts: after an event id or a block height, or 'now'.
+    #[arg(long, value_name = "ID", default_value = "0", value_parser = parse_start)]
+    after: Start,
+    /// Only transactions that change this wallet, with only its entries.
+    #[arg(long)]
+    wallet: Option<String>,
+    /// Only transactions that move this token, with only its entries.
+    #[arg(long)]
+    token: Option<String>,
+    /// Only events of this type.
+    #[arg(long = "type", value_name = "TYPE")]
+    kind: Option<Kind>,
+    /// Timeout for one attempt to deliver, in seconds.
+    #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = value_parser!(u64).range(1..=600))]
+    timeout: u64,
+    /// Longest wait between attempts, in seconds, unless Retry-After asks for more.
+    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = value_parser!(u64).range(1..=3_600))]
+    backoff_max: u64,
+    /// Serve /metrics and /health/ready at this address, without authentication.
+    #[arg(long, value_name = "ADDR")]
+    metrics: Option<SocketAddr>,
+    /// Stop when standard input closes. For programs that run the relay as a child process.
+    #[arg(long, hide = true)]
+    stop_with_stdin: bool,
+    #[command(flatten)]
+    destination: DestinationArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Destination")]
+struct DestinationArgs {
+    /// POST each event to this URL, signed as in Standard Webhooks.
+    #[arg(long, value_name = "URL", group = "destination", requires = "secret_file")]
+    webhook: Option<String>,
+    /// Publish to an AMQP 0-9-1 broker: amqps://HOST[:PORT][/VHOST].
+    #[arg(long, value_name = "URL", group = "destination")]
+    amqp: Option<String>,
+    /// Publish to an MQTT 5 broker: mqtts://HOST[:PORT].
+    #[arg(long, value_name = "URL", group = "destination")]
+    mqtt: Option<String>,
+    /// Webhook: the file that 'kanjo events secret' created.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["amqp", "mqtt"])]
+    secret_file: Option<PathBuf>,
+    /// AMQP: the durable topic exchange to declare and publish to.
+    #[arg(long, value_name = "NAME", default_value = "kanjo", conflicts_with_all = ["webhook", "mqtt"])]
+    exchange: String,
+    /// AMQP: also declare a durable queue that receives every message.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["webhook", "mqtt"])]
+    queue: Option<String>,
+    /// MQTT: the first levels of every topic.
+    #[arg(long, value_name = "TOPIC", default_value = "kanjo", conflicts_with_all = ["webhook", "amqp"])]
+    topic_prefix: String,
+    /// Brokers: a private file that contains USER:PASSWORD.
+    #[arg(long, value_name = "FILE", conflicts_with = "webhook")]
+    login_file: Option<PathBuf>,
+    /// Brokers: publish each wallet's entries under its own topic, instead of whole events.
+    #[arg(long, conflicts_with = "webhook")]
+    per_wallet: bool,
+    /// Brokers: skip a message that has no queue or subscriber, instead of waiting for one.
+    #[arg(long, conflicts_with = "webhook")]
+    discard_unroutable: bool,
+    /// Brokers: unacknowledged messages. More are faster, but can overtake one that is rejected.
+    #[arg(long, value_name = "COUNT", default_value = "1", conflicts_with = "webhook")]
+    in_flight: NonZeroU16,
+    /// Certificate authority of the destination (PEM), instead of the system's.
+    #[arg(long, value_name = "FILE")]
+    destination_ca: Option<PathBuf>,
+    /// Client certificate to present to the destination (PEM).
+    #[arg(long, value_name = "FILE", requires = "destination_key")]
+    destination_cert: Option<PathBuf>,
+    /// Private key of that certificate (PEM).
+    #[arg(long, value_name = "FILE", requires = "destination_cert")]
+    destination_key: Option<PathBuf>,
+    /// Allow a destination on another machine without TLS.
+    #[arg(long)]
+    allow_plaintext: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum EventsCommand {
+    /// Create, rotate or retire the secret that signs webhooks, and print the newest.
+    #[command(after_help = "Example:\n  kanjo events secret --secret-file hook.secret\n\n\
+        To rotate: run with --rotate, give the receiver the new secret, and run with --retire.\n\
+        A running relay signs with all secrets in the file.")]
+    Secret {
+        /// The file. It is created if it does not exist.
+        #[arg(long, value_name = "FILE")]
+        secret_file: PathBuf,
+        /// Add a new secret, and keep the old ones.
+        #[arg(long, conflicts_with = "retire")]
+        rotate: bool,
+        /// Remove all secrets but the newest.
+        #[arg(long)]
+        retire: bool,
+    },
+    /// Show how far a relay has got.
+    #[command(after_help = "Example:\n  kanjo events status --cursor-file hook.json")]
+    Status {
+        /// The relay's cursor file.
+        #[arg(long, value_name = "FILE")]
+        cursor_file: PathBuf,
+    },
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Kind {
+    #[value(name = "transaction.succeeded")]
+    Succeeded,
+    #[value(name = "transaction.failed")]
+    Failed,
+}
+
+/// The start of a new cursor; `None` is the newest block.
+#[derive(Debug, Clone, Copy)]
+struct Start(Option<EventId>);
+
+fn parse_start(text: &str) -> Result<Start, EventIdError> {
+    Ok(Start((text != "now").then(|| text.parse()).transpose()?))
+}
+
+impl From<RelayError> for CliError {
+    fn from(error: RelayError) -> Self {
+        match error {
+            RelayError::Node(error) => error.into(),
+            RelayError::Auth(error) => error.into(),
+            RelayError::File { path, problem } => Self::file(&path, problem),
+            RelayError::Setting(_) => Self::usage(error),
+            RelayError::Locked(_) => Self::new("locked", error),
+            RelayError::WrongChain { .. } => Self::new("wrong_chain", error)
+                .hint("check --node, or use a new cursor file for a new ledger"),
+            RelayError::System { .. } => Self::new("start", error),
+        }
+    }
+}
+
+/// Runs `kanjo events`.
+pub fn events(ctx: &Context, args: &EventsArgs) -> CliResult {
+    match (&args.command, &args.cursor_file) {
+        (Some(EventsCommand::Secret { secret_file, rotate, retire }), _) => {
+            secret(ctx, secret_file, *rotate, *retire)
+        }
+        (Some(EventsCommand::Status { cursor_file }), _) => status(ctx, cursor_file),
+        (None, Some(cursor_file)) => run(ctx, args.config(ctx, cursor_file)?, args.stop_with_stdin),
+        (None, None) => Err(CliError::usage("--cursor-file is required")),
+    }
+}
+
+impl DestinationArgs {
+    fn destination(&self) -> CliResult<Destination> {
+        let endpoint = |url: &String| Endpoint {
+            url: url.clone(),
+            ca: self.destination_ca.clone(),
+            certificate: self.destination_cert.clone().zip(self.destination_key.clone()),
+            allow_plaintext: self.allow_plaintext,
+        };
+        let broker = BrokerOptions {
+            login: self.login_file.as_deref().map(Login::read).transpose()?,
+            discard_unroutable: self.discard_unroutable,
+            in_flight: self.in_flight,
+        };
+        let names = AmqpOptions { exchange: self.exchange.clone(), queue: self.queue.clone() };
+        Ok(match (self.webhook.as_ref().zip(self.secret_file.as_ref()), &self.amqp, &self.mqtt) {
+            (Some((_, file)), ..) if !file.exists() => {
+                let create = format!(
+                    "create it with 'kanjo events secret --secret-file {}'",
+                    file.display()
+                );
+                return Err(CliError::file(file, "not found").hint(create));
+            }
+            (Some((url, file)), ..) => Destination::webhook(&endpoint(url), file.clone())?,
+            (_, Some(url), _) => Destination::amqp(&endpoint(url), broker, names)?,
+            (.., Some(url)) => {
+                Destination::mqtt(&endpoint(url), broker, self.topic_prefix.clone())?
+            }
+            _ => return Err(CliError::usage("give one of --webhook, --amqp and --mqtt")),
+        })
+    }
+}
+
+impl EventsArgs {
+    fn config(&self, ctx: &Context, cursor_file: &Path) -> CliResult<Config> {
+        let destination = self.destination.destination()?;
+        // Only names need the node, so a relay can otherwise start before it.
+        let wallet = |text: &String| text.parse().or_else(|_| ctx.session()?.book.wallet(text));
+        let token = |text: &String| CliResult::Ok(ctx.session()?.token(text)?.id);
+        let selection = Selection {
+            wallet: self.wallet.as_ref().map(wallet).transpose()?,
+            token: self.token.as_ref().map(token).transpose()?,
+            kind: self.kind.map(|kind| match kind {
+                Kind::Succeeded => EventType::Succeeded,
+                Kind::Failed => EventType::Failed,
+            }),
+            per_wallet: self.destination.per_wallet,
+        };
+        Ok(Config {
+            client: ctx.client()?,
+            selection,
+            destination,
+            cursor_file: cursor_file.to_owned(),
+            after: self.after.0,
+            timeout: Duration::from_secs(self.timeout),
+            backoff_max: Duration::from_secs(self.backoff_max),
+            metrics: self.metrics,
+        })
+    }
+}
+
+fn run(ctx: &Context, config: Config, stop_with_stdin: bool) -> CliResult {
+    init_logging(ctx);
+    let origin = config.destination.origin().to_owned();
+    let relay = Relay::open(config)?;
+    let shutdown = ShutdownSignal::listen(stop_with_stdin)?;
+    let after = relay.cursor().after;
+    let metrics = relay.metrics_address().map(|address| format!("http://{address}/metrics"));
+    if ctx.json {
+        text::line(
+            &json!({ "destination": origin, "after": after, "metrics": metrics }).to_string(),
+        );
+    } else {
+        say!("Delivering the events after {after} to {}.", bold(&origin));
+        metrics.inspect(|url| say!("  Metrics  {url}"));
+        say!("{}", dim("Ctrl-C stops it."));
+    }
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let runtime = runtime.map_err(|error| CliError::new("start", error))?;
+    let stopped = runtime.block_on(relay.run(async {
+        while !shutdown.is_requested() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }));
+    // A request to an unreachable node may still be waiting for its timeout.
+    runtime.shutdown_background();
+    let after = stopped?.after;
+    if !ctx.json {
+        say!("Stopped after {after}.");
+    }
+    Ok(())
+}
+
+fn secret(ctx: &Context, path: &Path, rotate: bool, retire: bool) -> CliResult {
+    let is_new =
+        !rotate && !retire && !path.try_exists().map_err(|error| CliError::file(path, error))?;
+    let mut secrets = if is_new { Secrets::generate()? } else { Secrets::read(path)? };
+    if rotate {
+        secrets.rotate()?;
+    } else if retire {
+        secrets.retire();
+    }
+    if is_new || rotate || retire {
+        secrets.write(path)?;
+    }
+    let json = json!({ "secret": secrets.newest(), "secrets": secrets.count() });
+    ctx.output(&json, || say!("{}", secrets.newest()))
+}
+
+fn status(ctx: &Context, path: &Path) -> CliResult {
+    let cursor = Cursor::read(path)?.ok_or_else(|| CliError::file(path, "not found"))?;
+    let status = ctx.client()?.status()?;
+    cursor.check_chain(status.chain)?;
+    let (after, height) = (cursor.after, status.height);
+    let behind = (height + u64::from(!after.is_end_of_block())).saturating_sub(after.height);
+    let json = json!({ "after": after, "height": height, "blocks_behind": behind });
+    ctx.output(&json, || say!("Delivered up to {after}. Blocks behind: {behind} of {height}."))
+}

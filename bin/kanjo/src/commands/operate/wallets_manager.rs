@@ -1,0 +1,352 @@
+//! `kanjo wallets-manager`: creates, runs and administers a Wallets Manager, and starts the one of
+//! `kanjo dev`.
+
+use super::api_key::{self, Files};
+use super::init::OPERATOR;
+use super::node::{LimitArgs, ShutdownSignal, log_to_stderr};
+use super::tls::AccessArgs;
+use crate::commands::read_genesis;
+use crate::connect::admin_client;
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::text::{Align, Table, bold, dim, line, note};
+use crate::say;
+use clap::{Args, Subcommand};
+use kanjo_auth::{AccessConfig, ApiKey, Credential, Scope, Scopes};
+use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Protection};
+use kanjo_custody::{KeySource, parse_limit, pkcs11};
+use kanjo_types::signature::KeyKind;
+use kanjo_types::{Access, PublicKey, UserId, WalletId};
+use kanjo_wallets::directory::{ANY_CLIENT, Directory, KEY_NAME, client_of};
+use kanjo_wallets::{Config, PORT_DEFAULT, Server, StartError};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Interval between checks for a shutdown request.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Commands of the Wallets Manager.
+#[derive(Debug, Subcommand)]
+pub enum WalletsManagerCommand {
+    /// Create the directory and the signing key of a Wallets Manager.
+    Init(InitArgs),
+    /// Serve the REST API.
+    Serve(ServeArgs),
+    /// Show the signing limits of the API clients, or change those of one.
+    Limit(SigningLimitArgs),
+    /// Verify the hash chain of the audit log of signatures, and show its newest entries.
+    #[command(after_help = "Example:\n  kanjo wallets-manager audit --data ./manager")]
+    Audit {
+        #[command(flatten)]
+        data: DataArg,
+        /// Number of entries to show.
+        #[arg(long, value_name = "N", default_value_t = 20)]
+        limit: usize,
+    },
+}
+
+/// The directory that a command works on.
+#[derive(Debug, Args)]
+pub struct DataArg {
+    /// Directory of the Wallets Manager.
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+}
+
+impl DataArg {
+    fn open(&self) -> CliResult<Directory> {
+        Some(Directory::new(&self.data)).filter(Directory::exists).ok_or_else(|| {
+            let data = self.data.display();
+            CliError::new("no_manager", format!("{data} is not the directory of a Wallets Manager"))
+                .hint(format!(
+                    "create one: kanjo wallets-manager init --data {data} --genesis FILE"
+                ))
+        })
+    }
+}
+
+/// Options of `kanjo wallets-manager init`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  \
+    kanjo wallets-manager init --data ./manager --genesis ./bank/genesis.json\n\n\
+    The key signs for every customer, so back it up: without it, their money cannot be moved.")]
+pub struct InitArgs {
+    #[command(flatten)]
+    data: DataArg,
+    /// Genesis file of the ledger, from a source that you trust.
+    #[arg(long, value_name = "FILE")]
+    genesis: PathBuf,
+    /// Use this key: the name or path of an encrypted key file, which is copied, or the PKCS#11 URI
+    /// of a key from 'kanjo key new'. By default an encrypted key file is generated.
+    #[arg(long, value_name = "KEY")]
+    key: Option<String>,
+}
+
+/// Options of `kanjo wallets-manager serve`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  \
+    kanjo wallets-manager serve --data ./manager --passphrase-file secret.txt \\\n    \
+    --node https://10.0.0.1:8480,https://10.0.0.2:8480 --api-key-file node.key\n\n\
+    The credential for the nodes needs the scopes submit and read-all. The passphrase unlocks the\n\
+    key file, or is the PIN of the token. Create the keys of clients with 'kanjo api-key create'.")]
+pub struct ServeArgs {
+    #[command(flatten)]
+    data: DataArg,
+    /// Listen address; port 0 picks a free port. An address that other machines can reach needs
+    /// TLS: see 'kanjo tls init'.
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8490")]
+    listen: SocketAddr,
+    #[command(flatten)]
+    access: AccessArgs,
+    #[command(flatten)]
+    limits: LimitArgs,
+    /// Stop when standard input closes. For programs that run the manager as a child process.
+    #[arg(long, hide = true)]
+    stop_with_stdin: bool,
+}
+
+/// Options of `kanjo wallets-manager limit`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  \
+    kanjo wallets-manager limit shop --data ./manager --payment-max JPY=5000 --daily-max JPY=900000\n\n\
+    Payments, holds, refunds, top-ups and withdrawals all count. A limit that you do not name stays\n\
+    as it is. A running manager applies the change at once.")]
+#[command(group = clap::ArgGroup::new("change").multiple(true).requires("client"))]
+pub struct SigningLimitArgs {
+    /// Name of the client's API key, or '*' for each client that has no limits of its own.
+    #[arg(requires = "change")]
+    client: Option<String>,
+    #[command(flatten)]
+    data: DataArg,
+    /// Maximum amount per request; repeat for several tokens. Tokens that are not listed are
+    /// refused.
+    #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = parse_limit, group = "change")]
+    payment_max: Vec<(String, String)>,
+    /// Maximum total per day (UTC); used like --payment-max.
+    #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = parse_limit, group = "change")]
+    daily_max: Vec<(String, String)>,
+    /// Remove the client's own limits.
+    #[arg(long, group = "change", conflicts_with_all = ["payment_max", "daily_max"])]
+    remove: bool,
+}
+
+/// Runs `kanjo wallets-manager`.
+pub fn wallets_manager(ctx: &Context, command: &WalletsManagerCommand) -> CliResult {
+    match command {
+        WalletsManagerCommand::Init(args) => init(ctx, args),
+        WalletsManagerCommand::Serve(args) => serve(ctx, args),
+        WalletsManagerCommand::Limit(args) => limit(ctx, args),
+        WalletsManagerCommand::Audit { data, limit } => {
+            api_key::audit(ctx, &data.open()?.audit(), *limit)
+        }
+    }
+}
+
+fn init(ctx: &Context, args: &InitArgs) -> CliResult {
+    let (directory, genesis) = (Directory::new(&args.data.data), read_genesis(&args.genesis)?);
+    if directory.path().read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+        return Err(
+            CliError::file(directory.path(), "it is not empty").hint("choose another --data")
+        );
+    }
+    let uri = args.key.clone().filter(|key| key.starts_with(pkcs11::SCHEME));
+    let public = match &uri {
+        Some(uri) => ctx.public_key(uri)?,
+        None => save_key(ctx, &directory, args.key.as_deref())?,
+    };
+    directory.create(&genesis, public, uri)?;
+    let user = UserId::derive(genesis.chain_id(), &Access::Single(public), 0);
+    let treasury = WalletId::derive(genesis.chain_id(), user, 0);
+    let (data, kanjo) = (directory.path().display(), ctx.program_with_home());
+    let json =
+        json!({ "data": directory.path(), "public": public, "user": user, "treasury": treasury });
+    ctx.output(&json, || {
+        say!("Created a Wallets Manager in {}.", bold(&data.to_string()));
+        say!("  public    {public}");
+        say!("  user      {user}");
+        say!("  treasury  {treasury}");
+        say!();
+        say!(
+            "{}",
+            dim("Next, as an operator, register it and lift its quotas; then add a client:")
+        );
+        say!("  {kanjo}user create manager --key {public} --with-wallet --sponsor operator");
+        say!("  {kanjo}user quota manager --set users=unlimited --set storage_bytes=unlimited");
+        say!("  {kanjo}api-key create shop --data {data} --scope submit,read-all,fund");
+        say!("  {kanjo}wallets-manager serve --data {data}");
+    })
+}
+
+/// Stores a copy of the key `given`, or else a new key, in the directory.
+fn save_key(ctx: &Context, directory: &Directory, given: Option<&str>) -> CliResult<PublicKey> {
+    let key = match given {
+        Some(given) => ctx.key(given)?.renamed(KEY_NAME)?,
+        None => {
+            let passphrase = ctx.new_passphrase(KEY_NAME)?;
+            let protection = Protection::Passphrase(&passphrase, KdfCost::default());
+            KeyFile::generate(KEY_NAME, KeyKind::Ed25519, protection)?
+        }
+    };
+    if !key.is_encrypted() {
+        return Err(CliError::usage("a Wallets Manager does not keep an unencrypted key"));
+    }
+    KeyStore::new(directory.path()).save(&key)?;
+    Ok(key.public())
+}
+
+fn bind(address: SocketAddr, option: &str) -> CliResult<TcpListener> {
+    TcpListener::bind(address).map_err(|error| {
+        CliError::new("start", format!("the Wallets Manager can't listen at {address}: {error}"))
+            .hint(format!("choose another address: {option} 127.0.0.1:0"))
+    })
+}
+
+fn start(config: Config, listener: TcpListener) -> CliResult<Server> {
+    Server::start(config, listener).map_err(|error| match error {
+        StartError::Files(error) => error.into(),
+        _ => CliError::new("start", error),
+    })
+}
+
+fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
+    let (directory, limits) = (args.data.open()?, args.limits.limits()?);
+    // With a directory in it, the path cannot be taken for the name of a key.
+    let file = KeyStore::new(Path::new(".").join(directory.path())).path(KEY_NAME)?;
+    let key = directory.settings()?.pkcs11.unwrap_or_else(|| file.display().to_string());
+    let key = ctx.key_source(&key)?.open()?;
+    let (client, policy, access) = (ctx.client()?, crate::proven::policy()?, args.access.config());
+    log_to_stderr();
+    let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
+    let config = Config { directory, key, client, policy, access, limits };
+    let server = start(config, bind(args.listen, "--listen")?)?;
+    let (api, user) = (server.url(), server.user());
+    if ctx.json {
+        line(&json!({ "api": api, "user": user, "nodes": ctx.node_url() }).to_string());
+    } else {
+        say!("Wallets Manager running on {}.", bold(&args.data.data.display().to_string()));
+        say!("  API    {api}/v1, described at {api}/docs");
+        say!("  user   {user}");
+        say!("  nodes  {}", ctx.node_url());
+    }
+    while !shutdown.is_requested() {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    drop(server);
+    if !ctx.json {
+        say!("Stopped.");
+    }
+    Ok(())
+}
+
+fn limit(ctx: &Context, args: &SigningLimitArgs) -> CliResult {
+    let directory = args.data.open()?;
+    let settings = match args.client.as_deref().map(client_of) {
+        None => directory.settings()?,
+        Some(client) if args.remove => directory.update(|it| drop(it.limits.remove(client)))?,
+        Some(client) => {
+            // A mistyped name must not leave the real client without limits.
+            let files = Files::open(&[directory.path().to_owned()], &[])?.files;
+            let mut credentials = files.iter().flat_map(|(_, file)| file.all());
+            if client != ANY_CLIENT && !credentials.any(|it| client_of(&it.name) == client) {
+                note(&format!("warning: this directory has no API key named '{client}' yet"));
+            }
+            directory.update(|settings| {
+                // A limit that is not named stays in force, also if it was that of '*'.
+                let mut limits = settings.limits_of(client);
+                let named = [
+                    (&mut limits.payment_max, &args.payment_max),
+                    (&mut limits.daily_max, &args.daily_max),
+                ];
+                for (limit, amounts) in named.into_iter().filter(|(_, it)| !it.is_empty()) {
+                    *limit = amounts.iter().cloned().collect();
+                }
+                settings.limits.insert(client.to_owned(), limits);
+            })?
+        }
+    };
+    ctx.output(&settings.limits, || {
+        let text = |amounts: &BTreeMap<String, String>| {
+            let amounts: Vec<String> =
+                amounts.iter().map(|(of, max)| format!("{max} {of}")).collect();
+            if amounts.is_empty() { "unlimited".to_owned() } else { amounts.join(", ") }
+        };
+        let mut table =
+            Table::new(&["client", "per payment", "per day"].map(|it| (it, Align::Left)));
+        let mut all = settings.limits.clone();
+        all.entry(ANY_CLIENT.to_owned()).or_default();
+        for (client, limits) in all {
+            table.row([client, text(&limits.payment_max), text(&limits.daily_max)]);
+        }
+        table.print();
+    })
+}
+
+/// Options of `kanjo dev` for its Wallets Manager.
+#[derive(Debug, Args)]
+pub struct DevWalletsArgs {
+    /// Address of the Wallets Manager, which acts as the operator [default: 127.0.0.1:8490, or the
+    /// next free port].
+    #[arg(long, value_name = "ADDR")]
+    wallets: Option<SocketAddr>,
+    /// Do not start the Wallets Manager.
+    #[arg(long, conflicts_with = "wallets")]
+    no_wallets: bool,
+}
+
+/// The Wallets Manager of `kanjo dev`.
+pub struct DevWallets {
+    /// The server.
+    pub server: Server,
+    /// The file with its API key, which is random and valid nowhere else.
+    pub key_file: PathBuf,
+}
+
+impl DevWalletsArgs {
+    /// Binds the address, unless the manager is disabled.
+    pub fn listen(&self) -> CliResult<Option<TcpListener>> {
+        match self.wallets {
+            Some(address) => bind(address, "--wallets").map(Some),
+            None if self.no_wallets => Ok(None),
+            None => Ok(super::dev::bind_near(PORT_DEFAULT)),
+        }
+    }
+}
+
+impl DevWallets {
+    /// Starts the manager for the node that runs in `data`, without writing to its ledger. Returns
+    /// `None` if the home directory lacks the operator's unencrypted key.
+    pub fn start(ctx: &Context, data: &Path, listener: TcpListener) -> CliResult<Option<Self>> {
+        let genesis = read_genesis(&data.join("genesis.json"))?;
+        let is_operator = |key: &KeyFile| {
+            let user = UserId::derive(genesis.chain_id(), &Access::Single(key.public()), 0);
+            !key.is_encrypted() && genesis.user_id(OPERATOR) == Some(user)
+        };
+        let Some(key) = ctx.home.keys().load(OPERATOR).ok().filter(is_operator) else {
+            note(
+                "note: no Wallets Manager: the home directory lacks the operator's unencrypted key",
+            );
+            return Ok(None);
+        };
+        let directory = Directory::new(data.join("wallets"));
+        let key_file = directory.path().join("api.key");
+        if !directory.exists() {
+            directory.create(&genesis, key.public(), None)?;
+        }
+        let mut files = Files::open(&[directory.path().to_owned()], &[])?;
+        if files.files.iter().all(|(_, file)| file.all().is_empty()) {
+            let api_key = ApiKey::generate()?;
+            let scopes = Scopes::of(&[Scope::Submit, Scope::ReadAll, Scope::Fund, Scope::Monitor]);
+            files.add(&Credential::new("dev", api_key.fingerprint(), scopes))?;
+            api_key.write(&key_file)?;
+            files.write()?;
+        }
+        let (key, client) = (KeySource::File(key).open()?, admin_client(data)?);
+        let (policy, access, limits) =
+            (Default::default(), AccessConfig::default(), Default::default());
+        let server = start(Config { directory, key, client, policy, access, limits }, listener)?;
+        Ok(Some(Self { server, key_file }))
+    }
+}

@@ -1,0 +1,321 @@
+//! The journal in the API: entries, payments and the trial balance. Statements are in
+//! [`Statement`].
+//!
+//! A *debit* takes money out of an account and a *credit* puts money into it, as on a bank
+//! statement. Amounts are in the token's smallest unit.
+
+use crate::schema;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use kanjo_types::journal::{Account, JournalLine, PostingKind, Side};
+use kanjo_types::{Amount, PaymentId, SignedAmount, TokenId, TransactionId, UserId, WalletId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use utoipa::ToSchema;
+
+pub use crate::statement::{
+    Period, PeriodError, Statement, StatementQuery, TotalTooLarge, escape_formula,
+};
+
+/// A token with what is needed to display its amounts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TokenUnit {
+    /// Token id.
+    pub id: TokenId,
+    /// Token symbol.
+    pub symbol: String,
+    /// Decimal places.
+    pub decimals: u8,
+}
+
+/// The kind of an account.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AccountKind {
+    /// A wallet's balance less its overdraft.
+    Balance,
+    /// A wallet's reserved funds.
+    Reserved,
+    /// The source of issued and the destination of redeemed money.
+    Issuance,
+    /// The funds that a netting holds for its members.
+    Netting,
+    /// The other side in a reversal that has no single payer. It is zero after every operation.
+    Clearing,
+}
+
+impl From<Account> for AccountKind {
+    fn from(account: Account) -> Self {
+        match account {
+            Account::Balance(_) => Self::Balance,
+            Account::Reserved(_) => Self::Reserved,
+            Account::Issuance => Self::Issuance,
+            Account::Netting(_) => Self::Netting,
+            Account::Clearing => Self::Clearing,
+        }
+    }
+}
+
+impl AccountKind {
+    /// Returns the name that JSON uses.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Balance => "balance",
+            Self::Reserved => "reserved",
+            Self::Issuance => "issuance",
+            Self::Netting => "netting",
+            Self::Clearing => "clearing",
+        }
+    }
+}
+
+/// The label that a transaction gave to one of its operations.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OperationLabel {
+    /// The transaction's author, among whose payments the external id is unique.
+    #[schema(value_type = schema::UserId)]
+    pub namespace: UserId,
+    /// The payment's id in the author's own system.
+    #[schema(examples("order-1042"))]
+    pub external_id: Option<String>,
+    /// The category.
+    #[schema(examples("groceries"))]
+    pub category: Option<String>,
+    /// The metadata.
+    pub metadata: BTreeMap<String, String>,
+}
+
+impl OperationLabel {
+    /// Copies the label that a transaction of the author `namespace` gave.
+    #[must_use]
+    pub fn new(namespace: UserId, label: kanjo_types::label::Label<'_>) -> Self {
+        Self {
+            namespace,
+            external_id: label.external_id.map(str::to_owned),
+            category: label.category.map(str::to_owned),
+            metadata: label.metadata.clone(),
+        }
+    }
+}
+
+/// One side of a posting. `height`, `position`, `posting` and `direction` identify it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct JournalEntry {
+    /// Id of the transaction; the chain id for a balance of the genesis.
+    #[schema(value_type = schema::TransactionId)]
+    pub transaction_id: TransactionId,
+    /// Height of the block.
+    pub height: u64,
+    /// Position of the transaction in the block.
+    pub position: u32,
+    /// Zero-based index of the operation.
+    pub operation: u32,
+    /// Zero-based number of the posting in the transaction.
+    pub posting: u32,
+    /// Time of the block, in milliseconds since 1970-01-01 UTC.
+    pub time_ms: u64,
+    /// The date of `time_ms` in the statement's time zone, and elsewhere in UTC.
+    #[schema(format = Date, examples("2026-03-01"))]
+    pub value_date: String,
+    /// The wallet; null unless the account is `balance` or `reserved`.
+    #[schema(value_type = Option<schema::WalletId>)]
+    pub wallet: Option<WalletId>,
+    /// Token id.
+    #[schema(value_type = schema::TokenId)]
+    pub token: TokenId,
+    /// Token symbol.
+    #[schema(examples("JPY"))]
+    pub symbol: String,
+    /// Decimal places of the token.
+    pub decimals: u8,
+    /// The account that changed.
+    pub account: AccountKind,
+    /// `debit` if money left the account, `credit` if it arrived.
+    #[schema(value_type = schema::Side)]
+    pub direction: Side,
+    /// The amount; never zero.
+    #[schema(value_type = schema::Amount)]
+    pub amount: Amount,
+    /// The rule that moved the money.
+    #[schema(value_type = schema::PostingKind)]
+    pub kind: PostingKind,
+    /// The other side: a wallet id, a netting id, `issuance` or `clearing`. A hold and its release
+    /// stay within the wallet.
+    #[schema(examples("issuance"))]
+    pub counterparty: String,
+    /// The payment's reference, or empty.
+    #[schema(examples("invoice 17"))]
+    pub reference: String,
+    /// The id of the hold, bundle, schedule, action, claim or refunded payment behind the posting.
+    pub item: Option<String>,
+    /// The posting's id if it is a payment, which its receiver can refund.
+    #[schema(value_type = Option<schema::PaymentId>)]
+    pub payment_id: Option<PaymentId>,
+    /// The payment that the posting refunds.
+    #[schema(value_type = Option<schema::PaymentId>)]
+    pub refunded_payment: Option<PaymentId>,
+    /// The operation's label, if it has one that the client may read. Proofs do not cover it.
+    pub label: Option<OperationLabel>,
+    /// The wallet's balance less its overdraft after this entry; null without a wallet.
+    #[schema(value_type = Option<schema::SignedAmount>)]
+    pub balance: Option<SignedAmount>,
+    /// The wallet's reserved funds after this entry; null without a wallet.
+    #[schema(value_type = Option<schema::Amount>)]
+    pub reserved: Option<Amount>,
+}
+
+/// Returns a time in a zone. Block times never exceed the calendar; others saturate.
+pub(crate) fn zoned(time_ms: u64, zone: &TimeZone) -> jiff::ZonedDateTime {
+    let time = i64::try_from(time_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    time.unwrap_or(Timestamp::MAX).to_zoned_datetime(zone.clone())
+}
+
+impl JournalEntry {
+    /// Converts a line in the token `unit`, without a label. `zone` decides the value date.
+    #[must_use]
+    pub fn new(line: JournalLine, unit: &TokenUnit, zone: &TimeZone) -> Self {
+        Self {
+            transaction_id: line.transaction,
+            height: line.height,
+            position: line.position,
+            operation: line.posting.operation,
+            posting: line.number,
+            time_ms: line.time_ms,
+            value_date: zoned(line.time_ms, zone).date().to_string(),
+            wallet: line.account().wallet(),
+            token: line.posting.token,
+            symbol: unit.symbol.clone(),
+            decimals: unit.decimals,
+            account: line.account().into(),
+            direction: line.side,
+            amount: line.posting.amount,
+            kind: line.posting.kind,
+            counterparty: line.counterparty().to_string(),
+            item: line.posting.item.map(|item| item.to_string()),
+            payment_id: line.payment(),
+            refunded_payment: line.refunded_payment(),
+            label: None,
+            balance: line.after.map(|after| after.balance),
+            reserved: line.after.map(|after| after.reserved),
+            reference: line.posting.reference,
+        }
+    }
+}
+
+/// A page of a wallet's journal in one token, oldest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct JournalPage {
+    /// The entries. A page can be shorter than its limit although more follow.
+    pub entries: Vec<JournalEntry>,
+    /// Pass as `cursor` to get the next page; null on the last page.
+    pub next_cursor: Option<String>,
+}
+
+/// A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PaymentView {
+    /// Payment id.
+    #[schema(value_type = schema::PaymentId)]
+    pub id: PaymentId,
+    /// Id of the transaction.
+    #[schema(value_type = schema::TransactionId)]
+    pub transaction_id: TransactionId,
+    /// Height of the block.
+    pub height: u64,
+    /// Time of the block, in milliseconds since 1970-01-01 UTC.
+    pub time_ms: u64,
+    /// Zero-based index of the operation.
+    pub operation: u32,
+    /// The rule that made the payment.
+    #[schema(value_type = schema::PostingKind)]
+    pub kind: PostingKind,
+    /// Token id.
+    #[schema(value_type = schema::TokenId)]
+    pub token: TokenId,
+    /// Token symbol.
+    #[schema(examples("JPY"))]
+    pub symbol: String,
+    /// Decimal places of the token.
+    pub decimals: u8,
+    /// The wallet that paid.
+    #[schema(value_type = schema::WalletId)]
+    pub from: WalletId,
+    /// The wallet that was paid.
+    #[schema(value_type = schema::WalletId)]
+    pub to: WalletId,
+    /// The amount, without the fee.
+    #[schema(value_type = schema::Amount)]
+    pub amount: Amount,
+    /// The fee that the payer paid on top.
+    #[schema(value_type = schema::Amount)]
+    pub fee: Amount,
+    /// The sum of the refunds so far.
+    #[schema(value_type = schema::Amount)]
+    pub refunded: Amount,
+    /// The reference, or empty.
+    #[schema(examples("invoice 17"))]
+    pub reference: String,
+    /// The id of the hold, bundle or schedule that made the payment.
+    pub item: Option<String>,
+    /// The operation's label, if it has one that the client may read.
+    pub label: Option<OperationLabel>,
+    /// The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the
+    /// receiver's balance, so it is null for a client that may not read the wallet `to`.
+    #[schema(examples("00"))]
+    pub evidence: Option<String>,
+}
+
+/// The result of a search by external id.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PaymentPage {
+    /// The transaction that assigned the external id; null if none did.
+    #[schema(value_type = Option<schema::TransactionId>)]
+    pub transaction_id: Option<TransactionId>,
+    /// The payments of the labelled operation, or of the hold or bundle that it created. There are
+    /// none if it is an issue, a redemption, a refund, interest or a schedule.
+    pub payments: Vec<PaymentView>,
+}
+
+/// The balances of all accounts of one token at one height, summed by category.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TrialBalance {
+    /// Token id.
+    #[schema(value_type = schema::TokenId)]
+    pub token: TokenId,
+    /// Token symbol.
+    #[schema(examples("JPY"))]
+    pub symbol: String,
+    /// Decimal places of the token.
+    pub decimals: u8,
+    /// The balances are those at the end of the block at this height.
+    pub height: u64,
+    /// Time of that block, in milliseconds since 1970-01-01 UTC.
+    pub time_ms: u64,
+    /// The lines, by account and then by category.
+    pub lines: Vec<TrialBalanceLine>,
+    /// The sum of the debit balances.
+    #[schema(value_type = schema::Amount)]
+    pub total_debit: Amount,
+    /// The sum of the credit balances, which equals `total_debit`.
+    #[schema(value_type = schema::Amount)]
+    pub total_credit: Amount,
+}
+
+/// The accounts of one kind and category.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TrialBalanceLine {
+    /// The kind of the accounts.
+    pub account: AccountKind,
+    /// The category of the wallets, or else of their owners; null if neither has one.
+    #[schema(examples("customer"))]
+    pub category: Option<String>,
+    /// The number of accounts whose balance is not zero.
+    pub accounts: u64,
+    /// The sum of the debit balances: overdrafts, or the supply for `issuance`.
+    #[schema(value_type = schema::Amount)]
+    pub debit: Amount,
+    /// The sum of the credit balances: the money that the accounts hold.
+    #[schema(value_type = schema::Amount)]
+    pub credit: Amount,
+}

@@ -1,0 +1,108 @@
+//! The response to a transaction that was submitted as JSON.
+//!
+//! # Invariants
+//! - Only a successful transaction gets status 200, so a client that checks nothing but the status
+//!   never mistakes a failed payment for a paid one.
+
+use crate::{ErrorBody, SubmitOutcome};
+use kanjo_types::id::{ActionId, BundleId, PendingId, ScheduleId};
+use kanjo_types::transaction::RefusalError;
+use kanjo_types::{Operation, TransactionBody, TransactionId, UserId, WalletId};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The HTTP status of a transaction that was recorded as failed.
+const FAILED_STATUS: u16 = 422;
+
+/// A transaction that succeeded and is final.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Submitted {
+    /// Where it was recorded.
+    #[serde(flatten)]
+    pub outcome: SubmitOutcome,
+    /// The items that its operations created, in their order.
+    pub created: Vec<Created>,
+}
+
+/// An item that an operation created.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Created {
+    /// Zero-based index of the operation.
+    pub operation: u32,
+    /// The kind of item.
+    pub kind: ItemKind,
+    /// The item's id, such as `kjp1…` for a hold.
+    #[schema(
+        pattern = "^kj[a-z]1[02-9ac-hj-np-z]{32}$",
+        examples("kju1symhvn3juc2favnre6xqyms6fyxqm8a6")
+    )]
+    pub id: String,
+}
+
+/// The kind of a [`Created`] item.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ItemKind {
+    /// A user.
+    User,
+    /// A wallet.
+    Wallet,
+    /// A pending payment, or hold.
+    Pending,
+    /// A bundle.
+    Bundle,
+    /// A scheduled payment.
+    Schedule,
+    /// An administrative action.
+    Action,
+}
+
+/// Returns the items that the operations of `body` create in the transaction `id`. For a replayed
+/// outcome, that is the id of the first transaction and not that of `body`.
+#[must_use]
+pub fn created(body: &TransactionBody, id: TransactionId) -> Vec<Created> {
+    let item = |(operation, content): (u32, &Operation)| {
+        let (kind, id) = match content {
+            Operation::CreateUser { access, number } => {
+                (ItemKind::User, UserId::derive(body.chain, access, *number).to_string())
+            }
+            Operation::CreateWallet { owner, number } => {
+                (ItemKind::Wallet, WalletId::derive(body.chain, *owner, *number).to_string())
+            }
+            Operation::Reserve { .. } => {
+                (ItemKind::Pending, PendingId::derive(id, operation, 0).to_string())
+            }
+            Operation::ProposeBundle { .. } => {
+                (ItemKind::Bundle, BundleId::derive(id, operation, 0).to_string())
+            }
+            Operation::Schedule { .. } => {
+                (ItemKind::Schedule, ScheduleId::derive(id, operation, 0).to_string())
+            }
+            Operation::Action { .. } => {
+                (ItemKind::Action, ActionId::derive(id, operation, 0).to_string())
+            }
+            _ => return None,
+        };
+        Some(Created { operation, kind, id })
+    };
+    (0..).zip(&body.operations).filter_map(item).collect()
+}
+
+/// Returns the response for the transaction `body`, which had this outcome.
+///
+/// # Errors
+/// Returns the problem if it was refused or failed. That of a failure has the result as its `code`
+/// and includes the outcome.
+pub fn answer(body: &TransactionBody, outcome: SubmitOutcome) -> Result<Submitted, ErrorBody> {
+    match outcome {
+        SubmitOutcome::Refused { refusal, field } => Err(RefusalError::new(refusal, field).into()),
+        SubmitOutcome::Recorded { id, result, .. } if result.is_ok() => {
+            Ok(Submitted { created: created(body, id), outcome })
+        }
+        SubmitOutcome::Recorded { result, failed_operation, .. } => {
+            let problem = ErrorBody::new(FAILED_STATUS, result.code(), result.message());
+            let field = failed_operation.map(|index| format!("operations[{index}]"));
+            Err(ErrorBody { field, ..problem }.with_outcome(outcome))
+        }
+    }
+}

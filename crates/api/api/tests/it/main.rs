@@ -1,0 +1,5 @@
+//! Integration tests of `kanjo-api`.
+#![allow(missing_docs, dead_code, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+mod retry;

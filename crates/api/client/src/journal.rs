@@ -1,0 +1,126 @@
+//! The journal: entries, statements and their proofs, payments, and the trial balance.
+
+use crate::client::Client;
+use crate::error::ClientError;
+use kanjo_api::TokenRef;
+use kanjo_api::journal::{
+    JournalPage, PaymentPage, PaymentView, Statement, StatementQuery, TrialBalance,
+};
+use kanjo_types::{TokenId, UserId, WalletId};
+use std::ops::Range;
+
+/// Encodes the parameters that have a value.
+pub(crate) fn encode<const N: usize>(pairs: [(&str, Option<String>); N]) -> String {
+    let pairs = pairs.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
+}
+
+fn statement_path(wallet: WalletId, query: &StatementQuery, cursor: Option<&str>) -> String {
+    let StatementQuery { token, from, to, time_zone } = query.clone();
+    let (token, cursor) = (Some(token.to_string()), cursor.map(str::to_owned));
+    let query = encode([
+        ("token", token),
+        ("from", from),
+        ("to", to),
+        ("time_zone", time_zone),
+        ("cursor", cursor),
+    ]);
+    format!("/v1/wallets/{wallet}/statement?{query}")
+}
+
+impl Client {
+    /// Fetches a page of a wallet's journal, oldest first.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn journal(
+        &self,
+        wallet: WalletId,
+        token: &TokenRef,
+        cursor: Option<&str>,
+        limit: usize,
+    ) -> Result<JournalPage, ClientError> {
+        let cursor = ("cursor", cursor.map(str::to_owned));
+        let query = encode([
+            ("token", Some(token.to_string())),
+            cursor,
+            ("limit", Some(limit.to_string())),
+        ]);
+        self.transport.get_json(&format!("/v1/wallets/{wallet}/journal?{query}"))
+    }
+
+    /// Fetches a page of a statement. [`Client::statement_proof`] proves it.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn statement(
+        &self,
+        wallet: WalletId,
+        query: &StatementQuery,
+        cursor: Option<&str>,
+    ) -> Result<Statement, ClientError> {
+        self.transport.get_json(&statement_path(wallet, query, cursor))
+    }
+
+    /// Fetches a page of a statement as CSV.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn statement_csv(
+        &self,
+        wallet: WalletId,
+        query: &StatementQuery,
+        cursor: Option<&str>,
+    ) -> Result<Vec<u8>, ClientError> {
+        self.transport.get(&format!("{}&format=csv", statement_path(wallet, query, cursor)))
+    }
+
+    /// Fetches the proof of a statement's page, for a range of milliseconds since 1970-01-01 UTC.
+    /// `after` is the `next` of the previous page's verified statement.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn statement_proof(
+        &self,
+        (wallet, token): (WalletId, TokenId),
+        range_ms: Range<u64>,
+        after: Option<u64>,
+    ) -> Result<String, ClientError> {
+        let query = format!("token={}&from_ms={}&to_ms={}", token.0, range_ms.start, range_ms.end);
+        let after = after.map(|after| format!("&after={after}")).unwrap_or_default();
+        self.proof(&format!("wallets/{wallet}/statement?{query}{after}"))
+    }
+
+    /// Fetches a payment by its id, or by the id of a transaction that made only this payment.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn payment(&self, id: impl std::fmt::Display) -> Result<PaymentView, ClientError> {
+        let id: String = form_urlencoded::byte_serialize(id.to_string().as_bytes()).collect();
+        self.transport.get_json(&format!("/v1/payments/{id}"))
+    }
+
+    /// Finds the payments to which the author `namespace` gave an external id.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn find_payment(
+        &self,
+        namespace: UserId,
+        external_id: &str,
+    ) -> Result<PaymentPage, ClientError> {
+        let query = encode([
+            ("namespace", Some(namespace.to_string())),
+            ("external_id", Some(external_id.to_owned())),
+        ]);
+        self.transport.get_json(&format!("/v1/payments?{query}"))
+    }
+
+    /// Fetches the trial balance of a token.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn trial_balance(&self, token: &TokenRef) -> Result<TrialBalance, ClientError> {
+        self.transport.get_json(&format!("/v1/trial-balance?token={token}"))
+    }
+}

@@ -1,0 +1,183 @@
+//! The wire formats of `POST /v1/transactions`, for nodes and gateways alike.
+//!
+//! A request is converted to binary frames when it arrives, and its outcomes to the client's format
+//! when it is answered. Everything in between, including forwarding, handles only frames.
+
+use crate::forward::Reply;
+use crate::limits::read_submission;
+use axum::Json;
+use axum::extract::Request;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use kanjo_api::frames::{self, FrameError};
+use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody};
+use kanjo_http::ApiError;
+use kanjo_http::extract::parse_json;
+use kanjo_limits::{Caller, FairSemaphore, Permit};
+use kanjo_types::outcome::Refusal;
+use kanjo_types::transaction::{RefusalError, SignedTransaction};
+use kanjo_types::{TransactionBody, codec};
+use std::sync::LazyLock;
+
+const JSON: &str = "application/json";
+/// Size of a JSON body, and number of operations or outcomes, above which a conversion would hold
+/// up the other requests of an HTTP thread.
+const INLINE_BYTES_MAX: usize = 64 << 10;
+const INLINE_ITEMS_MAX: usize = 1_024;
+
+/// Limits large JSON conversions to one at a time.
+static CONVERTERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1));
+
+/// The transactions of a submit request.
+pub struct Transactions {
+    /// All frames, as defined by [`kanjo_api::frames`].
+    pub frames: Bytes,
+    /// The canonical bytes of each transaction.
+    pub raws: Vec<Bytes>,
+    /// The client's share of the memory for request bodies.
+    pub permit: Option<Permit>,
+}
+
+/// The form in which a client expects its outcomes.
+pub enum ResponseFormat {
+    /// The outcome of this one transaction, as JSON or as a problem.
+    Transaction(Box<TransactionBody>),
+    /// All outcomes, in Borsh.
+    Binary,
+    /// All outcomes, as JSON.
+    Json,
+}
+
+/// Reads a submit request within the limits of its client.
+///
+/// # Errors
+/// Returns the response for the client.
+pub async fn read_transactions(
+    caller: &Caller,
+    request: Request,
+) -> Result<(Transactions, ResponseFormat), Response> {
+    let (parts, body) = request.into_parts();
+    let (body, permit) = read_submission(caller, &parts.headers, body).await?;
+    let sent = media_type(&parts.headers, header::CONTENT_TYPE);
+    let (frames, format) = if sent.starts_with(BINARY_MEDIA_TYPE) {
+        let wants_json = media_type(&parts.headers, header::ACCEPT).contains(JSON);
+        (body, if wants_json { ResponseFormat::Json } else { ResponseFormat::Binary })
+    } else if sent.starts_with(JSON) {
+        let is_small = body.len() <= INLINE_BYTES_MAX;
+        let converted = convert(caller, is_small, move || from_json(&body)).await;
+        let stopping = || Err(RefusalError::new(Refusal::Stopping, "node").into());
+        converted.unwrap_or_else(stopping).map_err(IntoResponse::into_response)?
+    } else {
+        let detail =
+            "Send application/json (one transaction) or application/octet-stream (frames).";
+        let problem = ErrorBody::new(415, "unsupported_media_type", detail);
+        return Err(ApiError::from(problem).field("content-type").into_response());
+    };
+    check_key_header(&parts.headers, &format).map_err(IntoResponse::into_response)?;
+    let ranges = frames::split(&frames).map_err(|error| refuse(refusal_of(error)))?;
+    let raws = ranges.into_iter().map(|range| frames.slice(range)).collect();
+    Ok((Transactions { frames, raws, permit }, format))
+}
+
+impl ResponseFormat {
+    /// Returns the response for a request's reply, which has one outcome for each transaction.
+    pub async fn respond(self, caller: &Caller, reply: Reply) -> Response {
+        let mut outcomes = match (reply, &self) {
+            (Ok(outcomes), _) => outcomes,
+            (Err(mut error), Self::Transaction(body)) if error.body.code == "outcome_unknown" => {
+                error.body = error.body.with_transaction(body.id());
+                return error.into_response();
+            }
+            (Err(error), _) => return error.into_response(),
+        };
+        let items = match &self {
+            Self::Transaction(body) => body.operations.len(),
+            Self::Binary => 0,
+            Self::Json => outcomes.len(),
+        };
+        let encode = move || match self {
+            Self::Transaction(body) => {
+                match kanjo_api::submit::answer(&body, outcomes.swap_remove(0)) {
+                    Ok(submitted) => Json(submitted).into_response(),
+                    Err(problem) => ApiError::from(problem).into_response(),
+                }
+            }
+            Self::Binary => {
+                let bytes = codec::to_bytes(&BatchSubmitResponse { outcomes });
+                ([(header::CONTENT_TYPE, BINARY_MEDIA_TYPE)], bytes).into_response()
+            }
+            Self::Json => Json(BatchSubmitResponse { outcomes }).into_response(),
+        };
+        let response = convert(caller, items <= INLINE_ITEMS_MAX, encode).await;
+        response.unwrap_or_else(|| outcome_unknown().into_response())
+    }
+}
+
+/// Returns the problem of a submission that is still in doubt when its time is up.
+pub(crate) fn outcome_unknown() -> ApiError {
+    let detail = "No node reported the outcome in time. The transaction may or may not be recorded: \
+        resend the same transaction, which is safe, or look it up by its id.";
+    ApiError::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", detail).field("node")
+}
+
+/// Refuses an `Idempotency-Key` header that would have no effect: only a signed key has one.
+fn check_key_header(headers: &HeaderMap, format: &ResponseFormat) -> Result<(), ApiError> {
+    let signed = match format {
+        ResponseFormat::Transaction(body) => body.idempotency_key.as_deref(),
+        ResponseFormat::Binary | ResponseFormat::Json => None,
+    };
+    if headers.get_all("idempotency-key").iter().all(|key| signed.is_some_and(|it| key == it)) {
+        return Ok(());
+    }
+    let detail = "An idempotency key must be signed: put it in body.idempotency_key.";
+    Err(ApiError::bad_request(detail, "Idempotency-Key"))
+}
+
+fn media_type(headers: &HeaderMap, name: header::HeaderName) -> &str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("")
+}
+
+/// Runs `work`, on a blocking thread unless it is small. Returns `None` if the server is stopping.
+async fn convert<T: Send + 'static>(
+    caller: &Caller,
+    is_small: bool,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    if is_small {
+        return Some(work());
+    }
+    let permit = CONVERTERS.acquire(caller).await;
+    // The job owns the permit, because it keeps running when a disconnect drops this future.
+    tokio::task::spawn_blocking(move || (work(), permit).0).await.ok()
+}
+
+fn from_json(json: &[u8]) -> Result<(Bytes, ResponseFormat), ApiError> {
+    // Tracking the path to a field is slower, so only an invalid body is parsed that way.
+    let parsed = serde_json::from_slice::<SignedTransaction>(json).or_else(|_| parse_json(json));
+    let transaction = parsed.map_err(|ApiError { body, .. }| {
+        let malformed = RefusalError::new(Refusal::Malformed, body.field.unwrap_or_default());
+        ErrorBody { detail: body.detail, ..malformed.into() }
+    })?;
+    let mut frame = Vec::new();
+    frames::append(&codec::to_bytes(&transaction), &mut frame);
+    Ok((frame.into(), ResponseFormat::Transaction(Box::new(transaction.body))))
+}
+
+fn refusal_of(error: FrameError) -> RefusalError {
+    match error {
+        FrameError::Truncated { offset } => {
+            RefusalError::new(Refusal::Malformed, format!("frame at byte {offset} is truncated"))
+        }
+        FrameError::TooMany => {
+            RefusalError::new(Refusal::TooLarge, "request: at most 65,536 frames")
+        }
+        FrameError::TooLong { offset } => {
+            RefusalError::new(Refusal::TooLarge, format!("frame at byte {offset}"))
+        }
+    }
+}
+
+fn refuse(refusal: RefusalError) -> Response {
+    ApiError::from(refusal).into_response()
+}

@@ -1,0 +1,100 @@
+//! Extractors whose rejections are problems that name the parameter or field at fault.
+
+use crate::ApiError;
+use axum::body::Bytes;
+use axum::extract::{FromRequest, FromRequestParts, MatchedPath, Request};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
+use kanjo_types::outcome::Refusal;
+use serde::de::DeserializeOwned;
+use std::error::Error;
+
+/// The path parameters.
+#[derive(Debug)]
+pub struct Path<T>(pub T);
+
+/// The query parameters.
+#[derive(Debug)]
+pub struct Query<T>(pub T);
+
+/// A request body that is a JSON object, within the router's `DefaultBodyLimit`. `T` should have
+/// `#[serde(deny_unknown_fields)]`.
+#[derive(Debug)]
+pub struct JsonBody<T>(pub T);
+
+impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let rejection = match axum::extract::Path::from_request_parts(parts, state).await {
+            Ok(axum::extract::Path(value)) => return Ok(Self(value)),
+            Err(rejection) => rejection,
+        };
+        // A rejection does not always name its parameter, but most paths have only one.
+        let pattern = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
+        let names = pattern.split('/').filter_map(|it| it.strip_prefix('{')?.strip_suffix('}'));
+        let field = if let [only] = names.collect::<Vec<_>>()[..] { only } else { "path" };
+        Err(ApiError::bad_request(rejection.body_text(), field))
+    }
+}
+
+impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let extracted = axum::extract::Query::try_from_uri(&parts.uri);
+        extracted.map(|query| Self(query.0)).map_err(|rejection| {
+            let mut causes = std::iter::successors(rejection.source(), |it| (*it).source());
+            type QueryError = serde_path_to_error::Error<serde::de::value::Error>;
+            match causes.find_map(|cause| cause.downcast_ref::<QueryError>()) {
+                Some(error) => invalid(error, "query"),
+                None => ApiError::bad_request(rejection.body_text(), "query"),
+            }
+        })
+    }
+}
+
+/// Describes a value that cannot be deserialized. `whole` is the field if no part is at fault.
+fn invalid<E: Error>(error: &serde_path_to_error::Error<E>, whole: &str) -> ApiError {
+    let path = error.path().to_string();
+    let field = if matches!(&*path, "." | "?") { whole } else { &path };
+    let reason = error.inner().to_string();
+    ApiError::bad_request(format!("Invalid {field}: {}.", reason.trim_end_matches('.')), field)
+}
+
+impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for JsonBody<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
+        let sent = request.headers().get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
+        let essence = sent.and_then(|sent| sent.split(';').next()).map(str::trim);
+        if !essence.is_some_and(|it| it.eq_ignore_ascii_case("application/json")) {
+            let detail = "Send the body as JSON, with the header 'Content-Type: application/json'.";
+            let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+            let error = ApiError::new(status, "unsupported_media_type", detail);
+            return Err(error.field("content-type"));
+        }
+        let bytes = Bytes::from_request(request, state).await.map_err(|rejection| {
+            let status = rejection.status();
+            let is_too_large = status == StatusCode::PAYLOAD_TOO_LARGE;
+            let code = if is_too_large { Refusal::TooLarge.code() } else { "bad_request" };
+            ApiError::new(status, code, rejection.body_text()).field("body")
+        })?;
+        parse_json(&bytes).map(Self)
+    }
+}
+
+/// Parses a request body that must be a JSON object.
+///
+/// # Errors
+/// Returns a 400 whose field is the path of the invalid value, such as `items[2].amount`.
+pub fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
+    // Serde would also read a struct from an array of its fields.
+    if !bytes.trim_ascii_start().starts_with(b"{") {
+        return Err(ApiError::bad_request("The body must be a JSON object.", "body"));
+    }
+    let mut json = serde_json::Deserializer::from_slice(bytes);
+    let value = serde_path_to_error::deserialize(&mut json).map_err(|it| invalid(&it, "body"))?;
+    json.end().map_err(|it| ApiError::bad_request(format!("Invalid body: {it}."), "body"))?;
+    Ok(value)
+}

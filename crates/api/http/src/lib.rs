@@ -1,0 +1,19 @@
+//! The conventions that Kanjo's HTTP servers share: the node, the gateway and the Wallets Manager.
+//!
+//! # Invariants
+//! - Every error response is an RFC 9457 problem ([`ApiError`]), including the rejections of the
+//!   [extractors](extract).
+//! - A server's [OpenAPI document](openapi) is also its reference page and its list of
+//!   [accepted query parameters](QueryRules), so the three cannot disagree.
+#![forbid(unsafe_code)]
+
+mod codes;
+mod error;
+pub mod extract;
+pub mod openapi;
+mod page;
+mod query;
+
+pub use codes::{Code, SQLSTATE};
+pub use error::{ApiError, Withheld};
+pub use query::{QueryRules, refuse_unknown_parameters};

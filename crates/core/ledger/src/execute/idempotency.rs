@@ -1,0 +1,115 @@
+//! Idempotency keys: of an author's transactions with the same key, only the first is recorded.
+//!
+//! A key is remembered for the idempotency window plus the replay window. A repeat that was signed
+//! within the first of them has therefore expired by the time the key is forgotten, even if it was
+//! never submitted.
+
+use crate::admission::{PreparedTransaction, VerifiedTransaction};
+use crate::ledger::Ledger;
+use crate::state::idempotency::{Fingerprint, FirstOutcome, KEY_BYTES, KeyRecord};
+use kanjo_types::idempotency::{key_digest, may_have_key};
+use kanjo_types::invariant::narrow;
+use kanjo_types::outcome::Refusal;
+use kanjo_types::stored::{Entry, Location};
+use kanjo_types::transaction::RefusalError;
+use kanjo_types::{SignedTransaction, UserId, codec};
+
+const FIELD: &str = "body.idempotency_key";
+
+impl Ledger {
+    /// Returns the outcome of the transaction that holds `author`'s key at `time_ms`.
+    #[must_use]
+    pub fn outcome_of_key(&self, author: UserId, key: &str, time_ms: u64) -> Option<FirstOutcome> {
+        self.idempotency_window.find(&key_digest(author, key), time_ms).map(KeyRecord::outcome)
+    }
+
+    /// Returns the outcome of the transaction that has the same key and content as `transaction`,
+    /// which may be that transaction itself. Disclose that of another one only if [`Self::execute`]
+    /// has refused `transaction` as [`Refusal::AlreadyUsed`], which shows that it is signed.
+    #[must_use]
+    pub fn first_outcome(
+        &self,
+        transaction: &PreparedTransaction,
+        time_ms: u64,
+    ) -> Option<FirstOutcome> {
+        let fingerprint = transaction.fingerprint()?;
+        let first = self.idempotency_window.find(&fingerprint.key, time_ms)?;
+        (first.fingerprint == *fingerprint).then(|| first.outcome())
+    }
+
+    /// Refuses a transaction that repeats a recorded one by its key. This comes before the other
+    /// checks, because `expired` or `signer_suspended` would tell the client that nothing was paid.
+    pub(crate) fn check_not_repeated(
+        &self,
+        transaction: &VerifiedTransaction,
+        time_ms: u64,
+    ) -> Result<(), RefusalError> {
+        let prepared = transaction.prepared();
+        let Some(first) = self.first_outcome(prepared, time_ms) else { return Ok(()) };
+        if first.id != prepared.id() {
+            // One that is valid for too long could outlive the key, and be executed after all.
+            self.check_within_replay_window(&prepared.transaction().body, time_ms)?;
+            if let Err(refused) = self.author_record(transaction) {
+                return self.check_validity(prepared, time_ms).and(Err(refused));
+            }
+        }
+        Err(RefusalError::new(Refusal::AlreadyUsed, FIELD))
+    }
+
+    /// Checks that a key is unused, and that its author's keys take less memory than the author's
+    /// storage quota allows for rows.
+    pub(crate) fn check_key_available(
+        &self,
+        &Fingerprint { author, key, .. }: &Fingerprint,
+        time_ms: u64,
+    ) -> Result<(), RefusalError> {
+        let window = &self.idempotency_window;
+        if window.find(&key, time_ms).is_some() {
+            return Err(RefusalError::new(Refusal::IdempotencyConflict, FIELD));
+        }
+        let limit = || self.recorded_quota(author).limits(self.default_quotas).storage_bytes;
+        if self.is_operator(&author) || window.is_below(author, limit() / KEY_BYTES, time_ms) {
+            return Ok(());
+        }
+        Err(RefusalError::new(Refusal::IdempotencyLimit, FIELD))
+    }
+
+    /// Remembers the key of a transaction that is recorded at `time_ms`.
+    pub(crate) fn remember_key(
+        &mut self,
+        fingerprint: Fingerprint,
+        FirstOutcome { id, at, result, failed_operation }: FirstOutcome,
+        time_ms: u64,
+    ) {
+        self.idempotency_window.insert(KeyRecord {
+            fingerprint,
+            expires_ms: time_ms + self.idempotency_window_ms + self.replay_window_ms,
+            id,
+            at: at.into(),
+            result,
+            failed_operation: failed_operation.map(|at| narrow(at, "at most 8,190 operations")),
+        });
+        if let Some(undo) = &mut self.undo {
+            undo.current().key_partitions.push(fingerprint.partition());
+        }
+    }
+
+    /// Remembers the key of an entry from the log, if it has one in a partition that `applies`.
+    pub(crate) fn redo_key(&mut self, entry: &Entry, applies: impl Fn(u16) -> bool) {
+        if !may_have_key(&entry.raw) {
+            return;
+        }
+        let signed = codec::from_bytes::<SignedTransaction>(&entry.raw).ok();
+        let fingerprint = signed.and_then(|signed| Fingerprint::of(&signed.body));
+        let Some(fingerprint) = fingerprint.filter(|it| applies(it.partition())) else { return };
+        let Entry { record, result, failed_operation, .. } = entry;
+        let at = Location { height: record.height, position: record.position };
+        let outcome = FirstOutcome {
+            id: record.id,
+            at,
+            result: *result,
+            failed_operation: *failed_operation,
+        };
+        self.remember_key(fingerprint, outcome, record.time_ms);
+    }
+}

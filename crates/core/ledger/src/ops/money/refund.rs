@@ -1,0 +1,122 @@
+//! Refunds: the receiver of a payment returns all or part of it.
+//!
+//! The ledger keeps nothing for a payment until its first refund, so the operation carries an
+//! inclusion proof of the payment. A refund costs no fee and does not count towards the limits on
+//! the receiver's payments. It cannot evade either, because it returns only what was paid.
+//!
+//! # Invariant
+//! Refunds and a reversal together never return more than was paid: a reversal leaves out what was
+//! refunded, and a transaction that was reversed or followed cannot be refunded.
+
+use crate::execute::OperationResult;
+use crate::execute::context::ExecutionContext;
+use crate::execute::work::ROW_SCANNED;
+use crate::ledger::Ledger;
+use crate::ops::money::payment::{Payment, PaymentRules};
+use borsh::BorshDeserialize;
+use kanjo_proof::payment::PaymentEvidence;
+use kanjo_types::journal::{Item, PostingKind};
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::record::auxiliary::{Links, RefundRecord};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::{Amount, Header, Operation, PaymentId, TokenId, TransactionId, codec};
+
+/// Returns the height of the header with which the evidence for a refund starts.
+pub(crate) fn evidence_height(mut evidence: &[u8]) -> Option<u64> {
+    Header::deserialize(&mut evidence).ok().map(|header| header.height)
+}
+
+/// Verifies that `evidence` proves a payment that `refund` goes back along, and returns its amount.
+fn proven_amount(
+    ctx: &ExecutionContext<'_>,
+    (id, evidence): (PaymentId, &[u8]),
+    refund: &Payment,
+) -> Result<Amount, ResultCode> {
+    let evidence: PaymentEvidence =
+        codec::from_bytes(evidence).map_err(|_| ResultCode::BadEvidence)?;
+    if evidence.version.journal.posting(id.posting).is_some_and(|it| !it.kind.is_payment()) {
+        return Err(ResultCode::NotRefundable);
+    }
+    let header = ctx.headers.iter().find(|(height, _)| *height == evidence.header.height);
+    let paid = header.and_then(|(_, hash)| evidence.check(*hash, id));
+    let paid = paid.ok_or(ResultCode::BadEvidence)?;
+    let is_return = paid.token == refund.token
+        && paid.to.wallet() == Some(refund.from)
+        && paid.from.wallet() == Some(refund.to);
+    if is_return { Ok(paid.amount) } else { Err(ResultCode::RefundMismatch) }
+}
+
+fn as_refund(record: &Record) -> Option<&RefundRecord> {
+    match record {
+        Record::Refund(record) => Some(record),
+        _ => None,
+    }
+}
+
+impl Ledger {
+    pub(crate) fn refund(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        operation: &Operation,
+    ) -> OperationResult {
+        let &Operation::Refund { payment, token, from, to, amount, ref reference, ref evidence } =
+            operation
+        else {
+            return Err(ResultCode::NotPermitted);
+        };
+        let refund = self.payment(token, from, to, amount)?;
+        if !ctx.signed_by(&refund.from_owner) {
+            return Err(ResultCode::NotWalletOwner);
+        }
+        let paid = proven_amount(ctx, (payment, evidence), &refund)?;
+        let reversal = RowKey::reversal(payment.transaction, token);
+        if self.auxiliary_record(Table::Reversals, reversal).is_some() {
+            return Err(ResultCode::AlreadyReversed);
+        }
+        let earlier = self.refunds_of(payment).map_or(Amount::ZERO, |record| record.refunded);
+        let refunded = earlier.checked_add(amount).filter(|refunded| *refunded <= paid);
+        let refunded = refunded.ok_or(ResultCode::RefundExceedsPayment)?;
+        let posting = refund.posting(PostingKind::Refund).with_reference(reference);
+        self.add_posting(ctx, posting.with_item(Item::Payment(payment)));
+        let exempt = |rules| PaymentRules { limited: false, fee: None, ..rules };
+        self.pay_under(ctx, self.rules(token, ctx.time_ms()).map(exempt), &refund)?;
+        self.check_balance_limit(to, token, ctx.time_ms())?;
+        let links = Links::default();
+        let record = RefundRecord { payment, links, token, payer: to, payee: from, paid, refunded };
+        self.stage_auxiliary(Record::Refund(Box::new(record)));
+        Ok(())
+    }
+
+    fn refunds_of(&self, payment: PaymentId) -> Option<&RefundRecord> {
+        self.auxiliary_record(Table::Refunds, RowKey::refund(payment)).and_then(as_refund)
+    }
+
+    /// Returns the refunds of all of a transaction's payments in `token`, including pending writes.
+    pub(crate) fn refunds_of_transaction(
+        &self,
+        transaction: TransactionId,
+        token: TokenId,
+    ) -> Result<Vec<&RefundRecord>, ResultCode> {
+        let key = |posting| RowKey::refund(PaymentId { transaction, posting });
+        let recorded = self.auxiliary(Table::Refunds).range(&key(0), &key(u32::MAX));
+        let is_unchanged =
+            |key| self.write_set.auxiliary.position(&(Table::Refunds, key)).is_none();
+        let unchanged = recorded.filter(|row| is_unchanged(row.key)).map(|row| &row.record);
+        let mut refunds = Vec::new();
+        for record in unchanged.chain(self.write_set.auxiliary.iter().map(|(_, record)| record)) {
+            self.write_set.work.charge(ROW_SCANNED)?;
+            let is_wanted =
+                |it: &&RefundRecord| (it.payment.transaction, it.token) == (transaction, token);
+            refunds.extend(as_refund(record).filter(is_wanted));
+        }
+        Ok(refunds)
+    }
+
+    /// Makes `amount` of a payment refundable again, because its refund is being reversed.
+    pub(crate) fn cancel_refund(&mut self, payment: PaymentId, amount: Amount) -> OperationResult {
+        let mut record = self.refunds_of(payment).ok_or(ResultCode::BadEvidence)?.clone();
+        record.refunded = record.refunded.checked_sub(amount).ok_or(ResultCode::BadEvidence)?;
+        self.stage_auxiliary(Record::Refund(Box::new(record)));
+        Ok(())
+    }
+}

@@ -1,0 +1,101 @@
+//! An independent check of the journal: books that are kept from the lines alone must agree with
+//! every row of the ledger.
+
+use kanjo_types::journal::{
+    Account, JournalLine, PostingIndex, PostingKind, Side, StateJournal, block_lines,
+};
+use kanjo_types::stored::{Block, Row};
+use kanjo_types::{Record, TokenId, codec};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The balance of every account, modulo 2¹²⁸.
+#[derive(Default)]
+pub struct Books {
+    balances: BTreeMap<(TokenId, Vec<u8>), u128>,
+    /// The kinds of postings so far.
+    pub kinds: BTreeSet<&'static str>,
+}
+
+impl Books {
+    fn of(&self, token: TokenId, account: Account) -> u128 {
+        self.balances.get(&(token, codec::to_bytes(&account))).copied().unwrap_or(0)
+    }
+
+    /// Books the lines of a block, and compares the result with the rows of each transaction.
+    pub fn check(&mut self, block: &Block) {
+        let lines = block_lines(block).expect("a valid block");
+        let at = |position| {
+            lines.iter().filter(move |line| line.position == position).collect::<Vec<_>>()
+        };
+        if block.header.height == 0 {
+            self.check_transaction(&at(0), &block.genesis_rows);
+        }
+        for entry in &block.entries {
+            self.check_transaction(&at(entry.record.position), &entry.rows);
+            let postings = entry.postings().unwrap();
+            let index = PostingIndex::new(&postings);
+            for state in entry.rows.iter().filter_map(Row::state) {
+                assert_eq!(
+                    state.journal,
+                    StateJournal::new(&entry.record, &index, state.key()).hash()
+                );
+            }
+            for (payment, fee) in postings.iter().zip(postings.iter().skip(1)) {
+                let is_its_fee = payment.kind.is_payment() && payment.from == fee.from;
+                assert!(fee.kind != PostingKind::Fee || is_its_fee, "a fee follows its payment");
+            }
+        }
+    }
+
+    fn check_transaction(&mut self, lines: &[&JournalLine], rows: &[Row]) {
+        let mut sums = BTreeMap::<TokenId, u128>::new();
+        for line in lines {
+            let (token, amount) = (line.posting.token, line.posting.amount.0);
+            assert!(amount > 0 && line.account() != line.counterparty());
+            self.kinds.insert(line.posting.kind.name());
+            let change = if line.side == Side::Credit { amount } else { amount.wrapping_neg() };
+            let balance =
+                self.balances.entry((token, codec::to_bytes(&line.account()))).or_default();
+            for total in [balance, sums.entry(token).or_default()] {
+                *total = total.wrapping_add(change);
+            }
+            let running = line
+                .after
+                .map(|it| (it.balance.gain().wrapping_sub(it.balance.loss()), it.reserved.0));
+            let booked = |wallet| {
+                (
+                    self.of(token, Account::Balance(wallet)),
+                    self.of(token, Account::Reserved(wallet)),
+                )
+            };
+            assert_eq!(running, line.account().wallet().map(booked), "running balances");
+        }
+        assert!(sums.values().all(|sum| *sum == 0), "debits equal credits in every token");
+        assert!(
+            sums.keys().all(|token| self.of(*token, Account::Clearing) == 0),
+            "clearing is zero"
+        );
+        for row in rows {
+            match &row.record {
+                Record::WalletState(it) => {
+                    let balance = it.balance.0.wrapping_sub(it.extra().overdraft.0);
+                    assert_eq!(self.of(it.token, Account::Balance(it.wallet)), balance);
+                    assert_eq!(
+                        self.of(it.token, Account::Reserved(it.wallet)),
+                        it.extra().reserved.0
+                    );
+                }
+                Record::Token(it) => {
+                    assert_eq!(
+                        self.of(it.id, Account::Issuance),
+                        it.redeemed.0.wrapping_sub(it.issued.0)
+                    );
+                }
+                Record::Netting(it) => {
+                    assert_eq!(self.of(it.token, Account::Netting(it.id)), it.held.0)
+                }
+                _ => {}
+            }
+        }
+    }
+}

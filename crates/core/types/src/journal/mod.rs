@@ -1,0 +1,294 @@
+//! The journal: double-entry postings that explain every change of a balance.
+//!
+//! ```text
+//! transaction ──▶ postings ──▶ two lines each: a debit of `from`, a credit of `to`
+//!                    │
+//!                    ▼ those that touch the wallet and token
+//!               StateJournal ──hash──▶ state v ──previous──▶ state v − 1 ──▶ …
+//! ```
+//! Each version of a wallet state commits to the postings that led to it, so the chain of a
+//! wallet's states proves its complete statement and shows nothing about other wallets' balances.
+//!
+//! # Invariants
+//! - A posting moves a positive amount, so debits equal credits in every transaction and token.
+//! - A state's [`Balances`] are those of its previous version plus the postings of its journal.
+//! - Every running balance fits in a [`SignedAmount`].
+
+mod commitment;
+mod lines;
+
+pub use commitment::{NumberedPosting, PostingIndex, StateJournal, hash_journals, shared_hashes};
+pub use lines::{Balances, JournalError, JournalLine, Side, block_lines, entry_lines};
+
+use crate::amount::Amount;
+#[cfg(doc)]
+use crate::amount::SignedAmount;
+use crate::id::{ActionId, BundleId, ClaimId, NettingId, PendingId, ScheduleId, TokenId, WalletId};
+use crate::{Operation, PaymentId};
+use borsh::{BorshDeserialize, BorshSerialize};
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+use std::fmt;
+
+/// An account of the journal, in one token.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Account {
+    /// A wallet's balance less its overdraft.
+    Balance(WalletId),
+    /// A wallet's reserved funds.
+    Reserved(WalletId),
+    /// The source of issued and the destination of redeemed money. Its balance is minus the supply.
+    Issuance,
+    /// The funds that a netting holds for its members.
+    Netting(NettingId),
+    /// The other side in a reversal that has no single payer. It is zero after every operation.
+    Clearing,
+}
+
+impl Account {
+    /// Returns the wallet that the account belongs to, if any.
+    #[must_use]
+    pub fn wallet(self) -> Option<WalletId> {
+        match self {
+            Self::Balance(wallet) | Self::Reserved(wallet) => Some(wallet),
+            Self::Issuance | Self::Netting(_) | Self::Clearing => None,
+        }
+    }
+
+    /// Returns `balance`, `reserved`, `issuance`, `netting` or `clearing`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Balance(_) => "balance",
+            Self::Reserved(_) => "reserved",
+            Self::Issuance => "issuance",
+            Self::Netting(_) => "netting",
+            Self::Clearing => "clearing",
+        }
+    }
+}
+
+/// Displays the id of the wallet or netting, or else the name.
+impl fmt::Display for Account {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Balance(wallet) | Self::Reserved(wallet) => wallet.fmt(f),
+            Self::Issuance | Self::Clearing => f.pad(self.name()),
+            Self::Netting(netting) => netting.fmt(f),
+        }
+    }
+}
+
+/// The rule by which money moved.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum PostingKind {
+    /// An issuance, or a balance of the genesis.
+    Issue,
+    /// A redemption.
+    Redeem,
+    /// A transfer.
+    Payment,
+    /// The fee for the preceding posting.
+    Fee,
+    /// A reservation of an amount and its fee.
+    Hold,
+    /// The posted part of a reservation.
+    Capture,
+    /// The return of a voided reservation, or of the part that was not posted.
+    Release,
+    /// The return of an expired reservation.
+    Expiry,
+    /// Interest.
+    Interest,
+    /// A scheduled payment.
+    Schedule,
+    /// A leg of a bundle.
+    Bundle,
+    /// Money that a reversal took back.
+    Reversal,
+    /// The settlement of a claim.
+    Claim,
+    /// A refund.
+    Refund,
+    /// A queued payment that was settled by netting.
+    Netting,
+    /// A payment into a netting.
+    PayIn,
+    /// A payment out of a netting.
+    PayOut,
+}
+
+impl PostingKind {
+    /// Returns whether a posting of this kind is a payment, which has a [`PaymentId`] and can be
+    /// refunded.
+    #[must_use]
+    pub fn is_payment(self) -> bool {
+        matches!(
+            self,
+            Self::Payment | Self::Capture | Self::Schedule | Self::Bundle | Self::Netting
+        )
+    }
+
+    /// Returns the name that JSON uses.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Issue => "issue",
+            Self::Redeem => "redeem",
+            Self::Payment => "payment",
+            Self::Fee => "fee",
+            Self::Hold => "hold",
+            Self::Capture => "capture",
+            Self::Release => "release",
+            Self::Expiry => "expiry",
+            Self::Interest => "interest",
+            Self::Schedule => "schedule",
+            Self::Bundle => "bundle",
+            Self::Reversal => "reversal",
+            Self::Claim => "claim",
+            Self::Refund => "refund",
+            Self::Netting => "netting",
+            Self::PayIn => "pay_in",
+            Self::PayOut => "pay_out",
+        }
+    }
+}
+
+/// The object that caused a posting.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Item {
+    /// A pending payment.
+    Pending(PendingId),
+    /// A bundle.
+    Bundle(BundleId),
+    /// A schedule.
+    Schedule(ScheduleId),
+    /// An administrative action.
+    Action(ActionId),
+    /// A claim.
+    Claim(ClaimId),
+    /// The payment that is refunded.
+    Payment(PaymentId),
+}
+
+/// Displays the item's id.
+impl fmt::Display for Item {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Pending(id) => id.fmt(f),
+            Self::Bundle(id) => id.fmt(f),
+            Self::Schedule(id) => id.fmt(f),
+            Self::Action(id) => id.fmt(f),
+            Self::Claim(id) => id.fmt(f),
+            Self::Payment(id) => id.fmt(f),
+        }
+    }
+}
+
+/// A movement of money from one account to another. A transaction numbers its postings from 0, in
+/// order of execution.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct Posting {
+    /// Zero-based index of the operation that caused the posting.
+    pub operation: u32,
+    /// The rule that moved the money.
+    pub kind: PostingKind,
+    /// The token.
+    pub token: TokenId,
+    /// The account that is debited.
+    pub from: Account,
+    /// The account that is credited.
+    pub to: Account,
+    /// The amount; never zero.
+    pub amount: Amount,
+    /// The payment's reference, or empty.
+    pub reference: String,
+    /// The object that caused the posting, if any.
+    pub item: Option<Item>,
+}
+
+/// The postings of a transaction. A simple transfer has one.
+pub type Postings = SmallVec<[Posting; 1]>;
+
+impl Posting {
+    /// Returns a posting of operation 0, without reference or item.
+    #[must_use]
+    pub fn new(
+        kind: PostingKind,
+        token: TokenId,
+        (from, to): (Account, Account),
+        amount: Amount,
+    ) -> Self {
+        Self { operation: 0, kind, token, from, to, amount, reference: String::new(), item: None }
+    }
+
+    /// Sets the reference.
+    #[must_use]
+    pub fn with_reference(self, reference: &str) -> Self {
+        Self { reference: reference.to_owned(), ..self }
+    }
+
+    /// Sets the item.
+    #[must_use]
+    pub fn with_item(self, item: Item) -> Self {
+        Self { item: Some(item), ..self }
+    }
+
+    /// Returns the first posting of a successful operation with this index, if it follows from the
+    /// operation alone. Blocks do not store such postings.
+    #[must_use]
+    pub fn implied_by(index: u32, operation: &Operation) -> Option<Self> {
+        use Account::{Balance, Issuance};
+        let posting = match operation {
+            Operation::Issue { token, to, amount } => {
+                Self::new(PostingKind::Issue, *token, (Issuance, Balance(*to)), *amount)
+            }
+            Operation::Redeem { token, from, amount } => {
+                Self::new(PostingKind::Redeem, *token, (Balance(*from), Issuance), *amount)
+            }
+            Operation::Transfer { token, from, to, amount, reference } => {
+                Self::new(PostingKind::Payment, *token, (Balance(*from), Balance(*to)), *amount)
+                    .with_reference(reference)
+            }
+            _ => return None,
+        };
+        Some(Self { operation: index, ..posting })
+    }
+
+    /// Returns whether this is a posting that [`Posting::implied_by`] returns.
+    #[must_use]
+    pub fn is_implied(&self) -> bool {
+        matches!(self.kind, PostingKind::Issue | PostingKind::Redeem | PostingKind::Payment)
+            && self.item.is_none()
+    }
+
+    /// Returns the keys of the distinct wallet states that the posting changes.
+    pub fn states(&self) -> impl Iterator<Item = (WalletId, TokenId)> + use<> {
+        let (from, token) = (self.from.wallet(), self.token);
+        let to = self.to.wallet().filter(|to| Some(*to) != from);
+        [from, to].into_iter().flatten().map(move |wallet| (wallet, token))
+    }
+}
+
+/// Returns all postings of a successful transaction: for each operation, the one that it implies
+/// and then its `stored` ones, which must be in order of operations.
+#[must_use]
+pub fn all_postings(operations: &[Operation], stored: &[Posting]) -> Postings {
+    let (mut all, mut stored) = (Postings::new(), stored.iter().peekable());
+    for (index, operation) in (0u32..).zip(operations) {
+        all.extend(Posting::implied_by(index, operation));
+        while let Some(posting) = stored.next_if(|posting| posting.operation == index) {
+            all.push(posting.clone());
+        }
+    }
+    all
+}

@@ -1,0 +1,50 @@
+//! The problem codes of nodes and gateways, besides those that all servers share.
+
+use kanjo_http::{Code, SQLSTATE};
+
+const NO_ROW: &str = "The row does not exist, or the client may not read it.";
+
+#[rustfmt::skip]
+pub(super) const CODES: &[Code] = &[
+    Code(404, "unknown_wallet", NO_ROW),
+    Code(404, "unknown_user", NO_ROW),
+    Code(404, "unknown_state", "The wallet never held the token, or the version does not exist."),
+    Code(404, "unknown_token", "No token has this number or symbol."),
+    Code(404, "unknown_transaction", "No final block holds the transaction, or the client may not know of it."),
+    Code(404, "unknown_payment", "No final block holds the payment, or the client may not know of it."),
+    Code(422, "total_too_large", "A total of a statement or trial balance exceeds 2^128 - 1 smallest units."),
+    Code(404, "unknown_idempotency_key", "The user has no transaction with this key in the window, or the client may not read the user."),
+    Code(404, "unknown_block", "No final block has this height."),
+    Code(404, "unknown_pending", NO_ROW),
+    Code(404, "unknown_bundle", NO_ROW),
+    Code(404, "unknown_schedule", NO_ROW),
+    Code(404, "unknown_action", NO_ROW),
+    Code(404, "unknown_claim", NO_ROW),
+    Code(404, "unknown_attribute", NO_ROW),
+    Code(404, "unknown_netting", NO_ROW),
+    Code(404, "no_such_relation", NO_ROW),
+    Code(404, "unknown_record", NO_ROW),
+    Code(404, "unknown_epoch", "No membership has this epoch."),
+    Code(404, "unknown_time_zone", "No time zone has this IANA name."),
+    Code(404, "no_sql", "The node does not serve SQL."),
+    Code(409, "standalone", "A standalone node has no quorum to leave."),
+    Code(409, "quorum_floor", "The node cannot leave, because the other voters could not meet the quorum floor."),
+    Code(409, "leave_failed", "The cluster did not let the node leave in time."),
+    Code(409, "clock_mismatch", "The confirmed time is not what the node's system clock shows."),
+    Code(410, "dropped", "This node has deleted the block."),
+    Code(421, "witness", "The node holds no balances; `detail` lists nodes that do."),
+    Code(422, "irregular_time_zone", "The zone's future clock changes follow no single rule."),
+    Code(422, SQLSTATE, "A statement failed; the code is its SQLSTATE, such as `42P01`."),
+    Code(500, "damaged_data", "A block cannot be read. Run `kanjo verify`."),
+    Code(500, "index_error", "The index cannot be read. Delete it, and the node rebuilds it."),
+    Code(503, "archive_unavailable", "The block is archived, and the archive is missing."),
+    Code(503, "behind", "The node has not reached the requested height. Retry, or use another node."),
+    Code(503, "index_behind", "The index has not caught up, so the item may exist. Retry."),
+    Code(503, "not_final", "The rows of a feed page are not final yet. Retry."),
+    Code(503, "not_ready", "The node cannot serve current data. Retry, or use another node."),
+    Code(503, "no_node", "The gateway cannot reach any node."),
+    Code(503, "starting", "The node is restarting after a rollback. Retry."),
+    Code(503, "outcome_unknown", "The transaction may or may not be recorded. Send the same bytes again, or look it up."),
+    Code(503, SQLSTATE, "The SQL server is down (`57P03`) or busy (`53300`). Retry."),
+    Code(504, "outcome_unknown", "No node reported the outcome in time. Send the same bytes again, or look it up."),
+];

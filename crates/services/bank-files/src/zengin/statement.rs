@@ -1,0 +1,219 @@
+//! The writer of statements (*nyūshukkin torihiki meisai*, type 03), whose records have 200 bytes.
+
+use crate::WriteError;
+use crate::statement::BankStatement;
+use jiff::civil::{Date, date};
+use kanjo_api::journal::{JournalEntry, Statement};
+use kanjo_types::journal::{PostingKind, Side};
+use kanjo_types::{Amount, SignedAmount};
+use std::str::FromStr;
+use unicode_normalization::UnicodeNormalization;
+
+const RECORD_BYTES: usize = 200;
+/// The first day of the Reiwa era, in which dates are counted.
+const REIWA: Date = date(2019, 5, 1);
+/// The half-width katakana and voicing marks, in the order of their bytes from 0xA6.
+const KANA: std::ops::RangeInclusive<char> = 'ｦ'..='ﾟ';
+/// The small kana and the long vowel mark, which banks do not use, and their replacements.
+const SMALL_KANA: &str = "ァィゥェォッャュョヮヵヶー・";
+const LARGE_KANA: &str = "アイウエオツヤユヨワカケ-.";
+
+/// The ordinary deposit account under which the reader of the file knows the wallet. Its text form
+/// is `BANK-BRANCH-NUMBER`, such as `0001-001-1234567`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Account {
+    bank: u16,
+    branch: u16,
+    number: u64,
+}
+
+impl FromStr for Account {
+    type Err = WriteError;
+
+    fn from_str(text: &str) -> Result<Self, WriteError> {
+        let parse = || {
+            let (bank, rest) = text.split_once('-')?;
+            let (branch, number) = rest.split_once('-')?;
+            let digits = crate::text::number::<u16>;
+            let account = Self {
+                bank: digits(bank)?,
+                branch: digits(branch)?,
+                number: crate::text::number(number)?,
+            };
+            (bank.len() == 4 && branch.len() == 3 && number.len() <= 10).then_some(account)
+        };
+        parse().ok_or_else(|| WriteError::value("account", text, "the form 0001-001-1234567"))
+    }
+}
+
+/// A field of a record, with its width.
+enum Field<'a> {
+    /// Digits, padded with zeros. A number that does not fit is refused.
+    Number(u128, usize),
+    /// An amount in the token's smallest units, written in yen.
+    Yen(u128, usize),
+    /// Text, padded with spaces or truncated.
+    Text(&'a str, usize),
+    /// A date as `YYMMDD`, with the year of the era.
+    Day(Date),
+}
+
+use Field::{Day, Number, Text, Yen};
+
+/// Converts a character to the Zengin character set. One that has no equivalent becomes a space.
+fn half_width(letter: char) -> u8 {
+    let katakana = match letter {
+        'ぁ'..='ゖ' => char::from_u32(u32::from(letter) + 0x60).unwrap_or(letter),
+        _ => letter.to_ascii_uppercase(),
+    };
+    let large = SMALL_KANA.chars().zip(LARGE_KANA.chars()).find(|(small, _)| *small == katakana);
+    match large.map_or(katakana, |(_, large)| large) {
+        ascii @ ('0'..='9' | 'A'..='Z' | ' ' | '(' | ')' | '-' | '.' | '/') => ascii as u8,
+        other => (0xa6..=0xdf)
+            .zip(KANA)
+            .find(|(_, kana)| kana.nfkd().eq([other]))
+            .map_or(b' ', |it| it.0),
+    }
+}
+
+struct Writer {
+    bytes: Vec<u8>,
+    decimals: u8,
+}
+
+impl Writer {
+    fn record(&mut self, fields: &[Field<'_>]) -> Result<(), WriteError> {
+        let end = self.bytes.len() + RECORD_BYTES;
+        fields.iter().try_for_each(|field| self.field(field))?;
+        assert!(self.bytes.len() <= end, "the fields fit in a record");
+        self.bytes.resize(end, b' ');
+        self.bytes.extend(b"\r\n");
+        Ok(())
+    }
+
+    fn field(&mut self, field: &Field<'_>) -> Result<(), WriteError> {
+        match *field {
+            Number(number, width) => {
+                let digits = format!("{number:0width$}");
+                if digits.len() > width {
+                    return Err(WriteError::value("number", number, "fewer digits in its field"));
+                }
+                self.bytes.extend(digits.bytes());
+            }
+            Yen(units, width) => {
+                let unit = 10u128.checked_pow(self.decimals.into());
+                let Some(unit) = unit.filter(|unit| units.is_multiple_of(*unit)) else {
+                    let amount = Amount(units).to_decimal(self.decimals);
+                    return Err(WriteError::value("amount", amount, "whole yen"));
+                };
+                self.field(&Number(units / unit, width))?;
+            }
+            Text(text, width) => {
+                let letters = text.nfkd().map(half_width).chain(std::iter::repeat(b' '));
+                self.bytes.extend(letters.take(width));
+            }
+            Day(day) => {
+                let year = day.year() - REIWA.year() + 1;
+                if day < REIWA || year > 99 {
+                    return Err(WriteError::value("date", day, "the Reiwa era, from 2019-05-01"));
+                }
+                self.bytes.extend(format!("{year:02}{:02}{:02}", day.month(), day.day()).bytes());
+            }
+        }
+        Ok(())
+    }
+
+    fn entry(&mut self, number: u128, entry: &JournalEntry, day: Date) -> Result<(), WriteError> {
+        let kind = match entry.kind {
+            PostingKind::Reversal => 19,
+            PostingKind::Fee | PostingKind::Interest => 18,
+            kind if kind.is_payment() || kind == PostingKind::Refund => 11,
+            _ => 14,
+        };
+        self.record(&[
+            Number(2, 1),
+            Number(number, 8),
+            Day(day),
+            Day(day),
+            Number(if entry.direction == Side::Credit { 1 } else { 2 }, 1),
+            Number(kind, 2),
+            Yen(entry.amount.0, 12),
+            // The part in other banks' cheques, then the fields of cheques and the payer's code.
+            Number(0, 12),
+            Text("", 6 + 6 + 1 + 7 + 3 + 10),
+            Text(&entry.counterparty, 48),
+            // The sending bank and branch.
+            Text("", 15 + 15),
+            Text(entry.kind.name(), 20),
+            Text(&entry.reference, 20),
+        ])
+    }
+}
+
+/// Returns the overdraft flag of a balance.
+fn sign(balance: SignedAmount) -> Field<'static> {
+    Number(if balance.loss() > 0 { 2 } else { 1 }, 1)
+}
+
+fn magnitude(balance: SignedAmount) -> Field<'static> {
+    Yen(balance.gain().max(balance.loss()), 14)
+}
+
+/// Writes the entries of a wallet's available balance, with a line break after each record. The
+/// statement must be complete up to the ledger time `as_of_ms`, which is also the file's date. The
+/// first 20 characters of a reference become the EDI information.
+///
+/// # Errors
+/// [`WriteError`] if the statement has more pages or is not in yen, or a value does not fit.
+pub fn write(
+    statement: &Statement,
+    account: Account,
+    as_of_ms: u64,
+) -> Result<Vec<u8>, WriteError> {
+    if !statement.symbol.contains("JPY") {
+        return Err(WriteError::value(
+            "currency",
+            &statement.symbol,
+            "yen, with JPY in its symbol",
+        ));
+    }
+    let shown = BankStatement::new(statement, as_of_ms)?;
+    let mut writer = Writer { bytes: Vec::new(), decimals: statement.decimals };
+    writer.record(&[
+        // A header of type 03 in JIS characters.
+        Text("1030", 4),
+        Day(shown.local(as_of_ms)?.date()),
+        Day(shown.from.date()),
+        Day(shown.to.date()),
+        Number(account.bank.into(), 4),
+        Text("", 15),
+        Number(account.branch.into(), 3),
+        Text("", 15),
+        // Three unused digits, and the type of an ordinary deposit.
+        Text("0001", 4),
+        Number(account.number.into(), 10),
+        Text(&statement.wallet.to_string(), 40),
+        sign(statement.opening_balance),
+        // A passbook account.
+        Number(1, 1),
+        magnitude(statement.opening_balance),
+    ])?;
+    for (number, entry) in (1..).zip(&shown.entries) {
+        writer.entry(number, entry, shown.local(entry.time_ms)?.date())?;
+    }
+    let count = |side| shown.entries.iter().filter(|entry| entry.direction == side).count() as u128;
+    let (credits, debits) = (count(Side::Credit), count(Side::Debit));
+    writer.record(&[
+        Number(8, 1),
+        Number(credits, 6),
+        Yen(statement.total_credits.0, 13),
+        Number(debits, 6),
+        Yen(statement.total_debits.0, 13),
+        sign(statement.closing_balance),
+        magnitude(statement.closing_balance),
+        Number(credits + debits, 7),
+    ])?;
+    // The number of all records, including this one, and of accounts.
+    writer.record(&[Number(9, 1), Number(credits + debits + 3, 10), Number(1, 5)])?;
+    Ok(writer.bytes)
+}

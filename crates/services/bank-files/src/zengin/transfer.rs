@@ -1,0 +1,162 @@
+//! The reader of bulk transfers (*sōgō furikomi*, type 21), whose records have 120 bytes.
+
+use crate::iso20022::Agent;
+use crate::order::{Batch, Party, Transfer};
+use crate::{Decimal, Fault, PAYMENTS_MAX, Problem, text};
+use encoding_rs::SHIFT_JIS;
+use jiff::civil::Date;
+
+const RECORD_BYTES: usize = 120;
+/// The end-of-file mark that older systems append.
+const END_OF_FILE: &[u8] = b"\x1a";
+
+/// The unread fields of a record.
+struct Record<'a> {
+    rest: &'a [u8],
+    number: usize,
+}
+
+impl Record<'_> {
+    fn raw(&mut self, width: usize) -> String {
+        let (field, rest) = self.rest.split_at(width.min(self.rest.len()));
+        self.rest = rest;
+        SHIFT_JIS.decode_without_bom_handling(field).0.into_owned()
+    }
+
+    fn text(&mut self, width: usize) -> String {
+        self.raw(width).trim().to_owned()
+    }
+
+    /// Reads a field and checks it with `parse`. `expected` describes its form.
+    fn value<T>(
+        &mut self,
+        (name, width): (&str, usize),
+        expected: &'static str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<T, Problem> {
+        let field = self.raw(width);
+        parse(&field).ok_or_else(|| Fault::value(name, &field, expected).at(self.number))
+    }
+
+    fn number(&mut self, name: &str, width: usize) -> Result<u64, Problem> {
+        self.value((name, width), "digits", text::number)
+    }
+
+    fn digits(&mut self, name: &str, width: usize) -> Result<String, Problem> {
+        Ok(format!("{:0width$}", self.number(name, width)?))
+    }
+
+    /// Reads a bank, a branch and an account, with `gap` unused bytes before the account.
+    fn party(&mut self, gap: usize) -> Result<Party, Problem> {
+        let member_id = Some(self.digits("the bank code", 4)?);
+        self.raw(15);
+        let branch = Some(self.digits("the branch code", 3)?);
+        self.raw(15 + gap);
+        Ok(Party {
+            name: String::new(),
+            bank: Some(Agent { bic: None, clearing_system: Some("JPZGN".to_owned()), member_id }),
+            branch,
+            account_type: Some(self.digits("the account type", 1)?),
+            account: self.digits("the account number", 7)?,
+        })
+    }
+
+    fn header(&mut self, today: Date) -> Result<Batch, Problem> {
+        self.value(("the file type", 2), "21", |kind| (kind == "21").then_some(()))?;
+        self.value(("the character code", 1), "0 (JIS)", |code| (code == "0").then_some(()))?;
+        let (id, name) = (self.digits("the client code", 10)?, self.text(40));
+        let date = self.value(("the date", 4), "MMDD", |text| nearest_date(text, today))?;
+        Ok(Batch { id, debtor: Party { name, ..self.party(0)? }, date, transfers: Vec::new() })
+    }
+
+    fn transfer(&mut self) -> Result<Transfer, Problem> {
+        let (party, name) = (self.party(4)?, self.text(30));
+        let positive = |text: &str| text::number(text).filter(|yen| *yen > 0).map(Decimal::whole);
+        let amount = self.value(("the amount", 10), "digits and not zero", positive)?;
+        self.raw(1);
+        Ok(Transfer {
+            line: self.number,
+            creditor: Party { name, ..party },
+            amount,
+            currency: "JPY".to_owned(),
+            end_to_end_id: None,
+            remittance: self.text(20),
+        })
+    }
+
+    fn check_trailer(&mut self, transfers: &[Transfer]) -> Result<(), Problem> {
+        let (count, stated) = (self.number("the count", 6)?, self.number("the total", 12)?);
+        let (stated, sum) =
+            (Decimal::whole(stated), Decimal::sum(transfers.iter().map(|it| it.amount)));
+        let fault = match sum {
+            _ if count != transfers.len() as u64 => Fault::Count(count, transfers.len()),
+            Some(sum) if count > 0 && sum == stated => return Ok(()),
+            Some(sum) if count > 0 => Fault::Sum("trailer", stated, sum),
+            _ => Fault::Empty,
+        };
+        Err(fault.at(self.number))
+    }
+}
+
+/// Completes `MMDD` with the year that puts it within half a year of today.
+fn nearest_date(text: &str, today: Date) -> Option<Date> {
+    let (month, day) = text.split_at_checked(2)?;
+    let (month, day): (i8, i8) = (text::number(month)?, text::number(day)?);
+    let years = match month - today.month() {
+        7.. => -1,
+        ..=-7 => 1,
+        _ => 0,
+    };
+    Date::new(today.year() + years, month, day).ok()
+}
+
+/// Splits a file into records, with or without line breaks between them.
+fn records(bytes: &[u8]) -> Result<Vec<Record<'_>>, Problem> {
+    let (mut rest, mut records) = (bytes.strip_suffix(END_OF_FILE).unwrap_or(bytes), Vec::new());
+    while !rest.is_empty() {
+        let number = records.len() + 1;
+        let is_legal = |byte: &u8| matches!(byte, 0x20..=0x7e | 0xa1..=0xdf);
+        let split = rest.split_at_checked(RECORD_BYTES);
+        let Some((record, after)) = split.filter(|(record, _)| record.iter().all(is_legal)) else {
+            let why = "a record must be 120 half-width characters in Shift_JIS".to_owned();
+            return Err(Fault::Syntax("Zengin file", why).at(number));
+        };
+        records.push(Record { rest: record, number });
+        let breaks = after.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
+        rest = after.split_at(breaks).1;
+    }
+    Ok(records)
+}
+
+/// Reads the batches of a file. Its dates have no year, so they are taken to be near `today`.
+///
+/// # Errors
+/// The first [`Problem`], including a trailer that does not match and a missing end record.
+pub fn read(bytes: &[u8], today: Date) -> Result<Vec<Batch>, Problem> {
+    text::check_size(bytes)?;
+    let records = records(bytes)?;
+    let (last, mut count) = (records.len(), 0);
+    let (mut batches, mut open) = (Vec::new(), None::<Batch>);
+    for mut record in records {
+        match (record.raw(1).as_str(), &mut open) {
+            ("1", None) => open = Some(record.header(today)?),
+            ("2", Some(_)) if count == PAYMENTS_MAX => {
+                return Err(Fault::Limit(PAYMENTS_MAX, "payments").at(record.number));
+            }
+            ("2", Some(batch)) => {
+                batch.transfers.push(record.transfer()?);
+                count += 1;
+            }
+            ("8", Some(batch)) => {
+                record.check_trailer(&batch.transfers)?;
+                batches.extend(open.take());
+            }
+            ("9", None) if record.number == last && !batches.is_empty() => return Ok(batches),
+            (kind, _) => {
+                let expected = "in the order header (1), data (2), trailer (8), end (9)";
+                return Err(Fault::value("the record type", kind, expected).at(record.number));
+            }
+        }
+    }
+    Err(Fault::Missing("end record".to_owned()).at(last.max(1)))
+}

@@ -1,0 +1,94 @@
+//! Tests of Zengin bulk transfers, `pain.001` and `pain.002`.
+
+use crate::schema::{HEADER, assert_valid};
+use jiff::civil::date;
+use kanjo_bank_files::iso20022::pain::{self, Status};
+use kanjo_bank_files::{Decimal, zengin};
+
+const PAIN_001: &str = include_str!("../cases/pain.001.xml");
+const BULK_TRANSFER: &[u8] = include_bytes!("../cases/bulk-transfer.txt");
+
+#[test]
+fn a_bulk_transfer_is_read_with_or_without_line_breaks() {
+    let unbroken: Vec<u8> =
+        BULK_TRANSFER.iter().copied().filter(|it| !b"\r\n".contains(it)).collect();
+    for bytes in [BULK_TRANSFER, &unbroken, &[BULK_TRANSFER, b"\x1a"].concat()] {
+        let batches = zengin::transfer::read(bytes, date(2026, 12, 28)).expect("valid");
+        let [batch] = batches.as_slice() else { panic!("{batches:?}") };
+        assert_eq!((&*batch.id, batch.date), ("0000012345", date(2027, 1, 5)));
+        assert_eq!((&*batch.debtor.name, &*batch.debtor.account), ("ｶ)ｱｻｼﾖｳｼﾞ", "1234567"));
+        let (first, payee) = (&batch.transfers[0], &batch.transfers[0].creditor);
+        assert_eq!((first.amount, &*first.remittance), (Decimal::whole(1_500), "INV-7"));
+        assert_eq!((&*payee.name, &*payee.account), ("ﾔﾏﾀﾞ ﾀﾛｳ", "0076543"));
+        assert_eq!(payee.bank.as_ref().and_then(|it| it.member_id.as_deref()), Some("0005"));
+        assert_eq!((payee.branch.as_deref(), batch.transfers[1].line), (Some("123"), 3));
+    }
+}
+
+#[test]
+fn a_damaged_bulk_transfer_is_refused() {
+    let read = |bytes: &[u8]| zengin::transfer::read(bytes, date(2026, 12, 28));
+    for (record, offset, byte, why) in [
+        (0, 1, b'9', "line 1: the file type is '91'"),
+        (0, 54, b'2', "line 1: the date is '2105'"),
+        (1, 50, 0x88, "line 2: malformed"),
+        (1, 80, b' ', "line 2: the amount"),
+        (1, 89, b'1', "line 4: the stated sum (trailer) is 2400, but the payments add up to 2401"),
+        (2, 0, b'1', "line 3: the record type"),
+        (3, 6, b'3', "line 4: the stated count of payments is 3"),
+    ] {
+        let mut bytes = BULK_TRANSFER.to_vec();
+        bytes[record * 122 + offset] = byte;
+        let problem = read(&bytes).expect_err(why).to_string();
+        assert!(problem.starts_with(why), "{problem}");
+    }
+    assert!((0..BULK_TRANSFER.len() - 2).all(|length| read(&BULK_TRANSFER[..length]).is_err()));
+    assert!(read(&BULK_TRANSFER.repeat(2)).is_err(), "records after the end");
+}
+
+#[test]
+fn an_initiation_is_read_and_checked() {
+    assert_valid(PAIN_001, "pain001/templates/pain.001.001.03/pain.001.001.03");
+    let newer = PAIN_001.replace("001.03", "001.09").replace("2027-01-05", "<Dt>2027-01-05</Dt>");
+    for text in [PAIN_001, &newer] {
+        let batch = &pain::read(text.as_bytes()).expect("valid").batches[0];
+        assert_eq!((batch.date, &*batch.debtor.account), (date(2027, 1, 5), "1234567"));
+        let first = &batch.transfers[0];
+        assert_eq!((first.amount, &*first.remittance), (Decimal::whole(1_500), "Invoice 7"));
+        assert_eq!(
+            (&*first.creditor.name, first.creditor.branch.as_deref()),
+            ("山田", Some("123"))
+        );
+    }
+    for (from, to, why) in [
+        ("<NbOfTxs>2", "<NbOfTxs>3", "count of payments is 3"),
+        (">900<", ">901<", "add up to 2401"),
+        (">TRF<", ">CHK<", "PmtMtd is 'CHK'"),
+        ("InstdAmt", "EqvtAmt", "no Amt/InstdAmt"),
+        ("CstmrCdtTrfInitn", "CstmrDrctDbtInitn", "expected a pain.001"),
+    ] {
+        let problem = pain::read(PAIN_001.replace(from, to).as_bytes()).expect_err(why);
+        assert!(problem.to_string().contains(why), "{problem}");
+    }
+}
+
+#[test]
+fn a_status_report_is_valid_and_names_each_transfer() {
+    let original = pain::read(PAIN_001.as_bytes()).expect("valid");
+    let rejected = Status::Rejected { code: "AM04", detail: "<&\n>".repeat(50) };
+    for (statuses, group) in [
+        ([Status::Settled, Status::Settled], "ACSC"),
+        ([Status::Pending, rejected.clone()], "PDNG"),
+        ([Status::Settled, rejected.clone()], "PART"),
+        ([rejected.clone(), rejected], "RJCT"),
+    ] {
+        let mut statuses = statuses.into_iter();
+        let report = pain::write_status(HEADER, &original, |_, _| statuses.next().expect("two"));
+        let report = report.expect("valid");
+        assert_valid(&report, "pain001/pain002/schemas/pain.002.001.03");
+        assert!(
+            report.contains(&format!("<GrpSts>{group}<")) && report.contains(">E-2<"),
+            "{report}"
+        );
+    }
+}

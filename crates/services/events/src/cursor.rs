@@ -1,0 +1,79 @@
+//! The durable cursor: the place in a ledger's events up to which everything is acknowledged.
+//!
+//! # Invariants
+//! - The file is replaced atomically and synced, so a crash leaves the old or the new cursor.
+//! - One relay at a time uses it. The lock is on `FILE.lock`, because replacing a file would
+//!   release a lock on the file itself.
+//! - A damaged file is an error: starting anywhere else would skip or repeat events.
+
+use crate::RelayError;
+use kanjo_api::events::EventId;
+use kanjo_auth::files::write_private;
+use kanjo_types::ChainId;
+use serde::{Deserialize, Serialize};
+use std::fs::{File, TryLockError};
+use std::io::ErrorKind;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+/// The content of a cursor file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Cursor {
+    /// The ledger.
+    pub chain: ChainId,
+    /// Delivery continues after this id.
+    pub after: EventId,
+}
+
+impl Cursor {
+    /// Reads a cursor file, also while a relay uses it. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Returns [`RelayError::File`] if the file is unreadable or not a cursor.
+    pub fn read(path: &Path) -> Result<Option<Self>, RelayError> {
+        let json = match std::fs::read(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(|error| RelayError::file(path, error))?,
+        };
+        let invalid = |error| RelayError::file(path, format!("not a cursor file ({error})"));
+        serde_json::from_slice(&json).map(Some).map_err(invalid)
+    }
+
+    /// Checks that the cursor belongs to the ledger that a node serves.
+    ///
+    /// # Errors
+    /// Returns [`RelayError::WrongChain`].
+    pub fn check_chain(self, node: ChainId) -> Result<(), RelayError> {
+        match self.chain == node {
+            true => Ok(()),
+            false => Err(RelayError::WrongChain { cursor: self.chain, node }),
+        }
+    }
+}
+
+/// The exclusive right to write a cursor file.
+pub(crate) struct CursorFile {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl CursorFile {
+    pub(crate) fn lock(path: &Path) -> Result<Self, RelayError> {
+        let mut options = File::options();
+        let lock = options.append(true).create(true).mode(0o600);
+        let lock = lock.open(path.with_added_extension("lock"));
+        let lock = lock.map_err(|error| RelayError::file(path, error))?;
+        match lock.try_lock() {
+            Ok(()) => Ok(Self { path: path.to_owned(), _lock: lock }),
+            Err(TryLockError::WouldBlock) => Err(RelayError::Locked(path.to_owned())),
+            Err(TryLockError::Error(error)) => Err(RelayError::file(path, error)),
+        }
+    }
+
+    pub(crate) fn write(&self, cursor: Cursor) -> Result<(), RelayError> {
+        let json = serde_json::to_string(&cursor);
+        let json = json.map_err(|error| RelayError::file(&self.path, error))?;
+        Ok(write_private(&self.path, format!("{json}\n").as_bytes())?)
+    }
+}

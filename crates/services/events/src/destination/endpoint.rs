@@ -1,0 +1,121 @@
+//! A destination's URL, TLS settings and credentials. No error repeats the URL, which may hold a
+//! secret.
+
+use crate::RelayError;
+use kanjo_auth::files::read_private;
+use kanjo_auth::rustls::ClientConfig;
+use kanjo_auth::{ClientAuth, is_safe_for_secrets};
+use std::path::{Path, PathBuf};
+use url::Url;
+use zeroize::Zeroizing;
+
+/// Maximum length of a user name or password, in bytes.
+const LOGIN_BYTES_MAX: usize = 16 << 10;
+
+/// Where a destination is, and how the connection is secured.
+#[derive(Clone, Default)]
+pub struct Endpoint {
+    /// The URL, without credentials.
+    pub url: String,
+    /// A PEM file of the certificate authorities to trust instead of the operating system's.
+    pub ca: Option<PathBuf>,
+    /// The PEM files of a client certificate and of its private key.
+    pub certificate: Option<(PathBuf, PathBuf)>,
+    /// Whether another machine may be reached without TLS.
+    pub allow_plaintext: bool,
+}
+
+/// A validated endpoint.
+pub(super) struct Address {
+    pub url: Url,
+    /// An IPv6 address is in brackets.
+    pub host: String,
+    pub port: u16,
+    pub is_tls: bool,
+    pub tls: ClientConfig,
+}
+
+impl Address {
+    pub(super) fn origin(&self) -> String {
+        format!("{}://{}:{}", self.url.scheme(), self.host, self.port)
+    }
+}
+
+impl Endpoint {
+    /// Validates the endpoint for a scheme, given with its default ports without and with TLS.
+    pub(super) fn resolve(&self, protocol: (&str, u16, u16)) -> Result<Address, RelayError> {
+        let (scheme, plain_port, tls_port) = protocol;
+        let invalid = || {
+            RelayError::Setting(
+                "the URL must look like https://host/path for a webhook, amqps://host/vhost for \
+                 AMQP, or mqtts://host for MQTT",
+            )
+        };
+        let url = Url::parse(&self.url).map_err(|_| invalid())?;
+        let is_tls = match url.scheme().strip_prefix(scheme) {
+            Some("") => false,
+            Some("s") => true,
+            _ => return Err(invalid()),
+        };
+        let host = url.host_str().filter(|_| url.fragment().is_none()).ok_or_else(invalid)?;
+        let is_local = format!("http://{host}").parse().is_ok_and(|it| is_safe_for_secrets(&it));
+        let problem = if !url.username().is_empty() || url.password().is_some() {
+            "other users can see a URL in the process list; give a broker --login-file instead"
+        } else if !is_tls && !is_local && !self.allow_plaintext {
+            "events go to another machine only with TLS (https, amqps or mqtts), unless you pass \
+             --allow-plaintext"
+        } else if !is_tls && (self.ca.is_some() || self.certificate.is_some()) {
+            "certificates need a URL with TLS: https, amqps or mqtts"
+        } else {
+            let (ca, certificate) = (self.ca.clone(), self.certificate.clone());
+            let tls = ClientAuth { ca, certificate, ..ClientAuth::default() }.tls()?;
+            let port = url.port().unwrap_or(if is_tls { tls_port } else { plain_port });
+            return Ok(Address { host: host.to_owned(), port, is_tls, tls, url });
+        };
+        Err(RelayError::Setting(problem))
+    }
+}
+
+/// A broker's user name and password.
+pub struct Login {
+    pub(super) user: String,
+    pub(super) password: Zeroizing<String>,
+}
+
+impl Login {
+    /// Reads `USER:PASSWORD` from a file that only its owner can open.
+    ///
+    /// # Errors
+    /// Returns [`RelayError`] if the file is unreadable, exposed or has another form.
+    pub fn read(path: &Path) -> Result<Self, RelayError> {
+        let bytes = read_private(path)?;
+        let line = str::from_utf8(&bytes).unwrap_or_default().trim_end_matches(['\r', '\n']);
+        let is_valid = line.len() <= LOGIN_BYTES_MAX && !line.contains(char::is_control);
+        let parts = line.split_once(':').filter(|(user, _)| is_valid && !user.is_empty());
+        let (user, password) =
+            parts.ok_or_else(|| RelayError::file(path, "expected one line: USER:PASSWORD"))?;
+        Ok(Self { user: user.to_owned(), password: password.to_owned().into() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn origin(url: &str, allow_plaintext: bool) -> Result<String, RelayError> {
+        let endpoint = Endpoint { url: url.to_owned(), allow_plaintext, ..Endpoint::default() };
+        Ok(endpoint.resolve(("amqp", 5672, 5671))?.origin())
+    }
+
+    #[test]
+    fn another_machine_needs_tls_and_a_url_holds_no_credentials() {
+        assert_eq!(origin("amqps://mq.example/secret", false).unwrap(), "amqps://mq.example:5671");
+        assert_eq!(origin("amqp://[::1]:9", false).unwrap(), "amqp://[::1]:9");
+        assert_eq!(origin("amqp://10.0.0.1", true).unwrap(), "amqp://10.0.0.1:5672");
+        let remote = ["amqp://10.0.0.1", "amqp://localhost.example", "amqp://localhost@10.0.0.1"];
+        let malformed = ["amqps://me:secret@mq", "mqtt://localhost", "amqpx://localhost", "amqp:"];
+        for bad in remote.into_iter().chain(malformed) {
+            assert!(!origin(bad, false).expect_err(bad).to_string().contains("secret"));
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Webhook secrets and signatures, as in Standard Webhooks.
+//!
+//! A secret file is private and has one `whsec_…` secret per line, newest first. The relay reads it
+//! for every request and signs with every secret, so a rotation needs no restart, and the receiver
+//! can switch at any time during it.
+
+use crate::RelayError;
+use crate::error::random;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use kanjo_auth::files::{read_private, write_private};
+use standardwebhooks::Webhook;
+use std::ops::RangeInclusive;
+use std::path::Path;
+use zeroize::Zeroizing;
+
+const PREFIX: &str = "whsec_";
+/// The key sizes that the specification allows, in bytes.
+const KEY_BYTES: RangeInclusive<usize> = 24..=64;
+/// Maximum number of secrets in a file.
+const SECRETS_MAX: usize = 4;
+
+/// The secrets of a file, newest first.
+pub struct Secrets(Zeroizing<Vec<String>>);
+
+fn is_secret(text: &str) -> bool {
+    let key = text.strip_prefix(PREFIX).and_then(|key| STANDARD.decode(key).ok());
+    key.map(Zeroizing::new).is_some_and(|key| KEY_BYTES.contains(&key.len()))
+}
+
+impl Secrets {
+    /// Generates one secret.
+    ///
+    /// # Errors
+    /// Fails if the operating system has no random numbers.
+    pub fn generate() -> Result<Self, RelayError> {
+        let key = Zeroizing::new(random::<32>()?);
+        Ok(Self(vec![format!("{PREFIX}{}", STANDARD.encode(key.as_slice()))].into()))
+    }
+
+    /// Reads a secret file.
+    ///
+    /// # Errors
+    /// Fails if other users can read the file, or it holds anything but one to four secrets.
+    pub fn read(path: &Path) -> Result<Self, RelayError> {
+        let bytes = read_private(path)?;
+        let lines = str::from_utf8(&bytes).unwrap_or_default().split_whitespace();
+        let secrets = Self(lines.map(str::to_owned).collect::<Vec<_>>().into());
+        if (1..=SECRETS_MAX).contains(&secrets.count()) && secrets.0.iter().all(|it| is_secret(it))
+        {
+            return Ok(secrets);
+        }
+        let expected = "expected one to four lines, each 'whsec_' and 24 to 64 bytes in Base64";
+        Err(RelayError::file(path, expected))
+    }
+
+    /// Replaces a secret file atomically.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written.
+    pub fn write(&self, path: &Path) -> Result<(), RelayError> {
+        Ok(write_private(path, Zeroizing::new(self.0.join("\n") + "\n").as_bytes())?)
+    }
+
+    /// Adds a new secret, and keeps the others valid.
+    ///
+    /// # Errors
+    /// Fails if there are four already.
+    pub fn rotate(&mut self) -> Result<(), RelayError> {
+        if self.count() >= SECRETS_MAX {
+            return Err(RelayError::Setting(
+                "the file has four secrets; retire the old ones first",
+            ));
+        }
+        self.0.insert(0, Self::generate()?.newest().to_owned());
+        Ok(())
+    }
+
+    /// Removes all secrets but the newest.
+    pub fn retire(&mut self) {
+        self.0.truncate(1);
+    }
+
+    /// Returns the newest secret.
+    #[must_use]
+    pub fn newest(&self) -> &str {
+        self.0.first().map_or("", String::as_str)
+    }
+
+    /// Returns the number of secrets.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns the value of the header `webhook-signature`.
+    pub(crate) fn sign(
+        &self,
+        id: &str,
+        time_s: i64,
+        body: &[u8],
+    ) -> Result<String, standardwebhooks::WebhookError> {
+        let signatures = self.0.iter().map(|secret| Webhook::new(secret)?.sign(id, time_s, body));
+        Ok(signatures.collect::<Result<Vec<_>, _>>()?.join(" "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Result<Secrets, RelayError> {
+        let dir = tempfile::tempdir().unwrap();
+        write_private(&dir.path().join("secret"), text.as_bytes()).unwrap();
+        Secrets::read(&dir.path().join("secret"))
+    }
+
+    /// The vector is the one that all reference libraries of Standard Webhooks test.
+    #[test]
+    fn a_signature_matches_the_reference_vector_during_a_rotation() {
+        const SIGNATURE: &str = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
+        let sign = |secrets: &Secrets| {
+            let body = br#"{"test": 2432232314}"#;
+            secrets.sign("msg_p5jXN8AQM9LWM0D4loKWxJek", 1_614_265_330, body).unwrap()
+        };
+        let mut secrets = read("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n").unwrap();
+        assert_eq!(sign(&secrets), SIGNATURE);
+        secrets.rotate().unwrap();
+        let both = sign(&secrets);
+        secrets.retire();
+        assert_eq!(both, format!("{} {SIGNATURE}", sign(&secrets)));
+    }
+
+    #[test]
+    fn empty_short_and_malformed_secrets_are_refused_without_being_shown() {
+        for bad in ["", "whsec_", "whsec_c2hvcnQ=", "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"] {
+            let error = read(bad).err().expect(bad).to_string();
+            assert!(!error.contains("c2hv") && !error.contains("MfKQ"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Commands: the requests that change the ledger, from their headers to their response.
+
+use super::Api;
+use crate::directory::client_of;
+use crate::idempotency::{Intent, Receipt};
+use crate::manager::Manager;
+use crate::problem::{self, Result};
+use axum::Json;
+use axum::extract::{FromRequest, Request};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use kanjo_auth::{Denial, Principal, Scope};
+use kanjo_http::ApiError;
+use kanjo_http::extract::parse_json;
+use kanjo_types::transaction::RefusalError;
+use kanjo_types::{Operation, Refusal};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Request header: repeats of a request with the same value have no further effect.
+pub(super) const KEY_HEADER: &str = "Idempotency-Key";
+/// Response header: an earlier request got this response.
+pub(super) const REPLAYED_HEADER: &str = "Idempotent-Replayed";
+/// Maximum length of an idempotency key, in bytes.
+pub(super) const KEY_BYTES_MAX: usize = 255;
+/// Maximum size of a body, in bytes. The largest label fits even if all of it is escaped.
+const BODY_BYTES_MAX: usize = 64 << 10;
+/// Timeout for receiving a body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A request with the body `T`. An empty body counts as `{}`.
+pub(super) struct Command<T> {
+    api: Arc<Api>,
+    rights: Rights,
+    intent: Intent,
+    body: T,
+}
+
+/// What a client may do beyond calling the route.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rights {
+    may_fund: bool,
+}
+
+impl Rights {
+    /// Checks that the client may take money from the treasury, or out of the manager's wallets.
+    pub(super) fn require_fund(self, field: &str) -> Result<()> {
+        let denial = || ApiError::from(Denial::Scope(Scope::Fund)).field(field).withheld();
+        self.may_fund.then_some(()).ok_or_else(denial)
+    }
+}
+
+fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>> {
+    let mut values = headers.get_all(KEY_HEADER).iter();
+    let Some(value) = values.next() else { return Ok(None) };
+    let is_valid = |key: &&str| {
+        let is_visible = key.bytes().all(|byte| byte.is_ascii_graphic());
+        is_visible && (1..=KEY_BYTES_MAX).contains(&key.len()) && values.next().is_none()
+    };
+    let detail = "Send one Idempotency-Key of 1 to 255 visible ASCII characters, such as a UUID.";
+    value.to_str().ok().filter(is_valid).map(Some).ok_or(ApiError::bad_request(detail, KEY_HEADER))
+}
+
+fn check_media_type(headers: &HeaderMap) -> Result<()> {
+    let Some(sent) = headers.get(header::CONTENT_TYPE) else { return Ok(()) };
+    let essence = sent.to_str().unwrap_or_default().split(';').next().unwrap_or_default().trim();
+    // The second is what `curl -d` declares. The body must be JSON all the same.
+    let accepted = ["application/json", "application/x-www-form-urlencoded"];
+    if accepted.iter().any(|accepted| essence.eq_ignore_ascii_case(accepted)) {
+        return Ok(());
+    }
+    let (status, detail) =
+        (StatusCode::UNSUPPORTED_MEDIA_TYPE, "Send the body as application/json.");
+    Err(ApiError::new(status, "unsupported_media_type", detail).field("content-type"))
+}
+
+impl<T: Serialize + DeserializeOwned> FromRequest<Arc<Api>> for Command<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, api: &Arc<Api>) -> Result<Self> {
+        let (parts, body) = request.into_parts();
+        let principal = parts.extensions.get::<Principal>().ok_or(Denial::NoCredential)?;
+        let client = client_of(principal.name().ok_or(Denial::NoCredential)?);
+        let read = tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, BODY_BYTES_MAX));
+        let read = read.await.map_err(|_| {
+            let detail = "The body took too long to arrive; nothing was executed.";
+            ApiError::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", detail)
+        })?;
+        let bytes =
+            read.map_err(|_| RefusalError::new(Refusal::TooLarge, "body: at most 64 KiB"))?;
+        check_media_type(&parts.headers)?;
+        let body: T = parse_json(if bytes.is_empty() { b"{}" } else { &bytes })?;
+        let canonical = serde_json::to_string(&body);
+        let canonical = canonical.map_err(|it| ApiError::bad_request(it.to_string(), "body"))?;
+        let intent =
+            Intent::new(client, idempotency_key(&parts.headers)?, parts.uri.path(), &canonical);
+        let rights = Rights { may_fund: principal.has(Scope::Fund) };
+        Ok(Self { api: api.clone(), rights, intent, body })
+    }
+}
+
+impl<T: Send + 'static> Command<T> {
+    /// Executes the operations that `plan` returns. `render` describes the successful transaction,
+    /// which for a repeat is the first one, and may use only facts that never change.
+    pub(super) async fn run<R: Serialize + 'static>(
+        self,
+        plan: impl FnOnce(&Manager, Rights, T) -> Result<Vec<Operation>> + Send + 'static,
+        render: fn(&Manager, &Receipt) -> Result<R>,
+    ) -> Result<Response> {
+        let Self { api, rights, intent, body } = self;
+        let respond = move |manager: &Manager| {
+            let receipt = manager.execute(&intent, plan(manager, rights, body))?;
+            let response = match receipt.failure.clone() {
+                Some(failure) => ApiError::from(failure).into_response(),
+                None => {
+                    // Money has moved, so no error may say that nothing happened.
+                    let unknown =
+                        |it: ApiError| problem::outcome_unknown(receipt.id, it.body.detail);
+                    Json(render(manager, &receipt).map_err(unknown)?).into_response()
+                }
+            };
+            let replayed = receipt.is_replayed.then_some([(REPLAYED_HEADER, "true")]);
+            Ok((replayed, response).into_response())
+        };
+        api.blocking(respond).await
+    }
+}

@@ -1,0 +1,269 @@
+//! Customers: create, list, show, update and close them; and their balances.
+
+use super::command::Command;
+use super::fields::{Decimal, Label, NoFields, SignedDecimal, labelled_request};
+use super::{Api, unexpected};
+use crate::idempotency::Receipt;
+use crate::manager::Manager;
+use crate::parties::{Address, check_external_id};
+use crate::problem::{self, Result};
+use axum::Json;
+use axum::extract::State;
+use axum::response::Response;
+use kanjo_api::accounts::AccountQuery;
+use kanjo_api::{BalanceView, schema};
+use kanjo_http::extract::{Path, Query};
+use kanjo_types::label::LabelTarget;
+use kanjo_types::{Operation, SignedAmount, UserId, WalletId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use utoipa::{IntoParams, ToSchema};
+
+/// The number of users that are examined for a page, unless the request says otherwise.
+const PAGE_DEFAULT: usize = 100;
+
+/// The path of a customer.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(super) struct CustomerPath {
+    /// The customer's id or external id.
+    #[param(example = "alice")]
+    pub customer: String,
+}
+
+labelled_request! {
+    /// A new customer.
+    #[schema(examples(json!({"external_id": "alice", "category": "retail", "metadata": {"plan": "basic"}})))]
+    struct NewCustomer {}
+}
+
+/// The new category and metadata of a customer. What is left out is removed.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CustomerUpdate {
+    /// The category.
+    #[schema(min_length = 1, max_length = 64, examples("retail"))]
+    category: Option<String>,
+    /// Free-form pairs.
+    #[serde(default)]
+    metadata: BTreeMap<String, String>,
+}
+
+/// A customer: a user of the ledger with one wallet, for whom the manager signs.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Customer {
+    /// The customer's id, which is that of its user.
+    #[schema(value_type = schema::UserId)]
+    id: UserId,
+    /// The wallet, to which anyone on the ledger can pay.
+    #[schema(value_type = schema::WalletId)]
+    wallet: WalletId,
+    #[serde(flatten)]
+    label: Label,
+}
+
+/// A customer and its current state.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct CustomerDetails {
+    #[serde(flatten)]
+    customer: Customer,
+    /// Whether the wallet is closed.
+    closed: bool,
+}
+
+/// A customer whose wallet has been closed.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct ClosedCustomer {
+    /// The customer's id.
+    #[schema(value_type = schema::UserId)]
+    id: UserId,
+    /// Always true.
+    #[schema(examples(true))]
+    closed: bool,
+}
+
+/// A page of customers.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct CustomerPage {
+    /// The customers. A page can be short or empty although later ones are not.
+    customers: Vec<Customer>,
+    /// Pass as `cursor`, with the same filters, to get the next page; null on the last page.
+    next_cursor: Option<String>,
+}
+
+/// The filters and the position of a listing.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct CustomerQuery {
+    /// Only the customer with this external id.
+    external_id: Option<String>,
+    /// Only customers of this category.
+    category: Option<String>,
+    /// The `next_cursor` of the previous page.
+    cursor: Option<String>,
+    /// The page size; 100 by default.
+    #[param(minimum = 1, maximum = 256)]
+    limit: Option<usize>,
+}
+
+/// The money of a wallet in one token.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Balance {
+    /// The token's symbol.
+    #[schema(examples("JPY"))]
+    token: String,
+    /// The balance, which does not include held money.
+    balance: SignedDecimal,
+    /// The money that open holds reserve, with their fees.
+    held: Decimal,
+    /// The most that could be paid now, given the wallet's credit line, floor and debts.
+    available: Decimal,
+}
+
+/// The balances of a wallet.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Balances {
+    /// One balance for each token that the wallet has ever held.
+    balances: Vec<Balance>,
+}
+
+impl Manager {
+    fn customer_view(&self, id: UserId, label: Option<impl Into<Label>>) -> Customer {
+        let label = label.map(Into::into).unwrap_or_default();
+        Customer { id, wallet: WalletId::derive(self.chain, id, 0), label }
+    }
+}
+
+/// Creates a customer with an empty wallet.
+#[utoipa::path(post, path = "/v1/customers", tag = "customers", operation_id = "create_customer",
+    request_body = NewCustomer, responses((status = 200, description = "The customer.", body = Customer)))]
+pub(super) async fn create(command: Command<NewCustomer>) -> Result<Response> {
+    let plan = |manager: &Manager, _, request: NewCustomer| {
+        request.external_id.as_deref().map_or(Ok(()), check_external_id)?;
+        // A predictable number would let a stranger register the user first. The manager's is 0.
+        let number = getrandom::u64().map_err(problem::signing_unavailable)?.max(1);
+        let owner = UserId::derive(manager.chain, &manager.access, number);
+        Ok(vec![
+            Operation::CreateUser { access: manager.access.clone(), number },
+            Operation::CreateWallet { owner, number: 0 },
+            request.label().on(LabelTarget::User(owner)),
+        ])
+    };
+    let render = |manager: &Manager, receipt: &Receipt| {
+        let Some(Operation::CreateWallet { owner, .. }) = receipt.body.operations.get(1) else {
+            return Err(unexpected(receipt));
+        };
+        let label = Label::of(&receipt.body);
+        let wallet = manager.created(*owner, label.external_id.clone()).wallet;
+        Ok(Customer { id: *owner, wallet, label })
+    };
+    command.run(plan, render).await
+}
+
+/// Replaces a customer's category and metadata.
+#[utoipa::path(post, path = "/v1/customers/{customer}", tag = "customers", operation_id = "update_customer",
+    params(CustomerPath), request_body = CustomerUpdate,
+    responses((status = 200, description = "The customer.", body = Customer)))]
+pub(super) async fn update(
+    Path(path): Path<CustomerPath>,
+    command: Command<CustomerUpdate>,
+) -> Result<Response> {
+    let plan = move |manager: &Manager, _, CustomerUpdate { category, metadata }| {
+        let (id, party) = manager.customer(&path.customer, "customer")?;
+        let label = Label { external_id: party.external_id, category, metadata };
+        Ok(vec![label.on(LabelTarget::User(id))])
+    };
+    let render = |manager: &Manager, receipt: &Receipt| match receipt.body.operations.first() {
+        Some(Operation::Label { target: LabelTarget::User(id), .. }) => {
+            Ok(manager.customer_view(*id, Some(Label::of(&receipt.body))))
+        }
+        _ => Err(unexpected(receipt)),
+    };
+    command.run(plan, render).await
+}
+
+/// Closes a customer's wallet, which must be empty. It can then neither pay nor be paid. The
+/// customer keeps its external id and its statements.
+#[utoipa::path(post, path = "/v1/customers/{customer}/close", tag = "customers", operation_id = "close_customer",
+    params(CustomerPath), responses((status = 200, description = "The wallet is closed.", body = ClosedCustomer)))]
+pub(super) async fn close(
+    Path(path): Path<CustomerPath>,
+    command: Command<NoFields>,
+) -> Result<Response> {
+    let plan = move |manager: &Manager, _, _| {
+        let (id, party) = manager.customer(&path.customer, "customer")?;
+        Ok(Label::default().around(Operation::CloseWallet { wallet: party.wallet }, Some(id)))
+    };
+    let render = |_: &Manager, receipt: &Receipt| {
+        let id = *receipt.body.parties().first().ok_or_else(|| unexpected(receipt))?;
+        Ok(ClosedCustomer { id, closed: true })
+    };
+    command.run(plan, render).await
+}
+
+/// Returns a customer.
+#[utoipa::path(get, path = "/v1/customers/{customer}", tag = "customers", operation_id = "get_customer",
+    params(CustomerPath), responses((status = 200, description = "The customer.", body = CustomerDetails)))]
+pub(super) async fn get(
+    State(api): State<Arc<Api>>,
+    Path(path): Path<CustomerPath>,
+) -> Result<Json<CustomerDetails>> {
+    api.blocking(move |manager| {
+        let (id, party) = manager.customer(&path.customer, "customer")?;
+        let label = manager.client.user(id).map_err(problem::of_query)?.label;
+        let wallet = manager.client.wallet_page(party.wallet, Default::default());
+        let closed = wallet.map_err(problem::of_query)?.closed;
+        Ok(Json(CustomerDetails { customer: manager.customer_view(id, label), closed }))
+    })
+    .await
+}
+
+/// Lists the customers, including those whose wallets are closed.
+#[utoipa::path(get, path = "/v1/customers", tag = "customers", operation_id = "list_customers",
+    params(CustomerQuery), responses((status = 200, description = "A page of customers.", body = CustomerPage)))]
+pub(super) async fn list(
+    State(api): State<Arc<Api>>,
+    Query(query): Query<CustomerQuery>,
+) -> Result<Json<CustomerPage>> {
+    api.blocking(move |manager| {
+        let CustomerQuery { external_id, category, cursor, limit } = query;
+        let (own, limit) = (Some(manager.user), limit.or(Some(PAGE_DEFAULT)));
+        let query =
+            AccountQuery { external_id, category, cursor, limit, namespace: own, parent: own };
+        let page = manager.client.users(&query).map_err(problem::of_query)?;
+        let mut customers = Vec::new();
+        for user in page.users {
+            // The manager's user may also have registered users who hold their own keys.
+            if manager.find(Address::Customer(user.id))?.is_some() {
+                customers.push(manager.customer_view(user.id, user.label));
+            }
+        }
+        Ok(Json(CustomerPage { customers, next_cursor: page.next_cursor }))
+    })
+    .await
+}
+
+/// Returns the balances of a customer, or with the name `treasury` those of the manager.
+#[utoipa::path(get, path = "/v1/customers/{customer}/balances", tag = "customers", operation_id = "get_balances",
+    params(CustomerPath), responses((status = 200, description = "The balances.", body = Balances)))]
+pub(super) async fn balances(
+    State(api): State<Arc<Api>>,
+    Path(path): Path<CustomerPath>,
+) -> Result<Json<Balances>> {
+    let balance = |view: BalanceView| Balance {
+        balance: SignedDecimal::new(
+            SignedAmount::between(view.overdraft.0, view.balance.0),
+            view.decimals,
+        ),
+        held: Decimal::new(view.reserved, view.decimals),
+        available: Decimal::new(view.available, view.decimals),
+        token: view.symbol,
+    };
+    api.blocking(move |manager| {
+        let wallet = manager.own_party(&path.customer, "customer")?.wallet;
+        let view = manager.client.wallet(wallet).map_err(problem::of_query)?;
+        Ok(Json(Balances { balances: view.balances.into_iter().map(balance).collect() }))
+    })
+    .await
+}

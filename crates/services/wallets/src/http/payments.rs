@@ -1,0 +1,409 @@
+//! Payments of all kinds: between wallets, top-ups, withdrawals and refunds.
+//!
+//! # Invariants
+//! - Without the scope `fund`, a client takes no money from the treasury, and moves none to a
+//!   wallet that the manager does not hold, except back to the wallet that paid it, or by capturing
+//!   a hold that a client with that scope has placed.
+
+use super::command::{Command, Rights};
+use super::fields::{Decimal, Label, labelled_request};
+use super::{Api, unexpected};
+use crate::idempotency::Receipt;
+use crate::manager::Manager;
+use crate::parties::{Party, PartyKind};
+use crate::problem::{self, Result};
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use kanjo_api::journal::JournalEntry;
+use kanjo_api::{TokenRef, TransactionView, schema};
+use kanjo_http::ApiError;
+use kanjo_http::extract::{Path, Query};
+use kanjo_types::journal::{PostingKind, Side};
+use kanjo_types::label::{LabelKind, LabelSubject};
+use kanjo_types::money::Role;
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::{Amount, Operation, PaymentId, ResultCode, TokenId, TransactionId};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use utoipa::{IntoParams, ToSchema};
+
+labelled_request! {
+    /// A payment to make.
+    struct NewPayment {
+        /// The payer: a customer's id or external id, or `treasury` (scope `fund`).
+        #[schema(examples("alice"))]
+        from: String,
+        /// The payee: a customer, `treasury`, or the id of any other wallet (scope `fund`).
+        #[schema(examples("treasury"))]
+        to: String,
+        /// The token.
+        token: TokenRef,
+        /// The amount. If the token has a fee, the payer pays that on top.
+        amount: Decimal,
+        /// A reference of at most 64 bytes, which both sides see.
+        #[serde(default)]
+        #[schema(max_length = 64)]
+        reference: String,
+    }
+}
+
+labelled_request! {
+    /// Money to put into a customer's wallet, or to take out of it.
+    struct Funding {
+        /// The customer's id or external id.
+        #[schema(examples("alice"))]
+        customer: String,
+        /// The token.
+        token: TokenRef,
+        /// The amount.
+        amount: Decimal,
+    }
+}
+
+labelled_request! {
+    /// A refund to make.
+    struct NewRefund {
+        /// The payment or capture. A customer must have received it, or the treasury (scope
+        /// `fund`).
+        #[schema(value_type = schema::PaymentId)]
+        payment: PaymentId,
+        /// The amount; by default all that has not been refunded yet.
+        amount: Option<Decimal>,
+        /// A reference of at most 64 bytes, which both sides see.
+        #[serde(default)]
+        #[schema(max_length = 64)]
+        reference: String,
+    }
+}
+
+/// A movement of money that is final.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Payment {
+    /// The id, as statements and events have it.
+    #[schema(value_type = schema::PaymentId)]
+    id: PaymentId,
+    /// `payment`, `capture` or `refund`. A top-up is an `issue` and a withdrawal a `redeem` if the
+    /// manager issues the token.
+    #[schema(value_type = schema::PostingKind)]
+    kind: PostingKind,
+    /// The token's symbol.
+    #[schema(examples("JPY"))]
+    token: String,
+    /// The amount, without any fee.
+    amount: Decimal,
+    /// The payer; null for an `issue`.
+    from: Option<Party>,
+    /// The payee; null for a `redeem`.
+    to: Option<Party>,
+    /// The reference, or empty.
+    reference: String,
+    /// The id of the hold that was captured, or of the payment that was refunded.
+    item: Option<String>,
+    #[serde(flatten)]
+    label: Label,
+    /// The transaction, of which a node gives a proof.
+    #[schema(value_type = schema::TransactionId)]
+    transaction_id: TransactionId,
+    /// The height of its block.
+    height: u64,
+}
+
+/// A payment with its time, its fee and its refunds so far.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct PaymentDetails {
+    #[serde(flatten)]
+    payment: Payment,
+    /// The time of its block, in milliseconds since 1970-01-01 UTC.
+    time_ms: u64,
+    /// The fee that the payer paid on top.
+    fee: Decimal,
+    /// The sum of its refunds.
+    refunded: Decimal,
+}
+
+/// The payments that a search found: at most one.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct PaymentList {
+    /// The payments.
+    payments: Vec<PaymentDetails>,
+}
+
+/// The parameters of a search.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct PaymentQuery {
+    /// The external id that the payment was given.
+    #[param(example = "order-1042")]
+    external_id: String,
+}
+
+impl Manager {
+    /// Returns the payer and the payee, if the client may move money between them.
+    pub(super) fn sides(&self, rights: Rights, from: &str, to: &str) -> Result<(Party, Party)> {
+        let (from, to) = (self.own_party(from, "from")?, self.party(to, "to")?);
+        if from.kind == PartyKind::Treasury {
+            rights.require_fund("from")?;
+        }
+        if to.kind == PartyKind::External {
+            rights.require_fund("to")?;
+        }
+        Ok((from, to))
+    }
+
+    /// Returns whether the manager can issue and redeem a token on its own.
+    fn issues(&self, token: TokenId) -> Result<bool> {
+        let roles = self.client.token(token).map_err(problem::of_query)?.authorities;
+        let mut issuers = roles.iter().filter(|it| it.role == Role::Issuer && it.threshold == 1);
+        Ok(issuers.any(|role| role.holders.contains(&self.user)))
+    }
+
+    /// Describes the payment that one of the manager's transactions made.
+    pub(super) fn payment_of(&self, receipt: &Receipt) -> Result<Payment> {
+        use {Operation as Op, PostingKind as Kind};
+        let operation = receipt.body.operations.iter().find(|it| it.can_be_labelled());
+        let none = String::new();
+        let (kind, token, amount, sides, reference, item) = match operation.cloned() {
+            Some(Op::Transfer { token, from, to, amount, reference }) => {
+                (Kind::Payment, token, amount, [Some(from), Some(to)], reference, None)
+            }
+            Some(Op::Issue { token, to, amount }) => {
+                (Kind::Issue, token, amount, [None, Some(to)], none, None)
+            }
+            Some(Op::Redeem { token, from, amount }) => {
+                (Kind::Redeem, token, amount, [Some(from), None], none, None)
+            }
+            Some(Op::Refund { payment, token, from, to, amount, reference, .. }) => (
+                Kind::Refund,
+                token,
+                amount,
+                [Some(from), Some(to)],
+                reference,
+                Some(payment.to_string()),
+            ),
+            Some(Op::Post { .. }) => {
+                // The operation names neither the wallets nor the number of its posting.
+                let capture = self.payment_in(receipt.id, |_| true)?;
+                return capture.map(|it| it.payment).ok_or_else(|| unexpected(receipt));
+            }
+            _ => return Err(unexpected(receipt)),
+        };
+        let [from, to] = sides.map(|side| side.map(|it| self.party_of(it)).transpose());
+        let token = self.token_of(token)?;
+        Ok(Payment {
+            // A fee is a later posting.
+            id: PaymentId { transaction: receipt.id, posting: 0 },
+            kind,
+            amount: Decimal::new(amount, token.decimals),
+            token: token.symbol,
+            from: from?,
+            to: to?,
+            reference,
+            item,
+            label: Label::of(&receipt.body),
+            transaction_id: receipt.id,
+            height: receipt.height,
+        })
+    }
+
+    /// Describes the first posting of a transaction that `is_wanted`, unless it concerns none of
+    /// the manager's wallets.
+    fn payment_in(
+        &self,
+        transaction: TransactionId,
+        is_wanted: impl Fn(&JournalEntry) -> bool,
+    ) -> Result<Option<PaymentDetails>> {
+        let view = problem::optional(self.client.transaction(transaction))?;
+        let entries = view.map(|view: TransactionView| view.entries).unwrap_or_default();
+        let side =
+            |posting, side| entries.iter().find(|it| (it.posting, it.direction) == (posting, side));
+        let is_payment = |kind: PostingKind| {
+            kind.is_payment()
+                || [PostingKind::Issue, PostingKind::Redeem, PostingKind::Refund].contains(&kind)
+        };
+        let debit = entries
+            .iter()
+            .find(|it| it.direction == Side::Debit && is_payment(it.kind) && is_wanted(it));
+        let Some(debit) = debit else { return Ok(None) };
+        let wallets = [debit.wallet, side(debit.posting, Side::Credit).and_then(|it| it.wallet)];
+        let [from, to] = wallets.map(|wallet| wallet.map(|it| self.party_of(it)).transpose());
+        let (from, to) = (from?, to?);
+        if from.iter().chain(&to).all(|party| party.kind == PartyKind::External) {
+            return Ok(None);
+        }
+        let (fee, refunded) = match debit.payment_id {
+            Some(id) => self
+                .client
+                .payment(id)
+                .map(|it| (it.fee, it.refunded))
+                .map_err(problem::of_query)?,
+            None => (Amount::ZERO, Amount::ZERO),
+        };
+        let decimal = |amount| Decimal::new(amount, debit.decimals);
+        // Another author's label is that author's business.
+        let label = debit.label.clone().filter(|label| label.namespace == self.user);
+        let payment = Payment {
+            id: PaymentId { transaction, posting: debit.posting },
+            kind: debit.kind,
+            token: debit.symbol.clone(),
+            amount: decimal(debit.amount),
+            from,
+            to,
+            reference: debit.reference.clone(),
+            item: debit.item.clone(),
+            label: label.map(Label::from).unwrap_or_default(),
+            transaction_id: transaction,
+            height: debit.height,
+        };
+        let (fee, refunded) = (decimal(fee), decimal(refunded));
+        Ok(Some(PaymentDetails { payment, time_ms: debit.time_ms, fee, refunded }))
+    }
+}
+
+/// Pays from a customer or the treasury to any wallet.
+#[utoipa::path(post, path = "/v1/payments", tag = "payments", operation_id = "create_payment",
+    request_body = NewPayment, responses((status = 200, description = "The payment.", body = Payment)))]
+pub(super) async fn pay(command: Command<NewPayment>) -> Result<Response> {
+    let plan = |manager: &Manager, rights, request: NewPayment| {
+        let (payer, payee) = manager.sides(rights, &request.from, &request.to)?;
+        let (token, label) = (manager.token(&request.token)?, request.label());
+        let (amount, reference) = (request.amount.units(&token)?, request.reference);
+        let (token, from, to) = (token.id, payer.wallet, payee.wallet);
+        Ok(label.around(Operation::Transfer { token, from, to, amount, reference }, payer.customer))
+    };
+    command.run(plan, Manager::payment_of).await
+}
+
+/// Puts money into a customer's wallet. The manager issues it if it holds the token's issuer role,
+/// and otherwise pays it from the treasury.
+#[utoipa::path(post, path = "/v1/top-ups", tag = "payments", operation_id = "create_top_up",
+    request_body = Funding, responses((status = 200, description = "The top-up.", body = Payment)))]
+pub(super) async fn top_up(command: Command<Funding>) -> Result<Response> {
+    let plan = |manager: &Manager, _, request: Funding| {
+        let to = manager.customer(&request.customer, "customer")?.1.wallet;
+        let token = manager.token(&request.token)?;
+        let (amount, token, from) = (request.amount.units(&token)?, token.id, manager.treasury);
+        let operation = match manager.issues(token)? {
+            true => Operation::Issue { token, to, amount },
+            false => {
+                Operation::Transfer { token, from, to, amount, reference: "top-up".to_owned() }
+            }
+        };
+        Ok(request.label().around(operation, None))
+    };
+    command.run(plan, Manager::payment_of).await
+}
+
+/// Takes money out of a customer's wallet. The manager redeems it if it holds the token's issuer
+/// role, and otherwise pays it to the treasury.
+#[utoipa::path(post, path = "/v1/withdrawals", tag = "payments", operation_id = "create_withdrawal",
+    request_body = Funding, responses((status = 200, description = "The withdrawal.", body = Payment)))]
+pub(super) async fn withdraw(command: Command<Funding>) -> Result<Response> {
+    let plan = |manager: &Manager, _, request: Funding| {
+        let (customer, Party { wallet: from, .. }) =
+            manager.customer(&request.customer, "customer")?;
+        let token = manager.token(&request.token)?;
+        let (amount, token, to) = (request.amount.units(&token)?, token.id, manager.treasury);
+        let operation = match manager.issues(token)? {
+            true => Operation::Redeem { token, from, amount },
+            false => {
+                Operation::Transfer { token, from, to, amount, reference: "withdrawal".to_owned() }
+            }
+        };
+        Ok(request.label().around(operation, Some(customer)))
+    };
+    command.run(plan, Manager::payment_of).await
+}
+
+/// Returns all or part of a payment to its payer. The refunds of a payment never exceed it.
+#[utoipa::path(post, path = "/v1/refunds", tag = "payments", operation_id = "create_refund",
+    request_body = NewRefund, responses((status = 200, description = "The refund.", body = Payment)))]
+pub(super) async fn refund(command: Command<NewRefund>) -> Result<Response> {
+    let plan = |manager: &Manager, rights: Rights, request: NewRefund| {
+        let (payment, unknown) = (request.payment, || problem::unknown("payment", "payment"));
+        // The ledger checks the token and both wallets against the evidence, so they need no proof.
+        let Some(paid) = problem::optional(manager.client.payment(payment))? else {
+            let other =
+                manager.payment_in(payment.transaction, |it| it.posting == payment.posting)?;
+            return Err(other.map_or_else(unknown, |_| failure(ResultCode::NotRefundable)));
+        };
+        let payee = manager.party_of(paid.to)?;
+        match payee.kind {
+            PartyKind::Customer => {}
+            PartyKind::Treasury => rights.require_fund("payment")?,
+            PartyKind::External => return Err(failure(ResultCode::NotWalletOwner)),
+        }
+        let rest = paid.amount.checked_sub(paid.refunded).filter(|rest| *rest != Amount::ZERO);
+        let amount = match &request.amount {
+            Some(amount) => amount.units(&manager.token_of(paid.token)?)?,
+            None => rest.ok_or_else(|| failure(ResultCode::RefundExceedsPayment))?,
+        };
+        let evidence = paid.evidence.and_then(|evidence| hex::decode(evidence).ok());
+        let evidence =
+            evidence.ok_or_else(|| problem::ledger_unavailable("no evidence of a payment"))?;
+        let (token, from, to, label) = (paid.token, paid.to, paid.from, request.label());
+        let reference = request.reference;
+        let refund = Operation::Refund { payment, token, from, to, amount, reference, evidence };
+        Ok(label.around(refund, payee.customer))
+    };
+    command.run(plan, Manager::payment_of).await
+}
+
+/// Returns the problem for a refund that would certainly fail with `result`.
+fn failure(result: ResultCode) -> ApiError {
+    ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, result.code(), result.message())
+        .field("payment")
+}
+
+/// Returns a payment, capture, refund, top-up or withdrawal.
+#[utoipa::path(get, path = "/v1/payments/{id}", tag = "payments", operation_id = "get_payment",
+    params(("id" = schema::PaymentId, Path, description = "The payment's id.")),
+    responses((status = 200, description = "The payment.", body = PaymentDetails)))]
+pub(super) async fn get(
+    State(api): State<Arc<Api>>,
+    Path(id): Path<PaymentId>,
+) -> Result<Json<PaymentDetails>> {
+    api.blocking(move |manager| {
+        let found = manager.payment_in(id.transaction, |entry| entry.posting == id.posting)?;
+        found.map(Json).ok_or_else(|| problem::unknown("payment", "id"))
+    })
+    .await
+}
+
+/// Finds the payment, capture, refund, top-up or withdrawal with an external id.
+#[utoipa::path(get, path = "/v1/payments", tag = "payments", operation_id = "find_payments",
+    params(PaymentQuery), responses((status = 200, description = "The payment, if any.", body = PaymentList)))]
+pub(super) async fn find(
+    State(api): State<Arc<Api>>,
+    Query(query): Query<PaymentQuery>,
+) -> Result<Json<PaymentList>> {
+    api.blocking(move |manager| {
+        let found = match manager.labelled_operation(&query.external_id)? {
+            Some((transaction, operation)) => {
+                manager.payment_in(transaction, |it| it.operation == operation)?
+            }
+            None => None,
+        };
+        Ok(Json(PaymentList { payments: found.into_iter().collect() }))
+    })
+    .await
+}
+
+impl Manager {
+    /// Returns the transaction and the index of the payment or hold with an external id.
+    pub(super) fn labelled_operation(
+        &self,
+        external_id: &str,
+    ) -> Result<Option<(TransactionId, u32)>> {
+        let key = RowKey::external_id(LabelKind::Payment, external_id, self.user);
+        let view = problem::optional(self.client.record(Table::ExternalIds, key))?;
+        Ok(view.and_then(|view| match view.record {
+            Record::ExternalId(record) => match record.subject {
+                LabelSubject::Payment { transaction, operation } => Some((transaction, operation)),
+                _ => None,
+            },
+            _ => None,
+        }))
+    }
+}

@@ -1,0 +1,209 @@
+//! Statements with decimal amounts, and the outcomes of transactions.
+
+use super::Api;
+use super::customers::CustomerPath;
+use super::fields::{Decimal, Label, SignedDecimal};
+use crate::problem::{self, Result};
+use axum::Json;
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use kanjo_api::journal::{self, AccountKind, JournalEntry, StatementQuery};
+use kanjo_api::{TokenRef, schema};
+use kanjo_http::ApiError;
+use kanjo_http::extract::{Path, Query};
+use kanjo_types::journal::{PostingKind, Side};
+use kanjo_types::{PaymentId, ResultCode, TransactionId};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use utoipa::{IntoParams, ToSchema};
+
+/// The format of a statement.
+#[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum Format {
+    /// JSON.
+    Json,
+    /// CSV, as a node writes it.
+    Csv,
+}
+
+/// The parameters that select a statement.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct StatementParameters {
+    /// The token.
+    token: TokenRef,
+    /// The first date; by default the statement starts with the ledger.
+    #[param(format = Date)]
+    from: Option<String>,
+    /// The last date, which is included; by default the statement has no end.
+    #[param(format = Date)]
+    to: Option<String>,
+    /// The IANA time zone of the dates; UTC by default.
+    #[param(example = "Asia/Tokyo")]
+    time_zone: Option<String>,
+    /// `json`, which is the default, or `csv`.
+    #[param(inline)]
+    format: Option<Format>,
+    /// The `next_cursor` of the previous page. In CSV it is in the last row, `carried_forward`.
+    cursor: Option<String>,
+}
+
+/// A change of a wallet's balance or of its held money.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Entry {
+    /// The date in the statement's time zone.
+    #[schema(format = Date, examples("2026-03-01"))]
+    value_date: String,
+    /// The time of the block, in milliseconds since 1970-01-01 UTC.
+    time_ms: u64,
+    /// The rule that moved the money.
+    #[schema(value_type = schema::PostingKind)]
+    kind: PostingKind,
+    /// `balance`, or `reserved` for held money.
+    account: AccountKind,
+    /// `debit` if money left the account, `credit` if it arrived.
+    #[schema(value_type = schema::Side)]
+    direction: Side,
+    /// The amount.
+    amount: Decimal,
+    /// The balance after this entry.
+    balance: SignedDecimal,
+    /// The held money after this entry.
+    held: Decimal,
+    /// The other side: a wallet id, a netting id or `issuance`.
+    #[schema(examples("issuance"))]
+    counterparty: String,
+    /// The reference, or empty.
+    reference: String,
+    /// The id of the hold or of the refunded payment behind the entry, if any.
+    item: Option<String>,
+    /// The id of the payment, if the entry belongs to one that can be refunded.
+    #[schema(value_type = Option<schema::PaymentId>)]
+    payment_id: Option<PaymentId>,
+    #[serde(flatten)]
+    label: Label,
+    /// The transaction.
+    #[schema(value_type = schema::TransactionId)]
+    transaction_id: TransactionId,
+}
+
+/// A statement, or one page of a long one. The balances and totals are those of the page.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Statement {
+    /// The token's symbol.
+    #[schema(examples("JPY"))]
+    token: String,
+    /// The IANA time zone of the dates.
+    #[schema(examples("Asia/Tokyo"))]
+    time_zone: String,
+    /// The balance before the first entry.
+    opening_balance: SignedDecimal,
+    /// The sum of the debits of the account `balance`.
+    total_debits: Decimal,
+    /// The sum of the credits of the account `balance`.
+    total_credits: Decimal,
+    /// The balance after the last entry.
+    closing_balance: SignedDecimal,
+    /// The entries, oldest first.
+    entries: Vec<Entry>,
+    /// Whether this is the last page of a period that has ended, so that no entry can be added.
+    is_final: bool,
+    /// Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
+    next_cursor: Option<String>,
+}
+
+/// The outcome of a transaction that is final.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Outcome {
+    /// The transaction.
+    #[schema(value_type = schema::TransactionId)]
+    id: TransactionId,
+    /// `ok`, or the code of the failure.
+    #[schema(value_type = schema::ResultCode)]
+    result: ResultCode,
+    /// The height of its block.
+    height: u64,
+    /// The time of that block, in milliseconds since 1970-01-01 UTC.
+    time_ms: u64,
+}
+
+fn in_decimals(statement: journal::Statement) -> Statement {
+    let decimal = |amount| Decimal::new(amount, statement.decimals);
+    let signed = |amount| SignedDecimal::new(amount, statement.decimals);
+    let entry = |entry: JournalEntry| Entry {
+        value_date: entry.value_date,
+        time_ms: entry.time_ms,
+        kind: entry.kind,
+        account: entry.account,
+        direction: entry.direction,
+        amount: decimal(entry.amount),
+        balance: signed(entry.balance.unwrap_or_default()),
+        held: decimal(entry.reserved.unwrap_or_default()),
+        counterparty: entry.counterparty,
+        reference: entry.reference,
+        item: entry.item,
+        payment_id: entry.payment_id,
+        label: entry.label.map(Label::from).unwrap_or_default(),
+        transaction_id: entry.transaction_id,
+    };
+    Statement {
+        opening_balance: signed(statement.opening_balance),
+        total_debits: decimal(statement.total_debits),
+        total_credits: decimal(statement.total_credits),
+        closing_balance: signed(statement.closing_balance),
+        entries: statement.entries.into_iter().map(entry).collect(),
+        token: statement.symbol,
+        time_zone: statement.time_zone,
+        is_final: statement.is_final,
+        next_cursor: statement.next_cursor,
+    }
+}
+
+/// Returns the statement of a customer, or with the name `treasury` that of the manager.
+#[utoipa::path(get, path = "/v1/customers/{customer}/statement", tag = "customers", operation_id = "get_statement",
+    params(CustomerPath, StatementParameters),
+    responses((status = 200, description = "The statement, or a page of it.",
+        content((Statement = "application/json"), (String = "text/csv")))))]
+pub(super) async fn statement(
+    State(api): State<Arc<Api>>,
+    Path(path): Path<CustomerPath>,
+    Query(parameters): Query<StatementParameters>,
+) -> Result<Response> {
+    let StatementParameters { token, from, to, time_zone, format, cursor } = parameters;
+    let query = StatementQuery { token, from, to, time_zone };
+    let period = query.period().map_err(|it| ApiError::bad_request(it.to_string(), it.field()))?;
+    api.blocking(move |manager| {
+        let wallet = manager.own_party(&path.customer, "customer")?.wallet;
+        manager.token(&query.token)?;
+        let page = manager.client.statement(wallet, &query, cursor.as_deref());
+        let mut page = page.map_err(problem::of_query)?;
+        for entry in &mut page.entries {
+            // A stranger's payment must not pass for one that the application has labelled.
+            entry.label.take_if(|label| label.namespace != manager.user);
+        }
+        let Some(Format::Csv) = format else { return Ok(Json(in_decimals(page)).into_response()) };
+        let csv = page.to_csv(&period.zone);
+        Ok(([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], csv).into_response())
+    })
+    .await
+}
+
+/// Returns the outcome of one of the manager's transactions. Use it after `outcome_unknown`, if the
+/// request had no `Idempotency-Key`. A transaction is valid for at most two minutes.
+#[utoipa::path(get, path = "/v1/transactions/{id}", tag = "payments", operation_id = "get_transaction",
+    params(("id" = schema::TransactionId, Path, description = "The `transaction_id`.")),
+    responses((status = 200, description = "The outcome, which may be a failure.", body = Outcome)))]
+pub(super) async fn outcome(
+    State(api): State<Arc<Api>>,
+    Path(id): Path<TransactionId>,
+) -> Result<Json<Outcome>> {
+    api.blocking(move |manager| {
+        let view = problem::optional(manager.client.transaction(id))?;
+        let view = view.filter(|view| view.transaction.body.author == manager.user);
+        let view = view.ok_or_else(|| problem::unknown("transaction", "id"))?;
+        Ok(Json(Outcome { id, result: view.result, height: view.height, time_ms: view.time_ms }))
+    })
+    .await
+}

@@ -1,0 +1,29 @@
+//! The Wallets Manager: holds the key of an application's customers, and offers their payments as
+//! plain REST. It is an ordinary client of a ledger's nodes.
+//!
+//! ```text
+//!  request ─▶ gate ─▶ operations ─▶ custodian ─▶ ledger ─▶ response, built from the transaction
+//!             API key  customers,    limits, key,    │ replay or conflict
+//!             scopes   decimals      audit log       └─▶ the first transaction with this key
+//! ```
+//! # Invariants
+//! - It keeps no database. Customers, payments and idempotency keys exist only on the ledger, so a
+//!   crash loses nothing, and any number of processes can serve the same customers.
+//! - The manager's own user is the author of every transaction, and a paying customer is its party.
+//! - A customer is a user that the manager has registered with the manager's own public key and a
+//!   random number. Creating one therefore creates no secret that could be lost.
+//! - Whatever gives a signature its meaning is proven: a token's decimals, the customer behind an
+//!   external id, and the token of a hold.
+//! - A status of 200 means that the transaction succeeded and is final. A request that may have had
+//!   an effect, but has no outcome, gets `outcome_unknown` and the transaction id.
+#![forbid(unsafe_code)]
+
+pub mod directory;
+mod http;
+mod idempotency;
+mod manager;
+mod parties;
+mod problem;
+mod server;
+
+pub use server::{Config, PORT_DEFAULT, Server, StartError};

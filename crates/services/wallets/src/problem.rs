@@ -1,0 +1,113 @@
+//! The problem codes of the Wallets Manager, and the translation of other errors into them.
+
+use axum::http::StatusCode;
+use kanjo_client::{ClientError, ProveError};
+use kanjo_custody::CustodyError;
+use kanjo_http::{ApiError, Code};
+use kanjo_types::TransactionId;
+use kanjo_types::outcome::Refusal;
+use kanjo_types::transaction::RefusalError;
+use std::fmt::Display;
+
+/// The result of a handler.
+pub(crate) type Result<T> = std::result::Result<T, ApiError>;
+
+/// The code of an error after which the ledger cannot be asked anything else either.
+pub(crate) const LEDGER_UNAVAILABLE: &str = "ledger_unavailable";
+
+/// The codes that other servers do not have, or have with another meaning.
+#[rustfmt::skip]
+pub(crate) const CODES: &[Code] = &[
+    Code(403, "signing_limit", "The operator's limits for this client do not allow the amount or the token."),
+    Code(404, "unknown_customer", "This manager has no customer with this id or external id."),
+    Code(404, "unknown_wallet", "The wallet does not exist."),
+    Code(404, "unknown_token", "The token does not exist."),
+    Code(404, "unknown_payment", "No such payment concerns this manager."),
+    Code(404, "unknown_hold", "This manager has placed no such hold."),
+    Code(404, "unknown_transaction", "No final block has such a transaction of this manager."),
+    Code(422, "invalid_amount", "The amount has more decimal places than the token, or is too large."),
+    Code(422, "idempotency_conflict", "The client has used this `Idempotency-Key` for another request."),
+    Code(503, "outcome_unknown", "Money may have moved. Repeat with the same `Idempotency-Key`, or look up `transaction_id`."),
+    Code(503, LEDGER_UNAVAILABLE, "No node gave a usable answer. This request had no effect, but an earlier one with its key may have."),
+    Code(503, "invalid_proof", "A node's answer contradicts the genesis. Nothing was signed."),
+    Code(503, "signing_unavailable", "The PKCS#11 token, the limits or the random number generator failed. Nothing was signed."),
+];
+
+fn unavailable(code: &str, cause: impl Display, detail: &str) -> ApiError {
+    // The cause may name addresses and files that are not the client's concern.
+    tracing::warn!(%cause, "{code}");
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, code, detail)
+}
+
+pub(crate) fn ledger_unavailable(cause: impl Display) -> ApiError {
+    let detail = "The manager cannot use the ledger; its log has the reason. Repeat the request \
+        later, with the same Idempotency-Key.";
+    unavailable(LEDGER_UNAVAILABLE, cause, detail)
+}
+
+pub(crate) fn signing_unavailable(cause: impl Display) -> ApiError {
+    unavailable("signing_unavailable", cause, "The manager cannot sign; its log has the reason.")
+}
+
+pub(crate) fn outcome_unknown(id: TransactionId, cause: impl Display) -> ApiError {
+    let detail = format!(
+        "Transaction {id} may have been executed, or may still be within two minutes. Repeat the \
+         request with the same Idempotency-Key; without one, ask for /v1/transactions/{id} first."
+    );
+    unavailable("outcome_unknown", cause, &detail).body.with_transaction(id).into()
+}
+
+/// Returns the 404 for an `item`, such as `customer`, that `field` names.
+pub(crate) fn unknown(item: &str, field: &str) -> ApiError {
+    ApiError::not_found(&format!("unknown_{item}"), format!("There is no such {item}."), field)
+}
+
+/// Translates the error of a query. The node's 400 is about a parameter that was passed through.
+pub(crate) fn of_query(error: ClientError) -> ApiError {
+    match error {
+        ClientError::Refused { status: 400, body } if body.code == "bad_request" => body.into(),
+        error => ledger_unavailable(error),
+    }
+}
+
+/// Turns the result of a query into `None` if the node reports that the item does not exist.
+pub(crate) fn optional<T>(result: std::result::Result<T, ClientError>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.is_not_found() => Ok(None),
+        other => other.map(Some).map_err(of_query),
+    }
+}
+
+pub(crate) fn of_proof(error: ProveError) -> ApiError {
+    match error {
+        ProveError::Client(error) => ledger_unavailable(error),
+        error => unavailable("invalid_proof", error, "A node's answer failed verification."),
+    }
+}
+
+pub(crate) fn of_custody(error: CustodyError) -> ApiError {
+    match error {
+        CustodyError::Policy(why) => {
+            let detail = format!("This API key {why}.");
+            ApiError::new(StatusCode::FORBIDDEN, "signing_limit", detail).field("amount").withheld()
+        }
+        CustodyError::Key(error) => signing_unavailable(error),
+        CustodyError::Audit(error) => {
+            let detail = "The audit log cannot be written, so nothing was submitted.";
+            unavailable("audit_unavailable", error, detail)
+        }
+    }
+}
+
+pub(crate) fn of_refusal(RefusalError { refusal, field }: RefusalError) -> ApiError {
+    match refusal {
+        // The manager's registration, key, genesis or clock is at fault, not the request.
+        Refusal::UnknownAuthor
+        | Refusal::BadSignature
+        | Refusal::WrongChain
+        | Refusal::Expired
+        | Refusal::ValidTooLong => ledger_unavailable(refusal),
+        // A request has the fields of its operation at the top level.
+        _ => RefusalError::new(refusal, field.rsplit('.').next().unwrap_or_default()).into(),
+    }
+}

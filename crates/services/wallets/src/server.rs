@@ -1,0 +1,136 @@
+//! Startup and shutdown of the HTTP server.
+
+use crate::directory::Directory;
+use crate::http;
+use crate::manager::Manager;
+use kanjo_auth::{AccessConfig, AuthError, Gate};
+use kanjo_client::Client;
+use kanjo_custody::SigningKey;
+use kanjo_limits::{Limiter, Limits, raise_descriptor_limit};
+use kanjo_proof::TrustPolicy;
+use kanjo_types::UserId;
+use std::fs::{File, TryLockError};
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Runtime;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+/// The port on which a Wallets Manager listens by default.
+pub const PORT_DEFAULT: u16 = 8490;
+/// Maximum number of requests that wait for the ledger at a time, each on a thread.
+const THREADS_MAX: usize = 512;
+/// How long shutdown waits for those threads, after the connections have closed.
+const STOP_GRACE: Duration = Duration::from_secs(1);
+
+/// Configuration of a Wallets Manager.
+#[derive(Debug)]
+pub struct Config {
+    /// Its directory.
+    pub directory: Directory,
+    /// The key that the directory names.
+    pub key: SigningKey,
+    /// A client of the ledger, with the scopes `submit` and `read-all`.
+    pub client: Client,
+    /// The requirements on the ledger's proofs.
+    pub policy: TrustPolicy,
+    /// Settings of access control that override the files in the directory.
+    pub access: AccessConfig,
+    /// The limits on connections and requests.
+    pub limits: Limits,
+}
+
+/// An error that prevents a Wallets Manager from starting.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// A file of the directory is missing or unusable.
+    #[error(transparent)]
+    Files(#[from] AuthError),
+    /// The key is not the one with which the directory was created.
+    #[error("the key is not the one that {0} was created with")]
+    WrongKey(PathBuf),
+    /// Two processes would break the hash chain of the audit log.
+    #[error(
+        "another Wallets Manager is using {0}; give each process its own copy of the directory"
+    )]
+    Locked(PathBuf),
+    /// The operating system refused a thread, a socket or a lock.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// A running Wallets Manager. Dropping it lets requests in flight finish, and stops it.
+#[derive(Debug)]
+pub struct Server {
+    address: SocketAddr,
+    user: UserId,
+    gate: Arc<Gate>,
+    stop: watch::Sender<bool>,
+    serving: Option<(Runtime, JoinHandle<()>)>,
+    _lock: File,
+}
+
+impl Server {
+    /// Serves on `listener`, on threads of its own. It does not contact the ledger yet.
+    ///
+    /// # Errors
+    /// Returns [`StartError`] if the directory is unusable or in use, or if other machines can
+    /// reach the listener and TLS or credentials are missing.
+    pub fn start(config: Config, listener: TcpListener) -> Result<Self, StartError> {
+        let Config { directory, key, client, policy, access, limits } = config;
+        let (address, path) = (listener.local_addr()?, directory.path());
+        if directory.settings()?.public_key != key.public() {
+            return Err(StartError::WrongKey(path.to_owned()));
+        }
+        kanjo_auth::files::private_dir(&directory.audit())?;
+        let lock = File::open(directory.audit())?;
+        lock.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => StartError::Locked(path.to_owned()),
+            TryLockError::Error(error) => error.into(),
+        })?;
+        let gate = Arc::new(Gate::for_service(path, address, &access, http::ROUTES)?);
+        let limiter = Limiter::new(limits.within_descriptors(raise_descriptor_limit()));
+        let manager = Manager::open(directory, key, client, policy)?;
+        let user = manager.user;
+        let router = http::router(manager, gate.clone(), limiter.clone());
+
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .thread_name("kanjo-wallets")
+            .max_blocking_threads(THREADS_MAX)
+            .enable_all()
+            .build()?;
+        listener.set_nonblocking(true)?;
+        let listener = runtime.block_on(async { tokio::net::TcpListener::from_std(listener) })?;
+        let (stop, stopped) = watch::channel(false);
+        let serve =
+            kanjo_gateway::serve_connections(listener, router, gate.clone(), limiter, stopped);
+        let task = runtime.spawn(serve);
+        Ok(Self { address, user, gate, stop, serving: Some((runtime, task)), _lock: lock })
+    }
+
+    /// Returns the URL of the API.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("{}://{}", self.gate.scheme(), self.address)
+    }
+
+    /// Returns the manager's own user, which is the author of all its transactions.
+    #[must_use]
+    pub fn user(&self) -> UserId {
+        self.user
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.stop.send_replace(true);
+        if let Some((runtime, task)) = self.serving.take() {
+            let _ = runtime.block_on(task);
+            runtime.shutdown_timeout(STOP_GRACE);
+        }
+        self.gate.close();
+    }
+}

@@ -1,0 +1,327 @@
+//! The journal, the trial balance and the tables of labels, against a history that uses every
+//! common rule of money.
+
+use crate::common::node::{Node, USERS, key};
+use crate::common::text::{code, lines, one};
+use kanjo_api::{SubmitOutcome, TokenRef};
+use kanjo_client::{Client, TransactionBuilder, now_ms};
+use kanjo_types::label::LabelTarget;
+use kanjo_types::money::{
+    ActionRequest, AdminAction, Leg, OnInsufficientFunds, Reason, ReversalEvidence,
+};
+use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
+use kanjo_types::{
+    Amount, BundleId, Operation, PendingId, TokenId, TransactionId, UserId, WalletId,
+};
+
+const GBP: TokenId = TokenId(3);
+const ALICE: usize = 0;
+const BOB: usize = 1;
+const CAROL: usize = 2;
+
+struct History {
+    node: Node,
+    client: Client,
+    users: [UserId; 3],
+    wallets: [WalletId; 3],
+}
+
+fn label(target: LabelTarget, external_id: &str, category: &str) -> Operation {
+    let (external_id, category) = (Some(external_id.to_owned()), Some(category.to_owned()));
+    Operation::Label {
+        target,
+        external_id,
+        category,
+        metadata: [("till".into(), "\"7\"".into())].into(),
+    }
+}
+
+fn action(action: AdminAction, evidence: Vec<ReversalEvidence>) -> Operation {
+    let reason = Reason { code: "TEST".to_owned(), reference: String::new() };
+    let request = Box::new(ActionRequest { action, reason, expires_ms: now_ms() + 600_000 });
+    Operation::Action { request, evidence }
+}
+
+impl History {
+    fn draft(&self, author: usize) -> TransactionBuilder {
+        TransactionBuilder::new(self.node.genesis().chain_id(), self.users[author])
+    }
+
+    fn try_submit(
+        &self,
+        author: usize,
+        draft: TransactionBuilder,
+    ) -> Result<TransactionId, String> {
+        match self.client.submit(&draft.sign(&key(author as u8 + 1)).unwrap()).unwrap() {
+            SubmitOutcome::Recorded { id, result, .. } if result.is_ok() => Ok(id),
+            outcome => Err(format!("{outcome:?}")),
+        }
+    }
+
+    fn run(&self, author: usize, operations: impl IntoIterator<Item = Operation>) -> TransactionId {
+        self.try_submit(author, self.draft(author).operations(operations)).unwrap()
+    }
+
+    fn pay(&self, from: usize, to: usize, amount: u128) -> Operation {
+        let (from, to) = (self.wallets[from], self.wallets[to]);
+        Operation::Transfer {
+            token: GBP,
+            from,
+            to,
+            amount: Amount(amount),
+            reference: "tea".into(),
+        }
+    }
+
+    /// Starts a ledger on which alice issues GBP and collects a fee of 0.01, and bob has 100.00.
+    fn start() -> Self {
+        let node = Node::start();
+        let client = Client::new(&node.url()).unwrap();
+        let users = USERS.map(|name| node.genesis().user_id(name).unwrap());
+        let it = Self { client, users, wallets: USERS.map(|name| node.wallet(name)), node };
+        let policy = Box::new(Policy {
+            reversal: Some(ReversalRule { window_ms: 600_000, clawback: ClawbackPolicy::Claim }),
+            fee: Some(Fee { flat: Amount(1), basis_points: 0, receiver: it.wallets[ALICE] }),
+            credit: true,
+            ..Policy::default()
+        });
+        let (symbol, name, issuer) = ("GBP".to_owned(), "Pound".to_owned(), users[ALICE]);
+        let create = Operation::CreateToken {
+            symbol,
+            name,
+            decimals: 2,
+            issuer,
+            policy,
+            grants: Vec::new(),
+        };
+        let issue =
+            |to: usize| Operation::Issue { token: GBP, to: it.wallets[to], amount: Amount(10_000) };
+        it.run(ALICE, [create, issue(ALICE), issue(BOB)]);
+        it
+    }
+
+    fn hold_and_schedule(&self) {
+        let ([_, from, to], token, reference) = (self.wallets, GBP, String::new);
+        let (amount, expires_ms) = (Amount(500), now_ms() + 600_000);
+        let hold = || Operation::Reserve {
+            token,
+            from,
+            to,
+            amount,
+            expires_ms,
+            agent: None,
+            linked: false,
+            reference: reference(),
+        };
+        let holds = self.run(BOB, [hold(), hold()]);
+        self.run(
+            CAROL,
+            [Operation::Post {
+                pending: PendingId::derive(holds, 0, 0),
+                amount: Some(Amount(300)),
+            }],
+        );
+        // The time must still lie ahead when the ledger sees it, however slow the machine is.
+        let schedule = |ahead_ms: u64| {
+            let (first_ms, reference) = (now_ms() + ahead_ms, reference());
+            let (every, times, on_insufficient_funds) = (None, None, OnInsufficientFunds::Skip);
+            let operation = Operation::Schedule {
+                token,
+                from,
+                to,
+                amount,
+                first_ms,
+                every,
+                times,
+                on_insufficient_funds,
+                reference,
+            };
+            self.try_submit(BOB, self.draft(BOB).operation(operation))
+        };
+        assert!([300, 3_000, 30_000].into_iter().any(|ahead_ms| schedule(ahead_ms).is_ok()));
+        let is_paid =
+            || self.client.journal(to, &TokenRef::Number(GBP), None, 9).unwrap().entries.len() == 2;
+        assert!((0..1_200).any(|_| is_paid() || {
+            std::thread::sleep(std::time::Duration::from_millis(50));
+            false
+        }));
+    }
+
+    fn swap_reverse_and_overdraw(&self) {
+        let ([bank, from, to], token, reference) = (self.wallets, GBP, String::new);
+        let (amount, expires_ms) = (Amount(500), now_ms() + 600_000);
+        let leg = |token, from, to| Leg { token, from, to, amount, reference: reference() };
+        let parties = vec![self.users[CAROL]];
+        let legs = vec![leg(GBP, from, to), leg(TokenId(1), to, from)];
+        let proposal = self.run(
+            BOB,
+            [Operation::ProposeBundle { parties, conditions: Vec::new(), legs, expires_ms }],
+        );
+        self.run(CAROL, [Operation::AgreeBundle { bundle: BundleId::derive(proposal, 0, 0) }]);
+        self.run(
+            ALICE,
+            [Operation::PayInterest {
+                token,
+                from: bank,
+                to: vec![from],
+                rate_ppm: 50_000,
+                days: 365,
+                year: 365,
+            }],
+        );
+        let mistake = self.run(BOB, [self.pay(BOB, CAROL, 70)]);
+        let reverse = AdminAction::Reverse { token, originals: vec![mistake], trail: Vec::new() };
+        self.run(ALICE, [action(reverse, vec![self.client.evidence(mistake).unwrap()])]);
+        let terms = AdminAction::SetTerms {
+            token,
+            wallet: to,
+            approved: false,
+            class: 0,
+            credit: Amount(5_000),
+            floor: Amount(0),
+        };
+        self.run(
+            ALICE,
+            [action(terms, Vec::new()), Operation::Redeem { token, from: bank, amount }],
+        );
+        self.run(
+            CAROL,
+            [
+                self.pay(CAROL, BOB, 2_000),
+                label(LabelTarget::User(self.users[CAROL]), "c", "merchant"),
+            ],
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_journal_reconciles_with_every_wallet_by_every_access_path() {
+    let history = History::start();
+    history.hold_and_schedule();
+    history.swap_reverse_and_overdraw();
+    let sql = history.node.connect("alice").await;
+    let kinds = one(&sql, "SELECT string_agg(DISTINCT kind, ' ' ORDER BY kind) FROM journal").await;
+    assert_eq!(
+        kinds,
+        "bundle capture fee hold interest issue payment redeem release reversal schedule"
+    );
+    let states =
+        "SELECT wallet, token, balance - overdraft, reserved FROM wallet_states ORDER BY 1, 2";
+    let sums = "SELECT wallet, token, sum(change) FILTER (WHERE account = 'balance'),
+            coalesce(sum(change) FILTER (WHERE account = 'reserved'), 0)
+        FROM journal WHERE wallet IS NOT NULL GROUP BY 1, 2 ORDER BY 1, 2";
+    let last = "SELECT DISTINCT ON (wallet, token) wallet, token, balance, reserved FROM journal
+        WHERE wallet IS NOT NULL ORDER BY 1, 2, height DESC, position DESC, posting DESC, direction";
+    let expected = lines(&sql, states).await;
+    assert_eq!(
+        (expected.len(), &lines(&sql, sums).await, &lines(&sql, last).await),
+        (6, &expected, &expected)
+    );
+    let unbalanced = "SELECT 1 FROM journal GROUP BY transaction_id, token HAVING sum(change) <> 0";
+    assert_eq!(lines(&sql, unbalanced).await, [""; 0]);
+
+    let bundle = one(&sql, "SELECT min(transaction_id) FROM journal WHERE kind = 'bundle'").await;
+    let [_, bob, carol] = history.wallets;
+    for (index, as_of, filter) in [
+        ("journal_wallet_idx", "", format!("wallet = '{bob}'")),
+        (
+            "journal_wallet_token_idx",
+            "",
+            format!("wallet IN ('{bob}', '{carol}', 'x') AND token = 3"),
+        ),
+        ("journal_wallet_idx", "FOR SYSTEM_TIME AS OF 3", format!("wallet = '{carol}'")),
+        ("journal_id_idx", "", format!("transaction_id = '{bundle}'")),
+        ("journal_height_idx", "", "height BETWEEN 2 AND 3".to_owned()),
+    ] {
+        let query = |filter: &str| {
+            format!("SELECT * FROM journal {as_of} WHERE {filter} ORDER BY 1, 2, 3, 4")
+        };
+        let (indexed, scanned) = (query(&filter), query(&format!("coalesce({filter}, false)")));
+        let plan = async |query: &str| lines(&sql, &format!("EXPLAIN {query}")).await.concat();
+        assert!(plan(&indexed).await.contains(index), "{filter}");
+        let plan = plan(&scanned).await;
+        assert!(!plan.contains("wallet_") && !plan.contains("id_idx"), "{plan}");
+        let found = lines(&sql, &indexed).await;
+        assert!(!found.is_empty() && found == lines(&sql, &scanned).await, "{filter}: {found:#?}");
+    }
+
+    let served = history.client.trial_balance(&TokenRef::Number(GBP)).unwrap().lines;
+    let served = served.into_iter().map(|it| {
+        format!(
+            "{}|{}|{}|{}|{}",
+            it.account.name(),
+            it.category.unwrap_or_default(),
+            it.accounts,
+            it.debit,
+            it.credit
+        )
+    });
+    let trial =
+        "SELECT account, category, accounts, debit, credit FROM trial_balance WHERE symbol = 'GBP'";
+    assert_eq!(lines(&sql, trial).await, served.collect::<Vec<_>>());
+    let overdrawn =
+        "SELECT display_debit FROM trial_balance WHERE token = 3 AND category = 'merchant'";
+    assert_eq!(one(&sql, overdrawn).await, "7.01");
+    let first = "SELECT sum(display_debit), sum(display_credit) FROM trial_balance FOR SYSTEM_TIME AS OF 1 WHERE token = 3";
+    assert_eq!(lines(&sql, first).await, ["200|200"]);
+    assert_eq!(code(&sql, "DELETE FROM journal").await, "42501");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
+    let history = History::start();
+    let (bob, [_, from, to]) = (history.users[BOB], history.wallets);
+    let operations = [
+        history.pay(BOB, CAROL, 250),
+        label(LabelTarget::Operation(0), "order-1", "food"),
+        label(LabelTarget::Wallet(from), "purse", "customer"),
+    ];
+    let paid = history
+        .try_submit(BOB, history.draft(BOB).operations(operations).idempotency_key("k1"))
+        .unwrap();
+    let payment = history.client.payment(paid).unwrap();
+    let (evidence, amount) = (hex::decode(payment.evidence.unwrap()).unwrap(), Amount(100));
+    let (payment, reference) = (payment.id, String::new());
+    history.run(
+        CAROL,
+        [Operation::Refund {
+            payment,
+            token: GBP,
+            from: to,
+            to: from,
+            amount,
+            reference,
+            evidence,
+        }],
+    );
+    let wallet = WalletId::derive(history.node.genesis().chain_id(), bob, 1);
+    history.run(
+        BOB,
+        [Operation::CreateWallet { owner: bob, number: 1 }, Operation::CloseWallet { wallet }],
+    );
+
+    let sql = history.node.connect("alice").await;
+    for (query, expected) in [
+        (
+            format!(
+                "SELECT display_change, display_balance, counterparty, external_id, category, metadata ->> 'till',
+                    value_date = (time AT TIME ZONE 'UTC')::date FROM journal WHERE payment_id = '{payment}' AND wallet = '{from}'"
+            ),
+            format!("-2.5|97.5|{to}|order-1|food|\"7\"|t"),
+        ),
+        (
+            format!("SELECT sum(amount), count(metadata) FROM journal WHERE refunded_payment = '{payment}' AND direction = 'credit'"),
+            "100|0".to_owned(),
+        ),
+        (
+            format!("SELECT kind, namespace, external_id, metadata FROM labels WHERE subject = '{from}'"),
+            format!(r#"wallet|{bob}|purse|{{"till": "\"7\""}}"#),
+        ),
+        ("SELECT kind, subject, operation FROM external_ids WHERE external_id = 'order-1'".to_owned(), format!("payment|{paid}|0")),
+        (format!("SELECT payer, paid, refunded FROM refunds WHERE payment_id = '{payment}'"), format!("{from}|250|100")),
+        (format!("SELECT closed FROM closures WHERE wallet = '{wallet}'"), "t".to_owned()),
+        ("SELECT id, idempotency_key FROM transactions WHERE idempotency_key IS NOT NULL".to_owned(), format!("{paid}|k1")),
+    ] {
+        assert_eq!(lines(&sql, &query).await, [expected], "{query}");
+    }
+}

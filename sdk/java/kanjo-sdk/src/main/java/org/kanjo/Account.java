@@ -1,0 +1,82 @@
+package org.kanjo;
+
+import java.util.List;
+import java.util.SortedMap;
+import java.util.TreeMap;
+import org.kanjo.types.*;
+
+/**
+ * A user of the ledger, with enough of its keys to sign for it. Immutable and thread-safe. Get one
+ * from {@link Kanjo#account}.
+ */
+public final class Account {
+  private final Kanjo kanjo;
+  private final UserId user;
+  private final WalletId wallet;
+  private final int keyCount;
+  /** As many signers as the threshold, by the position of their keys. */
+  private final SortedMap<Integer, Signer> signers = new TreeMap<>();
+
+  Account(Kanjo kanjo, UserId user, Access access, List<? extends Signer> available) {
+    this.kanjo = kanjo;
+    this.user = user;
+    wallet = Ids.wallet(kanjo.chain(), user, 0);
+    var shared = access instanceof Access.Shared it ? it : new Access.Shared(1, List.of(((Access.Single) access).value()));
+    keyCount = shared.keys().size();
+    for (Signer signer : available) {
+      int position = shared.keys().indexOf(signer.publicKey());
+      InvalidArgumentException.check(position >= 0, signer.publicKey() + " is not a key of the user");
+      if (signers.size() < shared.threshold()) {
+        signers.put(position, signer);
+      }
+    }
+    InvalidArgumentException.check(signers.size() == shared.threshold(), "the user needs " + shared.threshold() + " distinct signers");
+  }
+
+  /** Returns the user's id. */
+  public UserId user() {
+    return user;
+  }
+
+  /** Returns the id of the user's wallet number 0, from which it pays unless told otherwise. */
+  public WalletId wallet() {
+    return wallet;
+  }
+
+  /**
+   * Starts a transaction without an idempotency key: building the same one twice executes it twice.
+   */
+  public TransactionBuilder transaction() {
+    return transaction(null);
+  }
+
+  /**
+   * Starts a transaction that the ledger executes at most once within its idempotency window. A
+   * repeat gets the first outcome, even a failure; other operations under the same key are refused.
+   *
+   * @param idempotencyKey 1 to 128 visible ASCII characters, such as an order number; null for none
+   */
+  public TransactionBuilder transaction(String idempotencyKey) {
+    return new TransactionBuilder(kanjo, this, idempotencyKey);
+  }
+
+  /**
+   * Registers a user with one key and a wallet, labels both, and returns the new account. Store the
+   * key first: a repeat under the same idempotency key must use it again.
+   */
+  public Account createUser(String idempotencyKey, Signer signer, Label label) {
+    transaction(idempotencyKey).createUser(new Access.Single(signer.publicKey())).label(label).submit();
+    return kanjo.account(signer);
+  }
+
+  /** Appends this user's signatures, and returns the position of the next user's first key. */
+  int sign(Hash id, int firstPosition, List<KeySignature> signatures) {
+    signers.forEach((position, signer) -> signatures.add(new KeySignature(firstPosition + position, new Bytes(signer.sign(id.toArray())))));
+    return firstPosition + keyCount;
+  }
+
+  @Override
+  public String toString() {
+    return "Account[" + user + "]";
+  }
+}

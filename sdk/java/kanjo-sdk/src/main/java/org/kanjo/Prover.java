@@ -1,0 +1,132 @@
+package org.kanjo;
+
+import java.nio.ByteBuffer;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.TreeMap;
+import org.kanjo.proof.ProofException;
+import org.kanjo.proof.ProofVerifier;
+import org.kanjo.proof.Proven;
+import org.kanjo.proof.ProvenStatement;
+import org.kanjo.proof.RowId;
+import org.kanjo.types.*;
+
+/**
+ * Fetches proofs and verifies them from the genesis, so that the answers do not depend on the
+ * node's honesty. Every method throws {@link ProofException} if the proof is invalid, does not meet
+ * the trust policy or is about something else. Get one from {@link Kanjo#prove()}.
+ */
+public final class Prover {
+  private final Transport transport;
+  private final ProofVerifier verifier;
+  private final TrustPolicy trust;
+  private final Duration maxAge;
+
+  Prover(Transport transport, Genesis genesis, TrustPolicy trust, Duration maxAge) {
+    this.transport = transport;
+    verifier = new ProofVerifier(genesis);
+    this.trust = trust;
+    this.maxAge = maxAge;
+  }
+
+  /**
+   * Proves all balances of a wallet, by token number; empty if the wallet does not exist. With more
+   * than 1,000 tokens, each page has its own header, and the result has that of the last.
+   */
+  public Proven<Optional<Map<Long, WalletStateRecord>>> wallet(WalletId wallet) {
+    Map<Long, WalletStateRecord> states = new TreeMap<>();
+    for (long from = 0; ; ) {
+      Proven<Proof> page = fetch("/v1/proofs/wallets/" + wallet + "?from_token=" + from, new Subject.WalletPage(wallet, from));
+      if (!(page.value() instanceof WalletProof proof)) {
+        return page.map(absence -> Optional.empty());
+      }
+      proof.states().stream().map(row -> (WalletStateRecord) row.record()).forEach(state -> states.put(state.token(), state));
+      if (proof.tokens().last() == 0xffff_ffffL) {
+        return page.map(last -> Optional.of(states));
+      }
+      // Valid pages of one token each could otherwise go on for 2^32 requests.
+      if (proof.states().isEmpty()) {
+        throw new ProofException("truncated_range", "a page of the wallet is empty, but not the last");
+      }
+      from = proof.tokens().last() + 1;
+    }
+  }
+
+  /** Proves that a transaction is in a final block, and its result, which can be a failure. */
+  public Proven<Receipt> transaction(Hash id) {
+    return fetch("/v1/proofs/transactions/" + id, new Subject.Transaction(id)).map(proof -> ((TransactionProof) proof).receipt().receipt());
+  }
+
+  /**
+   * Proves that these are all entries of a wallet's statement. The result has the header of its
+   * last page.
+   */
+  public Proven<ProvenStatement> statement(WalletId wallet, Token token, DateRange dates) {
+    List<ProvenStatement> pages = new ArrayList<>();
+    for (Long after = null; ; ) {
+      String path = Transport.query("/v1/proofs/wallets/" + wallet + "/statement",
+          "token", token.id(), "from_ms", dates.fromMs(), "to_ms", dates.toMs(), "after", after);
+      var page = ProvenStatement.of(fetch(path, new Subject.StatementPage(wallet, token.id(), dates.fromMs(), dates.toMs(), after)));
+      pages.add(page.value());
+      after = page.value().next();
+      if (after == null) {
+        var entries = pages.stream().flatMap(it -> it.entries().stream()).toList();
+        return page.map(last -> new ProvenStatement(pages.get(0).opening(), last.closing(), entries, null, last.isFinal()));
+      }
+    }
+  }
+
+  /** Proves the current version of any row; empty if it does not exist. */
+  public Proven<Optional<LedgerRecord>> record(RowId row) {
+    String path = row.table() == Table.TOKENS
+        // This path needs no permission to read records.
+        ? "/v1/proofs/tokens/" + Integer.toUnsignedString(ByteBuffer.wrap(row.key().toArray()).getInt())
+        : "/v1/proofs/records/" + row.table() + "/" + row.key();
+    return fetch(path, new Subject.Row(row.table(), row.key())).map(proof -> {
+      if (!(proof instanceof StateProof || proof instanceof AbsenceProof)) {
+        throw new ProofException("wrong_subject", "the proof is not of one row");
+      }
+      return proof instanceof StateProof state ? Optional.of(state.row().record()) : Optional.empty();
+    });
+  }
+
+  /**
+   * Proves the current state of a hold. Throws {@link ApiException} with the code
+   * {@code unknown_pending} if there is none.
+   */
+  public Proven<PendingRecord> hold(PendingId hold) {
+    return record(RowId.of(Table.PENDING_PAYMENTS, hold))
+        .map(record -> (PendingRecord) record.orElseThrow(() -> new ApiException(404, "unknown_pending", "there is no hold " + hold, "")));
+  }
+
+  private Proven<Proof> fetch(String path, Subject subject) {
+    ProofFile file = ProofVerifier.parse(transport.get(path));
+    // Only a proof of the current state can be stale; the others are at the block of a past event.
+    boolean isPast = file.proof() instanceof TransactionProof || file.proof() instanceof StatementProof it
+        && it.anchor() instanceof VersionProof;
+    TrustPolicy policy = trust.withSubject(subject);
+    if (maxAge != null && !isPast) {
+      policy = policy.withMaxAge(new MaxAge(System.currentTimeMillis(), maxAge.toMillis()));
+    }
+    if (trust.trustedHeader() != null) {
+      long height = verifier.verify(file, policy.withTrustedHeader(null).withMinSigners(0).withMinExecutors(0)).at().height();
+      file = new ProofFile(file.kanjoProof(), file.chain(), file.memberships(), links(height, trust.trustedHeader().height()),
+          file.proof());
+    }
+    return verifier.verify(file, policy);
+  }
+
+  /** Fetches the link between a proof's height and the trusted one. The verifier checks it. */
+  private List<HistoryLink> links(long height, long trusted) {
+    if (height == trusted) {
+      return List.of();
+    }
+    String path = Transport.query("/v1/proofs/extends", "from", Math.min(height, trusted), "to", Math.max(height, trusted));
+    return ProofVerifier.parse(transport.get(path)).proof() instanceof ExtendsProof it
+        ? List.of(new HistoryLink(it.earlier().header(), it.later().at().header(), it.later().path()))
+        : List.of();
+  }
+}

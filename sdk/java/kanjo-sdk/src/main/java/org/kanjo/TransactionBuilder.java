@@ -1,0 +1,269 @@
+package org.kanjo;
+
+import java.security.SecureRandom;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.List;
+import java.util.SortedMap;
+import java.util.TreeMap;
+import java.util.TreeSet;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
+import org.kanjo.api.PaymentView;
+import org.kanjo.types.*;
+
+/**
+ * Collects operations that take effect together or not at all. Nothing is sent before
+ * {@link #submit}. Not thread-safe.
+ *
+ * <pre>{@code
+ * buyer.transaction("order-17")
+ *     .pay(seller, gbp.amount("95.00")).label(Label.of("order-17"))
+ *     .pay(platform, gbp.amount("5.00"), "commission")
+ *     .submit();
+ * }</pre>
+ */
+public final class TransactionBuilder {
+  private static final SecureRandom RANDOM = new SecureRandom();
+
+  private final Kanjo kanjo;
+  private final Account author;
+  private final String idempotencyKey;
+  private final List<Operation> operations = new ArrayList<>();
+  private final SortedMap<UserId, Account> parties = new TreeMap<>();
+  private WalletId from;
+  /** What {@link #label} applies to. */
+  private List<LabelTarget> lastTargets = List.of();
+
+  TransactionBuilder(Kanjo kanjo, Account author, String idempotencyKey) {
+    InvalidArgumentException.check(idempotencyKey == null || idempotencyKey.matches("\\p{Graph}{1,128}"),
+        "an idempotency key has 1 to 128 visible ASCII characters");
+    this.kanjo = kanjo;
+    this.author = author;
+    this.idempotencyKey = idempotencyKey;
+    from = author.wallet();
+  }
+
+  /** Adds any operation of the ledger, such as an administrative action. */
+  public TransactionBuilder add(Operation operation) {
+    lastTargets = List.of(new LabelTarget.Operation(operations.size()));
+    operations.add(operation);
+    return this;
+  }
+
+  /**
+   * Sets the wallet that the following operations pay from. Initially it is
+   * {@link Account#wallet()}.
+   */
+  public TransactionBuilder from(WalletId wallet) {
+    from = wallet;
+    return this;
+  }
+
+  /**
+   * Lets another user sign too, so that the operations can pay from its wallets. The list of
+   * parties becomes operation 0.
+   */
+  public TransactionBuilder signedBy(Account party) {
+    if (!party.user().equals(author.user())) {
+      parties.put(party.user(), party);
+    }
+    return this;
+  }
+
+  /** Labels the payment, user or wallet of the preceding call. */
+  public TransactionBuilder label(Label label) {
+    InvalidArgumentException.check(!lastTargets.isEmpty(), "a label must directly follow a payment, a user or a wallet");
+    if (!label.equals(Label.NONE)) {
+      lastTargets.forEach(target -> operations.add(new Operation.Label(target, label.externalId(), label.category(), label.metadata())));
+    }
+    lastTargets = List.of();
+    return this;
+  }
+
+  /** Registers a user and its wallet number 0. The author becomes its sponsor. */
+  public TransactionBuilder createUser(Access access) {
+    UserId user = Ids.user(kanjo.chain(), access, 0);
+    add(new Operation.CreateUser(access, 0)).createWallet(user, 0);
+    lastTargets = List.of(new LabelTarget.User(user), lastTargets.get(0));
+    return this;
+  }
+
+  /** Creates a wallet with a number that its owner has not used. */
+  public TransactionBuilder createWallet(UserId owner, long number) {
+    add(new Operation.CreateWallet(owner, number));
+    lastTargets = List.of(new LabelTarget.Wallet(Ids.wallet(kanjo.chain(), owner, number)));
+    return this;
+  }
+
+  /** Closes an empty wallet of the author. */
+  public TransactionBuilder closeWallet(WalletId wallet) {
+    return add(new Operation.CloseWallet(wallet));
+  }
+
+  /**
+   * Creates a token that the author issues. {@link Policy#DEFAULT} has no fees, limits or freezes.
+   */
+  public TransactionBuilder createToken(String symbol, String name, int decimals, Policy policy) {
+    return add(new Operation.CreateToken(symbol, name, decimals, author.user(), policy, List.of()));
+  }
+
+  /** Issues new money to a wallet: a top-up. The author must be the token's issuer. */
+  public TransactionBuilder issue(WalletId to, Money amount) {
+    return add(new Operation.Issue(amount.token().id(), to, amount.units()));
+  }
+
+  /** Takes money out of circulation. The author must be the token's issuer. */
+  public TransactionBuilder redeem(Money amount) {
+    return add(new Operation.Redeem(amount.token().id(), from, amount.units()));
+  }
+
+  /** Pays without a reference. */
+  public TransactionBuilder pay(WalletId to, Money amount) {
+    return pay(to, amount, "");
+  }
+
+  /** Pays, with a reference of at most 64 bytes that appears in both statements. */
+  public TransactionBuilder pay(WalletId to, Money amount, String reference) {
+    return add(new Operation.Transfer(amount.token().id(), from, to, amount.units(), reference));
+  }
+
+  /**
+   * Reserves funds that the owner of {@code to} can capture until {@code expiresAt}. See
+   * {@link TransactionReceipt#holdId()}.
+   */
+  public TransactionBuilder hold(WalletId to, Money amount, Instant expiresAt) {
+    return hold(to, amount, expiresAt, "");
+  }
+
+  /** Reserves funds, with a reference. */
+  public TransactionBuilder hold(WalletId to, Money amount, Instant expiresAt, String reference) {
+    return add(new Operation.Reserve(amount.token().id(), from, to, amount.units(), expiresAt.toEpochMilli(), null, false, reference));
+  }
+
+  /** Captures a hold in full. */
+  public TransactionBuilder capture(PendingId hold) {
+    return add(new Operation.Post(hold, null));
+  }
+
+  /**
+   * Captures part of a hold and releases the rest. The operation names no token, so this fetches a
+   * proof of the hold's.
+   */
+  public TransactionBuilder capture(PendingId hold, Money amount) {
+    checkToken(kanjo.prove().hold(hold).value().token(), amount);
+    return add(new Operation.Post(hold, amount.units()));
+  }
+
+  /** Returns the funds of a hold to the payer. */
+  public TransactionBuilder release(PendingId hold) {
+    return add(new Operation.Void(hold));
+  }
+
+  /**
+   * Refunds the whole amount of a payment that the author received. Get it from
+   * {@link Kanjo#payment(PaymentId)}.
+   */
+  public TransactionBuilder refund(PaymentView payment) {
+    return refund(payment, kanjo.token(payment.token()).units(payment.amount()));
+  }
+
+  /**
+   * Refunds part of a payment. The ledger ensures that all its refunds together do not exceed it.
+   */
+  public TransactionBuilder refund(PaymentView payment, Money amount) {
+    checkToken(payment.token(), amount);
+    InvalidArgumentException.check(payment.evidence() != null, "this client may not read the wallet that received the payment");
+    return add(new Operation.Refund(payment.id(), payment.token(), payment.to(), payment.from(), amount.units(), "",
+        Bytes.parse(payment.evidence())));
+  }
+
+  /**
+   * Schedules a payment that is skipped on a date without funds. For other rules, {@link #add} an
+   * {@link Operation.Schedule}.
+   *
+   * @param to the wallet to pay
+   * @param amount the amount of each payment
+   * @param firstAt the time of the first payment
+   * @param every the interval, such as {@link Kanjo#every}; null for a single payment
+   */
+  public TransactionBuilder schedule(WalletId to, Money amount, Instant firstAt, Recurrence every) {
+    var skip = new OnInsufficientFunds.Skip();
+    return add(new Operation.Schedule(amount.token().id(), from, to, amount.units(), firstAt.toEpochMilli(), every, null, skip, ""));
+  }
+
+  /** Cancels a scheduled payment. */
+  public TransactionBuilder cancelSchedule(ScheduleId schedule) {
+    return add(new Operation.CancelSchedule(schedule));
+  }
+
+  /** Makes the transaction fail unless {@code condition} holds at this point. */
+  public TransactionBuilder require(Condition condition) {
+    return add(new Operation.Require(condition));
+  }
+
+  /** Proposes payments that take place together once all {@code parties} have agreed. */
+  public TransactionBuilder proposeBundle(Collection<UserId> parties, List<Leg> legs, List<Condition> conditions, Instant expiresAt) {
+    return add(new Operation.ProposeBundle(List.copyOf(new TreeSet<>(parties)), conditions, legs, expiresAt.toEpochMilli()));
+  }
+
+  /** Agrees to a proposed bundle. */
+  public TransactionBuilder agreeBundle(BundleId bundle) {
+    return add(new Operation.AgreeBundle(bundle));
+  }
+
+  /** Declines a proposed bundle. */
+  public TransactionBuilder declineBundle(BundleId bundle) {
+    return add(new Operation.DeclineBundle(bundle));
+  }
+
+  /**
+   * Pays each wallet interest on its balance for {@code days} of a {@code year}, at an annual rate
+   * in parts per million.
+   */
+  public TransactionBuilder payInterest(List<WalletId> to, Token token, long ratePpm, int days, int year) {
+    return add(new Operation.PayInterest(token.id(), from, to, ratePpm, days, year));
+  }
+
+  /**
+   * Signs with a new salt and expiry. Store the result with {@link SignedTransaction#CODEC} to
+   * submit it again after a crash.
+   */
+  public SignedTransaction sign() {
+    InvalidArgumentException.check(!operations.isEmpty(), "a transaction needs an operation");
+    List<Operation> all = parties.isEmpty()
+        ? operations
+        : Stream.concat(Stream.of(new Operation.Parties(List.copyOf(parties.keySet()))), operations.stream().map(this::shifted)).toList();
+    var body = new TransactionBody(1, kanjo.chain(), author.user(), kanjo.validUntilMs(), RANDOM.nextLong(), all, idempotencyKey);
+    Hash id = Ids.transaction(body);
+    List<KeySignature> signatures = new ArrayList<>();
+    int position = author.sign(id, 0, signatures);
+    for (Account party : parties.values()) {
+      position = party.sign(id, position, signatures);
+    }
+    return new SignedTransaction(body, signatures);
+  }
+
+  /** Signs the transaction and submits it like {@link Kanjo#submit}. */
+  public TransactionReceipt submit() {
+    return kanjo.submit(sign());
+  }
+
+  /** Signs the transaction on this thread, and submits it like {@link Kanjo#submitAsync}. */
+  public CompletableFuture<TransactionReceipt> submitAsync() {
+    return kanjo.submitAsync(sign());
+  }
+
+  /** Adjusts a label to the list of parties, which moves every operation by one. */
+  private Operation shifted(Operation operation) {
+    return operation instanceof Operation.Label label && label.target() instanceof LabelTarget.Operation index
+        ? new Operation.Label(new LabelTarget.Operation(index.value() + 1), label.externalId(), label.category(), label.metadata())
+        : operation;
+  }
+
+  private static void checkToken(long expected, Money amount) {
+    InvalidArgumentException.check(amount.token().id() == expected,
+        "the amount must be in token " + expected + ", not " + amount.token().symbol());
+  }
+}

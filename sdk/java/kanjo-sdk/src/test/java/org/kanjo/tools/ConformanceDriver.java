@@ -1,0 +1,266 @@
+package org.kanjo.tools;
+
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.math.BigInteger;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
+import java.time.Instant;
+import java.time.LocalDate;
+import java.time.ZoneId;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.UUID;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.function.Supplier;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
+import org.kanjo.Account;
+import org.kanjo.Balance;
+import org.kanjo.DateRange;
+import org.kanjo.EventStream;
+import org.kanjo.InvalidArgumentException;
+import org.kanjo.Kanjo;
+import org.kanjo.KanjoException;
+import org.kanjo.Key;
+import org.kanjo.Label;
+import org.kanjo.Money;
+import org.kanjo.Token;
+import org.kanjo.TransactionBuilder;
+import org.kanjo.TransactionReceipt;
+import org.kanjo.api.JournalEntry;
+import org.kanjo.api.PaymentView;
+import org.kanjo.api.Statement;
+import org.kanjo.api.UserSummary;
+import org.kanjo.api.WalletSummary;
+import org.kanjo.codec.Codecs;
+import org.kanjo.proof.ProvenStatement;
+import org.kanjo.types.*;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.json.JsonMapper;
+
+/**
+ * The driver of {@code spec/conformance.md}: turns JSON requests into calls of the SDK's public
+ * API.
+ */
+final class ConformanceDriver {
+  private static final JsonMapper JSON = new JsonMapper();
+
+  private final Map<String, Account> accounts = new HashMap<>();
+  private Kanjo kanjo;
+  private EventStream subscription;
+  private final BlockingQueue<CompletableFuture<Hash>> events = new LinkedBlockingQueue<>();
+  private List<CompletableFuture<List<Hash>>> payers;
+  private volatile boolean isPaying;
+
+  /** Does not close the client: the process must end nevertheless. */
+  public static void main(String[] arguments) throws Exception {
+    var driver = new ConformanceDriver();
+    var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+    for (String line = input.readLine(); line != null; line = input.readLine()) {
+      System.out.writeBytes(JSON.writeValueAsBytes(driver.respond(JSON.readTree(line))));
+      System.out.println();
+    }
+  }
+
+  private Object respond(JsonNode request) throws Exception {
+    try {
+      return Collections.singletonMap("ok", call(request));
+    } catch (KanjoException | CompletionException thrown) {
+      var error = (KanjoException) (thrown instanceof CompletionException ? thrown.getCause() : thrown);
+      String name = error instanceof InvalidArgumentException
+          ? "InvalidArgument"
+          : error.getClass().getSimpleName().replace("Exception", "");
+      return Map.of("error", Map.of("kind", name.replaceAll("(?<=.)[A-Z]", "_$0").toLowerCase(Locale.ROOT), "code", error.code()));
+    }
+  }
+
+  private Object call(JsonNode it) throws Exception {
+    return switch (text(it, "call")) {
+      case "connect" -> {
+        List<String> nodes = Codecs.list(Codecs.STRING).fromJson(it.get("nodes"));
+        // The page size is a setting of the client, so the smallest stands for every `limit`.
+        kanjo = Kanjo.builder().nodes(nodes).genesis(Path.of(text(it, "genesis"))).pageSize(1).connect();
+        yield remember("operator", kanjo.account(Key.fromFile(Path.of(text(it, "operator_key")))));
+      }
+      case "create_user" -> remember(text(it, "name"), author(it).createUser(text(it, "idempotency_key"), Key.generate(), label(it)));
+      case "balance" -> {
+        Balance funds = kanjo.balance(wallet(it, "wallet"), token(it));
+        yield Map.of("balance", decimal(funds.balance()), "reserved", decimal(funds.reserved()), "available", decimal(funds.available()));
+      }
+      case "journal" -> kanjo.journal(wallet(it, "wallet"), token(it)).map(JournalEntry.CODEC::toJson).toList();
+      case "wallets" -> kanjo.wallets(user(it, "owner"), null).map(WalletSummary::id).toList();
+      case "find_user" -> kanjo.findUser(user(it, "namespace"), text(it, "external_id")).map(UserSummary::id).orElse(null);
+      case "find_payment" -> kanjo.findPayment(user(it, "namespace"), text(it, "external_id")).map(PaymentView::id).orElse(null);
+      case "outcome_of_key" -> kanjo.outcomeOfKey(user(it, "user"), text(it, "key")).orElse(null);
+      case "statement" -> {
+        List<Statement> pages = kanjo.statementPages(wallet(it, "wallet"), token(it), dates(it)).toList();
+        yield summary(pages.get(0).openingBalance(), pages.get(pages.size() - 1).closingBalance(),
+            pages.stream().mapToInt(page -> page.entries().size()).sum());
+      }
+      case "prove_statement" -> {
+        ProvenStatement proven = kanjo.prove().statement(wallet(it, "wallet"), token(it), dates(it)).value();
+        yield summary(proven.opening().balance(), proven.closing().balance(), proven.entries().size());
+      }
+      case "prove_wallet" -> kanjo.prove().wallet(wallet(it, "wallet")).value().orElse(Map.of()).values().stream()
+          .collect(Collectors.toMap(WalletStateRecord::token, state -> state.balance().toString()));
+      case "prove_transaction" -> kanjo.prove().transaction(Hash.parse(text(it, "id"))).value().result();
+      case "subscribe" -> subscribe(it);
+      case "events" -> takeEvents(it.get("count").asInt());
+      case "start_payments" -> {
+        isPaying = true;
+        payers = IntStream.range(0, it.get("concurrency").asInt()).mapToObj(task -> inBackground(() -> pay(it, task % 2 == 1))).toList();
+        yield null;
+      }
+      case "stop_payments" -> {
+        isPaying = false;
+        yield payers.stream().flatMap(payer -> payer.join().stream()).toList();
+      }
+      default -> submit(it);
+    };
+  }
+
+  private TransactionReceipt submit(JsonNode request) {
+    TransactionBuilder transaction = author(request).transaction(text(request, "idempotency_key"));
+    request.path("signed_by").forEach(party -> transaction.signedBy(accounts.get(party.asString())));
+    for (JsonNode operation : request.has("operations") ? request.get("operations") : List.of(request)) {
+      transaction.from(operation.has("from") ? wallet(operation, "from") : author(request).wallet());
+      add(transaction, author(request), operation).label(label(operation));
+    }
+    SignedTransaction signed = transaction.sign();
+    for (int repeat = 1; repeat < request.path("submissions").asInt(1); repeat++) {
+      kanjo.submit(signed);
+    }
+    return kanjo.submit(signed);
+  }
+
+  private TransactionBuilder add(TransactionBuilder transaction, Account author, JsonNode it) {
+    return switch (text(it, "call")) {
+      case "create_wallet" -> transaction.createWallet(author.user(), it.get("number").asLong());
+      case "create_token" -> transaction.createToken(text(it, "symbol"), text(it, "name"), it.get("decimals").asInt(), Policy.DEFAULT);
+      case "issue" -> transaction.issue(wallet(it, "to"), money(it));
+      case "redeem" -> transaction.redeem(money(it));
+      case "pay" -> transaction.pay(wallet(it, "to"), money(it), it.path("reference").asString(""));
+      case "hold" -> transaction.hold(wallet(it, "to"), money(it), time(it, "expires_ms"));
+      case "capture" -> {
+        PendingId hold = PendingId.parse(text(it, "hold"));
+        yield it.has("amount") ? transaction.capture(hold, money(it, kanjo.prove().hold(hold).value().token())) : transaction.capture(hold);
+      }
+      case "release" -> transaction.release(PendingId.parse(text(it, "hold")));
+      case "refund" -> {
+        String id = text(it, "payment");
+        PaymentView payment = id.contains("-") ? kanjo.payment(PaymentId.parse(id)) : kanjo.payment(Hash.parse(id));
+        yield it.has("amount") ? transaction.refund(payment, money(it, payment.token())) : transaction.refund(payment);
+      }
+      case "schedule" -> transaction.schedule(wallet(it, "to"), money(it), time(it, "first_ms"),
+          it.has("months") ? kanjo.every(it.get("months").asInt(), CalendarUnit.MONTHS, ZoneId.of(text(it, "time_zone"))) : null);
+      case "cancel_schedule" -> transaction.cancelSchedule(ScheduleId.parse(text(it, "schedule")));
+      case "close_wallet" -> transaction.closeWallet(wallet(it, "wallet"));
+      case "propose_bundle" -> transaction.proposeBundle(Codecs.list(UserId.CODEC).fromJson(it.get("parties")),
+          it.get("legs").valueStream().map(leg -> new Leg(token(leg).id(), wallet(leg, "from"), wallet(leg, "to"), money(leg).units(), ""))
+              .toList(),
+          List.of(), time(it, "expires_ms"));
+      case "agree_bundle" -> transaction.agreeBundle(BundleId.parse(text(it, "bundle")));
+      case "decline_bundle" -> transaction.declineBundle(BundleId.parse(text(it, "bundle")));
+      case "pay_interest" -> transaction.payInterest(Codecs.list(WalletId.CODEC).fromJson(it.get("to")), token(it),
+          it.get("rate_ppm").asLong(), it.get("days").asInt(), it.get("year").asInt());
+      case "require" -> transaction.require(Condition.CODEC.fromJson(it.get("condition")));
+      case "add" -> transaction.add(Operation.CODEC.fromJson(it.get("operation")));
+      default -> throw new IllegalArgumentException("unknown call: " + it);
+    };
+  }
+
+  private List<Hash> pay(JsonNode it, boolean hasKeys) {
+    List<Hash> ids = new ArrayList<>();
+    while (isPaying) {
+      ids.add(author(it).transaction(hasKeys ? UUID.randomUUID().toString() : null).pay(wallet(it, "to"), money(it)).submit().id());
+    }
+    return ids;
+  }
+
+  private Object subscribe(JsonNode it) {
+    events.clear();
+    EventStream stream = kanjo.events(text(it, "after"), wallet(it, "wallet"));
+    subscription = stream;
+    inBackground(() -> {
+      stream.forEach(event -> events.add(CompletableFuture.completedFuture(event.transactionId())));
+      return true;
+    }).exceptionally(error -> events.add(CompletableFuture.failedFuture(error)));
+    return null;
+  }
+
+  private List<Hash> takeEvents(int count) throws InterruptedException {
+    List<Hash> ids = new ArrayList<>();
+    while (ids.size() < count) {
+      ids.add(events.take().join());
+    }
+    subscription.close();
+    return ids;
+  }
+
+  private static <T> CompletableFuture<T> inBackground(Supplier<T> task) {
+    return CompletableFuture.supplyAsync(task, runnable -> new Thread(runnable).start());
+  }
+
+  private Object remember(String name, Account account) {
+    accounts.put(name, account);
+    return Map.of("user", account.user(), "wallet", account.wallet());
+  }
+
+  private static Object summary(BigInteger opening, BigInteger closing, int entries) {
+    return Map.of("opening", opening.toString(), "closing", closing.toString(), "entries", entries);
+  }
+
+  private static String decimal(Money money) {
+    return money.toDecimal().toPlainString();
+  }
+
+  private static String text(JsonNode request, String name) {
+    return request.hasNonNull(name) ? request.get(name).asString() : null;
+  }
+
+  private Account author(JsonNode request) {
+    return accounts.get(text(request, "by"));
+  }
+
+  private Token token(JsonNode request) {
+    return kanjo.token(text(request, "token"));
+  }
+
+  private Money money(JsonNode request) {
+    return money(request, token(request).id());
+  }
+
+  private Money money(JsonNode request, long token) {
+    return kanjo.token(token).amount(text(request, "amount"));
+  }
+
+  private static WalletId wallet(JsonNode request, String name) {
+    return WalletId.parse(text(request, name));
+  }
+
+  private static UserId user(JsonNode request, String name) {
+    return UserId.parse(text(request, name));
+  }
+
+  private static Instant time(JsonNode request, String name) {
+    return Instant.ofEpochMilli(request.get(name).asLong());
+  }
+
+  private static DateRange dates(JsonNode request) {
+    return new DateRange(LocalDate.parse(text(request, "from")), LocalDate.parse(text(request, "to")),
+        ZoneId.of(text(request, "time_zone")));
+  }
+
+  private static Label label(JsonNode request) {
+    Map<String, String> metadata = request.has("metadata") ? Codecs.map(Codecs.STRING).fromJson(request.get("metadata")) : Map.of();
+    return new Label(text(request, "external_id"), text(request, "category"), metadata);
+  }
+}

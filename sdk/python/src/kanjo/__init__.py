@@ -1,0 +1,53 @@
+"""Client for Kanjo, a relational ledger for digital money. Start with `Kanjo`."""
+
+from . import codec, ids, types
+from .account import Account, TransactionBuilder
+from .client import Kanjo, read_genesis
+from .errors import (
+    ApiError,
+    FailedError,
+    InvalidArgumentError,
+    KanjoError,
+    OutcomeUnknownError,
+    ProofError,
+    RefusedError,
+    UnreachableError,
+    WebhookError,
+)
+from .keys import Key, Signer, shared_access
+from .money import Balance, Token
+from .operations import Leg
+from .proof import ProvenStatement, VerifiedProof, verify_proof
+from .transaction import Receipt, Transaction
+from .webhooks import verify_webhook
+
+__all__ = [
+    "Account",
+    "ApiError",
+    "Balance",
+    "FailedError",
+    "InvalidArgumentError",
+    "Kanjo",
+    "KanjoError",
+    "Key",
+    "Leg",
+    "OutcomeUnknownError",
+    "ProofError",
+    "ProvenStatement",
+    "Receipt",
+    "RefusedError",
+    "Signer",
+    "Token",
+    "Transaction",
+    "TransactionBuilder",
+    "UnreachableError",
+    "VerifiedProof",
+    "WebhookError",
+    "codec",
+    "ids",
+    "read_genesis",
+    "shared_access",
+    "types",
+    "verify_proof",
+    "verify_webhook",
+]

@@ -1,0 +1,295 @@
+"""The reads of a client. They return what a node says; `_prover` verifies instead."""
+
+from __future__ import annotations
+
+import csv
+import io
+import itertools
+from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import date
+from typing import Protocol, TypeVar
+from urllib.parse import quote
+
+from . import codec
+from . import types as t
+from ._submitter import receipt_of
+from ._transport import Query, Transport, decode, is_temporary
+from .errors import ApiError, InvalidArgumentError, KanjoError
+from .money import Balance, Token
+from .operations import TokenRef
+from .transaction import Receipt
+
+#: A statement is held in memory, so its length is bounded. `journal` has no such limit.
+STATEMENT_ENTRIES_MAX = 1_000_000
+STATEMENT_PAGES_MAX = 100_000
+_RESUBSCRIBE_PAUSE_S = 1.0
+
+
+class _Page(Protocol):
+    @property
+    def next_cursor(self) -> str | None: ...
+
+
+Page = TypeVar("Page", bound=_Page)
+
+
+def checked(kind: str, text: str) -> str:
+    """Returns an id in its canonical text form, which is safe in a path."""
+    return str(codec.from_json(kind, text))
+
+
+def check_statement_size(pages: int, entries: int) -> None:
+    if pages > STATEMENT_PAGES_MAX or entries > STATEMENT_ENTRIES_MAX:
+        raise InvalidArgumentError("the statement is too long; choose a shorter period")
+
+
+def _place(event_id: t.EventId) -> tuple[int, ...]:
+    """Returns a key that orders event ids. A bare height is the end of its block."""
+    parts = event_id.split("-")
+    if len(parts) not in (1, 3) or not all(part.isdecimal() and len(part) <= 20 for part in parts):
+        raise InvalidArgumentError(f"{event_id[:60]!r} is not an event id or a height")
+    return (*map(int, parts), 2**32)
+
+
+class Queries(ABC):
+    """Reads. Each reflects at least the transactions that this client has submitted."""
+
+    _transport: Transport
+    chain: t.ChainId
+
+    @abstractmethod
+    def token(self, token: TokenRef) -> Token: ...
+
+    def _pages(self, kind: type[Page], path: str, query: Query) -> Iterator[Page]:
+        page = self._transport.read(kind, path, query)
+        yield page
+        while page.next_cursor is not None:
+            page = self._transport.read(kind, path, {**query, "cursor": page.next_cursor})
+            yield page
+
+    def status(self) -> t.Status:
+        """Returns a node's height and state."""
+        return self._transport.read(t.Status, "/v1/status")
+
+    def user(self, user: t.UserId) -> t.UserView:
+        """Returns a user with its keys, label and wallets."""
+        return self._transport.read(t.UserView, f"/v1/users/{checked('UserId', user)}")
+
+    def wallet(self, wallet: t.WalletId) -> t.WalletView:
+        """Returns a wallet with its first 1,000 balances, in smallest units."""
+        return self._transport.read(t.WalletView, f"/v1/wallets/{checked('WalletId', wallet)}")
+
+    def balance(self, wallet: t.WalletId, token: TokenRef) -> Balance:
+        """Returns what a wallet holds of a token, in display units."""
+        unit, path = self.token(token), f"/v1/wallets/{checked('WalletId', wallet)}"
+        for held in self._transport.read(t.WalletView, path, {"from_token": unit.id}).balances:
+            if held.token == unit.id:
+                units = held.balance - held.overdraft, held.reserved, held.available
+                return Balance(unit, *map(unit.from_units, units))
+        return Balance(unit, *map(unit.from_units, (0, 0, 0)))
+
+    def transaction(self, transaction: t.TransactionId) -> t.TransactionView:
+        """Returns a recorded transaction with its result and journal entries."""
+        path = f"/v1/transactions/{checked('Hash', transaction)}"
+        return self._transport.read(t.TransactionView, path)
+
+    def outcome(self, transaction: t.TransactionId) -> Receipt | None:
+        """Returns the receipt, without `created`, or raises `FailedError`.
+
+        `None` means "not yet": a transaction can be recorded until its validity ends.
+        """
+        query = {"ids": checked("Hash", transaction)}
+        found = self._transport.read(t.BatchSubmitResponse, "/v1/transactions", query).outcomes
+        return self._receipt(found[0]) if found else None
+
+    def outcome_of_key(self, author: t.UserId, idempotency_key: str) -> Receipt | None:
+        """Works like `outcome`, for the first transaction with an idempotency key."""
+        path = f"/v1/users/{checked('UserId', author)}/idempotency-keys/"
+        # With its dots escaped, the key `..` does not climb the path.
+        path += quote(idempotency_key, safe="").replace(".", "%2E")
+        try:
+            outcome: t.SubmitOutcome = decode("SubmitOutcome", self._transport.get(path))
+        except ApiError as error:
+            if error.code == "unknown_idempotency_key":
+                return None
+            raise
+        return self._receipt(outcome)
+
+    def _receipt(self, outcome: t.SubmitOutcome) -> Receipt:
+        if not isinstance(outcome, t.SubmitOutcomeRecorded):
+            raise ApiError(200, "invalid_response", "expected a recorded outcome")
+        self._transport.observe(outcome.height)
+        return receipt_of(outcome, True, None)
+
+    def payment(self, payment: str) -> t.PaymentView:
+        """Returns a payment by its id, or by the id of a transaction with one payment."""
+        payment = checked("PaymentId" if "-" in str(payment) else "Hash", payment)
+        found = self._transport.read(t.PaymentView, f"/v1/payments/{payment}")
+        if payment not in (found.id, found.id.partition("-")[0]):
+            raise ApiError(200, "invalid_response", "the node answered with another payment")
+        return found
+
+    def find_payment(self, *, external_id: str, namespace: t.UserId) -> t.PaymentView | None:
+        """Returns the payment to which the user `namespace` gave this external id.
+
+        Of a bundle it returns the first leg. An issue or a refund is not a payment.
+        """
+        query = {"external_id": external_id, "namespace": namespace}
+        return next(iter(self._transport.read(t.PaymentPage, "/v1/payments", query).payments), None)
+
+    def find_user(self, *, external_id: str, namespace: t.UserId) -> t.UserSummary | None:
+        """Returns the user to which the user `namespace` gave this external id."""
+        return next(
+            self.users(
+                external_id=checked("string", external_id), namespace=checked("UserId", namespace)
+            ),
+            None,
+        )
+
+    def find_wallet(self, *, external_id: str, namespace: t.UserId) -> t.WalletSummary | None:
+        """Returns the wallet to which the user `namespace` gave this external id."""
+        return next(
+            self.wallets(
+                external_id=checked("string", external_id), namespace=checked("UserId", namespace)
+            ),
+            None,
+        )
+
+    def users(
+        self,
+        *,
+        sponsor: t.UserId | None = None,
+        category: str | None = None,
+        external_id: str | None = None,
+        namespace: t.UserId | None = None,
+        page_size: int | None = None,
+    ) -> Iterator[t.UserSummary]:
+        """Iterates over the users that match all filters, fetching pages as needed."""
+        label = {"category": category, "external_id": external_id, "namespace": namespace}
+        for page in self._pages(
+            t.UserPage, "/v1/users", {**label, "sponsor": sponsor, "limit": page_size}
+        ):
+            yield from page.users
+
+    def wallets(
+        self,
+        *,
+        owner: t.UserId | None = None,
+        category: str | None = None,
+        external_id: str | None = None,
+        namespace: t.UserId | None = None,
+        page_size: int | None = None,
+    ) -> Iterator[t.WalletSummary]:
+        """Iterates over the wallets that match all filters, fetching pages as needed."""
+        label = {"category": category, "external_id": external_id, "namespace": namespace}
+        for page in self._pages(
+            t.WalletPage, "/v1/wallets", {**label, "owner": owner, "limit": page_size}
+        ):
+            yield from page.wallets
+
+    def journal(
+        self, wallet: t.WalletId, token: TokenRef, *, page_size: int | None = None
+    ) -> Iterator[t.JournalEntry]:
+        """Iterates over a wallet's journal entries in a token, oldest first."""
+        path = f"/v1/wallets/{checked('WalletId', wallet)}/journal"
+        for page in self._pages(
+            t.JournalPage, path, {"token": self.token(token).id, "limit": page_size}
+        ):
+            yield from page.entries
+
+    def statement(
+        self,
+        wallet: t.WalletId,
+        token: TokenRef,
+        *,
+        from_: date | None = None,
+        to: date | None = None,
+        time_zone: str = "UTC",
+    ) -> t.Statement:
+        """Returns a wallet's whole statement. Both dates are included."""
+        query = {"token": self.token(token).id, "from": from_, "to": to, "time_zone": time_zone}
+        pages, count = [], 0
+        for page in self._pages(
+            t.Statement, f"/v1/wallets/{checked('WalletId', wallet)}/statement", query
+        ):
+            pages.append(page)
+            check_statement_size(len(pages), count := count + len(page.entries))
+        return replace(
+            pages[-1],
+            opening_balance=pages[0].opening_balance,
+            opening_reserved=pages[0].opening_reserved,
+            total_debits=sum(page.total_debits for page in pages),
+            total_credits=sum(page.total_credits for page in pages),
+            entries=tuple(entry for page in pages for entry in page.entries),
+        )
+
+    def statement_csv(
+        self,
+        wallet: t.WalletId,
+        token: TokenRef,
+        *,
+        from_: date | None = None,
+        to: date | None = None,
+        time_zone: str = "UTC",
+    ) -> str:
+        """Returns the same statement as CSV, with decimal amounts."""
+        query = {"token": self.token(token).id, "from": from_, "to": to, "time_zone": time_zone}
+        path = f"/v1/wallets/{checked('WalletId', wallet)}/statement"
+        rows: list[list[str]] = []
+        cursor = None
+        for page in itertools.count(1):
+            text = self._transport.get(path, {**query, "format": "csv", "cursor": cursor})
+            header, opening, *entries, end = csv.reader(io.StringIO(text.decode(), newline=""))
+            rows += entries if rows else [header, opening, *entries]
+            check_statement_size(page, len(rows))
+            if end[header.index("kind")] == "closing":
+                break
+            cursor = end[header.index("item")]
+        joined = io.StringIO()
+        csv.writer(joined).writerows([*rows, end])
+        return joined.getvalue()
+
+    def trial_balance(self, token: TokenRef) -> t.TrialBalance:
+        """Returns the balances of all accounts of a token, summed by category."""
+        query = {"token": self.token(token).id}
+        return self._transport.read(t.TrialBalance, "/v1/trial-balance", query)
+
+    def every(self, count: int, unit: t.CalendarUnit, time_zone: str) -> t.Recurrence:
+        """Returns the period of a schedule in the calendar of a zone such as `Asia/Tokyo`."""
+        zone = self._transport.read(t.TimeZoneView, "/v1/time-zones", {"name": time_zone})
+        return t.RecurrenceLocal(unit=unit, count=count, time_zone=zone.rule)
+
+    def events(
+        self, *, after: t.EventId | None = None, wallet: t.WalletId | None = None
+    ) -> Iterator[t.Event]:
+        """Subscribes to the events after an id: `"0"` for all, and by default from now on.
+
+        The iterator waits for new events, and resumes on any node without a gap or a repeat. It
+        outlasts outages, and ends when the client is closed.
+        """
+        after = str(self.status().height) if after is None else checked("string", after)
+        return self._events(after, _place(after), wallet)
+
+    def _events(
+        self, after: t.EventId, place: tuple[int, ...], wallet: t.WalletId | None
+    ) -> Iterator[t.Event]:
+        while not self._transport.closed.is_set():
+            try:
+                query = {"after": after, "wallet": wallet, "wait": "true"}
+                page = self._transport.read(t.EventPage, "/v1/events", query)
+            except KanjoError as error:
+                if not is_temporary(error):
+                    raise
+                self._transport.closed.wait(_RESUBSCRIBE_PAUSE_S)
+                continue
+            if page.chain != self.chain:
+                raise ApiError(200, "wrong_chain", "the node serves another ledger")
+            for event in page.events:
+                if _place(event.id) > place:
+                    after, place = event.id, _place(event.id)
+                    self._transport.observe(event.height)
+                    yield event
+            if _place(page.next_after) > place:
+                after, place = page.next_after, _place(page.next_after)

@@ -1,0 +1,51 @@
+"""The text forms of ids, hashes and keys (`spec/format.md`, section 3)."""
+
+import re
+from functools import lru_cache
+
+from bech32 import CHARSET, bech32_hrp_expand, bech32_polymod, convertbits
+
+# BIP 350: bech32m is bech32 with another constant in the checksum.
+_BECH32M = 0x2BC830A3
+_HEX = re.compile("[0-9a-fA-F]*")
+_KEY_KINDS = {"ed25519": 0, "p256": 1, "secp256k1": 2}
+
+
+def parse_hex(text: str, length: int | None = None) -> bytes:
+    """Decodes hexadecimal digits. Unlike `bytes.fromhex`, it accepts no spaces."""
+    if not _HEX.fullmatch(text) or (length is not None and len(text) != 2 * length):
+        raise ValueError(f"expected {2 * length if length else 'only'} hexadecimal digits")
+    return bytes.fromhex(text)
+
+
+def format_id(prefix: str, raw: bytes) -> str:
+    """Returns the text form of the 16 bytes of an id."""
+    groups = convertbits(raw, 8, 5) or []
+    checksum = bech32_polymod(bech32_hrp_expand(prefix) + groups + [0] * 6) ^ _BECH32M
+    groups += [checksum >> shift & 31 for shift in range(25, -1, -5)]
+    return prefix + "1" + "".join(CHARSET[group] for group in groups)
+
+
+@lru_cache(maxsize=16_384)
+def parse_id(prefix: str, text: str) -> bytes:
+    """Returns the 16 bytes of an id in lower or upper case."""
+    if len(text) == len(prefix) + 33 and text.isascii():
+        groups = [CHARSET.find(letter) for letter in text.lower()[len(prefix) + 1 : -6]]
+        raw = bytes(convertbits(groups, 5, 8, pad=False) or [])
+        canonical = format_id(prefix, raw)
+        if text in (canonical, canonical.upper()):
+            return raw
+    raise ValueError(f"{text[:60]!r} is not an id of the form {prefix}1…, or is mistyped")
+
+
+def format_key(raw: bytes) -> str:
+    """Returns the text form of a public key's binary form."""
+    return f"{list(_KEY_KINDS)[raw[0]]}:{raw[1:].hex()}"
+
+
+def parse_key(text: str) -> bytes:
+    """Returns the binary form of a public key, by which keys are sorted."""
+    kind, _, digits = text.partition(":")
+    if kind not in _KEY_KINDS:
+        raise ValueError("a public key starts with ed25519:, p256: or secp256k1:")
+    return bytes([_KEY_KINDS[kind]]) + parse_hex(digits, 32 if kind == "ed25519" else 33)

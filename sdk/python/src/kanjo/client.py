@@ -1,0 +1,134 @@
+"""The client: its settings, its accounts and the submission of transactions."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Iterator, Sequence
+from concurrent import futures
+from contextlib import contextmanager
+from os import PathLike
+from pathlib import Path
+
+from . import codec, ids
+from . import types as t
+from ._prover import Prover
+from ._submitter import Submission, Submitter
+from ._transport import Transport
+from .account import Account
+from .errors import InvalidArgumentError, KanjoError
+from .keys import Signer
+from .transaction import Receipt, Transaction
+
+_BATCH_MAX = 65_536
+# A worker ends a submission at its deadline; the caller waits this much longer for its verdict.
+_VERDICT_GRACE_S = 1.0
+
+
+def read_genesis(path: str | PathLike[str]) -> t.Genesis:
+    """Reads a genesis file."""
+    return codec.parse(t.Genesis, Path(path).read_bytes())
+
+
+@contextmanager
+def _reporting_doubt(submission: Submission) -> Iterator[None]:
+    """Makes every way out of the wait for a submission say whether money may have moved."""
+    try:
+        yield
+    except KanjoError:
+        raise
+    except (futures.TimeoutError, asyncio.TimeoutError):
+        raise submission.abandon("timed out") from None
+    except BaseException as interruption:
+        raise interruption from submission.abandon("interrupted")
+
+
+class Kanjo(Prover):
+    """A client of one ledger. It is thread-safe; share one in a process.
+
+    Args:
+        nodes: The URLs of nodes or gateways. The client moves to the next when one fails.
+        genesis: The genesis or the path of its file, from which all proofs are verified. Without
+            it, the client fetches the genesis and so trusts the first node that answers.
+        api_key: Sent only over TLS, or to a loopback address.
+        tls: The TLS settings, for a private CA or a client certificate.
+        trust: The minimum signers and the trusted header for all proofs.
+        max_proof_age_s: Rejects proofs of the current state whose block is older.
+        timeout_s: The time for a read, with all its attempts.
+        submit_timeout_s: The time for a submission, with all its attempts.
+        valid_for_s: The validity of a signed transaction, at most half the replay window.
+        max_batch: The number of concurrent transactions that may share a request.
+    """
+
+    def __init__(
+        self,
+        nodes: str | Sequence[str],
+        *,
+        genesis: t.Genesis | str | PathLike[str] | None = None,
+        api_key: str | None = None,
+        tls: ssl.SSLContext | None = None,
+        trust: t.TrustPolicy | None = None,
+        max_proof_age_s: float | None = None,
+        timeout_s: float = 30,
+        submit_timeout_s: float = 60,
+        valid_for_s: float = 120,
+        max_batch: int = 1_000,
+    ) -> None:
+        if not all(0 < it < 1e9 for it in (timeout_s, submit_timeout_s, valid_for_s)):
+            raise InvalidArgumentError("durations must be positive and finite")
+        if not 1 <= max_batch <= _BATCH_MAX:
+            raise InvalidArgumentError(f"max_batch must be 1 to {_BATCH_MAX}")
+        urls = [url.strip() for url in nodes.split(",")] if isinstance(nodes, str) else nodes
+        self._transport = Transport(urls, api_key, tls, timeout_s)
+        self._submitter = Submitter(self._transport, submit_timeout_s, max_batch)
+        self._wait_s = submit_timeout_s + _VERDICT_GRACE_S
+        if genesis is None:
+            genesis = self._transport.read(t.Genesis, "/v1/genesis")
+        elif not isinstance(genesis, t.Genesis):
+            genesis = read_genesis(genesis)
+        super().__init__(genesis, trust or t.TrustPolicy(), max_proof_age_s)
+        self.chain = ids.chain_id(genesis)
+        self.valid_for_ms = min(int(valid_for_s * 1000), genesis.rules.replay_window_ms // 2)
+
+    def __enter__(self) -> Kanjo:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Ends subscriptions and retries, and closes the connections. It does not wait."""
+        self._transport.close()
+
+    def account(
+        self,
+        *signers: Signer,
+        user: t.UserId | None = None,
+        access: t.Access | None = None,
+        wallet: t.WalletId | None = None,
+    ) -> Account:
+        """Returns the account for which `signers` sign, without asking the ledger.
+
+        Pass `access` for an m-of-n user, and `user` if its keys have changed since it was created.
+        `wallet` is the one that pays by default; otherwise that is the user's wallet number 0.
+        """
+        return Account(self, signers, user, access, wallet)
+
+    def submit(self, transaction: Transaction) -> Receipt:
+        """Submits a transaction, retrying on any node, and returns when it is final.
+
+        Raises `FailedError`, `RefusedError` or `UnreachableError` if it moved no money, and
+        `OutcomeUnknownError` if it may have. If another exception interrupts the wait, such as
+        `KeyboardInterrupt`, its `__cause__` is the one of these errors that applies.
+        """
+        submission = self._submitter.submission(transaction)
+        with _reporting_doubt(submission):
+            self._submitter.enqueue(submission)
+            return submission.future.result(self._wait_s)
+
+    async def submit_async(self, transaction: Transaction) -> Receipt:
+        """Works like `submit` without blocking the event loop. Cancellation is an interruption."""
+        submission = self._submitter.submission(transaction)
+        with _reporting_doubt(submission):
+            self._submitter.enqueue(submission)
+            return await asyncio.wait_for(asyncio.wrap_future(submission.future), self._wait_s)

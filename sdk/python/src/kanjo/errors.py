@@ -1,0 +1,94 @@
+"""The errors of the SDK. Each has a stable `code`, by which programs should decide."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from .transaction import Receipt, Transaction
+
+
+class KanjoError(Exception):
+    """The base of all errors of the SDK."""
+
+    def __init__(self, code: str, detail: str) -> None:
+        super().__init__(f"{code}: {detail}")
+        self.code = code
+        self.detail = detail
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # Task queues pickle errors, and the default would call `__init__` with the message alone.
+        return Exception.__new__, (type(self),), {**vars(self), "args": self.args}
+
+
+class InvalidArgumentError(KanjoError, ValueError):
+    """An argument is invalid. No transaction was sent."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__("invalid_argument", detail)
+
+
+class RefusedError(KanjoError):
+    """The ledger refused the transaction. This call recorded nothing."""
+
+    def __init__(self, code: str, detail: str, field: str | None, transaction_id: str) -> None:
+        super().__init__(code, f"{detail} ({field})" if field else detail)
+        self.field = field
+        self.transaction_id = transaction_id
+
+
+class FailedError(KanjoError):
+    """The transaction is recorded as failed, for example with `insufficient_funds`.
+
+    No money moved. A repeat with the same idempotency key fails in the same way.
+    """
+
+    def __init__(self, code: str, detail: str, receipt: Receipt, operation: int | None) -> None:
+        super().__init__(code, detail)
+        self.receipt = receipt
+        self.failed_operation = operation
+
+
+class OutcomeUnknownError(KanjoError):
+    """The transaction may or may not be recorded.
+
+    Submit `transaction` again, repeat the call with the same idempotency key, or look up
+    `transaction_id`. Signing it anew without a key can pay twice.
+    """
+
+    def __init__(self, transaction: Transaction, reason: str) -> None:
+        super().__init__(
+            "outcome_unknown",
+            f"transaction {transaction.id} may have been recorded ({reason}); submit it again",
+        )
+        self.transaction = transaction
+        self.transaction_id = transaction.id
+
+
+class ApiError(KanjoError):
+    """A node answered with a problem (RFC 9457), or with something unreadable."""
+
+    def __init__(self, status: int, code: str, detail: str, field: str | None = None) -> None:
+        super().__init__(code, detail)
+        self.status = status
+        self.field = field
+        #: How long a client that has reached a rate limit should wait.
+        self.retry_after_s = 0
+
+
+class UnreachableError(KanjoError):
+    """No node answered. If this ends a submission, the transaction was never sent."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__("unreachable", detail)
+
+
+class ProofError(KanjoError):
+    """A proof is invalid or fails the trust policy. `spec/format-proofs.md` lists the codes."""
+
+
+class WebhookError(KanjoError):
+    """A webhook request is not authentic, is too old or is malformed."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__("invalid_webhook", detail)

@@ -1,0 +1,45 @@
+"""Tagged hashes, and the ids that a client can compute by itself (`spec/format.md`, section 2)."""
+
+from hashlib import sha256
+
+from . import types as t
+from ._text import format_id
+from .codec import to_bytes
+
+TRANSACTION_TAG = "kanjo/tx-id/v1"
+
+
+def digest(tag: str, *parts: bytes) -> bytes:
+    """Returns SHA-256 of the padded tag and the parts."""
+    return sha256(b"".join((tag.encode().ljust(16, b"\0"), *parts))).digest()
+
+
+def chain_id(genesis: t.Genesis) -> t.ChainId:
+    """Returns the id of the ledger that a genesis defines."""
+    return digest("kanjo/genesis/1", to_bytes(genesis)).hex()
+
+
+def transaction_id(body: t.TransactionBody) -> t.TransactionId:
+    """Returns the id of a transaction, which its signers sign."""
+    return digest(TRANSACTION_TAG, to_bytes(body)).hex()
+
+
+def user_id(chain: t.ChainId, access: t.Access, number: int = 0) -> t.UserId:
+    """Returns the id of the user that is registered with these keys and this number."""
+    parts = to_bytes(chain, "Hash"), to_bytes(number, "u64"), to_bytes(access, "Access")
+    return format_id("kju", digest("kanjo/user-id/1", *parts)[:16])
+
+
+def wallet_id(chain: t.ChainId, owner: t.UserId, number: int = 0) -> t.WalletId:
+    """Returns the id of a user's wallet with this number."""
+    user = to_bytes(owner, "UserId")
+    raw = digest("kanjo/wallet/1", to_bytes(chain, "Hash"), user, to_bytes(number, "u64"))
+    # The top six bits are the partition, which a wallet shares with its owner.
+    return format_id("kjw", bytes([user[0] & 0xFC | raw[0] & 0x03]) + raw[1:16])
+
+
+def item_id(prefix: str, transaction: t.TransactionId, operation: int, part: int = 0) -> str:
+    """Returns the id of an item that an operation creates. The prefix of a hold is `kjp`."""
+    numbers = to_bytes(operation, "u32") + to_bytes(part, "u32")
+    raw = digest("kanjo/item/1", to_bytes(transaction, "Hash"), prefix.encode(), numbers)
+    return format_id(prefix, raw[:16])

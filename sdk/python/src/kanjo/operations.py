@@ -1,0 +1,313 @@
+"""The money operations, with amounts in display units and tokens by symbol.
+
+An `Account` submits each as a transaction of its own and returns the `Receipt`. A
+`TransactionBuilder` collects them into one atomic transaction.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from decimal import Decimal
+from typing import TYPE_CHECKING, Generic, TypeAlias, TypedDict, TypeVar
+
+from typing_extensions import Unpack
+
+from . import types as t
+from .codec import from_json, to_bytes
+from .errors import ApiError, InvalidArgumentError
+from .money import Token
+
+if TYPE_CHECKING:
+    from .client import Kanjo
+
+R = TypeVar("R")
+#: A symbol such as `"JPY"`, a token's number, or a `Token`.
+TokenRef: TypeAlias = str | int | Token
+#: An amount in display units, such as `Decimal("12.50")` or `"12.50"`.
+Amount: TypeAlias = Decimal | str
+
+_EPOCH = datetime.fromtimestamp(0, timezone.utc)
+
+
+class Options(TypedDict, total=False):
+    """What every operation accepts."""
+
+    #: Makes a repeat of the same call return the first outcome, even from another process.
+    idempotency_key: str | None
+
+
+class LabelOptions(Options, total=False):
+    """What operations accept whose result can have a label. Labels are public and permanent."""
+
+    #: An id from your own system. It is unique among the author's ids of its kind.
+    external_id: str | None
+    category: str | None
+    metadata: Mapping[str, str] | None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Leg:
+    """One payment of a bundle."""
+
+    from_: t.WalletId
+    to: t.WalletId
+    amount: Amount
+    token: TokenRef
+    reference: str = ""
+
+
+def milliseconds(time: datetime) -> int:
+    """Returns a time as the ledger counts it."""
+    if not isinstance(time, datetime) or time.utcoffset() is None:
+        raise InvalidArgumentError("a time must be a datetime with a time zone")
+    return (time - _EPOCH) // timedelta(milliseconds=1)
+
+
+def sorted_users(users: Iterable[t.UserId]) -> tuple[t.UserId, ...]:
+    """Returns users in the order of their binary form, which the ledger requires."""
+    return tuple(sorted(set(users), key=lambda user: to_bytes(user, "UserId")))
+
+
+class Operations(ABC, Generic[R]):
+    """Builds operations for one author. `from_` defaults to the author's `wallet`."""
+
+    kanjo: Kanjo
+    user: t.UserId
+    wallet: t.WalletId
+
+    @abstractmethod
+    def add(self, operation: t.Operation, **options: Unpack[LabelOptions]) -> R:
+        """Performs any operation of `kanjo.types`, whose amounts are in smallest units."""
+
+    def _units(self, amount: Amount, token: TokenRef) -> tuple[t.TokenId, t.Amount]:
+        found = self.kanjo.token(token)
+        return found.id, found.to_units(amount)
+
+    def create_wallet(
+        self, *, number: int, owner: t.UserId | None = None, **options: Unpack[LabelOptions]
+    ) -> R:
+        """Creates a wallet for the author, or for a user that the author has created."""
+        owner = self.user if owner is None else owner
+        return self.add(t.OperationCreateWallet(owner=owner, number=number), **options)
+
+    def create_token(
+        self,
+        *,
+        symbol: str,
+        name: str,
+        decimals: int,
+        policy: t.Policy | None = None,
+        **options: Unpack[Options],
+    ) -> R:
+        """Creates a token whose issuer is the author."""
+        operation = t.OperationCreateToken(
+            symbol=symbol,
+            name=name,
+            decimals=decimals,
+            issuer=self.user,
+            policy=policy or t.Policy(),
+        )
+        return self.add(operation, **options)
+
+    def issue(
+        self, *, to: t.WalletId, amount: Amount, token: TokenRef, **options: Unpack[LabelOptions]
+    ) -> R:
+        """Creates money in a wallet: a top-up. The author must be the token's issuer."""
+        token, units = self._units(amount, token)
+        return self.add(t.OperationIssue(token=token, to=to, amount=units), **options)
+
+    def redeem(
+        self,
+        *,
+        amount: Amount,
+        token: TokenRef,
+        from_: t.WalletId | None = None,
+        **options: Unpack[LabelOptions],
+    ) -> R:
+        """Destroys money in a wallet of the issuer."""
+        token, units = self._units(amount, token)
+        return self.add(
+            t.OperationRedeem(token=token, from_=self._payer(from_), amount=units), **options
+        )
+
+    def pay(
+        self,
+        *,
+        to: t.WalletId,
+        amount: Amount,
+        token: TokenRef,
+        from_: t.WalletId | None = None,
+        reference: str = "",
+        **options: Unpack[LabelOptions],
+    ) -> R:
+        """Transfers money. The payer pays any fee on top."""
+        token, units = self._units(amount, token)
+        operation = t.OperationTransfer(
+            token=token, from_=self._payer(from_), to=to, amount=units, reference=reference
+        )
+        return self.add(operation, **options)
+
+    def hold(
+        self,
+        *,
+        to: t.WalletId,
+        amount: Amount,
+        token: TokenRef,
+        expires_at: datetime,
+        from_: t.WalletId | None = None,
+        agent: t.UserId | None = None,
+        linked: bool = False,
+        reference: str = "",
+        **options: Unpack[LabelOptions],
+    ) -> R:
+        """Reserves money, which `agent`, by default the payee, can capture or release."""
+        token, units = self._units(amount, token)
+        operation = t.OperationReserve(
+            token=token,
+            from_=self._payer(from_),
+            to=to,
+            amount=units,
+            expires_ms=milliseconds(expires_at),
+            agent=agent,
+            linked=linked,
+            reference=reference,
+        )
+        return self.add(operation, **options)
+
+    def capture(
+        self, *, hold: t.PendingId, amount: Amount | None = None, **options: Unpack[LabelOptions]
+    ) -> R:
+        """Pays all or part of a hold. The rest returns to the payer."""
+        units = (
+            None if amount is None else self._units(amount, self.kanjo.prove_hold(hold).token)[1]
+        )
+        return self.add(t.OperationPost(pending=hold, amount=units), **options)
+
+    def release(self, *, hold: t.PendingId, **options: Unpack[Options]) -> R:
+        """Returns a hold to the payer."""
+        return self.add(t.OperationVoid(pending=hold), **options)
+
+    def refund(
+        self,
+        *,
+        payment: str,
+        amount: Amount | None = None,
+        reference: str = "",
+        **options: Unpack[LabelOptions],
+    ) -> R:
+        """Returns part of a payment that the author received, or by default its whole amount.
+
+        `payment` is a payment id, or the id of a transaction with one payment.
+        """
+        # The ledger compares the token and the wallets with the evidence, so a node cannot lie.
+        paid = self.kanjo.payment(payment)
+        if paid.evidence is None:
+            raise ApiError(403, "forbidden", "a refund needs the right to read the payee's wallet")
+        operation = t.OperationRefund(
+            payment=paid.id,
+            token=paid.token,
+            from_=paid.to,
+            to=paid.from_,
+            amount=paid.amount if amount is None else self._units(amount, paid.token)[1],
+            reference=reference,
+            evidence=from_json("bytes", paid.evidence),
+        )
+        return self.add(operation, **options)
+
+    def schedule(
+        self,
+        *,
+        to: t.WalletId,
+        amount: Amount,
+        token: TokenRef,
+        first_at: datetime,
+        every: t.Recurrence | None = None,
+        times: int | None = None,
+        on_insufficient_funds: t.OnInsufficientFunds = "skip",
+        from_: t.WalletId | None = None,
+        reference: str = "",
+        **options: Unpack[Options],
+    ) -> R:
+        """Has the ledger pay later, once or repeatedly. `Kanjo.every` builds calendar periods."""
+        token, units = self._units(amount, token)
+        operation = t.OperationSchedule(
+            token=token,
+            from_=self._payer(from_),
+            to=to,
+            amount=units,
+            first_ms=milliseconds(first_at),
+            every=every,
+            times=times,
+            on_insufficient_funds=on_insufficient_funds,
+            reference=reference,
+        )
+        return self.add(operation, **options)
+
+    def cancel_schedule(self, *, schedule: t.ScheduleId, **options: Unpack[Options]) -> R:
+        """Ends a schedule of which the author is the payer or the payee."""
+        return self.add(t.OperationCancelSchedule(schedule=schedule), **options)
+
+    def close_wallet(self, *, wallet: t.WalletId | None = None, **options: Unpack[Options]) -> R:
+        """Closes an empty wallet of the author."""
+        return self.add(t.OperationCloseWallet(wallet=self._payer(wallet)), **options)
+
+    def propose_bundle(
+        self,
+        *,
+        parties: Iterable[t.UserId],
+        legs: Iterable[Leg],
+        expires_at: datetime,
+        conditions: Sequence[t.Condition] = (),
+        **options: Unpack[Options],
+    ) -> R:
+        """Proposes an atomic exchange, which is paid when all the other `parties` have agreed."""
+
+        def convert(leg: Leg) -> t.Leg:
+            token, units = self._units(leg.amount, leg.token)
+            return t.Leg(
+                token=token, from_=leg.from_, to=leg.to, amount=units, reference=leg.reference
+            )
+
+        operation = t.OperationProposeBundle(
+            parties=sorted_users(set(parties) - {self.user}),
+            conditions=tuple(conditions),
+            legs=tuple(map(convert, legs)),
+            expires_ms=milliseconds(expires_at),
+        )
+        return self.add(operation, **options)
+
+    def agree_bundle(self, *, bundle: t.BundleId, **options: Unpack[Options]) -> R:
+        """Agrees to a bundle. Read its legs with `Kanjo.prove_bundle` first."""
+        return self.add(t.OperationAgreeBundle(bundle=bundle), **options)
+
+    def decline_bundle(self, *, bundle: t.BundleId, **options: Unpack[Options]) -> R:
+        """Ends a bundle without paying it."""
+        return self.add(t.OperationDeclineBundle(bundle=bundle), **options)
+
+    def pay_interest(
+        self,
+        *,
+        to: Iterable[t.WalletId],
+        token: TokenRef,
+        rate_ppm: int,
+        days: int,
+        year: int = 365,
+        from_: t.WalletId | None = None,
+        **options: Unpack[Options],
+    ) -> R:
+        """Pays interest on the balances of wallets, at a yearly rate in millionths."""
+        operation = t.OperationPayInterest(
+            token=self.kanjo.token(token).id,
+            from_=self._payer(from_),
+            to=tuple(to),
+            rate_ppm=rate_ppm,
+            days=days,
+            year=year,
+        )
+        return self.add(operation, **options)
+
+    def _payer(self, wallet: t.WalletId | None) -> t.WalletId:
+        return self.wallet if wallet is None else wallet

@@ -1,0 +1,90 @@
+"""Signed transactions and their receipts."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from . import codec, ids
+from . import types as t
+from .errors import InvalidArgumentError
+
+# The operations whose item id follows from the transaction id: the item's kind and prefix.
+_ITEMS: dict[type, tuple[t.ItemKind, str]] = {
+    t.OperationReserve: ("pending", "kjp"),
+    t.OperationProposeBundle: ("bundle", "kjb"),
+    t.OperationSchedule: ("schedule", "kjs"),
+    t.OperationAction: ("action", "kja"),
+}
+
+
+@dataclass(frozen=True)
+class Transaction:
+    """A signed transaction. Submitting it any number of times records it at most once."""
+
+    id: t.TransactionId
+    signed: t.SignedTransaction = field(repr=False)
+    #: The canonical bytes. Store them before submitting, to resume after a crash.
+    data: bytes = field(repr=False)
+
+    @classmethod
+    def from_bytes(cls, data: bytes) -> Transaction:
+        """Restores a transaction from its `data`."""
+        signed = codec.from_bytes(t.SignedTransaction, data)
+        return cls(ids.transaction_id(signed.body), signed, data)
+
+
+@dataclass(frozen=True)
+class Receipt:
+    """The place of a transaction in a final block."""
+
+    #: After a repeat with an idempotency key, this is the id of the first transaction.
+    id: t.TransactionId
+    height: int
+    position: int
+    #: Whether an earlier call recorded the transaction, so that this one changed nothing.
+    replayed: bool
+    created: tuple[t.Created, ...]
+
+    def _created(self, kind: t.ItemKind) -> str:
+        found = [item.id for item in self.created if item.kind == kind]
+        if len(found) != 1:
+            raise InvalidArgumentError(f"{len(found)} items of kind {kind} were created")
+        return found[0]
+
+    @property
+    def hold_id(self) -> t.PendingId:
+        """The id of the only hold that the transaction created."""
+        return self._created("pending")
+
+    @property
+    def schedule_id(self) -> t.ScheduleId:
+        """The id of the only schedule that the transaction created."""
+        return self._created("schedule")
+
+    @property
+    def bundle_id(self) -> t.BundleId:
+        """The id of the only bundle that the transaction proposed."""
+        return self._created("bundle")
+
+    @property
+    def wallet_id(self) -> t.WalletId:
+        """The id of the only wallet that the transaction created."""
+        return self._created("wallet")
+
+
+def created_items(body: t.TransactionBody, recorded_id: t.TransactionId) -> tuple[t.Created, ...]:
+    """Returns what the operations create in the transaction `recorded_id`."""
+    created = []
+    for index, operation in enumerate(body.operations):
+        kind: t.ItemKind
+        if isinstance(operation, t.OperationCreateUser):
+            kind, item = "user", ids.user_id(body.chain, operation.access, operation.number)
+        elif isinstance(operation, t.OperationCreateWallet):
+            kind, item = "wallet", ids.wallet_id(body.chain, operation.owner, operation.number)
+        elif type(operation) in _ITEMS:
+            kind, prefix = _ITEMS[type(operation)]
+            item = ids.item_id(prefix, recorded_id, index)
+        else:
+            continue
+        created.append(t.Created(operation=index, kind=kind, id=item))
+    return tuple(created)

@@ -1,0 +1,2672 @@
+"""The values of the ledger and of the HTTP API. `kanjo.codec` encodes them.
+
+Generated from spec/types.json by `cargo xtask types`; do not edit.
+
+Amounts are integers in smallest units. Hashes, ids and keys are strings in their text forms. A
+variant of an enum is a string if it has no content, and otherwise a class.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from collections.abc import Sequence as List
+from dataclasses import dataclass
+from typing import Literal, TypeAlias
+
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment"]  # Result of a recorded transaction.
+
+Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
+Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
+ChainId: TypeAlias = Hash  # The digest of a genesis. It binds everything that is signed to one ledger.
+UserId: TypeAlias = str  # The id of a user: a person or company with keys and roles. Text form `kju1…`.
+PublicKey: TypeAlias = str  # A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccessSingle:
+    "A single key."
+    value: PublicKey
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccessShared:
+    "A multisignature: `threshold` of `keys` must sign."
+    threshold: int  # Number of required signatures: 1 … `keys.len()`.
+    keys: List[PublicKey]  # 2 … `KEYS_MAX` distinct keys, in ascending order.
+
+Access: TypeAlias = AccessSingle | AccessShared  # The keys of a user and how many of them must sign. A single key must use `Access::Single`, so that the encoding is canonical.
+Amount: TypeAlias = int  # An amount in a token's smallest unit (0 … 2¹²⁸ − 1). The JSON form is a string of decimal digits, because JSON numbers lose precision above 2⁵³.
+
+ClawbackPolicy: TypeAlias = Literal["refuse", "claim", "follow"]  # The handling of funds that a reversal should recover but that were already spent. Variants are ordered from most lenient to strictest for recipients.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReversalRule:
+    "The conditions under which payments can be reversed."
+    window_ms: int  # How long a payment stays reversible, in milliseconds of ledger time.
+    clawback: ClawbackPolicy  # The handling of funds that were already spent.
+WalletId: TypeAlias = str  # The id of a wallet, which holds one balance per token. Text form `kjw1…`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Fee:
+    "The fee that the payer pays on top of the amount."
+    flat: Amount  # Fixed part, in the token's smallest unit.
+    basis_points: int  # Proportional part, in 1/10,000 of the amount, rounded down to the smallest unit.
+    receiver: WalletId  # The wallet that receives the fee.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClassLimits:
+    "The limits of one wallet class. `None` means no limit."
+    max_balance: Amount | None = None  # Maximum balance, including reserved funds.
+    max_payment: Amount | None = None  # Maximum amount of one payment, excluding its fee.
+    max_day: Amount | None = None  # Maximum total of all payments in one UTC day, excluding fees.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Policy:
+    "The features and limits of a token. The default permits only issuing, redeeming and paying."
+    supply_cap: Amount | None = None  # Maximum amount in circulation (issued − redeemed).
+    freezable: bool = False  # Whether the freezer may freeze wallets, users and the token.
+    reversal: ReversalRule | None = None  # The rule for reversals; `None` if payments are irreversible.
+    fee: Fee | None = None  # The fee per payment.
+    allow_list: bool = False  # Whether a wallet must be approved before it can receive payments.
+    credit: bool = False  # Whether the approver may grant overdrafts.
+    floors: bool = False  # Whether the approver may set minimum balances.
+    classes: List[ClassLimits] = ()  # Limits by wallet class. A wallet is in class 0 unless the approver assigns another. A class without an entry has no limits.
+    notice_ms: int = 0  # Notice period before a stricter policy takes effect, in milliseconds. Fixed at creation.
+
+Role: TypeAlias = Literal["issuer", "freezer", "reverser", "approver", "auditor", "governor", "guardian"]  # A set of permissions over a token or over another user.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Grant:
+    "The holders of a role and its approval threshold."
+    role: Role  # The role.
+    holders: List[UserId]  # 1 … `HOLDERS_MAX` users, in ascending order.
+    threshold: int  # Number of holders who must approve an action: from 1 to the number of holders. Two or more gives maker-checker approval.
+TokenId: TypeAlias = int  # The id of a currency or asset, assigned in order of creation. The first token of the genesis is 1.
+RelationId: TypeAlias = int  # The id of a user-defined table or view, assigned in order of creation from 1.
+RowKey: TypeAlias = Hash  # The key of a row in its table's tree: the row's natural key, right-padded with zeros. The byte order equals the key order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ConditionBalanceAtLeast:
+    "The wallet's balance is at least `amount`. Reserved funds do not count, and an overdrawn wallet has a balance of zero."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    amount: Amount  # The minimum balance.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ConditionBalanceAtMost:
+    "The wallet's balance, excluding reserved funds, is at most `amount`."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    amount: Amount  # The maximum balance.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ConditionStateIs:
+    "Before this transaction, the wallet's latest state had this hash (zero if it had no state)."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    state: Hash  # Hash of the wallet state.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ConditionApproved:
+    "The wallet is approved for the token."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ConditionNotBefore:
+    "The block's time is at or after `time_ms`."
+    time_ms: int  # Ledger time, milliseconds since 1970-01-01 UTC.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ConditionNotAfter:
+    "The block's time is at or before `time_ms`."
+    time_ms: int  # Ledger time, milliseconds since 1970-01-01 UTC.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ConditionRowIs:
+    "Before this transaction, the row's record had this hash (zero if it was absent or deleted)."
+    relation: RelationId  # The table.
+    key: RowKey  # Key of the row.
+    hash: Hash  # Hash of the row's record.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ConditionRelationIs:
+    "Before this transaction, the relation's record had this hash (zero if it was absent or dropped)."
+    relation: RelationId  # The table or view.
+    hash: Hash  # Hash of the relation's record.
+
+Condition: TypeAlias = ConditionBalanceAtLeast | ConditionBalanceAtMost | ConditionStateIs | ConditionApproved | ConditionNotBefore | ConditionNotAfter | ConditionRowIs | ConditionRelationIs  # A precondition, evaluated at its position in the transaction. If it does not hold, the whole transaction fails.
+PendingId: TypeAlias = str  # The id of a pending payment. Text form `kjp1…`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Leg:
+    "A payment inside a bundle."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet; its owner must be a party.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # The amount.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
+BundleId: TypeAlias = str  # The id of a bundle whose approvals are collected on the ledger. Text form `kjb1…`.
+
+CalendarUnit: TypeAlias = Literal["days", "months"]  # A unit of the calendar.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecurrenceMilliseconds:
+    "A fixed interval in milliseconds."
+    value: int
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecurrenceMonths:
+    "An interval in calendar months (UTC), on the day of the month of the first date, or on the last day of a shorter month."
+    value: int
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecurrenceLocal:
+    "An interval in the calendar of a time zone, at the local time of the first date."
+    unit: CalendarUnit  # The unit.
+    count: int  # 1 … 3,660 days, or 1 … 120 months.
+    time_zone: str  # A POSIX TZ rule, such as `JST-9`.
+
+Recurrence: TypeAlias = RecurrenceMilliseconds | RecurrenceMonths | RecurrenceLocal  # The period of a recurring payment.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OnInsufficientFundsRetry:
+    "Retries after `after_ms`, at most `times` times per due date, then skips that date."
+    after_ms: int  # Delay before the next attempt, in milliseconds.
+    times: int  # Maximum number of retries.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OnInsufficientFundsWait:
+    "Queues the payment for netting (`Operation::NetPayments`). Allowed only for one-off payments of at most `WAITING_MAX`."
+    priority: int  # If not all queued payments can settle, those with a higher priority are dropped last.
+
+OnInsufficientFunds: TypeAlias = Literal["skip", "stop"] | OnInsufficientFundsRetry | OnInsufficientFundsWait  # The behaviour of a scheduled payment that cannot be paid when it is due.
+ScheduleId: TypeAlias = str  # The id of a scheduled or recurring payment. Text form `kjs1…`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FreezeTargetWallet:
+    "One wallet."
+    value: WalletId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FreezeTargetUser:
+    "All wallets of a user."
+    value: UserId
+
+FreezeTarget: TypeAlias = Literal["token"] | FreezeTargetWallet | FreezeTargetUser  # The target of a freeze.
+
+Direction: TypeAlias = Literal["incoming", "outgoing", "both"]  # The direction of the payments that a freeze blocks.
+TransactionId: TypeAlias = Hash  # The digest of a transaction's body, which its author signs.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionIssue:
+    "Mints new money. Requires the issuer role."
+    token: TokenId  # The token.
+    to: WalletId  # The receiving wallet.
+    amount: Amount  # The amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionRedeem:
+    "Burns money from a wallet owned by one of the approving holders. Requires the issuer role."
+    token: TokenId  # The token.
+    from_: WalletId  # The paying wallet.
+    amount: Amount  # The amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionFreeze:
+    "Freezes a wallet, a user or the token. Requires the freezer role."
+    token: TokenId  # The token.
+    target: FreezeTarget  # The target to freeze.
+    direction: Direction  # The payments to block.
+    until_ms: int | None = None  # Last ledger time at which the freeze applies; indefinite if absent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionUnfreeze:
+    "Lifts a freeze. Requires the freezer role."
+    token: TokenId  # The token.
+    target: FreezeTarget  # The target to unfreeze.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionSetTerms:
+    "Sets the terms of one wallet. Requires the approver role."
+    token: TokenId  # The token.
+    wallet: WalletId  # The wallet.
+    approved: bool  # Whether the wallet may receive payments if the token has an allow-list.
+    class_: int = 0  # The wallet's class, below `CLASSES_MAX`.
+    credit: Amount = 0  # Credit limit: the maximum overdraft.
+    floor: Amount = 0  # Minimum balance that must remain in the wallet.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionReverse:
+    "Undoes the effect of transactions in one token. The operation must carry their inclusion proofs. Requires the reverser role."
+    token: TokenId  # The token.
+    originals: List[TransactionId]  # The transactions to undo, newest first.
+    trail: List[TransactionId] = ()  # The onward payments to claw back, oldest first, if the policy follows spent funds.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionSetPolicy:
+    "Changes the policy within the limits of the charter. Requires the governor role."
+    token: TokenId  # The token.
+    policy: Policy  # The complete new policy.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionSetRole:
+    "Reassigns a role. Requires the governor role."
+    token: TokenId  # The token.
+    grant: Grant  # The role with its new holders and threshold.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionRecover:
+    "Replaces a user's keys after a delay in which the user can veto. Requires that user's guardians."
+    user: UserId  # The user.
+    access: Access  # The new keys.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionAudit:
+    "Records that a block was audited. Requires the auditor role."
+    token: TokenId  # The token whose auditor signs.
+    height: int  # Height of the block.
+    header: Hash  # The header hash that the auditor found.
+
+AdminAction: TypeAlias = AdminActionIssue | AdminActionRedeem | AdminActionFreeze | AdminActionUnfreeze | AdminActionSetTerms | AdminActionReverse | AdminActionSetPolicy | AdminActionSetRole | AdminActionRecover | AdminActionAudit  # An administrative action, which requires a role.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Reason:
+    "The justification of an administrative action."
+    code: str  # 1 to 16 characters of `A`-`Z`, `0`-`9`, `_`, such as `COURT_ORDER`.
+    reference: str = ''  # A case number or similar, of at most 64 bytes. It is public and permanent, so it must not contain personal data.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ActionRequest:
+    "A request to perform an administrative action."
+    action: AdminAction  # The action.
+    reason: Reason  # The justification.
+    expires_ms: int  # Deadline for further approvals, if the role requires them.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TokenAmount:
+    "An amount of a token."
+    token: TokenId  # The token.
+    amount: Amount  # The amount, in the token's smallest unit.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SupplyChange:
+    "The supply of a token after a block that changed it."
+    token: TokenId  # The token.
+    issued: Amount  # Total ever issued.
+    redeemed: Amount  # Total ever redeemed.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Header:
+    "A block header. Voters sign its hash."
+    version: int  # `HEADER_VERSION`.
+    chain: ChainId  # Chain id of the ledger.
+    height: int  # Block height; 0 for the genesis block.
+    parents: List[Hash]  # Hashes of the parent headers: normally one, several where sub-chains merge, none for the genesis.
+    time_ms: int  # Ledger time, in milliseconds since 1970-01-01 UTC. Never earlier than a parent's time.
+    producer: int  # Member number of the block's proposer.
+    transactions: int  # Number of transactions, including failed ones.
+    transactions_root: Hash  # RFC 6962 root over the hashes of the transaction records.
+    receipts_root: Hash  # RFC 6962 root over the hashes of the receipts.
+    state_root: Hash  # State root over all tables and partitions after the block.
+    history_root: Hash  # RFC 6962 root over the hashes of all earlier headers, heights 0 … height − 1.
+    membership_hash: Hash  # [Hash](crate::Membership::hash) of the membership that certifies the next block. It lets a light client start from this header instead of the genesis.
+    fees: List[TokenAmount]  # Fees collected in the block.
+    supply: List[SupplyChange]  # The token supplies that the block changed, in ascending order of token id.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SpentState:
+    "Hash links to a wallet state that a transaction spends and to the transaction that created that state."
+    state: Hash  # Hash of the spent state.
+    transaction: Hash  # Hash of the record of the transaction that created the state.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TransactionRecord:
+    "The ledger's record of a transaction. The records that the transaction creates refer to its hash."
+    id: TransactionId  # Transaction id: the digest of the signed body.
+    witness: Hash  # Digest of the signatures.
+    height: int  # Block height.
+    position: int  # Zero-based position in the block.
+    time_ms: int  # Ledger time, milliseconds since 1970-01-01 UTC.
+    author_record: Hash  # Hash of the author's record, whose keys the signatures were verified against. Zero for self-registration and for system transactions. With several signers, it is the `crate::hash::TAG_SIGNERS` digest of all their record hashes, the author's first.
+    spent: List[SpentState]  # The spent states: first those that the operations pay from, in order of first payment, then the other changed states in row order (`crate::stored::spent_states`). Empty for a failed transaction.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Receipt:
+    "The result of a transaction, as committed in the receipts tree."
+    id: TransactionId  # Transaction id: the digest of the signed body.
+    transaction: Hash  # Hash of the transaction record.
+    result: ResultCode  # The result code.
+    failed_operation: int | None = None  # Zero-based index of the operation that failed.
+    rows_root: Hash  # RFC 6962 root over the hashes of the new record versions.
+    rows: int  # Number of new record versions.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class UserRecord:
+    "A version of a user."
+    id: UserId  # The user id.
+    version: int  # Version number, starting at 1.
+    access: Access  # The user's keys.
+    sponsor: UserId  # The user who registered this one; the user itself if self-registered or created by the genesis.
+    previous: Hash  # Hash of the previous version, or zero.
+    transaction: Hash  # Hash of the record of the transaction that created this version.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class WalletRecord:
+    "A version of a wallet."
+    id: WalletId  # The wallet id.
+    version: int  # Version number, starting at 1.
+    owner: UserId  # The user who owns the wallet.
+    number: int  # Wallet number among the owner's wallets.
+    previous: Hash  # Hash of the previous version, or zero.
+    transaction: Hash  # Hash of the record of the transaction that created this version.
+    owner_record: Hash  # Hash of the owner's record when this version was created.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScheduledPolicy:
+    "A policy change that has been announced but is not in force yet."
+    policy: Policy  # The new policy.
+    from_ms: int  # Ledger time at which it takes effect.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TokenRules:
+    "The policies of a token. A token with the default charter has none."
+    charter: Policy  # The policy at creation, which bounds every later policy.
+    policy: Policy  # The policy in force, unless `coming` has taken effect.
+    scheduled_policy: ScheduledPolicy | None = None  # An announced policy change.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TokenRecord:
+    "A version of a token."
+    id: TokenId  # The token id.
+    version: int  # Version number, starting at 1.
+    symbol: str  # Short unique name.
+    name: str  # Long name.
+    decimals: int  # Decimal places.
+    issuer: UserId  # The user who issues and redeems the token.
+    issued: Amount  # Total ever issued.
+    redeemed: Amount  # Total ever redeemed.
+    rules: TokenRules | None = None  # Charter and policy; absent if the charter is the default policy.
+    previous: Hash  # Hash of the previous version, or zero.
+    transaction: Hash  # Hash of the record of the transaction that created this version.
+    issuer_record: Hash  # Hash of the issuer's record when this version was created.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StateExtra:
+    "The optional amounts of a wallet state besides its balance. Omitted if all are zero."
+    reserved: Amount  # Amount reserved for open pending payments; not included in the balance.
+    overdraft: Amount  # Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
+    claims: Amount  # Sum of the open claims that the wallet owes.
+    day: int  # The UTC day (days since 1970-01-01) that `paid_today` refers to; zero if that amount is zero.
+    paid_today: Amount  # Amount paid and reserved on that day. Tracked only if the token has a daily limit.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class WalletStateRecord:
+    "A version of a wallet's balance in one token."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    version: int  # Version number, starting at 1.
+    balance: Amount  # The balance, excluding reserved funds.
+    extra: StateExtra | None = None  # Reserved funds, overdraft, claims and daily total; `None` if all are zero.
+    previous: Hash  # Hash of the previous version, or zero.
+    transaction: Hash  # Hash of the record of the transaction that created this version.
+    wallet_record: Hash  # Hash of the wallet's record when this version was created.
+    journal: Hash  # Hash of the `StateJournal`: the postings that led to this version.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Links:
+    "Version and hash links of a record."
+    version: int  # Version number, starting at 1.
+    previous: Hash  # Hash of the previous version, or zero.
+    transaction: Hash  # Hash of the record of the transaction that created this version.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PendingStatusPosted:
+    "This amount was paid, and the rest was released."
+    value: Amount
+
+PendingStatus: TypeAlias = Literal["open", "voided", "expired"] | PendingStatusPosted  # The status of a pending payment.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PendingRecord:
+    "A pending (two-phase) payment."
+    id: PendingId  # The id of the pending payment.
+    links: Links  # Version and hash links.
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # Maximum amount that can be posted.
+    fee: Amount  # Additional amount reserved for the fee.
+    created_ms: int  # Ledger time of creation.
+    expires_ms: int  # Last ledger time at which the payment can be posted.
+    agent: UserId | None = None  # The user who may post or void the payment; the receiving wallet's owner if absent.
+    chain: PendingId  # The first payment of its chain; its own id if it is not linked.
+    members: List[PendingId]  # The other payments of the chain. Set only in the first payment.
+    reference: str  # Payment reference.
+    status: PendingStatus  # The current status.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BundleParty:
+    "A party to an on-ledger bundle."
+    user: UserId  # The user.
+    agreed: bool  # Whether the party has agreed.
+
+BundleStatus: TypeAlias = Literal["open", "done", "declined"]  # The status of a bundle.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BundleRecord:
+    "An atomic multi-party payment whose approvals are collected on the ledger."
+    id: BundleId  # The bundle id.
+    links: Links  # Version and hash links.
+    proposer: UserId  # The user who proposed the bundle.
+    parties: List[BundleParty]  # All parties, including the proposer, in ascending order of id.
+    conditions: List[Condition]  # The conditions that must hold when the last party agrees.
+    legs: List[Leg]  # The payments, in execution order.
+    expires_ms: int  # Last ledger time at which a party can agree.
+    status: BundleStatus  # The current status.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScheduleAttempt:
+    "One attempt to make a scheduled payment."
+    due_ms: int  # The due date, as ledger time.
+    at_ms: int  # Ledger time of the attempt.
+    result: ResultCode  # The result of the attempt.
+
+ScheduleStatus: TypeAlias = Literal["active", "ended", "stopped", "cancelled", "waiting"]  # The status of a scheduled payment.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScheduleRecord:
+    "A one-off or recurring scheduled payment."
+    id: ScheduleId  # The schedule id.
+    links: Links  # Version and hash links.
+    payer: UserId  # The owner of the paying wallet.
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # Amount of each payment.
+    first_ms: int  # First due date, as ledger time.
+    every: Recurrence | None = None  # The period; absent for a one-off payment.
+    times: int | None = None  # Total number of due dates; unlimited if absent.
+    on_insufficient_funds: OnInsufficientFunds  # The behaviour when a payment cannot be made.
+    reference: str  # Payment reference.
+    date: int  # Zero-based index of the current due date.
+    tries: int  # Number of attempts made for the current due date.
+    failures: int  # Number of failed attempts since the last successful payment.
+    next_ms: int  # Ledger time of the next attempt.
+    paid: int  # Number of successful payments.
+    last_attempt: ScheduleAttempt | None = None  # The latest attempt.
+    status: ScheduleStatus  # The current status.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScopeToken:
+    "A token."
+    value: TokenId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScopeUser:
+    "A user, for the guardian role."
+    value: UserId
+
+Scope: TypeAlias = ScopeToken | ScopeUser  # The object that a role applies to.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AuthorityRecord:
+    "The holders of a role."
+    scope: Scope  # The token or user that the role applies to.
+    role: Role  # The role.
+    links: Links  # Version and hash links.
+    holders: List[UserId]  # The holders, in ascending order.
+    threshold: int  # Number of holders who must approve an action.
+    delay_ms: int  # Delay between approval and execution of an action, in milliseconds. Zero except for guardians.
+ActionId: TypeAlias = str  # The id of an administrative action. Text form `kja1…`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ActionStatusWaiting:
+    "Approved; `finish_action` can execute it from this ledger time on."
+    value: int
+
+ActionStatus: TypeAlias = Literal["proposed", "done", "rejected"] | ActionStatusWaiting  # The status of an administrative action.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ActionRecord:
+    "An administrative action with its approvals and outcome, which serves as the audit trail."
+    id: ActionId  # The action id.
+    links: Links  # Version and hash links.
+    action: AdminAction  # The action.
+    reason: Reason  # The justification.
+    maker: UserId  # The user who proposed the action.
+    approved_by: List[UserId]  # The holders who approved, in order of approval, including the maker.
+    rejected_by: UserId | None = None  # The user who rejected the action, if any.
+    expires_ms: int  # Last ledger time at which holders can approve.
+    authority: Hash  # Hash of the authority record before the action's latest change. Zero if the issuer holds the role by default, or if the token was created in the same transaction.
+    token_record: Hash  # Hash of the token record, with its policy, before the action's latest change. Zero for actions on users.
+    status: ActionStatus  # The current status.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TermsRecord:
+    "The terms that the approver set for a wallet in one token."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    approved: bool  # Whether the wallet may receive payments if the token has an allow-list.
+    class_: int  # The wallet's class.
+    credit: Amount  # Credit limit: the maximum overdraft.
+    floor: Amount  # Minimum balance that must remain in the wallet.
+    action: ActionId  # The action that set these terms.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Freeze:
+    "An active freeze."
+    direction: Direction  # The payments that are blocked.
+    until_ms: int | None = None  # Last ledger time at which the freeze applies; indefinite if absent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FreezeRecord:
+    "The freeze status of a target."
+    token: TokenId  # The token.
+    target: FreezeTarget  # The target.
+    links: Links  # Version and hash links.
+    freeze: Freeze | None = None  # The freeze; `None` after it was lifted.
+    action: ActionId  # The action that created this version.
+    reason: Reason  # The justification, copied from the action.
+
+ReversalKind: TypeAlias = Literal["reversed", "followed"]  # The part that a transaction played in a reversal.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReversalMove:
+    "The effect on one wallet of reversing one transaction."
+    wallet: WalletId  # The wallet.
+    undone: Hash  # Hash of the wallet state that the transaction created and that is undone.
+    taken: Amount  # Amount that the transaction had credited to the wallet and that is clawed back.
+    given: Amount  # Amount that the transaction had debited from the wallet and that is refunded.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReversalRecord:
+    "The reversal or clawback of a transaction in one token. There is at most one per transaction and token."
+    original: TransactionId  # The original transaction.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    kind: ReversalKind  # Whether the transaction was undone or followed.
+    original_record: Hash  # Hash of the original transaction's record.
+    token_record: Hash  # Hash of the token record, with its policy, before the reversal.
+    action: ActionId  # The action that ordered the reversal, which records the authority and the reason.
+    moves: List[ReversalMove]  # The effect on each wallet. For a followed transaction, the amounts that it had passed on.
+ClaimId: TypeAlias = str  # The id of a claim that a reversal left on a wallet. Text form `kjc1…`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClaimRecord:
+    "A debt that a wallet owes after a reversal."
+    id: ClaimId  # The claim id.
+    links: Links  # Version and hash links.
+    token: TokenId  # The token.
+    debtor: WalletId  # The wallet that owes.
+    creditor: WalletId  # The wallet that is owed.
+    amount: Amount  # The original amount.
+    paid: Amount  # Amount repaid so far.
+    action: ActionId  # The reversal action that created the claim.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AttributeRecord:
+    "A salted commitment to a personal attribute of a user. The attribute itself is stored off the ledger."
+    user: UserId  # The user.
+    name: str  # Name, such as `legal_name`.
+    links: Links  # Version and hash links.
+    commitment: Hash  # `crate::money::attribute_commitment`.
+    custodian: UserId  # The user who stores the attribute and reports its erasure.
+    erased_ms: int | None = None  # Ledger time at which the custodian declared the attribute erased.
+
+MemberKind: TypeAlias = Literal["executor", "witness"]  # The kind of a member.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Register:
+    "A register of a TPM (PCR) and its value."
+    number: int  # Register number: 0 … 23.
+    value: Hash  # Value in the SHA-256 bank.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AttestorSoftware:
+    "A key stored in a file, which gives no protection against the machine's owner."
+    key: bytes  # Ed25519 attestation key.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AttestorTpm2:
+    "A TPM 2.0."
+    key: bytes  # P-256 attestation key: x, then y.
+    registers: List[Register]  # The expected PCR values, in ascending order of register number.
+
+Attestor: TypeAlias = AttestorSoftware | AttestorTpm2  # The public identity of a sentinel's attestor, pinned when the node was admitted. Attestation reports are verified against it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NodeCertificate:
+    "The identity of a node in the cluster: its name, keys and addresses."
+    name: str  # Unique human-readable name.
+    kind: MemberKind = 'executor'  # Executor or witness.
+    vote_key: bytes  # Ed25519 key of the node's sentinel.
+    transport_key: bytes  # X25519 key for connections to other nodes.
+    address: str  # `host:port` for connections from other nodes.
+    api: str  # URL of the node's HTTP API.
+    attestor: Attestor | None = None  # The attestor of the node's sentinel. Without it, attestation reports cannot be attributed to the node.
+
+MemberStatus: TypeAlias = Literal["voting", "standby", "left", "ejected", "quarantined", "removed"]  # The status of a member.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Member:
+    "A member and its status."
+    certificate: NodeCertificate  # Keys and addresses.
+    status: MemberStatus  # The member's status.
+    since_epoch: int  # The epoch since which the member has had this status.
+    reason: str  # The reason for the status; may be empty.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Measurement:
+    "A binary that nodes may run."
+    binary_hash: Hash  # SHA-256 of the executable file.
+    note: str  # Free-form description, such as the version and who built it.
+
+FinalityMode: TypeAlias = Literal["majority", "byzantine"]  # The fault model of certificates. The genesis fixes it for the life of the ledger.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Quorum:
+    "A number of members and of the executors among them: those that must sign, or that did."
+    signers: int  # Number of members of either kind.
+    executors: int  # Number of executors among them.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class QuorumRules:
+    "The quorum rules of one epoch. `Membership::quorum` applies them."
+    finality: FinalityMode  # The finality mode of the genesis.
+    floor: Quorum  # The minimum for every certificate of this epoch.
+    base: Quorum | None = None  # The value at which the floor was last set, if it follows the size of the cluster; removals do not take it lower. `None` for a fixed floor.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Membership:
+    "The membership of one epoch."
+    epoch: int  # The epoch; 0 is the genesis membership.
+    links: Links  # Hash links. Each epoch has its own row, so this is version 1 with no previous version.
+    height: int  # Height of the block that created this membership. It applies to the blocks above.
+    members: List[Member]  # All current and former members, indexed by member number.
+    measurements: List[Measurement]  # The binaries that nodes may run. If empty, binaries are not checked.
+    rules: QuorumRules  # The finality mode and the quorum floor.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NumericBounds:
+    "The declared precision and scale of a `numeric`."
+    precision: int  # Total number of digits: 1 … `PRECISION_MAX`.
+    scale: int  # Number of digits after the decimal point. If negative, values are multiples of a power of ten.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ColumnTypeNumeric:
+    "`Value::Numeric`. With bounds, it is NaN or has exactly the declared decimal places."
+    value: NumericBounds | None
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ColumnTypeVarchar:
+    "`Value::Text`, with an optional maximum length in code points."
+    value: int | None
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ColumnTypeChar:
+    "`Value::Text` of at most this many code points, stored **without** trailing spaces."
+    value: int
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ColumnTypeTime:
+    "`Value::Time`."
+    value: int | None
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ColumnTypeTimestamp:
+    "`Value::Timestamp`, without a time zone."
+    value: int | None
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ColumnTypeTimestamptz:
+    "`Value::Timestamp`, in UTC."
+    value: int | None
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ColumnTypeInterval:
+    "`Value::Interval`."
+    value: int | None
+
+ColumnType: TypeAlias = Literal["boolean", "smallint", "integer", "bigint", "real", "double", "text", "bytea", "uuid", "date", "json", "jsonb"] | ColumnTypeNumeric | ColumnTypeVarchar | ColumnTypeChar | ColumnTypeTime | ColumnTypeTimestamp | ColumnTypeTimestamptz | ColumnTypeInterval  # The type of a column, or of the elements of an array column. The time types have an optional number of fractional digits of a second, 0 … 6.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ColumnDefaultExpression:
+    "This SQL text, if a statement gives no value."
+    value: str
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ColumnDefaultIdentity:
+    "The next value of the sequence that the column owns."
+    always: bool  # `GENERATED ALWAYS`, rather than `BY DEFAULT`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ColumnDefaultGenerated:
+    "Always this SQL text, over the other columns."
+    value: str
+
+ColumnDefault: TypeAlias = Literal["none"] | ColumnDefaultExpression | ColumnDefaultIdentity | ColumnDefaultGenerated  # How a planner produces a column's value. The ledger generates none.
+Array: TypeAlias = List["Value"]  # The elements of an array. None of them is an array, so decoding never recurses deeply.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueBoolean:
+    "A boolean."
+    value: bool
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueInteger:
+    "A smallint, integer or bigint."
+    value: int
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueNumeric:
+    "A numeric as PostgreSQL prints it (`Decimal`), such as `-1.50` or `NaN`."
+    value: str
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueText:
+    "Unicode text without NUL. Text is compared by its UTF-8 bytes."
+    value: str
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueBytes:
+    "A bytea. JSON form: hexadecimal digits."
+    value: bytes
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueUuid:
+    "A uuid. JSON form: 32 hexadecimal digits."
+    value: bytes
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueDate:
+    "Days since 1970-01-01, proleptic Gregorian. The extremes are −infinity and infinity."
+    value: int
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueTimestamp:
+    "Microseconds since 1970-01-01 00:00. The extremes are −infinity and infinity."
+    value: int
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueJson:
+    "Well-formed JSON, stored verbatim."
+    value: str
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueFloat:
+    "The bits of an IEEE 754 double-precision number. A `real` is converted exactly."
+    value: int
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueTime:
+    "A time of day, in microseconds since midnight, up to and including 24:00."
+    value: int
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueInterval:
+    "An interval. In comparisons a month has 30 days, and a day 24 hours."
+    months: int  # Months.
+    days: int  # Days.
+    micros: int  # Microseconds.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ValueArray:
+    "A one-dimensional array whose first index is 1."
+    value: Array
+
+Value: TypeAlias = Literal["null"] | ValueBoolean | ValueInteger | ValueNumeric | ValueText | ValueBytes | ValueUuid | ValueDate | ValueTimestamp | ValueJson | ValueFloat | ValueTime | ValueInterval | ValueArray  # A value of a column. `==` compares representations; SQL's equality is that of `sort_key`. JSON form of 64-bit numbers: strings.
+
+ColumnState: TypeAlias = Literal["visible", "hidden", "dropped"]  # Whether a column is shown.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Column:
+    "A column of a table."
+    name: str  # The column name, unique among the visible columns.
+    type: ColumnType  # The type of the column, or of its elements.
+    is_array: bool = False  # Whether values are one-dimensional arrays.
+    not_null: bool = False  # Whether the column is `NOT NULL`. The columns of the row key always are.
+    default: ColumnDefault = 'none'  # The default.
+    added: Value | None = None  # For a column added later, its value in rows written before that; null if absent.
+    state: ColumnState = 'visible'  # Visible, hidden or dropped.
+    comment: str | None = None  # The comment.
+
+UniqueKind: TypeAlias = Literal["constraint", "primary", "index"]  # How a unique key was declared.
+
+DateField: TypeAlias = Literal["year", "month", "day", "day_of_week"]  # A field of a date.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StepColumn:
+    "Pushes the row's value of a column. That of a `char(n)` has no trailing spaces."
+    value: int
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StepConstant:
+    "Pushes a constant."
+    value: Value
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StepCast:
+    "Converts a number to an integer type, to `numeric` or to text; a boolean to `integer`; text to a text type, truncating it; a date to `timestamp`; or a `timestamp` to `date`."
+    value: ColumnType
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StepIn:
+    "a IN (these constants), in three-valued logic."
+    value: List[Value]
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StepMatches:
+    "Whether a regular expression matches any part of the text a."
+    pattern: str  # Characters, `.`, bracket expressions, `\d`, `\s`, `\w`, `^`, `$`, groups, `|` and quantifiers, as in PostgreSQL.
+    ignore_case: bool  # Whether letters match in either case.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StepPad:
+    "The text a padded with spaces to this many characters, as pattern matching sees a `char(n)`."
+    value: int
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StepExtract:
+    "A field of a date or a `timestamp`, as an integer."
+    value: DateField
+
+Step: TypeAlias = Literal["add", "subtract", "multiply", "divide", "remainder", "negate", "abs", "round", "truncate", "floor", "ceiling", "scale", "equal", "not_equal", "less", "less_equal", "greater", "greater_equal", "is_distinct", "is_null", "and", "or", "not", "case", "coalesce", "like", "char_length", "octet_length", "lower", "upper", "trim_start", "trim_end", "concatenate", "substring", "position", "cardinality", "json_type"] | StepColumn | StepConstant | StepCast | StepIn | StepMatches | StepPad | StepExtract  # One instruction of an expression. The operands are named a, b and c in the order pushed. A number is an integer or a numeric; the result is a numeric if any operand is one.
+Expression: TypeAlias = List[Step]  # An expression: its steps in postfix order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class UniqueKey:
+    "A key that no two live rows share."
+    columns: List[int]  # The columns of the key.
+    kind: UniqueKind = 'constraint'  # How it was declared.
+    nulls_equal: bool = False  # `NULLS NOT DISTINCT`. Otherwise a key that contains a null differs from all others.
+    computed: List[Expression] = ()  # Further parts of the key, which are computed from the row.
+    filter: Expression | None = None  # If present, only rows for which it is true have a key.
+
+LedgerTable: TypeAlias = Literal["users", "wallets", "tokens", "pending_payments", "bundles", "schedules", "actions", "claims"]  # A built-in ledger table that rows can reference by id. Its rows are never deleted, so such a reference cannot dangle.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ForeignKeyTargetRows:
+    "Rows of a user-defined table."
+    relation: RelationId  # The referenced table. In an operation, 0 means the table itself.
+    columns: List[int]  # The columns of its row key or of a plain unique key, in that key's order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ForeignKeyTargetLedger:
+    "Rows of a built-in ledger table."
+    value: LedgerTable
+
+ForeignKeyTarget: TypeAlias = ForeignKeyTargetRows | ForeignKeyTargetLedger  # The target of a foreign key.
+
+ReferentialAction: TypeAlias = Literal["no_action", "restrict", "cascade", "set_null", "set_default"]  # A referential action, which the SQL planner performs. The ledger sees only the resulting row changes and rejects any that leave a dangling reference.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ForeignKey:
+    "A foreign key."
+    columns: List[int]  # The referencing columns.
+    target: ForeignKeyTarget  # The referenced table and columns.
+    on_delete: ReferentialAction = 'no_action'  # What the planner does when the target is deleted.
+    on_update: ReferentialAction = 'no_action'  # What the planner does when the target's key changes.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RuleUnique:
+    "No two live rows have the same key."
+    value: UniqueKey
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RuleCheck:
+    "The expression is true or null for every live row."
+    expression: Expression  # A boolean expression.
+    sql: str = ''  # The same as SQL text, for display.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RuleForeign:
+    "The target of every live row exists, unless one of the columns is null."
+    value: ForeignKey
+
+Rule: TypeAlias = RuleUnique | RuleCheck | RuleForeign  # The condition of a `Constraint`.
+
+Deferral: TypeAlias = Literal["not_deferrable", "immediate", "deferred"]  # When an SQL planner checks a constraint.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Constraint:
+    "A table constraint other than column types and `NOT NULL`."
+    name: str  # The name, unique among the table's constraints.
+    rule: Rule  # What must hold.
+    deferral: Deferral = 'not_deferrable'  # When planners check it. The ledger checks keys at the end of each transaction.
+    comment: str | None = None  # The comment.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class IndexKey:
+    "A part of an index key: a column or an expression."
+    column: int | None = None  # The column, unless this is an expression.
+    expression: str | None = None  # The expression as SQL text, unless this is a column.
+    descending: bool = False  # `DESC`.
+    nulls_first: bool = False  # Whether nulls sort first.
+    operator_class: str | None = None  # The operator class, if it is not the default one.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Index:
+    "An index declaration for SQL planners. It enforces nothing, and the ledger stores no data for it."
+    name: str  # The name, unique among the table's indexes.
+    keys: List[IndexKey]  # The parts of the key.
+    included: List[int] = ()  # The columns of `INCLUDE`.
+    method: str | None = None  # The access method, if it is not `btree`.
+    predicate: str | None = None  # The condition of a partial index, as SQL text.
+    comment: str | None = None  # The comment.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Definition:
+    "The schema of a table."
+    columns: List[Column]  # Columns, 1 … `COLUMNS_MAX`.
+    key: List[int]  # The columns from which `row_key` derives a row's key: those of the primary key, or a [row id](Column::row_id).
+    constraints: List[Constraint] = ()  # Constraints, at most `CONSTRAINTS_MAX`.
+    indexes: List[Index] = ()  # Indexes, at most `CONSTRAINTS_MAX`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ViewColumn:
+    "A column of a view."
+    name: str  # The column name.
+    comment: str | None = None  # The comment.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Dependency:
+    "A relation that a view reads."
+    relation: RelationId  # The relation.
+    schema: str  # The schema by which the query names it.
+    name: str  # The name by which the query names it.
+    column_names: List[str] = ()  # The names by which the query knows its columns, by position; empty for those it cannot see.
+    columns: List[int] = ()  # The columns read.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class View:
+    "A view. The ledger interprets none of it."
+    query: str  # The query, as SQL text.
+    columns: List[ViewColumn] = ()  # The columns.
+    dependencies: List[Dependency] = ()  # What the query reads.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SequenceOwner:
+    "The column that owns a sequence."
+    relation: RelationId  # The table.
+    column: int  # The column.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Sequence:
+    "The options of a sequence, as in SQL's `CREATE SEQUENCE`. Planners generate the values. JSON form of the numbers: strings."
+    type: ColumnType  # One of the integer types.
+    start: int  # The first value.
+    increment: int  # The step, which is not zero.
+    min: int  # The smallest value.
+    max: int  # The largest value.
+    cache: int  # The declared number of values to reserve at once.
+    cycle: bool = False  # Whether the sequence wraps around.
+    owned_by: SequenceOwner | None = None  # The owning column. Whoever may insert into its table may advance the counter.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RelationKindTable:
+    "A table."
+    value: Definition
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RelationKindView:
+    "A view."
+    value: View
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RelationKindSequence:
+    "A sequence."
+    value: Sequence
+
+RelationKind: TypeAlias = Literal["schema"] | RelationKindTable | RelationKindView | RelationKindSequence  # The kind and definition of a relation.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TableGrant:
+    "The permissions granted on a relation."
+    to: UserId | None = None  # The grantee; all users if absent.
+    rights: int  # Non-zero bit set of `RIGHT_…` flags.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LeaseStateIndexing:
+    "The rows from this key on are still to be indexed for new constraints."
+    value: RowKey
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LeaseStateChecking:
+    "The rows from this key on are still to be checked."
+    value: RowKey
+
+LeaseState: TypeAlias = Literal["writing", "checked", "published", "aborted"] | LeaseStateIndexing | LeaseStateChecking  # The progress of a lease in one relation.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Lease:
+    "One relation's part of a lease. While it exists, nobody else changes the relation's rows."
+    id: TransactionId  # The transaction that began the lease.
+    holder: UserId  # The author of that transaction, who must sign all further steps.
+    tag: int  # The tag of the staged rows: the version of the relation's record that began the lease.
+    relations: List[RelationId]  # All relations of the lease, in ascending order. They are published or aborted together.
+    expires_ms: int | None = None  # In the first of those, the ledger time at which the lease is aborted.
+    kind: RelationKind  # While the lease is open, the definition that the relation has once it is published.
+    checks_all: bool  # Whether the rows that are not staged must be validated against that definition.
+    has_rows: bool  # Whether any row was staged.
+    has_replaced: bool  # Whether any staged row replaces a live one.
+    state: LeaseState  # The progress.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Purge:
+    "The progress of cleaning up a table's rows, which the ledger does in steps."
+    from_: RowKey  # All rows below this key are done.
+    due_ms: int  # Ledger time from which the next step is due.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RelationRecord:
+    "A version of a relation."
+    number: RelationId  # The relation id, assigned in order of creation from 1.
+    links: Links  # Version and hash links.
+    schema: str  # The SQL schema that contains the relation.
+    name: str  # Name, unique in its schema among relations that are not dropped.
+    owner: UserId  # The owner, who may alter the relation and has all permissions.
+    creator: UserId  # The user who created the relation, whose quota holds it.
+    kind: RelationKind  # The kind and definition.
+    grants: List[TableGrant]  # Grants in ascending order of user, with the grant to all users first.
+    comment: str | None = None  # The comment.
+    dropped: bool  # Whether the relation does not exist: it was dropped, or the lease that creates it has not been published. Its definition is then empty.
+    lease: Lease | None = None  # The lease under which changes are staged.
+    purge: Purge | None = None  # The progress of cleaning up the rows after a drop or a lease.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReplacedRow:
+    "The live row that a staged version replaces."
+    writer: UserId  # The author of the values.
+    values: List[Value]  # The values.
+    references: List[Hash]  # The hash links.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RowOriginStaged:
+    "Under a lease. It takes effect if and when that is published."
+    tag: int  # The lease's [tag](crate::relation::Lease::tag).
+    replaced: ReplacedRow | None = None  # The live row that it replaces.
+
+RowOrigin: TypeAlias = Literal["direct", "confirmed", "restored"] | RowOriginStaged  # How a row version came about.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RowRecord:
+    "A version of a row."
+    relation: RelationId  # The table.
+    key: RowKey  # The `row_key`.
+    links: Links  # Version and hash links.
+    writer: UserId  # The author of the values, whose storage quota holds them.
+    values: List[Value] | None = None  # Values by column, without the columns that were added later. `None` marks a deleted row. Readers use `RowRecord::visible`, because these may be unpublished.
+    references: List[Hash]  # Hash links: the table's record, then the row that each foreign key references, in constraint order (zero if none).
+    origin: RowOrigin  # How this version came about.
+NettingId: TypeAlias = str  # The id of a netting among a set of members in one token. Text form `kjn1…`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NettingTimeouts:
+    "The time limits of a round's phases, in milliseconds."
+    gathering_ms: int  # Time limit for posting tallies.
+    proving_ms: int  # Time limit for posting proofs, counted from the last change to the statement to prove.
+    round_ms: int  # Time from the opening of a round to its settlement deadline, after which the next round can open.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NettingRecord:
+    "A netting and its latest round."
+    id: NettingId  # The netting id.
+    links: Links  # Version and hash links.
+    token: TokenId  # The token.
+    roster: Hash  # Digest of the context and the members. Signatures between members are bound to it.
+    context: Hash  # Digest of the members' off-ledger agreement.
+    members: int  # Number of members.
+    timeouts: NettingTimeouts  # Time limits of each round.
+    held: Amount  # Total funds of all members.
+    round: int  # Number of rounds opened so far.
+    opened_ms: int  # Ledger time at which the latest round opened.
+    message_counts: List[int]  # Number of messages that each member has posted in the latest round.
+    settled: int  # Number of settlements so far.
+    settlement: Hash  # Root over the content of the latest settlement; zero if there is none.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NettingMember:
+    "A member of a netting. Its index in the member list is its number."
+    user: UserId  # The ledger user who posts messages, deposits and withdraws for this member.
+    key: PublicKey  # Ed25519 key that signs the member's obligations.
+    agreement_key: bytes  # X25519 key for key agreement with other members. JSON form: 64 hexadecimal digits.
+Commitment: TypeAlias = bytes  # A hidden amount: a Pedersen commitment on ristretto255. JSON form: 64 hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SettledObligations:
+    "The settled part of one member's obligations to another."
+    to: int  # Number of the creditor member.
+    count: int  # Number of settled obligations.
+    total: Commitment  # Commitment to their sum.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NettingAccount:
+    "A member's account in a netting."
+    netting: NettingId  # The netting.
+    number: int  # The member's number.
+    links: Links  # Version and hash links.
+    member: NettingMember  # The member's user and keys.
+    balance: Commitment  # Commitment to the member's balance.
+    settled_obligations: List[SettledObligations]  # The member's settled obligations, in ascending order of creditor.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NettingLimit:
+    "A cap on a wallet's net outflow through the netting of queued payments, cumulative since it was set."
+    token: TokenId  # The token.
+    from_: WalletId  # The wallet that the limit applies to.
+    to: WalletId | None = None  # The counterparty of a bilateral limit; absent for a multilateral limit.
+    links: Links  # Version and hash links.
+    max_amount: Amount | None = None  # The limit as set; `None` if it was lifted.
+    remaining: Amount  # The remaining allowance: the limit minus payments made since, plus payments received.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Quotas:
+    "One amount for each `Resource`: either limits or usage."
+    users: int  # `Resource::Users`.
+    wallets: int  # `Resource::Wallets`.
+    tokens: int  # `Resource::Tokens`.
+    attributes: int  # `Resource::Attributes`.
+    schedules: int  # `Resource::Schedules`.
+    pending_payments: int  # `Resource::PendingPayments`.
+    bundles: int  # `Resource::Bundles`.
+    proposals: int  # `Resource::Proposals`.
+    relations: int  # `Resource::Relations`.
+    storage_bytes: int  # `Resource::StorageBytes`.
+
+Resource: TypeAlias = Literal["users", "wallets", "tokens", "attributes", "schedules", "pending_payments", "bundles", "proposals", "relations", "storage_bytes"]  # Something of which a user may hold only a limited amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class QuotaOverride:
+    "A limit that an operator set for one user in place of the genesis default."
+    resource: Resource  # The resource.
+    limit: int  # The limit, at most `QUOTA_MAX`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class QuotaRecord:
+    "A user's usage and individual limits. A user who never had either has no such record."
+    user: UserId  # The user.
+    links: Links  # Version and hash links.
+    used: Quotas  # The current usage.
+    overrides: List[QuotaOverride]  # The individual limits, in ascending order of resource.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SuspensionRecord:
+    "The latest suspension or resumption of a user."
+    user: UserId  # The user.
+    links: Links  # Version and hash links.
+    suspended: bool  # Whether the user is suspended; `false` after it was resumed.
+    since_ms: int  # Ledger time of the change.
+    operator: UserId  # The operator who made the change.
+    reason: Reason  # The justification.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LabelSubjectUser:
+    "A user."
+    value: UserId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LabelSubjectWallet:
+    "A wallet."
+    value: WalletId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LabelSubjectPayment:
+    "The payments of one operation."
+    transaction: TransactionId  # The transaction.
+    operation: int  # Zero-based index of the operation.
+
+LabelSubject: TypeAlias = LabelSubjectUser | LabelSubjectWallet | LabelSubjectPayment  # A user, wallet or payment that has a label.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LabelRecord:
+    "The label of a user or wallet. The label of a payment stays in its transaction."
+    subject: LabelSubject  # The user or wallet.
+    links: Links  # Version and hash links.
+    namespace: UserId  # The user who set the label.
+    external_id: str | None = None  # The subject's id in that user's own systems.
+    category: str | None = None  # The category, such as `merchant`.
+    metadata: Mapping[str, str]  # Free-form pairs.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ExternalIdRecord:
+    "The permanent assignment of an external id."
+    namespace: UserId  # The user who assigned the id.
+    external_id: str  # The external id.
+    links: Links  # Version and hash links.
+    subject: LabelSubject  # What the id names.
+PaymentId: TypeAlias = str  # The id of a payment: a posting of a transaction. Text form `<64 hexadecimal digits>-<number>`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RefundRecord:
+    "The refunds of one payment. A payment that was never refunded has no such record."
+    payment: PaymentId  # The payment.
+    links: Links  # Version and hash links.
+    token: TokenId  # The token.
+    payer: WalletId  # The wallet that made the payment.
+    payee: WalletId  # The wallet that received the payment.
+    paid: Amount  # The amount of the payment, without its fee.
+    refunded: Amount  # The sum of its refunds, without those that were reversed. At most `paid`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClosureRecord:
+    "The closure of a wallet. A wallet that was never closed has no such record."
+    wallet: WalletId  # The wallet.
+    links: Links  # Version and hash links.
+    closed: bool  # Whether the wallet is closed; `false` after a reversal has returned money to it.
+    since_ms: int  # Ledger time of the change.
+
+Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord  # A version of a row of any table.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReversalEvidence:
+    "Inclusion proof of a transaction's effects, verifiable against its block's header hash. A reversal carries one for each transaction."
+    header: Header  # Header of the block.
+    record: TransactionRecord  # The transaction record, which contains the position in the block.
+    receipt: Receipt  # The transaction's receipt.
+    path: List[Hash]  # RFC 6962 path of the receipt, lowest first. The tree has one leaf per transaction of the block.
+    rows: List[Record]  # All record versions that the transaction created, in order.
+    before: List[Record]  # The previous versions of the wallet states, claims and refunds in `rows` that have one, in the same order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeAdmit:
+    "Admits a node, which stays on standby until it requests its vote."
+    certificate: NodeCertificate  # Keys and addresses.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeRemove:
+    "Removes a member permanently."
+    member: int  # Member number.
+    reason: str  # The reason for the removal.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeReadmit:
+    "Returns a quarantined member to standby."
+    member: int  # Member number.
+    reason: str  # The cause that was found and fixed.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeAllow:
+    "Adds a binary to the allow-list."
+    measurement: Measurement  # The binary.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeDisallow:
+    "Removes a binary from the allow-list."
+    binary_hash: Hash  # SHA-256 of the executable file.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeSetFloor:
+    "Sets the [quorum floor](crate::quorum)."
+    floor: Quorum | None = None  # The new floor. `None` restores the rule of the genesis.
+    reason: str  # The reason for the change.
+
+MembershipChange: TypeAlias = MembershipChangeAdmit | MembershipChangeRemove | MembershipChangeReadmit | MembershipChangeAllow | MembershipChangeDisallow | MembershipChangeSetFloor  # A membership change that the governors order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Vote:
+    "A voter's signature over a header, with its response to the block's integrity challenge."
+    voter: int  # Member number of the voter.
+    answer: Hash  # The response of the voter's sentinel to the block's challenge (`integrity_answer`).
+    signature: bytes  # Ed25519 signature over `vote_digest`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Certificate:
+    "A quorum certificate: enough votes for one header to make its block final."
+    epoch: int  # Epoch of the membership that voted; 0 is the genesis membership.
+    votes: List[Vote]  # The votes, in ascending order of voter.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeLeave:
+    "A voter shuts down gracefully. Signed by that voter."
+    member: int  # Member number.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeRejoin:
+    "A member that is on standby, left or was ejected has caught up and votes again. Signed by that member."
+    member: int  # Member number.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeEject:
+    "Ejects voters that were unreachable for the configured time. Signed by a quorum of the voters, which must not include the ejected ones."
+    members: List[int]  # Member numbers, in ascending order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeQuarantine:
+    "Quarantines a voter that signed a header other than the certified one at a height of this epoch. Its own vote is the proof, so no other signature is needed."
+    height: int  # The height.
+    voted: Hash  # Hash of the header that the voter signed.
+    vote: Vote  # The conflicting vote.
+    certified: Hash  # Hash of the certified header.
+    certificate: Certificate  # The certificate of that header.
+
+Notice: TypeAlias = NoticeLeave | NoticeRejoin | NoticeEject | NoticeQuarantine  # A status change that members request for themselves or for others. The ledger verifies their signatures.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeSignature:
+    "A member's signature on a notice."
+    member: int  # Member number of the signer.
+    signature: bytes  # Ed25519 signature of the member's sentinel over `notice_digest`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RelationChangeCreate:
+    "Creates a relation owned by the author."
+    schema: str  # The SQL schema.
+    name: str  # The relation name.
+    kind: RelationKind  # The kind and definition.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RelationChangeRedefine:
+    "Replaces the definition. All rows must satisfy the new one when the transaction ends."
+    kind: RelationKind  # The new definition (`RelationKind::check_replaces`).
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RelationChangeSetGrants:
+    "Replaces all grants."
+    grants: List[TableGrant]  # At most `TABLE_GRANTS_MAX` grants in ascending order of user, with the grant to all users first.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RelationChangeRename:
+    "Renames the relation."
+    schema: str  # The new SQL schema.
+    name: str  # The new name.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RelationChangeSetOwner:
+    "Transfers ownership. A view loses its grants."
+    owner: UserId  # The new owner.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RelationChangeSetComment:
+    "Sets or removes the comment."
+    comment: str | None = None  # At most `COMMENT_BYTES_MAX` bytes.
+
+RelationChange: TypeAlias = Literal["drop"] | RelationChangeCreate | RelationChangeRedefine | RelationChangeSetGrants | RelationChangeRename | RelationChangeSetOwner | RelationChangeSetComment  # The schema change of a `define` operation.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RowChangeInsert:
+    "Inserts a row."
+    values: List[Value]  # One value for each column.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RowChangeUpdate:
+    "Replaces a row's values. The row key must not change."
+    key: RowKey  # Key of the row.
+    expected: Hash  # Hash of the row's record before the transaction.
+    values: List[Value]  # One value for each column.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RowChangeDelete:
+    "Deletes a row."
+    key: RowKey  # Key of the row.
+    expected: Hash  # Hash of the row's record before the transaction.
+
+RowChange: TypeAlias = RowChangeInsert | RowChangeUpdate | RowChangeDelete  # A change to one row. For optimistic concurrency control, `expected` is the hash of the row's record before the transaction, or zero if the row was absent or deleted.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ByteRange:
+    "An inclusive range of byte strings. JSON form of the bounds: hexadecimal digits."
+    from_: bytes  # The lower bound.
+    to: bytes  # The upper bound.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RowSelection:
+    "A set of rows of one table, given by ranges of their keys or of their values."
+    columns: List[int] = ()  # The columns whose `sort_key` the ranges refer to. If there are none, they refer to the row key.
+    ranges: List[ByteRange]  # Disjoint ranges in ascending order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LeaseRequest:
+    "A relation to lease, or to create under a lease."
+    relation: RelationId  # The relation. For a new one, the number that it must be assigned.
+    expected: Hash  # Hash of the relation's record; zero for a new one.
+    name: tuple[str, str] | None = None  # For a new relation, its schema and name.
+    kind: RelationKind | None = None  # The definition, if the relation is new or is to be redefined.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StagingStepBegin:
+    "Takes a lease."
+    relations: List[LeaseRequest]  # The relations, in ascending order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StagingStepWrite:
+    "Stages row changes. Each row can be staged once."
+    lease: TransactionId  # The lease.
+    relation: RelationId  # The table.
+    changes: List[RowChange]  # The changes.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StagingStepValidate:
+    "Checks the next rows of all relations of the lease. Fails with `nothing_to_validate` once all are checked."
+    lease: TransactionId  # The lease.
+    relation: RelationId  # One of its relations.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StagingStepPublish:
+    "Makes all staged changes visible. Later operations of the transaction name the lease's relations with a zero hash."
+    lease: TransactionId  # The lease.
+    relation: RelationId  # One of its relations.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StagingStepAbort:
+    "Discards all staged changes. The owner of `relation` and operators may also do this."
+    lease: TransactionId  # The lease.
+    relation: RelationId  # One of its relations.
+
+StagingStep: TypeAlias = StagingStepBegin | StagingStepWrite | StagingStepValidate | StagingStepPublish | StagingStepAbort  # The step of a `stage` operation. After the first, `lease` is the id of the transaction that began the lease, and `relation` is one of its relations.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LabelTargetUser:
+    "A user."
+    value: UserId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LabelTargetWallet:
+    "A wallet."
+    value: WalletId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LabelTargetOperation:
+    "The payments of the earlier operation of the same transaction that has this index."
+    value: int
+
+LabelTarget: TypeAlias = LabelTargetUser | LabelTargetWallet | LabelTargetOperation  # The target of a `label` operation.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCreateUser:
+    "Registers a user, whose id is derived from the keys and the number. The author becomes its sponsor and may also open wallets for it."
+    access: Access  # Keys of the new user.
+    number: int  # Distinguishes several users with the same keys; 0 for the first.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCreateWallet:
+    "Opens a wallet. Signed by its owner or the owner's sponsor."
+    owner: UserId  # The owner of the wallet.
+    number: int  # Distinguishes several wallets of one user; 0 for the first.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCreateToken:
+    "Creates a token."
+    symbol: str  # Short unique name, such as `JPY`.
+    name: str  # Long name.
+    decimals: int  # Decimal places of the display unit.
+    issuer: UserId  # The user who issues and redeems, and who holds every role not granted to others.
+    policy: Policy = dataclasses.field(default_factory=Policy)  # The token's charter, which is permanent. The default policy if absent.
+    grants: List[Grant] = ()  # Initial role grants, in ascending order of role.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationIssue:
+    "Mints new money. Signed by the issuer."
+    token: TokenId  # The token.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # The amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRedeem:
+    "Burns money. Signed by the issuer, who must own the wallet."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    amount: Amount  # The amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationTransfer:
+    "Transfers money between two wallets. Signed by the owner of the paying wallet."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # The amount.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent, so it must not contain personal data.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRotateKeys:
+    "Replaces a user's keys. Signed by that user with its current keys."
+    user: UserId  # The user.
+    access: Access  # The new keys, effective from the next transaction.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationParties:
+    "Declares co-signers of the whole transaction; must be its first operation. Later operations may spend from the wallets of any signer."
+    users: List[UserId]  # The 1 … 15 other signers in ascending order, excluding the author.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRequire:
+    "Fails the whole transaction unless a condition holds at this point."
+    condition: Condition  # The condition.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationReserve:
+    "Creates a pending payment, which reserves the funds. Signed by the owner of the paying wallet."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # Maximum amount that can be posted.
+    expires_ms: int  # Last ledger time at which the payment can be posted. The funds are released after that.
+    agent: UserId | None = None  # The user who may post or void the payment; the receiving wallet's owner if absent.
+    linked: bool = False  # Links this reservation to the previous one in the transaction, so that they are posted or voided together.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPost:
+    "Posts a pending payment and its whole chain. Signed by its agent."
+    pending: PendingId  # The first payment of the chain.
+    amount: Amount | None = None  # The amount to post; the full amount if absent. The rest is released.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationVoid:
+    "Voids a pending payment and its whole chain, which releases the funds. Signed by its agent."
+    pending: PendingId  # The first payment of the chain.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationProposeBundle:
+    "Proposes a bundle on the ledger for the other parties to agree to."
+    parties: List[UserId]  # The 1 … 15 other parties in ascending order, excluding the author.
+    conditions: List[Condition] = ()  # The conditions that must hold when the bundle is paid.
+    legs: List[Leg]  # The payments, in execution order.
+    expires_ms: int  # Last ledger time at which a party can agree.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationAgreeBundle:
+    "Agrees to a bundle; the last agreement executes it. Signed by a party."
+    bundle: BundleId  # The bundle.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationDeclineBundle:
+    "Declines an open bundle. Signed by a party."
+    bundle: BundleId  # The bundle.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSchedule:
+    "Schedules a one-off or recurring payment, which the ledger executes when due. Signed by the owner of the paying wallet."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # Amount of each payment.
+    first_ms: int  # First due date, as ledger time.
+    every: Recurrence | None = None  # The period; absent for a one-off payment.
+    times: int | None = None  # Total number of due dates; unlimited if absent. Requires `every`.
+    on_insufficient_funds: OnInsufficientFunds  # The behaviour when a payment cannot be made.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCancelSchedule:
+    "Cancels a scheduled payment. Signed by the payer, the payee or an operator."
+    schedule: ScheduleId  # The schedule.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSetAttribute:
+    "Commits to a personal attribute that is stored off the ledger. Signed by the user or its sponsor."
+    user: UserId  # The user.
+    name: str  # Name, such as `legal_name`: `a`-`z`, `0`-`9`, `_`.
+    commitment: Hash  # `crate::money::attribute_commitment`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationEraseAttribute:
+    "Declares that an attribute was erased from its off-ledger storage. Signed by the user or by the custodian who committed to it."
+    user: UserId  # The user.
+    name: str  # The attribute name.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSetGuardians:
+    "Appoints the guardians who can replace the author's keys."
+    grant: Grant  # The holders and threshold of the role `crate::money::Role::Guardian`.
+    delay_ms: int  # Length of the user's veto period, in milliseconds.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationAction:
+    "Requests an administrative action. Signed by holders of its role. The action executes immediately if enough of them sign; otherwise it becomes a proposal for the others to approve."
+    request: ActionRequest  # The action and its justification.
+    evidence: List[ReversalEvidence] = ()  # For a reversal that executes immediately: proofs of the originals, then of the trail.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationApproveAction:
+    "Approves a proposed action, which executes once it has enough approvals. Signed by a holder of its role."
+    action: ActionId  # The action.
+    evidence: List[ReversalEvidence] = ()  # For a reversal that this approval executes: proofs of the originals, then of the trail.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRejectAction:
+    "Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by the user whose keys it would replace."
+    action: ActionId  # The action.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationFinishAction:
+    "Executes an action whose delay has passed. Anyone may submit this."
+    action: ActionId  # The action.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSettleClaim:
+    "Pays a claim from the debtor's current balance. Anyone may submit this."
+    claim: ClaimId  # The claim.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPayInterest:
+    "Pays each wallet `⌊balance × rate × days / (1,000,000 × year)⌋` in interest on its current balance. Signed by the issuer."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet, which a signer must own.
+    to: List[WalletId]  # The 1 … 1,000 wallets that receive interest.
+    rate_ppm: int  # Annual rate, in parts per million.
+    days: int  # Length of the interest period, in days.
+    year: int  # Days per year: 360, 365 or 366.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationExpirePending:
+    "System operation: releases an expired pending payment and its whole chain."
+    pending: PendingId  # The first payment of the chain.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRunSchedule:
+    "System operation: executes a scheduled payment."
+    schedule: ScheduleId  # The schedule.
+    version: int  # Version of the schedule record that this run starts from, which gives each run a unique transaction id.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationChangeMembership:
+    "Changes the cluster membership. Signed by as many governors as the genesis requires."
+    change: MembershipChange  # The change.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationApplyNotice:
+    "System operation: applies a membership notice that members have signed."
+    notice: Notice  # The notice.
+    signatures: List[NoticeSignature]  # The members' signatures, in ascending order of member.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationDefine:
+    "Creates or alters a relation. Only its owner may alter it. Operators may create one, as may any user if token creation is open."
+    relation: RelationId | None = None  # The relation. On creation, optionally the number that it must be assigned.
+    expected: Hash  # Hash of the relation's record before the transaction; zero if this transaction creates it.
+    change: RelationChange  # The schema change.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationWrite:
+    "Changes rows of a user-defined table. Requires the corresponding permissions."
+    relation: RelationId  # The table.
+    definition: Hash  # Hash of the table record that the changes were planned against, as of before the transaction; zero if this transaction creates the table.
+    changes: List[RowChange]  # The changes, in order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCreateNetting:
+    "Creates a netting among banks in one token (`docs/concepts/netting.md`). Signed by the token's issuer."
+    token: TokenId  # The token.
+    context: Hash  # Digest of the members' off-ledger agreement.
+    members: List[NettingMember]  # 2 … `crate::netting::MEMBERS_MAX` members, with distinct users.
+    timeouts: NettingTimeouts  # Time limits of each round.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPayIntoNetting:
+    "Deposits into a member's confidential balance. Signed by the member; a signer must own the wallet."
+    netting: NettingId  # The netting.
+    member: int  # Number of the member.
+    from_: WalletId  # Paying wallet.
+    amount: Amount  # The amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPayOutOfNetting:
+    "Withdraws from a member's confidential balance. Signed by the member."
+    netting: NettingId  # The netting.
+    member: int  # Number of the member.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # The amount.
+    proof: bytes  # Zero-knowledge proof that the balance covers the amount. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationOpenNettingRound:
+    "Opens the next round of a netting. Signed by a member."
+    netting: NettingId  # The netting.
+    member: int  # Number of the member.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPostToNetting:
+    "Broadcasts a message to all members in a netting round. Signed by a member."
+    netting: NettingId  # The netting.
+    member: int  # Number of the member.
+    round: int  # Number of the round.
+    message: bytes  # At most `crate::netting::MESSAGE_BYTES_MAX` bytes. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSettleNetting:
+    "Settles a round atomically for all members in the settlement. Signed by any member."
+    netting: NettingId  # The netting.
+    member: int  # Number of the submitting member.
+    settlement: bytes  # The settlement, with the consent and a proof of each member in it. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationNetPayments:
+    "Settles as many of these queued payments as the payers' funds and netting limits allow, moving only each wallet's net amount. Every node computes the same subset (Bech and Soramäki 2001). Payments that are no longer queued are skipped. Anyone may submit this."
+    token: TokenId  # The token.
+    schedules: List[ScheduleId]  # 1 … `crate::netting::NETTED_MAX` payments, in ascending order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationLimitNetting:
+    "Caps a wallet's net outflow through the netting of queued payments from now on. Signed by its owner."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId | None = None  # The counterparty of a bilateral limit; absent for a multilateral limit.
+    max_amount: Amount | None = None  # The limit; absent to lift it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSetQuota:
+    "Sets one of a user's limits. Signed by an operator."
+    user: UserId  # The user.
+    resource: Resource  # The resource.
+    limit: int | None = None  # The limit, at most `crate::quota::QUOTA_MAX`; absent for the default of the genesis.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSuspendUser:
+    "Suspends a user, who can then sign no transaction. Signed by an operator."
+    user: UserId  # The user, who must be neither an operator nor a governor of the cluster.
+    reason: Reason  # The justification.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationResumeUser:
+    "Ends the suspension of a user. Signed by an operator."
+    user: UserId  # The user.
+    reason: Reason  # The justification.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCancelSchedules:
+    "Cancels the active and waiting schedules of one payer, at most `crate::money::CANCELLED_SCHEDULES_MAX`. Signed by that user or an operator."
+    payer: UserId  # The owner of the paying wallets.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPurgeRelation:
+    "System operation: aborts an expired lease, or cleans up the next rows after a drop or a lease."
+    relation: RelationId  # The table.
+    version: int  # Version of the relation record that this step starts from, which gives each step a unique transaction id.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRequireUnchanged:
+    "Fails the whole transaction if, above `height` and before this transaction, a table's record or one of the selected rows changed. A row is selected by its key or by its latest values."
+    relation: RelationId  # The table.
+    height: int  # The height at which the rows were read.
+    rows: List[RowSelection]  # The rows. Anything but single keys or all rows needs the permission to read the table.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationStage:
+    "A step of a change that is too large for one transaction. A transaction has at most one. Unless it publishes, the other operations can only be `parties` and conditions."
+    step: StagingStep  # The step.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationLabelVariant:
+    "Labels a user, a wallet or a payment. Labels are permanent in the history, so they must not contain personal data. The author must be the user, the wallet's owner, or their sponsor."
+    target: LabelTarget  # What is labelled.
+    external_id: str | None = None  # An id of at most 128 bytes from the author's own systems. It is unique among the author's ids for this kind of target, and cannot be changed. If absent, the target keeps the one that it has.
+    category: str | None = None  # A category of at most 64 bytes, which replaces the earlier one.
+    metadata: Mapping[str, str] = dataclasses.field(default_factory=dict)  # At most 16 pairs, with keys of at most 64 bytes and values of at most 256, which replace the earlier ones.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCloseWallet:
+    "Closes a wallet that is empty in all tokens. Signed by its owner."
+    wallet: WalletId  # The wallet.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRefund:
+    "Returns all or part of an earlier payment, without a fee. Signed by the owner of the wallet that received it."
+    payment: PaymentId  # The payment.
+    token: TokenId  # The payment's token.
+    from_: WalletId  # The wallet that received the payment.
+    to: WalletId  # The wallet that made the payment.
+    amount: Amount  # The amount, which with earlier refunds must not exceed the payment.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
+    evidence: bytes  # Inclusion proof of the payment, as a node serves it. JSON form: hexadecimal digits.
+
+Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabelVariant | OperationCloseWallet | OperationRefund  # One operation of a transaction.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TransactionBody:
+    "The signed part of a transaction."
+    version: int  # `BODY_VERSION`.
+    chain: ChainId  # Chain id of the ledger.
+    author: UserId  # The user who signs.
+    valid_until_ms: int  # Last ledger time at which the transaction can be accepted, in milliseconds since 1970-01-01 UTC.
+    salt: int  # A random value that distinguishes otherwise identical transactions.
+    operations: List[Operation]  # 1 … `OPERATIONS_MAX` operations, executed atomically.
+    idempotency_key: str | None = None  # 1 to 128 visible ASCII characters. Within the idempotency window, the ledger records only the first of the author's transactions that have this key.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class KeySignature:
+    "A signature over a transaction id by the key at index `key` of the author's `Access`."
+    key: int  # Zero-based index of the key.
+    signature: bytes  # 64 bytes: Ed25519 `R ‖ s`, or ECDSA `r ‖ s` with low `s`. JSON form: 128 hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SignedTransaction:
+    "A body with its author's signatures."
+    body: TransactionBody  # The signed body.
+    signatures: List[KeySignature]  # Exactly as many signatures as the author's threshold, in ascending order of key position. With parties, key positions run through the author's keys and then each party's, and every signer must meet its own threshold. Empty if the author is `LEDGER`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Rules:
+    "Rules that are fixed for the lifetime of the ledger."
+    replay_window_ms: int  # Replay window: how far `valid_until_ms` may lie in the future, and therefore how long transaction ids are remembered.
+    idempotency_window_ms: int = 86400000  # Idempotency window: for how long after a transaction with an idempotency key a repeat of it can be signed and is still recognised, in milliseconds.
+    open_registration: bool  # Whether anyone may register a user and open wallets for it. Otherwise only operators may register users.
+    open_tokens: bool  # Whether any user may create tokens. Otherwise only operators may.
+    operators: List[str]  # Names of the genesis users who may always register users and create tokens. They have no quotas, set those of others, and may suspend users.
+    quotas: Quotas  # The limits of each user for whom no operator has set others.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class VoterEndpoint:
+    "The addresses and transport key of a voter, and the attestor of its sentinel."
+    key: bytes  # X25519 transport key, 64 hexadecimal digits.
+    address: str  # `host:port` for other nodes.
+    api: str  # URL for clients.
+    attestor: Attestor | None = None  # The attestor of the voter's sentinel.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Voter:
+    "A voter of the genesis membership."
+    name: str  # Human-readable name.
+    key: bytes  # Ed25519 vote key, 64 hexadecimal digits.
+    kind: MemberKind = 'executor'  # Executor or witness.
+    endpoint: VoterEndpoint | None = None  # The voter's network endpoint; absent in a single-node ledger.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Cluster:
+    "The governance settings of the cluster."
+    governors: List[str] = ()  # Names of the genesis users who may change the membership.
+    threshold: int = 0  # Number of governors who must sign a change: from 1 to the number of governors.
+    measurements: List[Measurement] = ()  # The binaries that nodes may run. If empty, binaries are not checked.
+    finality: FinalityMode = 'majority'  # The fault model of certificates.
+    floor: Quorum | None = None  # The [quorum floor](crate::quorum), if it is not the default for the finality mode.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class GenesisUser:
+    "A user created by the genesis."
+    name: str  # Name by which this file refers to the user.
+    access: Access  # The user's keys.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class GenesisToken:
+    "A token created by the genesis. Tokens are numbered from 1 in file order."
+    symbol: str  # Short unique name.
+    name: str  # Long name.
+    decimals: int  # Decimal places.
+    issuer: str  # Name of the issuing user.
+    policy: Policy = dataclasses.field(default_factory=Policy)  # The token's charter. It cannot have a fee, because the receiver's wallet id would depend on the chain id, which depends on this file.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class GenesisWallet:
+    "A wallet created by the genesis, with its initial balances."
+    owner: str  # Name of the owning user.
+    number: int = 0  # Wallet number among the owner's wallets.
+    balances: Mapping[str, Amount] = dataclasses.field(default_factory=dict)  # Amounts in smallest units by token symbol.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Genesis:
+    "The initial state of a ledger and its rules."
+    version: int  # `GENESIS_VERSION`.
+    name: str  # Human-readable name of the ledger.
+    time_ms: int  # Time of the genesis block, milliseconds since 1970-01-01 UTC.
+    rules: Rules  # The ledger's fixed rules.
+    voters: List[Voter]  # The initial voters.
+    cluster: Cluster = dataclasses.field(default_factory=Cluster)  # Governance settings of the cluster.
+    users: List[GenesisUser]  # Initial users.
+    tokens: List[GenesisToken]  # Initial tokens.
+    wallets: List[GenesisWallet]  # Initial wallets.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SignedHeader:
+    "A header and the quorum certificate that made it final."
+    header: Header  # The header.
+    certificate: Certificate  # The votes for the header.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ProvenReceipt:
+    "A receipt and its Merkle path to the receipts root of a header."
+    receipt: Receipt  # The receipt.
+    position: int  # Zero-based position in the block.
+    path: List[Hash]  # RFC 6962 path, lowest first. The tree has one leaf per transaction of the block, or a single leaf in the genesis.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipProof:
+    "Proof of the next epoch's membership: its row was created in a block that the previous epoch's voters certified."
+    at: SignedHeader  # The block that created the row.
+    membership: Membership  # The membership row.
+    index: int  # Zero-based index among the receipt's rows.
+    path: List[Hash]  # RFC 6962 path to the receipt's rows root, lowest first.
+    receipt: ProvenReceipt  # Receipt of the transaction that created the row.
+
+Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures"]  # A table of the ledger that has a state tree.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StatePath:
+    "The location of a leaf and the sibling digests on its path to the state root."
+    table: Table  # Table of the row.
+    partition: int  # Partition of the row: 0 … 63.
+    slot: int  # Slot of the leaf. Slot 0 is the bound leaf; rows take 1, 2, … in order of creation.
+    leaves: int  # Number of leaves in the partition, including the bound leaf: 1 … 2³².
+    siblings: List[Hash]  # BLAKE3 sibling digests up to the root of the partition's tree, one per level, lowest first.
+    partitions: List[Hash]  # RFC 6962 path of the partition root among the 4,096 of all tables, lowest first: 12 hashes.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ProvenRow:
+    "A row and its Merkle path to the state root. Its leaf is (record key, `next`, record hash)."
+    record: Record  # The current version of the row.
+    next: RowKey  # The next larger key in the row's partition.
+    path: StatePath  # The path to the state root.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StateProof:
+    "Proof that a record is the current version of its row."
+    at: SignedHeader  # The header at which the proof holds.
+    row: ProvenRow  # The row.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BlindedLeaf:
+    "A leaf that hides the hash of its row."
+    key: RowKey  # `Leaf::key`.
+    next: RowKey  # `Leaf::next`.
+    blinded_row: Hash  # A hash of `Leaf::row`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ProvenLeaf:
+    "A leaf, without its row, and its Merkle path to the state root."
+    leaf: BlindedLeaf  # The leaf.
+    path: StatePath  # The path to the state root.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AbsenceProof:
+    "Non-inclusion proof: no row of the table has the key."
+    at: SignedHeader  # The header at which the proof holds.
+    table: Table  # The table.
+    key: RowKey  # The absent key.
+    low: ProvenLeaf  # The leaf with `leaf.key < key < leaf.next`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RangeProof:
+    "Completeness proof for the rows with `from ≤ key ≤ to`, within one partition."
+    at: SignedHeader  # The header at which the proof holds.
+    table: Table  # The table.
+    from_: RowKey  # First key of the range.
+    to: RowKey  # Last key of the range.
+    low: ProvenLeaf  # The leaf with the largest key below `from`; it points to the first row, or past `to`.
+    rows: List[ProvenRow]  # The rows in ascending key order. Each points to the next, and the last points past `to`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TokenRange:
+    "An inclusive range of token ids."
+    first: TokenId  # The first token id.
+    last: TokenId  # The last token id.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class WalletProof:
+    "Proof of a wallet and all its balances in a range of tokens. For a wallet that does not exist, see `AbsenceProof`."
+    at: SignedHeader  # The header at which the proof holds.
+    wallet: ProvenRow  # The wallet's record.
+    tokens: TokenRange  # The tokens covered: `TokenRange::ALL`, unless the proof is one page of a large wallet.
+    low: ProvenLeaf  # The leaf that precedes the range in the wallet states table.
+    states: List[ProvenRow]  # The wallet's state in each of those tokens that it has ever held, in ascending order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ProvenTransaction:
+    "A signed transaction, its record, and the Merkle path to the transactions root of a header."
+    signed: SignedTransaction  # The signed transaction. Its canonical bytes are its Borsh encoding.
+    record: TransactionRecord  # The transaction record, which contains the position in the block.
+    path: List[Hash]  # RFC 6962 path, lowest first. The tree has one leaf per transaction of the block.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class VersionProof:
+    "Proof that a record version, current or not, was created in a block."
+    at: SignedHeader  # The block that created the version.
+    record: Record  # The record version.
+    index: int  # Zero-based index among the receipt's rows.
+    path: List[Hash]  # RFC 6962 path to the receipt's rows root, lowest first.
+    receipt: ProvenReceipt  # Receipt of the transaction that created the version.
+    transaction: ProvenTransaction | None = None  # That transaction, if requested. Always `None` for rows of the genesis.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TransactionProof:
+    "Proof that a transaction is in a block, with its result."
+    at: SignedHeader  # The block.
+    transaction: ProvenTransaction  # The transaction.
+    receipt: ProvenReceipt  # Its receipt.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LaterHeader:
+    "A later final header, with proof that its history contains an earlier header."
+    at: SignedHeader  # The later header.
+    path: List[Hash]  # RFC 6962 path, lowest first. The leaf index is the earlier height, and the tree size is the later height.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BlockProof:
+    "Proof that a block is final and, optionally, part of a later header's history."
+    at: SignedHeader  # The block.
+    within: LaterHeader | None = None  # A later header whose history contains the block.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ExtendsProof:
+    "Consistency proof: the ledger at the later header is an append-only extension of the ledger at the earlier header."
+    earlier: SignedHeader  # The earlier header.
+    later: LaterHeader  # The later header, with the inclusion path of the earlier one.
+    consistency: List[Hash]  # RFC 6962 consistency path from the earlier history to the later one.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReversalProof:
+    "Proof that a transaction is in the ledger and was reversed, or was followed by a reversal's clawback."
+    original: TransactionProof  # The transaction in its block.
+    reversal: StateProof  # The reversal record, proven current at some header.
+    action: StateProof  # The action that ordered the reversal, proven current at the same header.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PrimaryKeyFilterKey:
+    "The row with this primary key."
+    value: List[Value]
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PrimaryKeyFilterBetween:
+    "The rows whose primary key prefix lies between the first and the second values, inclusive."
+    value: tuple[List[Value], List[Value]]
+
+PrimaryKeyFilter: TypeAlias = PrimaryKeyFilterKey | PrimaryKeyFilterBetween  # A selection of rows of a user-defined table by primary key values.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ProvenRange:
+    "Completeness proof for the rows of a table with `from ≤ key ≤ to`, within one partition."
+    table: Table  # The table.
+    from_: RowKey  # First key of the range.
+    to: RowKey  # Last key of the range.
+    filter: PrimaryKeyFilter | None = None  # The range as primary key values, for a user-defined table.
+    low: ProvenLeaf  # The leaf with the largest key below `from`; it points to the first row, or past `to`.
+    rows: List[ProvenRow]  # The rows in ascending key order. Each points to the next, and the last points past `to`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RangesProof:
+    "Completeness proofs for several ranges at the same header."
+    at: SignedHeader  # The header at which the proof holds.
+    ranges: List[ProvenRange]  # The ranges.
+
+StatementAnchor: TypeAlias = StateProof | AbsenceProof | VersionProof  # The proof of the last version in a `StatementProof`.
+
+PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out"]  # The rule by which money moved.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccountBalance:
+    "A wallet's balance less its overdraft."
+    value: WalletId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccountReserved:
+    "A wallet's reserved funds."
+    value: WalletId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccountNetting:
+    "The funds that a netting holds for its members."
+    value: NettingId
+
+Account: TypeAlias = Literal["issuance", "clearing"] | AccountBalance | AccountReserved | AccountNetting  # An account of the journal, in one token.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemPending:
+    "A pending payment."
+    value: PendingId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemBundle:
+    "A bundle."
+    value: BundleId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemSchedule:
+    "A schedule."
+    value: ScheduleId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemAction:
+    "An administrative action."
+    value: ActionId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemClaim:
+    "A claim."
+    value: ClaimId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemPayment:
+    "The payment that is refunded."
+    value: PaymentId
+
+Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment  # The object that caused a posting.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Posting:
+    "A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution."
+    operation: int  # Zero-based index of the operation that caused the posting.
+    kind: PostingKind  # The rule that moved the money.
+    token: TokenId  # The token.
+    from_: Account  # The account that is debited.
+    to: Account  # The account that is credited.
+    amount: Amount  # The amount; never zero.
+    reference: str  # The payment's reference, or empty.
+    item: Item | None = None  # The object that caused the posting, if any.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NumberedPosting:
+    "A posting with its number in its transaction."
+    number: int  # Zero-based index among all postings of the transaction.
+    posting: Posting  # The posting.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StateJournal:
+    "The postings of one transaction that touch one wallet state. The state's new version holds the hash of this value."
+    transaction: TransactionId  # Transaction id; the chain id for a balance of the genesis.
+    height: int  # Block height.
+    position: int  # Zero-based position in the block.
+    time_ms: int  # Block time, in milliseconds since 1970-01-01 UTC.
+    postings: List[NumberedPosting]  # The postings in ascending order. Empty if no money moved, as when only a claim was added.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StatementVersion:
+    "A version of a wallet state, with the postings that led to it."
+    state: WalletStateRecord  # The state.
+    journal: StateJournal  # The value whose hash is `state.journal`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StatementProof:
+    "Proof of a statement, or of one page of it."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    from_ms: int  # The start of the range, in milliseconds since 1970-01-01 UTC.
+    to_ms: int  # The first millisecond after the range.
+    after: int | None = None  # The last version of the previous page; `None` on the first page.
+    anchor: StatementAnchor  # The proof of the last of `versions`.
+    versions: List[StatementVersion]  # Consecutive versions, oldest first: the one before the page if there is one, those of the page, and the first one after the range if the page reaches it.
+
+Proof: TypeAlias = StateProof | AbsenceProof | RangeProof | WalletProof | VersionProof | TransactionProof | BlockProof | ExtendsProof | ReversalProof | RangesProof | StatementProof  # A proof that can be verified from a genesis and the memberships derived from it. The binary format is `ProofBundle`, and the file format is `crate::ProofFile`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ProofBundle:
+    "A proof with the chain of memberships from the genesis to the voters who signed it. Its Borsh encoding is the binary proof format."
+    memberships: List[MembershipProof] = ()  # Membership proofs in ascending order from epoch 1. Empty if only the genesis voters signed.
+    proof: Proof  # The proof.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class HistoryLink:
+    "Proof that one header is in the history of another. It connects a proof to a trusted header."
+    earlier: Header  # The earlier header.
+    later: Header  # The later header.
+    path: List[Hash]  # RFC 6962 path from the earlier header to the history root of the later one, lowest first.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ProofFile:
+    "A proof and the ledger that it belongs to."
+    kanjo_proof: int  # `FILE_VERSION`.
+    chain: ChainId  # Chain id of the genesis to verify against.
+    memberships: List[MembershipProof] = ()  # Membership proofs from the genesis up to the signing epoch, in ascending order. Empty if the genesis voters signed.
+    history_links: List[HistoryLink] = ()  # Links between the proof's headers and a header that the verifier trusts. They are ignored unless the policy names that header.
+    proof: Proof  # The proof.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TrustedHeader:
+    "A header that is trusted without signatures: a checkpoint."
+    hash: Hash  # Hash of the header.
+    height: int | None = None  # Its height. Checking does not need it, but fetching a `HistoryLink` does.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MaxAge:
+    "A limit on the age of a statement."
+    now_ms: int  # The verifier's clock, in milliseconds since 1970-01-01 UTC.
+    age_ms: int  # The maximum age in milliseconds.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubjectWallet:
+    "All balances of a wallet, or that it does not exist."
+    wallet: WalletId  # The wallet.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubjectWalletPage:
+    "All balances of a wallet in a range of tokens that starts at `from`, or that it does not exist. The statement says where the range ends."
+    wallet: WalletId  # The wallet.
+    from_: TokenId  # The first token.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubjectAboutWallet:
+    "Any current fact about a wallet: its record, one or all of its balances, or their absence."
+    wallet: WalletId  # The wallet.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubjectRow:
+    "The current version of a row, or that it does not exist."
+    table: Table  # The table.
+    key: RowKey  # The key.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubjectVersion:
+    "One version of a row, current or not."
+    table: Table  # The table.
+    key: RowKey  # The key.
+    version: int  # The version number.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubjectRange:
+    "All rows with `from ≤ key ≤ to`."
+    table: Table  # The table.
+    from_: RowKey  # First key.
+    to: RowKey  # Last key.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubjectTransaction:
+    "The inclusion and result of a transaction."
+    id: TransactionId  # The transaction's id.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubjectBlock:
+    "The block at a height."
+    height: int  # The height.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubjectExtends:
+    "That the ledger at one height extends the ledger at an earlier one."
+    from_: int  # The earlier height.
+    to: int  # The later height.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubjectStatement:
+    "The whole statement of a wallet in a token and a range of time."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    from_ms: int  # The start of the range, in milliseconds since 1970-01-01 UTC.
+    to_ms: int  # The first millisecond after the range.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubjectStatementPage:
+    "One page of such a statement. The statement says whether another follows."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    from_ms: int  # The start of the range, in milliseconds since 1970-01-01 UTC.
+    to_ms: int  # The first millisecond after the range.
+    after: int | None = None  # The last version of the previous page; `None` for the first page.
+
+Subject: TypeAlias = SubjectWallet | SubjectWalletPage | SubjectAboutWallet | SubjectRow | SubjectVersion | SubjectRange | SubjectTransaction | SubjectBlock | SubjectExtends | SubjectStatement | SubjectStatementPage  # A question that a statement may answer.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TrustPolicy:
+    "The verifier's demands. The default requires the quorum floor of the genesis of every link."
+    min_signers: int | None = None  # Minimum number of signers of every link. Default: that of the genesis floor.
+    min_executors: int | None = None  # Minimum number of executors among them. Default: that of the genesis floor, but no more than the minimum number of signers.
+    trusted_header: TrustedHeader | None = None  # A header that the verifier knows to be part of the ledger.
+    max_age: MaxAge | None = None  # The maximum age of the statement.
+    subject: Subject | None = None  # What the statement must be about.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubmitOutcomeRecorded:
+    "The transaction is in a final block; `result` tells whether it succeeded."
+    id: TransactionId  # Transaction id: the digest of the signed body.
+    height: int  # Height of the block.
+    position: int  # Position in the block.
+    result: ResultCode  # `ok`, or the code of the failure.
+    failed_operation: int | None = None  # Zero-based index of the operation that failed.
+    replayed: bool  # Whether this is the outcome of an earlier submission: of the same transaction, or of the first one with the same idempotency key. Nothing new was recorded.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubmitOutcomeRefused:
+    "The transaction was refused, and nothing was recorded."
+    refusal: Refusal  # The reason for the refusal.
+    field: str  # The field that caused the refusal.
+
+SubmitOutcome: TypeAlias = SubmitOutcomeRecorded | SubmitOutcomeRefused  # The outcome of one submitted transaction.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ProblemDetails:
+    "An error, as RFC 9457 defines it. Programs should decide by `code`."
+    type: str  # The entry for the code on the server's reference page.
+    title: str  # The code in words.
+    status: int  # The HTTP status.
+    detail: str  # What was wrong and what to do, for a human reader.
+    code: str  # The stable error code.
+    field: str | None = None  # The parameter, header or JSON field at fault.
+    outcome: SubmitOutcome | None = None  # The outcome of a transaction that was recorded but failed.
+    transaction_id: TransactionId | None = None  # The transaction whose outcome is unknown.
+
+ItemKind: TypeAlias = Literal["user", "wallet", "pending", "bundle", "schedule", "action"]  # The kind of a `Created` item.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Created:
+    "An item that an operation created."
+    operation: int  # Zero-based index of the operation.
+    kind: ItemKind  # The kind of item.
+    id: str  # The item's id, such as `kjp1…` for a hold.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BatchSubmitResponse:
+    "The outcomes of a batch of transactions, in submission order."
+    outcomes: List[SubmitOutcome]  # One outcome per transaction.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RowCounts:
+    "The number of rows in each table."
+    users: int  # Rows in `users`.
+    wallets: int  # Rows in `wallets`.
+    tokens: int  # Rows in `tokens`.
+    wallet_states: int  # Rows in `wallet_states` (current versions only).
+    auxiliary: Mapping[str, int] = dataclasses.field(default_factory=dict)  # Rows in each auxiliary table, by table name (`pending_payments`, `bundles`, …).
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Problem:
+    "A condition that needs an operator's attention if it lasts."
+    code: str  # Stable name of the condition.
+    message: str  # Human-readable description.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClockStatus:
+    "A node's clocks, in milliseconds since 1970-01-01 UTC."
+    time_ms: int  # The ledger clock, which dates blocks and judges `valid_until_ms`.
+    system_time_ms: int  # The machine's wall clock.
+    alert: Problem | None = None  # `jumped`, `unconfirmed`, `no_majority` or `behind_ledger`. Only with `jumped` does the node still make blocks.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Status:
+    "The status of the node and its ledger."
+    version: str  # Version of the node software.
+    ledger: str  # Name of the ledger.
+    chain: ChainId  # Chain id.
+    height: int  # Height of the latest final block.
+    header_hash: Hash  # Header hash of that block.
+    time_ms: int  # Time of that block, in milliseconds since 1970-01-01 UTC.
+    transactions: int  # Number of transactions in all final blocks, including failed ones.
+    rows: RowCounts  # Row counts of all tables, including rows from blocks that are not final yet.
+    replay_window_ms: int  # Replay window: how far `valid_until_ms` may lie in the future, in milliseconds.
+    state: str  # `running`, `storage_full`, or `stopped` after a disk error.
+    not_ready: Problem | None = None  # The reason why the node is not ready, if it is not. `height` may then be out of date.
+    clock: ClockStatus  # The node's clocks.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AuthorityView:
+    "The holders of one role of a token."
+    role: Role  # The role.
+    holders: List[UserId]  # Holders in ascending order of id. Defaults to the issuer alone.
+    threshold: int  # Number of holders who must approve an action.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TokenView:
+    "A token."
+    id: TokenId  # Token id.
+    symbol: str  # Short unique name.
+    name: str  # Long name.
+    decimals: int  # Decimal places.
+    issuer: UserId  # The user who issues and redeems the token.
+    issued: Amount  # Total ever issued, in the smallest unit.
+    redeemed: Amount  # Total ever redeemed, in the smallest unit.
+    supply: Amount  # Amount in circulation: issued − redeemed, which equals the sum of all balances and reservations minus overdrafts.
+    policy: Policy = dataclasses.field(default_factory=Policy)  # The policy currently in force.
+    charter: Policy = dataclasses.field(default_factory=Policy)  # The policy that the token was created with. No later policy may be stricter for holders.
+    scheduled_policy: ScheduledPolicy | None = None  # A policy that has been announced but is not in force yet.
+    authorities: List[AuthorityView] = ()  # The holders of each of the token's six roles, in role order.
+    frozen: Freeze | None = None  # The active freeze of the whole token, if any.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecordView:
+    "A record version with its hash and its location in the ledger."
+    hash: Hash  # Hash of the record.
+    record: Record  # The record.
+    height: int  # Height of the block that created this version.
+    position: int  # Position in the block of the transaction that created this version.
+    time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
+    transaction_id: TransactionId  # Id of the transaction (the chain id for records of the genesis).
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LabelView:
+    "What an application has recorded about a user or wallet."
+    namespace: UserId  # The user who set the label. External ids are unique among that user's labels.
+    external_id: str | None = None  # The id in that user's own systems, such as a customer number.
+    category: str | None = None  # The category.
+    metadata: Mapping[str, str]  # Free-form pairs.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class QuotasView:
+    "A user's usage and limits, each by resource."
+    used: Quotas  # The current usage.
+    limits: Quotas  # The limits in force: those that an operator set, and otherwise those of the genesis.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class UserView:
+    "A user."
+    id: UserId  # User id.
+    current: RecordView  # The user's current record.
+    label: LabelView | None = None  # The user's label, if any.
+    wallets: List[WalletId]  # The user's wallets in ascending order of id; at most `PAGE_MAX`.
+    quotas: QuotasView | None = None  # The user's usage and limits; absent for an operator, who has none.
+    suspension: SuspensionRecord | None = None  # The suspension in force, if any.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class UserSummary:
+    "A user in a listing."
+    id: UserId  # User id.
+    sponsor: UserId  # The user who registered this one.
+    label: LabelView | None = None  # The user's label, if any.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class UserPage:
+    "A page of users."
+    users: List[UserSummary]  # The users. A page can be short or empty although later ones are not.
+    next_cursor: str | None = None  # Pass as `cursor`, with the same filters, to get the next page; null on the last page.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class WalletSummary:
+    "A wallet in a listing."
+    id: WalletId  # Wallet id.
+    owner: UserId  # The user who owns the wallet.
+    label: LabelView | None = None  # The wallet's label, if any.
+    closed: bool  # Whether the wallet is closed.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class WalletPage:
+    "A page of wallets."
+    wallets: List[WalletSummary]  # The wallets. A page can be short or empty although later ones are not.
+    next_cursor: str | None = None  # Pass as `cursor`, with the same filters, to get the next page; null on the last page.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TermsView:
+    "The terms that the approver set for a wallet in one token."
+    approved: bool  # Whether the wallet may receive payments if the token has an allow-list.
+    class_: int  # The wallet's class.
+    credit: Amount  # Credit limit: the maximum overdraft.
+    floor: Amount  # Minimum balance that must remain in the wallet.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BalanceView:
+    "A wallet's balance in one token."
+    token: TokenId  # Token id.
+    symbol: str  # Token symbol.
+    decimals: int  # Decimal places of the token.
+    balance: Amount  # Balance in the token's smallest unit. It can be spent subject to the floor and any freezes.
+    reserved: Amount = 0  # Amount reserved for open pending payments; not included in the balance.
+    overdraft: Amount = 0  # Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
+    claims: Amount = 0  # Sum of the open claims that the wallet owes.
+    available: Amount = 0  # Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the floor plus the remaining credit. Zero while the wallet owes claims.
+    frozen: Direction | None = None  # Direction of the payments that active freezes of the wallet, its owner or the token block.
+    terms: TermsView | None = None  # The terms that the approver set for this wallet, if any.
+    version: int  # Version of the wallet state.
+    state: Hash  # Hash of the wallet state.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class WalletView:
+    "A wallet and its balances."
+    id: WalletId  # Wallet id.
+    owner: UserId  # The user who owns the wallet.
+    record: Hash  # Hash of the wallet's record.
+    label: LabelView | None = None  # The wallet's label, if any.
+    closed: bool  # Whether the wallet is closed.
+    balances: List[BalanceView]  # Balances, in ascending order of token id. A response has at most `PAGE_MAX`.
+    next_token: TokenId | None = None  # If the wallet has further balances, pass this as `from_token` to get them.
+    height: int  # The response reflects at least this block height.
+
+AccountKind: TypeAlias = Literal["balance", "reserved", "issuance", "netting", "clearing"]  # The kind of an account.
+
+Side: TypeAlias = Literal["debit", "credit"]  # The side of a posting that an account is on.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationLabel:
+    "The label that a transaction gave to one of its operations."
+    namespace: UserId  # The transaction's author, among whose payments the external id is unique.
+    external_id: str | None = None  # The payment's id in the author's own system.
+    category: str | None = None  # The category.
+    metadata: Mapping[str, str]  # The metadata.
+SignedAmount: TypeAlias = int  # An amount with a sign, from −(2¹²⁸ − 1) to 2¹²⁸ − 1: a balance less an overdraft, or a change. The JSON form is a string of decimal digits, after a `-` if it is negative.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class JournalEntry:
+    "One side of a posting. `height`, `position`, `posting` and `direction` identify it."
+    transaction_id: TransactionId  # Id of the transaction; the chain id for a balance of the genesis.
+    height: int  # Height of the block.
+    position: int  # Position of the transaction in the block.
+    operation: int  # Zero-based index of the operation.
+    posting: int  # Zero-based number of the posting in the transaction.
+    time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
+    value_date: str  # The date of `time_ms` in the statement's time zone, and elsewhere in UTC.
+    wallet: WalletId | None = None  # The wallet; null unless the account is `balance` or `reserved`.
+    token: TokenId  # Token id.
+    symbol: str  # Token symbol.
+    decimals: int  # Decimal places of the token.
+    account: AccountKind  # The account that changed.
+    direction: Side  # `debit` if money left the account, `credit` if it arrived.
+    amount: Amount  # The amount; never zero.
+    kind: PostingKind  # The rule that moved the money.
+    counterparty: str  # The other side: a wallet id, a netting id, `issuance` or `clearing`. A hold and its release stay within the wallet.
+    reference: str  # The payment's reference, or empty.
+    item: str | None = None  # The id of the hold, bundle, schedule, action, claim or refunded payment behind the posting.
+    payment_id: PaymentId | None = None  # The posting's id if it is a payment, which its receiver can refund.
+    refunded_payment: PaymentId | None = None  # The payment that the posting refunds.
+    label: OperationLabel | None = None  # The operation's label, if it has one that the client may read. Proofs do not cover it.
+    balance: SignedAmount | None = None  # The wallet's balance less its overdraft after this entry; null without a wallet.
+    reserved: Amount | None = None  # The wallet's reserved funds after this entry; null without a wallet.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TransactionView:
+    "A transaction in a final block."
+    id: TransactionId  # Transaction id: the digest of the signed body.
+    hash: Hash  # Hash of the transaction record.
+    height: int  # Height of the block.
+    position: int  # Position in the block.
+    time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
+    result: ResultCode  # `ok`, or the code of the failure.
+    failed_operation: int | None = None  # Zero-based index of the operation that failed.
+    transaction: SignedTransaction  # The signed transaction.
+    record: Record  # The transaction record, which holds its hash links. `spent` needs the scope `read-all`.
+    rows: List[Record]  # The record versions that the transaction created, as far as the client may read them.
+    entries: List[JournalEntry]  # The journal entries, as far as the client may read their wallets.
+    withheld_operations: List[int] = ()  # Zero-based indexes of the operations that the client may not read. If there are any, they and the salt are missing from `transaction`, whose signatures then do not verify.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecordPage:
+    "A page of the rows of a table that relate to a user, wallet or token, newest first."
+    records: List[RecordView]  # The latest version of each row, ordered by when the row became related to the subject, newest first.
+    next_cursor: str | None = None  # Pass as `cursor` to get the next page; absent on the last page.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class JournalPage:
+    "A page of a wallet's journal in one token, oldest first."
+    entries: List[JournalEntry]  # The entries. A page can be shorter than its limit although more follow.
+    next_cursor: str | None = None  # Pass as `cursor` to get the next page; null on the last page.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Statement:
+    "A statement, or one page of a long one. The balances and totals are those of the page."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # Token id.
+    symbol: str  # Token symbol.
+    decimals: int  # Decimal places of the token.
+    from_: str | None = None  # The first date, if one was given.
+    to: str | None = None  # The last date, if one was given.
+    time_zone: str  # The IANA time zone of the dates.
+    from_ms: int  # The start of the period, in milliseconds since 1970-01-01 UTC.
+    to_ms: int  # The first millisecond after the period.
+    opening_balance: SignedAmount  # The balance less the overdraft before the first entry.
+    opening_reserved: Amount  # The reserved funds before the first entry.
+    total_debits: Amount  # The sum of the debits of the account `balance`.
+    total_credits: Amount  # The sum of the credits of the account `balance`.
+    closing_balance: SignedAmount  # The balance less the overdraft after the last entry.
+    closing_reserved: Amount  # The reserved funds after the last entry.
+    entries: List[JournalEntry]  # The entries, oldest first.
+    is_final: bool  # Whether this is the last page and the ledger has a block after the period, so that no entry can be added.
+    next_cursor: str | None = None  # Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PaymentView:
+    "A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle."
+    id: PaymentId  # Payment id.
+    transaction_id: TransactionId  # Id of the transaction.
+    height: int  # Height of the block.
+    time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
+    operation: int  # Zero-based index of the operation.
+    kind: PostingKind  # The rule that made the payment.
+    token: TokenId  # Token id.
+    symbol: str  # Token symbol.
+    decimals: int  # Decimal places of the token.
+    from_: WalletId  # The wallet that paid.
+    to: WalletId  # The wallet that was paid.
+    amount: Amount  # The amount, without the fee.
+    fee: Amount  # The fee that the payer paid on top.
+    refunded: Amount  # The sum of the refunds so far.
+    reference: str  # The reference, or empty.
+    item: str | None = None  # The id of the hold, bundle or schedule that made the payment.
+    label: OperationLabel | None = None  # The operation's label, if it has one that the client may read.
+    evidence: str | None = None  # The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PaymentPage:
+    "The result of a search by external id."
+    transaction_id: TransactionId | None = None  # The transaction that assigned the external id; null if none did.
+    payments: List[PaymentView]  # The payments of the labelled operation, or of the hold or bundle that it created. There are none if it is an issue, a redemption, a refund, interest or a schedule.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TrialBalanceLine:
+    "The accounts of one kind and category."
+    account: AccountKind  # The kind of the accounts.
+    category: str | None = None  # The category of the wallets, or else of their owners; null if neither has one.
+    accounts: int  # The number of accounts whose balance is not zero.
+    debit: Amount  # The sum of the debit balances: overdrafts, or the supply for `issuance`.
+    credit: Amount  # The sum of the credit balances: the money that the accounts hold.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TrialBalance:
+    "The balances of all accounts of one token at one height, summed by category."
+    token: TokenId  # Token id.
+    symbol: str  # Token symbol.
+    decimals: int  # Decimal places of the token.
+    height: int  # The balances are those at the end of the block at this height.
+    time_ms: int  # Time of that block, in milliseconds since 1970-01-01 UTC.
+    lines: List[TrialBalanceLine]  # The lines, by account and then by category.
+    total_debit: Amount  # The sum of the debit balances.
+    total_credit: Amount  # The sum of the credit balances, which equals `total_debit`.
+EventId: TypeAlias = str  # A place in the sequence of events: `HEIGHT-POSITION-PART` for an event, or `HEIGHT` for the end of a block. `0` is before the first event.
+
+EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed"]  # The type of an event.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Event:
+    "A recorded transaction, or one part of a transaction with many journal entries."
+    id: EventId  # `HEIGHT-POSITION-PART`. Resume after it, and use it to recognise a repeated delivery.
+    type: EventType  # Whether the transaction succeeded.
+    transaction_id: TransactionId  # Id of the transaction.
+    height: int  # Height of the block.
+    time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
+    author: UserId  # The transaction's author.
+    idempotency_key: str | None = None  # The transaction's idempotency key, if it has one and the client may read its author.
+    result: ResultCode  # `ok`, or the code of the failure.
+    failed_operation: int | None = None  # Zero-based index of the operation that failed.
+    entries: List[JournalEntry]  # The journal entries that the client may read; with a wallet filter, those of that wallet.
+    continued: bool  # Whether the next event holds further entries of the same transaction.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EventPage:
+    "A page of events, oldest first."
+    chain: ChainId  # Chain id. Event ids mean nothing on another ledger.
+    events: List[Event]  # The events. A page can be empty although later ones are not.
+    next_after: EventId  # Pass as `after` to get the next page, now or later. It also passes filtered events.
+    has_more: bool  # Whether the node has further blocks or events to examine.
+    height: int  # Height of the node's newest final block.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Notification:
+    "The body of a webhook request, or of an AMQP or MQTT message."
+    type: EventType  # The event's type.
+    timestamp: str  # The time of the event's block, in RFC 3339.
+    data: Event  # The event.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TimeZoneView:
+    "A time zone and its rule."
+    name: str  # The IANA name.
+    rule: str  # The POSIX TZ rule, for the `time_zone` of a schedule.

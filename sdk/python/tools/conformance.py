@@ -1,0 +1,149 @@
+"""The driver for the conformance scenario. `spec/conformance.md` defines its protocol."""
+
+import json
+import re
+import sys
+import threading
+import uuid
+from concurrent.futures import Future, ThreadPoolExecutor
+from datetime import date, datetime, timedelta, timezone
+from itertools import islice
+from queue import Queue
+from typing import Any
+
+from kanjo import Account, Kanjo, KanjoError, Key, Leg, Receipt, codec
+
+Arguments = dict[str, Any]
+
+
+class Driver:
+    """Each public method is a call. All others are operations of an account."""
+
+    def __init__(self) -> None:
+        self.accounts: dict[str, Account] = {}
+        self.received: Queue[str] = Queue()
+        self.stopping = threading.Event()
+        self.tasks: list[Future[list[str]]] = []
+
+    def _keep(self, name: str, account: Account) -> Any:
+        self.accounts[name] = account
+        return {"user": account.user, "wallet": account.wallet}
+
+    def _translate(self, request: Arguments) -> Arguments:
+        """Converts the arguments of a request to those of the SDK."""
+        arguments = {"from_" if name == "from" else name: it for name, it in request.items()}
+        for name in {"expires", "first"} & {name.removesuffix("_ms") for name in arguments}:
+            elapsed = timedelta(milliseconds=arguments.pop(f"{name}_ms"))
+            arguments[f"{name}_at"] = datetime.fromtimestamp(0, timezone.utc) + elapsed
+        if "months" in arguments:
+            months, zone = arguments.pop("months"), arguments.pop("time_zone")
+            arguments["every"] = self.kanjo.every(months, "months", zone)
+        elif "time_zone" in arguments:
+            arguments |= {name: date.fromisoformat(arguments[name]) for name in ("from_", "to")}
+        if "legs" in arguments:
+            arguments["legs"] = [Leg(**self._translate(leg)) for leg in arguments["legs"]]
+        for name in {"condition", "operation"} & arguments.keys():
+            arguments[name] = codec.from_json(name.title(), arguments[name])
+        return arguments
+
+    def perform(self, call: str, **request: Any) -> Any:
+        arguments = self._translate(request)
+        target = self if hasattr(self, call) else self.accounts[arguments.pop("by")]
+        result = getattr(target, call)(**arguments)
+        if isinstance(result, Receipt):
+            created = [item.id for item in result.created]
+            return {"id": result.id, "replayed": result.replayed, "created": created}
+        return result
+
+    def connect(self, nodes: list[str], genesis: str, operator_key: str) -> Any:
+        self.kanjo = Kanjo(nodes, genesis=genesis)
+        return self._keep("operator", self.kanjo.account(Key.from_file(operator_key)))
+
+    def create_user(self, by: str, name: str, **label: Any) -> Any:
+        return self._keep(name, self.accounts[by].create_user(key=Key.generate(), **label))
+
+    def transaction(self, by: str, operations: list[Arguments], **options: Any) -> Receipt:
+        signed_by = [self.accounts[name] for name in options.pop("signed_by", [])]
+        submissions = options.pop("submissions", 1)
+        builder = self.accounts[by].transaction(signed_by=signed_by, **options)
+        for operation in operations:
+            getattr(builder, operation.pop("call"))(**self._translate(operation))
+        return [self.kanjo.submit(builder.sign()) for _ in range(submissions)][-1]
+
+    def balance(self, wallet: str, token: str) -> Any:
+        held = self.kanjo.balance(wallet, token)
+        return {name: f"{getattr(held, name):f}" for name in ("balance", "reserved", "available")}
+
+    def journal(self, wallet: str, token: str, limit: int) -> Any:
+        return list(map(codec.to_json, self.kanjo.journal(wallet, token, page_size=limit)))
+
+    def wallets(self, owner: str, limit: int) -> Any:
+        return [wallet.id for wallet in self.kanjo.wallets(owner=owner, page_size=limit)]
+
+    def find_user(self, **query: str) -> Any:
+        return (user := self.kanjo.find_user(**query)) and user.id
+
+    def find_payment(self, **query: str) -> Any:
+        return (payment := self.kanjo.find_payment(**query)) and payment.id
+
+    def outcome_of_key(self, user: str, key: str) -> Receipt | None:
+        return self.kanjo.outcome_of_key(user, key)
+
+    def statement(self, **period: Any) -> Any:
+        found = self.kanjo.statement(**period)
+        return _summary(found.opening_balance, found.closing_balance, len(found.entries))
+
+    def prove_statement(self, **period: Any) -> Any:
+        proven = self.kanjo.prove_statement(**period)
+        return _summary(proven.opening.balance, proven.closing.balance, len(proven.entries))
+
+    def prove_wallet(self, wallet: str) -> Any:
+        return {token: str(it.balance) for token, it in self.kanjo.prove_wallet(wallet).items()}
+
+    def prove_transaction(self, id: str) -> Any:
+        return self.kanjo.prove_transaction(id).receipt.receipt.result
+
+    def subscribe(self, **subscription: str) -> None:
+        def collect() -> None:
+            for event in self.kanjo.events(**subscription):
+                self.received.put(event.transaction_id)
+
+        threading.Thread(target=collect, daemon=True).start()
+
+    def events(self, count: int) -> Any:
+        return list(islice(iter(self.received.get, None), count))
+
+    def start_payments(self, by: str, concurrency: int, **payment: Any) -> None:
+        def pay(has_key: bool) -> list[str]:
+            ids = []
+            while not self.stopping.is_set():
+                key = str(uuid.uuid4()) if has_key else None
+                ids.append(self.accounts[by].pay(**payment, idempotency_key=key).id)
+            return ids
+
+        pool = ThreadPoolExecutor(concurrency)
+        self.tasks = [pool.submit(pay, task % 2 == 0) for task in range(concurrency)]
+
+    def stop_payments(self) -> Any:
+        self.stopping.set()
+        return [paid for task in self.tasks for paid in task.result()]
+
+
+def _summary(opening: int, closing: int, entries: int) -> Any:
+    return {"opening": str(opening), "closing": str(closing), "entries": entries}
+
+
+def main() -> None:
+    driver = Driver()
+    for line in sys.stdin.buffer:
+        try:
+            response = {"ok": driver.perform(**json.loads(line))}
+        except KanjoError as error:
+            print(error, file=sys.stderr)
+            words = re.findall("[A-Z][a-z]+", type(error).__name__)[:-1]
+            response = {"error": {"kind": "_".join(words).lower(), "code": error.code}}
+        print(json.dumps(response), flush=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,134 @@
+"""Generates `kanjo/types.py` and `kanjo/schema.json` from `spec/types.json`.
+
+`cargo xtask types` runs this. It needs only the standard library.
+"""
+
+import json
+import keyword
+from pathlib import Path
+from typing import Any
+
+PACKAGE = Path(__file__).resolve().parents[1] / "src" / "kanjo"
+DESCRIPTION = PACKAGE.parents[3] / "spec" / "types.json"
+
+HEAD = '''"""The values of the ledger and of the HTTP API. `kanjo.codec` encodes them.
+
+Generated from spec/types.json by `cargo xtask types`; do not edit.
+
+Amounts are integers in smallest units. Hashes, ids and keys are strings in their text forms. A
+variant of an enum is a string if it has no content, and otherwise a class.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from collections.abc import Sequence as List
+from dataclasses import dataclass
+from typing import Literal, TypeAlias
+'''
+DECORATOR = "@dataclass(frozen=True, kw_only=True, slots=True)"
+AMOUNTS = ("Amount", "SignedAmount")
+
+
+def annotation(shape: Any) -> str:
+    """Returns the Python type of a type expression."""
+    match shape:
+        case {"option": inner}:
+            return f"{annotation(inner)} | None"
+        case {"list": item}:
+            return f"List[{annotation(item)}]"
+        case {"map": value}:
+            return f"Mapping[str, {annotation(value)}]"
+        case {"tuple": items}:
+            return f"tuple[{', '.join(map(annotation, items))}]"
+        case {"bytes": _}:
+            return "bytes"
+        case "string":
+            return "str"
+        case "bool" | "bytes":
+            return str(shape)
+    return "int" if shape[0].islower() else str(shape)
+
+
+def default(field: Any) -> str:
+    """Returns the expression of a field's default."""
+    shape, value = field["type"], field["default"]
+    if isinstance(value, dict):
+        return f"dataclasses.field(default_factory={shape if isinstance(shape, str) else 'dict'})"
+    if shape in (*AMOUNTS, "wide_u64", "wide_i64"):
+        return str(value)
+    if shape == "bytes":
+        return repr(bytes.fromhex(value))
+    return "()" if value == [] else repr(value)
+
+
+def class_lines(name: str, doc: str, fields: list[Any]) -> list[str]:
+    """Returns a dataclass, and stores the Python name of each field in its description."""
+    lines = ["", DECORATOR, f"class {name}:", f"    {json.dumps(doc, ensure_ascii=False)}"]
+    for field in fields:
+        field["attribute"] = field["name"] + "_" * keyword.iskeyword(field["name"])
+        line = f"    {field['attribute']}: {annotation(field['type'])}"
+        line += f" = {default(field)}" if "default" in field else ""
+        lines.append(line + (f"  # {field['doc']}" if field.get("doc") else ""))
+    return lines
+
+
+def enum_lines(name: str, definition: Any, names: set[str]) -> list[str]:
+    """Returns the classes and the union of an enum, and stores each variant's class name."""
+    lines, classes, literals = [], [], []
+    for variant in definition["variants"]:
+        if "fields" not in variant and "type" not in variant:
+            literals.append(json.dumps(variant["name"]))
+            continue
+        if "tag" in definition and "type" in variant:
+            variant["class"] = variant["type"]
+        else:
+            variant["class"] = name + variant["name"].title().replace("_", "")
+            if variant["class"] in names:
+                variant["class"] += "Variant"
+            fields = variant.get("fields", [{"name": "value", "type": variant.get("type")}])
+            lines += class_lines(variant["class"], variant["doc"], fields)
+        classes.append(variant["class"])
+    if len(set(classes)) < len(classes):
+        raise ValueError(f"two variants of {name} have the same type")
+    members = [f"Literal[{', '.join(literals)}]"] * bool(literals) + classes
+    return [*lines, "", f"{name}: TypeAlias = {' | '.join(members)}  # {definition['doc']}"]
+
+
+def without_docs(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {name: without_docs(member) for name, member in value.items() if name != "doc"}
+    return [without_docs(item) for item in value] if isinstance(value, list) else value
+
+
+def generate() -> dict[Path, str]:
+    """Returns the contents of the generated files."""
+    description = json.loads(DESCRIPTION.read_text(encoding="utf-8"))
+    definitions = description["types"] | description["api"]
+    lines = HEAD.splitlines()
+    for name, definition in definitions.items():
+        if definition["kind"] == "struct":
+            lines += class_lines(name, definition["doc"], definition["fields"])
+        elif definition["kind"] == "enum":
+            lines += enum_lines(name, definition, set(definitions))
+        else:
+            target = "int" if name in AMOUNTS else annotation(definition.get("type", "string"))
+            # `Array` precedes `Value`, which it contains.
+            target = target.replace("[Value]", '["Value"]')
+            lines.append(f"{name}: TypeAlias = {target}  # {definition['doc']}")
+    for code in definitions["ResultCode"]["variants"] + definitions["Refusal"]["variants"]:
+        code["message"] = code["doc"]
+    schema = ",\n".join(
+        f'"{name}":{json.dumps(without_docs(definition), separators=(",", ":"))}'
+        for name, definition in definitions.items()
+    )
+    return {
+        PACKAGE / "types.py": "\n".join(lines) + "\n",
+        PACKAGE / "schema.json": f"{{\n{schema}\n}}\n",
+    }
+
+
+if __name__ == "__main__":
+    for path, text in generate().items():
+        path.write_text(text, encoding="utf-8")

@@ -1,0 +1,143 @@
+/** A user with its signers, and a shortcut for each transaction of one operation. */
+
+import type * as args from "./arguments.js";
+import { parseAccess, TransactionBuilder } from "./builder.js";
+import type { Kanjo } from "./client.js";
+import { parseField } from "./codec.js";
+import { InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
+import { userId, walletId } from "./ids.js";
+import type { Signer } from "./key.js";
+import { type Access, type PendingId, PublicKey, type ScheduleId, UserId, WalletId } from "./ledger.js";
+import type { Receipt } from "./transaction.js";
+
+export interface AccountOptions {
+  /** Default: the user that was registered with these keys. Needed after a key rotation. */
+  user?: UserId;
+  /** The user's current keys and threshold. Needed if it has several keys. */
+  access?: Access;
+  /** The wallet that pays unless `from` is given. Default: the user's wallet number 0. */
+  wallet?: WalletId;
+}
+
+type Submit<Arguments> = Arguments & args.SubmitOptions;
+
+/**
+ * A user for whom this process can sign. Each method submits one transaction and resolves once it
+ * is final. {@link TransactionBuilder} describes the operations, and {@link Kanjo.submit} the
+ * errors.
+ */
+export class Account {
+  readonly user: UserId;
+  readonly wallet: WalletId;
+  /**
+   * @internal As many signers as the threshold, each with the position of its key, in ascending
+   * order.
+   */
+  readonly signers: [number, Signer][];
+  /** @internal */
+  readonly keyCount: number;
+  readonly #kanjo: Kanjo;
+
+  /** @internal */
+  constructor(kanjo: Kanjo, signers: readonly Signer[], { user, access: given, wallet, ...rest }: AccountOptions) {
+    refuseUnknown(rest);
+    const own = signers.map((signer) => parseField("signer.publicKey", PublicKey, signer?.publicKey));
+    if (!given && own.length !== 1) throw new InvalidArgumentError("access", "needed unless there is one signer");
+    const access = parseAccess(given ?? { single: own[0]! });
+    const { keys, threshold } = "shared" in access ? access.shared : { keys: [access.single], threshold: 1 };
+    const available = keys.flatMap((key, position): [number, Signer][] =>
+      own.includes(key) ? [[position, signers[own.indexOf(key)]!]] : [],
+    );
+    if (available.length < threshold)
+      throw new InvalidArgumentError("signers", `${threshold} of the user's keys must sign`);
+    [this.#kanjo, this.signers, this.keyCount] = [kanjo, available.slice(0, threshold), keys.length];
+    this.user = user === undefined ? userId(kanjo.chain, access) : parseField("user", UserId, user);
+    this.wallet = wallet === undefined ? walletId(kanjo.chain, this.user) : parseField("wallet", WalletId, wallet);
+  }
+
+  /** Starts a transaction of several operations. */
+  transaction(options: args.SubmitOptions = {}): TransactionBuilder {
+    return new TransactionBuilder(this.#kanjo, this, options);
+  }
+
+  /** Registers a user with one key and a wallet, and returns its account. Store the key first. */
+  async createUser(options: Submit<{ key: Signer } & args.Label>): Promise<Account> {
+    const { key, externalId, category, metadata, idempotencyKey, signal, ...rest } = options;
+    refuseUnknown(rest);
+    const account = this.#kanjo.account(key);
+    const user = { access: { single: key.publicKey }, externalId, category, metadata };
+    await this.transaction({ idempotencyKey, signal }).createUser(user).submit();
+    return account;
+  }
+
+  /** Creates a further wallet. */
+  async createWallet({
+    idempotencyKey,
+    signal,
+    ...wallet
+  }: Submit<args.CreateWallet>): Promise<Receipt & { walletId: WalletId }> {
+    const receipt = await this.transaction({ idempotencyKey, signal }).createWallet(wallet).submit();
+    return { ...receipt, walletId: receipt.created[0]!.id };
+  }
+
+  /** Closes an empty wallet for good. */
+  closeWallet({ idempotencyKey, signal, ...wallet }: Submit<{ wallet?: WalletId }> = {}): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).closeWallet(wallet).submit();
+  }
+
+  createToken({ idempotencyKey, signal, ...token }: Submit<args.CreateToken>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).createToken(token).submit();
+  }
+
+  /** Creates money, as the token's issuer: a top-up. */
+  issue({ idempotencyKey, signal, ...issue }: Submit<args.Issue>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).issue(issue).submit();
+  }
+
+  /** Destroys money in the issuer's own wallet. */
+  redeem({ idempotencyKey, signal, ...redemption }: Submit<args.Redeem>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).redeem(redemption).submit();
+  }
+
+  /** Pays. The receipt's `id` identifies the payment for a refund. */
+  pay({ idempotencyKey, signal, ...payment }: Submit<args.Pay>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).pay(payment).submit();
+  }
+
+  /** Reserves funds, which the receiver can capture or release until they expire. */
+  async hold({ idempotencyKey, signal, ...hold }: Submit<args.Hold>): Promise<Receipt & { holdId: PendingId }> {
+    const receipt = await this.transaction({ idempotencyKey, signal }).hold(hold).submit();
+    return { ...receipt, holdId: receipt.created[0]!.id };
+  }
+
+  /** Pays all or part of a hold. */
+  capture({ idempotencyKey, signal, ...capture }: Submit<args.Capture>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).capture(capture).submit();
+  }
+
+  /** Returns the funds of a hold to its payer. */
+  release({ idempotencyKey, signal, ...hold }: Submit<{ hold: PendingId }>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).release(hold).submit();
+  }
+
+  /** Returns all or part of a payment that this user received. */
+  refund({ idempotencyKey, signal, ...refund }: Submit<args.Refund>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).refund(refund).submit();
+  }
+
+  /** Has the ledger make a payment later, once or repeatedly. */
+  async schedule({
+    idempotencyKey,
+    signal,
+    ...schedule
+  }: Submit<args.Schedule>): Promise<Receipt & { scheduleId: ScheduleId }> {
+    const receipt = await this.transaction({ idempotencyKey, signal }).schedule(schedule).submit();
+    return { ...receipt, scheduleId: receipt.created[0]!.id };
+  }
+
+  cancelSchedule({ idempotencyKey, signal, ...schedule }: Submit<{ schedule: ScheduleId }>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).cancelSchedule(schedule).submit();
+  }
+}
+
+refuseSurplusArguments(Account);

@@ -1,0 +1,139 @@
+/**
+ * The arguments of the money operations.
+ *
+ * Times are absolute, so that a repeated call with the same idempotency key has the same content.
+ * References and labels are permanent and must not contain personal data.
+ */
+
+import type { Access, Condition, Grant, OnInsufficientFunds, PendingId, Policy, UserId, WalletId } from "./ledger.js";
+import type { AmountInput, TokenInput } from "./money.js";
+
+/** A date, or milliseconds since 1970. */
+export type Time = Date | number;
+
+export interface Cancellable {
+  signal?: AbortSignal;
+}
+
+export interface SubmitOptions extends Cancellable {
+  /**
+   * Makes the call safe to repeat, even from another process: a repeat returns the first outcome.
+   */
+  idempotencyKey?: string;
+}
+
+/** Your own data about a user, wallet or payment. */
+export interface Label {
+  /**
+   * An id from your system. It is searchable, permanent, and unique among those that the author
+   * assigns.
+   */
+  externalId?: string;
+  category?: string;
+  /** At most 16 pairs. */
+  metadata?: Record<string, string>;
+}
+
+export interface CreateUser extends Label {
+  access: Access;
+  /** Distinguishes users with the same keys. Default: 0. */
+  number?: bigint | number;
+}
+
+export interface CreateWallet extends Label {
+  /** A number that the owner has not used. */
+  number: bigint | number;
+  /** Default: the author. */
+  owner?: UserId;
+}
+
+export interface CreateToken {
+  symbol: string;
+  name: string;
+  decimals: number;
+  /** Default: the author. */
+  issuer?: UserId;
+  policy?: Policy;
+  grants?: Grant[];
+}
+
+export interface Issue extends Label {
+  to: WalletId;
+  amount: AmountInput;
+  token: TokenInput;
+}
+
+export interface Redeem extends Label {
+  /** Default: the account's wallet. */
+  from?: WalletId;
+  amount: AmountInput;
+  token: TokenInput;
+}
+
+export interface Leg {
+  /** Default: the account's wallet. */
+  from?: WalletId;
+  to: WalletId;
+  amount: AmountInput;
+  token: TokenInput;
+  /** At most 64 bytes. */
+  reference?: string;
+}
+
+export interface Pay extends Leg, Label {}
+
+export interface Hold extends Pay {
+  /** The funds return to the payer after this time. */
+  expiresAt: Time;
+  /** The user who captures or releases the hold. Default: the owner of `to`. */
+  agent?: UserId;
+  /** Whether it is captured or released together with the previous hold of the transaction. */
+  linked?: boolean;
+}
+
+export interface Capture extends Label {
+  hold: PendingId;
+  /** Default: the whole hold. The rest returns to the payer. */
+  amount?: AmountInput;
+}
+
+export interface Refund extends Label {
+  /** A payment's id, or the id of a transaction with exactly one payment. */
+  payment: string;
+  /** Default: the payment's whole amount, whatever has been refunded already. */
+  amount?: AmountInput;
+  reference?: string;
+}
+
+export interface Schedule extends Pay {
+  firstAt: Time;
+  /**
+   * Default: one payment only. Days and months follow the calendar of an IANA time zone, by default
+   * UTC.
+   */
+  every?: { months: number; timeZone?: string } | { days: number; timeZone?: string } | { milliseconds: number };
+  /** The number of payments. Default: no limit. */
+  times?: number;
+  /** Default: `skip`. */
+  onInsufficientFunds?: OnInsufficientFunds;
+}
+
+export interface ProposeBundle extends Label {
+  /** The other users who must agree. */
+  parties: UserId[];
+  legs: Leg[];
+  conditions?: Condition[];
+  expiresAt: Time;
+}
+
+export interface PayInterest extends Label {
+  /** Default: the account's wallet. */
+  from?: WalletId;
+  to: WalletId[];
+  token: TokenInput;
+  /** The yearly rate in parts per million. */
+  ratePpm: number;
+  days: number;
+  /** The days of a year. */
+  year: 360 | 365 | 366;
+}

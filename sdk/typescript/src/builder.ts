@@ -1,0 +1,313 @@
+/** The transaction builder. */
+
+import { bytesToHex, hexToBytes, randomBytes } from "@noble/hashes/utils.js";
+import type { Account } from "./account.js";
+import type * as args from "./arguments.js";
+import type { Kanjo } from "./client.js";
+import { fixed, parseField, u64 } from "./codec.js";
+import { ApiError, InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
+import { idBytes, userId, walletId } from "./ids.js";
+import { Access, type Operation, PendingId, TransactionBody, UserId } from "./ledger.js";
+import type { BundleId, Condition, KeySignature, LabelTarget, Recurrence, ScheduleId, WalletId } from "./ledger.js";
+import { type Receipt, SignedTransaction, transactionId } from "./transaction.js";
+
+/**
+ * Returns operations, given the index that the first of them will have. It may have to ask a node.
+ */
+type Step = (index: number) => Operation[] | Promise<Operation[]>;
+
+const Signature = fixed(64);
+
+/** Returns a parsed access whose keys are in the ledger's order. */
+export function parseAccess(json: Access): Access {
+  const access = parseField("access", Access, json);
+  if ("shared" in access) access.shared.keys.sort();
+  return access;
+}
+
+const byId = (a: UserId, b: UserId) => (idBytes(a) < idBytes(b) ? -1 : 1);
+const milliseconds = (name: string, time: args.Time) =>
+  parseField(name, u64, time instanceof Date ? time.getTime() : time);
+
+/** Returns a `label` operation, unless the label is empty. */
+function labelOf(target: LabelTarget, { externalId, category, metadata, ...rest }: args.Label): Operation[] {
+  refuseUnknown(rest);
+  const isEmpty = externalId === undefined && category === undefined && metadata === undefined;
+  return isEmpty ? [] : [{ type: "label", target, external_id: externalId, category, metadata }];
+}
+
+/**
+ * Collects operations that take effect together or not at all. Invalid arguments are reported by
+ * {@link TransactionBuilder.sign} and {@link TransactionBuilder.submit}, before anything is
+ * submitted.
+ */
+export class TransactionBuilder {
+  readonly #kanjo: Kanjo;
+  readonly #author: Account;
+  readonly #parties = new Map<UserId, Account>();
+  readonly #steps: Step[] = [];
+  readonly #idempotencyKey: string | undefined;
+  readonly #signal: AbortSignal | undefined;
+
+  /** @internal */
+  constructor(kanjo: Kanjo, author: Account, { idempotencyKey, signal, ...rest }: args.SubmitOptions) {
+    refuseUnknown(rest);
+    [this.#kanjo, this.#author, this.#idempotencyKey, this.#signal] = [kanjo, author, idempotencyKey, signal];
+  }
+
+  #step(step: Step): this {
+    this.#steps.push(step);
+    return this;
+  }
+
+  /** Adds an operation that moves money, and its label. `label` holds the remaining arguments. */
+  #labelled(label: args.Label, build: () => Promise<Operation> | Operation): this {
+    return this.#step(async (operation) => {
+      const labels = labelOf({ operation }, label);
+      return [await build(), ...labels];
+    });
+  }
+
+  /** Returns the token's number and the amount in smallest units. */
+  async #money(input: args.Leg["token"], amount: args.Leg["amount"]) {
+    const token = await this.#kanjo.prover.token(input, this.#signal);
+    return { token: token.id, amount: token.amount(amount).units };
+  }
+
+  /** Adds any operation of the ledger, with token numbers and amounts in smallest units. */
+  add(operation: Operation): this {
+    return this.#step(() => [operation]);
+  }
+
+  /**
+   * Makes the transaction fail unless the condition holds at this point. Amounts are in smallest
+   * units.
+   */
+  require(condition: Condition): this {
+    return this.add({ type: "require", condition });
+  }
+
+  /** Adds signers, whose wallets the transaction may then spend from. */
+  signedBy(...accounts: Account[]): this {
+    for (const account of accounts) if (account.user !== this.#author.user) this.#parties.set(account.user, account);
+    return this;
+  }
+
+  /** Registers a user with its wallet number 0, and gives both the label. */
+  createUser({ access: json, number = 0, ...label }: args.CreateUser): this {
+    return this.#step(() => {
+      const [access, { chain }] = [parseAccess(json), this.#kanjo];
+      const user = userId(chain, access, number);
+      return [
+        { type: "create_user", access, number: BigInt(number) },
+        { type: "create_wallet", owner: user, number: 0n },
+        ...labelOf({ user }, label),
+        ...labelOf({ wallet: walletId(chain, user) }, label),
+      ];
+    });
+  }
+
+  createWallet({ owner = this.#author.user, number, ...label }: args.CreateWallet): this {
+    return this.#step(() => {
+      const labels = labelOf({ wallet: walletId(this.#kanjo.chain, owner, number ?? null) }, label);
+      return [{ type: "create_wallet", owner, number: BigInt(number) }, ...labels];
+    });
+  }
+
+  /** Replaces the category and the metadata of a user or wallet, and can give it an external id. */
+  label(target: { user: UserId } | { wallet: WalletId }, { externalId, metadata = {}, ...rest }: args.Label): this {
+    return this.#step(() => labelOf(target, { externalId, metadata, ...rest }));
+  }
+
+  /** Closes an empty wallet for good. */
+  closeWallet({ wallet = this.#author.wallet, ...rest }: { wallet?: WalletId } = {}): this {
+    return this.#strict(rest, { type: "close_wallet", wallet });
+  }
+
+  createToken({ issuer = this.#author.user, ...token }: args.CreateToken): this {
+    return this.add({ ...token, type: "create_token", issuer });
+  }
+
+  /** Creates money, as the token's issuer. */
+  issue({ to, amount, token, ...label }: args.Issue): this {
+    return this.#labelled(label, async () => ({ type: "issue", to, ...(await this.#money(token, amount)) }));
+  }
+
+  /** Destroys money in the issuer's own wallet. */
+  redeem({ from = this.#author.wallet, amount, token, ...label }: args.Redeem): this {
+    return this.#labelled(label, async () => ({ type: "redeem", from, ...(await this.#money(token, amount)) }));
+  }
+
+  pay({ from = this.#author.wallet, to, amount, token, reference, ...label }: args.Pay): this {
+    return this.#labelled(label, async () => ({
+      type: "transfer",
+      from,
+      to,
+      reference,
+      ...(await this.#money(token, amount)),
+    }));
+  }
+
+  /** Reserves funds for a later {@link TransactionBuilder.capture}. */
+  hold({
+    from = this.#author.wallet,
+    to,
+    amount,
+    token,
+    reference,
+    expiresAt,
+    agent,
+    linked,
+    ...label
+  }: args.Hold): this {
+    return this.#labelled(label, async () => {
+      const terms = { expires_ms: milliseconds("expiresAt", expiresAt), agent, linked };
+      return { type: "reserve", from, to, reference, ...terms, ...(await this.#money(token, amount)) };
+    });
+  }
+
+  /** Pays all or part of a hold, as its agent. */
+  capture({ hold, amount, ...label }: args.Capture): this {
+    return this.#labelled(label, async () => {
+      const pending = parseField("hold", PendingId, hold);
+      if (amount === undefined) return { type: "post", pending };
+      const token = await this.#kanjo.prover.tokenOfHold(pending, this.#signal);
+      return { type: "post", pending, amount: token.amount(amount).units };
+    });
+  }
+
+  /** Returns the funds of a hold to its payer, as its agent. */
+  release({ hold, ...rest }: { hold: PendingId }): this {
+    return this.#strict(rest, { type: "void", pending: hold });
+  }
+
+  /**
+   * Returns all or part of a payment, as its receiver. The ledger checks what the node says about
+   * it.
+   */
+  refund({ payment: id, amount, reference, ...label }: args.Refund): this {
+    return this.#labelled(label, async () => {
+      const payment = await this.#kanjo.payment(id, { signal: this.#signal });
+      const { token, evidence, from: to, to: from } = payment;
+      if (evidence === null) throw new ApiError("forbidden", "This API key may not read the receiver's wallet.", 403);
+      const money = amount === undefined ? { token, amount: payment.amount } : await this.#money(token, amount);
+      return { type: "refund", payment: payment.id, from, to, reference, evidence, ...money };
+    });
+  }
+
+  /** Has the ledger make a payment later, once or repeatedly. */
+  schedule(schedule: args.Schedule): this {
+    const { from = this.#author.wallet, to, amount, token, reference, ...rest } = schedule;
+    const { firstAt, every, times, onInsufficientFunds: on_insufficient_funds = "skip", ...label } = rest;
+    return this.#labelled(label, async () => {
+      const dates = {
+        first_ms: milliseconds("firstAt", firstAt),
+        every: every && (await this.#recurrence(every)),
+        times,
+      };
+      return {
+        type: "schedule",
+        from,
+        to,
+        reference,
+        on_insufficient_funds,
+        ...dates,
+        ...(await this.#money(token, amount)),
+      };
+    });
+  }
+
+  async #recurrence(every: NonNullable<args.Schedule["every"]>): Promise<Recurrence> {
+    if ("milliseconds" in every) return every;
+    const { timeZone = "UTC", ...interval } = every;
+    const [[unit, count] = [], other] = Object.entries(interval);
+    if ((unit !== "days" && unit !== "months") || other)
+      throw new InvalidArgumentError("every", "expected days or months");
+    return {
+      local: { unit, count: count!, time_zone: await this.#kanjo.timeZoneRule(timeZone, { signal: this.#signal }) },
+    };
+  }
+
+  cancelSchedule({ schedule, ...rest }: { schedule: ScheduleId }): this {
+    return this.#strict(rest, { type: "cancel_schedule", schedule });
+  }
+
+  /** Proposes an exchange on the ledger. The last party to agree pays all legs at once. */
+  proposeBundle({ parties, legs, conditions, expiresAt, ...label }: args.ProposeBundle): this {
+    const resolve = async ({ from = this.#author.wallet, token, amount, ...leg }: args.Leg) => ({
+      ...leg,
+      from,
+      ...(await this.#money(token, amount)),
+    });
+    return this.#labelled(label, async () => {
+      const others = parties
+        .map((user) => parseField("parties", UserId, user))
+        .filter((user) => user !== this.#author.user);
+      const terms = { parties: others.sort(byId), conditions, expires_ms: milliseconds("expiresAt", expiresAt) };
+      return { type: "propose_bundle", ...terms, legs: await Promise.all(legs.map(resolve)) };
+    });
+  }
+
+  agreeBundle({ bundle, ...label }: { bundle: BundleId } & args.Label): this {
+    return this.#labelled(label, () => ({ type: "agree_bundle", bundle }));
+  }
+
+  declineBundle({ bundle, ...rest }: { bundle: BundleId }): this {
+    return this.#strict(rest, { type: "decline_bundle", bundle });
+  }
+
+  /** Pays interest on the balances of wallets, as the token's issuer. */
+  payInterest({ from = this.#author.wallet, to, token, ratePpm, days, year, ...label }: args.PayInterest): this {
+    return this.#labelled(label, async () => {
+      const { id } = await this.#kanjo.prover.token(token, this.#signal);
+      return { type: "pay_interest", token: id, from, to, rate_ppm: ratePpm, days, year };
+    });
+  }
+
+  /** Adds an operation, unless there are further arguments. */
+  #strict(rest: object, operation: Operation): this {
+    return this.#step(() => {
+      refuseUnknown(rest);
+      return [operation];
+    });
+  }
+
+  /**
+   * Signs a new transaction, with a random salt. Store it if you must be able to resubmit it after
+   * a crash.
+   */
+  async sign(): Promise<SignedTransaction> {
+    const parties = [...this.#parties.values()].sort((a, b) => byId(a.user, b.user));
+    const operations: Operation[] =
+      parties.length > 0 ? [{ type: "parties", users: parties.map(({ user }) => user) }] : [];
+    for (const step of this.#steps) operations.push(...(await step(operations.length)));
+    const body = TransactionBody.parse({
+      version: 1,
+      chain: this.#kanjo.chain,
+      author: this.#author.user,
+      valid_until_ms: Date.now() + this.#kanjo.validForMs,
+      salt: BigInt(`0x${bytesToHex(randomBytes(8))}`),
+      operations,
+      idempotency_key: this.#idempotencyKey,
+    });
+    const id = transactionId(body);
+    const signatures: KeySignature[] = [];
+    // Key positions run through the author's keys, and then through those of each party.
+    let offset = 0;
+    for (const { signers, keyCount } of [this.#author, ...parties]) {
+      for (const [position, signer] of signers) {
+        const signature = parseField("signature", Signature, bytesToHex(await signer.sign(hexToBytes(id))));
+        signatures.push({ key: offset + position, signature });
+      }
+      offset += keyCount;
+    }
+    return new SignedTransaction({ body, signatures }, id);
+  }
+
+  /** Signs a new transaction and submits it. See {@link Kanjo.submit} for the errors. */
+  async submit(): Promise<Receipt> {
+    return this.#kanjo.submit(await this.sign(), { signal: this.#signal });
+  }
+}
+
+refuseSurplusArguments(TransactionBuilder, { label: 2, signedBy: Infinity, sign: 0, submit: 0 });

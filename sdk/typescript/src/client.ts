@@ -1,0 +1,185 @@
+/** The client: the entry point of the SDK. */
+
+import { Account, type AccountOptions } from "./account.js";
+import type { Cancellable } from "./arguments.js";
+import { Batcher } from "./batcher.js";
+import { parseField, parseJson } from "./codec.js";
+import { InvalidArgumentError, refuseUnknown } from "./errors.js";
+import type { Signer } from "./key.js";
+import { type ChainId, Genesis, TransactionId, WalletId } from "./ledger.js";
+import type { Money, Token, TokenInput } from "./money.js";
+import { boundsOf } from "./period.js";
+import { chainId } from "./proof/light-client.js";
+import { parsePolicy, type Verified } from "./proof/verify.js";
+import { type ClientTrust, Prover } from "./prover.js";
+import { Reader, signalOf, type StatementOptions } from "./reader.js";
+import { Submitter } from "./submitter.js";
+import { type Receipt, SignedTransaction } from "./transaction.js";
+import { Transport } from "./transport.js";
+
+export interface ConnectOptions extends Cancellable {
+  /**
+   * URLs of nodes or gateways of one ledger. The client uses one until it fails, and then the next.
+   */
+  nodes: readonly string[];
+  /**
+   * The text or JSON of `genesis.json`. Without it, the client trusts the first node that answers.
+   */
+  genesis?: string | object;
+  /** It is sent only over HTTPS or to loopback. */
+  apiKey?: string;
+  /** Replaces the global `fetch`, for example for a client certificate. It must honour `signal`. */
+  fetch?: typeof fetch;
+  /** What proofs must meet. */
+  trust?: ClientTrust;
+  /** The time for a read, with its retries. Default: 30,000. */
+  timeoutMs?: number;
+  /** The time for a submission, with its retries. Default: 60,000. */
+  submitTimeoutMs?: number;
+  /**
+   * How long a transaction stays valid after signing. Default: 120,000, or half the replay window
+   * if less.
+   */
+  validForMs?: number;
+  /** The most transactions that share one request. Default: 1,000. */
+  maxBatch?: number;
+}
+
+/** The funds of a wallet in one token. */
+export interface Balance {
+  /** The balance less any overdraft, without the reserved funds. */
+  balance: Money;
+  /** The funds in open holds. */
+  reserved: Money;
+  /** What the wallet can spend now, including its credit. */
+  available: Money;
+}
+
+/** The largest delay that `setTimeout` honours. */
+const TIMER_MAX_MS = 2 ** 31 - 1;
+
+function setting(
+  options: ConnectOptions,
+  name: `${"timeout" | "submitTimeout" | "validFor"}Ms` | "maxBatch",
+  fallback: number,
+) {
+  const [value, max] = [options[name] ?? fallback, name === "maxBatch" ? 65_536 : TIMER_MAX_MS];
+  if (Number.isInteger(value) && value >= 1 && value <= max) return value;
+  throw new InvalidArgumentError(name, `expected an integer from 1 to ${max}`);
+}
+
+/** A client of one ledger. Share it among concurrent calls. It holds nothing that needs closing. */
+export class Kanjo extends Reader {
+  /** The hash of the genesis. Every signature is valid only on this ledger. */
+  readonly chain: ChainId;
+  /** @internal */
+  readonly prover: Prover;
+  /** @internal */
+  readonly validForMs: number;
+  readonly #submitter: Submitter;
+
+  private constructor(
+    transport: Transport,
+    readonly genesis: Genesis,
+    options: ConnectOptions,
+  ) {
+    super(transport);
+    const timeoutMs = setting(options, "submitTimeoutMs", 60_000);
+    const batcher = new Batcher(transport, setting(options, "maxBatch", 1000), transport.attemptMs(timeoutMs));
+    this.#submitter = new Submitter(transport, batcher, timeoutMs);
+    this.validForMs = setting(options, "validForMs", Math.min(120_000, Math.floor(genesis.rules.replay_window_ms / 2)));
+    this.chain = chainId(genesis);
+    this.prover = new Prover(transport, genesis, { ...options.trust });
+  }
+
+  /** Creates a client. With a `genesis`, this sends no request. */
+  static async connect(options: ConnectOptions): Promise<Kanjo> {
+    const { nodes, genesis, apiKey, fetch, trust = {}, signal, ...limits } = options;
+    const { timeoutMs, submitTimeoutMs, validForMs, maxBatch, ...rest } = limits;
+    refuseUnknown(rest);
+    if (parsePolicy(trust).trusted_header?.height === null)
+      throw new InvalidArgumentError("trust.trustedHeader.height", "is needed");
+    // An unset environment variable must not silently turn into trusting the node.
+    if ("genesis" in options && !genesis)
+      throw new InvalidArgumentError("genesis", "is empty; omit it to trust the node");
+    const transport = new Transport(nodes, apiKey, setting(options, "timeoutMs", 30_000), fetch);
+    const root = genesis
+      ? parseJson("genesis", Genesis, genesis)
+      : await transport.get(Genesis, "/v1/genesis", {}, signal);
+    return new Kanjo(transport, root, options);
+  }
+
+  /** Returns the account of the user who has these keys. It sends no request. */
+  account(signers: Signer | readonly Signer[], options: AccountOptions = {}): Account {
+    return new Account(this, [signers].flat(), options);
+  }
+
+  /**
+   * Submits a transaction, and resends the same bytes until it is final.
+   *
+   * @throws `FailedError` if it was recorded as failed
+   * @throws `OutcomeUnknownError` if it may have been recorded, also after a timeout or cancellation
+   * @throws `RefusedError`, `UnreachableError` or the signal's reason if this call recorded nothing
+   */
+  async submit(transaction: SignedTransaction, options?: Cancellable): Promise<Receipt> {
+    if (!(transaction instanceof SignedTransaction))
+      throw new InvalidArgumentError("transaction", "use SignedTransaction.fromJSON");
+    return this.#submitter.submit(transaction, signalOf(options));
+  }
+
+  /** Returns a token by symbol or number. Its decimals come from the genesis or from a proof. */
+  async token(token: TokenInput, options?: Cancellable): Promise<Token> {
+    return this.prover.token(token, signalOf(options));
+  }
+
+  /** Returns a balance as the node reports it. */
+  async balance(wallet: WalletId, token: TokenInput, options?: Cancellable): Promise<Balance> {
+    const unit = await this.token(token, options);
+    const { balances } = await this.wallet(wallet, { ...options, fromToken: unit.id });
+    const {
+      balance = 0n,
+      overdraft = 0n,
+      reserved = 0n,
+      available = 0n,
+    } = balances.find((it) => it.token === unit.id) ?? {};
+    return {
+      balance: unit.units(balance - overdraft),
+      reserved: unit.units(reserved),
+      available: unit.units(available),
+    };
+  }
+
+  /**
+   * Proves all balances of a wallet, or that it does not exist. Beyond 1,000 tokens, page with
+   * `fromToken`.
+   */
+  async proveWallet(
+    id: WalletId,
+    { fromToken: from, ...options }: { fromToken?: number } & Cancellable = {},
+  ): Promise<Verified<"wallet" | "absence">> {
+    const wallet = parseField("id", WalletId, id);
+    const subject =
+      from === undefined ? ({ kind: "wallet", wallet } as const) : ({ kind: "wallet_page", wallet, from } as const);
+    return this.prover.prove(`wallets/${wallet}`, { from_token: from }, subject, signalOf(options));
+  }
+
+  /**
+   * Proves that a transaction is final. Its result, which may be a failure, is
+   * `fact.receipt.result`.
+   */
+  async proveTransaction(transaction: TransactionId, options?: Cancellable): Promise<Verified<"transaction">> {
+    const id = parseField("id", TransactionId, transaction);
+    return this.prover.prove(`transactions/${id}`, {}, { kind: "transaction", id }, signalOf(options));
+  }
+
+  /**
+   * Proves all entries of a wallet in a period, up to the time `at.time_ms` unless `fact.is_final`.
+   */
+  async proveStatement(
+    id: WalletId,
+    { token, from, to, timeZone, ...options }: StatementOptions,
+  ): Promise<Verified<"statement">> {
+    const range = { wallet: parseField("wallet", WalletId, id), ...boundsOf({ from, to, timeZone }) };
+    return this.prover.statement({ ...range, token: (await this.token(token, options)).id }, signalOf(options));
+  }
+}

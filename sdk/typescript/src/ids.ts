@@ -1,0 +1,51 @@
+/** Tagged hashes and the ids derived from them, as in section 2 of `spec/format.md`. */
+
+import { sha256 } from "@noble/hashes/sha2.js";
+import { bytesToHex, concatBytes, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
+import { bech32m } from "@scure/base";
+import { type Codec, encode, parseField, u32, wide_u64 } from "./codec.js";
+import { Access, ChainId, type TransactionId, UserId, type WalletId } from "./ledger.js";
+
+/** Returns `SHA-256(tag ‖ parts)` in hexadecimal. A part that is a string is hexadecimal too. */
+export function digest(tag: string, ...parts: (Uint8Array | string)[]): string {
+  const bytes = parts.map((part) => (typeof part === "string" ? hexToBytes(part) : part));
+  return bytesToHex(sha256(concatBytes(utf8ToBytes(tag.padEnd(16, "\0")), ...bytes)));
+}
+
+function argument<T>(name: string, codec: Codec<T>, value: unknown): Uint8Array {
+  return encode(codec, parseField(name, codec, value));
+}
+
+/** Returns the id of the user that was registered with these keys and this number. */
+export function userId(chain: ChainId, access: Access, number: bigint | number = 0): UserId {
+  const parts = [argument("chain", ChainId, chain), argument("number", wide_u64, number)];
+  const hash = digest("kanjo/user-id/1", ...parts, argument("access", Access, access));
+  return bech32m.encodeFromBytes("kju", hexToBytes(hash.slice(0, 32)));
+}
+
+/**
+ * Returns the id of the hold (`kjp`), bundle (`kjb`), schedule (`kjs`) or action (`kja`) of an
+ * operation.
+ */
+export function itemId(prefix: string, transaction: TransactionId, operation: number, part = 0): string {
+  const hash = digest("kanjo/item/1", transaction, utf8ToBytes(prefix), encode(u32, operation), encode(u32, part));
+  return bech32m.encodeFromBytes(prefix, hexToBytes(hash.slice(0, 32)));
+}
+
+/**
+ * Returns the 16 bytes of a valid id in hexadecimal. The ledger sorts ids by these, not by their
+ * text.
+ */
+export function idBytes(id: string): string {
+  return bytesToHex(bech32m.decodeToBytes(id).bytes);
+}
+
+/** Returns the id of the wallet with this owner and number. */
+export function walletId(chain: ChainId, owner: UserId, number: bigint | number = 0): WalletId {
+  const user = argument("owner", UserId, owner);
+  const hash = digest("kanjo/wallet/1", argument("chain", ChainId, chain), user, argument("number", wide_u64, number));
+  const id = hexToBytes(hash.slice(0, 32));
+  // The top six bits are the partition, which a wallet shares with its owner.
+  id[0] = (user[0]! & 0xfc) | (id[0]! & 0x03);
+  return bech32m.encodeFromBytes("kjw", id);
+}

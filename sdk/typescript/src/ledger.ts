@@ -1,0 +1,1893 @@
+// Generated from spec/types.json by `npm run generate`. Do not edit.
+
+import * as c from "./codec.js";
+
+export const ResultCodeMessages = {
+  ok: "Done.",
+  not_permitted: "The author is not permitted to perform this operation on this ledger.",
+  user_exists: "A user with these keys and this number already exists.",
+  unknown_user: "There is no such user; create it first.",
+  not_your_user: "Only the user itself may change its keys.",
+  wallet_exists: "This user already has a wallet with this number.",
+  symbol_taken: "A token with this symbol already exists.",
+  unknown_token: "There is no such token; list the tokens to see their ids.",
+  unknown_source_wallet: "The paying wallet does not exist.",
+  unknown_target_wallet: "The receiving wallet does not exist.",
+  not_issuer: "Only the token's issuer may issue or redeem it.",
+  not_wallet_owner: "Only the owner of the paying wallet may spend from it.",
+  insufficient_funds: "The paying wallet has insufficient funds.",
+  balance_overflow: "The receiving balance would exceed 2^128 - 1.",
+  supply_overflow: "The token's issued total would exceed 2^128 - 1.",
+  tokens_exhausted: "The ledger has run out of token ids.",
+  unknown_wallet: "There is no such wallet.",
+  unknown_pending: "There is no such pending payment; for a chain, use the id of its first payment.",
+  unknown_bundle: "There is no such bundle on the ledger.",
+  unknown_schedule: "There is no such scheduled payment.",
+  unknown_action: "There is no such administrative action.",
+  unknown_claim: "There is no such claim.",
+  unknown_attribute: "This user has no such attribute.",
+  not_holder: "No signer has the role that this action requires.",
+  not_agent: "Only the agent of the pending payment (by default the receiver's owner) may do this.",
+  not_party: "Only a party to the bundle may do this.",
+  not_schedule_owner: "Only the payer, the payee or an operator may cancel a scheduled payment.",
+  not_custodian: "Only the user, its sponsor or the attribute's custodian may do this.",
+  approval_needed: "This role requires several holders: propose an action and have them approve it.",
+  policy_forbids: "The token's policy does not permit this.",
+  against_charter: "The change is stricter for holders than the token's charter allows.",
+  invalid_time: "The time is in the past or too far in the future.",
+  invalid_chain: "A linked reservation must follow another in the same transaction with the same expiry; a chain has at most 64.",
+  already_settled: "The pending payment was already posted, voided or expired.",
+  pending_expired: "The pending payment has expired; the funds return to the payer.",
+  exceeds_reserved: "The amount exceeds the reserved amount.",
+  part_of_chain: "A chain of pending payments can only be posted in full; omit the amount.",
+  bundle_closed: "The bundle was already paid or declined.",
+  bundle_expired: "The deadline to agree to the bundle has passed.",
+  already_agreed: "The signer has already agreed.",
+  schedule_ended: "The scheduled payment has already ended.",
+  action_closed: "The action was already executed or rejected.",
+  action_expired: "The deadline to approve the action has passed.",
+  action_waiting: "The action has enough approvals and is waiting for its delay to pass.",
+  action_not_ready: "The action cannot be executed yet: it needs more approvals, or its delay has not passed.",
+  already_frozen: "The target already has an identical freeze.",
+  not_frozen: "The target is not frozen.",
+  reversal_too_late: "The token's reversal window has passed for one of the transactions.",
+  already_reversed: "One of the transactions was already reversed or clawed back.",
+  bad_evidence: "The supplied proofs do not prove the listed transactions on this ledger, in this order.",
+  not_reversible: "One of the transactions failed, issued or redeemed money, or moved nothing in this token.",
+  funds_moved: "The funds were already spent, and the token's policy does not allow recovering the shortfall.",
+  claim_settled: "The claim was already paid in full.",
+  attribute_erased: "The attribute was already erased.",
+  token_frozen: "All payments in the token are frozen.",
+  source_frozen: "Payments from the paying wallet are frozen.",
+  target_frozen: "Payments to the receiving wallet are frozen.",
+  not_approved: "The receiving wallet is not approved for this token.",
+  claim_open: "The paying wallet owes a claim from a reversal; settle it first.",
+  payment_limit: "The amount exceeds the per-payment limit of the wallet's class.",
+  day_limit: "The payment would exceed the daily limit of the wallet's class.",
+  below_floor: "The paying wallet would fall below its floor.",
+  balance_limit: "The receiving wallet would exceed the balance limit of its class.",
+  supply_cap: "The amount in circulation would exceed the token's supply cap.",
+  nothing_issued: "The total redeemed would exceed the total issued.",
+  nothing_to_pay: "There is nothing to pay: no interest is due, or the debtor has no funds.",
+  balance_too_low: "Condition not met: the wallet's balance is too low.",
+  balance_too_high: "Condition not met: the wallet's balance is too high.",
+  state_changed: "Condition not met: the wallet's state has changed.",
+  wallet_not_approved: "Condition not met: the wallet is not approved for the token.",
+  too_early: "Condition not met: the earliest allowed time has not been reached.",
+  too_late: "Condition not met: the latest allowed time has passed.",
+  work_limit: "The operations up to this one exceed the work limit of one transaction; split it, or read fewer rows.",
+  unknown_member: "The cluster has no member with this number.",
+  member_exists: "A current or former member already has this name, vote key or transport key.",
+  wrong_member_status: "The member's current status does not allow this change.",
+  last_voter: "The cluster would be left without a voting executor.",
+  too_many_members: "A cluster has at most 1,024 members, including former members.",
+  unknown_measurement: "This binary is not on the allow-list.",
+  measurement_exists: "This binary is already on the allow-list.",
+  too_many_measurements: "At most 16 binaries can be allowed at the same time.",
+  last_measurement: "This is the only allowed binary, and removing it would disable the check; allow another first.",
+  governors_needed: "More governors must sign this transaction; add them as parties.",
+  membership_changed: "The membership already changed in this block; submit the change again.",
+  no_such_relation: "There is no such table or view, or it was dropped.",
+  relation_exists: "A table or view with this name already exists.",
+  not_a_table: "This relation is not a table.",
+  definition_changed: "The table's definition changed concurrently; retry the transaction.",
+  bad_definition: "The definition has an invalid name, type, key or expression.",
+  relation_in_use: "A foreign key of another table depends on this object; drop the foreign key first.",
+  table_locked: "A large transaction holds a lease on the table; retry when it has ended.",
+  row_changed: "The row or range changed concurrently; retry the transaction.",
+  row_exists: "A row with this primary key already exists.",
+  not_unique: "A row violates a unique constraint.",
+  null_value: "A NOT NULL column has a null value.",
+  wrong_type: "A value does not match its column's type, or the number of values differs from the number of columns.",
+  out_of_range: "A number does not fit its column's type.",
+  text_too_long: "A text value is too long for its column's type.",
+  bad_text: "A text value contains the NUL character, or a value is not in the form that its type requires.",
+  check_failed: "A row violates a CHECK constraint.",
+  foreign_key_violation: "A row references a row that does not exist.",
+  still_referenced: "A deleted or updated row is still referenced by a foreign key.",
+  arithmetic_overflow: "An arithmetic operation in a constraint overflowed.",
+  division_by_zero: "A constraint divides by zero.",
+  key_changed: "An update changes the primary key; delete the row and insert a new one instead.",
+  row_too_large: "A row exceeds 65,536 bytes, or its primary key exceeds 1,024 bytes.",
+  limit_exceeded: "The limit on relations, columns, constraints, grants or sizes is exceeded.",
+  unknown_netting: "There is no such netting, or no such member in it.",
+  netting_exists: "These members already have a netting in this token.",
+  not_member: "Only the member itself may do this.",
+  round_open: "The previous round can still settle; the next one can open after its deadline.",
+  no_such_round: "This is not the latest round, or its deadline has passed.",
+  too_many_messages: "A member may post at most 200 messages per round.",
+  netting_balance_changed: "The operation is based on netting balances or settlements that have since changed.",
+  no_consent: "A member has not signed its part of the settlement.",
+  too_many_decimals: "A token with more than 8 decimal places can't be netted.",
+  nothing_settles: "None of these payments is queued and can settle within the payers' funds and netting limits.",
+  quorum_floor: "The voters would be fewer than the quorum floor; add a member or lower the floor.",
+  floor_too_low: "Byzantine finality needs a floor of more than two thirds of the executors.",
+  quota_exceeded: "The operation would exceed a signer's quota; close or delete something, or ask an operator to raise the quota.",
+  user_suspended: "The user is suspended; an operator must resume it first.",
+  not_suspended: "The user is not suspended.",
+  protected_user: "Operators have no quotas, and neither operators nor governors can be suspended.",
+  no_such_lease: "The lease has expired or ended, or does not cover this relation.",
+  wrong_lease_state: "Rows must be staged before validation, and validated before they are published.",
+  nothing_to_validate: "All rows of the lease are validated; publish it.",
+  not_computable: "The ledger cannot evaluate a constraint's expression for these values.",
+  not_labeller: "Only the user or its sponsor may label a user or its wallets, and the user may not replace its sponsor's label.",
+  external_id_taken: "The author has already given this external id to something else of this kind.",
+  external_id_permanent: "The user or wallet already has another external id, which cannot be changed.",
+  wallet_not_empty: "The wallet still has a balance, a reservation, an overdraft or a claim in some token.",
+  wallet_closed: "The paying or the receiving wallet, or the one that the operation names, is closed.",
+  not_refundable: "Only a payment between two wallets can be refunded; a refund, fee, issue or reversal cannot.",
+  refund_mismatch: "A refund must be in the payment's token, from the wallet that received it to the one that paid.",
+  refund_exceeds_payment: "The refunds of this payment would add up to more than its amount.",
+};
+/** Result of a recorded transaction. */
+export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
+export const ResultCode: c.Codec<ResultCode> = c.code(ResultCodeMessages);
+
+export const RefusalMessages = {
+  malformed: "The request is not a valid binary or JSON encoding of a signed transaction.",
+  unsupported_version: "This node supports only transaction version 1.",
+  wrong_chain: "The transaction was signed for another ledger (chain id differs).",
+  too_large: "The transaction or request exceeds the size limit; split it.",
+  no_operations: "A transaction must have 1 to 8,190 operations.",
+  too_many_operations: "A transaction must have 1 to 8,190 operations; split it.",
+  zero_amount: "The amount is zero; it must be at least one smallest unit.",
+  same_wallet: "A wallet can't pay itself.",
+  invalid_keys: "The keys or their threshold are invalid.",
+  invalid_symbol: "A token symbol must have 1 to 12 characters of A-Z and 0-9, starting with a letter.",
+  invalid_name: "A token name must have 1 to 64 bytes without control characters.",
+  invalid_decimals: "A token must have 0 to 30 decimal places.",
+  invalid_reference: "A reference must have at most 64 bytes without control characters.",
+  invalid_policy: "A field of the token's policy is out of range.",
+  invalid_role: "A role must have 1 to 16 distinct holders in ascending order, and a threshold from 1 to the number of holders.",
+  invalid_parties: "'parties' must be the first operation, appear once, and list 1 to 15 distinct users in ascending order, excluding the author.",
+  invalid_bundle: "A bundle must have 1 to 64 legs and at most 64 conditions.",
+  invalid_schedule: "An interval must be at least one minute, 1 to 3,660 days, or 1 to 120 months; 'times' requires 'every'.",
+  invalid_reason: "A reason code must have 1 to 16 characters of A-Z, 0-9 and _.",
+  invalid_terms: "The class must be 0 to 7, and a wallet may have a credit limit or a floor, but not both.",
+  invalid_reversal: "A reversal must list 1 to 256 distinct transactions, with a proof for each.",
+  invalid_attribute: "An attribute name must have 1 to 32 characters of a-z, 0-9 and _.",
+  invalid_interest: "An interest payment needs 1 to 1,000 wallets, a rate, a number of days, and a year of 360, 365 or 366 days.",
+  invalid_member: "Name, address and API URL must have 1 to 128 bytes without control characters, and all keys must be valid.",
+  invalid_netting: "The members, times, payments or proofs of the netting are invalid; see the field.",
+  system_only: "This is a system operation, which the ledger runs when it is due; it cannot be submitted.",
+  expired: "valid_until has passed; sign again with a later time.",
+  valid_too_long: "valid_until is further in the future than this ledger's replay window.",
+  already_used: "This transaction id is already in the ledger; see its receipt.",
+  unknown_author: "The author is not a user of this ledger.",
+  signature_count: "The number of signatures must equal the author's threshold.",
+  signature_order: "Signatures must be by distinct keys in ascending key position.",
+  unknown_key: "A signature refers to a key position that the author does not have.",
+  bad_signature: "A signature does not verify: wrong key, or the content was changed.",
+  overloaded: "The node is overloaded; try again shortly.",
+  storage_full: "The node's disk is full; nothing was lost; try again when space has been freed.",
+  stopping: "The node is stopping or has stopped after a disk error.",
+  no_leader: "The cluster currently has no leader; resend the same transaction shortly.",
+  number_too_large: "A time, duration or counter exceeds 253,402,300,799,999. Times are in milliseconds, up to the end of the year 9999.",
+  signer_suspended: "An operator has suspended the author or a party; ask the ledger's operators.",
+  invalid_idempotency_key: "An idempotency key must have 1 to 128 visible ASCII characters.",
+  idempotency_conflict: "The author has used this idempotency key for other operations; use a new key.",
+  idempotency_limit: "The author has too many idempotency keys in the window; wait until some expire, or ask an operator to raise its storage quota.",
+  invalid_label: "A label may have an external id of 1 to 128 bytes, a category of 1 to 64, and 16 metadata keys of 1 to 64 with values of at most 256, without control characters; an operation that it names must be an earlier payment without another label.",
+  invalid_time_zone: "The time zone must be a POSIX TZ rule of at most 64 bytes, such as JST-9; GET /v1/time-zones returns the rule for a name.",
+};
+/** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
+export type Refusal = keyof typeof RefusalMessages | (string & {});
+export const Refusal: c.Codec<Refusal> = c.code(RefusalMessages);
+
+/** A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits. */
+export type Hash = string;
+export const Hash: c.Codec<Hash> = c.hash;
+
+/** The digest of a genesis. It binds everything that is signed to one ledger. */
+export type ChainId = Hash;
+export const ChainId: c.Codec<ChainId> = Hash;
+
+/** The id of a user: a person or company with keys and roles. Text form `kju1…`. */
+export type UserId = string;
+export const UserId: c.Codec<UserId> = c.id("kju");
+
+/** A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`. */
+export type PublicKey = string;
+export const PublicKey: c.Codec<PublicKey> = c.publicKey;
+
+/** The keys of a user and how many of them must sign. A single key must use `Access::Single`, so that the encoding is canonical. */
+export type Access = { single: PublicKey } | { shared: { threshold: number; keys: PublicKey[] } };
+export const Access: c.Codec<Access> = c.union(["single", PublicKey], ["shared", c.strict({ threshold: c.u8, keys: c.list(PublicKey) })]);
+
+/** An amount in a token's smallest unit (0 … 2¹²⁸ − 1). The JSON form is a string of decimal digits, because JSON numbers lose precision above 2⁵³. */
+export type Amount = bigint;
+export const Amount: c.Codec<Amount> = c.amount;
+
+/** The handling of funds that a reversal should recover but that were already spent. Variants are ordered from most lenient to strictest for recipients. */
+export type ClawbackPolicy = "refuse" | "claim" | "follow";
+export const ClawbackPolicy: c.Codec<ClawbackPolicy> = c.union(["refuse", null], ["claim", null], ["follow", null]);
+
+/** The conditions under which payments can be reversed. */
+export type ReversalRule = { window_ms: number; clawback: ClawbackPolicy };
+export const ReversalRule: c.Codec<ReversalRule> = c.strict({ window_ms: c.u64, clawback: ClawbackPolicy });
+
+/** The id of a wallet, which holds one balance per token. Text form `kjw1…`. */
+export type WalletId = string;
+export const WalletId: c.Codec<WalletId> = c.id("kjw");
+
+/** The fee that the payer pays on top of the amount. */
+export type Fee = { flat: Amount; basis_points: number; receiver: WalletId };
+export const Fee: c.Codec<Fee> = c.strict({ flat: Amount, basis_points: c.u16, receiver: WalletId });
+
+/** The limits of one wallet class. `None` means no limit. */
+export type ClassLimits = { max_balance?: Amount | null; max_payment?: Amount | null; max_day?: Amount | null };
+export const ClassLimits: c.Codec<ClassLimits> = c.strict({ max_balance: c.option(Amount), max_payment: c.option(Amount), max_day: c.option(Amount) });
+
+/** The features and limits of a token. The default permits only issuing, redeeming and paying. */
+export type Policy = { supply_cap?: Amount | null; freezable?: boolean; reversal?: ReversalRule | null; fee?: Fee | null; allow_list?: boolean; credit?: boolean; floors?: boolean; classes?: ClassLimits[]; notice_ms?: number };
+export const Policy: c.Codec<Policy> = c.strict({ supply_cap: c.option(Amount), freezable: c.or(c.bool, false), reversal: c.option(ReversalRule), fee: c.option(Fee), allow_list: c.or(c.bool, false), credit: c.or(c.bool, false), floors: c.or(c.bool, false), classes: c.or(c.list(ClassLimits), []), notice_ms: c.or(c.u64, 0) });
+
+/** A set of permissions over a token or over another user. */
+export type Role = "issuer" | "freezer" | "reverser" | "approver" | "auditor" | "governor" | "guardian";
+export const Role: c.Codec<Role> = c.union(["issuer", null], ["freezer", null], ["reverser", null], ["approver", null], ["auditor", null], ["governor", null], ["guardian", null]);
+
+/** The holders of a role and its approval threshold. */
+export type Grant = { role: Role; holders: UserId[]; threshold: number };
+export const Grant: c.Codec<Grant> = c.strict({ role: Role, holders: c.list(UserId), threshold: c.u8 });
+
+/** The id of a currency or asset, assigned in order of creation. The first token of the genesis is 1. */
+export type TokenId = number;
+export const TokenId: c.Codec<TokenId> = c.u32;
+
+/** The id of a user-defined table or view, assigned in order of creation from 1. */
+export type RelationId = number;
+export const RelationId: c.Codec<RelationId> = c.u32;
+
+/** The key of a row in its table's tree: the row's natural key, right-padded with zeros. The byte order equals the key order. */
+export type RowKey = Hash;
+export const RowKey: c.Codec<RowKey> = Hash;
+
+/** A precondition, evaluated at its position in the transaction. If it does not hold, the whole transaction fails. */
+export type Condition =
+  | { if: "balance_at_least"; wallet: WalletId; token: TokenId; amount: Amount }
+  | { if: "balance_at_most"; wallet: WalletId; token: TokenId; amount: Amount }
+  | { if: "state_is"; wallet: WalletId; token: TokenId; state: Hash }
+  | { if: "approved"; wallet: WalletId; token: TokenId }
+  | { if: "not_before"; time_ms: number }
+  | { if: "not_after"; time_ms: number }
+  | { if: "row_is"; relation: RelationId; key: RowKey; hash: Hash }
+  | { if: "relation_is"; relation: RelationId; hash: Hash };
+export const Condition: c.Codec<Condition> = c.tagged("if",
+  ["balance_at_least", c.strict({ wallet: WalletId, token: TokenId, amount: Amount })],
+  ["balance_at_most", c.strict({ wallet: WalletId, token: TokenId, amount: Amount })],
+  ["state_is", c.strict({ wallet: WalletId, token: TokenId, state: Hash })],
+  ["approved", c.strict({ wallet: WalletId, token: TokenId })],
+  ["not_before", c.strict({ time_ms: c.u64 })],
+  ["not_after", c.strict({ time_ms: c.u64 })],
+  ["row_is", c.strict({ relation: RelationId, key: RowKey, hash: Hash })],
+  ["relation_is", c.strict({ relation: RelationId, hash: Hash })]);
+
+/** The id of a pending payment. Text form `kjp1…`. */
+export type PendingId = string;
+export const PendingId: c.Codec<PendingId> = c.id("kjp");
+
+/** A payment inside a bundle. */
+export type Leg = { token: TokenId; from: WalletId; to: WalletId; amount: Amount; reference?: string };
+export const Leg: c.Codec<Leg> = c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, "") });
+
+/** The id of a bundle whose approvals are collected on the ledger. Text form `kjb1…`. */
+export type BundleId = string;
+export const BundleId: c.Codec<BundleId> = c.id("kjb");
+
+/** A unit of the calendar. */
+export type CalendarUnit = "days" | "months";
+export const CalendarUnit: c.Codec<CalendarUnit> = c.union(["days", null], ["months", null]);
+
+/** The period of a recurring payment. */
+export type Recurrence = { milliseconds: number } | { months: number } | { local: { unit: CalendarUnit; count: number; time_zone: string } };
+export const Recurrence: c.Codec<Recurrence> = c.union(["milliseconds", c.u64], ["months", c.u16], ["local", c.strict({ unit: CalendarUnit, count: c.u16, time_zone: c.string })]);
+
+/** The behaviour of a scheduled payment that cannot be paid when it is due. */
+export type OnInsufficientFunds = "skip" | "stop" | { retry: { after_ms: number; times: number } } | { wait: { priority: number } };
+export const OnInsufficientFunds: c.Codec<OnInsufficientFunds> = c.union(["skip", null], ["stop", null], ["retry", c.strict({ after_ms: c.u64, times: c.u8 })], ["wait", c.strict({ priority: c.u8 })]);
+
+/** The id of a scheduled or recurring payment. Text form `kjs1…`. */
+export type ScheduleId = string;
+export const ScheduleId: c.Codec<ScheduleId> = c.id("kjs");
+
+/** The target of a freeze. */
+export type FreezeTarget = { wallet: WalletId } | { user: UserId } | "token";
+export const FreezeTarget: c.Codec<FreezeTarget> = c.union(["wallet", WalletId], ["user", UserId], ["token", null]);
+
+/** The direction of the payments that a freeze blocks. */
+export type Direction = "incoming" | "outgoing" | "both";
+export const Direction: c.Codec<Direction> = c.union(["incoming", null], ["outgoing", null], ["both", null]);
+
+/** The digest of a transaction's body, which its author signs. */
+export type TransactionId = Hash;
+export const TransactionId: c.Codec<TransactionId> = Hash;
+
+/** An administrative action, which requires a role. */
+export type AdminAction =
+  | { type: "issue"; token: TokenId; to: WalletId; amount: Amount }
+  | { type: "redeem"; token: TokenId; from: WalletId; amount: Amount }
+  | { type: "freeze"; token: TokenId; target: FreezeTarget; direction: Direction; until_ms?: number | null }
+  | { type: "unfreeze"; token: TokenId; target: FreezeTarget }
+  | { type: "set_terms"; token: TokenId; wallet: WalletId; approved: boolean; class?: number; credit?: Amount; floor?: Amount }
+  | { type: "reverse"; token: TokenId; originals: TransactionId[]; trail?: TransactionId[] }
+  | { type: "set_policy"; token: TokenId; policy: Policy }
+  | { type: "set_role"; token: TokenId; grant: Grant }
+  | { type: "recover"; user: UserId; access: Access }
+  | { type: "audit"; token: TokenId; height: number; header: Hash };
+export const AdminAction: c.Codec<AdminAction> = c.tagged("type",
+  ["issue", c.strict({ token: TokenId, to: WalletId, amount: Amount })],
+  ["redeem", c.strict({ token: TokenId, from: WalletId, amount: Amount })],
+  ["freeze", c.strict({ token: TokenId, target: FreezeTarget, direction: Direction, until_ms: c.option(c.u64) })],
+  ["unfreeze", c.strict({ token: TokenId, target: FreezeTarget })],
+  ["set_terms", c.strict({ token: TokenId, wallet: WalletId, approved: c.bool, class: c.or(c.u8, 0), credit: c.or(Amount, "0"), floor: c.or(Amount, "0") })],
+  ["reverse", c.strict({ token: TokenId, originals: c.list(TransactionId), trail: c.or(c.list(TransactionId), []) })],
+  ["set_policy", c.strict({ token: TokenId, policy: Policy })],
+  ["set_role", c.strict({ token: TokenId, grant: Grant })],
+  ["recover", c.strict({ user: UserId, access: Access })],
+  ["audit", c.strict({ token: TokenId, height: c.u64, header: Hash })]);
+
+/** The justification of an administrative action. */
+export type Reason = { code: string; reference?: string };
+export const Reason: c.Codec<Reason> = c.strict({ code: c.string, reference: c.or(c.string, "") });
+
+/** A request to perform an administrative action. */
+export type ActionRequest = { action: AdminAction; reason: Reason; expires_ms: number };
+export const ActionRequest: c.Codec<ActionRequest> = c.strict({ action: AdminAction, reason: Reason, expires_ms: c.u64 });
+
+/** An amount of a token. */
+export type TokenAmount = { token: TokenId; amount: Amount };
+export const TokenAmount: c.Codec<TokenAmount> = c.struct({ token: TokenId, amount: Amount });
+
+/** The supply of a token after a block that changed it. */
+export type SupplyChange = { token: TokenId; issued: Amount; redeemed: Amount };
+export const SupplyChange: c.Codec<SupplyChange> = c.struct({ token: TokenId, issued: Amount, redeemed: Amount });
+
+/** A block header. Voters sign its hash. */
+export type Header = { version: number; chain: ChainId; height: number; parents: Hash[]; time_ms: number; producer: number; transactions: number; transactions_root: Hash; receipts_root: Hash; state_root: Hash; history_root: Hash; membership_hash: Hash; fees: TokenAmount[]; supply: SupplyChange[] };
+export const Header: c.Codec<Header> = c.struct({ version: c.u8, chain: ChainId, height: c.u64, parents: c.list(Hash), time_ms: c.u64, producer: c.u16, transactions: c.u32, transactions_root: Hash, receipts_root: Hash, state_root: Hash, history_root: Hash, membership_hash: Hash, fees: c.list(TokenAmount), supply: c.list(SupplyChange) });
+
+/** Hash links to a wallet state that a transaction spends and to the transaction that created that state. */
+export type SpentState = { state: Hash; transaction: Hash };
+export const SpentState: c.Codec<SpentState> = c.struct({ state: Hash, transaction: Hash });
+
+/** The ledger's record of a transaction. The records that the transaction creates refer to its hash. */
+export type TransactionRecord = { id: TransactionId; witness: Hash; height: number; position: number; time_ms: number; author_record: Hash; spent: SpentState[] };
+export const TransactionRecord: c.Codec<TransactionRecord> = c.struct({ id: TransactionId, witness: Hash, height: c.u64, position: c.u32, time_ms: c.u64, author_record: Hash, spent: c.list(SpentState) });
+
+/** The result of a transaction, as committed in the receipts tree. */
+export type Receipt = { id: TransactionId; transaction: Hash; result: ResultCode; failed_operation: number | null; rows_root: Hash; rows: number };
+export const Receipt: c.Codec<Receipt> = c.struct({ id: TransactionId, transaction: Hash, result: ResultCode, failed_operation: c.option(c.u32), rows_root: Hash, rows: c.u32 });
+
+/** A version of a user. */
+export type UserRecord = { id: UserId; version: number; access: Access; sponsor: UserId; previous: Hash; transaction: Hash };
+export const UserRecord: c.Codec<UserRecord> = c.struct({ id: UserId, version: c.u64, access: Access, sponsor: UserId, previous: Hash, transaction: Hash });
+
+/** A version of a wallet. */
+export type WalletRecord = { id: WalletId; version: number; owner: UserId; number: bigint; previous: Hash; transaction: Hash; owner_record: Hash };
+export const WalletRecord: c.Codec<WalletRecord> = c.struct({ id: WalletId, version: c.u64, owner: UserId, number: c.wide_u64, previous: Hash, transaction: Hash, owner_record: Hash });
+
+/** A policy change that has been announced but is not in force yet. */
+export type ScheduledPolicy = { policy: Policy; from_ms: number };
+export const ScheduledPolicy: c.Codec<ScheduledPolicy> = c.struct({ policy: Policy, from_ms: c.u64 });
+
+/** The policies of a token. A token with the default charter has none. */
+export type TokenRules = { charter: Policy; policy: Policy; scheduled_policy: ScheduledPolicy | null };
+export const TokenRules: c.Codec<TokenRules> = c.struct({ charter: Policy, policy: Policy, scheduled_policy: c.option(ScheduledPolicy) });
+
+/** A version of a token. */
+export type TokenRecord = { id: TokenId; version: number; symbol: string; name: string; decimals: number; issuer: UserId; issued: Amount; redeemed: Amount; rules: TokenRules | null; previous: Hash; transaction: Hash; issuer_record: Hash };
+export const TokenRecord: c.Codec<TokenRecord> = c.struct({ id: TokenId, version: c.u64, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued: Amount, redeemed: Amount, rules: c.option(TokenRules), previous: Hash, transaction: Hash, issuer_record: Hash });
+
+/** The optional amounts of a wallet state besides its balance. Omitted if all are zero. */
+export type StateExtra = { reserved: Amount; overdraft: Amount; claims: Amount; day: number; paid_today: Amount };
+export const StateExtra: c.Codec<StateExtra> = c.struct({ reserved: Amount, overdraft: Amount, claims: Amount, day: c.u32, paid_today: Amount });
+
+/** A version of a wallet's balance in one token. */
+export type WalletStateRecord = { wallet: WalletId; token: TokenId; version: number; balance: Amount; extra: StateExtra | null; previous: Hash; transaction: Hash; wallet_record: Hash; journal: Hash };
+export const WalletStateRecord: c.Codec<WalletStateRecord> = c.struct({ wallet: WalletId, token: TokenId, version: c.u64, balance: Amount, extra: c.option(StateExtra), previous: Hash, transaction: Hash, wallet_record: Hash, journal: Hash });
+
+/** Version and hash links of a record. */
+export type Links = { version: number; previous: Hash; transaction: Hash };
+export const Links: c.Codec<Links> = c.struct({ version: c.u64, previous: Hash, transaction: Hash });
+
+/** The status of a pending payment. */
+export type PendingStatus = "open" | { posted: Amount } | "voided" | "expired";
+export const PendingStatus: c.Codec<PendingStatus> = c.union(["open", null], ["posted", Amount], ["voided", null], ["expired", null]);
+
+/** A pending (two-phase) payment. */
+export type PendingRecord = { id: PendingId; links: Links; token: TokenId; from: WalletId; to: WalletId; amount: Amount; fee: Amount; created_ms: number; expires_ms: number; agent: UserId | null; chain: PendingId; members: PendingId[]; reference: string; status: PendingStatus };
+export const PendingRecord: c.Codec<PendingRecord> = c.struct({ id: PendingId, links: Links, token: TokenId, from: WalletId, to: WalletId, amount: Amount, fee: Amount, created_ms: c.u64, expires_ms: c.u64, agent: c.option(UserId), chain: PendingId, members: c.list(PendingId), reference: c.string, status: PendingStatus });
+
+/** A party to an on-ledger bundle. */
+export type BundleParty = { user: UserId; agreed: boolean };
+export const BundleParty: c.Codec<BundleParty> = c.struct({ user: UserId, agreed: c.bool });
+
+/** The status of a bundle. */
+export type BundleStatus = "open" | "done" | "declined";
+export const BundleStatus: c.Codec<BundleStatus> = c.union(["open", null], ["done", null], ["declined", null]);
+
+/** An atomic multi-party payment whose approvals are collected on the ledger. */
+export type BundleRecord = { id: BundleId; links: Links; proposer: UserId; parties: BundleParty[]; conditions: Condition[]; legs: Leg[]; expires_ms: number; status: BundleStatus };
+export const BundleRecord: c.Codec<BundleRecord> = c.struct({ id: BundleId, links: Links, proposer: UserId, parties: c.list(BundleParty), conditions: c.list(Condition), legs: c.list(Leg), expires_ms: c.u64, status: BundleStatus });
+
+/** One attempt to make a scheduled payment. */
+export type ScheduleAttempt = { due_ms: number; at_ms: number; result: ResultCode };
+export const ScheduleAttempt: c.Codec<ScheduleAttempt> = c.struct({ due_ms: c.u64, at_ms: c.u64, result: ResultCode });
+
+/** The status of a scheduled payment. */
+export type ScheduleStatus = "active" | "ended" | "stopped" | "cancelled" | "waiting";
+export const ScheduleStatus: c.Codec<ScheduleStatus> = c.union(["active", null], ["ended", null], ["stopped", null], ["cancelled", null], ["waiting", null]);
+
+/** A one-off or recurring scheduled payment. */
+export type ScheduleRecord = { id: ScheduleId; links: Links; payer: UserId; token: TokenId; from: WalletId; to: WalletId; amount: Amount; first_ms: number; every: Recurrence | null; times: number | null; on_insufficient_funds: OnInsufficientFunds; reference: string; date: number; tries: number; failures: number; next_ms: number; paid: number; last_attempt: ScheduleAttempt | null; status: ScheduleStatus };
+export const ScheduleRecord: c.Codec<ScheduleRecord> = c.struct({ id: ScheduleId, links: Links, payer: UserId, token: TokenId, from: WalletId, to: WalletId, amount: Amount, first_ms: c.u64, every: c.option(Recurrence), times: c.option(c.u32), on_insufficient_funds: OnInsufficientFunds, reference: c.string, date: c.u32, tries: c.u8, failures: c.u8, next_ms: c.u64, paid: c.u32, last_attempt: c.option(ScheduleAttempt), status: ScheduleStatus });
+
+/** The object that a role applies to. */
+export type Scope = { token: TokenId } | { user: UserId };
+export const Scope: c.Codec<Scope> = c.union(["token", TokenId], ["user", UserId]);
+
+/** The holders of a role. */
+export type AuthorityRecord = { scope: Scope; role: Role; links: Links; holders: UserId[]; threshold: number; delay_ms: number };
+export const AuthorityRecord: c.Codec<AuthorityRecord> = c.struct({ scope: Scope, role: Role, links: Links, holders: c.list(UserId), threshold: c.u8, delay_ms: c.u64 });
+
+/** The id of an administrative action. Text form `kja1…`. */
+export type ActionId = string;
+export const ActionId: c.Codec<ActionId> = c.id("kja");
+
+/** The status of an administrative action. */
+export type ActionStatus = "proposed" | { waiting: number } | "done" | "rejected";
+export const ActionStatus: c.Codec<ActionStatus> = c.union(["proposed", null], ["waiting", c.u64], ["done", null], ["rejected", null]);
+
+/** An administrative action with its approvals and outcome, which serves as the audit trail. */
+export type ActionRecord = { id: ActionId; links: Links; action: AdminAction; reason: Reason; maker: UserId; approved_by: UserId[]; rejected_by: UserId | null; expires_ms: number; authority: Hash; token_record: Hash; status: ActionStatus };
+export const ActionRecord: c.Codec<ActionRecord> = c.struct({ id: ActionId, links: Links, action: AdminAction, reason: Reason, maker: UserId, approved_by: c.list(UserId), rejected_by: c.option(UserId), expires_ms: c.u64, authority: Hash, token_record: Hash, status: ActionStatus });
+
+/** The terms that the approver set for a wallet in one token. */
+export type TermsRecord = { wallet: WalletId; token: TokenId; links: Links; approved: boolean; class: number; credit: Amount; floor: Amount; action: ActionId };
+export const TermsRecord: c.Codec<TermsRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, approved: c.bool, class: c.u8, credit: Amount, floor: Amount, action: ActionId });
+
+/** An active freeze. */
+export type Freeze = { direction: Direction; until_ms: number | null };
+export const Freeze: c.Codec<Freeze> = c.struct({ direction: Direction, until_ms: c.option(c.u64) });
+
+/** The freeze status of a target. */
+export type FreezeRecord = { token: TokenId; target: FreezeTarget; links: Links; freeze: Freeze | null; action: ActionId; reason: Reason };
+export const FreezeRecord: c.Codec<FreezeRecord> = c.struct({ token: TokenId, target: FreezeTarget, links: Links, freeze: c.option(Freeze), action: ActionId, reason: Reason });
+
+/** The part that a transaction played in a reversal. */
+export type ReversalKind = "reversed" | "followed";
+export const ReversalKind: c.Codec<ReversalKind> = c.union(["reversed", null], ["followed", null]);
+
+/** The effect on one wallet of reversing one transaction. */
+export type ReversalMove = { wallet: WalletId; undone: Hash; taken: Amount; given: Amount };
+export const ReversalMove: c.Codec<ReversalMove> = c.struct({ wallet: WalletId, undone: Hash, taken: Amount, given: Amount });
+
+/** The reversal or clawback of a transaction in one token. There is at most one per transaction and token. */
+export type ReversalRecord = { original: TransactionId; token: TokenId; links: Links; kind: ReversalKind; original_record: Hash; token_record: Hash; action: ActionId; moves: ReversalMove[] };
+export const ReversalRecord: c.Codec<ReversalRecord> = c.struct({ original: TransactionId, token: TokenId, links: Links, kind: ReversalKind, original_record: Hash, token_record: Hash, action: ActionId, moves: c.list(ReversalMove) });
+
+/** The id of a claim that a reversal left on a wallet. Text form `kjc1…`. */
+export type ClaimId = string;
+export const ClaimId: c.Codec<ClaimId> = c.id("kjc");
+
+/** A debt that a wallet owes after a reversal. */
+export type ClaimRecord = { id: ClaimId; links: Links; token: TokenId; debtor: WalletId; creditor: WalletId; amount: Amount; paid: Amount; action: ActionId };
+export const ClaimRecord: c.Codec<ClaimRecord> = c.struct({ id: ClaimId, links: Links, token: TokenId, debtor: WalletId, creditor: WalletId, amount: Amount, paid: Amount, action: ActionId });
+
+/** A salted commitment to a personal attribute of a user. The attribute itself is stored off the ledger. */
+export type AttributeRecord = { user: UserId; name: string; links: Links; commitment: Hash; custodian: UserId; erased_ms: number | null };
+export const AttributeRecord: c.Codec<AttributeRecord> = c.struct({ user: UserId, name: c.string, links: Links, commitment: Hash, custodian: UserId, erased_ms: c.option(c.u64) });
+
+/** The kind of a member. */
+export type MemberKind = "executor" | "witness";
+export const MemberKind: c.Codec<MemberKind> = c.union(["executor", null], ["witness", null]);
+
+/** A register of a TPM (PCR) and its value. */
+export type Register = { number: number; value: Hash };
+export const Register: c.Codec<Register> = c.strict({ number: c.u8, value: Hash });
+
+/** The public identity of a sentinel's attestor, pinned when the node was admitted. Attestation reports are verified against it. */
+export type Attestor =
+  | { kind: "software"; key: string }
+  | { kind: "tpm2"; key: string; registers: Register[] };
+export const Attestor: c.Codec<Attestor> = c.tagged("kind",
+  ["software", c.strict({ key: c.fixed(32) })],
+  ["tpm2", c.strict({ key: c.fixed(64), registers: c.list(Register) })]);
+
+/** The identity of a node in the cluster: its name, keys and addresses. */
+export type NodeCertificate = { name: string; kind?: MemberKind; vote_key: string; transport_key: string; address: string; api: string; attestor?: Attestor | null };
+export const NodeCertificate: c.Codec<NodeCertificate> = c.strict({ name: c.string, kind: c.or(MemberKind, "executor"), vote_key: c.fixed(32), transport_key: c.fixed(32), address: c.string, api: c.string, attestor: c.option(Attestor) });
+
+/** The status of a member. */
+export type MemberStatus = "voting" | "standby" | "left" | "ejected" | "quarantined" | "removed";
+export const MemberStatus: c.Codec<MemberStatus> = c.union(["voting", null], ["standby", null], ["left", null], ["ejected", null], ["quarantined", null], ["removed", null]);
+
+/** A member and its status. */
+export type Member = { certificate: NodeCertificate; status: MemberStatus; since_epoch: number; reason: string };
+export const Member: c.Codec<Member> = c.struct({ certificate: NodeCertificate, status: MemberStatus, since_epoch: c.u64, reason: c.string });
+
+/** A binary that nodes may run. */
+export type Measurement = { binary_hash: Hash; note: string };
+export const Measurement: c.Codec<Measurement> = c.strict({ binary_hash: Hash, note: c.string });
+
+/** The fault model of certificates. The genesis fixes it for the life of the ledger. */
+export type FinalityMode = "majority" | "byzantine";
+export const FinalityMode: c.Codec<FinalityMode> = c.union(["majority", null], ["byzantine", null]);
+
+/** A number of members and of the executors among them: those that must sign, or that did. */
+export type Quorum = { signers: number; executors: number };
+export const Quorum: c.Codec<Quorum> = c.strict({ signers: c.u16, executors: c.u16 });
+
+/** The quorum rules of one epoch. `Membership::quorum` applies them. */
+export type QuorumRules = { finality: FinalityMode; floor: Quorum; base?: Quorum | null };
+export const QuorumRules: c.Codec<QuorumRules> = c.strict({ finality: FinalityMode, floor: Quorum, base: c.option(Quorum) });
+
+/** The membership of one epoch. */
+export type Membership = { epoch: number; links: Links; height: number; members: Member[]; measurements: Measurement[]; rules: QuorumRules };
+export const Membership: c.Codec<Membership> = c.struct({ epoch: c.u64, links: Links, height: c.u64, members: c.list(Member), measurements: c.list(Measurement), rules: QuorumRules });
+
+/** The declared precision and scale of a `numeric`. */
+export type NumericBounds = { precision: number; scale: number };
+export const NumericBounds: c.Codec<NumericBounds> = c.strict({ precision: c.u16, scale: c.i16 });
+
+/** The type of a column, or of the elements of an array column. The time types have an optional number of fractional digits of a second, 0 … 6. */
+export type ColumnType = "boolean" | "smallint" | "integer" | "bigint" | { numeric: NumericBounds | null } | "real" | "double" | "text" | { varchar: number | null } | { char: number } | "bytea" | "uuid" | "date" | { time: number | null } | { timestamp: number | null } | { timestamptz: number | null } | { interval: number | null } | "json" | "jsonb";
+export const ColumnType: c.Codec<ColumnType> = c.union(["boolean", null], ["smallint", null], ["integer", null], ["bigint", null], ["numeric", c.option(NumericBounds)], ["real", null], ["double", null], ["text", null], ["varchar", c.option(c.u32)], ["char", c.u32], ["bytea", null], ["uuid", null], ["date", null], ["time", c.option(c.u8)], ["timestamp", c.option(c.u8)], ["timestamptz", c.option(c.u8)], ["interval", c.option(c.u8)], ["json", null], ["jsonb", null]);
+
+/** How a planner produces a column's value. The ledger generates none. */
+export type ColumnDefault = "none" | { expression: string } | { identity: { always: boolean } } | { generated: string };
+export const ColumnDefault: c.Codec<ColumnDefault> = c.union(["none", null], ["expression", c.string], ["identity", c.strict({ always: c.bool })], ["generated", c.string]);
+
+/** The elements of an array. None of them is an array, so decoding never recurses deeply. */
+export type Array = Value[];
+export const Array: c.Codec<Array> = c.list(c.lazy(() => Value));
+
+/** A value of a column. `==` compares representations; SQL's equality is that of `sort_key`. JSON form of 64-bit numbers: strings. */
+export type Value = "null" | { boolean: boolean } | { integer: bigint } | { numeric: string } | { text: string } | { bytes: string } | { uuid: string } | { date: number } | { timestamp: bigint } | { json: string } | { float: bigint } | { time: bigint } | { interval: { months: number; days: number; micros: bigint } } | { array: Array };
+export const Value: c.Codec<Value> = c.union(["null", null], ["boolean", c.bool], ["integer", c.wide_i64], ["numeric", c.string], ["text", c.string], ["bytes", c.bytes], ["uuid", c.fixed(16)], ["date", c.i32], ["timestamp", c.wide_i64], ["json", c.string], ["float", c.wide_u64], ["time", c.wide_i64], ["interval", c.strict({ months: c.i32, days: c.i32, micros: c.wide_i64 })], ["array", Array]);
+
+/** Whether a column is shown. */
+export type ColumnState = "visible" | "hidden" | "dropped";
+export const ColumnState: c.Codec<ColumnState> = c.union(["visible", null], ["hidden", null], ["dropped", null]);
+
+/** A column of a table. */
+export type Column = { name: string; type: ColumnType; is_array?: boolean; not_null?: boolean; default?: ColumnDefault; added?: Value | null; state?: ColumnState; comment?: string | null };
+export const Column: c.Codec<Column> = c.strict({ name: c.string, type: ColumnType, is_array: c.or(c.bool, false), not_null: c.or(c.bool, false), default: c.or(ColumnDefault, "none"), added: c.option(Value), state: c.or(ColumnState, "visible"), comment: c.option(c.string) });
+
+/** How a unique key was declared. */
+export type UniqueKind = "constraint" | "primary" | "index";
+export const UniqueKind: c.Codec<UniqueKind> = c.union(["constraint", null], ["primary", null], ["index", null]);
+
+/** A field of a date. */
+export type DateField = "year" | "month" | "day" | "day_of_week";
+export const DateField: c.Codec<DateField> = c.union(["year", null], ["month", null], ["day", null], ["day_of_week", null]);
+
+/** One instruction of an expression. The operands are named a, b and c in the order pushed. A number is an integer or a numeric; the result is a numeric if any operand is one. */
+export type Step = { column: number } | { constant: Value } | { cast: ColumnType } | "add" | "subtract" | "multiply" | "divide" | "remainder" | "negate" | "abs" | "round" | "truncate" | "floor" | "ceiling" | "scale" | "equal" | "not_equal" | "less" | "less_equal" | "greater" | "greater_equal" | "is_distinct" | "is_null" | { in: Value[] } | "and" | "or" | "not" | "case" | "coalesce" | "like" | { matches: { pattern: string; ignore_case: boolean } } | "char_length" | "octet_length" | "lower" | "upper" | "trim_start" | "trim_end" | "concatenate" | "substring" | "position" | { pad: number } | { extract: DateField } | "cardinality" | "json_type";
+export const Step: c.Codec<Step> = c.union(["column", c.u16], ["constant", Value], ["cast", ColumnType], ["add", null], ["subtract", null], ["multiply", null], ["divide", null], ["remainder", null], ["negate", null], ["abs", null], ["round", null], ["truncate", null], ["floor", null], ["ceiling", null], ["scale", null], ["equal", null], ["not_equal", null], ["less", null], ["less_equal", null], ["greater", null], ["greater_equal", null], ["is_distinct", null], ["is_null", null], ["in", c.list(Value)], ["and", null], ["or", null], ["not", null], ["case", null], ["coalesce", null], ["like", null], ["matches", c.strict({ pattern: c.string, ignore_case: c.bool })], ["char_length", null], ["octet_length", null], ["lower", null], ["upper", null], ["trim_start", null], ["trim_end", null], ["concatenate", null], ["substring", null], ["position", null], ["pad", c.u16], ["extract", DateField], ["cardinality", null], ["json_type", null]);
+
+/** An expression: its steps in postfix order. */
+export type Expression = Step[];
+export const Expression: c.Codec<Expression> = c.list(Step);
+
+/** A key that no two live rows share. */
+export type UniqueKey = { columns: number[]; kind?: UniqueKind; nulls_equal?: boolean; computed?: Expression[]; filter?: Expression | null };
+export const UniqueKey: c.Codec<UniqueKey> = c.strict({ columns: c.list(c.u16), kind: c.or(UniqueKind, "constraint"), nulls_equal: c.or(c.bool, false), computed: c.or(c.list(Expression), []), filter: c.option(Expression) });
+
+/** A built-in ledger table that rows can reference by id. Its rows are never deleted, so such a reference cannot dangle. */
+export type LedgerTable = "users" | "wallets" | "tokens" | "pending_payments" | "bundles" | "schedules" | "actions" | "claims";
+export const LedgerTable: c.Codec<LedgerTable> = c.union(["users", null], ["wallets", null], ["tokens", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["actions", null], ["claims", null]);
+
+/** The target of a foreign key. */
+export type ForeignKeyTarget = { rows: { relation: RelationId; columns: number[] } } | { ledger: LedgerTable };
+export const ForeignKeyTarget: c.Codec<ForeignKeyTarget> = c.union(["rows", c.strict({ relation: RelationId, columns: c.list(c.u16) })], ["ledger", LedgerTable]);
+
+/** A referential action, which the SQL planner performs. The ledger sees only the resulting row changes and rejects any that leave a dangling reference. */
+export type ReferentialAction = "no_action" | "restrict" | "cascade" | "set_null" | "set_default";
+export const ReferentialAction: c.Codec<ReferentialAction> = c.union(["no_action", null], ["restrict", null], ["cascade", null], ["set_null", null], ["set_default", null]);
+
+/** A foreign key. */
+export type ForeignKey = { columns: number[]; target: ForeignKeyTarget; on_delete?: ReferentialAction; on_update?: ReferentialAction };
+export const ForeignKey: c.Codec<ForeignKey> = c.strict({ columns: c.list(c.u16), target: ForeignKeyTarget, on_delete: c.or(ReferentialAction, "no_action"), on_update: c.or(ReferentialAction, "no_action") });
+
+/** The condition of a `Constraint`. */
+export type Rule = { unique: UniqueKey } | { check: { expression: Expression; sql?: string } } | { foreign: ForeignKey };
+export const Rule: c.Codec<Rule> = c.union(["unique", UniqueKey], ["check", c.strict({ expression: Expression, sql: c.or(c.string, "") })], ["foreign", ForeignKey]);
+
+/** When an SQL planner checks a constraint. */
+export type Deferral = "not_deferrable" | "immediate" | "deferred";
+export const Deferral: c.Codec<Deferral> = c.union(["not_deferrable", null], ["immediate", null], ["deferred", null]);
+
+/** A table constraint other than column types and `NOT NULL`. */
+export type Constraint = { name: string; rule: Rule; deferral?: Deferral; comment?: string | null };
+export const Constraint: c.Codec<Constraint> = c.strict({ name: c.string, rule: Rule, deferral: c.or(Deferral, "not_deferrable"), comment: c.option(c.string) });
+
+/** A part of an index key: a column or an expression. */
+export type IndexKey = { column?: number | null; expression?: string | null; descending?: boolean; nulls_first?: boolean; operator_class?: string | null };
+export const IndexKey: c.Codec<IndexKey> = c.strict({ column: c.option(c.u16), expression: c.option(c.string), descending: c.or(c.bool, false), nulls_first: c.or(c.bool, false), operator_class: c.option(c.string) });
+
+/** An index declaration for SQL planners. It enforces nothing, and the ledger stores no data for it. */
+export type Index = { name: string; keys: IndexKey[]; included?: number[]; method?: string | null; predicate?: string | null; comment?: string | null };
+export const Index: c.Codec<Index> = c.strict({ name: c.string, keys: c.list(IndexKey), included: c.or(c.list(c.u16), []), method: c.option(c.string), predicate: c.option(c.string), comment: c.option(c.string) });
+
+/** The schema of a table. */
+export type Definition = { columns: Column[]; key: number[]; constraints?: Constraint[]; indexes?: Index[] };
+export const Definition: c.Codec<Definition> = c.strict({ columns: c.list(Column), key: c.list(c.u16), constraints: c.or(c.list(Constraint), []), indexes: c.or(c.list(Index), []) });
+
+/** A column of a view. */
+export type ViewColumn = { name: string; comment?: string | null };
+export const ViewColumn: c.Codec<ViewColumn> = c.strict({ name: c.string, comment: c.option(c.string) });
+
+/** A relation that a view reads. */
+export type Dependency = { relation: RelationId; schema: string; name: string; column_names?: string[]; columns?: number[] };
+export const Dependency: c.Codec<Dependency> = c.strict({ relation: RelationId, schema: c.string, name: c.string, column_names: c.or(c.list(c.string), []), columns: c.or(c.list(c.u16), []) });
+
+/** A view. The ledger interprets none of it. */
+export type View = { query: string; columns?: ViewColumn[]; dependencies?: Dependency[] };
+export const View: c.Codec<View> = c.strict({ query: c.string, columns: c.or(c.list(ViewColumn), []), dependencies: c.or(c.list(Dependency), []) });
+
+/** The column that owns a sequence. */
+export type SequenceOwner = { relation: RelationId; column: number };
+export const SequenceOwner: c.Codec<SequenceOwner> = c.strict({ relation: RelationId, column: c.u16 });
+
+/** The options of a sequence, as in SQL's `CREATE SEQUENCE`. Planners generate the values. JSON form of the numbers: strings. */
+export type Sequence = { type: ColumnType; start: bigint; increment: bigint; min: bigint; max: bigint; cache: bigint; cycle?: boolean; owned_by?: SequenceOwner | null };
+export const Sequence: c.Codec<Sequence> = c.strict({ type: ColumnType, start: c.wide_i64, increment: c.wide_i64, min: c.wide_i64, max: c.wide_i64, cache: c.wide_i64, cycle: c.or(c.bool, false), owned_by: c.option(SequenceOwner) });
+
+/** The kind and definition of a relation. */
+export type RelationKind = { table: Definition } | { view: View } | { sequence: Sequence } | "schema";
+export const RelationKind: c.Codec<RelationKind> = c.union(["table", Definition], ["view", View], ["sequence", Sequence], ["schema", null]);
+
+/** The permissions granted on a relation. */
+export type TableGrant = { to?: UserId | null; rights: number };
+export const TableGrant: c.Codec<TableGrant> = c.strict({ to: c.option(UserId), rights: c.u8 });
+
+/** The progress of a lease in one relation. */
+export type LeaseState = "writing" | { indexing: RowKey } | { checking: RowKey } | "checked" | "published" | "aborted";
+export const LeaseState: c.Codec<LeaseState> = c.union(["writing", null], ["indexing", RowKey], ["checking", RowKey], ["checked", null], ["published", null], ["aborted", null]);
+
+/** One relation's part of a lease. While it exists, nobody else changes the relation's rows. */
+export type Lease = { id: TransactionId; holder: UserId; tag: number; relations: RelationId[]; expires_ms: number | null; kind: RelationKind; checks_all: boolean; has_rows: boolean; has_replaced: boolean; state: LeaseState };
+export const Lease: c.Codec<Lease> = c.struct({ id: TransactionId, holder: UserId, tag: c.u64, relations: c.list(RelationId), expires_ms: c.option(c.u64), kind: RelationKind, checks_all: c.bool, has_rows: c.bool, has_replaced: c.bool, state: LeaseState });
+
+/** The progress of cleaning up a table's rows, which the ledger does in steps. */
+export type Purge = { from: RowKey; due_ms: number };
+export const Purge: c.Codec<Purge> = c.struct({ from: RowKey, due_ms: c.u64 });
+
+/** A version of a relation. */
+export type RelationRecord = { number: RelationId; links: Links; schema: string; name: string; owner: UserId; creator: UserId; kind: RelationKind; grants: TableGrant[]; comment: string | null; dropped: boolean; lease: Lease | null; purge: Purge | null };
+export const RelationRecord: c.Codec<RelationRecord> = c.struct({ number: RelationId, links: Links, schema: c.string, name: c.string, owner: UserId, creator: UserId, kind: RelationKind, grants: c.list(TableGrant), comment: c.option(c.string), dropped: c.bool, lease: c.option(Lease), purge: c.option(Purge) });
+
+/** The live row that a staged version replaces. */
+export type ReplacedRow = { writer: UserId; values: Value[]; references: Hash[] };
+export const ReplacedRow: c.Codec<ReplacedRow> = c.struct({ writer: UserId, values: c.list(Value), references: c.list(Hash) });
+
+/** How a row version came about. */
+export type RowOrigin = "direct" | { staged: { tag: number; replaced: ReplacedRow | null } } | "confirmed" | "restored";
+export const RowOrigin: c.Codec<RowOrigin> = c.union(["direct", null], ["staged", c.struct({ tag: c.u64, replaced: c.option(ReplacedRow) })], ["confirmed", null], ["restored", null]);
+
+/** A version of a row. */
+export type RowRecord = { relation: RelationId; key: RowKey; links: Links; writer: UserId; values: Value[] | null; references: Hash[]; origin: RowOrigin };
+export const RowRecord: c.Codec<RowRecord> = c.struct({ relation: RelationId, key: RowKey, links: Links, writer: UserId, values: c.option(c.list(Value)), references: c.list(Hash), origin: RowOrigin });
+
+/** The id of a netting among a set of members in one token. Text form `kjn1…`. */
+export type NettingId = string;
+export const NettingId: c.Codec<NettingId> = c.id("kjn");
+
+/** The time limits of a round's phases, in milliseconds. */
+export type NettingTimeouts = { gathering_ms: number; proving_ms: number; round_ms: number };
+export const NettingTimeouts: c.Codec<NettingTimeouts> = c.strict({ gathering_ms: c.u64, proving_ms: c.u64, round_ms: c.u64 });
+
+/** A netting and its latest round. */
+export type NettingRecord = { id: NettingId; links: Links; token: TokenId; roster: Hash; context: Hash; members: number; timeouts: NettingTimeouts; held: Amount; round: number; opened_ms: number; message_counts: number[]; settled: number; settlement: Hash };
+export const NettingRecord: c.Codec<NettingRecord> = c.struct({ id: NettingId, links: Links, token: TokenId, roster: Hash, context: Hash, members: c.u16, timeouts: NettingTimeouts, held: Amount, round: c.u64, opened_ms: c.u64, message_counts: c.list(c.u8), settled: c.u64, settlement: Hash });
+
+/** A member of a netting. Its index in the member list is its number. */
+export type NettingMember = { user: UserId; key: PublicKey; agreement_key: string };
+export const NettingMember: c.Codec<NettingMember> = c.strict({ user: UserId, key: PublicKey, agreement_key: c.fixed(32) });
+
+/** A hidden amount: a Pedersen commitment on ristretto255. JSON form: 64 hexadecimal digits. */
+export type Commitment = string;
+export const Commitment: c.Codec<Commitment> = c.fixed(32);
+
+/** The settled part of one member's obligations to another. */
+export type SettledObligations = { to: number; count: number; total: Commitment };
+export const SettledObligations: c.Codec<SettledObligations> = c.struct({ to: c.u16, count: c.u64, total: Commitment });
+
+/** A member's account in a netting. */
+export type NettingAccount = { netting: NettingId; number: number; links: Links; member: NettingMember; balance: Commitment; settled_obligations: SettledObligations[] };
+export const NettingAccount: c.Codec<NettingAccount> = c.struct({ netting: NettingId, number: c.u16, links: Links, member: NettingMember, balance: Commitment, settled_obligations: c.list(SettledObligations) });
+
+/** A cap on a wallet's net outflow through the netting of queued payments, cumulative since it was set. */
+export type NettingLimit = { token: TokenId; from: WalletId; to: WalletId | null; links: Links; max_amount: Amount | null; remaining: Amount };
+export const NettingLimit: c.Codec<NettingLimit> = c.struct({ token: TokenId, from: WalletId, to: c.option(WalletId), links: Links, max_amount: c.option(Amount), remaining: Amount });
+
+/** One amount for each `Resource`: either limits or usage. */
+export type Quotas = { users: number; wallets: number; tokens: number; attributes: number; schedules: number; pending_payments: number; bundles: number; proposals: number; relations: number; storage_bytes: number };
+export const Quotas: c.Codec<Quotas> = c.strict({ users: c.u64, wallets: c.u64, tokens: c.u64, attributes: c.u64, schedules: c.u64, pending_payments: c.u64, bundles: c.u64, proposals: c.u64, relations: c.u64, storage_bytes: c.u64 });
+
+/** Something of which a user may hold only a limited amount. */
+export type Resource = "users" | "wallets" | "tokens" | "attributes" | "schedules" | "pending_payments" | "bundles" | "proposals" | "relations" | "storage_bytes";
+export const Resource: c.Codec<Resource> = c.union(["users", null], ["wallets", null], ["tokens", null], ["attributes", null], ["schedules", null], ["pending_payments", null], ["bundles", null], ["proposals", null], ["relations", null], ["storage_bytes", null]);
+
+/** A limit that an operator set for one user in place of the genesis default. */
+export type QuotaOverride = { resource: Resource; limit: number };
+export const QuotaOverride: c.Codec<QuotaOverride> = c.struct({ resource: Resource, limit: c.u64 });
+
+/** A user's usage and individual limits. A user who never had either has no such record. */
+export type QuotaRecord = { user: UserId; links: Links; used: Quotas; overrides: QuotaOverride[] };
+export const QuotaRecord: c.Codec<QuotaRecord> = c.struct({ user: UserId, links: Links, used: Quotas, overrides: c.list(QuotaOverride) });
+
+/** The latest suspension or resumption of a user. */
+export type SuspensionRecord = { user: UserId; links: Links; suspended: boolean; since_ms: number; operator: UserId; reason: Reason };
+export const SuspensionRecord: c.Codec<SuspensionRecord> = c.struct({ user: UserId, links: Links, suspended: c.bool, since_ms: c.u64, operator: UserId, reason: Reason });
+
+/** A user, wallet or payment that has a label. */
+export type LabelSubject = { user: UserId } | { wallet: WalletId } | { payment: { transaction: TransactionId; operation: number } };
+export const LabelSubject: c.Codec<LabelSubject> = c.union(["user", UserId], ["wallet", WalletId], ["payment", c.struct({ transaction: TransactionId, operation: c.u32 })]);
+
+/** The label of a user or wallet. The label of a payment stays in its transaction. */
+export type LabelRecord = { subject: LabelSubject; links: Links; namespace: UserId; external_id: string | null; category: string | null; metadata: { [key: string]: string } };
+export const LabelRecord: c.Codec<LabelRecord> = c.struct({ subject: LabelSubject, links: Links, namespace: UserId, external_id: c.option(c.string), category: c.option(c.string), metadata: c.map(c.string) });
+
+/** The permanent assignment of an external id. */
+export type ExternalIdRecord = { namespace: UserId; external_id: string; links: Links; subject: LabelSubject };
+export const ExternalIdRecord: c.Codec<ExternalIdRecord> = c.struct({ namespace: UserId, external_id: c.string, links: Links, subject: LabelSubject });
+
+/** The id of a payment: a posting of a transaction. Text form `<64 hexadecimal digits>-<number>`. */
+export type PaymentId = string;
+export const PaymentId: c.Codec<PaymentId> = c.paymentId;
+
+/** The refunds of one payment. A payment that was never refunded has no such record. */
+export type RefundRecord = { payment: PaymentId; links: Links; token: TokenId; payer: WalletId; payee: WalletId; paid: Amount; refunded: Amount };
+export const RefundRecord: c.Codec<RefundRecord> = c.struct({ payment: PaymentId, links: Links, token: TokenId, payer: WalletId, payee: WalletId, paid: Amount, refunded: Amount });
+
+/** The closure of a wallet. A wallet that was never closed has no such record. */
+export type ClosureRecord = { wallet: WalletId; links: Links; closed: boolean; since_ms: number };
+export const ClosureRecord: c.Codec<ClosureRecord> = c.struct({ wallet: WalletId, links: Links, closed: c.bool, since_ms: c.u64 });
+
+/** A version of a row of any table. */
+export type Record =
+  | ({ table: "user" } & UserRecord)
+  | ({ table: "wallet" } & WalletRecord)
+  | ({ table: "token" } & TokenRecord)
+  | ({ table: "wallet_state" } & WalletStateRecord)
+  | ({ table: "transaction" } & TransactionRecord)
+  | ({ table: "pending" } & PendingRecord)
+  | ({ table: "bundle" } & BundleRecord)
+  | ({ table: "schedule" } & ScheduleRecord)
+  | ({ table: "authority" } & AuthorityRecord)
+  | ({ table: "action" } & ActionRecord)
+  | ({ table: "terms" } & TermsRecord)
+  | ({ table: "freeze" } & FreezeRecord)
+  | ({ table: "reversal" } & ReversalRecord)
+  | ({ table: "claim" } & ClaimRecord)
+  | ({ table: "attribute" } & AttributeRecord)
+  | ({ table: "membership" } & Membership)
+  | ({ table: "relation" } & RelationRecord)
+  | ({ table: "row" } & RowRecord)
+  | ({ table: "netting" } & NettingRecord)
+  | ({ table: "netting_account" } & NettingAccount)
+  | ({ table: "netting_limit" } & NettingLimit)
+  | ({ table: "quota" } & QuotaRecord)
+  | ({ table: "suspension" } & SuspensionRecord)
+  | ({ table: "label" } & LabelRecord)
+  | ({ table: "external_id" } & ExternalIdRecord)
+  | ({ table: "refund" } & RefundRecord)
+  | ({ table: "closure" } & ClosureRecord);
+export const Record: c.Codec<Record> = c.tagged("table",
+  ["user", UserRecord],
+  ["wallet", WalletRecord],
+  ["token", TokenRecord],
+  ["wallet_state", WalletStateRecord],
+  ["transaction", TransactionRecord],
+  ["pending", PendingRecord],
+  ["bundle", BundleRecord],
+  ["schedule", ScheduleRecord],
+  ["authority", AuthorityRecord],
+  ["action", ActionRecord],
+  ["terms", TermsRecord],
+  ["freeze", FreezeRecord],
+  ["reversal", ReversalRecord],
+  ["claim", ClaimRecord],
+  ["attribute", AttributeRecord],
+  ["membership", Membership],
+  ["relation", RelationRecord],
+  ["row", RowRecord],
+  ["netting", NettingRecord],
+  ["netting_account", NettingAccount],
+  ["netting_limit", NettingLimit],
+  ["quota", QuotaRecord],
+  ["suspension", SuspensionRecord],
+  ["label", LabelRecord],
+  ["external_id", ExternalIdRecord],
+  ["refund", RefundRecord],
+  ["closure", ClosureRecord]);
+
+/** Inclusion proof of a transaction's effects, verifiable against its block's header hash. A reversal carries one for each transaction. */
+export type ReversalEvidence = { header: Header; record: TransactionRecord; receipt: Receipt; path: Hash[]; rows: Record[]; before: Record[] };
+export const ReversalEvidence: c.Codec<ReversalEvidence> = c.strict({ header: Header, record: TransactionRecord, receipt: Receipt, path: c.list(Hash), rows: c.list(Record), before: c.list(Record) });
+
+/** A membership change that the governors order. */
+export type MembershipChange =
+  | { type: "admit"; certificate: NodeCertificate }
+  | { type: "remove"; member: number; reason: string }
+  | { type: "readmit"; member: number; reason: string }
+  | { type: "allow"; measurement: Measurement }
+  | { type: "disallow"; binary_hash: Hash }
+  | { type: "set_floor"; floor?: Quorum | null; reason: string };
+export const MembershipChange: c.Codec<MembershipChange> = c.tagged("type",
+  ["admit", c.strict({ certificate: NodeCertificate })],
+  ["remove", c.strict({ member: c.u16, reason: c.string })],
+  ["readmit", c.strict({ member: c.u16, reason: c.string })],
+  ["allow", c.strict({ measurement: Measurement })],
+  ["disallow", c.strict({ binary_hash: Hash })],
+  ["set_floor", c.strict({ floor: c.option(Quorum), reason: c.string })]);
+
+/** A voter's signature over a header, with its response to the block's integrity challenge. */
+export type Vote = { voter: number; answer: Hash; signature: string };
+export const Vote: c.Codec<Vote> = c.struct({ voter: c.u16, answer: Hash, signature: c.fixed(64) });
+
+/** A quorum certificate: enough votes for one header to make its block final. */
+export type Certificate = { epoch: number; votes: Vote[] };
+export const Certificate: c.Codec<Certificate> = c.struct({ epoch: c.u64, votes: c.list(Vote) });
+
+/** A status change that members request for themselves or for others. The ledger verifies their signatures. */
+export type Notice =
+  | { type: "leave"; member: number }
+  | { type: "rejoin"; member: number }
+  | { type: "eject"; members: number[] }
+  | { type: "quarantine"; height: number; voted: Hash; vote: Vote; certified: Hash; certificate: Certificate };
+export const Notice: c.Codec<Notice> = c.tagged("type",
+  ["leave", c.strict({ member: c.u16 })],
+  ["rejoin", c.strict({ member: c.u16 })],
+  ["eject", c.strict({ members: c.list(c.u16) })],
+  ["quarantine", c.strict({ height: c.u64, voted: Hash, vote: Vote, certified: Hash, certificate: Certificate })]);
+
+/** A member's signature on a notice. */
+export type NoticeSignature = { member: number; signature: string };
+export const NoticeSignature: c.Codec<NoticeSignature> = c.strict({ member: c.u16, signature: c.fixed(64) });
+
+/** The schema change of a `define` operation. */
+export type RelationChange = { create: { schema: string; name: string; kind: RelationKind } } | { redefine: { kind: RelationKind } } | { set_grants: { grants: TableGrant[] } } | { rename: { schema: string; name: string } } | { set_owner: { owner: UserId } } | { set_comment: { comment?: string | null } } | "drop";
+export const RelationChange: c.Codec<RelationChange> = c.union(["create", c.strict({ schema: c.string, name: c.string, kind: RelationKind })], ["redefine", c.strict({ kind: RelationKind })], ["set_grants", c.strict({ grants: c.list(TableGrant) })], ["rename", c.strict({ schema: c.string, name: c.string })], ["set_owner", c.strict({ owner: UserId })], ["set_comment", c.strict({ comment: c.option(c.string) })], ["drop", null]);
+
+/** A change to one row. For optimistic concurrency control, `expected` is the hash of the row's record before the transaction, or zero if the row was absent or deleted. */
+export type RowChange = { insert: { values: Value[] } } | { update: { key: RowKey; expected: Hash; values: Value[] } } | { delete: { key: RowKey; expected: Hash } };
+export const RowChange: c.Codec<RowChange> = c.union(["insert", c.strict({ values: c.list(Value) })], ["update", c.strict({ key: RowKey, expected: Hash, values: c.list(Value) })], ["delete", c.strict({ key: RowKey, expected: Hash })]);
+
+/** An inclusive range of byte strings. JSON form of the bounds: hexadecimal digits. */
+export type ByteRange = { from: string; to: string };
+export const ByteRange: c.Codec<ByteRange> = c.strict({ from: c.bytes, to: c.bytes });
+
+/** A set of rows of one table, given by ranges of their keys or of their values. */
+export type RowSelection = { columns?: number[]; ranges: ByteRange[] };
+export const RowSelection: c.Codec<RowSelection> = c.strict({ columns: c.or(c.list(c.u16), []), ranges: c.list(ByteRange) });
+
+/** A relation to lease, or to create under a lease. */
+export type LeaseRequest = { relation: RelationId; expected: Hash; name?: [string, string] | null; kind?: RelationKind | null };
+export const LeaseRequest: c.Codec<LeaseRequest> = c.strict({ relation: RelationId, expected: Hash, name: c.option(c.tuple(c.string, c.string)), kind: c.option(RelationKind) });
+
+/** The step of a `stage` operation. After the first, `lease` is the id of the transaction that began the lease, and `relation` is one of its relations. */
+export type StagingStep = { begin: { relations: LeaseRequest[] } } | { write: { lease: TransactionId; relation: RelationId; changes: RowChange[] } } | { validate: { lease: TransactionId; relation: RelationId } } | { publish: { lease: TransactionId; relation: RelationId } } | { abort: { lease: TransactionId; relation: RelationId } };
+export const StagingStep: c.Codec<StagingStep> = c.union(["begin", c.strict({ relations: c.list(LeaseRequest) })], ["write", c.strict({ lease: TransactionId, relation: RelationId, changes: c.list(RowChange) })], ["validate", c.strict({ lease: TransactionId, relation: RelationId })], ["publish", c.strict({ lease: TransactionId, relation: RelationId })], ["abort", c.strict({ lease: TransactionId, relation: RelationId })]);
+
+/** The target of a `label` operation. */
+export type LabelTarget = { user: UserId } | { wallet: WalletId } | { operation: number };
+export const LabelTarget: c.Codec<LabelTarget> = c.union(["user", UserId], ["wallet", WalletId], ["operation", c.u32]);
+
+/** One operation of a transaction. */
+export type Operation =
+  | { type: "create_user"; access: Access; number: bigint }
+  | { type: "create_wallet"; owner: UserId; number: bigint }
+  | { type: "create_token"; symbol: string; name: string; decimals: number; issuer: UserId; policy?: Policy; grants?: Grant[] }
+  | { type: "issue"; token: TokenId; to: WalletId; amount: Amount }
+  | { type: "redeem"; token: TokenId; from: WalletId; amount: Amount }
+  | { type: "transfer"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; reference?: string }
+  | { type: "rotate_keys"; user: UserId; access: Access }
+  | { type: "parties"; users: UserId[] }
+  | { type: "require"; condition: Condition }
+  | { type: "reserve"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; expires_ms: number; agent?: UserId | null; linked?: boolean; reference?: string }
+  | { type: "post"; pending: PendingId; amount?: Amount | null }
+  | { type: "void"; pending: PendingId }
+  | { type: "propose_bundle"; parties: UserId[]; conditions?: Condition[]; legs: Leg[]; expires_ms: number }
+  | { type: "agree_bundle"; bundle: BundleId }
+  | { type: "decline_bundle"; bundle: BundleId }
+  | { type: "schedule"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; first_ms: number; every?: Recurrence | null; times?: number | null; on_insufficient_funds: OnInsufficientFunds; reference?: string }
+  | { type: "cancel_schedule"; schedule: ScheduleId }
+  | { type: "set_attribute"; user: UserId; name: string; commitment: Hash }
+  | { type: "erase_attribute"; user: UserId; name: string }
+  | { type: "set_guardians"; grant: Grant; delay_ms: number }
+  | { type: "action"; request: ActionRequest; evidence?: ReversalEvidence[] }
+  | { type: "approve_action"; action: ActionId; evidence?: ReversalEvidence[] }
+  | { type: "reject_action"; action: ActionId }
+  | { type: "finish_action"; action: ActionId }
+  | { type: "settle_claim"; claim: ClaimId }
+  | { type: "pay_interest"; token: TokenId; from: WalletId; to: WalletId[]; rate_ppm: number; days: number; year: number }
+  | { type: "expire_pending"; pending: PendingId }
+  | { type: "run_schedule"; schedule: ScheduleId; version: number }
+  | { type: "change_membership"; change: MembershipChange }
+  | { type: "apply_notice"; notice: Notice; signatures: NoticeSignature[] }
+  | { type: "define"; relation?: RelationId | null; expected: Hash; change: RelationChange }
+  | { type: "write"; relation: RelationId; definition: Hash; changes: RowChange[] }
+  | { type: "create_netting"; token: TokenId; context: Hash; members: NettingMember[]; timeouts: NettingTimeouts }
+  | { type: "pay_into_netting"; netting: NettingId; member: number; from: WalletId; amount: Amount }
+  | { type: "pay_out_of_netting"; netting: NettingId; member: number; to: WalletId; amount: Amount; proof: string }
+  | { type: "open_netting_round"; netting: NettingId; member: number }
+  | { type: "post_to_netting"; netting: NettingId; member: number; round: number; message: string }
+  | { type: "settle_netting"; netting: NettingId; member: number; settlement: string }
+  | { type: "net_payments"; token: TokenId; schedules: ScheduleId[] }
+  | { type: "limit_netting"; token: TokenId; from: WalletId; to?: WalletId | null; max_amount?: Amount | null }
+  | { type: "set_quota"; user: UserId; resource: Resource; limit?: number | null }
+  | { type: "suspend_user"; user: UserId; reason: Reason }
+  | { type: "resume_user"; user: UserId; reason: Reason }
+  | { type: "cancel_schedules"; payer: UserId }
+  | { type: "purge_relation"; relation: RelationId; version: number }
+  | { type: "require_unchanged"; relation: RelationId; height: number; rows: RowSelection[] }
+  | { type: "stage"; step: StagingStep }
+  | { type: "label"; target: LabelTarget; external_id?: string | null; category?: string | null; metadata?: { [key: string]: string } }
+  | { type: "close_wallet"; wallet: WalletId }
+  | { type: "refund"; payment: PaymentId; token: TokenId; from: WalletId; to: WalletId; amount: Amount; reference?: string; evidence: string };
+export const Operation: c.Codec<Operation> = c.tagged("type",
+  ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
+  ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
+  ["create_token", c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"notice_ms":0,"reversal":null,"supply_cap":null}), grants: c.or(c.list(Grant), []) })],
+  ["issue", c.strict({ token: TokenId, to: WalletId, amount: Amount })],
+  ["redeem", c.strict({ token: TokenId, from: WalletId, amount: Amount })],
+  ["transfer", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, "") })],
+  ["rotate_keys", c.strict({ user: UserId, access: Access })],
+  ["parties", c.strict({ users: c.list(UserId) })],
+  ["require", c.strict({ condition: Condition })],
+  ["reserve", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, expires_ms: c.u64, agent: c.option(UserId), linked: c.or(c.bool, false), reference: c.or(c.string, "") })],
+  ["post", c.strict({ pending: PendingId, amount: c.option(Amount) })],
+  ["void", c.strict({ pending: PendingId })],
+  ["propose_bundle", c.strict({ parties: c.list(UserId), conditions: c.or(c.list(Condition), []), legs: c.list(Leg), expires_ms: c.u64 })],
+  ["agree_bundle", c.strict({ bundle: BundleId })],
+  ["decline_bundle", c.strict({ bundle: BundleId })],
+  ["schedule", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, first_ms: c.u64, every: c.option(Recurrence), times: c.option(c.u32), on_insufficient_funds: OnInsufficientFunds, reference: c.or(c.string, "") })],
+  ["cancel_schedule", c.strict({ schedule: ScheduleId })],
+  ["set_attribute", c.strict({ user: UserId, name: c.string, commitment: Hash })],
+  ["erase_attribute", c.strict({ user: UserId, name: c.string })],
+  ["set_guardians", c.strict({ grant: Grant, delay_ms: c.u64 })],
+  ["action", c.strict({ request: ActionRequest, evidence: c.or(c.list(ReversalEvidence), []) })],
+  ["approve_action", c.strict({ action: ActionId, evidence: c.or(c.list(ReversalEvidence), []) })],
+  ["reject_action", c.strict({ action: ActionId })],
+  ["finish_action", c.strict({ action: ActionId })],
+  ["settle_claim", c.strict({ claim: ClaimId })],
+  ["pay_interest", c.strict({ token: TokenId, from: WalletId, to: c.list(WalletId), rate_ppm: c.u32, days: c.u16, year: c.u16 })],
+  ["expire_pending", c.strict({ pending: PendingId })],
+  ["run_schedule", c.strict({ schedule: ScheduleId, version: c.u64 })],
+  ["change_membership", c.strict({ change: MembershipChange })],
+  ["apply_notice", c.strict({ notice: Notice, signatures: c.list(NoticeSignature) })],
+  ["define", c.strict({ relation: c.option(RelationId), expected: Hash, change: RelationChange })],
+  ["write", c.strict({ relation: RelationId, definition: Hash, changes: c.list(RowChange) })],
+  ["create_netting", c.strict({ token: TokenId, context: Hash, members: c.list(NettingMember), timeouts: NettingTimeouts })],
+  ["pay_into_netting", c.strict({ netting: NettingId, member: c.u16, from: WalletId, amount: Amount })],
+  ["pay_out_of_netting", c.strict({ netting: NettingId, member: c.u16, to: WalletId, amount: Amount, proof: c.bytes })],
+  ["open_netting_round", c.strict({ netting: NettingId, member: c.u16 })],
+  ["post_to_netting", c.strict({ netting: NettingId, member: c.u16, round: c.u64, message: c.bytes })],
+  ["settle_netting", c.strict({ netting: NettingId, member: c.u16, settlement: c.bytes })],
+  ["net_payments", c.strict({ token: TokenId, schedules: c.list(ScheduleId) })],
+  ["limit_netting", c.strict({ token: TokenId, from: WalletId, to: c.option(WalletId), max_amount: c.option(Amount) })],
+  ["set_quota", c.strict({ user: UserId, resource: Resource, limit: c.option(c.u64) })],
+  ["suspend_user", c.strict({ user: UserId, reason: Reason })],
+  ["resume_user", c.strict({ user: UserId, reason: Reason })],
+  ["cancel_schedules", c.strict({ payer: UserId })],
+  ["purge_relation", c.strict({ relation: RelationId, version: c.u64 })],
+  ["require_unchanged", c.strict({ relation: RelationId, height: c.u64, rows: c.list(RowSelection) })],
+  ["stage", c.strict({ step: StagingStep })],
+  ["label", c.strict({ target: LabelTarget, external_id: c.option(c.string), category: c.option(c.string), metadata: c.or(c.map(c.string), {}) })],
+  ["close_wallet", c.strict({ wallet: WalletId })],
+  ["refund", c.strict({ payment: PaymentId, token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, ""), evidence: c.bytes })]);
+
+/** The signed part of a transaction. */
+export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
+export const TransactionBody: c.Codec<TransactionBody> = c.strict({ version: c.u8, chain: ChainId, author: UserId, valid_until_ms: c.u64, salt: c.wide_u64, operations: c.list(Operation), idempotency_key: c.option(c.string) });
+
+/** A signature over a transaction id by the key at index `key` of the author's `Access`. */
+export type KeySignature = { key: number; signature: string };
+export const KeySignature: c.Codec<KeySignature> = c.strict({ key: c.u8, signature: c.fixed(64) });
+
+/** A body with its author's signatures. */
+export type SignedTransaction = { body: TransactionBody; signatures: KeySignature[] };
+export const SignedTransaction: c.Codec<SignedTransaction> = c.strict({ body: TransactionBody, signatures: c.list(KeySignature) });
+
+/** Rules that are fixed for the lifetime of the ledger. */
+export type Rules = { replay_window_ms: number; idempotency_window_ms: number; open_registration: boolean; open_tokens: boolean; operators: string[]; quotas: Quotas };
+export const Rules: c.Codec<Rules> = c.strict({ replay_window_ms: c.u64, idempotency_window_ms: c.or(c.u64, 86400000), open_registration: c.bool, open_tokens: c.bool, operators: c.list(c.string), quotas: Quotas });
+
+/** The addresses and transport key of a voter, and the attestor of its sentinel. */
+export type VoterEndpoint = { key: string; address: string; api: string; attestor: Attestor | null };
+export const VoterEndpoint: c.Codec<VoterEndpoint> = c.strict({ key: c.fixed(32), address: c.string, api: c.string, attestor: c.option(Attestor) });
+
+/** A voter of the genesis membership. */
+export type Voter = { name: string; key: string; kind: MemberKind; endpoint: VoterEndpoint | null };
+export const Voter: c.Codec<Voter> = c.strict({ name: c.string, key: c.fixed(32), kind: c.or(MemberKind, "executor"), endpoint: c.option(VoterEndpoint) });
+
+/** The governance settings of the cluster. */
+export type Cluster = { governors: string[]; threshold: number; measurements: Measurement[]; finality: FinalityMode; floor: Quorum | null };
+export const Cluster: c.Codec<Cluster> = c.strict({ governors: c.or(c.list(c.string), []), threshold: c.or(c.u8, 0), measurements: c.or(c.list(Measurement), []), finality: c.or(FinalityMode, "majority"), floor: c.option(Quorum) });
+
+/** A user created by the genesis. */
+export type GenesisUser = { name: string; access: Access };
+export const GenesisUser: c.Codec<GenesisUser> = c.strict({ name: c.string, access: Access });
+
+/** A token created by the genesis. Tokens are numbered from 1 in file order. */
+export type GenesisToken = { symbol: string; name: string; decimals: number; issuer: string; policy: Policy };
+export const GenesisToken: c.Codec<GenesisToken> = c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: c.string, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"notice_ms":0,"reversal":null,"supply_cap":null}) });
+
+/** A wallet created by the genesis, with its initial balances. */
+export type GenesisWallet = { owner: string; number: bigint; balances: { [key: string]: Amount } };
+export const GenesisWallet: c.Codec<GenesisWallet> = c.strict({ owner: c.string, number: c.or(c.wide_u64, "0"), balances: c.or(c.map(Amount), {}) });
+
+/** The initial state of a ledger and its rules. */
+export type Genesis = { version: number; name: string; time_ms: number; rules: Rules; voters: Voter[]; cluster: Cluster; users: GenesisUser[]; tokens: GenesisToken[]; wallets: GenesisWallet[] };
+export const Genesis: c.Codec<Genesis> = c.strict({ version: c.u8, name: c.string, time_ms: c.u64, rules: Rules, voters: c.list(Voter), cluster: c.or(Cluster, {"finality":"majority","governors":[],"measurements":[],"threshold":0}), users: c.list(GenesisUser), tokens: c.list(GenesisToken), wallets: c.list(GenesisWallet) });
+
+/** A header and the quorum certificate that made it final. */
+export type SignedHeader = { header: Header; certificate: Certificate };
+export const SignedHeader: c.Codec<SignedHeader> = c.struct({ header: Header, certificate: Certificate });
+
+/** A receipt and its Merkle path to the receipts root of a header. */
+export type ProvenReceipt = { receipt: Receipt; position: number; path: Hash[] };
+export const ProvenReceipt: c.Codec<ProvenReceipt> = c.struct({ receipt: Receipt, position: c.u32, path: c.list(Hash) });
+
+/** Proof of the next epoch's membership: its row was created in a block that the previous epoch's voters certified. */
+export type MembershipProof = { at: SignedHeader; membership: Membership; index: number; path: Hash[]; receipt: ProvenReceipt };
+export const MembershipProof: c.Codec<MembershipProof> = c.struct({ at: SignedHeader, membership: Membership, index: c.u32, path: c.list(Hash), receipt: ProvenReceipt });
+
+/** A table of the ledger that has a state tree. */
+export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures";
+export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null]);
+
+/** The location of a leaf and the sibling digests on its path to the state root. */
+export type StatePath = { table: Table; partition: number; slot: number; leaves: number; siblings: Hash[]; partitions: Hash[] };
+export const StatePath: c.Codec<StatePath> = c.struct({ table: Table, partition: c.u16, slot: c.u32, leaves: c.u64, siblings: c.list(Hash), partitions: c.list(Hash) });
+
+/** A row and its Merkle path to the state root. Its leaf is (record key, `next`, record hash). */
+export type ProvenRow = { record: Record; next: RowKey; path: StatePath };
+export const ProvenRow: c.Codec<ProvenRow> = c.struct({ record: Record, next: RowKey, path: StatePath });
+
+/** Proof that a record is the current version of its row. */
+export type StateProof = { at: SignedHeader; row: ProvenRow };
+export const StateProof: c.Codec<StateProof> = c.struct({ at: SignedHeader, row: ProvenRow });
+
+/** A leaf that hides the hash of its row. */
+export type BlindedLeaf = { key: RowKey; next: RowKey; blinded_row: Hash };
+export const BlindedLeaf: c.Codec<BlindedLeaf> = c.struct({ key: RowKey, next: RowKey, blinded_row: Hash });
+
+/** A leaf, without its row, and its Merkle path to the state root. */
+export type ProvenLeaf = { leaf: BlindedLeaf; path: StatePath };
+export const ProvenLeaf: c.Codec<ProvenLeaf> = c.struct({ leaf: BlindedLeaf, path: StatePath });
+
+/** Non-inclusion proof: no row of the table has the key. */
+export type AbsenceProof = { at: SignedHeader; table: Table; key: RowKey; low: ProvenLeaf };
+export const AbsenceProof: c.Codec<AbsenceProof> = c.struct({ at: SignedHeader, table: Table, key: RowKey, low: ProvenLeaf });
+
+/** Completeness proof for the rows with `from ≤ key ≤ to`, within one partition. */
+export type RangeProof = { at: SignedHeader; table: Table; from: RowKey; to: RowKey; low: ProvenLeaf; rows: ProvenRow[] };
+export const RangeProof: c.Codec<RangeProof> = c.struct({ at: SignedHeader, table: Table, from: RowKey, to: RowKey, low: ProvenLeaf, rows: c.list(ProvenRow) });
+
+/** An inclusive range of token ids. */
+export type TokenRange = { first: TokenId; last: TokenId };
+export const TokenRange: c.Codec<TokenRange> = c.struct({ first: TokenId, last: TokenId });
+
+/** Proof of a wallet and all its balances in a range of tokens. For a wallet that does not exist, see `AbsenceProof`. */
+export type WalletProof = { at: SignedHeader; wallet: ProvenRow; tokens: TokenRange; low: ProvenLeaf; states: ProvenRow[] };
+export const WalletProof: c.Codec<WalletProof> = c.struct({ at: SignedHeader, wallet: ProvenRow, tokens: TokenRange, low: ProvenLeaf, states: c.list(ProvenRow) });
+
+/** A signed transaction, its record, and the Merkle path to the transactions root of a header. */
+export type ProvenTransaction = { signed: SignedTransaction; record: TransactionRecord; path: Hash[] };
+export const ProvenTransaction: c.Codec<ProvenTransaction> = c.struct({ signed: SignedTransaction, record: TransactionRecord, path: c.list(Hash) });
+
+/** Proof that a record version, current or not, was created in a block. */
+export type VersionProof = { at: SignedHeader; record: Record; index: number; path: Hash[]; receipt: ProvenReceipt; transaction: ProvenTransaction | null };
+export const VersionProof: c.Codec<VersionProof> = c.struct({ at: SignedHeader, record: Record, index: c.u32, path: c.list(Hash), receipt: ProvenReceipt, transaction: c.option(ProvenTransaction) });
+
+/** Proof that a transaction is in a block, with its result. */
+export type TransactionProof = { at: SignedHeader; transaction: ProvenTransaction; receipt: ProvenReceipt };
+export const TransactionProof: c.Codec<TransactionProof> = c.struct({ at: SignedHeader, transaction: ProvenTransaction, receipt: ProvenReceipt });
+
+/** A later final header, with proof that its history contains an earlier header. */
+export type LaterHeader = { at: SignedHeader; path: Hash[] };
+export const LaterHeader: c.Codec<LaterHeader> = c.struct({ at: SignedHeader, path: c.list(Hash) });
+
+/** Proof that a block is final and, optionally, part of a later header's history. */
+export type BlockProof = { at: SignedHeader; within: LaterHeader | null };
+export const BlockProof: c.Codec<BlockProof> = c.struct({ at: SignedHeader, within: c.option(LaterHeader) });
+
+/** Consistency proof: the ledger at the later header is an append-only extension of the ledger at the earlier header. */
+export type ExtendsProof = { earlier: SignedHeader; later: LaterHeader; consistency: Hash[] };
+export const ExtendsProof: c.Codec<ExtendsProof> = c.struct({ earlier: SignedHeader, later: LaterHeader, consistency: c.list(Hash) });
+
+/** Proof that a transaction is in the ledger and was reversed, or was followed by a reversal's clawback. */
+export type ReversalProof = { original: TransactionProof; reversal: StateProof; action: StateProof };
+export const ReversalProof: c.Codec<ReversalProof> = c.struct({ original: TransactionProof, reversal: StateProof, action: StateProof });
+
+/** A selection of rows of a user-defined table by primary key values. */
+export type PrimaryKeyFilter = { key: Value[] } | { between: [Value[], Value[]] };
+export const PrimaryKeyFilter: c.Codec<PrimaryKeyFilter> = c.union(["key", c.list(Value)], ["between", c.tuple(c.list(Value), c.list(Value))]);
+
+/** Completeness proof for the rows of a table with `from ≤ key ≤ to`, within one partition. */
+export type ProvenRange = { table: Table; from: RowKey; to: RowKey; filter: PrimaryKeyFilter | null; low: ProvenLeaf; rows: ProvenRow[] };
+export const ProvenRange: c.Codec<ProvenRange> = c.struct({ table: Table, from: RowKey, to: RowKey, filter: c.option(PrimaryKeyFilter), low: ProvenLeaf, rows: c.list(ProvenRow) });
+
+/** Completeness proofs for several ranges at the same header. */
+export type RangesProof = { at: SignedHeader; ranges: ProvenRange[] };
+export const RangesProof: c.Codec<RangesProof> = c.struct({ at: SignedHeader, ranges: c.list(ProvenRange) });
+
+/** The proof of the last version in a `StatementProof`. */
+export type StatementAnchor =
+  | ({ kind: "state" } & StateProof)
+  | ({ kind: "absence" } & AbsenceProof)
+  | ({ kind: "version" } & VersionProof);
+export const StatementAnchor: c.Codec<StatementAnchor> = c.tagged("kind",
+  ["state", StateProof],
+  ["absence", AbsenceProof],
+  ["version", VersionProof]);
+
+/** The rule by which money moved. */
+export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out";
+export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null]);
+
+/** An account of the journal, in one token. */
+export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing";
+export const Account: c.Codec<Account> = c.union(["balance", WalletId], ["reserved", WalletId], ["issuance", null], ["netting", NettingId], ["clearing", null]);
+
+/** The object that caused a posting. */
+export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId };
+export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId]);
+
+/** A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution. */
+export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount: Amount; reference: string; item: Item | null };
+export const Posting: c.Codec<Posting> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: Account, to: Account, amount: Amount, reference: c.string, item: c.option(Item) });
+
+/** A posting with its number in its transaction. */
+export type NumberedPosting = { number: number; posting: Posting };
+export const NumberedPosting: c.Codec<NumberedPosting> = c.struct({ number: c.u32, posting: Posting });
+
+/** The postings of one transaction that touch one wallet state. The state's new version holds the hash of this value. */
+export type StateJournal = { transaction: TransactionId; height: number; position: number; time_ms: number; postings: NumberedPosting[] };
+export const StateJournal: c.Codec<StateJournal> = c.struct({ transaction: TransactionId, height: c.u64, position: c.u32, time_ms: c.u64, postings: c.list(NumberedPosting) });
+
+/** A version of a wallet state, with the postings that led to it. */
+export type StatementVersion = { state: WalletStateRecord; journal: StateJournal };
+export const StatementVersion: c.Codec<StatementVersion> = c.struct({ state: WalletStateRecord, journal: StateJournal });
+
+/** Proof of a statement, or of one page of it. */
+export type StatementProof = { wallet: WalletId; token: TokenId; from_ms: number; to_ms: number; after: number | null; anchor: StatementAnchor; versions: StatementVersion[] };
+export const StatementProof: c.Codec<StatementProof> = c.struct({ wallet: WalletId, token: TokenId, from_ms: c.u64, to_ms: c.u64, after: c.option(c.u64), anchor: StatementAnchor, versions: c.list(StatementVersion) });
+
+/** A proof that can be verified from a genesis and the memberships derived from it. The binary format is `ProofBundle`, and the file format is `crate::ProofFile`. */
+export type Proof =
+  | ({ kind: "state" } & StateProof)
+  | ({ kind: "absence" } & AbsenceProof)
+  | ({ kind: "range" } & RangeProof)
+  | ({ kind: "wallet" } & WalletProof)
+  | ({ kind: "version" } & VersionProof)
+  | ({ kind: "transaction" } & TransactionProof)
+  | ({ kind: "block" } & BlockProof)
+  | ({ kind: "extends" } & ExtendsProof)
+  | ({ kind: "reversal" } & ReversalProof)
+  | ({ kind: "ranges" } & RangesProof)
+  | ({ kind: "statement" } & StatementProof);
+export const Proof: c.Codec<Proof> = c.tagged("kind",
+  ["state", StateProof],
+  ["absence", AbsenceProof],
+  ["range", RangeProof],
+  ["wallet", WalletProof],
+  ["version", VersionProof],
+  ["transaction", TransactionProof],
+  ["block", BlockProof],
+  ["extends", ExtendsProof],
+  ["reversal", ReversalProof],
+  ["ranges", RangesProof],
+  ["statement", StatementProof]);
+
+/** A proof with the chain of memberships from the genesis to the voters who signed it. Its Borsh encoding is the binary proof format. */
+export type ProofBundle = { memberships: MembershipProof[]; proof: Proof };
+export const ProofBundle: c.Codec<ProofBundle> = c.struct({ memberships: c.or(c.list(MembershipProof), []), proof: Proof });
+
+/** Proof that one header is in the history of another. It connects a proof to a trusted header. */
+export type HistoryLink = { earlier: Header; later: Header; path: Hash[] };
+export const HistoryLink: c.Codec<HistoryLink> = c.struct({ earlier: Header, later: Header, path: c.list(Hash) });
+
+/** A proof and the ledger that it belongs to. */
+export type ProofFile = { kanjo_proof: number; chain: ChainId; memberships: MembershipProof[]; history_links: HistoryLink[]; proof: Proof };
+export const ProofFile: c.Codec<ProofFile> = c.struct({ kanjo_proof: c.u32, chain: ChainId, memberships: c.or(c.list(MembershipProof), []), history_links: c.or(c.list(HistoryLink), []), proof: Proof });
+
+/** A header that is trusted without signatures: a checkpoint. */
+export type TrustedHeader = { hash: Hash; height?: number | null };
+export const TrustedHeader: c.Codec<TrustedHeader> = c.strict({ hash: Hash, height: c.option(c.u64) });
+
+/** A limit on the age of a statement. */
+export type MaxAge = { now_ms: number; age_ms: number };
+export const MaxAge: c.Codec<MaxAge> = c.strict({ now_ms: c.u64, age_ms: c.u64 });
+
+/** A question that a statement may answer. */
+export type Subject =
+  | { kind: "wallet"; wallet: WalletId }
+  | { kind: "wallet_page"; wallet: WalletId; from: TokenId }
+  | { kind: "about_wallet"; wallet: WalletId }
+  | { kind: "row"; table: Table; key: RowKey }
+  | { kind: "version"; table: Table; key: RowKey; version: number }
+  | { kind: "range"; table: Table; from: RowKey; to: RowKey }
+  | { kind: "transaction"; id: TransactionId }
+  | { kind: "block"; height: number }
+  | { kind: "extends"; from: number; to: number }
+  | { kind: "statement"; wallet: WalletId; token: TokenId; from_ms: number; to_ms: number }
+  | { kind: "statement_page"; wallet: WalletId; token: TokenId; from_ms: number; to_ms: number; after?: number | null };
+export const Subject: c.Codec<Subject> = c.tagged("kind",
+  ["wallet", c.strict({ wallet: WalletId })],
+  ["wallet_page", c.strict({ wallet: WalletId, from: TokenId })],
+  ["about_wallet", c.strict({ wallet: WalletId })],
+  ["row", c.strict({ table: Table, key: RowKey })],
+  ["version", c.strict({ table: Table, key: RowKey, version: c.u64 })],
+  ["range", c.strict({ table: Table, from: RowKey, to: RowKey })],
+  ["transaction", c.strict({ id: TransactionId })],
+  ["block", c.strict({ height: c.u64 })],
+  ["extends", c.strict({ from: c.u64, to: c.u64 })],
+  ["statement", c.strict({ wallet: WalletId, token: TokenId, from_ms: c.u64, to_ms: c.u64 })],
+  ["statement_page", c.strict({ wallet: WalletId, token: TokenId, from_ms: c.u64, to_ms: c.u64, after: c.option(c.u64) })]);
+
+/** The verifier's demands. The default requires the quorum floor of the genesis of every link. */
+export type TrustPolicy = { min_signers?: number | null; min_executors?: number | null; trusted_header?: TrustedHeader | null; max_age?: MaxAge | null; subject?: Subject | null };
+export const TrustPolicy: c.Codec<TrustPolicy> = c.strict({ min_signers: c.option(c.u16), min_executors: c.option(c.u16), trusted_header: c.option(TrustedHeader), max_age: c.option(MaxAge), subject: c.option(Subject) });
+
+/** The outcome of one submitted transaction. */
+export type SubmitOutcome =
+  | { outcome: "recorded"; id: TransactionId; height: number; position: number; result: ResultCode; failed_operation: number | null; replayed: boolean }
+  | { outcome: "refused"; refusal: Refusal; field: string };
+export const SubmitOutcome: c.Codec<SubmitOutcome> = c.tagged("outcome",
+  ["recorded", c.struct({ id: TransactionId, height: c.u64, position: c.u32, result: ResultCode, failed_operation: c.option(c.u32), replayed: c.bool })],
+  ["refused", c.struct({ refusal: Refusal, field: c.string })]);
+
+/** An error, as RFC 9457 defines it. Programs should decide by `code`. */
+export type ProblemDetails = {
+  /** The entry for the code on the server's reference page. */
+  type: string;
+  /** The code in words. */
+  title: string;
+  /** The HTTP status. */
+  status: number;
+  /** What was wrong and what to do, for a human reader. */
+  detail: string;
+  /** The stable error code. */
+  code: string;
+  /** The parameter, header or JSON field at fault. */
+  field: string | null;
+  /** The outcome of a transaction that was recorded but failed. */
+  outcome: SubmitOutcome | null;
+  /** The transaction whose outcome is unknown. */
+  transaction_id: TransactionId | null;
+};
+export const ProblemDetails: c.Codec<ProblemDetails> = c.struct({ type: c.string, title: c.string, status: c.u16, detail: c.string, code: c.string, field: c.option(c.string), outcome: c.option(SubmitOutcome), transaction_id: c.option(TransactionId) });
+
+/** The kind of a `Created` item. */
+export type ItemKind = "user" | "wallet" | "pending" | "bundle" | "schedule" | "action";
+export const ItemKind: c.Codec<ItemKind> = c.union(["user", null], ["wallet", null], ["pending", null], ["bundle", null], ["schedule", null], ["action", null]);
+
+/** An item that an operation created. */
+export type Created = {
+  /** Zero-based index of the operation. */
+  operation: number;
+  /** The kind of item. */
+  kind: ItemKind;
+  /** The item's id, such as `kjp1…` for a hold. */
+  id: string;
+};
+export const Created: c.Codec<Created> = c.struct({ operation: c.u32, kind: ItemKind, id: c.string });
+
+/** The outcomes of a batch of transactions, in submission order. */
+export type BatchSubmitResponse = {
+  /** One outcome per transaction. */
+  outcomes: SubmitOutcome[];
+};
+export const BatchSubmitResponse: c.Codec<BatchSubmitResponse> = c.struct({ outcomes: c.list(SubmitOutcome) });
+
+/** The number of rows in each table. */
+export type RowCounts = {
+  /** Rows in `users`. */
+  users: number;
+  /** Rows in `wallets`. */
+  wallets: number;
+  /** Rows in `tokens`. */
+  tokens: number;
+  /** Rows in `wallet_states` (current versions only). */
+  wallet_states: number;
+  /** Rows in each auxiliary table, by table name (`pending_payments`, `bundles`, …). */
+  auxiliary: { [key: string]: number };
+};
+export const RowCounts: c.Codec<RowCounts> = c.struct({ users: c.u64, wallets: c.u64, tokens: c.u64, wallet_states: c.u64, auxiliary: c.or(c.map(c.u64), {}) });
+
+/** A condition that needs an operator's attention if it lasts. */
+export type Problem = {
+  /** Stable name of the condition. */
+  code: string;
+  /** Human-readable description. */
+  message: string;
+};
+export const Problem: c.Codec<Problem> = c.struct({ code: c.string, message: c.string });
+
+/** A node's clocks, in milliseconds since 1970-01-01 UTC. */
+export type ClockStatus = {
+  /** The ledger clock, which dates blocks and judges `valid_until_ms`. */
+  time_ms: number;
+  /** The machine's wall clock. */
+  system_time_ms: number;
+  /** `jumped`, `unconfirmed`, `no_majority` or `behind_ledger`. Only with `jumped` does the node still make blocks. */
+  alert: Problem | null;
+};
+export const ClockStatus: c.Codec<ClockStatus> = c.struct({ time_ms: c.u64, system_time_ms: c.u64, alert: c.option(Problem) });
+
+/** The status of the node and its ledger. */
+export type Status = {
+  /** Version of the node software. */
+  version: string;
+  /** Name of the ledger. */
+  ledger: string;
+  /** Chain id. */
+  chain: ChainId;
+  /** Height of the latest final block. */
+  height: number;
+  /** Header hash of that block. */
+  header_hash: Hash;
+  /** Time of that block, in milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+  /** Number of transactions in all final blocks, including failed ones. */
+  transactions: number;
+  /** Row counts of all tables, including rows from blocks that are not final yet. */
+  rows: RowCounts;
+  /** Replay window: how far `valid_until_ms` may lie in the future, in milliseconds. */
+  replay_window_ms: number;
+  /** `running`, `storage_full`, or `stopped` after a disk error. */
+  state: string;
+  /** The reason why the node is not ready, if it is not. `height` may then be out of date. */
+  not_ready: Problem | null;
+  /** The node's clocks. */
+  clock: ClockStatus;
+};
+export const Status: c.Codec<Status> = c.struct({ version: c.string, ledger: c.string, chain: ChainId, height: c.u64, header_hash: Hash, time_ms: c.u64, transactions: c.u64, rows: RowCounts, replay_window_ms: c.u64, state: c.string, not_ready: c.option(Problem), clock: ClockStatus });
+
+/** The holders of one role of a token. */
+export type AuthorityView = {
+  /** The role. */
+  role: Role;
+  /** Holders in ascending order of id. Defaults to the issuer alone. */
+  holders: UserId[];
+  /** Number of holders who must approve an action. */
+  threshold: number;
+};
+export const AuthorityView: c.Codec<AuthorityView> = c.struct({ role: Role, holders: c.list(UserId), threshold: c.u8 });
+
+/** A token. */
+export type TokenView = {
+  /** Token id. */
+  id: TokenId;
+  /** Short unique name. */
+  symbol: string;
+  /** Long name. */
+  name: string;
+  /** Decimal places. */
+  decimals: number;
+  /** The user who issues and redeems the token. */
+  issuer: UserId;
+  /** Total ever issued, in the smallest unit. */
+  issued: Amount;
+  /** Total ever redeemed, in the smallest unit. */
+  redeemed: Amount;
+  /** Amount in circulation: issued − redeemed, which equals the sum of all balances and reservations minus overdrafts. */
+  supply: Amount;
+  /** The policy currently in force. */
+  policy: Policy;
+  /** The policy that the token was created with. No later policy may be stricter for holders. */
+  charter: Policy;
+  /** A policy that has been announced but is not in force yet. */
+  scheduled_policy: ScheduledPolicy | null;
+  /** The holders of each of the token's six roles, in role order. */
+  authorities: AuthorityView[];
+  /** The active freeze of the whole token, if any. */
+  frozen: Freeze | null;
+};
+export const TokenView: c.Codec<TokenView> = c.struct({ id: TokenId, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued: Amount, redeemed: Amount, supply: Amount, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"notice_ms":0,"reversal":null,"supply_cap":null}), charter: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"notice_ms":0,"reversal":null,"supply_cap":null}), scheduled_policy: c.option(ScheduledPolicy), authorities: c.or(c.list(AuthorityView), []), frozen: c.option(Freeze) });
+
+/** A record version with its hash and its location in the ledger. */
+export type RecordView = {
+  /** Hash of the record. */
+  hash: Hash;
+  /** The record. */
+  record: Record;
+  /** Height of the block that created this version. */
+  height: number;
+  /** Position in the block of the transaction that created this version. */
+  position: number;
+  /** Time of the block, in milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+  /** Id of the transaction (the chain id for records of the genesis). */
+  transaction_id: TransactionId;
+};
+export const RecordView: c.Codec<RecordView> = c.struct({ hash: Hash, record: Record, height: c.u64, position: c.u32, time_ms: c.u64, transaction_id: TransactionId });
+
+/** What an application has recorded about a user or wallet. */
+export type LabelView = {
+  /** The user who set the label. External ids are unique among that user's labels. */
+  namespace: UserId;
+  /** The id in that user's own systems, such as a customer number. */
+  external_id: string | null;
+  /** The category. */
+  category: string | null;
+  /** Free-form pairs. */
+  metadata: { [key: string]: string };
+};
+export const LabelView: c.Codec<LabelView> = c.struct({ namespace: UserId, external_id: c.option(c.string), category: c.option(c.string), metadata: c.map(c.string) });
+
+/** A user's usage and limits, each by resource. */
+export type QuotasView = {
+  /** The current usage. */
+  used: Quotas;
+  /** The limits in force: those that an operator set, and otherwise those of the genesis. */
+  limits: Quotas;
+};
+export const QuotasView: c.Codec<QuotasView> = c.struct({ used: Quotas, limits: Quotas });
+
+/** A user. */
+export type UserView = {
+  /** User id. */
+  id: UserId;
+  /** The user's current record. */
+  current: RecordView;
+  /** The user's label, if any. */
+  label: LabelView | null;
+  /** The user's wallets in ascending order of id; at most `PAGE_MAX`. */
+  wallets: WalletId[];
+  /** The user's usage and limits; absent for an operator, who has none. */
+  quotas: QuotasView | null;
+  /** The suspension in force, if any. */
+  suspension: SuspensionRecord | null;
+};
+export const UserView: c.Codec<UserView> = c.struct({ id: UserId, current: RecordView, label: c.option(LabelView), wallets: c.list(WalletId), quotas: c.option(QuotasView), suspension: c.option(SuspensionRecord) });
+
+/** A user in a listing. */
+export type UserSummary = {
+  /** User id. */
+  id: UserId;
+  /** The user who registered this one. */
+  sponsor: UserId;
+  /** The user's label, if any. */
+  label: LabelView | null;
+};
+export const UserSummary: c.Codec<UserSummary> = c.struct({ id: UserId, sponsor: UserId, label: c.option(LabelView) });
+
+/** A page of users. */
+export type UserPage = {
+  /** The users. A page can be short or empty although later ones are not. */
+  users: UserSummary[];
+  /** Pass as `cursor`, with the same filters, to get the next page; null on the last page. */
+  next_cursor: string | null;
+};
+export const UserPage: c.Codec<UserPage> = c.struct({ users: c.list(UserSummary), next_cursor: c.option(c.string) });
+
+/** A wallet in a listing. */
+export type WalletSummary = {
+  /** Wallet id. */
+  id: WalletId;
+  /** The user who owns the wallet. */
+  owner: UserId;
+  /** The wallet's label, if any. */
+  label: LabelView | null;
+  /** Whether the wallet is closed. */
+  closed: boolean;
+};
+export const WalletSummary: c.Codec<WalletSummary> = c.struct({ id: WalletId, owner: UserId, label: c.option(LabelView), closed: c.bool });
+
+/** A page of wallets. */
+export type WalletPage = {
+  /** The wallets. A page can be short or empty although later ones are not. */
+  wallets: WalletSummary[];
+  /** Pass as `cursor`, with the same filters, to get the next page; null on the last page. */
+  next_cursor: string | null;
+};
+export const WalletPage: c.Codec<WalletPage> = c.struct({ wallets: c.list(WalletSummary), next_cursor: c.option(c.string) });
+
+/** The terms that the approver set for a wallet in one token. */
+export type TermsView = {
+  /** Whether the wallet may receive payments if the token has an allow-list. */
+  approved: boolean;
+  /** The wallet's class. */
+  class: number;
+  /** Credit limit: the maximum overdraft. */
+  credit: Amount;
+  /** Minimum balance that must remain in the wallet. */
+  floor: Amount;
+};
+export const TermsView: c.Codec<TermsView> = c.struct({ approved: c.bool, class: c.u8, credit: Amount, floor: Amount });
+
+/** A wallet's balance in one token. */
+export type BalanceView = {
+  /** Token id. */
+  token: TokenId;
+  /** Token symbol. */
+  symbol: string;
+  /** Decimal places of the token. */
+  decimals: number;
+  /** Balance in the token's smallest unit. It can be spent subject to the floor and any freezes. */
+  balance: Amount;
+  /** Amount reserved for open pending payments; not included in the balance. */
+  reserved: Amount;
+  /** Amount by which the wallet is overdrawn. If this is positive, the balance is zero. */
+  overdraft: Amount;
+  /** Sum of the open claims that the wallet owes. */
+  claims: Amount;
+  /** Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the floor plus the remaining credit. Zero while the wallet owes claims. */
+  available: Amount;
+  /** Direction of the payments that active freezes of the wallet, its owner or the token block. */
+  frozen: Direction | null;
+  /** The terms that the approver set for this wallet, if any. */
+  terms: TermsView | null;
+  /** Version of the wallet state. */
+  version: number;
+  /** Hash of the wallet state. */
+  state: Hash;
+};
+export const BalanceView: c.Codec<BalanceView> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, balance: Amount, reserved: c.or(Amount, "0"), overdraft: c.or(Amount, "0"), claims: c.or(Amount, "0"), available: c.or(Amount, "0"), frozen: c.option(Direction), terms: c.option(TermsView), version: c.u64, state: Hash });
+
+/** A wallet and its balances. */
+export type WalletView = {
+  /** Wallet id. */
+  id: WalletId;
+  /** The user who owns the wallet. */
+  owner: UserId;
+  /** Hash of the wallet's record. */
+  record: Hash;
+  /** The wallet's label, if any. */
+  label: LabelView | null;
+  /** Whether the wallet is closed. */
+  closed: boolean;
+  /** Balances, in ascending order of token id. A response has at most `PAGE_MAX`. */
+  balances: BalanceView[];
+  /** If the wallet has further balances, pass this as `from_token` to get them. */
+  next_token: TokenId | null;
+  /** The response reflects at least this block height. */
+  height: number;
+};
+export const WalletView: c.Codec<WalletView> = c.struct({ id: WalletId, owner: UserId, record: Hash, label: c.option(LabelView), closed: c.bool, balances: c.list(BalanceView), next_token: c.option(TokenId), height: c.u64 });
+
+/** The kind of an account. */
+export type AccountKind = "balance" | "reserved" | "issuance" | "netting" | "clearing";
+export const AccountKind: c.Codec<AccountKind> = c.union(["balance", null], ["reserved", null], ["issuance", null], ["netting", null], ["clearing", null]);
+
+/** The side of a posting that an account is on. */
+export type Side = "debit" | "credit";
+export const Side: c.Codec<Side> = c.union(["debit", null], ["credit", null]);
+
+/** The label that a transaction gave to one of its operations. */
+export type OperationLabel = {
+  /** The transaction's author, among whose payments the external id is unique. */
+  namespace: UserId;
+  /** The payment's id in the author's own system. */
+  external_id: string | null;
+  /** The category. */
+  category: string | null;
+  /** The metadata. */
+  metadata: { [key: string]: string };
+};
+export const OperationLabel: c.Codec<OperationLabel> = c.struct({ namespace: UserId, external_id: c.option(c.string), category: c.option(c.string), metadata: c.map(c.string) });
+
+/** An amount with a sign, from −(2¹²⁸ − 1) to 2¹²⁸ − 1: a balance less an overdraft, or a change. The JSON form is a string of decimal digits, after a `-` if it is negative. */
+export type SignedAmount = bigint;
+export const SignedAmount: c.Codec<SignedAmount> = c.signedAmount;
+
+/** One side of a posting. `height`, `position`, `posting` and `direction` identify it. */
+export type JournalEntry = {
+  /** Id of the transaction; the chain id for a balance of the genesis. */
+  transaction_id: TransactionId;
+  /** Height of the block. */
+  height: number;
+  /** Position of the transaction in the block. */
+  position: number;
+  /** Zero-based index of the operation. */
+  operation: number;
+  /** Zero-based number of the posting in the transaction. */
+  posting: number;
+  /** Time of the block, in milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+  /** The date of `time_ms` in the statement's time zone, and elsewhere in UTC. */
+  value_date: string;
+  /** The wallet; null unless the account is `balance` or `reserved`. */
+  wallet: WalletId | null;
+  /** Token id. */
+  token: TokenId;
+  /** Token symbol. */
+  symbol: string;
+  /** Decimal places of the token. */
+  decimals: number;
+  /** The account that changed. */
+  account: AccountKind;
+  /** `debit` if money left the account, `credit` if it arrived. */
+  direction: Side;
+  /** The amount; never zero. */
+  amount: Amount;
+  /** The rule that moved the money. */
+  kind: PostingKind;
+  /** The other side: a wallet id, a netting id, `issuance` or `clearing`. A hold and its release stay within the wallet. */
+  counterparty: string;
+  /** The payment's reference, or empty. */
+  reference: string;
+  /** The id of the hold, bundle, schedule, action, claim or refunded payment behind the posting. */
+  item: string | null;
+  /** The posting's id if it is a payment, which its receiver can refund. */
+  payment_id: PaymentId | null;
+  /** The payment that the posting refunds. */
+  refunded_payment: PaymentId | null;
+  /** The operation's label, if it has one that the client may read. Proofs do not cover it. */
+  label: OperationLabel | null;
+  /** The wallet's balance less its overdraft after this entry; null without a wallet. */
+  balance: SignedAmount | null;
+  /** The wallet's reserved funds after this entry; null without a wallet. */
+  reserved: Amount | null;
+};
+export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount: Amount, kind: PostingKind, counterparty: c.string, reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(OperationLabel), balance: c.option(SignedAmount), reserved: c.option(Amount) });
+
+/** A transaction in a final block. */
+export type TransactionView = {
+  /** Transaction id: the digest of the signed body. */
+  id: TransactionId;
+  /** Hash of the transaction record. */
+  hash: Hash;
+  /** Height of the block. */
+  height: number;
+  /** Position in the block. */
+  position: number;
+  /** Time of the block, in milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+  /** `ok`, or the code of the failure. */
+  result: ResultCode;
+  /** Zero-based index of the operation that failed. */
+  failed_operation: number | null;
+  /** The signed transaction. */
+  transaction: SignedTransaction;
+  /** The transaction record, which holds its hash links. `spent` needs the scope `read-all`. */
+  record: Record;
+  /** The record versions that the transaction created, as far as the client may read them. */
+  rows: Record[];
+  /** The journal entries, as far as the client may read their wallets. */
+  entries: JournalEntry[];
+  /** Zero-based indexes of the operations that the client may not read. If there are any, they and the salt are missing from `transaction`, whose signatures then do not verify. */
+  withheld_operations: number[];
+};
+export const TransactionView: c.Codec<TransactionView> = c.struct({ id: TransactionId, hash: Hash, height: c.u64, position: c.u32, time_ms: c.u64, result: ResultCode, failed_operation: c.option(c.u32), transaction: SignedTransaction, record: Record, rows: c.list(Record), entries: c.list(JournalEntry), withheld_operations: c.or(c.list(c.u32), []) });
+
+/** A page of the rows of a table that relate to a user, wallet or token, newest first. */
+export type RecordPage = {
+  /** The latest version of each row, ordered by when the row became related to the subject, newest first. */
+  records: RecordView[];
+  /** Pass as `cursor` to get the next page; absent on the last page. */
+  next_cursor: string | null;
+};
+export const RecordPage: c.Codec<RecordPage> = c.struct({ records: c.list(RecordView), next_cursor: c.option(c.string) });
+
+/** A page of a wallet's journal in one token, oldest first. */
+export type JournalPage = {
+  /** The entries. A page can be shorter than its limit although more follow. */
+  entries: JournalEntry[];
+  /** Pass as `cursor` to get the next page; null on the last page. */
+  next_cursor: string | null;
+};
+export const JournalPage: c.Codec<JournalPage> = c.struct({ entries: c.list(JournalEntry), next_cursor: c.option(c.string) });
+
+/** A statement, or one page of a long one. The balances and totals are those of the page. */
+export type Statement = {
+  /** The wallet. */
+  wallet: WalletId;
+  /** Token id. */
+  token: TokenId;
+  /** Token symbol. */
+  symbol: string;
+  /** Decimal places of the token. */
+  decimals: number;
+  /** The first date, if one was given. */
+  from: string | null;
+  /** The last date, if one was given. */
+  to: string | null;
+  /** The IANA time zone of the dates. */
+  time_zone: string;
+  /** The start of the period, in milliseconds since 1970-01-01 UTC. */
+  from_ms: number;
+  /** The first millisecond after the period. */
+  to_ms: number;
+  /** The balance less the overdraft before the first entry. */
+  opening_balance: SignedAmount;
+  /** The reserved funds before the first entry. */
+  opening_reserved: Amount;
+  /** The sum of the debits of the account `balance`. */
+  total_debits: Amount;
+  /** The sum of the credits of the account `balance`. */
+  total_credits: Amount;
+  /** The balance less the overdraft after the last entry. */
+  closing_balance: SignedAmount;
+  /** The reserved funds after the last entry. */
+  closing_reserved: Amount;
+  /** The entries, oldest first. */
+  entries: JournalEntry[];
+  /** Whether this is the last page and the ledger has a block after the period, so that no entry can be added. */
+  is_final: boolean;
+  /** Pass as `cursor`, with the same other parameters, to get the next page; null on the last. */
+  next_cursor: string | null;
+};
+export const Statement: c.Codec<Statement> = c.struct({ wallet: WalletId, token: TokenId, symbol: c.string, decimals: c.u8, from: c.option(c.string), to: c.option(c.string), time_zone: c.string, from_ms: c.u64, to_ms: c.u64, opening_balance: SignedAmount, opening_reserved: Amount, total_debits: Amount, total_credits: Amount, closing_balance: SignedAmount, closing_reserved: Amount, entries: c.list(JournalEntry), is_final: c.bool, next_cursor: c.option(c.string) });
+
+/** A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. */
+export type PaymentView = {
+  /** Payment id. */
+  id: PaymentId;
+  /** Id of the transaction. */
+  transaction_id: TransactionId;
+  /** Height of the block. */
+  height: number;
+  /** Time of the block, in milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+  /** Zero-based index of the operation. */
+  operation: number;
+  /** The rule that made the payment. */
+  kind: PostingKind;
+  /** Token id. */
+  token: TokenId;
+  /** Token symbol. */
+  symbol: string;
+  /** Decimal places of the token. */
+  decimals: number;
+  /** The wallet that paid. */
+  from: WalletId;
+  /** The wallet that was paid. */
+  to: WalletId;
+  /** The amount, without the fee. */
+  amount: Amount;
+  /** The fee that the payer paid on top. */
+  fee: Amount;
+  /** The sum of the refunds so far. */
+  refunded: Amount;
+  /** The reference, or empty. */
+  reference: string;
+  /** The id of the hold, bundle or schedule that made the payment. */
+  item: string | null;
+  /** The operation's label, if it has one that the client may read. */
+  label: OperationLabel | null;
+  /** The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. */
+  evidence: string | null;
+};
+export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, amount: Amount, fee: Amount, refunded: Amount, reference: c.string, item: c.option(c.string), label: c.option(OperationLabel), evidence: c.option(c.string) });
+
+/** The result of a search by external id. */
+export type PaymentPage = {
+  /** The transaction that assigned the external id; null if none did. */
+  transaction_id: TransactionId | null;
+  /** The payments of the labelled operation, or of the hold or bundle that it created. There are none if it is an issue, a redemption, a refund, interest or a schedule. */
+  payments: PaymentView[];
+};
+export const PaymentPage: c.Codec<PaymentPage> = c.struct({ transaction_id: c.option(TransactionId), payments: c.list(PaymentView) });
+
+/** The accounts of one kind and category. */
+export type TrialBalanceLine = {
+  /** The kind of the accounts. */
+  account: AccountKind;
+  /** The category of the wallets, or else of their owners; null if neither has one. */
+  category: string | null;
+  /** The number of accounts whose balance is not zero. */
+  accounts: number;
+  /** The sum of the debit balances: overdrafts, or the supply for `issuance`. */
+  debit: Amount;
+  /** The sum of the credit balances: the money that the accounts hold. */
+  credit: Amount;
+};
+export const TrialBalanceLine: c.Codec<TrialBalanceLine> = c.struct({ account: AccountKind, category: c.option(c.string), accounts: c.u64, debit: Amount, credit: Amount });
+
+/** The balances of all accounts of one token at one height, summed by category. */
+export type TrialBalance = {
+  /** Token id. */
+  token: TokenId;
+  /** Token symbol. */
+  symbol: string;
+  /** Decimal places of the token. */
+  decimals: number;
+  /** The balances are those at the end of the block at this height. */
+  height: number;
+  /** Time of that block, in milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+  /** The lines, by account and then by category. */
+  lines: TrialBalanceLine[];
+  /** The sum of the debit balances. */
+  total_debit: Amount;
+  /** The sum of the credit balances, which equals `total_debit`. */
+  total_credit: Amount;
+};
+export const TrialBalance: c.Codec<TrialBalance> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, height: c.u64, time_ms: c.u64, lines: c.list(TrialBalanceLine), total_debit: Amount, total_credit: Amount });
+
+/** A place in the sequence of events: `HEIGHT-POSITION-PART` for an event, or `HEIGHT` for the end of a block. `0` is before the first event. */
+export type EventId = string;
+export const EventId: c.Codec<EventId> = c.eventId;
+
+/** The type of an event. */
+export type EventType = "transaction.succeeded" | "transaction.failed";
+export const EventType: c.Codec<EventType> = c.union(["transaction.succeeded", null], ["transaction.failed", null]);
+
+/** A recorded transaction, or one part of a transaction with many journal entries. */
+export type Event = {
+  /** `HEIGHT-POSITION-PART`. Resume after it, and use it to recognise a repeated delivery. */
+  id: EventId;
+  /** Whether the transaction succeeded. */
+  type: EventType;
+  /** Id of the transaction. */
+  transaction_id: TransactionId;
+  /** Height of the block. */
+  height: number;
+  /** Time of the block, in milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+  /** The transaction's author. */
+  author: UserId;
+  /** The transaction's idempotency key, if it has one and the client may read its author. */
+  idempotency_key: string | null;
+  /** `ok`, or the code of the failure. */
+  result: ResultCode;
+  /** Zero-based index of the operation that failed. */
+  failed_operation: number | null;
+  /** The journal entries that the client may read; with a wallet filter, those of that wallet. */
+  entries: JournalEntry[];
+  /** Whether the next event holds further entries of the same transaction. */
+  continued: boolean;
+};
+export const Event: c.Codec<Event> = c.struct({ id: EventId, type: EventType, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, author: UserId, idempotency_key: c.option(c.string), result: ResultCode, failed_operation: c.option(c.u32), entries: c.list(JournalEntry), continued: c.bool });
+
+/** A page of events, oldest first. */
+export type EventPage = {
+  /** Chain id. Event ids mean nothing on another ledger. */
+  chain: ChainId;
+  /** The events. A page can be empty although later ones are not. */
+  events: Event[];
+  /** Pass as `after` to get the next page, now or later. It also passes filtered events. */
+  next_after: EventId;
+  /** Whether the node has further blocks or events to examine. */
+  has_more: boolean;
+  /** Height of the node's newest final block. */
+  height: number;
+};
+export const EventPage: c.Codec<EventPage> = c.struct({ chain: ChainId, events: c.list(Event), next_after: EventId, has_more: c.bool, height: c.u64 });
+
+/** The body of a webhook request, or of an AMQP or MQTT message. */
+export type Notification = {
+  /** The event's type. */
+  type: EventType;
+  /** The time of the event's block, in RFC 3339. */
+  timestamp: string;
+  /** The event. */
+  data: Event;
+};
+export const Notification: c.Codec<Notification> = c.struct({ type: EventType, timestamp: c.string, data: Event });
+
+/** A time zone and its rule. */
+export type TimeZoneView = {
+  /** The IANA name. */
+  name: string;
+  /** The POSIX TZ rule, for the `time_zone` of a schedule. */
+  rule: string;
+};
+export const TimeZoneView: c.Codec<TimeZoneView> = c.struct({ name: c.string, rule: c.string });

@@ -1,0 +1,97 @@
+/**
+ * The table and key of each record, as in section 6 of `spec/format.md`. Keys are in hexadecimal.
+ */
+
+import { utf8ToBytes } from "@noble/hashes/utils.js";
+import { encode } from "../codec.js";
+import { digest, idBytes } from "../ids.js";
+import { type LabelSubject, type Record, Role, type RowKey, type Table, type WalletId } from "../ledger.js";
+import { bigEndian } from "./table-key.js";
+
+/** The rows of a table with `from` ≤ key ≤ `to`. */
+export interface KeyRange {
+  table: Table;
+  from: RowKey;
+  to: RowKey;
+}
+
+export const partitionOf = (key: RowKey) => parseInt(key.slice(0, 2), 16) >> 2;
+
+const pad = (...parts: string[]): RowKey => parts.join("").padEnd(64, "0");
+const item = (...parts: (Uint8Array | string)[]) => digest("kanjo/item/1", ...parts);
+const NO_ID = "0".repeat(32);
+
+export const idKey = (id: string) => pad(idBytes(id));
+export const tokenKey = (token: number) => pad(bigEndian(token, 4));
+export const balanceKey = (wallet: WalletId, token: number) => pad(idBytes(wallet), bigEndian(token, 4));
+
+/** Returns the 16 bytes and the kind of something that has a label. */
+function subjectOf(subject: LabelSubject): [id: string, kind: string] {
+  if ("payment" in subject) return [subject.payment.transaction.slice(0, 32), "02"];
+  return "user" in subject ? [idBytes(subject.user), "00"] : [idBytes(subject.wallet), "01"];
+}
+
+/** Returns the table and the key of a row. */
+export function locate(row: Exclude<Record, { table: "transaction" }>): [Table, RowKey] {
+  switch (row.table) {
+    case "user":
+    case "wallet":
+    case "bundle":
+    case "schedule":
+    case "action":
+    case "claim":
+    case "netting":
+      return [`${row.table}s`, idKey(row.id)];
+    case "pending":
+      return ["pending_payments", idKey(row.id)];
+    case "quota":
+    case "suspension":
+      return [`${row.table}s`, idKey(row.user)];
+    case "closure":
+      return ["closures", idKey(row.wallet)];
+    case "token":
+      return ["tokens", tokenKey(row.id)];
+    case "wallet_state":
+      return ["wallet_states", balanceKey(row.wallet, row.token)];
+    case "terms":
+      return ["terms", balanceKey(row.wallet, row.token)];
+    case "authority": {
+      const scope = "token" in row.scope ? `${bigEndian(row.scope.token, 4)}00` : `${idBytes(row.scope.user)}01`;
+      return ["authorities", pad(scope, bigEndian(encode(Role, row.role)[0]!, 1))];
+    }
+    case "freeze": {
+      const { target } = row;
+      const owner =
+        target === "token"
+          ? `${NO_ID}02`
+          : "user" in target
+            ? `${idBytes(target.user)}01`
+            : `${idBytes(target.wallet)}00`;
+      return ["freezes", pad(owner, bigEndian(row.token, 4))];
+    }
+    case "reversal":
+      return ["reversals", item(row.original, utf8ToBytes("reversal"), bigEndian(row.token, 4))];
+    case "attribute":
+      return ["attributes", idBytes(row.user) + item(utf8ToBytes(`attribute${row.name}`)).slice(0, 32)];
+    case "membership":
+      return ["memberships", pad(bigEndian(row.epoch, 8))];
+    case "relation":
+      return ["relations", pad(bigEndian(row.number, 4))];
+    case "row":
+      return ["rows", row.key];
+    case "netting_account":
+      return ["netting_accounts", pad(idBytes(row.netting), bigEndian(row.number, 2))];
+    case "netting_limit": {
+      const to = row.to ? `01${idBytes(row.to)}` : `00${NO_ID}`;
+      return ["netting_limits", item(idBytes(row.from), utf8ToBytes("netting limit"), bigEndian(row.token, 4), to)];
+    }
+    case "label":
+      return ["labels", pad(...subjectOf(row.subject))];
+    case "external_id": {
+      const hash = digest("kanjo/ext-id/1", subjectOf(row.subject)[1], utf8ToBytes(row.external_id));
+      return ["external_ids", hash.slice(0, 32) + idBytes(row.namespace)];
+    }
+    case "refund":
+      return ["refunds", row.payment.slice(0, 56) + bigEndian(Number(row.payment.slice(65)), 4)];
+  }
+}

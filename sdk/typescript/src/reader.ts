@@ -1,0 +1,247 @@
+/**
+ * Queries. They return the node's answers, unproven, with the field names of the HTTP API and with
+ * amounts as `bigint` in smallest units. They see every transaction that this client has submitted.
+ */
+
+import type { Cancellable } from "./arguments.js";
+import { type Codec, parseField, string } from "./codec.js";
+import { ApiError, InvalidArgumentError, refuseUnknown } from "./errors.js";
+import { subscribe } from "./events.js";
+import * as ledger from "./ledger.js";
+import { TransactionId, UserId, WalletId } from "./ledger.js";
+import { Token, type TokenInput } from "./money.js";
+import { checkPageCount, type Period } from "./period.js";
+import { receiptOf } from "./submitter.js";
+import type { Receipt } from "./transaction.js";
+import { type Query, readText, type Transport } from "./transport.js";
+
+/** An external id is unique only in the namespace of the user who assigned it. */
+export interface ExternalId extends Cancellable {
+  externalId: string;
+  namespace: UserId;
+}
+
+export interface Paging extends Cancellable {
+  /** The number of items to ask for in each request. */
+  pageSize?: number;
+}
+
+export interface AccountFilter extends Paging, Partial<ExternalId> {
+  category?: string;
+}
+
+export interface StatementOptions extends Period, Cancellable {
+  token: TokenInput;
+}
+
+export interface EventOptions extends Cancellable {
+  /**
+   * The id of the last event that you handled, or `"0"` for all. Default: from the first `next()`
+   * on.
+   */
+  after?: ledger.EventId;
+  /** Only the transactions and entries of this wallet. */
+  wallet?: WalletId;
+}
+
+const tokenName = (token: TokenInput) => (token instanceof Token ? token.id : token);
+
+/** Returns the signal of options that have no other members. */
+export function signalOf({ signal, ...rest }: Cancellable = {}): AbortSignal | undefined {
+  refuseUnknown(rest);
+  return signal;
+}
+
+function searchQuery({ externalId, namespace }: ExternalId): Query {
+  return {
+    external_id: parseField("externalId", string, externalId),
+    namespace: parseField("namespace", UserId, namespace),
+  };
+}
+
+/** The queries of a {@link Kanjo} client. They throw {@link ApiError}, or `UnreachableError`. */
+export class Reader {
+  readonly #transport: Transport;
+
+  /** @internal */
+  constructor(transport: Transport) {
+    this.#transport = transport;
+  }
+
+  #get<T>(codec: Codec<T>, path: string, query: Query, options?: Cancellable): Promise<T> {
+    return this.#transport.get(codec, `/v1/${path}`, query, signalOf(options));
+  }
+
+  async *#pages<Page extends { next_cursor: string | null }>(
+    codec: Codec<Page>,
+    path: string,
+    query: Query,
+    options: Paging,
+  ) {
+    const { pageSize: limit, ...rest } = options;
+    let cursor: string | null = null;
+    do {
+      const page: Page = await this.#get(codec, path, { ...query, limit, cursor }, rest);
+      yield page;
+      cursor = page.next_cursor;
+    } while (cursor !== null);
+  }
+
+  async status(options?: Cancellable): Promise<ledger.Status> {
+    return this.#get(ledger.Status, "status", {}, options);
+  }
+
+  async user(id: UserId, options?: Cancellable): Promise<ledger.UserView> {
+    return this.#get(ledger.UserView, `users/${parseField("id", UserId, id)}`, {}, options);
+  }
+
+  /** Returns a wallet with up to 1,000 balances, from the token number `fromToken` on. */
+  async wallet(
+    id: WalletId,
+    { fromToken, ...options }: { fromToken?: number } & Cancellable = {},
+  ): Promise<ledger.WalletView> {
+    return this.#get(
+      ledger.WalletView,
+      `wallets/${parseField("id", WalletId, id)}`,
+      { from_token: fromToken },
+      options,
+    );
+  }
+
+  async transaction(id: TransactionId, options?: Cancellable): Promise<ledger.TransactionView> {
+    return this.#get(ledger.TransactionView, `transactions/${parseField("id", TransactionId, id)}`, {}, options);
+  }
+
+  /** Returns a payment, by its id or by that of a transaction with exactly one payment. */
+  async payment(id: string, options?: Cancellable): Promise<ledger.PaymentView> {
+    const asked = parseField("payment", id?.length === 64 ? TransactionId : ledger.PaymentId, id);
+    const payment = await this.#get(ledger.PaymentView, `payments/${asked}`, {}, options);
+    if (payment.id === asked || payment.id.startsWith(`${asked}-`)) return payment;
+    throw new ApiError("bad_response", "The node answered with another payment.", 200);
+  }
+
+  async findPayment({ externalId, namespace, ...options }: ExternalId): Promise<ledger.PaymentView | null> {
+    return (
+      (await this.#get(ledger.PaymentPage, "payments", searchQuery({ externalId, namespace }), options)).payments[0] ??
+      null
+    );
+  }
+
+  async findUser(search: ExternalId): Promise<ledger.UserSummary | null> {
+    searchQuery(search);
+    return (await this.users(search).next()).value ?? null;
+  }
+
+  async findWallet(search: ExternalId): Promise<ledger.WalletSummary | null> {
+    searchQuery(search);
+    return (await this.wallets(search).next()).value ?? null;
+  }
+
+  /** Yields the users that match all filters. */
+  async *users(filter: AccountFilter & { sponsor?: UserId } = {}): AsyncGenerator<ledger.UserSummary, void> {
+    const { externalId: external_id, namespace, category, sponsor, ...paging } = filter;
+    const query = { external_id, namespace, category, sponsor };
+    for await (const page of this.#pages(ledger.UserPage, "users", query, paging)) yield* page.users;
+  }
+
+  /** Yields the wallets that match all filters. */
+  async *wallets(filter: AccountFilter & { owner?: UserId } = {}): AsyncGenerator<ledger.WalletSummary, void> {
+    const { externalId: external_id, namespace, category, owner, ...paging } = filter;
+    const query = { external_id, namespace, category, owner };
+    for await (const page of this.#pages(ledger.WalletPage, "wallets", query, paging)) yield* page.wallets;
+  }
+
+  /** Yields all journal entries of a wallet in a token, oldest first. */
+  async *journal(
+    wallet: WalletId,
+    { token, ...paging }: { token: TokenInput } & Paging,
+  ): AsyncGenerator<ledger.JournalEntry, void> {
+    const path = `wallets/${parseField("wallet", WalletId, wallet)}/journal`;
+    const query = { token: tokenName(token) };
+    for await (const page of this.#pages(ledger.JournalPage, path, query, paging)) yield* page.entries;
+  }
+
+  /** Returns a whole statement, with all its pages joined. */
+  async statement(
+    wallet: WalletId,
+    { token, from, to, timeZone, ...options }: StatementOptions,
+  ): Promise<ledger.Statement> {
+    const path = `wallets/${parseField("wallet", WalletId, wallet)}/statement`;
+    const pages: ledger.Statement[] = [];
+    const query = { token: tokenName(token), from, to, time_zone: timeZone };
+    for await (const page of this.#pages(ledger.Statement, path, query, options)) {
+      checkPageCount(pages.length);
+      pages.push(page);
+    }
+    const { opening_balance, opening_reserved } = pages[0]!;
+    const sum = (total: "total_debits" | "total_credits") => pages.reduce((sum, page) => sum + page[total], 0n);
+    const totals = { total_debits: sum("total_debits"), total_credits: sum("total_credits") };
+    return {
+      ...pages.at(-1)!,
+      opening_balance,
+      opening_reserved,
+      ...totals,
+      entries: pages.flatMap((page) => page.entries),
+    };
+  }
+
+  /** Returns a whole statement as CSV, with decimal amounts. */
+  async statementCsv(wallet: WalletId, { token, from, to, timeZone, ...options }: StatementOptions): Promise<string> {
+    const path = `/v1/wallets/${parseField("wallet", WalletId, wallet)}/statement`;
+    const query = { token: tokenName(token), from, to, time_zone: timeZone, format: "csv" };
+    const pages: string[] = [];
+    for (let cursor: string | undefined; ;) {
+      const text = await this.#transport.open(path, { ...query, cursor }, signalOf(options), readText);
+      // No field has a line break, and the header and the rows with balances have no quoted field.
+      const rows = text.split(/(?<=\n)/);
+      const last = (column: string) => rows.at(-1)?.split(",")[rows[0]?.split(",").indexOf(column) ?? -1];
+      cursor = last("kind") === "carried_forward" ? last("item") : undefined;
+      pages.push(rows.slice(pages.length > 0 ? 2 : 0, cursor ? -1 : undefined).join(""));
+      if (!cursor) return pages.join("");
+      checkPageCount(pages.length);
+    }
+  }
+
+  /** Returns the balances of all accounts of a token, summed by category. */
+  async trialBalance(token: TokenInput, options?: Cancellable): Promise<ledger.TrialBalance> {
+    return this.#get(ledger.TrialBalance, "trial-balance", { token: tokenName(token) }, options);
+  }
+
+  /** Returns the POSIX TZ rule of an IANA time zone, which is what a schedule stores. */
+  async timeZoneRule(name: string, options?: Cancellable): Promise<string> {
+    return (await this.#get(ledger.TimeZoneView, "time-zones", { name }, options)).rule;
+  }
+
+  /**
+   * Returns the receipt of a transaction, or throws its `FailedError`. `null` means that it is not
+   * final on this node; it can still be recorded until its validity ends.
+   */
+  async outcome(id: TransactionId, options?: Cancellable): Promise<Receipt | null> {
+    const ids = parseField("id", TransactionId, id);
+    const [outcome] = (await this.#get(ledger.BatchSubmitResponse, "transactions", { ids }, options)).outcomes;
+    return outcome?.outcome === "recorded" ? receiptOf(outcome) : null;
+  }
+
+  /**
+   * Like {@link Reader.outcome}, for the first transaction that `user` sent with an idempotency
+   * key.
+   */
+  async outcomeOfKey(user: UserId, key: string, options?: Cancellable): Promise<Receipt | null> {
+    // A URL cannot have these as a segment, even percent-encoded.
+    if (/^\.{0,2}$/.test(parseField("key", string, key))) throw new InvalidArgumentError("key", "cannot be looked up");
+    const path = `users/${parseField("user", UserId, user)}/idempotency-keys/${encodeURIComponent(key)}`;
+    const outcome = await this.#get(ledger.SubmitOutcome, path, {}, options).catch((error: unknown) => {
+      if (error instanceof ApiError && error.code === "unknown_idempotency_key") return null;
+      throw error;
+    });
+    return outcome?.outcome === "recorded" ? receiptOf(outcome) : null;
+  }
+
+  /**
+   * Yields the event of each recorded transaction, in the ledger's order, until you leave the loop
+   * or abort the signal. It reconnects by itself, to any node, without a gap or a repeat.
+   */
+  async *events({ after, wallet, ...options }: EventOptions = {}): AsyncGenerator<ledger.Event, void> {
+    yield* subscribe(this.#transport, { after, wallet }, signalOf(options));
+  }
+}

@@ -1,0 +1,177 @@
+//! Runs the SDK conformance scenario (`spec/conformance.md`) against a cluster of real processes.
+//!
+//! # Invariants
+//! - A driver never sees an expectation, so it cannot pass by repeating one.
+//! - What an SDK reports about the failover is compared with the nodes' own answers.
+
+mod driver;
+
+use crate::{checkout, get};
+use driver::Driver;
+use jiff::{SignedDuration, Timestamp};
+use kanjo_harness::{Harness, signal, wait};
+use serde_json::{Map, Value, json};
+use std::process::Command;
+
+/// Payments that must be recorded before the leader is killed, and again after it.
+const PAYMENTS_PER_PHASE: u64 = 100;
+/// Payments in flight at the same time.
+const CONCURRENCY: u64 = 16;
+
+/// Starts a cluster, and runs the scenario through the driver that `command` starts.
+pub fn run(command: Command) {
+    let temporary = tempfile::tempdir().expect("a directory");
+    let mut harness = Harness::new(temporary.path());
+    let cluster = harness.dev(&["--no-gateway"]);
+    let mut nodes = harness.apis.clone();
+    nodes.rotate_left(leader(&harness));
+    let (now, day) = (Timestamp::now(), SignedDuration::from_hours(24));
+    let setup = json!({
+        "nodes": nodes,
+        "genesis": harness.dir.join("node-1/genesis.json"),
+        "operator_key": harness.home.join("keys/operator.json"),
+        // Far enough from today in every time zone.
+        "past": (now - day).strftime("%F").to_string(),
+        "future": (now + day * 2).strftime("%F").to_string(),
+        "later": (now + day).as_millisecond(),
+    });
+    let mut saved = json!({ "setup": setup });
+    let mut driver = Driver::start(command);
+    let scenario =
+        std::fs::read_to_string(checkout("spec/conformance.json")).expect("the scenario");
+    for step in serde_json::from_str::<Vec<Value>>(&scenario).expect("a list of steps") {
+        let Value::Object(step) = substitute(step, &saved) else { panic!("a step is an object") };
+        if step["call"] == "failover" {
+            fail_over(&mut driver, &step, &harness, &cluster.announcement);
+        } else {
+            perform(&mut driver, step, &mut saved);
+        }
+    }
+    driver.finish();
+    cluster.stop();
+}
+
+fn leader(harness: &Harness) -> usize {
+    let mut leader = None;
+    wait("a leader is elected", || {
+        leader = harness.status(0)["leader"].as_u64();
+        leader.is_some()
+    });
+    leader.expect("a leader") as usize
+}
+
+/// Replaces each string `$name/member` by that part of a saved result.
+fn substitute(value: Value, saved: &Value) -> Value {
+    match value {
+        Value::String(text) if text.starts_with('$') => {
+            let found = saved.pointer(&text.replacen('$', "/", 1));
+            found.unwrap_or_else(|| panic!("{text} is not in {saved}")).clone()
+        }
+        Value::Array(items) => items.into_iter().map(|item| substitute(item, saved)).collect(),
+        Value::Object(members) => {
+            members.into_iter().map(|(name, member)| (name, substitute(member, saved))).collect()
+        }
+        other => other,
+    }
+}
+
+/// Returns whether `found` equals `expected`, apart from further members of objects.
+fn matches(expected: &Value, found: &Value) -> bool {
+    match (expected, found) {
+        (Value::Object(expected), Value::Object(_)) => {
+            expected.iter().all(|(name, member)| matches(member, &found[name]))
+        }
+        (Value::Array(expected), Value::Array(found)) => {
+            expected.len() == found.len() && expected.iter().zip(found).all(|(a, b)| matches(a, b))
+        }
+        _ => expected == found,
+    }
+}
+
+fn perform(driver: &mut Driver, mut step: Map<String, Value>, saved: &mut Value) {
+    let [_, expect, any_order, error, save] =
+        ["note", "expect", "any_order", "error", "save"].map(|name| step.remove(name));
+    let request = Value::Object(step);
+    if let Some(error) = error {
+        let (kind, code) = error.as_str().and_then(|text| text.split_once(' ')).expect("KIND CODE");
+        let expected = json!({ "error": { "kind": kind, "code": code } });
+        return assert_eq!(driver.try_call(&request), expected, "{request}");
+    }
+    let mut result = driver.call(&request);
+    if let Some(mut expected) = expect {
+        if any_order.is_some() {
+            for list in [&mut expected, &mut result] {
+                list.as_array_mut().expect("a list").sort_by_key(Value::to_string);
+            }
+        }
+        assert!(matches(&expected, &result), "{request}\nexpected {expected}\n   found {result}");
+    }
+    if let Some(Value::String(name)) = save {
+        saved[name] = result;
+    }
+}
+
+/// Kills the leader under load, and checks that no payment or event was lost or repeated.
+fn fail_over(driver: &mut Driver, step: &Map<String, Value>, harness: &Harness, cluster: &Value) {
+    let text = |name: &str| step[name].as_str().expect("a string");
+    let (wallet, token, units) =
+        (text("to"), text("token"), step["units"].as_u64().expect("units"));
+    let leader = leader(harness);
+    let survivor = &harness.apis[(leader + 1) % 3];
+    let paid = || {
+        let view = get(&format!("{survivor}/v1/wallets/{wallet}"))?;
+        Some(view["balances"][0]["balance"].as_str()?.parse::<u64>().ok()? / units)
+    };
+    driver.call(&json!({ "call": "subscribe", "wallet": wallet, "after": "0" }));
+    driver.call(&json!({
+        "call": "start_payments", "by": step["by"], "to": wallet, "amount": step["amount"],
+        "token": token, "concurrency": CONCURRENCY,
+    }));
+    let mut before = None;
+    wait("payments are recorded", || {
+        before = paid();
+        before >= Some(PAYMENTS_PER_PHASE)
+    });
+    signal("-KILL", cluster["nodes"][leader]["pid"].as_u64().expect("a process id"));
+    wait("the survivors elect a leader", || {
+        let status = get(&format!("{survivor}/v1/cluster")).unwrap_or_default();
+        before = paid();
+        before.is_some() && status["leader"].as_u64().is_some_and(|now| now != leader as u64)
+    });
+    wait("payments continue", || paid() >= before.map(|count| count + PAYMENTS_PER_PHASE));
+    let mut reported = ids(driver.call(&json!({ "call": "stop_payments" })));
+    wait("the survivor has every reported payment", || paid() >= Some(reported.len() as u64));
+
+    let mut recorded = journal(&format!("{survivor}/v1/wallets/{wallet}/journal?token={token}"));
+    let events = ids(driver.call(&json!({ "call": "events", "count": recorded.len() })));
+    assert_eq!(events, recorded, "the subscription lost, repeated or reordered events");
+    reported.sort();
+    recorded.sort();
+    assert_eq!(reported, recorded, "the ledger has other payments than the SDK reported");
+    assert_eq!(paid(), Some(reported.len() as u64), "the balance is not the sum of the payments");
+    let statement = driver.call(&json!({
+        "call": "prove_statement", "wallet": wallet, "token": token,
+        "from": "2020-01-01", "to": "2999-12-31", "time_zone": "UTC",
+    }));
+    let closing = (units * reported.len() as u64).to_string();
+    assert_eq!(statement, json!({ "opening": "0", "closing": closing, "entries": reported.len() }));
+}
+
+fn ids(list: Value) -> Vec<String> {
+    serde_json::from_value(list).expect("a list of ids")
+}
+
+/// Returns the transaction id of every entry of the journal at `url`, oldest first.
+fn journal(url: &str) -> Vec<String> {
+    let (mut ids, mut next) = (Vec::new(), Some(url.to_owned()));
+    while let Some(page_url) = next {
+        let mut page = Value::Null;
+        wait("a page of the journal", || get(&page_url).map(|found| page = found).is_some());
+        let entries = page["entries"].as_array().expect("entries").iter();
+        ids.extend(
+            entries.map(|entry| entry["transaction_id"].as_str().expect("an id").to_owned()),
+        );
+        next = page["next_cursor"].as_str().map(|cursor| format!("{url}&cursor={cursor}"));
+    }
+    ids
+}

@@ -1,0 +1,270 @@
+//! The REST API of the manager that `kanjo dev` starts.
+
+use super::{App, funding, kanjo, with, yen};
+use kanjo_apps::{DevLedger, output};
+use serde_json::{Value, json};
+
+fn start() -> (DevLedger, App) {
+    let dev = DevLedger::start(&[]);
+    let app = App::of(&dev);
+    app.open_accounts();
+    (dev, app)
+}
+
+/// Asserts that `whole` has all the members of `part`.
+#[track_caller]
+fn assert_includes(whole: &Value, part: &Value) {
+    part.as_object()
+        .unwrap()
+        .iter()
+        .for_each(|(name, value)| assert_eq!(&whole[name], value, "{name} in {whole}"));
+}
+
+#[test]
+fn what_was_posted_can_be_read_back() {
+    let (dev, app) = start();
+    let order = with(with(yen("300"), "external_id", "order-1"), "metadata", json!({ "sku": "7" }));
+    let payment = app.post("payments", "", order.clone());
+    app.post("payments", "", order).is(422, "external_id_taken");
+    let hold = app.post("holds", "", with(yen("200"), "external_id", "fuel"));
+    let (hold_path, id) = (format!("holds/{}", hold.id()), payment.id());
+    assert_eq!(app.get(&hold_path).ok(), hold.ok());
+    let capture = app.post(&format!("{hold_path}/capture"), "", json!({ "amount": "150" }));
+    assert_includes(
+        &app.get("holds?external_id=fuel").ok()["holds"][0],
+        &json!({ "status": "captured", "captured": "150" }),
+    );
+    let refund = app.post("refunds", "", json!({ "payment": id, "amount": "100" }));
+    app.post("refunds", "", json!({ "payment": id, "amount": "201" }))
+        .is(422, "refund_exceeds_payment");
+    app.post("refunds", "", json!({ "payment": refund.id() })).is(422, "not_refundable");
+    let rest = app.post("refunds", "", json!({ "payment": capture.id() }));
+    assert_eq!(rest.ok()["amount"], "150");
+    let (top_up, withdrawal) =
+        (app.post("top-ups", "", funding("1")), app.post("withdrawals", "", funding("801")));
+    for made in [&payment, &capture, &refund, &top_up, &withdrawal] {
+        assert_includes(&app.get(&format!("payments/{}", made.id())).ok(), &made.ok());
+    }
+    let found = app.get("payments?external_id=order-1").ok();
+    assert_includes(
+        &found["payments"][0],
+        &json!({ "id": id, "refunded": "100", "metadata": { "sku": "7" } }),
+    );
+
+    let statement = app.get("customers/alice/statement?token=JPY&time_zone=Asia/Tokyo").ok();
+    assert_includes(
+        &statement,
+        &json!({ "opening_balance": "0", "total_credits": "1301", "closing_balance": "0" }),
+    );
+    assert!(app.get("customers/shop/statement?token=JPY&format=csv").text.contains("order-1"));
+    app.post("customers/shop/close", "", json!({})).is(422, "wallet_not_empty");
+    let alice = app.post("customers/alice/close", "", json!({})).id();
+    assert_includes(
+        &app.get(&format!("customers/{alice}")).ok(),
+        &json!({ "external_id": "alice", "closed": true }),
+    );
+    app.post("top-ups", "", funding("1")).is(422, "wallet_closed");
+
+    // The operator has registered bob too, but does not hold his key.
+    kanjo(&dev, "key new bob --no-passphrase");
+    let bob =
+        kanjo(&dev, "user create bob --key bob --with-wallet --sponsor operator")["user"].clone();
+    app.get(&format!("customers/{}", bob.as_str().unwrap())).is(404, "unknown_customer");
+    app.post("customers/shop", "", json!({ "category": "merchant" })).ok();
+    assert_eq!(app.get("customers").ok()["customers"].as_array().unwrap().len(), 2);
+    let merchants = app.get("customers?category=merchant").ok()["customers"].clone();
+    assert_eq!((&merchants[0]["external_id"], &merchants[1]), (&json!("shop"), &Value::Null));
+}
+
+#[test]
+fn invalid_requests_are_refused_and_name_their_field() {
+    let (_dev, app) = start();
+    for (field, value, status, code) in [
+        ("amount", json!(12.5), 400, "bad_request"),
+        ("amount", json!("1e3"), 400, "bad_request"),
+        ("amount", json!("-1"), 400, "bad_request"),
+        ("amount", json!("1.5"), 422, "invalid_amount"),
+        ("amount", json!("9".repeat(40)), 422, "invalid_amount"),
+        ("amount", json!("0"), 422, "zero_amount"),
+        ("ammount", json!("1"), 400, "bad_request"),
+        ("token", json!("XXX"), 404, "unknown_token"),
+        ("token", json!("0"), 404, "unknown_token"),
+        ("from", json!("nobody"), 404, "unknown_customer"),
+        ("metadata", json!({ "note": "x".repeat(257) }), 422, "invalid_label"),
+    ] {
+        let reply = app.post("payments", "key", with(yen("1"), field, value));
+        reply.is(status, code);
+        assert_eq!(reply.json()["field"], field);
+    }
+    app.post("payments", "key", with(yen("1"), "reference", "x".repeat(70_000)))
+        .is(413, "too_large");
+    app.post("payments", &"k".repeat(256), yen("1")).is(400, "bad_request");
+    app.post("payments?dry_run=true", "", yen("1")).is(400, "bad_request");
+    app.post("customers", "", json!({ "external_id": "treasury" })).is(422, "invalid_label");
+    app.post("customers", "", json!({ "external_id": "alice" })).is(422, "external_id_taken");
+    App { key: String::new(), ..app.clone() }
+        .post("payments", "", yen("1"))
+        .is(401, "unauthenticated");
+    assert_eq!(app.balance("alice"), "1000");
+    assert!(
+        !app.post("payments", "key", yen("1")).is_replayed,
+        "a refusal does not use up the key"
+    );
+    let cents = app.post("top-ups", "", with(funding("12.50"), "token", "VSM")).ok();
+    assert_eq!(cents["amount"], "12.500000");
+}
+
+#[test]
+fn a_repeat_gets_the_first_response_whatever_has_happened_since() {
+    let (dev, app) = start();
+    let mut sent = Vec::new();
+    let mut post = |path: &str, body: Value| {
+        let reply = app.post(path, &format!("key-{}", sent.len()), body.clone());
+        assert!(!reply.is_replayed);
+        sent.push((path.to_owned(), body, reply.clone()));
+        reply
+    };
+    let payment = post("payments", yen("100")).id();
+    post("payments", yen("5000")).is(422, "insufficient_funds");
+    post("top-ups", funding("9000")).ok();
+    let [captured, released] =
+        ["200", "300"].map(|amount| post("holds", with(yen(amount), "expires_in_s", 600)).id());
+    post(&format!("holds/{captured}/capture"), json!({})).ok();
+    assert_eq!(post(&format!("holds/{released}/release"), json!({})).ok()["status"], "released");
+    post("refunds", json!({ "payment": payment })).ok();
+    post("withdrawals", funding("800")).ok();
+    let customer = post("customers", json!({})).id();
+    post(&format!("customers/{customer}"), json!({ "category": "a" })).ok();
+    post(&format!("customers/{customer}/close"), json!({})).ok();
+    let data = dev.data().join("wallets");
+    let rotated = app.with_key(&dev, &data, "dev@2", "submit,fund");
+    for limit in ["--remove", "--daily-max JPY=1"] {
+        kanjo(&dev, &format!("wallets-manager limit dev --data kanjo-dev/wallets {limit}"));
+        for (number, (path, body, first)) in sent.iter().enumerate() {
+            assert_eq!(
+                rotated.post(path, &format!("key-{number}"), body.clone()),
+                first.replayed()
+            );
+            let other_key = format!("key-{}", (number + 1) % sent.len());
+            app.post(path, &other_key, body.clone()).is(422, "idempotency_conflict");
+        }
+    }
+    // The ledger sees no difference between these two holds.
+    app.post("holds", "key-3", with(yen("200"), "expires_in_s", 601))
+        .is(422, "idempotency_conflict");
+    assert_eq!([app.balance("alice"), app.balance("shop")], ["9000", "200"]);
+    let other = app.with_key(&dev, &data, "other", "submit").post("payments", "key-0", yen("100"));
+    assert_ne!(other.id(), payment, "each client has its own keys");
+}
+
+#[test]
+fn concurrent_duplicates_pay_once_and_count_once() {
+    let (dev, app) = start();
+    kanjo(&dev, "wallets-manager limit * --data kanjo-dev/wallets --daily-max JPY=1700");
+    app.post("payments", "", with(with(yen("600"), "from", "shop"), "to", "alice"))
+        .is(422, "insufficient_funds");
+    let replies = std::thread::scope(|scope| {
+        [(); 16]
+            .map(|()| scope.spawn(|| app.post("payments", "once", yen("600"))))
+            .map(|it| it.join().unwrap())
+    });
+    assert!(replies.iter().all(|reply| reply.ok() == replies[0].ok()));
+    assert_eq!(replies.iter().filter(|reply| !reply.is_replayed).count(), 1);
+    app.post("holds", "", yen("101")).is(403, "signing_limit");
+    app.post("holds", "", yen("100")).ok();
+    assert_eq!(app.balance("shop"), "600");
+}
+
+#[test]
+fn setting_one_limit_keeps_the_other() {
+    let (dev, app) = start();
+    let limit =
+        |args| kanjo(&dev, &format!("wallets-manager limit --data kanjo-dev/wallets {args}"));
+    limit("* --daily-max JPY=1300");
+    for args in ["dev --payment-max JPY=400", "* --remove", "dev --payment-max JPY=500"] {
+        limit(args);
+        app.post("payments", "", yen("301")).is(403, "signing_limit");
+    }
+    limit("dev --daily-max JPY=9000");
+    app.post("payments", "", yen("501")).is(403, "signing_limit");
+    app.post("payments", "", yen("500")).ok();
+}
+
+#[test]
+fn the_holds_of_other_users_are_settled_only_if_they_are_shown() {
+    let (dev, app) = start();
+    for name in ["eve", "bob"] {
+        kanjo(&dev, &format!("key new {name} --no-passphrase"));
+        kanjo(&dev, &format!("user create {name} --key {name} --with-wallet"));
+    }
+    kanjo(&dev, "token issue JPY eve 1000");
+    let paid = app.post("payments", "", with(yen("1"), "to", "treasury")).ok();
+    let [alice, treasury] = ["from", "to"].map(|side| paid[side]["wallet"].as_str().unwrap());
+    let reserve = |to: &str, options: &[&str]| {
+        let mut command = dev.command("kanjo");
+        command.args(["--json", "--home", "kanjo-dev/home", "pending", "reserve", "eve", to, "10"]);
+        let printed = output(command.args(["--token", "JPY"]).args(options));
+        format!("holds/{}", printed.split('"').find(|it| it.starts_with("kjp1")).unwrap())
+    };
+    for hold in [
+        reserve("bob", &["--agent", "operator"]),
+        reserve(alice, &["--agent", "bob"]),
+        reserve(alice, &["--agent", "operator", "--also", "eve pays 5 JPY to bob"]),
+    ] {
+        app.get(&hold).is(404, "unknown_hold");
+        for verb in ["capture", "release"] {
+            app.post(&format!("{hold}/{verb}"), "", json!({})).is(404, "unknown_hold");
+        }
+    }
+    for (to, options) in
+        [(alice, &["--category", "eve"][..]), (alice, &["--agent", "operator"]), (treasury, &[])]
+    {
+        let [captured, released] = [(); 2].map(|()| reserve(to, options));
+        let open = json!({ "status": "open", "amount": "10", "category": null });
+        assert_includes(&app.get(&captured).ok(), &open);
+        let capture = json!({ "amount": "7", "category": "sale" });
+        assert_includes(
+            &app.post(&format!("{captured}/capture"), "", capture.clone()).ok(),
+            &capture,
+        );
+        let release = app.post(&format!("{released}/release"), "", json!({})).ok();
+        assert_eq!((&release["status"], &app.get(&released).ok()), (&json!("released"), &release));
+    }
+    assert_eq!(app.balance("alice"), "1013");
+}
+
+#[test]
+fn only_the_scope_fund_moves_money_in_or_out() {
+    let (dev, app) = start();
+    let till = app.with_key(&dev, &dev.data().join("wallets"), "till", "submit");
+    kanjo(&dev, "key new eve --no-passphrase");
+    let eve = kanjo(&dev, "user create eve --key eve --with-wallet")["wallet"].clone();
+    // Guardians could give this user its own key back.
+    kanjo(&dev, "key new mole --no-passphrase");
+    let mole =
+        kanjo(&dev, "user create mole --key mole --with-wallet --sponsor operator")["wallet"]
+            .clone();
+    let public = kanjo(&dev, "key show operator")["public"].clone();
+    kanjo(&dev, &format!("user rotate-keys mole --new-key {}", public.as_str().unwrap()));
+    let to_treasury = till.post("payments", "", with(yen("10"), "to", "treasury")).id();
+    for (path, body) in [
+        ("top-ups", funding("1")),
+        ("withdrawals", funding("1")),
+        ("payments", with(yen("1"), "from", "treasury")),
+        ("payments", with(yen("1"), "to", eve.clone())),
+        ("holds", with(yen("1"), "to", eve.clone())),
+        ("payments", with(yen("1"), "to", mole)),
+        ("refunds", json!({ "payment": to_treasury, "amount": "1" })),
+    ] {
+        till.post(path, "", body.clone()).is(403, "forbidden");
+        app.post(path, "", body).ok();
+    }
+    app.post("payments", "", with(yen("1"), "from", eve)).is(404, "unknown_customer");
+    till.get("customers/alice/balances").is(403, "forbidden");
+    let for_ledger =
+        kanjo(&dev, "api-key create reader --scope read-all --data kanjo-dev")["key"].clone();
+    App { key: for_ledger.as_str().unwrap().to_owned(), ..app.clone() }
+        .get("customers")
+        .is(401, "unauthenticated");
+    app.get("customers").ok();
+}

@@ -1,0 +1,19 @@
+//! Fuzz target for the readers of bank files.
+
+use kanjo_bank_files::iso20022::pain;
+use kanjo_bank_files::{Decimal, interbank, zengin};
+
+/// Fuzzes `pacs.008`, `pacs.009`, CSV, `pain.001` and Zengin bulk transfers. No file may yield
+/// neither a payment nor a problem, an amount must survive a round trip, and a message must not
+/// pass control characters on to a terminal.
+pub fn bank_file(data: &[u8]) {
+    let entries = interbank::read(data, 2);
+    assert!(!entries.is_empty(), "the file was ignored");
+    for amount in entries.iter().flatten().map(|payment| payment.amount) {
+        assert_eq!(Decimal::parse(&amount.to_string()), Some(amount));
+    }
+    let orders = [pain::read(data).err(), zengin::transfer::read(data, Default::default()).err()];
+    for problem in entries.into_iter().map(Result::err).chain(orders).flatten() {
+        assert!(!problem.to_string().contains(char::is_control), "{problem:?}");
+    }
+}

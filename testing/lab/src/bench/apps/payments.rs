@@ -1,0 +1,103 @@
+//! Payments between random payers and random payees, and the balances that they must leave.
+
+use crate::bench::accounts::{self, Workload, WorkloadConfig};
+use crate::bench::prepare;
+use indicatif::ProgressBar;
+use kanjo::error::{CliError, CliResult};
+use kanjo::load::on_all_cores;
+use kanjo_client::{Client, TransactionBuilder};
+use kanjo_types::signature::SecretKey;
+use kanjo_types::transaction::SignedTransaction;
+use kanjo_types::{Amount, ChainId, Genesis, Operation, UserId, WalletId};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{Rng as _, SeedableRng as _};
+
+/// Account n starts with n times this balance, which no run can spend.
+const BALANCE_UNIT: u64 = 1 << 32;
+/// Number of accounts whose balance is checked.
+const CHECKED_MAX: usize = 1_000;
+
+struct Account {
+    key: SecretKey,
+    user: UserId,
+    wallet: WalletId,
+    balance: u128,
+}
+
+/// Funded accounts, and a seeded generator of payments between them.
+pub struct RandomPayments {
+    chain: ChainId,
+    accounts: Vec<Account>,
+    rng: ChaCha8Rng,
+}
+
+/// Returns `count` pairs of different numbers below `accounts`, which must be at least 2.
+pub fn pairs(rng: &mut ChaCha8Rng, accounts: usize, count: usize) -> Vec<(usize, usize)> {
+    let mut below = |bound: usize| rng.next_u32() as usize % bound;
+    let pair = |_| {
+        let payer = below(accounts);
+        (payer, (payer + 1 + below(accounts - 1)) % accounts)
+    };
+    (0..count).map(pair).collect()
+}
+
+impl RandomPayments {
+    /// Creates and funds `count` accounts.
+    pub fn create(genesis: &Genesis, client: &Client, count: usize) -> CliResult<Self> {
+        let config = WorkloadConfig {
+            accounts: count as u64,
+            payments: 0,
+            times: BALANCE_UNIT,
+            batch_size: None,
+            payments_per_request: 1,
+            receivers: 1,
+        };
+        let workload = Workload::new(genesis, accounts::operator()?, &config)?;
+        prepare::accounts(&workload, client, &ProgressBar::hidden())?;
+        let accounts = on_all_cores(count, |index| {
+            let number = index as u64 + 1;
+            let (key, user, wallet) = workload.payer(number)?;
+            Ok(Account { key, user, wallet, balance: workload.balance(number).0 })
+        })?;
+        Ok(Self { chain: workload.chain, accounts, rng: ChaCha8Rng::seed_from_u64(0) })
+    }
+
+    /// Signs the next `count` payments, each of one smallest unit.
+    pub fn sign(&mut self, count: usize) -> CliResult<Vec<SignedTransaction>> {
+        let pairs = pairs(&mut self.rng, self.accounts.len(), count);
+        let first_salt = self.rng.next_u64();
+        #[allow(clippy::indexing_slicing, reason = "the pairs are indexes of accounts")]
+        {
+            for (payer, payee) in &pairs {
+                self.accounts[*payer].balance -= 1;
+                self.accounts[*payee].balance += 1;
+            }
+            on_all_cores(count, |index| {
+                let (payer, payee) =
+                    (&self.accounts[pairs[index].0], &self.accounts[pairs[index].1]);
+                let transfer = Operation::Transfer {
+                    token: accounts::TOKEN,
+                    from: payer.wallet,
+                    to: payee.wallet,
+                    amount: Amount(1),
+                    reference: String::new(),
+                };
+                let builder = TransactionBuilder::new(self.chain, payer.user).operation(transfer);
+                let salt = first_salt.wrapping_add(index as u64);
+                Ok(builder.valid_for(accounts::VALID_FOR).body_with_salt(salt).sign(&payer.key))
+            })
+        }
+    }
+
+    /// Checks that the first accounts hold what the payments signed so far must leave them.
+    pub fn check(&self, client: &Client) -> CliResult {
+        for Account { wallet, balance, .. } in self.accounts.iter().take(CHECKED_MAX) {
+            let held = client.wallet(*wallet)?.balances.first().map(|held| held.balance.0);
+            if held != Some(*balance) {
+                let message = format!("wallet {wallet} holds {held:?} instead of {balance}");
+                return Err(CliError::new("wrong_balance", message));
+            }
+        }
+        Ok(())
+    }
+}

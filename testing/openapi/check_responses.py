@@ -1,0 +1,81 @@
+"""Reads everything that a populated node holds, and checks each response against its document.
+
+Generated requests rarely name something that exists, so they alone would mostly check problems.
+
+Usage: check_responses.py URL, with the API key in KANJO_API_KEY.
+"""
+
+import itertools
+import os
+import sys
+from urllib.parse import quote
+
+import schemathesis
+from schemathesis.specs.openapi import checks
+
+CHECKS = [
+    checks.status_code_conformance,
+    checks.content_type_conformance,
+    checks.response_headers_conformance,
+    checks.response_schema_conformance,
+]
+# These need a bank's terminals, a SQL server or a cluster. The test vectors have their records.
+EMPTY_TABLES = {"nettings", "netting_accounts", "relations", "rows", "memberships"}
+
+schema = schemathesis.openapi.from_url(f"{sys.argv[1]}/v1/openapi.json")
+paths = schema.raw_schema["paths"]
+unread = {path for path, item in paths.items() if "get" in item and "/stream/" not in path}
+headers = {"Authorization": f"Bearer {os.environ['KANJO_API_KEY']}"}
+
+
+def call(case):
+    response = case.call()
+    case.validate_response(response, checks=CHECKS)
+    return response
+
+
+def get(path, **values):
+    """Returns the JSON at `path`, or None if the response is a problem or not JSON."""
+    in_path = {name: quote(str(values.pop(name)), safe="") for name in list(values) if f"{{{name}}}" in path}
+    response = call(schema[path]["GET"].Case(path_parameters=in_path, query=values, headers=headers))
+    if response.status_code != 200:
+        return None
+    unread.discard(path)
+    return response.json() if response.headers["content-type"] == ["application/json"] else None
+
+
+def get_each(pattern, **values):
+    """Reads all paths that contain `pattern`, with the `values` for which they have parameters."""
+    for path in (path for path in paths if pattern in path and "/stream/" not in path and "get" in paths[path]):
+        parameters = [it for it in paths[path]["get"].get("parameters", []) if "name" in it]
+        if all(it["name"] in values for it in parameters if it["required"]):
+            get(path, **{it["name"]: values[it["name"]] for it in parameters if it["name"] in values})
+
+
+get_each("/")
+get_each("/", height=1, epoch=0, name="Europe/London", token="GBP")
+get("/v1/proofs/extends", **{"from": 0})
+get_each("/tokens/{id}", id="GBP")
+for user in get("/v1/users")["users"]:
+    get_each("/users/{id}", id=user["id"])
+    get("/v1/payments", external_id="order-1", namespace=user["id"])
+for wallet, token in itertools.product(get("/v1/wallets")["wallets"], ["GBP", "JPY"]):
+    get_each("/wallets/{id}", id=wallet["id"], token=token)
+get_each("/wallets/{id}/statement", id=wallet["id"], token="JPY", format="csv")
+for event in get("/v1/events", limit=1000)["events"]:
+    id = event["transaction_id"]
+    for pattern in ["/transactions/{id}", "/payments/{id}", "/reversals/{id}"]:
+        get_each(pattern, id=id, token="GBP")
+    get("/v1/transactions", ids=id)
+    body = get("/v1/transactions/{id}", id=id)["transaction"]
+    resent = call(schema["/v1/transactions"]["POST"].Case(body=body, media_type="application/json", headers=headers))
+    assert resent.status_code == (200 if event["result"] == "ok" else 422), resent.text
+    if "idempotency_key" in event:
+        get("/v1/users/{id}/idempotency-keys/{key}", id=event["author"], key=event["idempotency_key"])
+for table in schema.raw_schema["components"]["schemas"]["Table"]["enum"]:
+    ranges = get("/v1/proofs/ranges", of=f"{table}.{'00' * 32}.{'ff' * 32}")["proof"]["ranges"]
+    # A leaf names the next key, so all rows but the first of a partition show theirs.
+    keys = [it["low"]["leaf"]["next"] for it in ranges if it["rows"]]
+    assert keys or table in EMPTY_TABLES, f"the table {table} is empty"
+    get_each("/records/{table}", table=table, of="GBP", **({"key": keys[0]} if keys else {}))
+assert not unread, f"no request succeeded for {sorted(unread)}"

@@ -1,0 +1,76 @@
+"""The part of Schemathesis's configuration that TOML cannot express: ids, and rules beyond schemas."""
+
+import re
+
+import schemathesis
+from hypothesis import strategies
+from schemathesis.core.failures import AcceptedNegativeData
+from schemathesis.openapi.checks import RejectedPositiveData
+
+# Rules that JSON Schema cannot express, so that a request which fits its schema can be refused. Each
+# gives the operations and the `field` of the problem. Any other refusal is a mismatch.
+RULES = [
+    # A cursor or event id must come from the server.
+    (".*", "cursor|after"),
+    # A pattern cannot bound a number: that of a token or posting has 32 bits.
+    (".*", "token|from_token|payment"),
+    ("get_token|get_payment|prove_token", "id"),
+    # The start of a range must precede its end, and a range has either dates or times.
+    ("prove_extension|.*_statement", "from|to|from_ms|to_ms"),
+    # Time zones are named by the IANA database.
+    (".*_statement", "time_zone"),
+    # The form of a key depends on its table, and only some tables are listed.
+    ("get_record|list_record.*|prove_record|prove_ranges", "table|key|of|id"),
+    # The namespace has a default only for a credential with one user.
+    ("find_payments", "namespace"),
+    # A generated transaction is not signed, and breaks one of the rules in spec/codes.md.
+    ("submit", ".*"),
+    # An amount is above zero and has at most the decimal places of its token.
+    (".*", "amount"),
+    # The limits of texts are in bytes, and they have no control characters.
+    (".*", "external_id|category|metadata|reference"),
+    # A key belongs to the request that used it first.
+    (".*", "Idempotency-Key"),
+]
+
+
+@schemathesis.hook
+def filter_failure(context, failure, case, response):
+    """Returns whether a failure is a mismatch."""
+    if isinstance(failure, AcceptedNegativeData):
+        # HTTP requires a server to ignore unknown headers.
+        return "in header - object with unexpected properties" not in failure.message
+    if not isinstance(failure, RejectedPositiveData):
+        return True
+    problem = response.json()
+    if "outcome" in problem:
+        # The request was accepted, and its transaction failed on the ledger's state.
+        return False
+    id, field = case.operation.definition.raw["operationId"], problem.get("field", "")
+    return not any(re.fullmatch(ids, id) and re.fullmatch(fields, field, re.DOTALL) for ids, fields in RULES)
+
+
+@schemathesis.hook
+def before_load_schema(context, document):
+    """Takes ids from the document's examples, because no pattern can express their checksums."""
+    for schema in document["components"]["schemas"].values():
+        if schema.get("format", "").startswith("bech32m-"):
+            schemathesis.openapi.format(schema["format"], strategies.sampled_from(schema["examples"]))
+
+
+@schemathesis.hook
+def before_call(context, case, kwargs):
+    # JSON Schema counts 1.0 as an integer, but the servers do not.
+    case.body = without_zero_fractions(case.body)
+    # A request for a future height waits for it, and can then get 503 `behind`, as documented.
+    for values, name in [(case.headers, "kanjo-at-least"), (case.query, "height")]:
+        if re.fullmatch("[0-9]+", str(values.get(name))) and int(values[name]) < 2**64:
+            values[name] = "0"
+
+
+def without_zero_fractions(value):
+    if isinstance(value, dict):
+        return {name: without_zero_fractions(member) for name, member in value.items()}
+    if isinstance(value, list):
+        return [without_zero_fractions(item) for item in value]
+    return int(value) if isinstance(value, float) and value.is_integer() else value

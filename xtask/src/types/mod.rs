@@ -1,0 +1,112 @@
+//! Generates `spec/types.json`, the description of the ledger's types, from the Rust source.
+//!
+//! `spec/README.md` defines the format. The SDKs generate their types and codecs from the file.
+//!
+//! # Invariants
+//! - The file holds every type that the roots below use, directly or not.
+//! - An unknown serde or Borsh attribute, or a codec that is not derived, is an error. The file
+//!   therefore never describes a type differently from how Rust encodes it.
+
+mod attributes;
+mod model;
+mod source;
+mod translator;
+
+use anyhow::Result;
+use source::Source;
+use std::path::Path;
+use translator::Translator;
+
+/// The generated file, relative to the workspace root.
+pub const FILE: &str = "spec/types.json";
+
+const LEDGER_CRATES: [&str; 2] = ["crates/core/types/src", "crates/core/proof/src"];
+const API_CRATE: &str = "crates/api/api/src";
+
+/// The roots of the member `types`.
+const LEDGER_ROOTS: &[&str] = &[
+    "ResultCode",
+    "Refusal",
+    "SignedTransaction",
+    "Record",
+    "Genesis",
+    "ProofBundle",
+    "ProofFile",
+    "TrustPolicy",
+];
+
+/// The roots of the member `api`: the responses that the SDKs read.
+const API_ROOTS: &[&str] = &[
+    "ProblemDetails",
+    "Created",
+    "BatchSubmitResponse",
+    "Status",
+    "TokenView",
+    "UserView",
+    "UserPage",
+    "WalletPage",
+    "WalletView",
+    "TransactionView",
+    "RecordPage",
+    "JournalPage",
+    "Statement",
+    "PaymentPage",
+    "TrialBalance",
+    "EventPage",
+    "Notification",
+    "TimeZoneView",
+];
+
+/// Returns the contents of [`FILE`] for the workspace at `root`.
+pub fn describe(root: &Path) -> Result<String> {
+    let mut source = Source::default();
+    LEDGER_CRATES.iter().try_for_each(|dir| source.add_crate(&root.join(dir)))?;
+    let mut translator = Translator::default();
+    let types = translator.translate(&source, LEDGER_ROOTS)?;
+    source.add_crate(&root.join(API_CRATE))?;
+    let mut api = translator.translate(&source, API_ROOTS)?;
+    api.iter_mut().for_each(|(_, definition)| definition.json_only = true);
+    let (types, api) = (model::render(&types)?, model::render(&api)?);
+    Ok(format!("{{\"types\":{{\n{types}\n}},\"api\":{{\n{api}\n}}}}\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::process::workspace_root;
+
+    fn translate(code: &str) -> Result<String> {
+        let mut source = Source::default();
+        source.add_file(Path::new("src"), Path::new("src/lib.rs"), code)?;
+        model::render(&Translator::default().translate(&source, &["Root"])?)
+    }
+
+    #[test]
+    fn the_committed_description_is_current() {
+        let committed = std::fs::read_to_string(workspace_root().join(FILE)).unwrap();
+        let is_current = committed == describe(&workspace_root()).unwrap();
+        assert!(is_current, "{FILE} is out of date: run `cargo xtask types`");
+    }
+
+    #[test]
+    fn a_default_from_a_function_is_evaluated() {
+        let code = r#"const HOUR: u64 = 60 * 60; fn day() -> u64 { 24 * HOUR }
+            #[derive(Serialize)] struct Root { #[serde(default = "day")] window: u64 }"#;
+        assert!(translate(code).unwrap().contains(r#""default":86400"#));
+    }
+
+    #[test]
+    fn an_encoding_that_cannot_be_described_is_an_error() {
+        for (code, reason) in [
+            ("#[derive(Serialize)] #[serde(untagged)] enum Root { A(u8) }", "untagged"),
+            ("#[derive(Serialize)] struct Root { #[borsh(skip)] a: u8 }", "skip"),
+            (r#"#[derive(Serialize)] struct Root { #[serde(with = "x")] a: u8 }"#, "codec `x`"),
+            ("#[derive(Serialize)] struct Root { a: f64 }", "f64"),
+            ("#[derive(BorshSerialize)] struct Root { a: u8 }", "does not derive"),
+            ("#[derive(BorshDeserialize, Serialize)] struct Root { a: u8 }", "does not derive"),
+        ] {
+            let error = format!("{:#}", translate(code).unwrap_err());
+            assert!(error.contains(reason), "{code}: {error}");
+        }
+    }
+}
