@@ -2,7 +2,8 @@
 
 Generated requests rarely name something that exists, so they alone would mostly check problems.
 
-Usage: check_responses.py URL, with the API key in KANJO_API_KEY.
+Usage: check_responses.py URL [--zones], with any API key in KANJO_API_KEY. The paths about zones
+are read only with --zones, from a ledger that has orders.
 """
 
 import itertools
@@ -21,11 +22,14 @@ CHECKS = [
 ]
 # These need a bank's terminals, a SQL server or a cluster. The test vectors have their records.
 EMPTY_TABLES = {"nettings", "netting_accounts", "relations", "rows", "memberships"}
+ZONE_TABLES = ("zone_", "mirror", "bindings")
+ZONE_PATHS = ("/v1/zones/", "/v1/relay/", "/v1/orders/", "/v1/proofs/orders/")
 
 schema = schemathesis.openapi.from_url(f"{sys.argv[1]}/v1/openapi.json")
 paths = schema.raw_schema["paths"]
 unread = {path for path, item in paths.items() if "get" in item and "/stream/" not in path}
-headers = {"Authorization": f"Bearer {os.environ['KANJO_API_KEY']}"}
+key = os.environ.get("KANJO_API_KEY")
+headers = {"Authorization": f"Bearer {key}"} if key else {}
 
 
 def call(case):
@@ -52,8 +56,22 @@ def get_each(pattern, **values):
             get(path, **{it["name"]: values[it["name"]] for it in parameters if it["name"] in values})
 
 
+def require_read(are_about_zones):
+    missed = sorted(path for path in unread if path.startswith(ZONE_PATHS) == are_about_zones)
+    assert not missed, f"no request succeeded for {missed}"
+
+
+if sys.argv[2:] == ["--zones"]:
+    for zone in get("/v1/zones")["zones"]:
+        get_each("/zones/{zone}", zone=zone["name"])
+        get_each("/relay/{client}", client=zone["id"])
+        for order in get("/v1/zones/{zone}/orders", zone=zone["name"])["orders"]:
+            get_each("/orders/{id}", id=order["id"], zone=zone["name"])
+    require_read(True)
+    sys.exit()
+
 get_each("/")
-get_each("/", height=1, epoch=0, name="Europe/London", token="GBP")
+get_each("/", height=1, epoch=0, name="Europe/London", token="GBP", reference="room 12")
 get("/v1/proofs/extends", **{"from": 0})
 get_each("/tokens/{id}", id="GBP")
 for user in get("/v1/users")["users"]:
@@ -76,6 +94,6 @@ for table in schema.raw_schema["components"]["schemas"]["Table"]["enum"]:
     ranges = get("/v1/proofs/ranges", of=f"{table}.{'00' * 32}.{'ff' * 32}")["proof"]["ranges"]
     # A leaf names the next key, so all rows but the first of a partition show theirs.
     keys = [it["low"]["leaf"]["next"] for it in ranges if it["rows"]]
-    assert keys or table in EMPTY_TABLES, f"the table {table} is empty"
+    assert keys or table in EMPTY_TABLES or table.startswith(ZONE_TABLES), f"the table {table} is empty"
     get_each("/records/{table}", table=table, of="GBP", **({"key": keys[0]} if keys else {}))
-assert not unread, f"no request succeeded for {sorted(unread)}"
+require_read(False)

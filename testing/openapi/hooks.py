@@ -14,7 +14,7 @@ RULES = [
     (".*", "cursor|after"),
     # A pattern cannot bound a number: that of a token or posting has 32 bits.
     (".*", "token|from_token|payment"),
-    ("get_token|get_payment|prove_token", "id"),
+    ("get_token|list_holders|get_payment|prove_token", "id"),
     # The start of a range must precede its end, and a range has either dates or times.
     ("prove_extension|.*_statement", "from|to|from_ms|to_ms"),
     # Time zones are named by the IANA database.
@@ -29,6 +29,8 @@ RULES = [
     (".*", "amount"),
     # The limits of texts are in bytes, and they have no control characters.
     (".*", "external_id|category|metadata|reference"),
+    # A key's name is new, its scopes exist and are its creator's, and it has not expired.
+    ("create_api_key", "body|scopes|users|expires_ms"),
     # A key belongs to the request that used it first.
     (".*", "Idempotency-Key"),
 ]

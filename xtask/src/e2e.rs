@@ -24,6 +24,10 @@ pub enum Suite {
     Sql,
     /// The slow tests of the SDKs, the examples and the services for applications.
     Apps,
+    /// Zones: thousands of simulator seeds, every process killed in turn, and the ibc-go check.
+    Zones,
+    /// All browser tests of the explorer, console and wallet.
+    Web,
     /// 300 seeds of the deterministic simulator.
     Sim,
     /// The ledger's property tests and the fuzz targets, with all their cases.
@@ -36,12 +40,16 @@ const PROCESS_PACKAGES: [&str; 4] = ["kanjo", "kanjo-sentinel", "kanjo-lab", "ka
 
 const SQL_PACKAGES: [&str; 2] = ["kanjo-sql", "kanjo-sql-server"];
 
+const ZONE_PACKAGES: [&str; 5] =
+    ["kanjo", "kanjo-sentinel", "kanjo-lab", "kanjo-relay", "kanjo-zone-sim"];
+
 impl Suite {
     /// Returns the packages that hold the suite's ignored tests.
     fn packages(self) -> &'static [&'static str] {
         match self {
             Self::Sql => &SQL_PACKAGES,
             Self::Apps => &["kanjo-apps"],
+            Self::Zones => &ZONE_PACKAGES,
             _ => &PROCESS_PACKAGES,
         }
     }
@@ -54,7 +62,8 @@ impl Suite {
             Self::Chaos => Some("chaos::"),
             Self::Drills => Some("drill_"),
             Self::Sql | Self::Apps => Some(""),
-            Self::Sim | Self::Properties => None,
+            Self::Zones => Some("zone_"),
+            Self::Web | Self::Sim | Self::Properties => None,
         }
     }
 }
@@ -69,6 +78,15 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
             tools::install_test_tools()?;
             crate::sdks::install_javascript_runtimes()?;
             run(&mut cargo(&["build", "--release", "-p", "kanjo", "-p", "kanjo-sentinel"]))?;
+        }
+        if matches!(suite, Suite::Zones) {
+            tools::install_go_modules("testing/ibc-go")?;
+        }
+        if matches!(suite, Suite::Web) {
+            let packages = ["-p", "kanjo", "-p", "kanjo-sentinel", "-p", "kanjo-sql-server"];
+            run(cargo(&["build", "--release"]).args(packages))?;
+            crate::web::test("release", &[])?;
+            continue;
         }
         // The attack drill guesses SQL passwords.
         if matches!(suite, Suite::Drills | Suite::Sql) {
@@ -112,7 +130,9 @@ mod tests {
                 let name =
                     marked.split('"').next().unwrap().trim_start_matches(": cargo xtask e2e ");
                 let suite = Suite::from_str(name, false).expect("the name of a suite");
-                let module = format!("{}::", file.file_stem().unwrap().display());
+                // A test's name starts with its top-level module, which is a file or a directory.
+                let top = file.ancestors().find(|it| it.parent().unwrap().ends_with("tests/it"));
+                let module = format!("{}::", top.unwrap().file_stem().unwrap().display());
                 let prefix = suite.prefix().expect("a suite of ignored tests");
                 assert!(module.starts_with(prefix), "{file:?} is not in suite {name}");
                 let tests = file.ancestors().find(|dir| dir.ends_with("tests")).unwrap();

@@ -11,6 +11,7 @@ mod process;
 mod sdks;
 mod tools;
 mod types;
+mod web;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser};
@@ -40,8 +41,10 @@ enum Task {
     Test,
     /// Tier 3: slow suites on the release build. Without SUITE, all of them.
     E2e { suite: Option<e2e::Suite> },
-    /// Build all binaries and start a development ledger with SQL (`kanjo dev`).
+    /// Build all binaries and the web application, and start a development ledger (`kanjo dev`).
     Dev(Forwarded),
+    /// Build the explorer, console and wallet for this checkout's nodes and gateways to serve.
+    Web,
     /// Format the code and report lines that are too long.
     Fmt,
     /// Check formatting, dependency direction, licenses and clippy.
@@ -113,6 +116,7 @@ fn test() -> Result<()> {
     tools::install_test_tools()?;
     // Also builds every binary, since each package with a binary has integration tests.
     run(cargo_with_clippy(&["test", "--workspace", "--no-fail-fast"]).env("KANJO_PREBUILT", "1"))?;
+    web::test("debug", &["--grep", "@smoke"])?;
     demo(Command::new(binary("debug", "kanjo")?))
 }
 
@@ -144,7 +148,9 @@ fn execute(task: Task) -> Result<()> {
         Task::Check { package, filter } => check(package.as_deref(), filter.as_deref()),
         Task::Test => test(),
         Task::E2e { suite } => e2e::run_suites(suite),
+        Task::Web => web::install(),
         Task::Dev(args) => {
+            web::install()?;
             run(&mut cargo(&["build", "--workspace", "--bins"]))?;
             run(Command::new(binary("debug", "kanjo")?).arg("dev").args(args.args))
         }
@@ -177,11 +183,14 @@ fn execute(task: Task) -> Result<()> {
             run(test.args(["--", "--nocapture"]).env("KANJO_FUZZ_SECONDS", seconds.to_string()))
         }
         Task::Vectors => {
-            let packages = ["--package", "kanjo-types", "--package", "kanjo-proof"];
+            let packages = ["kanjo-types", "kanjo-proof", "kanjo-zone-sim"]
+                .map(|it| ["--package", it])
+                .concat();
             run(cargo(&["test"]).args(packages).args(["--", "--ignored", "vectors"]))?;
             execute(Task::Types)?;
             // The documents embed the types, so they come last.
-            let servers = ["--package", "kanjo-node", "--package", "kanjo-wallets"];
+            let servers =
+                ["kanjo-node", "kanjo-wallets", "kanjo-bank"].map(|it| ["--package", it]).concat();
             run(cargo(&["test"]).args(servers).args(["--", "--ignored", "write_openapi"]))
         }
         Task::Sdks => tools::install_test_tools(),

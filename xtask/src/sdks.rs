@@ -47,7 +47,7 @@ pub fn install_javascript_runtimes() -> Result<()> {
 }
 
 /// Installs exactly the packages of a project's lock file.
-fn install_npm_packages(project: &str) -> Result<()> {
+pub fn install_npm_packages(project: &str) -> Result<()> {
     unless_installed(
         &format!("{project}/package-lock.json"),
         &format!("{project}/node_modules"),

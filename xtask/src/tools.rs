@@ -89,9 +89,15 @@ fn install_schemas() -> Result<()> {
 /// Installs what the slow suite `sql` needs.
 pub fn install_sql_suite_tools() -> Result<()> {
     install_test_tools()?;
-    install_package(("go", "golang-go"))?;
-    fetch("go", "go", &["mod", "download"]).context("the pgx suite needs Go 1.21 or later")?;
+    install_go_modules(&format!("{CLIENTS}/go"))?;
     fetch("spring-boot", "mvn", &MAVEN_DOWNLOAD)
+}
+
+/// Installs Go and downloads the dependencies of a module.
+pub fn install_go_modules(module: &str) -> Result<()> {
+    install_package(("go", "golang-go"))?;
+    run(Command::new("go").args(["mod", "download"]).current_dir(module))
+        .with_context(|| format!("{module}/go.mod says which version of Go is needed"))
 }
 
 /// Installs a Debian package unless its binary is on the `PATH`.

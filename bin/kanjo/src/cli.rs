@@ -43,8 +43,8 @@ pub struct Global {
     /// Print one JSON object instead of text.
     #[arg(long, global = true, help_heading = "Global options")]
     pub json: bool,
-    /// Node or gateway address; separate several with commas [env: KANJO_NODE; default:
-    /// http://127.0.0.1:8480].
+    /// Node or gateway address, several separated by commas, or the name of a zone [env:
+    /// KANJO_NODE; default: http://127.0.0.1:8480].
     #[arg(long, global = true, value_name = "URL", help_heading = "Global options")]
     pub node: Option<String>,
     /// Directory for keys and local names [env: KANJO_HOME; default: ~/.kanjo].
@@ -77,9 +77,14 @@ pub enum Command {
     Gateway(GatewayArgs),
     /// Deliver the ledger's events to a webhook, or to an AMQP or MQTT broker.
     Events(crate::commands::EventsArgs),
+    /// Run an IBC relayer, which carries packets between two zones.
+    Relay(crate::commands::RelayArgs),
     /// Run a Wallets Manager: key custody, and payments as plain REST.
     #[command(subcommand)]
     WalletsManager(crate::commands::WalletsManagerCommand),
+    /// Link a bank's deposits to a token: issue, redeem, pay files, reconcile.
+    #[command(subcommand)]
+    Bank(crate::commands::BankCommand),
     /// Credentials for the API of nodes and gateways: create, list, revoke, audit.
     #[command(subcommand)]
     ApiKey(ApiKeyCommand),
@@ -158,6 +163,9 @@ pub enum Command {
     /// Proofs: fetch one from a node, or verify one offline against a genesis file.
     #[command(subcommand)]
     Proof(ProofCommand),
+    /// Zones: deposit money in business zones, settled by a bank's financial zone.
+    #[command(subcommand)]
+    Zone(crate::commands::ZoneCommand),
     /// Netting between banks: see a demonstration, or register banks on the ledger.
     #[command(subcommand)]
     Netting(NettingCommand),

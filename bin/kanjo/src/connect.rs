@@ -1,9 +1,12 @@
-//! How commands authenticate to a node and verify it: the global options, and the local admin key.
+//! How commands authenticate to a node and verify it: the global options, named connections, and
+//! the local admin key.
 
 use crate::error::{CliError, CliResult};
 use clap::Args;
 use kanjo_auth::{ApiKey, AuthDir, ClientAuth, LocalApi};
 use kanjo_client::{Client, Limits};
+use kanjo_types::ChainId;
+use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -12,7 +15,8 @@ pub const API_KEY_VARIABLE: &str = "KANJO_API_KEY";
 
 /// Global options for credentials and TLS. None takes a secret, which other users could see in the
 /// process list.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Clone, Default, Args, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct ConnectArgs {
     /// File containing the API key [env: KANJO_API_KEY_FILE; KANJO_API_KEY holds the key itself].
     #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
@@ -28,7 +32,73 @@ pub struct ConnectArgs {
     tls_client_key: Option<PathBuf>,
 }
 
+/// A ledger or service that has a local name, which options such as `--node` accept in place of its
+/// address.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Connection {
+    /// The ledger's chain id. A node that reports another is refused. A service has none.
+    pub chain: Option<ChainId>,
+    /// The addresses of its nodes or gateways, separated by commas.
+    pub url: String,
+    /// The files of its credential and certificate authority.
+    #[serde(default)]
+    pub files: ConnectArgs,
+}
+
+impl Connection {
+    /// Returns this connection's own credential. The options and the environment are meant for
+    /// another server, whose API key must not be sent here.
+    ///
+    /// # Errors
+    /// Fails if the API key cannot be read.
+    pub fn auth(&self) -> CliResult<ClientAuth> {
+        let ConnectArgs { api_key_file, tls_ca: ca, tls_client_cert, tls_client_key } =
+            self.files.clone();
+        let api_key = api_key_file.as_deref().map(ApiKey::read).transpose()?;
+        let certificate = tls_client_cert.zip(tls_client_key);
+        Ok(ClientAuth { api_key, certificate, ca, pinned: None })
+    }
+
+    /// Returns a client with [that credential](Self::auth).
+    ///
+    /// # Errors
+    /// Fails if the address or one of the files is unusable.
+    pub fn client(&self) -> CliResult<Client> {
+        Ok(Client::with_auth(&self.url, Limits::default(), &self.auth()?)?)
+    }
+}
+
 impl ConnectArgs {
+    /// Returns the options that select only this API key.
+    pub(crate) fn with_api_key(file: PathBuf) -> Self {
+        Self { api_key_file: Some(file), ..Self::default() }
+    }
+
+    /// Fills in the options that were not given from `stored`.
+    pub(crate) fn or(self, stored: Self) -> Self {
+        Self {
+            api_key_file: self.api_key_file.or(stored.api_key_file),
+            tls_ca: self.tls_ca.or(stored.tls_ca),
+            tls_client_cert: self.tls_client_cert.or(stored.tls_client_cert),
+            tls_client_key: self.tls_client_key.or(stored.tls_client_key),
+        }
+    }
+
+    /// Returns the options with absolute paths, so that they can be stored.
+    pub(crate) fn absolute(&self) -> CliResult<Self> {
+        let absolute = |path: &Option<PathBuf>| {
+            let convert = |path| std::path::absolute(path).map_err(|it| CliError::file(path, it));
+            path.as_deref().map(convert).transpose()
+        };
+        Ok(Self {
+            api_key_file: absolute(&self.api_key_file)?,
+            tls_ca: absolute(&self.tls_ca)?,
+            tls_client_cert: absolute(&self.tls_client_cert)?,
+            tls_client_key: absolute(&self.tls_client_key)?,
+        })
+    }
+
     /// Combines the options with the environment, and reads the API key.
     pub(crate) fn resolve(&self) -> CliResult<ClientAuth> {
         let path = |option: &Option<PathBuf>, variable: &str| {
@@ -66,4 +136,43 @@ pub fn admin_client(data: &Path) -> CliResult<Client> {
     let dir = AuthDir::of(data);
     let local = LocalApi::read(&dir)?;
     Ok(Client::with_auth(&local.url, Limits::default(), &local.auth(&dir.admin_key())?)?)
+}
+
+/// The address and credential of a command's second ledger. The global options and the environment
+/// apply only to the first, so that neither ledger learns the other's API key.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "The other ledger")]
+pub struct PeerArgs {
+    /// Node or gateway address of the other ledger, several separated by commas, or its name.
+    #[arg(long, value_name = "URL", required = true)]
+    peer: Option<String>,
+    /// File containing the API key for it.
+    #[arg(long, value_name = "FILE")]
+    peer_api_key_file: Option<PathBuf>,
+    /// Its certificate authority (PEM), instead of the system's.
+    #[arg(long, value_name = "FILE")]
+    peer_tls_ca: Option<PathBuf>,
+    /// Client certificate for it (PEM).
+    #[arg(long, value_name = "FILE", requires = "peer_tls_client_key")]
+    peer_tls_client_cert: Option<PathBuf>,
+    /// Private key of that certificate (PEM).
+    #[arg(long, value_name = "FILE", requires = "peer_tls_client_cert")]
+    peer_tls_client_key: Option<PathBuf>,
+}
+
+impl PeerArgs {
+    /// Combines the options with the named connection, if `--peer` is a name.
+    pub(crate) fn connection(&self, home: &crate::home::Home) -> CliResult<Connection> {
+        let url = self.peer.clone().ok_or_else(|| CliError::usage("--peer is required"))?;
+        let files = ConnectArgs {
+            api_key_file: self.peer_api_key_file.clone(),
+            tls_ca: self.peer_tls_ca.clone(),
+            tls_client_cert: self.peer_tls_client_cert.clone(),
+            tls_client_key: self.peer_tls_client_key.clone(),
+        };
+        Ok(match crate::context::named_connection(home, &url)? {
+            Some(named) => Connection { files: files.or(named.files), ..named },
+            None => Connection { chain: None, url, files },
+        })
+    }
 }

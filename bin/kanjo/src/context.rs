@@ -2,7 +2,7 @@
 //! output format.
 
 use crate::cli::Global;
-use crate::connect::{ConnectArgs, admin_client};
+use crate::connect::{ConnectArgs, Connection, admin_client};
 use crate::error::{CliError, CliResult};
 use crate::home::{AddressBook, Home};
 use crate::output::text;
@@ -14,7 +14,7 @@ use kanjo_client::{Client, ClientAuth, Limits};
 use kanjo_custody::KeySource;
 use kanjo_custody::pkcs11::{self, Pkcs11Uri};
 use kanjo_types::signature::SecretKey;
-use kanjo_types::{PublicKey, TokenId};
+use kanjo_types::{ChainId, PublicKey, TokenId};
 use serde::Serialize;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,11 @@ pub struct Context {
     pub home_given: bool,
     /// The state of the command's transaction.
     pub(crate) progress: Progress,
+    /// The address or the name of the node, as given.
     node: String,
+    /// The connection that `node` names, if it is a name. An unknown name is an error only for
+    /// commands that use the node.
+    connection: CliResult<Option<Connection>>,
     /// Whether `--node` was given.
     node_given: bool,
     passphrase_file: Option<PathBuf>,
@@ -60,10 +64,13 @@ impl Context {
         let node_given = global.node.is_some();
         let node = global.node.or(from_env).unwrap_or_else(|| NODE_DEFAULT.to_owned());
         let home_env = std::env::var_os("KANJO_HOME").is_some_and(|home| !home.is_empty());
+        let home_given = global.home.is_some() || home_env;
+        let home = Home::choose(global.home)?;
         Ok(Self {
             json: global.json,
-            home_given: global.home.is_some() || home_env,
-            home: Home::choose(global.home)?,
+            home_given,
+            connection: named_connection(&home, &node),
+            home,
             progress: Progress::default(),
             node,
             node_given,
@@ -76,6 +83,7 @@ impl Context {
     pub fn with_home(&self, home: Home) -> Self {
         Self {
             json: self.json,
+            connection: named_connection(&home, &self.node),
             home,
             home_given: true,
             progress: self.progress.clone(),
@@ -112,22 +120,45 @@ impl Context {
 
     /// Returns the URL of the node, or several separated by commas.
     pub fn node_url(&self) -> &str {
-        &self.node
+        self.connection().map_or(&self.node, |connection| &connection.url)
+    }
+
+    fn connection(&self) -> Option<&Connection> {
+        self.connection.as_ref().ok()?.as_ref()
     }
 
     /// Returns a client for the node.
     pub fn client(&self) -> CliResult<Client> {
-        self.client_of(&self.node)
+        self.client_of(self.node_url())
     }
 
     /// Returns the credential and the trust that the options and the environment specify.
     pub fn auth(&self) -> CliResult<ClientAuth> {
-        self.connect.resolve()
+        self.credential_files().resolve()
     }
 
-    /// Returns a client for another node of the same ledger, with the same credential.
+    /// Returns the files that the options specify, or else the named connection.
+    pub(crate) fn credential_files(&self) -> ConnectArgs {
+        let stored = self.connection().map(|connection| connection.files.clone());
+        (*self.connect).clone().or(stored.unwrap_or_default())
+    }
+
+    /// Returns a client for another node of the same ledger, with the same credential, or for a
+    /// named connection, with its own.
     pub fn client_of(&self, url: &str) -> CliResult<Client> {
-        Ok(Client::with_auth(url, Limits::default(), &self.auth()?)?)
+        match named_connection(&self.home, url)? {
+            Some(connection) => connection.client(),
+            None => Ok(Client::with_auth(url, Limits::default(), &self.auth()?)?),
+        }
+    }
+
+    /// Returns the URL and the credential of a service, given its address or its connection's name.
+    /// The credential that is stored for the node is never sent there.
+    pub(crate) fn service(&self, text: &str) -> CliResult<(String, ClientAuth)> {
+        let named = named_connection(&self.home, text)?;
+        let (url, stored) =
+            named.map_or((text.to_owned(), Default::default()), |it| (it.url, it.files));
+        Ok((url, (*self.connect).clone().or(stored).resolve()?))
     }
 
     /// Returns a client for an administrative request: to the node in `data` with its local admin
@@ -138,8 +169,52 @@ impl Context {
 
     /// Fetches the node's status and loads the address book of its ledger.
     pub fn session(&self) -> CliResult<Session> {
-        let client = self.client()?;
-        let status = client.status()?;
+        self.session_of(self.client()?, self.connection().and_then(|it| it.chain))
+    }
+
+    /// Opens a session like [`Self::session`], but with the ledger that has the local name `zone`,
+    /// if one is given.
+    pub fn zone_session(&self, zone: Option<&str>) -> CliResult<Session> {
+        let Some(zone) = zone.filter(|zone| *zone != self.node) else { return self.session() };
+        let connection = named_connection(&self.home, zone)?;
+        let connection =
+            connection.ok_or_else(|| CliError::usage("pass an address with --node"))?;
+        self.session_of(connection.client()?, connection.chain).map_err(|error| {
+            let hint = format!(
+                "--api-key-file and the TLS options are for --node alone: write --node {zone}, or \
+                 keep them with the name: kanjo zone connect --help"
+            );
+            if matches!(&*error.code, "unauthenticated" | "tls") { error.hint(hint) } else { error }
+        })
+    }
+
+    /// Returns whether `--node` is the name of the ledger `chain`.
+    pub(crate) fn names_chain(&self, chain: ChainId) -> bool {
+        self.connection().is_some_and(|connection| connection.chain == Some(chain))
+    }
+
+    /// Returns a client for another ledger: a named connection with its own credential, or an
+    /// address without any. This ledger's credential is never sent there.
+    pub fn peer_client(&self, peer: &str) -> CliResult<Client> {
+        match named_connection(&self.home, peer)? {
+            Some(connection) => connection.client(),
+            None => Ok(Client::new(peer)?),
+        }
+    }
+
+    /// Opens a session like [`Self::session`] with any client. Its node must serve `chain`, if that
+    /// is given.
+    pub fn session_of(&self, client: Client, chain: Option<ChainId>) -> CliResult<Session> {
+        let status = client.status().map_err(CliError::from).map_err(|error| {
+            let hint = "start that zone, or correct its address: kanjo zone connect --help";
+            if chain.is_some() && error.code == "unreachable" { error.hint(hint) } else { error }
+        })?;
+        if let Some(chain) = chain.filter(|chain| *chain != status.chain) {
+            let (url, found) = (client.url(), status.chain);
+            let message = format!("{url} serves the ledger {found}, not {chain}");
+            return Err(CliError::new("wrong_chain", message)
+                .hint("correct the address: kanjo --node URL zone connect NAME"));
+        }
         let book = self.home.book(status.chain)?;
         let proven = ProvenRecords::online(&self.home, status.chain, client.clone())?;
         Ok(Session { client, status, book, proven })
@@ -156,7 +231,7 @@ impl Context {
     }
 
     /// Returns the passphrase of a key, from the passphrase file, the environment or a prompt.
-    fn passphrase_for(&self, name: &str) -> CliResult<Passphrase> {
+    pub fn passphrase_for(&self, name: &str) -> CliResult<Passphrase> {
         match self.given_passphrase()? {
             Some(passphrase) => Ok(passphrase),
             None => Ok(Passphrase::new(prompt(&format!("Passphrase for key '{name}': "))?)?),
@@ -253,8 +328,26 @@ impl Context {
     }
 }
 
+/// Returns the connection that `text` names, or `None` if it is an address.
+pub fn named_connection(home: &Home, text: &str) -> CliResult<Option<Connection>> {
+    if text.contains([':', '/']) {
+        return Ok(None);
+    }
+    let mut connections = home.connections()?;
+    connections.remove(text).map(Some).ok_or_else(|| {
+        let names: Vec<&str> = connections.keys().map(String::as_str).collect();
+        let known = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+        let home = home.directory().display();
+        let message = format!(
+            "'{text}' is neither an address, such as {NODE_DEFAULT}, nor the name of a zone; \
+             known in {home}: {known}"
+        );
+        CliError::usage(message).hint("check --home, or name a zone: kanjo zone connect --help")
+    })
+}
+
 /// Quotes a path for a POSIX shell if necessary.
-fn shell_quote(path: &str) -> String {
+pub(crate) fn shell_quote(path: &str) -> String {
     let plain = |c: char| c.is_alphanumeric() || "/._-+:@".contains(c);
     if path.chars().all(plain) {
         path.to_owned()

@@ -5,7 +5,7 @@ use kanjo_client::keys::KeyError;
 use kanjo_client::{BuildError, ClientError, CosignError};
 use kanjo_node::StartError;
 use kanjo_node::member::{MemberError, OperatorError};
-use kanjo_types::TransactionId;
+use kanjo_types::{OrderId, TransactionId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::fmt::Display;
@@ -62,6 +62,23 @@ impl CliError {
             "it may have taken effect, or do so until it expires; check with 'kanjo tx show {id}'. \
              Only a command with the same --idempotency-key is safe to repeat"
         ))
+    }
+
+    /// Creates the error for an accepted order that may or may not be paid.
+    pub fn order_unknown(id: OrderId, cause: &str) -> Self {
+        let message = format!("outcome unknown for order {id}: {cause}. It may still be paid.");
+        Self::new("outcome_unknown", message).with_open_order(id)
+    }
+
+    /// Creates the error for an order that is paid, but whose business zone has not delivered yet.
+    pub fn not_delivered(id: OrderId) -> Self {
+        let message = format!("order {id} is settled, which is final, but not delivered yet.");
+        Self::new("not_delivered", message).with_open_order(id)
+    }
+
+    fn with_open_order(self, id: OrderId) -> Self {
+        let hint = format!("do not pay again; follow it: kanjo zone order {id} --until delivered");
+        Self { exit: EXIT_UNKNOWN, ..self.hint(hint) }
     }
 
     /// Creates a usage error, with exit code 2.
@@ -244,6 +261,23 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
         "not_custodian" | "unknown_attribute" | "attribute_erased" => {
             "list the attributes: kanjo attribute list USER"
         }
+        _ => return hint_for_zone_code(code),
+    })
+}
+
+/// Continues [`hint_for_code`] with the codes of zones.
+fn hint_for_zone_code(code: &str) -> Option<&'static str> {
+    Some(match code {
+        "unknown_zone" | "zone_exists" => "list the zones: kanjo zone list",
+        "zone_frozen" | "zone_expired" => "have the governors revive it: kanjo zone revive --help",
+        "zone_not_allowed" => "have the issuer allow it: kanjo zone allow ZONE --token SYMBOL",
+        "not_bound" | "payee_not_bound" | "already_bound" => {
+            "see the bindings: kanjo zone show ZONE"
+        }
+        "zone_wallet" => "move its money with 'kanjo zone charge' or 'kanjo zone recall'",
+        "mirror_token" => "pay with an order: kanjo zone pay FROM TO AMOUNT --token SYMBOL",
+        "not_mirrored" => "have the zone's governors mirror it: kanjo zone mirror --help",
+        "fee_too_high" => "see the fee: kanjo token show SYMBOL; then pay with a higher --max-fee",
         _ => return None,
     })
 }

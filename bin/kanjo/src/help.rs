@@ -17,6 +17,7 @@ const TOPICS: &[(&str, &[&str])] = &[
     ("Accounting", &["statement", "trial-balance"]),
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "claim"]),
     ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),
+    ("Zones", &["zone", "relay", "bank"]),
     ("Netting", &["netting", "terminal"]),
     (
         "Operate",

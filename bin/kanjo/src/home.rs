@@ -5,13 +5,17 @@
 //! ~/.kanjo/keys/NAME.json            key files
 //! ~/.kanjo/ledgers/<chain 16>.json   { version, chain, users: {name: id}, wallets: {name: id} }
 //! ~/.kanjo/ledgers/<chain 64>.tokens.json   { token number: { symbol, decimals } }
+//! ~/.kanjo/zones.json                { name: { chain, url, files } }
 //! ```
 //! Ids are specific to one chain, so each ledger has its own address book.
 
+use crate::connect::Connection;
 use crate::error::{CliError, CliResult};
 use crate::proven::TokenPins;
 use kanjo_client::keys::KeyStore;
-use kanjo_types::{ChainId, UserId, WalletId};
+use kanjo_client::zones::ZonePair;
+use kanjo_types::{ChainId, Genesis, UserId, WalletId};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
@@ -91,24 +95,61 @@ impl Home {
 
     /// Loads a ledger's pinned tokens.
     pub fn token_pins(&self, chain: ChainId) -> CliResult<TokenPins> {
-        let path = self.pins_path(chain);
-        match fs::read(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(TokenPins::new()),
-            Err(error) => Err(CliError::file(&path, error)),
-            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
-                CliError::file(&path, error).hint("remove the file; tokens are then verified again")
-            }),
-        }
+        load_or_default(&self.pins_path(chain), "remove the file; tokens are then verified again")
     }
 
     /// Saves a ledger's pinned tokens.
     pub fn save_token_pins(&self, chain: ChainId, pins: &TokenPins) -> CliResult {
         save_atomically(&self.pins_path(chain), pins)
     }
+
+    /// Loads the named connections.
+    pub fn connections(&self) -> CliResult<BTreeMap<String, Connection>> {
+        let hint = "remove the file, and name the ledgers again with 'kanjo zone connect'";
+        load_or_default(&self.directory.join(CONNECTIONS_FILE), hint)
+    }
+
+    /// Names the wallets that a binding opens for the user `owner`, who is called `name`: the zone
+    /// wallet becomes `NAME.ZONE`, and the mirror user and its wallet `NAME`. Names that are taken
+    /// stay as they are.
+    pub fn name_binding(
+        &self,
+        zones: ZonePair,
+        zone: &str,
+        name: &str,
+        owner: UserId,
+    ) -> CliResult {
+        let mut financial = self.book(zones.financial)?;
+        financial.wallets.entry(format!("{name}.{zone}")).or_insert(zones.zone_wallet(owner));
+        self.save_book(&financial)?;
+        let mut business = self.book(zones.business)?;
+        business.add_mirror(zones, name, owner);
+        self.save_book(&business)
+    }
+
+    /// Adds or replaces a named connection.
+    pub fn save_connection(&self, name: &str, connection: Connection) -> CliResult {
+        let mut connections = self.connections()?;
+        connections.insert(name.to_owned(), connection);
+        save_atomically(&self.directory.join(CONNECTIONS_FILE), &connections)
+    }
+}
+
+const CONNECTIONS_FILE: &str = "zones.json";
+
+/// Reads a JSON file that need not exist. `hint` says what to do if it is invalid.
+fn load_or_default<T: DeserializeOwned + Default>(path: &Path, hint: &str) -> CliResult<T> {
+    match fs::read(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(T::default()),
+        Err(error) => Err(CliError::file(path, error)),
+        Ok(bytes) => {
+            serde_json::from_slice(&bytes).map_err(|it| CliError::file(path, it).hint(hint))
+        }
+    }
 }
 
 /// Writes `value` as JSON, by renaming a temporary file over the old one.
-fn save_atomically(path: &Path, value: &impl Serialize) -> CliResult {
+pub(crate) fn save_atomically(path: &Path, value: &impl Serialize) -> CliResult {
     let failed = |error: std::io::Error| CliError::file(path, error);
     let json = serde_json::to_vec_pretty(value).map_err(|error| CliError::file(path, error))?;
     if let Some(directory) = path.parent() {
@@ -138,6 +179,23 @@ impl AddressBook {
     pub fn new(chain: ChainId) -> Self {
         let (users, wallets) = (BTreeMap::new(), BTreeMap::new());
         Self { version: BOOK_VERSION, chain, users, wallets }
+    }
+
+    /// Names the users of a genesis, and their first wallets.
+    pub fn add_genesis(&mut self, genesis: &Genesis) {
+        for name in genesis.users.iter().map(|user| &user.name) {
+            self.users.extend(genesis.user_id(name).map(|id| (name.clone(), id)));
+        }
+        for name in genesis.wallets.iter().filter(|it| it.number == 0).map(|it| &it.owner) {
+            self.wallets.extend(genesis.wallet_id(name, 0).map(|id| (name.clone(), id)));
+        }
+    }
+
+    /// In a business zone's book, gives the mirror user and mirror wallet of `owner` a name, unless
+    /// that is taken.
+    pub fn add_mirror(&mut self, zones: ZonePair, name: &str, owner: UserId) {
+        self.users.entry(name.to_owned()).or_insert(zones.mirror_user(owner));
+        self.wallets.entry(name.to_owned()).or_insert(zones.mirror_wallet(owner));
     }
 
     /// Resolves a local name or textual id to a user id.

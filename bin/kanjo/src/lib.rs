@@ -35,6 +35,7 @@ mod submit;
 pub mod trust;
 
 pub use args::ArgError;
+pub use commands::inspect::tx::orders_of;
 pub use commands::operate::node::{ShutdownSignal, log_to_stderr};
 pub use commands::{ClusterPlan, GenesisPlan, measure, read_genesis, vsm_and_jpy};
 pub use submit::submit;
@@ -85,8 +86,10 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Node(args) => commands::node(ctx, &args),
         Command::Gateway(args) => commands::gateway(ctx, &args),
         Command::Events(args) => commands::events(ctx, &args),
+        Command::Relay(args) => commands::relay(ctx, &args),
         Command::Cluster(command) => commands::cluster(ctx, &command),
         Command::WalletsManager(command) => commands::wallets_manager(ctx, &command),
+        Command::Bank(command) => commands::bank(ctx, &command),
         Command::ApiKey(command) => commands::api_key(ctx, &command),
         Command::Tls(command) => commands::tls(ctx, &command),
         Command::Status => commands::status(ctx),
@@ -115,6 +118,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Tx(command) => commands::tx(ctx, command),
         Command::Block(command) => commands::block(ctx, &command),
         Command::Proof(command) => commands::proof(ctx, &command),
+        Command::Zone(command) => commands::zone(ctx, &command),
         Command::Netting(command) => commands::netting(ctx, &command),
         Command::Terminal(command) => commands::terminal(ctx, &command),
         Command::Verify(args) => commands::verify(ctx, &args),

@@ -11,8 +11,9 @@
 
 use crate::error::{CliError, CliResult};
 use hdrhistogram::Histogram;
-use kanjo_api::SubmitOutcome;
+use kanjo_api::{SubmitOutcome, frames};
 use kanjo_client::Client;
+use kanjo_types::{SignedTransaction, codec};
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::sync::Mutex;
@@ -43,6 +44,15 @@ pub struct PreparedRequest {
     pub transactions: usize,
     /// Number of payments.
     pub payments: u64,
+}
+
+impl PreparedRequest {
+    /// Frames transactions that are one payment each.
+    pub fn of(signed: &[SignedTransaction]) -> Self {
+        let mut bytes = Vec::new();
+        signed.iter().for_each(|one| frames::append(&codec::to_bytes(one), &mut bytes));
+        Self { bytes, transactions: signed.len(), payments: signed.len() as u64 }
+    }
 }
 
 impl Source for [PreparedRequest] {

@@ -3,7 +3,7 @@
 
 use crate::error::{CliError, EXIT_UNKNOWN};
 use crate::interrupt::on_interrupt;
-use kanjo_types::TransactionId;
+use kanjo_types::{OrderId, TransactionId};
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 
 /// The state of the latest transaction of a command. Clones share it.
@@ -16,6 +16,8 @@ enum Stage {
     NoEffect,
     InFlight(TransactionId),
     Succeeded(TransactionId),
+    /// A business zone has accepted this order, whose outcome is open.
+    Ordered(OrderId),
 }
 
 impl Progress {
@@ -40,11 +42,17 @@ impl Progress {
         *self.stage() = succeeded.map_or(Stage::NoEffect, Stage::Succeeded);
     }
 
+    /// Notes that the transaction has placed an order, which the command now waits for.
+    pub(crate) fn await_order(&self, id: OrderId) {
+        *self.stage() = Stage::Ordered(id);
+    }
+
     /// Adds what the user must know of the transaction to an error that ends the command.
     pub(crate) fn explain(&self, error: CliError) -> CliError {
         match *self.stage() {
             Stage::NoEffect => error,
             Stage::InFlight(id) => CliError::outcome_unknown(id, &error.message),
+            Stage::Ordered(id) => CliError::order_unknown(id, &error.message),
             Stage::Succeeded(id) => CliError {
                 exit: EXIT_UNKNOWN,
                 message: format!(

@@ -256,6 +256,27 @@ pub fn pick_signer(
     .hint("set the home directory with --home DIR, or write a draft with --draft FILE"))
 }
 
+/// Returns the users named with `--as`, or else as many of `candidates` as `threshold` requires,
+/// each chosen like [`pick_signer`].
+pub fn pick_signers(
+    ctx: &Context,
+    session: &Session,
+    (mut candidates, threshold): (Vec<UserId>, u8),
+    named: &[String],
+    sign: &SignArgs,
+) -> CliResult<Vec<UserId>> {
+    if !named.is_empty() {
+        return named.iter().map(|user| session.book.user(user)).collect();
+    }
+    let mut signers = Vec::new();
+    for _ in 0..threshold.max(1) {
+        let next = pick_signer(ctx, session, &candidates, None, sign)?;
+        candidates.retain(|user| *user != next);
+        signers.push(next);
+    }
+    Ok(signers)
+}
+
 /// Signs with the given keys, or with those found in the home directory.
 pub fn sign_locally(ctx: &Context, cosigning: &mut Cosigning, keys: &[String]) -> CliResult {
     if !keys.is_empty() {

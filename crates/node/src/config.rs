@@ -1,7 +1,10 @@
 //! Node configuration.
 
 use kanjo_auth::{AccessConfig, ApiKey};
+use kanjo_http::WebApp;
 use kanjo_limits::Limits;
+use kanjo_types::signature::SecretKey;
+use kanjo_types::{Amount, TokenId};
 use parking_lot::RwLock;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -56,6 +59,10 @@ pub struct Config {
     pub sql_planner: Option<PlannerAddress>,
     /// The limits of the HTTP API, for each client and for all together.
     pub limits: Limits,
+    /// The web application that is served at `/`.
+    pub web: WebApp,
+    /// The user who registers strangers' passkeys, if the node offers sign-up.
+    pub sponsor: Option<Sponsor>,
     /// The retention policy applied while the node runs. If `None`, all blocks stay in the data
     /// directory.
     pub archiving: Option<RetentionPolicy>,
@@ -65,6 +72,17 @@ pub struct Config {
     /// The current time according to the operator, in milliseconds since 1970-01-01 UTC. It
     /// confirms the wall clock if that agrees.
     pub confirmed_time_ms: Option<u64>,
+}
+
+/// The user in whose name a node registers strangers.
+#[derive(Debug, Clone)]
+pub struct Sponsor {
+    /// The only key of a user who may register others.
+    pub key: Arc<SecretKey>,
+    /// Limit on sign-ups in an hour of the clock.
+    pub sign_ups_per_hour: u32,
+    /// What the sponsor issues to each new wallet. For development ledgers only.
+    pub sample_money: Vec<(TokenId, Amount)>,
 }
 
 /// The retention policy: which blocks leave the data directory, and where they go.
@@ -94,6 +112,8 @@ impl Config {
             segment_bytes: 64 << 20,
             sql_planner: None,
             limits: Limits::default(),
+            web: WebApp::default(),
+            sponsor: None,
             archiving: None,
             downtime_max_ms: 30 * 60_000,
             confirmed_time_ms: None,

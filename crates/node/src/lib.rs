@@ -18,7 +18,7 @@
 //! | module | contents | handle |
 //! |---|---|---|
 //! | `binary_hash`, `parallel`, `priority` | small helpers | |
-//! | `config`, `clock`, `metrics` | settings, time, counters | `NodeClock`, `Metrics` |
+//! | `config`, `clock`, `activity`, `metrics` | settings, time, counters | `NodeClock`, `Metrics` |
 //! | `health` | failure, rollback and the stop signal | `HealthMonitor` |
 //! | `persist` | data directory, recovery, indexer, checkpointer | `BlockStore`, `Pacing` |
 //! | `audit` | offline re-execution of a stopped node's log | |
@@ -40,6 +40,7 @@
 //! - All ledger writes of this process go through `kanjo-store`.
 #![forbid(unsafe_code)]
 
+mod activity;
 pub mod audit;
 mod binary_hash;
 pub mod clock;
@@ -57,7 +58,7 @@ mod priority;
 mod query;
 
 pub use cluster::{LeaveError, MemberOptions, SignError};
-pub use config::{Config, PlannerAddress, RetentionPolicy};
+pub use config::{Config, PlannerAddress, RetentionPolicy, Sponsor};
 pub use kanjo_consensus::raft::RaftConfig;
 pub use kanjo_limits::Limits;
 pub use node::{RunningNode, StartError, StopError, StopReason, start, start_with};

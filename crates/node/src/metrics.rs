@@ -1,7 +1,9 @@
 //! Prometheus metrics: counters, and CPU time by pipeline stage.
 
+use crate::activity::ActivitySeries;
 use kanjo_limits::Limiter;
 use kanjo_types::Membership;
+use kanjo_types::zone::client::{ClientRecord, ClientStatus};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -51,6 +53,7 @@ pub(crate) struct Metrics {
     pub work: AtomicU64,
     /// The height up to which checkpoints cover every partition.
     pub checkpointed: AtomicU64,
+    pub activity: ActivitySeries,
 }
 
 /// A meter that adds one thread's CPU time to a stage.
@@ -97,6 +100,38 @@ pub(crate) struct Gauges {
     pub membership: Arc<Membership>,
     pub ready: bool,
     pub clock: kanjo_api::health::ClockStatus,
+    pub zones: Vec<ClientRecord>,
+}
+
+#[derive(Clone, Debug, Hash, PartialEq, Eq, prometheus_client::encoding::EncodeLabelSet)]
+struct ZoneLabel {
+    zone: String,
+}
+
+/// Registers the metrics of the light clients, by zone.
+fn register_zones(registry: &mut Registry, zones: &[ClientRecord], time_ms: u64) {
+    let label = |client: &ClientRecord| ZoneLabel { zone: client.name.clone() };
+    let mut gauge = |name: &str, help: &str, value: &dyn Fn(&ClientRecord) -> u64| {
+        let family = Family::<ZoneLabel, Gauge>::default();
+        for client in zones {
+            family.get_or_create(&label(client)).set(value(client).try_into().unwrap_or(i64::MAX));
+        }
+        registry.register(name, help, family);
+    };
+    let is_active = |it: &ClientRecord| u64::from(it.status(time_ms) == ClientStatus::Active);
+    gauge("zone_active", "1 unless the client is frozen or expired", &is_active);
+    gauge("zone_height", "Height of the zone's newest verified header", &|it| it.height);
+    let help = "Time at which the client expires without a newer header";
+    gauge("zone_expiry_timestamp_seconds", help, &|it| it.expires_ms() / 1_000);
+    gauge("zone_packets_in_flight", "Packets sent and not finished", &|it| it.in_flight.into());
+    gauge("zone_slots", "Maximum number of packets in flight", &|it| it.slots.into());
+    let [sent, received] = [(); 2].map(|()| Family::<ZoneLabel, Counter>::default());
+    for client in zones {
+        sent.get_or_create(&label(client)).inc_by(client.next_sequence.saturating_sub(1));
+        received.get_or_create(&label(client)).inc_by(client.received);
+    }
+    registry.register("zone_packets_sent", "Packets sent to the zone", sent);
+    registry.register("zone_packets_received", "Packets received from the zone", received);
 }
 
 impl Metrics {
@@ -117,12 +152,8 @@ impl Metrics {
             registry.register(name, help, counter);
         };
         let load = |value: &AtomicU64| value.load(Ordering::Relaxed);
-        count(
-            &mut registry,
-            "transactions",
-            "Transactions in final blocks",
-            load(&self.transactions),
-        );
+        let help = "Transactions in final blocks";
+        count(&mut registry, "transactions", help, load(&self.transactions));
         count(&mut registry, "blocks", "Final blocks since startup", load(&self.blocks));
         count(&mut registry, "refused", "Transactions refused", load(&self.refused));
         count(&mut registry, "log_bytes", "Bytes appended to the block log", load(&self.log_bytes));
@@ -137,6 +168,7 @@ impl Metrics {
         let help = "Requests refused by access control";
         count(&mut registry, "access_denied", help, gauges.access_denied);
         self.render_cpu(&mut registry);
+        register_zones(&mut registry, &gauges.zones, gauges.clock.time_ms);
         kanjo_gateway::register_limit_metrics(&mut registry, limiter);
         let set = |registry: &mut Registry, name: &str, help: &str, value: u64| {
             let gauge: Gauge = Gauge::default();

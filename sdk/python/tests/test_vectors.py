@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kanjo import InvalidArgumentError, ProofError, codec, ids, verify_proof
+from kanjo import InvalidArgumentError, ProofError, codec, ids, verify_assertion, verify_proof
 from kanjo import types as t
 from kanjo.proof import VerifiedHeader, _ed25519, _rows, _table_keys
 
@@ -179,3 +179,15 @@ def test_what_is_not_a_proof_is_a_proof_error(text: str | bytes) -> None:
     genesis, _ = next(values_of("Genesis"))
     with pytest.raises(ProofError, match=r"^decode"):
         verify_proof(text, genesis)
+
+
+@pytest.mark.parametrize("vector", vectors("passkeys"), ids=lambda vector: vector["name"])
+def test_every_assertion_gets_its_verdict(vector: Any) -> None:
+    signature = codec.from_json(t.KeySignature, vector["signature"])
+    key = codec.from_json("PublicKey", vector["key"])
+    try:
+        verify_assertion(key, vector["challenge"], signature)
+        verdict = "accepted"
+    except ProofError as error:
+        verdict = error.code
+    assert verdict == vector["verdict"]

@@ -7,7 +7,7 @@ import { parseField } from "./codec.js";
 import { InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
 import { userId, walletId } from "./ids.js";
 import type { Signer } from "./key.js";
-import { type Access, type PendingId, PublicKey, type ScheduleId, UserId, WalletId } from "./ledger.js";
+import { type Access, type ChainId, type PendingId, PublicKey, type ScheduleId, UserId, WalletId } from "./ledger.js";
 import type { Receipt } from "./transaction.js";
 
 export interface AccountOptions {
@@ -36,6 +36,10 @@ export class Account {
   readonly signers: [number, Signer][];
   /** @internal */
   readonly keyCount: number;
+  /** @internal */
+  readonly access: Access;
+  /** The ledger of this account. */
+  readonly chain: ChainId;
   readonly #kanjo: Kanjo;
 
   /** @internal */
@@ -51,6 +55,7 @@ export class Account {
     if (available.length < threshold)
       throw new InvalidArgumentError("signers", `${threshold} of the user's keys must sign`);
     [this.#kanjo, this.signers, this.keyCount] = [kanjo, available.slice(0, threshold), keys.length];
+    [this.access, this.chain] = [access, kanjo.chain];
     this.user = user === undefined ? userId(kanjo.chain, access) : parseField("user", UserId, user);
     this.wallet = wallet === undefined ? walletId(kanjo.chain, this.user) : parseField("wallet", WalletId, wallet);
   }

@@ -137,3 +137,11 @@ export interface PayInterest extends Label {
   /** The days of a year. */
   year: 360 | 365 | 366;
 }
+
+export interface SetGuardians {
+  guardians: readonly UserId[];
+  /** How many of them must agree. */
+  threshold: number;
+  /** The time for a veto. */
+  delayMs: number;
+}

@@ -4,11 +4,11 @@ import { bytesToHex, hexToBytes, randomBytes } from "@noble/hashes/utils.js";
 import type { Account } from "./account.js";
 import type * as args from "./arguments.js";
 import type { Kanjo } from "./client.js";
-import { fixed, parseField, u64 } from "./codec.js";
+import { encode, parseField, publicKey, u64 } from "./codec.js";
 import { ApiError, InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
 import { idBytes, userId, walletId } from "./ids.js";
-import { Access, type Operation, PendingId, TransactionBody, UserId } from "./ledger.js";
-import type { BundleId, Condition, KeySignature, LabelTarget, Recurrence, ScheduleId, WalletId } from "./ledger.js";
+import { Access, KeySignature, type Operation, PendingId, TransactionBody, UserId } from "./ledger.js";
+import type { BundleId, Condition, LabelTarget, Recurrence, ScheduleId, WalletId } from "./ledger.js";
 import { type Receipt, SignedTransaction, transactionId } from "./transaction.js";
 
 /**
@@ -16,13 +16,22 @@ import { type Receipt, SignedTransaction, transactionId } from "./transaction.js
  */
 type Step = (index: number) => Operation[] | Promise<Operation[]>;
 
-const Signature = fixed(64);
+const keyBytes = (key: string) => bytesToHex(encode(publicKey, key));
 
 /** Returns a parsed access whose keys are in the ledger's order. */
 export function parseAccess(json: Access): Access {
   const access = parseField("access", Access, json);
-  if ("shared" in access) access.shared.keys.sort();
+  if ("shared" in access) access.shared.keys.sort((a, b) => (keyBytes(a) < keyBytes(b) ? -1 : 1));
   return access;
+}
+
+/** Returns the keys of a user. */
+export const keysOf = (access: Access): string[] => ("shared" in access ? access.shared.keys : [access.single]);
+
+/** Returns the access for which any one of `keys` signs. */
+export function accessOf(keys: readonly string[]): Access {
+  const [first = "", ...others] = new Set(keys);
+  return parseAccess(others.length > 0 ? { shared: { threshold: 1, keys: [first, ...others] } } : { single: first });
 }
 
 const byId = (a: UserId, b: UserId) => (idBytes(a) < idBytes(b) ? -1 : 1);
@@ -117,6 +126,15 @@ export class TransactionBuilder {
   /** Replaces the category and the metadata of a user or wallet, and can give it an external id. */
   label(target: { user: UserId } | { wallet: WalletId }, { externalId, metadata = {}, ...rest }: args.Label): this {
     return this.#step(() => labelOf(target, { externalId, metadata, ...rest }));
+  }
+
+  /** Appoints the users of whom `threshold` can replace the author's keys, unless it vetoes in time. */
+  setGuardians({ guardians, threshold, delayMs, ...rest }: args.SetGuardians): this {
+    return this.#step(() => {
+      refuseUnknown(rest);
+      const holders = guardians.map((user) => parseField("guardians", UserId, user)).sort(byId);
+      return [{ type: "set_guardians", grant: { role: "guardian", holders, threshold }, delay_ms: delayMs }];
+    });
   }
 
   /** Closes an empty wallet for good. */
@@ -296,8 +314,9 @@ export class TransactionBuilder {
     let offset = 0;
     for (const { signers, keyCount } of [this.#author, ...parties]) {
       for (const [position, signer] of signers) {
-        const signature = parseField("signature", Signature, bytesToHex(await signer.sign(hexToBytes(id))));
-        signatures.push({ key: offset + position, signature });
+        const signed = await signer.sign(hexToBytes(id));
+        const parts = "assertion" in signed ? signed : { signature: bytesToHex(signed) };
+        signatures.push(parseField("signature", KeySignature, { ...parts, key: offset + position }));
       }
       offset += keyCount;
     }

@@ -3,13 +3,14 @@
 import { Account, type AccountOptions } from "./account.js";
 import type { Cancellable } from "./arguments.js";
 import { Batcher } from "./batcher.js";
-import { parseField, parseJson } from "./codec.js";
+import { parseField, parseJson, u64 } from "./codec.js";
 import { InvalidArgumentError, refuseUnknown } from "./errors.js";
 import type { Signer } from "./key.js";
-import { type ChainId, Genesis, TransactionId, WalletId } from "./ledger.js";
+import { type ChainId, Genesis, RowKey, Table, TransactionId, WalletId } from "./ledger.js";
 import type { Money, Token, TokenInput } from "./money.js";
 import { boundsOf } from "./period.js";
 import { chainId } from "./proof/light-client.js";
+import { tokenKey } from "./proof/row-key.js";
 import { parsePolicy, type Verified } from "./proof/verify.js";
 import { type ClientTrust, Prover } from "./prover.js";
 import { Reader, signalOf, type StatementOptions } from "./reader.js";
@@ -163,6 +164,32 @@ export class Kanjo extends Reader {
     return this.prover.prove(`wallets/${wallet}`, { from_token: from }, subject, signalOf(options));
   }
 
+  /** Proves the current version of any row, or that it does not exist. */
+  async proveRow(table: Table, key: RowKey, options?: Cancellable): Promise<Verified<"state" | "absence">> {
+    const row = { table: parseField("table", Table, table), key: parseField("key", RowKey, key) };
+    const path = row.table === "tokens" ? `tokens/${parseInt(key.slice(0, 8), 16)}` : `records/${table}/${row.key}`;
+    return this.prover.prove(path, {}, { kind: "row", ...row }, signalOf(options));
+  }
+
+  /**
+   * Returns the fee that `from` would pay now on top of `amount`, by the token's proven policy. The
+   * ledger charges none if the fee's receiver is closed.
+   */
+  async proveFee(from: WalletId, { token, units }: Money, options?: Cancellable): Promise<Money> {
+    const { fact, at } = await this.proveRow("tokens", tokenKey(token.id), options);
+    const rules = fact.kind === "state" && fact.record.table === "token" ? fact.record.rules : null;
+    const next = rules?.scheduled_policy;
+    const fee = (next && next.from_ms <= Math.max(at.time_ms, Date.now()) ? next : rules)?.policy.fee;
+    const isDue = fee && fee.receiver !== parseField("from", WalletId, from);
+    return token.units(isDue ? fee.flat + (units * BigInt(fee.basis_points)) / 10_000n : 0n);
+  }
+
+  /** Proves that a block is final. */
+  async proveBlock(height: number, options?: Cancellable): Promise<Verified<"block">> {
+    const subject = { kind: "block", height: parseField("height", u64, height) } as const;
+    return this.prover.prove(`blocks/${subject.height}`, {}, subject, signalOf(options));
+  }
+
   /**
    * Proves that a transaction is final. Its result, which may be a failure, is
    * `fact.receipt.result`.
@@ -181,5 +208,18 @@ export class Kanjo extends Reader {
   ): Promise<Verified<"statement">> {
     const range = { wallet: parseField("wallet", WalletId, id), ...boundsOf({ from, to, timeZone }) };
     return this.prover.statement({ ...range, token: (await this.token(token, options)).id }, signalOf(options));
+  }
+
+  /**
+   * Proves about 1,000 entries of a statement: the first, or those after a version of the balance.
+   * `fact.next` is the `after` of the next page.
+   */
+  async proveStatementPage(
+    id: WalletId,
+    { token, from, to, timeZone, after = null, ...options }: StatementOptions & { after?: number | null },
+  ): Promise<Verified<"statement">> {
+    const range = { wallet: parseField("wallet", WalletId, id), ...boundsOf({ from, to, timeZone }) };
+    const { id: number } = await this.token(token, options);
+    return this.prover.statementPage({ ...range, token: number }, after, signalOf(options));
   }
 }

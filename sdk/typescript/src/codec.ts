@@ -150,12 +150,15 @@ export function fixed(length: number): Codec<string> {
 
 export const hash = fixed(32);
 
+/** The kinds of public key, by their number. */
+const KEY_KINDS = ["ed25519", "p256", "secp256k1", "passkey"];
+
 export const publicKey = pattern(
-  /^(ed25519:[\da-fA-F]{64}|(p256|secp256k1):[\da-fA-F]{66})$/,
+  /^((ed25519|passkey):[\da-fA-F]{64}|(p256|secp256k1):[\da-fA-F]{66})$/,
   "a public key such as ed25519:9f…",
   (out, value) => {
     const [kind = "", key = ""] = value.split(":");
-    out.push(["ed25519", "p256", "secp256k1"].indexOf(kind), ...hexToBytes(key));
+    out.push(KEY_KINDS.indexOf(kind), ...hexToBytes(key));
   },
 );
 

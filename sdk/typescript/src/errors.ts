@@ -46,6 +46,8 @@ export class ApiError extends KanjoError {
     readonly field: string | null = null,
     /** How long the node asks the client to wait. */
     readonly retryAfterMs = 0,
+    /** The position of the fault in an SQL statement, in characters from 1. */
+    readonly position: number | null = null,
   ) {
     super(code, message);
   }

@@ -4,7 +4,7 @@ import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex, concatBytes, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import { bech32m } from "@scure/base";
 import { type Codec, encode, parseField, u32, wide_u64 } from "./codec.js";
-import { Access, ChainId, type TransactionId, UserId, type WalletId } from "./ledger.js";
+import { Access, ChainId, type ClientId, type TransactionId, UserId, type WalletId } from "./ledger.js";
 
 /** Returns `SHA-256(tag ‖ parts)` in hexadecimal. A part that is a string is hexadecimal too. */
 export function digest(tag: string, ...parts: (Uint8Array | string)[]): string {
@@ -48,4 +48,16 @@ export function walletId(chain: ChainId, owner: UserId, number: bigint | number 
   // The top six bits are the partition, which a wallet shares with its owner.
   id[0] = (user[0]! & 0xfc) | (id[0]! & 0x03);
   return bech32m.encodeFromBytes("kjw", id);
+}
+
+/** Returns the id of the light client that the ledger `host` keeps of the ledger `peer`. */
+export function clientId(host: ChainId, peer: ChainId): ClientId {
+  const hash = digest("kanjo/item/1", host, utf8ToBytes("zone client"), peer);
+  return bech32m.encodeFromBytes("kjz", hexToBytes(hash.slice(0, 32)));
+}
+
+/** Returns the id that a user of the `financial` zone has in every business zone. */
+export function mirrorUser(financial: ChainId, user: UserId): UserId {
+  const hash = digest("kanjo/mirror/1", argument("financial", ChainId, financial), argument("user", UserId, user));
+  return bech32m.encodeFromBytes("kju", hexToBytes(hash.slice(0, 32)));
 }

@@ -2,9 +2,11 @@
 
 export type { Account, AccountOptions } from "./account.js";
 export type * from "./arguments.js";
+export { type PasskeySignature, verifyAssertion } from "./assertion.js";
+export { accessOf, keysOf, parseAccess } from "./builder.js";
 export type { TransactionBuilder } from "./builder.js";
 export { type Balance, type ConnectOptions, Kanjo } from "./client.js";
-export { stringify } from "./codec.js";
+export { type Codec, stringify } from "./codec.js";
 export {
   ApiError,
   FailedError,
@@ -18,15 +20,21 @@ export {
 } from "./errors.js";
 export { userId, walletId } from "./ids.js";
 export { Key, type Signer } from "./key.js";
-export type * as ledger from "./ledger.js";
+export * as ledger from "./ledger.js";
 export { type AmountInput, Money, Token, type TokenInput } from "./money.js";
+export { Passkey, PasskeyError } from "./passkey.js";
 export type { Period } from "./period.js";
+export { type BalanceChange, balanceChanges } from "./proof/effects.js";
 export type { Fact } from "./proof/facts.js";
-export type { VerifiedHeader } from "./proof/light-client.js";
+export { chainId, headerHash, type VerifiedHeader } from "./proof/light-client.js";
+export { balanceKey, guardiansKey, idKey, locate, tokenKey } from "./proof/row-key.js";
+export { recordHash } from "./proof/rows.js";
 export type { Balances, JournalLine, VerifiedStatement } from "./proof/statement.js";
 export type { TrustReport } from "./proof/trust.js";
 export { type TrustPolicy, type Verified, verifyProof } from "./proof/verify.js";
 export type { ClientTrust } from "./prover.js";
 export type { AccountFilter, EventOptions, ExternalId, Paging, StatementOptions } from "./reader.js";
+export { type Session, SignIn } from "./session.js";
 export { type Receipt, SignedTransaction } from "./transaction.js";
 export { verifyWebhook } from "./webhook.js";
+export { type Cosigned, OrderReturnedError, type Waiting, Zone, type ZonePayment } from "./zone.js";

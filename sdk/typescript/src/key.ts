@@ -4,18 +4,20 @@ import { xchacha20poly1305 } from "@noble/ciphers/chacha.js";
 import { ed25519 } from "@noble/curves/ed25519.js";
 import { argon2idAsync } from "@noble/hashes/argon2.js";
 import { bytesToHex, hexToBytes, randomBytes, utf8ToBytes } from "@noble/hashes/utils.js";
+import type { PasskeySignature } from "./assertion.js";
 import * as c from "./codec.js";
 import { InvalidArgumentError } from "./errors.js";
 import type { PublicKey } from "./ledger.js";
 
-/** Anything that signs: a {@link Key}, or your adapter for an HSM or a key management service. */
+/** Anything that signs: a {@link Key}, a `Passkey`, or your adapter for an HSM or a key service. */
 export interface Signer {
-  /** `ed25519:`, `p256:` or `secp256k1:`, and the key in hexadecimal. */
+  /** `ed25519:`, `p256:`, `secp256k1:` or `passkey:`, and the key in hexadecimal. */
   readonly publicKey: PublicKey;
   /**
-   * Returns the 64-byte signature of a 32-byte digest, as section 4 of `spec/format.md` defines.
+   * Returns the 64-byte signature of a 32-byte digest, as section 4 of `spec/format.md` defines. A
+   * passkey returns its assertion as well.
    */
-  sign(digest: Uint8Array): Uint8Array | Promise<Uint8Array>;
+  sign(digest: Uint8Array): Uint8Array | Promise<Uint8Array | PasskeySignature>;
 }
 
 interface EncryptedSeed {
@@ -40,6 +42,7 @@ const PKCS8_PREFIX = "302e020100300506032b657004220420";
 export class Key implements Signer {
   readonly publicKey: PublicKey;
   readonly #seed: Uint8Array;
+  #isMoved = false;
   #native: Promise<CryptoKey | null> | undefined;
 
   private constructor(seed: Uint8Array) {
@@ -67,6 +70,7 @@ export class Key implements Signer {
 
   /** Returns the secret in hexadecimal. */
   seed(): string {
+    if (this.#isMoved) throw new InvalidArgumentError("key", "its seed was moved into Web Crypto");
     return bytesToHex(this.#seed);
   }
 
@@ -74,6 +78,18 @@ export class Key implements Signer {
     const native = await (this.#native ??= this.#importNative());
     if (!native) return ed25519.sign(digest, this.#seed);
     return new Uint8Array(await crypto.subtle.sign("Ed25519", native, digest.slice()));
+  }
+
+  /**
+   * Moves the secret into a non-extractable Web Crypto key, and returns its signer. This object
+   * then has no seed. Throws if the runtime lacks Ed25519.
+   */
+  async intoWebCrypto(): Promise<Signer> {
+    const native = await (this.#native ??= this.#importNative());
+    if (!native) throw new InvalidArgumentError("key", "Web Crypto cannot hold an Ed25519 key here");
+    this.#seed.fill(0);
+    this.#isMoved = true;
+    return { publicKey: this.publicKey, sign: (digest) => this.sign(digest) };
   }
 
   /** Web Crypto is many times faster, but older browsers and pages without TLS lack Ed25519. */

@@ -53,7 +53,7 @@ export const ResultCodeMessages = {
   reversal_too_late: "The token's reversal window has passed for one of the transactions.",
   already_reversed: "One of the transactions was already reversed or clawed back.",
   bad_evidence: "The supplied proofs do not prove the listed transactions on this ledger, in this order.",
-  not_reversible: "One of the transactions failed, issued or redeemed money, or moved nothing in this token.",
+  not_reversible: "One of the transactions failed, issued or redeemed money, moved nothing in this token, or settled several zone orders at once.",
   funds_moved: "The funds were already spent, and the token's policy does not allow recovering the shortfall.",
   claim_settled: "The claim was already paid in full.",
   attribute_erased: "The attribute was already erased.",
@@ -138,6 +138,35 @@ export const ResultCodeMessages = {
   not_refundable: "Only a payment between two wallets can be refunded; a refund, fee, issue or reversal cannot.",
   refund_mismatch: "A refund must be in the payment's token, from the wallet that received it to the one that paid.",
   refund_exceeds_payment: "The refunds of this payment would add up to more than its amount.",
+  zone_not_allowed: "The issuer has not allowed this token in this zone; holders can only recall.",
+  already_bound: "The wallet's owner already has a binding to this zone in this token.",
+  not_bound: "The user has no binding to this zone in this token, or its first sync has not arrived; bind a wallet first.",
+  payee_not_bound: "The payee has no binding to this zone in this token; it must bind a wallet, or be paid to an ordinary wallet.",
+  too_many_bindings: "A user has at most 256 bindings.",
+  zone_wallet: "A zone wallet is opened by binding and used only by charging, recalling and orders; use the home wallet.",
+  mirror_token: "A mirror token cannot be transferred, issued or redeemed directly; pay with an order.",
+  not_mirrored: "The business zone has no mirror of this token; its governors must create one.",
+  mirror_differs: "The mirror token has other decimal places than the original, or already exists under another name.",
+  mirror_limit: "The business zone has reached its limit of mirror tokens, or of mirror wallets in this token.",
+  mirror_user: "A mirror user's keys and suspension follow the financial zone; change them there.",
+  keys_changed: "The order was signed with keys that the payer has since replaced.",
+  fee_too_high: "The token's fee is higher than the order's maximum fee.",
+  invalid_goods: "A token whose charter allows credit cannot be delivered as goods.",
+  unknown_zone: "There is no such zone; its client must be registered first.",
+  zone_exists: "The chain is this ledger or already has a client, or the name or the start of the client id is taken.",
+  too_many_zones: "A ledger has at most 1,024 clients of other zones.",
+  zone_frozen: "The zone certified two headers of one height, so its client is frozen until the governors revive it.",
+  zone_expired: "The zone's client was not updated within its trusting period; the governors must revive it.",
+  zone_busy: "All slots for packets to this zone are in use; try again when a relayer has finished some.",
+  wrong_zone: "The evidence is from another chain, or is not about that chain's packets and receipts for this ledger.",
+  retired_epoch: "The header was signed by an epoch that the zone's client has left behind; prove a newer header.",
+  untrusted_membership: "The evidence does not start from the membership that the zone's client trusts.",
+  weak_certificate: "A certificate in the evidence has fewer signers or executors than the zone's client requires.",
+  stale_header: "The header is older than the trusting period or not above the client's trusted height, or a revival's height is below the conflict.",
+  future_header: "The header's time is more than a minute ahead of this ledger's; check the clocks of both zones.",
+  invalid_packet: "The packet is malformed or does not match its commitment.",
+  unknown_port: "No application of the receiving zone has this packet's port, version and encoding.",
+  packet_timed_out: "The other zone did not receive the packet before its timeout, and never will.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -189,6 +218,9 @@ export const RefusalMessages = {
   idempotency_limit: "The author has too many idempotency keys in the window; wait until some expire, or ask an operator to raise its storage quota.",
   invalid_label: "A label may have an external id of 1 to 128 bytes, a category of 1 to 64, and 16 metadata keys of 1 to 64 with values of at most 256, without control characters; an operation that it names must be an earlier payment without another label.",
   invalid_time_zone: "The time zone must be a POSIX TZ rule of at most 64 bytes, such as JST-9; GET /v1/time-zones returns the rule for a name.",
+  invalid_zone_money: "A sync must list 1 to 1,024 bindings, and an order may have at most 16 legs of goods.",
+  invalid_zone: "A zone needs a name of 1 to 32 characters of a-z, 0-9 and -, starting with a letter; 1 to 65,536 slots; a quorum with an executor; and a trusting period of one second to 366 days.",
+  invalid_evidence: "The evidence about another zone is malformed, forged or too large, or is not in the first operation; see the field.",
 };
 /** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
 export type Refusal = keyof typeof RefusalMessages | (string & {});
@@ -206,7 +238,7 @@ export const ChainId: c.Codec<ChainId> = Hash;
 export type UserId = string;
 export const UserId: c.Codec<UserId> = c.id("kju");
 
-/** A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`. */
+/** A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`, `passkey:<hex>`. */
 export type PublicKey = string;
 export const PublicKey: c.Codec<PublicKey> = c.publicKey;
 
@@ -766,6 +798,70 @@ export const RefundRecord: c.Codec<RefundRecord> = c.struct({ payment: PaymentId
 export type ClosureRecord = { wallet: WalletId; links: Links; closed: boolean; since_ms: number };
 export const ClosureRecord: c.Codec<ClosureRecord> = c.struct({ wallet: WalletId, links: Links, closed: c.bool, since_ms: c.u64 });
 
+/** The id of the light client that one zone keeps of another. Text form `kjz1…`. */
+export type ClientId = string;
+export const ClientId: c.Codec<ClientId> = c.id("kjz");
+
+/** The point from which a client follows its peer, and what it demands of each certificate. */
+export type ClientTrust = { epoch: number; membership: Hash; height: number; required: Quorum; trusting_period_ms: number };
+export const ClientTrust: c.Codec<ClientTrust> = c.strict({ epoch: c.u64, membership: Hash, height: c.u64, required: Quorum, trusting_period_ms: c.u64 });
+
+/** The light client of another zone, with the counters of the packets sent to it. */
+export type ClientRecord = { id: ClientId; links: Links; name: string; peer: ChainId; counterparty: ClientId; trust: ClientTrust; height: number; header: Hash; updated_ms: number; frozen_height: number | null; slots: number; slots_used: number; next_slot: number; next_sequence: number; in_flight: number; received: number };
+export const ClientRecord: c.Codec<ClientRecord> = c.struct({ id: ClientId, links: Links, name: c.string, peer: ChainId, counterparty: ClientId, trust: ClientTrust, height: c.u64, header: Hash, updated_ms: c.u64, frozen_height: c.option(c.u64), slots: c.u32, slots_used: c.u32, next_slot: c.u32, next_sequence: c.u64, in_flight: c.u32, received: c.u64 });
+
+/** What one application sends to another. */
+export type Payload = { source_port: string; destination_port: string; version: string; encoding: string; value: string };
+export const Payload: c.Codec<Payload> = c.struct({ source_port: c.string, destination_port: c.string, version: c.string, encoding: c.string, value: c.bytes });
+
+/** An IBC v2 packet with one payload. */
+export type Packet = { sequence: number; source_client: ClientId; destination_client: ClientId; timeout_s: number; payload: Payload };
+export const Packet: c.Codec<Packet> = c.struct({ sequence: c.u64, source_client: ClientId, destination_client: ClientId, timeout_s: c.u64, payload: Payload });
+
+/** The receiving application's answer to a packet. */
+export type Acknowledgement = { result: ResultCode; value: string };
+export const Acknowledgement: c.Codec<Acknowledgement> = c.struct({ result: ResultCode, value: c.bytes });
+
+/** The status of a packet on its sender. */
+export type PacketStatus = "in_flight" | { acknowledged: Acknowledgement } | "timed_out";
+export const PacketStatus: c.Codec<PacketStatus> = c.union(["in_flight", null], ["acknowledged", Acknowledgement], ["timed_out", null]);
+
+/** The latest packet in one of a sender's slots. */
+export type PacketRecord = { packet: Packet; slot: number; links: Links; commitment: Hash; sender: UserId; context: string; sent_height: number; sent_ms: number; finished_height: number | null; status: PacketStatus };
+export const PacketRecord: c.Codec<PacketRecord> = c.struct({ packet: Packet, slot: c.u32, links: Links, commitment: Hash, sender: UserId, context: c.bytes, sent_height: c.u64, sent_ms: c.u64, finished_height: c.option(c.u64), status: PacketStatus });
+
+/** The latest packet that was received from one of a peer's slots, with its acknowledgement. */
+export type PacketReceipt = { packet: Packet; slot: number; links: Links; acknowledgement: Acknowledgement; commitment: Hash; received_height: number; received_ms: number };
+export const PacketReceipt: c.Codec<PacketReceipt> = c.struct({ packet: Packet, slot: c.u32, links: Links, acknowledgement: Acknowledgement, commitment: Hash, received_height: c.u64, received_ms: c.u64 });
+
+/** An issuer's permission to use its token in a business zone. A row of the financial zone. */
+export type ZonePermitRecord = { client: ClientId; token: TokenId; links: Links; allowed: boolean };
+export const ZonePermitRecord: c.Codec<ZonePermitRecord> = c.struct({ client: ClientId, token: TokenId, links: Links, allowed: c.bool });
+
+/** All that entered and left a zone wallet other than by its zone's orders. Both sums are modulo 2¹²⁸, so that they can never stop a recall. */
+export type ZoneTotals = { put_in: Amount; taken_out: Amount };
+export const ZoneTotals: c.Codec<ZoneTotals> = c.struct({ put_in: Amount, taken_out: Amount });
+
+/** How far a business zone is informed of a binding's latest change. */
+export type SyncStatus = { due: number } | { sent: number } | "synced";
+export const SyncStatus: c.Codec<SyncStatus> = c.union(["due", c.u64], ["sent", c.u64], ["synced", null]);
+
+/** A zone wallet in one token. A row of the financial zone. */
+export type BindingRecord = { client: ClientId; owner: UserId; token: TokenId; links: Links; wallet: WalletId; home: WalletId; totals: ZoneTotals; status: SyncStatus; failures: number; error: ResultCode | null };
+export const BindingRecord: c.Codec<BindingRecord> = c.struct({ client: ClientId, owner: UserId, token: TokenId, links: Links, wallet: WalletId, home: WalletId, totals: ZoneTotals, status: SyncStatus, failures: c.u8, error: c.option(ResultCode) });
+
+/** Marks a token as the mirror of a financial zone's token. A row of the business zone. */
+export type MirrorTokenRecord = { token: TokenId; links: Links; client: ClientId; origin: TokenId; wallets: number; wallets_max: number };
+export const MirrorTokenRecord: c.Codec<MirrorTokenRecord> = c.struct({ token: TokenId, links: Links, client: ClientId, origin: TokenId, wallets: c.u32, wallets_max: c.u32 });
+
+/** What a business zone knows of one binding. */
+export type MirrorBalance = { token: TokenId; origin: TokenId; sequence: number; totals: ZoneTotals; shortfall: Amount };
+export const MirrorBalance: c.Codec<MirrorBalance> = c.struct({ token: TokenId, origin: TokenId, sequence: c.u64, totals: ZoneTotals, shortfall: Amount });
+
+/** A mirror user. A row of the business zone. */
+export type MirrorRecord = { user: UserId; links: Links; client: ClientId; owner: UserId; wallet: WalletId; suspended: boolean; balances: MirrorBalance[] };
+export const MirrorRecord: c.Codec<MirrorRecord> = c.struct({ user: UserId, links: Links, client: ClientId, owner: UserId, wallet: WalletId, suspended: c.bool, balances: c.list(MirrorBalance) });
+
 /** A version of a row of any table. */
 export type Record =
   | ({ table: "user" } & UserRecord)
@@ -794,7 +890,14 @@ export type Record =
   | ({ table: "label" } & LabelRecord)
   | ({ table: "external_id" } & ExternalIdRecord)
   | ({ table: "refund" } & RefundRecord)
-  | ({ table: "closure" } & ClosureRecord);
+  | ({ table: "closure" } & ClosureRecord)
+  | ({ table: "zone_client" } & ClientRecord)
+  | ({ table: "zone_packet" } & PacketRecord)
+  | ({ table: "zone_receipt" } & PacketReceipt)
+  | ({ table: "zone_permit" } & ZonePermitRecord)
+  | ({ table: "binding" } & BindingRecord)
+  | ({ table: "mirror_token" } & MirrorTokenRecord)
+  | ({ table: "mirror" } & MirrorRecord);
 export const Record: c.Codec<Record> = c.tagged("table",
   ["user", UserRecord],
   ["wallet", WalletRecord],
@@ -822,7 +925,14 @@ export const Record: c.Codec<Record> = c.tagged("table",
   ["label", LabelRecord],
   ["external_id", ExternalIdRecord],
   ["refund", RefundRecord],
-  ["closure", ClosureRecord]);
+  ["closure", ClosureRecord],
+  ["zone_client", ClientRecord],
+  ["zone_packet", PacketRecord],
+  ["zone_receipt", PacketReceipt],
+  ["zone_permit", ZonePermitRecord],
+  ["binding", BindingRecord],
+  ["mirror_token", MirrorTokenRecord],
+  ["mirror", MirrorRecord]);
 
 /** Inclusion proof of a transaction's effects, verifiable against its block's header hash. A reversal carries one for each transaction. */
 export type ReversalEvidence = { header: Header; record: TransactionRecord; receipt: Receipt; path: Hash[]; rows: Record[]; before: Record[] };
@@ -896,6 +1006,32 @@ export const StagingStep: c.Codec<StagingStep> = c.union(["begin", c.strict({ re
 export type LabelTarget = { user: UserId } | { wallet: WalletId } | { operation: number };
 export const LabelTarget: c.Codec<LabelTarget> = c.union(["user", UserId], ["wallet", WalletId], ["operation", c.u32]);
 
+/** Identifies a binding within its zone. */
+export type BindingId = { owner: UserId; token: TokenId };
+export const BindingId: c.Codec<BindingId> = c.strict({ owner: UserId, token: TokenId });
+
+/** The receiver of an order, by its id in the financial zone. */
+export type Payee = { user: UserId } | { wallet: WalletId };
+export const Payee: c.Codec<Payee> = c.union(["user", UserId], ["wallet", WalletId]);
+
+/** An operation on zone money. `mirror_token` and `order` are for a business zone, the others for the financial zone. */
+export type ZoneOperation =
+  | { type: "allow"; client: ClientId; token: TokenId; allowed: boolean }
+  | { type: "bind"; client: ClientId; token: TokenId; home: WalletId }
+  | { type: "charge"; client: ClientId; token: TokenId; owner: UserId; amount: Amount }
+  | { type: "recall"; client: ClientId; token: TokenId; owner: UserId; amount?: Amount | null }
+  | { type: "sync"; client: ClientId; bindings: BindingId[] }
+  | { type: "mirror_token"; client: ClientId; origin: TokenId; symbol: string; name: string; decimals: number; wallets_max: number }
+  | { type: "order"; token: TokenId; payer: UserId; payee: Payee; amount: Amount; max_fee?: Amount; reference?: string; goods?: Leg[] };
+export const ZoneOperation: c.Codec<ZoneOperation> = c.tagged("type",
+  ["allow", c.strict({ client: ClientId, token: TokenId, allowed: c.bool })],
+  ["bind", c.strict({ client: ClientId, token: TokenId, home: WalletId })],
+  ["charge", c.strict({ client: ClientId, token: TokenId, owner: UserId, amount: Amount })],
+  ["recall", c.strict({ client: ClientId, token: TokenId, owner: UserId, amount: c.option(Amount) })],
+  ["sync", c.strict({ client: ClientId, bindings: c.list(BindingId) })],
+  ["mirror_token", c.strict({ client: ClientId, origin: TokenId, symbol: c.string, name: c.string, decimals: c.u8, wallets_max: c.u32 })],
+  ["order", c.strict({ token: TokenId, payer: UserId, payee: Payee, amount: Amount, max_fee: c.or(Amount, "0"), reference: c.or(c.string, ""), goods: c.or(c.list(Leg), []) })]);
+
 /** One operation of a transaction. */
 export type Operation =
   | { type: "create_user"; access: Access; number: bigint }
@@ -947,7 +1083,12 @@ export type Operation =
   | { type: "stage"; step: StagingStep }
   | { type: "label"; target: LabelTarget; external_id?: string | null; category?: string | null; metadata?: { [key: string]: string } }
   | { type: "close_wallet"; wallet: WalletId }
-  | { type: "refund"; payment: PaymentId; token: TokenId; from: WalletId; to: WalletId; amount: Amount; reference?: string; evidence: string };
+  | { type: "refund"; payment: PaymentId; token: TokenId; from: WalletId; to: WalletId; amount: Amount; reference?: string; evidence: string }
+  | { type: "register_zone"; name: string; peer: ChainId; trust: ClientTrust; slots?: number | null }
+  | { type: "revive_zone"; client: ClientId; trust: ClientTrust }
+  | { type: "relay_packets"; client: ClientId; evidence: string }
+  | { type: "report_misbehaviour"; client: ClientId; evidence: string }
+  | { type: "zone"; operation: ZoneOperation };
 export const Operation: c.Codec<Operation> = c.tagged("type",
   ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
   ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
@@ -998,15 +1139,24 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["stage", c.strict({ step: StagingStep })],
   ["label", c.strict({ target: LabelTarget, external_id: c.option(c.string), category: c.option(c.string), metadata: c.or(c.map(c.string), {}) })],
   ["close_wallet", c.strict({ wallet: WalletId })],
-  ["refund", c.strict({ payment: PaymentId, token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, ""), evidence: c.bytes })]);
+  ["refund", c.strict({ payment: PaymentId, token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, ""), evidence: c.bytes })],
+  ["register_zone", c.strict({ name: c.string, peer: ChainId, trust: ClientTrust, slots: c.option(c.u32) })],
+  ["revive_zone", c.strict({ client: ClientId, trust: ClientTrust })],
+  ["relay_packets", c.strict({ client: ClientId, evidence: c.bytes })],
+  ["report_misbehaviour", c.strict({ client: ClientId, evidence: c.bytes })],
+  ["zone", c.strict({ operation: ZoneOperation })]);
 
 /** The signed part of a transaction. */
 export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
 export const TransactionBody: c.Codec<TransactionBody> = c.strict({ version: c.u8, chain: ChainId, author: UserId, valid_until_ms: c.u64, salt: c.wide_u64, operations: c.list(Operation), idempotency_key: c.option(c.string) });
 
+/** What a passkey has signed, and its public key. */
+export type Assertion = { point: string; authenticator_data: string; client_data: string };
+export const Assertion: c.Codec<Assertion> = c.strict({ point: c.fixed(33), authenticator_data: c.bytes, client_data: c.bytes });
+
 /** A signature over a transaction id by the key at index `key` of the author's `Access`. */
-export type KeySignature = { key: number; signature: string };
-export const KeySignature: c.Codec<KeySignature> = c.strict({ key: c.u8, signature: c.fixed(64) });
+export type KeySignature = { key: number; assertion: Assertion | null; signature: string };
+export const KeySignature: c.Codec<KeySignature> = c.strict({ key: c.u8, assertion: c.option(Assertion), signature: c.fixed(64) });
 
 /** A body with its author's signatures. */
 export type SignedTransaction = { body: TransactionBody; signatures: KeySignature[] };
@@ -1057,8 +1207,8 @@ export type MembershipProof = { at: SignedHeader; membership: Membership; index:
 export const MembershipProof: c.Codec<MembershipProof> = c.struct({ at: SignedHeader, membership: Membership, index: c.u32, path: c.list(Hash), receipt: ProvenReceipt });
 
 /** A table of the ledger that has a state tree. */
-export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures";
-export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null]);
+export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors";
+export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null]);
 
 /** The location of a leaf and the sibling digests on its path to the state root. */
 export type StatePath = { table: Table; partition: number; slot: number; leaves: number; siblings: Hash[]; partitions: Hash[] };
@@ -1147,16 +1297,20 @@ export const StatementAnchor: c.Codec<StatementAnchor> = c.tagged("kind",
   ["version", VersionProof]);
 
 /** The rule by which money moved. */
-export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out";
-export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null]);
+export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync";
+export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null]);
 
 /** An account of the journal, in one token. */
 export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing";
 export const Account: c.Codec<Account> = c.union(["balance", WalletId], ["reserved", WalletId], ["issuance", null], ["netting", NettingId], ["clearing", null]);
 
+/** The id of a payment order in a business zone. Text form `kjo1…`. */
+export type OrderId = string;
+export const OrderId: c.Codec<OrderId> = c.id("kjo");
+
 /** The object that caused a posting. */
-export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId };
-export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId]);
+export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId };
+export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId]);
 
 /** A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution. */
 export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount: Amount; reference: string; item: Item | null };
@@ -1276,16 +1430,18 @@ export type ProblemDetails = {
   code: string;
   /** The parameter, header or JSON field at fault. */
   field: string | null;
+  /** The position of the fault in an SQL statement, in characters, starting at 1. */
+  position: number | null;
   /** The outcome of a transaction that was recorded but failed. */
   outcome: SubmitOutcome | null;
   /** The transaction whose outcome is unknown. */
   transaction_id: TransactionId | null;
 };
-export const ProblemDetails: c.Codec<ProblemDetails> = c.struct({ type: c.string, title: c.string, status: c.u16, detail: c.string, code: c.string, field: c.option(c.string), outcome: c.option(SubmitOutcome), transaction_id: c.option(TransactionId) });
+export const ProblemDetails: c.Codec<ProblemDetails> = c.struct({ type: c.string, title: c.string, status: c.u16, detail: c.string, code: c.string, field: c.option(c.string), position: c.option(c.u32), outcome: c.option(SubmitOutcome), transaction_id: c.option(TransactionId) });
 
 /** The kind of a `Created` item. */
-export type ItemKind = "user" | "wallet" | "pending" | "bundle" | "schedule" | "action";
-export const ItemKind: c.Codec<ItemKind> = c.union(["user", null], ["wallet", null], ["pending", null], ["bundle", null], ["schedule", null], ["action", null]);
+export type ItemKind = "user" | "wallet" | "pending" | "bundle" | "schedule" | "action" | "order";
+export const ItemKind: c.Codec<ItemKind> = c.union(["user", null], ["wallet", null], ["pending", null], ["bundle", null], ["schedule", null], ["action", null], ["order", null]);
 
 /** An item that an operation created. */
 export type Created = {
@@ -1487,6 +1643,26 @@ export type UserPage = {
 };
 export const UserPage: c.Codec<UserPage> = c.struct({ users: c.list(UserSummary), next_cursor: c.option(c.string) });
 
+/** What a phone needs to sign in. */
+export type SignInView = {
+  /** The genesis, whose hash a session signs. */
+  genesis: Genesis;
+  /** The node's clock, in milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+  /** Whether the node registers strangers. */
+  offers_sign_up: boolean;
+};
+export const SignInView: c.Codec<SignInView> = c.struct({ genesis: Genesis, time_ms: c.u64, offers_sign_up: c.bool });
+
+/** A registered user. */
+export type SignUpView = {
+  /** The user. */
+  user: UserId;
+  /** Its wallet number 0. */
+  wallet: WalletId;
+};
+export const SignUpView: c.Codec<SignUpView> = c.struct({ user: UserId, wallet: WalletId });
+
 /** A wallet in a listing. */
 export type WalletSummary = {
   /** Wallet id. */
@@ -1677,6 +1853,104 @@ export type TransactionView = {
 };
 export const TransactionView: c.Codec<TransactionView> = c.struct({ id: TransactionId, hash: Hash, height: c.u64, position: c.u32, time_ms: c.u64, result: ResultCode, failed_operation: c.option(c.u32), transaction: SignedTransaction, record: Record, rows: c.list(Record), entries: c.list(JournalEntry), withheld_operations: c.or(c.list(c.u32), []) });
 
+/** The measurements of one interval. */
+export type ActivitySample = {
+  /** Start of the interval, in milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+  /** Transactions that became final on this node, including failed ones. */
+  transactions: number;
+  /** The payments that they made. */
+  payments: number;
+  /** Submit requests to this node that recorded a transaction. */
+  submissions: number;
+  /** Their mean time from the arrival of the body until all outcomes were final, in microseconds. */
+  finality_mean_us: number | null;
+  /** The longest of these times. Both are null if there was no submission. */
+  finality_max_us: number | null;
+};
+export const ActivitySample: c.Codec<ActivitySample> = c.struct({ time_ms: c.u64, transactions: c.u64, payments: c.u64, submissions: c.u64, finality_mean_us: c.option(c.u64), finality_max_us: c.option(c.u64) });
+
+/** What a node has measured in up to 60 consecutive intervals since it started. */
+export type Activity = {
+  /** Length of each interval, in seconds. */
+  interval_s: number;
+  /** The completed intervals, oldest first. */
+  samples: ActivitySample[];
+};
+export const Activity: c.Codec<Activity> = c.struct({ interval_s: c.u64, samples: c.list(ActivitySample) });
+
+/** A wallet that holds a token. */
+export type Holder = {
+  /** The wallet. */
+  wallet: WalletId;
+  /** Its balance and its reserved funds, in the token's smallest unit. */
+  amount: Amount;
+};
+export const Holder: c.Codec<Holder> = c.struct({ wallet: WalletId, amount: Amount });
+
+/** A page of the holders of a token. The amounts are final, but not all of one height. */
+export type HolderPage = {
+  /** Holders, largest first, and then by id. */
+  holders: Holder[];
+  /** Number of holders on all pages. */
+  total: number;
+  /** Pass as `cursor` to get the next page; null on the last page. */
+  next_cursor: string | null;
+};
+export const HolderPage: c.Codec<HolderPage> = c.struct({ holders: c.list(Holder), total: c.u64, next_cursor: c.option(c.string) });
+
+/** One entry of the block list. */
+export type BlockSummary = {
+  /** Height. */
+  height: number;
+  /** Time, milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+  /** Index of the block's proposer in the membership. */
+  producer: number;
+  /** Name of the proposer. */
+  producer_name: string;
+  /** Number of transactions. */
+  transactions: number;
+  /** Fees by token. */
+  fees: TokenAmount[];
+  /** Hash of the header. */
+  hash: Hash;
+};
+export const BlockSummary: c.Codec<BlockSummary> = c.struct({ height: c.u64, time_ms: c.u64, producer: c.u16, producer_name: c.string, transactions: c.u32, fees: c.list(TokenAmount), hash: Hash });
+
+/** A page of blocks, newest first. */
+export type BlockPage = {
+  /** Blocks, newest first. */
+  blocks: BlockSummary[];
+  /** Pass as `before` to get the next page; absent once the genesis is reached. */
+  next_before: number | null;
+};
+export const BlockPage: c.Codec<BlockPage> = c.struct({ blocks: c.list(BlockSummary), next_before: c.option(c.u64) });
+
+/** One block. */
+export type BlockView = {
+  /** Hash of the header. */
+  hash: Hash;
+  /** The header. */
+  header: Header;
+  /** The block's quorum certificate. */
+  certificate: Certificate;
+  /** Ids of the block's transactions, in order; empty without the scope `read-all`. */
+  transactions: TransactionId[];
+};
+export const BlockView: c.Codec<BlockView> = c.struct({ hash: Hash, header: Header, certificate: Certificate, transactions: c.list(TransactionId) });
+
+/** A page of versions of a row, newest first. */
+export type HistoryPage = {
+  /** Versions, newest first. */
+  versions: RecordView[];
+  /** Version number of the last item, if earlier versions exist. Pass as `before` to get them. */
+  next_before: number | null;
+  /** Pass as `cursor` to get the next page; absent once the first version is reached. */
+  next_cursor: string | null;
+};
+export const HistoryPage: c.Codec<HistoryPage> = c.struct({ versions: c.list(RecordView), next_before: c.option(c.u64), next_cursor: c.option(c.string) });
+
 /** A page of the rows of a table that relate to a user, wallet or token, newest first. */
 export type RecordPage = {
   /** The latest version of each row, ordered by when the row became related to the subject, newest first. */
@@ -1830,6 +2104,25 @@ export const EventId: c.Codec<EventId> = c.eventId;
 export type EventType = "transaction.succeeded" | "transaction.failed";
 export const EventType: c.Codec<EventType> = c.union(["transaction.succeeded", null], ["transaction.failed", null]);
 
+/** How far an order has got. */
+export type OrderStatus = "accepted" | "settled" | "refused" | "delivered" | "returned";
+export const OrderStatus: c.Codec<OrderStatus> = c.union(["accepted", null], ["settled", null], ["refused", null], ["delivered", null], ["returned", null]);
+
+/** A change of an order's status, as an event reports it. */
+export type OrderUpdate = {
+  /** Order id. */
+  id: OrderId;
+  /** This ledger's light client of the other zone. */
+  client: ClientId;
+  /** The new status. */
+  status: OrderStatus;
+  /** `ok`, why the financial zone refused, or `packet_timed_out`. Absent until it is known. */
+  result: ResultCode | null;
+  /** Payment reference. */
+  reference: string;
+};
+export const OrderUpdate: c.Codec<OrderUpdate> = c.struct({ id: OrderId, client: ClientId, status: OrderStatus, result: c.option(ResultCode), reference: c.string });
+
 /** A recorded transaction, or one part of a transaction with many journal entries. */
 export type Event = {
   /** `HEIGHT-POSITION-PART`. Resume after it, and use it to recognise a repeated delivery. */
@@ -1852,10 +2145,12 @@ export type Event = {
   failed_operation: number | null;
   /** The journal entries that the client may read; with a wallet filter, those of that wallet. */
   entries: JournalEntry[];
-  /** Whether the next event holds further entries of the same transaction. */
+  /** The orders whose status the transaction set, as far as the client may read them; with a wallet filter, those that moved or reserved that wallet's funds. */
+  orders: OrderUpdate[];
+  /** Whether the next event holds further entries or orders of the same transaction. */
   continued: boolean;
 };
-export const Event: c.Codec<Event> = c.struct({ id: EventId, type: EventType, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, author: UserId, idempotency_key: c.option(c.string), result: ResultCode, failed_operation: c.option(c.u32), entries: c.list(JournalEntry), continued: c.bool });
+export const Event: c.Codec<Event> = c.struct({ id: EventId, type: EventType, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, author: UserId, idempotency_key: c.option(c.string), result: ResultCode, failed_operation: c.option(c.u32), entries: c.list(JournalEntry), orders: c.or(c.list(OrderUpdate), []), continued: c.bool });
 
 /** A page of events, oldest first. */
 export type EventPage = {
@@ -1891,3 +2186,515 @@ export type TimeZoneView = {
   rule: string;
 };
 export const TimeZoneView: c.Codec<TimeZoneView> = c.struct({ name: c.string, rule: c.string });
+
+/** The Raft role of a node. */
+export type RaftRole = "standalone" | "leader" | "follower" | "candidate" | "learner" | "stopped";
+export const RaftRole: c.Codec<RaftRole> = c.union(["standalone", null], ["leader", null], ["follower", null], ["candidate", null], ["learner", null], ["stopped", null]);
+
+/** The state of a member that cannot show that its state is current. */
+export type RecoveryView = {
+  /** `unfounded`, `recovering` (it waits for other members) or `catching_up`. */
+  state: string;
+  /** Why its state may not be current. */
+  reason: string;
+  /** The condition that it is waiting for. */
+  waiting_for: string;
+};
+export const RecoveryView: c.Codec<RecoveryView> = c.struct({ state: c.string, reason: c.string, waiting_for: c.string });
+
+/** The replication progress of one node. */
+export type Heights = {
+  /** Highest height that has a certificate. */
+  certified: number;
+  /** Highest height that Raft has committed. */
+  committed: number | null;
+  /** Highest height in the local log. */
+  log: number | null;
+  /** Highest height that another member has reported as final. */
+  peer_final: number | null;
+};
+export const Heights: c.Codec<Heights> = c.struct({ certified: c.u64, committed: c.option(c.u64), log: c.option(c.u64), peer_final: c.option(c.u64) });
+
+/** The attestation report of a member's sentinel, as appraised by the responding node. */
+export type AttestationView = {
+  /** `appraised`, `refused` or `no_response`. */
+  state: string;
+  /** Age of this result, in milliseconds. */
+  age_ms: number;
+  /** The reason why the report was rejected or is missing. */
+  reason: string | null;
+  /** The sentinel's attestor: `software` or `tpm2`. */
+  attestor: string | null;
+  /** Whether this is the attestor pinned in the member's certificate. */
+  pinned: boolean | null;
+  /** Value of the attestor's monotonic counter. */
+  counter: number | null;
+  /** The highest height that the sentinel voted for. */
+  highest_vote: number | null;
+};
+export const AttestationView: c.Codec<AttestationView> = c.struct({ state: c.string, age_ms: c.u64, reason: c.option(c.string), attestor: c.option(c.string), pinned: c.option(c.bool), counter: c.option(c.u64), highest_vote: c.option(c.u64) });
+
+/** One member of the cluster. */
+export type NodeView = {
+  /** Member number; it never changes. */
+  number: number;
+  /** Member name. */
+  name: string;
+  /** Executor or witness. */
+  kind: MemberKind;
+  /** The member's status according to the ledger. */
+  status: MemberStatus;
+  /** The epoch since which the member has had this status. */
+  since_epoch: number;
+  /** The reason for the status; may be empty. */
+  reason: string;
+  /** URL of the member's HTTP API. */
+  api: string;
+  /** `host:port` for connections from other members. */
+  address: string;
+  /** Whether the member reports that it is recovering. Absent if it has not answered. */
+  recovering: boolean | null;
+  /** Whether the connection to this member is up. Absent for the responding node and for removed members. */
+  connected: boolean | null;
+  /** The reason why the connection is down. */
+  disconnect_reason: string | null;
+  /** Round-trip time, in microseconds. */
+  round_trip_us: number | null;
+  /** Latest final height that the member reported, at most about a second ago. */
+  height: number | null;
+  /** Number of blocks by which the member trails the responding node, according to the member's own report or, if the responding node is the leader, Raft's replication state. */
+  lag: number | null;
+  /** Signature verifications per second, from the member's own benchmark. */
+  verifications_per_s: number | null;
+  /** Free space on the member's data disk, in bytes. */
+  disk_free: number | null;
+  /** Fraction of recent blocks for which the member voted on time, in thousandths. */
+  on_time_permille: number | null;
+  /** The result of this node's remote attestation of the member's sentinel. */
+  attestation: AttestationView | null;
+  /** SHA-256 of the member's binary, as measured by its sentinel and reported by the member. */
+  binary_hash: Hash | null;
+  /** Whether that binary is allowed. Votes from a binary that is not allowed never count, whatever the member reports. */
+  allowed: boolean | null;
+};
+export const NodeView: c.Codec<NodeView> = c.struct({ number: c.u16, name: c.string, kind: MemberKind, status: MemberStatus, since_epoch: c.u64, reason: c.string, api: c.string, address: c.string, recovering: c.option(c.bool), connected: c.option(c.bool), disconnect_reason: c.option(c.string), round_trip_us: c.option(c.u64), height: c.option(c.u64), lag: c.option(c.u64), verifications_per_s: c.option(c.u64), disk_free: c.option(c.u64), on_time_permille: c.option(c.u16), attestation: c.option(AttestationView), binary_hash: c.option(Hash), allowed: c.option(c.bool) });
+
+/** The status of a sentinel, the process that signs for a node. */
+export type SentinelView = {
+  /** `none` (single-node ledger), `unknown`, `available`, `unreachable` or `refusing`. */
+  state: string;
+  /** The reason why the sentinel is not responding or refuses to sign. */
+  reason: string | null;
+  /** The sentinel's attestor: `software` or `tpm2`. */
+  attestor: string | null;
+  /** SHA-256 of this node's binary, as measured by the sentinel. */
+  binary_hash: Hash | null;
+  /** Whether that binary is allowed. */
+  allowed: boolean | null;
+};
+export const SentinelView: c.Codec<SentinelView> = c.struct({ state: c.string, reason: c.option(c.string), attestor: c.option(c.string), binary_hash: c.option(Hash), allowed: c.option(c.bool) });
+
+/** Suspected misbehaviour of another member. */
+export type SuspicionView = {
+  /** Number of the suspected member. */
+  member: number;
+  /** Name of the suspected member. */
+  name: string;
+  /** Time since the observation, in milliseconds. */
+  age_ms: number;
+  /** Description of the observation. */
+  reason: string;
+};
+export const SuspicionView: c.Codec<SuspicionView> = c.struct({ member: c.u16, name: c.string, age_ms: c.u64, reason: c.string });
+
+/** A service that a node provides to the cluster. */
+export type NodeRole = "client" | "coordination" | "messaging" | "worker" | "persistence" | "backup";
+export const NodeRole: c.Codec<NodeRole> = c.union(["client", null], ["coordination", null], ["messaging", null], ["worker", null], ["persistence", null], ["backup", null]);
+
+/** The assignment of a role to a node. */
+export type RoleView = {
+  /** The role. */
+  role: NodeRole;
+  /** Member number of the node. */
+  node: number;
+  /** Name of the node. */
+  name: string;
+  /** The reason why the node was chosen. */
+  reason: string;
+};
+export const RoleView: c.Codec<RoleView> = c.struct({ role: NodeRole, node: c.u16, name: c.string, reason: c.string });
+
+/** The cluster as seen by one of its nodes. */
+export type ClusterStatus = {
+  /** Name of the ledger. */
+  ledger: string;
+  /** Chain id. */
+  chain: ChainId;
+  /** Member number of the responding node. */
+  member: number;
+  /** Name of the responding node. */
+  name: string;
+  /** Raft role of the responding node. */
+  role: RaftRole;
+  /** The reason why Raft has stopped or stalled, if it has. */
+  stopped: string | null;
+  /** Present while the responding node is held back because its state may not be current. */
+  recovery: RecoveryView | null;
+  /** The reason why the responding node is not ready, if it is not. */
+  not_ready: Problem | null;
+  /** The clocks of the responding node. */
+  clock: ClockStatus;
+  /** Current Raft term. */
+  term: number;
+  /** Member number of the Raft leader, if known. */
+  leader: number | null;
+  /** Epoch of the latest membership that this node has executed. */
+  epoch: number;
+  /** Height of the block that created this epoch. */
+  epoch_height: number;
+  /** Number of votes that a certificate requires. */
+  quorum: number;
+  /** Number of those votes that must come from executors. */
+  quorum_executors: number;
+  /** The finality mode (`majority` or `byzantine`), the `floor` below which the quorum never falls, and the floor's `base`, which is null if the floor is fixed. */
+  quorum_rules: QuorumRules;
+  /** Replication progress of this node. */
+  heights: Heights;
+  /** Raft voters: one set, or the old and the new set during joint consensus. */
+  raft_voters: number[][];
+  /** Raft learners: nodes that replicate the log but do not vote. */
+  learners: number[];
+  /** All current and former members, ordered by member number. */
+  nodes: NodeView[];
+  /** Status of the sentinel, the process that signs for this node. */
+  sentinel: SentinelView;
+  /** The binaries that nodes may run. If empty, binaries are not checked. */
+  measurements: Measurement[];
+  /** Suspected misbehaviour of other members that this node has observed. */
+  suspicions: SuspicionView[];
+  /** Role assignments, which this node computes from the telemetry of all members. */
+  roles: RoleView[];
+};
+export const ClusterStatus: c.Codec<ClusterStatus> = c.struct({ ledger: c.string, chain: ChainId, member: c.u16, name: c.string, role: RaftRole, stopped: c.option(c.string), recovery: c.option(RecoveryView), not_ready: c.option(Problem), clock: ClockStatus, term: c.u64, leader: c.option(c.u16), epoch: c.u64, epoch_height: c.u64, quorum: c.u64, quorum_executors: c.u64, quorum_rules: QuorumRules, heights: Heights, raft_voters: c.list(c.list(c.u16)), learners: c.list(c.u16), nodes: c.list(NodeView), sentinel: SentinelView, measurements: c.list(Measurement), suspicions: c.list(SuspicionView), roles: c.list(RoleView) });
+
+/** A client that a server is refusing repeatedly. */
+export type Alert = {
+  /** The name of the client's credential, or else its address. */
+  client: string;
+  /** `authentication`, `authorization`, `bad_signature`, `limit` or `eviction`. */
+  reason: string;
+  /** Number of refusals since the alert was raised. */
+  count: number;
+  /** Seconds since the alert was raised. */
+  age_s: number;
+  /** Seconds since the latest refusal. */
+  idle_s: number;
+};
+export const Alert: c.Codec<Alert> = c.struct({ client: c.string, reason: c.string, count: c.u64, age_s: c.u64, idle_s: c.u64 });
+
+/** Whether a client can be used. */
+export type ClientStatus = "active" | "frozen" | "expired";
+export const ClientStatus: c.Codec<ClientStatus> = c.union(["active", null], ["frozen", null], ["expired", null]);
+
+/** How a token is used with a zone. */
+export type ZoneTokenRole = "allowed" | "disallowed" | "mirror";
+export const ZoneTokenRole: c.Codec<ZoneTokenRole> = c.union(["allowed", null], ["disallowed", null], ["mirror", null]);
+
+/** A token of this ledger that is used with a zone. */
+export type ZoneToken = {
+  /** Token id in this ledger. */
+  token: TokenId;
+  /** Token symbol. */
+  symbol: string;
+  /** Decimal places of the token. */
+  decimals: number;
+  /** How it is used. */
+  role: ZoneTokenRole;
+  /** Token id in the financial zone. */
+  origin: TokenId;
+};
+export const ZoneToken: c.Codec<ZoneToken> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, role: ZoneTokenRole, origin: TokenId });
+
+/** Another zone, as this ledger's light client knows it. */
+export type ZoneView = {
+  /** Id of the light client, which operations take as `client`. */
+  id: ClientId;
+  /** This ledger's name for the zone. */
+  name: string;
+  /** Chain id of the zone. */
+  peer: ChainId;
+  /** Whether packets can be sent and received now. */
+  status: ClientStatus;
+  /** The trusted membership, and what each certificate must meet. */
+  trust: ClientTrust;
+  /** Height of the zone's newest verified header. */
+  height: number;
+  /** Start of the trusting period, in milliseconds since 1970-01-01 UTC. */
+  updated_ms: number;
+  /** The time after which the client expires unless a relayer brings a newer header. */
+  expires_ms: number;
+  /** The height at which the zone certified two headers, if the client is frozen. */
+  frozen_height: number | null;
+  /** Maximum number of packets in flight to the zone. */
+  slots: number;
+  /** Number of packets ever sent to the zone. */
+  sent: number;
+  /** Number of those that are neither acknowledged nor timed out. */
+  in_flight: number;
+  /** Number of packets ever received from the zone. */
+  received: number;
+  /** The tokens that both ledgers share; at most 256 of each role. */
+  tokens: ZoneToken[];
+};
+export const ZoneView: c.Codec<ZoneView> = c.struct({ id: ClientId, name: c.string, peer: ChainId, status: ClientStatus, trust: ClientTrust, height: c.u64, updated_ms: c.u64, expires_ms: c.u64, frozen_height: c.option(c.u64), slots: c.u32, sent: c.u64, in_flight: c.u32, received: c.u64, tokens: c.list(ZoneToken) });
+
+/** All zones that a ledger has registered. */
+export type ZoneList = {
+  /** The zones, in order of their names. */
+  zones: ZoneView[];
+};
+export const ZoneList: c.Codec<ZoneList> = c.struct({ zones: c.list(ZoneView) });
+
+/** A packet in flight. */
+export type PacketView = {
+  /** The packet's number among those sent to the zone. */
+  sequence: number;
+  /** The slot that holds it. */
+  slot: number;
+  /** The receiving application: `kanjo.order` or `kanjo.sync`. */
+  port: string;
+  /** The order, if the packet is one. */
+  order: OrderId | null;
+  /** Height of the block that sent it. */
+  sent_height: number;
+  /** Time of that block, in milliseconds since 1970-01-01 UTC. */
+  sent_ms: number;
+  /** The zone's ledger time from which it no longer takes the packet. */
+  timeout_ms: number;
+};
+export const PacketView: c.Codec<PacketView> = c.struct({ sequence: c.u64, slot: c.u32, port: c.string, order: c.option(OrderId), sent_height: c.u64, sent_ms: c.u64, timeout_ms: c.u64 });
+
+/** A page of packets in flight, in order of their slots. */
+export type PacketPage = {
+  /** The packets. */
+  packets: PacketView[];
+  /** Pass as `cursor` to get the next page; absent on the last page. */
+  next_cursor: string | null;
+};
+export const PacketPage: c.Codec<PacketPage> = c.struct({ packets: c.list(PacketView), next_cursor: c.option(c.string) });
+
+/** A user's money for one zone and token: a zone wallet in the financial zone, or its mirror in the business zone. */
+export type BindingView = {
+  /** The owner's id in the financial zone. */
+  owner: UserId;
+  /** The owner's id in this ledger. */
+  user: UserId;
+  /** The zone wallet or mirror wallet. */
+  wallet: WalletId;
+  /** In the financial zone: the wallet that charges come from and recalls go to. */
+  home: WalletId | null;
+  /** Token id in this ledger. */
+  token: TokenId;
+  /** Token symbol. */
+  symbol: string;
+  /** Decimal places of the token. */
+  decimals: number;
+  /** Balance in the token's smallest unit. */
+  balance: Amount;
+  /** In a business zone: the amount reserved for accepted orders; not included in the balance. */
+  reserved: Amount;
+  /** In a business zone: what was recalled but could not be taken from the balance. */
+  shortfall: Amount;
+  /** In the financial zone: whether the business zone has confirmed the latest change. */
+  synced: boolean | null;
+  /** In the financial zone: why the last attempt to inform the business zone failed. */
+  sync_error: ResultCode | null;
+};
+export const BindingView: c.Codec<BindingView> = c.struct({ owner: UserId, user: UserId, wallet: WalletId, home: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, balance: Amount, reserved: Amount, shortfall: Amount, synced: c.option(c.bool), sync_error: c.option(ResultCode) });
+
+/** A page of bindings. */
+export type BindingPage = {
+  /** The bindings. */
+  bindings: BindingView[];
+  /** Pass as `cursor` to get the next page; absent on the last page. */
+  next_cursor: string | null;
+};
+export const BindingPage: c.Codec<BindingPage> = c.struct({ bindings: c.list(BindingView), next_cursor: c.option(c.string) });
+
+/** An order as one version of a row shows it: of its packet in the business zone, or of its receipt in the financial zone. It follows from that version alone, so a proof of it proves every field. */
+export type Order = {
+  /** Order id. */
+  id: OrderId;
+  /** This ledger's light client of the other zone. */
+  client: ClientId;
+  /** The sequence of the order's packet. */
+  sequence: number;
+  /** The status in this ledger. */
+  status: OrderStatus;
+  /** `ok`, why the financial zone refused, or `packet_timed_out`. Absent until it is known. */
+  result: ResultCode | null;
+  /** The financial zone's ledger time from which it no longer takes the order. */
+  timeout_ms: number;
+  /** The payer's id in the financial zone. */
+  payer: UserId;
+  /** The receiver, by its id in the financial zone. */
+  payee: Payee;
+  /** Token id in this ledger. */
+  token: TokenId;
+  /** Amount in the token's smallest unit. */
+  amount: Amount;
+  /** The greatest fee that the payer accepts. */
+  max_fee: Amount;
+  /** The fee that the financial zone charged, once it is known to have paid. */
+  fee: Amount | null;
+  /** Payment reference. */
+  reference: string;
+  /** In the business zone: the payments in its own tokens that depend on this one. */
+  goods: Leg[];
+  /** In the business zone: when it accepted the order, in milliseconds since 1970-01-01 UTC. */
+  accepted_ms: number | null;
+};
+export const Order: c.Codec<Order> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, payee: Payee, token: TokenId, amount: Amount, max_fee: Amount, fee: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64) });
+
+/** An order, and the transaction that gave it its status. */
+export type OrderView = {
+  /** Order id. */
+  id: OrderId;
+  /** This ledger's light client of the other zone. */
+  client: ClientId;
+  /** The sequence of the order's packet. */
+  sequence: number;
+  /** The status in this ledger. */
+  status: OrderStatus;
+  /** `ok`, why the financial zone refused, or `packet_timed_out`. Absent until it is known. */
+  result: ResultCode | null;
+  /** The financial zone's ledger time from which it no longer takes the order. */
+  timeout_ms: number;
+  /** The payer's id in the financial zone. */
+  payer: UserId;
+  /** The receiver, by its id in the financial zone. */
+  payee: Payee;
+  /** Token id in this ledger. */
+  token: TokenId;
+  /** Amount in the token's smallest unit. */
+  amount: Amount;
+  /** The greatest fee that the payer accepts. */
+  max_fee: Amount;
+  /** The fee that the financial zone charged, once it is known to have paid. */
+  fee: Amount | null;
+  /** Payment reference. */
+  reference: string;
+  /** In the business zone: the payments in its own tokens that depend on this one. */
+  goods: Leg[];
+  /** In the business zone: when it accepted the order, in milliseconds since 1970-01-01 UTC. */
+  accepted_ms: number | null;
+  /** This ledger's name for the other zone. */
+  zone: string;
+  /** Token symbol; absent if a corrupt zone named a token that does not exist. */
+  symbol: string | null;
+  /** Decimal places of the token. */
+  decimals: number;
+  /** Id of the transaction. */
+  transaction_id: TransactionId;
+  /** Height of its block. */
+  height: number;
+  /** Time of that block, in milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+};
+export const OrderView: c.Codec<OrderView> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, payee: Payee, token: TokenId, amount: Amount, max_fee: Amount, fee: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64), zone: c.string, symbol: c.option(c.string), decimals: c.u8, transaction_id: TransactionId, height: c.u64, time_ms: c.u64 });
+
+/** A page of the orders exchanged with a zone, newest first. */
+export type OrderPage = {
+  /** The orders, each with its current status. */
+  orders: OrderView[];
+  /** Pass as `cursor` to get the next page; absent on the last page. */
+  next_cursor: string | null;
+};
+export const OrderPage: c.Codec<OrderPage> = c.struct({ orders: c.list(OrderView), next_cursor: c.option(c.string) });
+
+/** The client of a request, as the server knows it. */
+export type Identity = {
+  /** The name of its credential. An anonymous client has none. */
+  name: string | null;
+  /** All its scopes, including those that another one implies. */
+  scopes: string[];
+  /** The ledger users for whom it reads. */
+  users: UserId[];
+  /** Whether the responding server is a gateway rather than a node. */
+  gateway: boolean;
+};
+export const Identity: c.Codec<Identity> = c.struct({ name: c.option(c.string), scopes: c.list(c.string), users: c.list(UserId), gateway: c.bool });
+
+/** A credential, without its secret. */
+export type CredentialView = {
+  /** The name under which its client appears in logs and limits. */
+  name: string;
+  /** `key` or `certificate`. */
+  kind: string;
+  /** `active`, `expired` or `revoked`. */
+  status: string;
+  /** The granted scopes, without those that another one implies. */
+  scopes: string[];
+  /** The ledger users for whom it reads. */
+  users: UserId[];
+  /** The names of the zones for which it reads. */
+  zones: string[];
+  /** Time of creation, in milliseconds since 1970-01-01 UTC. */
+  created_ms: number;
+  /** Time from which it is refused, if it expires. */
+  expires_ms: number | null;
+  /** Time at which it was revoked, if it was. */
+  revoked_ms: number | null;
+};
+export const CredentialView: c.Codec<CredentialView> = c.struct({ name: c.string, kind: c.string, status: c.string, scopes: c.list(c.string), users: c.list(UserId), zones: c.list(c.string), created_ms: c.u64, expires_ms: c.option(c.u64), revoked_ms: c.option(c.u64) });
+
+/** A page of a server's credentials, in order of their names. */
+export type CredentialPage = {
+  /** The credentials. A node's own keys are not listed. */
+  credentials: CredentialView[];
+  /** Whether the server admits anonymous requests. The first credential ends that for good. */
+  admits_anonymous: boolean;
+  /** The cursor of the next page, or null after the last. */
+  next_cursor: string | null;
+};
+export const CredentialPage: c.Codec<CredentialPage> = c.struct({ credentials: c.list(CredentialView), admits_anonymous: c.bool, next_cursor: c.option(c.string) });
+
+/** A new API key. */
+export type CreatedKey = {
+  /** The secret. The server stores only its hash, and cannot show it again. */
+  key: string;
+  /** The credential. */
+  credential: CredentialView;
+};
+export const CreatedKey: c.Codec<CreatedKey> = c.struct({ key: c.string, credential: CredentialView });
+
+/** A page of a server's audit log, newest line first. */
+export type AuditPage = {
+  /** The lines as they are stored, so that the client can check the hash chain. Each is a JSON object whose member `previous` is the SHA-256 of the line before it. */
+  lines: string[];
+  /** The cursor of the next page, or null after the oldest line. */
+  next_cursor: string | null;
+};
+export const AuditPage: c.Codec<AuditPage> = c.struct({ lines: c.list(c.string), next_cursor: c.option(c.string) });
+
+/** A column of a query's result. */
+export type SqlColumn = {
+  /** Its name. */
+  name: string;
+  /** Its type, as PostgreSQL names it. */
+  type: string;
+};
+export const SqlColumn: c.Codec<SqlColumn> = c.struct({ name: c.string, type: c.string });
+
+/** The result of a query. */
+export type SqlRows = {
+  /** The final block as of which the query read. */
+  height: number;
+  /** The columns. */
+  columns: SqlColumn[];
+  /** The rows. Each value is null or in PostgreSQL's text form, so numbers are exact. */
+  rows: (string | null)[][];
+  /** Whether further rows were left out, because of `limit` or because the values reached 2 MiB. */
+  truncated: boolean;
+};
+export const SqlRows: c.Codec<SqlRows> = c.struct({ height: c.u64, columns: c.list(SqlColumn), rows: c.list(c.list(c.option(c.string))), truncated: c.bool });

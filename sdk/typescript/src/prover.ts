@@ -19,6 +19,8 @@ import { type Query, readText, type Transport } from "./transport.js";
 /** The trust policy of a client. Each call supplies the subject. */
 export type ClientTrust = Omit<TrustPolicy, "subject" | "nowMs">;
 
+type StatementRange = { wallet: WalletId; token: number; from_ms: number; to_ms: number };
+
 export class Prover {
   /**
    * Proven tokens, by number and by symbol. Neither their symbols nor their decimals ever change.
@@ -67,13 +69,15 @@ export class Prover {
     return verifyProof(file, this.genesis, { ...this.trust, maxAgeMs, subject }) as unknown as Verified<Kind>;
   }
 
+  /** Fetches the page of a statement that follows the version `after`, or the first page. */
+  statementPage({ wallet, ...query }: StatementRange, after: number | null, signal?: AbortSignal) {
+    const subject = { kind: "statement_page", wallet, ...query, after } as const;
+    return this.prove<"statement">(`wallets/${wallet}/statement`, { ...query, after }, subject, signal);
+  }
+
   /** Fetches all pages of a statement, and joins them into one proof. */
-  async statement(range: { wallet: WalletId; token: number; from_ms: number; to_ms: number }, signal?: AbortSignal) {
-    const { wallet, ...query } = range;
-    const page = (after: number | null) => {
-      const subject = { kind: "statement_page", ...range, after } as const;
-      return this.prove<"statement">(`wallets/${wallet}/statement`, { ...query, after }, subject, signal);
-    };
+  async statement(range: StatementRange, signal?: AbortSignal) {
+    const page = (after: number | null) => this.statementPage(range, after, signal);
     const pages = [await page(null)];
     let last = pages[0]!;
     if (last.fact.next === null) return last;

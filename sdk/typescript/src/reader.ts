@@ -4,7 +4,8 @@
  */
 
 import type { Cancellable } from "./arguments.js";
-import { type Codec, parseField, string } from "./codec.js";
+import { type Codec, parseField, string, stringify } from "./codec.js";
+import { Deadline } from "./deadline.js";
 import { ApiError, InvalidArgumentError, refuseUnknown } from "./errors.js";
 import { subscribe } from "./events.js";
 import * as ledger from "./ledger.js";
@@ -13,7 +14,7 @@ import { Token, type TokenInput } from "./money.js";
 import { checkPageCount, type Period } from "./period.js";
 import { receiptOf } from "./submitter.js";
 import type { Receipt } from "./transaction.js";
-import { type Query, readText, type Transport } from "./transport.js";
+import { parseResponse, type Query, readText, type Transport } from "./transport.js";
 
 /** An external id is unique only in the namespace of the user who assigned it. */
 export interface ExternalId extends Cancellable {
@@ -85,6 +86,23 @@ export class Reader {
       yield page;
       cursor = page.next_cursor;
     } while (cursor !== null);
+  }
+
+  /** Gets any JSON resource under `/v1/`, such as `get(ledger.BlockPage, "blocks", { limit: 5 })`. */
+  async get<T>(codec: Pick<Codec<T>, "parse">, path: string, query: Query = {}, options?: Cancellable): Promise<T> {
+    return this.#get(codec as Codec<T>, path, query, options);
+  }
+
+  /** Posts JSON to a path under `/v1/`, such as `sql/query`. It makes one attempt. */
+  async post<T>(codec: Codec<T>, path: string, body: object = {}, options?: Cancellable): Promise<T> {
+    const deadline = new Deadline(this.#transport.timeoutMs, signalOf(options));
+    const request = { method: "POST", headers: { "content-type": "application/json" }, body: stringify(body) };
+    try {
+      const text = await this.#transport.send(`/v1/${path}`, { ...request, signal: deadline.signal }, readText);
+      return parseResponse(codec, text);
+    } finally {
+      deadline.end();
+    }
   }
 
   async status(options?: Cancellable): Promise<ledger.Status> {

@@ -16,7 +16,7 @@ export interface Receipt {
   /** Whether an earlier call recorded it, so that this one changed nothing. */
   replayed: boolean;
   /**
-   * The users, wallets, holds, bundles, schedules and actions that it created. Empty in a look-up.
+   * The users, wallets, holds, bundles, schedules, actions and orders that it created. Empty in a look-up.
    */
   created: ledger.Created[];
 }
@@ -65,7 +65,8 @@ export function createdBy({ chain, operations }: ledger.TransactionBody, id: led
   return operations.flatMap((it, operation): ledger.Created[] => {
     if (it.type === "create_user") return [{ operation, kind: "user", id: userId(chain, it.access, it.number) }];
     if (it.type === "create_wallet") return [{ operation, kind: "wallet", id: walletId(chain, it.owner, it.number) }];
-    const item = ITEMS[it.type];
+    const isOrder = it.type === "zone" && it.operation.type === "order";
+    const item = isOrder ? (["order", "kjo"] as const) : ITEMS[it.type];
     return item ? [{ operation, kind: item[0], id: itemId(item[1], id, operation) }] : [];
   });
 }

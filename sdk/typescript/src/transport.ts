@@ -71,9 +71,9 @@ async function problemOf(response: Response): Promise<ApiError> {
   const seconds = status === 429 ? Number(response.headers.get("retry-after")) || 0 : 0;
   const retryAfterMs = Math.min(seconds * 1000, RETRY_AFTER_MAX_MS);
   try {
-    const { code, detail, field } = JSON.parse(text);
+    const { code, detail, field, position } = JSON.parse(text);
     if (typeof code === "string" && typeof detail === "string")
-      return new ApiError(code, detail, status, field, retryAfterMs);
+      return new ApiError(code, detail, status, field, retryAfterMs, position);
   } catch {
     // Not JSON: a proxy or another kind of server has answered.
   }

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { verifyAssertion } from "../dist/assertion.js";
 import { encode } from "../dist/codec.js";
 import { digest, itemId } from "../dist/ids.js";
 import { ProofError, SignedTransaction, stringify, userId, verifyProof, walletId } from "../dist/index.js";
@@ -128,4 +129,12 @@ test("a malformed proof is a ProofError, and unknown members never reach a fact"
   assert.throws(() => verifyProof(vector.file, geneses[vector.genesis], { min_signers: 3 }), {
     code: "invalid_argument",
   });
+});
+
+test("every assertion gets its verdict", () => {
+  for (const { name, key, challenge, signature, verdict } of read("passkeys")) {
+    const verify = () => verifyAssertion(ledger.PublicKey.parse(key), challenge, ledger.KeySignature.parse(signature));
+    if (verdict === "accepted") assert.doesNotThrow(verify, name);
+    else assert.throws(verify, { name: "ProofError", code: verdict }, name);
+  }
 });

@@ -13,7 +13,8 @@ pub fn bank_file(data: &[u8]) {
         assert_eq!(Decimal::parse(&amount.to_string()), Some(amount));
     }
     let orders = [pain::read(data).err(), zengin::transfer::read(data, Default::default()).err()];
-    for problem in entries.into_iter().map(Result::err).chain(orders).flatten() {
+    let orders = orders.into_iter().flatten().flatten();
+    for problem in entries.into_iter().filter_map(Result::err).chain(orders) {
         assert!(!problem.to_string().contains(char::is_control), "{problem:?}");
     }
 }

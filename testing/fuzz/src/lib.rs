@@ -29,6 +29,7 @@ pub mod storage;
 pub mod text;
 pub mod transport;
 pub mod wire;
+pub mod zones;
 
 pub use api::{http_frames, submit_answer};
 pub use auth::api_access;
@@ -49,6 +50,7 @@ pub use text::{
 };
 pub use transport::{link_item, link_stream};
 pub use wire::wire_message;
+pub use zones::{zone_evidence, zone_payload};
 
 /// A fuzz entry point.
 pub type Target = fn(&[u8]);
@@ -94,4 +96,6 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("transaction_json", transaction_json),
     ("verify_signatures", verify_signatures),
     ("wire_message", wire_message),
+    ("zone_evidence", zone_evidence),
+    ("zone_payload", zone_payload),
 ];

@@ -17,8 +17,9 @@ const PRIMITIVES: [(&str, &str, &str); 6] = [
     ("Amount", "u128", "a string of decimal digits"),
     (
         "PublicKey",
-        "00 and 32 bytes (Ed25519), 01 and 33 bytes (P-256), or 02 and 33 bytes (secp256k1)",
-        "`ed25519:`, `p256:` or `secp256k1:`, and the key in hexadecimal",
+        "00 and 32 bytes (Ed25519), 01 and 33 bytes (P-256), 02 and 33 bytes (secp256k1), or 03 and \
+         32 bytes (passkey)",
+        "`ed25519:`, `p256:`, `secp256k1:` or `passkey:`, and the key in hexadecimal",
     ),
     ("SignedAmount", "none", "a string of decimal digits, after `-` if it is negative"),
     ("EventId", "none", "`HEIGHT-POSITION-PART`, or `HEIGHT` for the end of a block"),

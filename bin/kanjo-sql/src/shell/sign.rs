@@ -9,9 +9,9 @@ use kanjo::context::{Context, Session};
 use kanjo::error::{CliError, CliResult};
 use kanjo::output::describe::{Labels, operation_text};
 use kanjo::output::text::{bold, dim, note, utc};
-use kanjo::say;
 use kanjo::sql::KeyArg;
 use kanjo::submit;
+use kanjo::{orders_of, say};
 use kanjo_api::sql::{AUTHORIZATION_MS_MAX, SqlPlan, SqlPlanRequest};
 use kanjo_custody::{self as custody, Kind, TokenAmount};
 use kanjo_sql_engine::syntax::{self, SyntaxLimits};
@@ -43,7 +43,9 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], consent: &Consent) 
     let session = ctx.session()?;
     let (client, chain) = (&session.client, session.status.chain);
     let derived = || UserId::derive(chain, &Access::Single(file.public()), 0);
-    let user = user.unwrap_or_else(derived);
+    // A mirror user's id does not follow from its key, and neither does one whose key was replaced.
+    let named = session.book.users.get(file.name()).copied();
+    let user = user.or(named).unwrap_or_else(derived);
     let key = ctx.unlock(&file)?;
     let sql = statements.join("\n;");
     let request = SqlPlanRequest { user, sql: sql.clone(), authorization: None };
@@ -67,11 +69,17 @@ pub fn sign(ctx: &Context, key: &str, statements: &[String], consent: &Consent) 
         true => consent.check(&plan.body.operations, &session)?,
         false => confirm()?,
     }
-    let sent = submit(client, &plan.body.sign(&key))?;
-    let json = json!({ "signed": words, "results": plan.results, "sent": sent });
+    let signed = plan.body.sign(&key);
+    let sent = submit(client, &signed)?;
+    let orders = orders_of(&signed.body, sent.id());
+    let json = json!({ "signed": words, "results": plan.results, "sent": sent, "orders": orders });
     ctx.output(&json, || {
         plan.results.iter().for_each(|result| say!("{result}"));
         say!("{}", dim(&sent.summary()));
+        for id in &orders {
+            say!("Order {id} is accepted; the bank may still refuse.");
+            ctx.suggest(&format!("zone order {id} --until delivered"));
+        }
     })
 }
 
@@ -108,6 +116,14 @@ fn possible_kinds(sql: &str) -> BTreeSet<Kind> {
         while !parser.is_at_end() {
             let found = parser.choose(&[
                 ("pay (", Kind::Pay),
+                ("pay_in_zone (", Kind::Pay),
+                ("register_zone (", Kind::Other),
+                ("revive_zone (", Kind::Other),
+                ("allow_zone (", Kind::Other),
+                ("mirror_token (", Kind::Other),
+                ("bind (", Kind::Other),
+                ("charge (", Kind::Other),
+                ("recall (", Kind::Other),
                 ("owner to", Kind::Grant),
                 ("authorization", Kind::Grant),
             ]);
@@ -127,6 +143,10 @@ impl Consent {
             let error = CliError::new("not_confirmed", format!("not signed: the plan {what}"));
             Err(error.hint(format!("review it without --yes, or allow it with {option}")))
         };
+        if custody::kinds(operations).contains(&Kind::Other) {
+            let message = "not signed: the plan has an operation that only a review can allow";
+            return Err(CliError::new("not_confirmed", message).hint("review it without --yes"));
+        }
         if custody::kinds(operations).contains(&Kind::Grant) && !self.allow_grants {
             return refuse("changes privileges or an owner".to_owned(), "--allow-grants");
         }

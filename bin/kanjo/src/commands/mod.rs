@@ -1,18 +1,21 @@
 //! The subcommands, one module each.
 
 pub(crate) mod accounts;
+mod bank;
 pub(crate) mod governance;
 pub(crate) mod inspect;
 mod listing;
 pub(crate) mod money;
 mod netting;
 pub(crate) mod operate;
+mod zone;
 
 pub use self::accounts::wallet::{WalletCommand, history_table, wallet};
 pub use accounts::attribute::{AttributeCommand, attribute};
 pub use accounts::key::{KeyCommand, key};
 pub use accounts::recovery::{RecoveryCommand, recovery};
 pub use accounts::user::{UserCommand, user};
+pub use bank::{BankCommand, bank};
 pub use governance::claim::{ClaimCommand, claim};
 pub use governance::freeze::{FreezeArgs, UnfreezeArgs, freeze, unfreeze};
 pub use governance::proposal::{ActionCommand, action};
@@ -41,5 +44,7 @@ pub use operate::events::{EventsArgs, events};
 pub use operate::gateway::{GatewayArgs, gateway};
 pub use operate::init::{GenesisPlan, InitArgs, init, vsm_and_jpy};
 pub use operate::node::{NodeArgs, node};
+pub use operate::relay::{RelayArgs, relay};
 pub use operate::tls::{TlsCommand, tls};
 pub use operate::wallets_manager::{WalletsManagerCommand, wallets_manager};
+pub use zone::{ZoneCommand, zone};

@@ -4,8 +4,9 @@
 mod checks;
 mod money;
 pub mod netting;
+pub(crate) mod sample;
 mod scenario;
-mod screen;
+pub(crate) mod screen;
 
 use crate::commands::GenesisPlan;
 use crate::context::{Context, print_json};

@@ -1,11 +1,11 @@
-//! In-process banks for the netting demo and benchmark. Their keys are deterministic and not
-//! secret.
+//! In-process banks for the netting demo, the sample economy and the benchmark. Their keys are
+//! deterministic and not secret.
 
 use crate::error::{CliError, CliResult};
 use kanjo_netting::commitment::PairSecret;
 use kanjo_netting::roster::Member;
-use kanjo_netting::round::{Message, Round};
-use kanjo_netting::settlement::Books;
+use kanjo_netting::round::{Message, Phase, Round, Timeouts};
+use kanjo_netting::settlement::{Books, Settlement};
 use kanjo_netting::terminal::Terminal;
 use kanjo_netting::{Obligation, Party, Roster};
 use kanjo_types::signature::{KeyKind, SecretKey};
@@ -32,18 +32,26 @@ fn key(party: Party) -> CliResult<SecretKey> {
 }
 
 impl Banks {
+    /// The digest of the banks' agreement.
+    pub const CONTEXT: Hash = Hash([0; 32]);
+
     /// Creates one bank per entry of `funds`, with that amount paid in.
     pub fn new(funds: &[u64]) -> CliResult<Self> {
-        let parties = || (0..).map(Party).take(funds.len());
-        let member = |party| -> CliResult<Member> {
+        Self::of_users(&funds.iter().map(|amount| (UserId::default(), *amount)).collect::<Vec<_>>())
+    }
+
+    /// Creates one bank per user of a ledger, with the amount that it has paid in.
+    pub fn of_users(users: &[(UserId, u64)]) -> CliResult<Self> {
+        let parties = || (0..).map(Party).zip(users);
+        let member = |(party, (user, _)): (Party, &(UserId, u64))| -> CliResult<Member> {
             let agreement_key = PairSecret::public(&seed(2, party));
-            Ok(Member { user: UserId::default(), key: key(party)?.public(), agreement_key })
+            Ok(Member { user: *user, key: key(party)?.public(), agreement_key })
         };
         let members = parties().map(member).collect::<CliResult<Vec<_>>>()?;
-        let roster = Arc::new(Roster::new(&Hash([0; 32]), members));
+        let roster = Arc::new(Roster::new(&Self::CONTEXT, members));
         let mut books = Books::new(roster.clone());
         let mut terminals = Vec::new();
-        for (party, amount) in parties().zip(funds) {
+        for (party, (_, amount)) in parties() {
             let agreement_key = Zeroizing::new(seed(2, party));
             let terminal = Terminal::new(party, roster.clone(), key(party)?, agreement_key);
             let mut terminal = terminal.map_err(|error| CliError::new("terminal", error))?;
@@ -72,6 +80,26 @@ impl Banks {
         let offer = self.terminal(payer)?.owe(payee, obligations).map_err(fail)?;
         let answer = self.terminal(payee)?.accept_offer(&offer).map_err(fail)?;
         self.terminal(payer)?.record_acceptance(&answer).map_err(fail)
+    }
+
+    /// Runs the first round until it can settle. `publish` sees every message.
+    pub fn run_round(
+        &self,
+        times: Timeouts,
+        mut publish: impl FnMut(Party, &Message) -> CliResult,
+    ) -> CliResult<Settlement> {
+        let mut round = Round::open(self.books.clone(), 1, times, 0);
+        while round.phase() <= Phase::Proving {
+            for party in (0..self.count()).map(Party) {
+                if let Some(message) = self.next_message(party, &round)? {
+                    publish(party, &message)?;
+                    round
+                        .apply(party, message, 0)
+                        .map_err(|error| CliError::new("round", error))?;
+                }
+            }
+        }
+        round.settlement().ok_or_else(|| CliError::new("round", "nothing settled"))
     }
 
     /// Returns the bank's message for the round's current phase, if it has one.

@@ -5,6 +5,7 @@
 //!
 //! ```text
 //!  Cluster ──▶ Member ──▶ Process (node), Process (sentinel)
+//!  ZoneNetwork ──▶ a Cluster or one node per zone, relayers, the bank link, the core bank
 //! ```
 //!
 //! # Invariants
@@ -13,6 +14,13 @@
 
 mod cluster;
 mod process;
+mod service;
+mod zone_load;
+mod zone_setup;
+mod zones;
 
 pub use cluster::{Binaries, Cluster, Component, Member};
 pub use process::{Process, gateway_command, node_command};
+pub use zone_load::Customer;
+pub use zone_setup::{ACCOUNTS, DEPOSIT_TOKEN, GOODS_TOKEN, ISSUER, MIRROR_TOKEN};
+pub use zones::{BankAddresses, Zone, ZoneNetwork, ZonePlan};

@@ -1,6 +1,8 @@
 //! Human-readable descriptions of operations, conditions and actions, shown to signers (clear
 //! signing) and in listings.
 
+mod zones;
+
 use crate::commands::accounts::label::label_text;
 use crate::context::Session;
 use crate::error::CliResult;
@@ -447,7 +449,9 @@ fn netting_operation_text(operation: &Operation, labels: &Labels<'_>) -> String 
                 None => format!("remove the limit on net payments from {from} to {to}"),
             }
         }
-        _ => "an operation that this version of kanjo cannot describe".to_owned(),
+        _ => zones::operation_text(operation, labels).unwrap_or_else(|| {
+            "an operation that this version of kanjo cannot describe".to_owned()
+        }),
     }
 }
 

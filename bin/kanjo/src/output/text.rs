@@ -13,6 +13,17 @@ pub fn line(text: &str) {
     let _ = written.and_then(|()| out.flush());
 }
 
+/// Writes a file's bytes to standard output. A closed pipe (`kanjo … | head`) is not an error.
+pub fn write_file(bytes: &[u8]) -> crate::error::CliResult {
+    let mut output = std::io::stdout().lock();
+    match output.write_all(bytes).and_then(|()| output.flush()) {
+        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
+            Err(crate::error::CliError::new("file", error))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Writes a line to standard error.
 pub fn note(text: &str) {
     let mut out = std::io::stderr().lock();

@@ -159,7 +159,7 @@ pub struct DevServeArgs {
 }
 
 /// SQL options of `kanjo cluster dev`.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Clone, Copy, Default, Args)]
 pub struct ClusterServeArgs {
     /// Serve SQL from every executor node, each on a free port, with the operator as a role.
     #[arg(long)]
@@ -256,7 +256,8 @@ impl DevServeArgs {
         if Binary::Sql.path().is_err() {
             return Ok(Sql { is_not_built: true, ..Sql::default() });
         }
-        self.serve.configure(self.bind()?, ctx, data, load_roles(data)?.as_ref())
+        let sql = Sql { is_default: true, ..self.bind()? };
+        self.serve.configure(sql, ctx, data, load_roles(data)?.as_ref())
     }
 
     fn bind(&self) -> CliResult<Sql> {
@@ -277,7 +278,7 @@ impl ClusterServeArgs {
     ///
     /// # Errors
     /// Fails if `kanjo-sql` has not been built, or the home directory is unreadable.
-    pub fn options(&self, home: &Home, chain: ChainId) -> CliResult<Vec<String>> {
+    pub fn options(self, home: &Home, chain: ChainId) -> CliResult<Vec<String>> {
         if !self.sql {
             return Ok(Vec::new());
         }

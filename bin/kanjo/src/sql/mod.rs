@@ -65,6 +65,8 @@ pub struct Sql {
     listener: Option<TcpListener>,
     /// Whether SQL is disabled only because `kanjo-sql` has not been built.
     is_not_built: bool,
+    /// Whether nobody asked for SQL, so that missing passwords must not stop the node.
+    is_default: bool,
     /// The roles that have a custodial key.
     keys: Vec<WorkerRole>,
     /// Home directory whose users become roles, for a development ledger.
@@ -156,14 +158,16 @@ impl Sql {
 
     /// Starts the SQL server for the node at `url`, if SQL is enabled. Clients that connect before
     /// it has loaded the rows wait. A node that refuses anonymous clients needs SQL passwords, or
-    /// SQL would show them what it hides.
+    /// SQL would show them what it hides. Without them, a default server refuses every login and
+    /// serves only queries over HTTP.
     ///
     /// # Errors
     /// Fails if `kanjo-sql` is missing, or if it cannot use the TLS files, the login roles or the
     /// audit log.
     pub fn follow(&mut self, url: &str, auth: ClientAuth, chain: ChainId) -> CliResult {
         let Some(listener) = &self.listener else { return Ok(()) };
-        if !self.requires_passwords && is_served(&anonymous_client(url, &auth)?) == Some(false) {
+        let needs_open_node = !self.requires_passwords && !self.is_default;
+        if needs_open_node && is_served(&anonymous_client(url, &auth)?) == Some(false) {
             let message = "the node's API requires credentials, so SQL requires passwords";
             return Err(CliError::new("access", message)
                 .hint(format!("set one: kanjo access add ROLE --data {}", self.data.display())));

@@ -4,6 +4,8 @@
 
 mod accounting;
 mod attestor;
+mod bank;
+mod bank_rig;
 mod clock;
 mod cluster;
 mod cluster_catch_up;
@@ -16,3 +18,6 @@ mod first_steps;
 mod lying_node;
 mod money;
 mod security;
+mod web;
+mod zone_bank;
+mod zone_commands;

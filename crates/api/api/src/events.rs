@@ -10,6 +10,7 @@
 
 use crate::journal::JournalEntry;
 use crate::schema;
+use crate::zones::OrderUpdate;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::{ChainId, TransactionId, UserId};
 use serde::{Deserialize, Serialize};
@@ -27,8 +28,9 @@ pub const BLOCK_EVENT: &str = "block";
 /// `{}`, because many parsers discard an event without data, together with its id.
 pub const PROGRESS_EVENT: &str = "progress";
 
-/// Number of postings in one part of a transaction, so an event has at most twice as many entries.
-/// Even with the largest labels it stays below 512 KiB, which a receiver must accept.
+/// Number of postings, and of orders, in one part of a transaction, so an event has at most twice
+/// as many entries. Even with the largest labels it stays below 512 KiB, which a receiver must
+/// accept.
 pub const EVENT_POSTINGS_MAX: u32 = 16;
 
 /// A place in the sequence of events: `HEIGHT-POSITION-PART` for an event, or `HEIGHT` for the end
@@ -153,7 +155,11 @@ pub struct Event {
     pub failed_operation: Option<u32>,
     /// The journal entries that the client may read; with a wallet filter, those of that wallet.
     pub entries: Vec<JournalEntry>,
-    /// Whether the next event holds further entries of the same transaction.
+    /// The orders whose status the transaction set, as far as the client may read them; with a
+    /// wallet filter, those that moved or reserved that wallet's funds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub orders: Vec<OrderUpdate>,
+    /// Whether the next event holds further entries or orders of the same transaction.
     pub continued: bool,
 }
 

@@ -8,6 +8,7 @@
 //! - Every error is an RFC 9457 problem with a stable `code` ([`ErrorBody`]).
 #![forbid(unsafe_code)]
 
+pub mod access;
 pub mod accounts;
 pub mod cluster;
 pub mod events;
@@ -15,14 +16,18 @@ pub mod feed;
 pub mod frames;
 pub mod health;
 pub mod journal;
+pub mod passkey;
 mod problem;
+pub mod relay;
 pub mod retry;
 pub mod schema;
 pub mod sql;
 mod statement;
+pub mod statistics;
 pub mod submit;
 pub mod time_zone;
 mod token_ref;
+pub mod zones;
 
 pub use problem::{ErrorBody, PROBLEM_MEDIA_TYPE, status_of};
 pub use token_ref::{TokenRef, TokenRefError};

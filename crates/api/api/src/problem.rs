@@ -6,6 +6,7 @@ use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::num::NonZeroU32;
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
@@ -25,6 +26,8 @@ pub struct ErrorBody {
     pub detail: String,
     /// The parameter, header or JSON field at fault, such as `body.operations[0].amount`.
     pub field: Option<String>,
+    /// The position of the fault in an SQL statement, in characters, starting at 1.
+    pub position: Option<NonZeroU32>,
     /// The outcome of a transaction that was recorded but failed.
     pub outcome: Option<Box<SubmitOutcome>>,
     /// The transaction whose outcome is unknown.
@@ -35,7 +38,15 @@ impl ErrorBody {
     /// Creates a problem.
     pub fn new(status: u16, code: impl Into<String>, detail: impl Into<String>) -> Self {
         let (code, detail) = (code.into(), detail.into());
-        Self { status, code, detail, field: None, outcome: None, transaction_id: None }
+        Self {
+            status,
+            code,
+            detail,
+            field: None,
+            position: None,
+            outcome: None,
+            transaction_id: None,
+        }
     }
 
     /// Names the parameter, header or JSON field at fault.
@@ -96,6 +107,10 @@ struct ProblemDetails {
     /// The parameter, header or JSON field at fault.
     #[serde(skip_serializing_if = "Option::is_none")]
     field: Option<String>,
+    /// The position of the fault in an SQL statement, in characters, starting at 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1)]
+    position: Option<u32>,
     /// The outcome of a transaction that was recorded but failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     outcome: Option<SubmitOutcome>,
@@ -107,14 +122,15 @@ struct ProblemDetails {
 
 impl From<ErrorBody> for ProblemDetails {
     fn from(body: ErrorBody) -> Self {
-        let ErrorBody { status, code, detail, field, outcome, transaction_id } = body;
+        let ErrorBody { status, code, detail, field, position, outcome, transaction_id } = body;
         let mut title = code.replace('_', " ");
         if let Some(first) = title.get_mut(..1) {
             first.make_ascii_uppercase();
         }
         let (outcome, transaction_id) = (outcome.map(|it| *it), transaction_id.map(|it| *it));
+        let position = position.map(NonZeroU32::get);
         let r#type = format!("/docs#{code}");
-        Self { r#type, title, status, detail, code, field, outcome, transaction_id }
+        Self { r#type, title, status, detail, code, field, position, outcome, transaction_id }
     }
 }
 

@@ -1,22 +1,29 @@
-//! SQL with client-side signing: the SQL server plans a transaction, and the client reviews and
-//! signs it.
+//! SQL over HTTP: read-only queries, and client-side signing, for which the SQL server plans a
+//! transaction that the client reviews and signs.
 
-use crate::ErrorBody;
 use crate::schema;
 use kanjo_types::hash::{Tag, digest};
 use kanjo_types::signature::{SecretKey, verify};
 use kanjo_types::{Access, ChainId, Hash, PublicKey, Record};
 use kanjo_types::{TransactionBody, TransactionId, UserId};
 use serde::{Deserialize, Serialize};
+use std::num::NonZeroU64;
 use utoipa::ToSchema;
 
 /// Maximum size of a message between a node and its SQL process, in bytes.
 pub const PLAN_MESSAGE_BYTES_MAX: u64 = 16 << 20;
 
-/// The SQL process's response to a node. The node opens a loopback connection, writes a
-/// [`RelayedPlanRequest`] as JSON and closes its half; the SQL process responds likewise. The code
-/// of an error is its SQLSTATE.
-pub type PlanResponse = Result<SqlPlan, ErrorBody>;
+/// Maximum duration of a query, in milliseconds.
+pub const QUERY_TIME_MS_MAX: u64 = 10_000;
+/// The number of rows after which the result of a query without a `limit` is cut short.
+pub const QUERY_ROWS_DEFAULT: u64 = 1_000;
+/// Maximum number of rows in the result of a query.
+pub const QUERY_ROWS_MAX: u64 = 10_000;
+/// Maximum size of the values in the result of a query, in bytes.
+pub const QUERY_RESULT_BYTES_MAX: usize = 2 << 20;
+
+// JSON takes six bytes for a control character.
+const _: () = assert!(7 * QUERY_RESULT_BYTES_MAX as u64 <= PLAN_MESSAGE_BYTES_MAX);
 
 /// Maximum time for which a [`PlanAuthorization`] may be valid, in milliseconds.
 pub const AUTHORIZATION_MS_MAX: u64 = 300_000;
@@ -24,17 +31,80 @@ pub const AUTHORIZATION_MS_MAX: u64 = 300_000;
 const TAG_PLAN: Tag = Tag(b"kanjo/sql-plan/1");
 
 /// A node's request to its SQL process. The node has established who the client is.
+///
+/// The node opens a loopback connection, writes the request as JSON and closes its half. The SQL
+/// process responds likewise, with a `Result` of the task's result or a problem whose code is an
+/// SQLSTATE.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct RelayedPlanRequest {
+pub struct RelayedRequest {
     /// The secret that the SQL process told its supervisor. Any local process can connect.
     pub secret: String,
-    /// The user with whose privileges the statements read.
-    pub user: UserId,
-    /// Whether the statements may read the ledger's built-in tables.
-    pub reads_ledger: bool,
-    /// The statements.
+    /// What to do.
+    pub task: RelayedTask,
+}
+
+/// The work of a [`RelayedRequest`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "snake_case")]
+pub enum RelayedTask {
+    /// Plans write statements. The result is an [`SqlPlan`].
+    Plan {
+        /// The user with whose privileges the statements read.
+        user: UserId,
+        /// Whether the statements may read the ledger's built-in tables.
+        reads_ledger: bool,
+        /// The statements.
+        sql: String,
+    },
+    /// Runs a query that may read the built-in tables. The result is [`SqlRows`].
+    Query(SqlQueryRequest),
+}
+
+/// A request to run one read-only SQL statement.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SqlQueryRequest {
+    /// One `SELECT`, `EXPLAIN` or `SHOW`.
+    #[schema(examples("SELECT symbol FROM tokens"))]
     pub sql: String,
+    /// The user whose privileges on user-defined tables apply; the credential must list it. Without
+    /// one, only the grants to `PUBLIC` do.
+    #[serde(default)]
+    #[schema(value_type = Option<schema::UserId>)]
+    pub user: Option<UserId>,
+    /// The time zone in which timestamps are read and shown; by default UTC.
+    #[serde(default)]
+    pub time_zone: Option<String>,
+    /// Maximum number of rows: by default 1,000, and in effect at most 10,000.
+    #[serde(default)]
+    #[schema(value_type = Option<u64>, minimum = 1)]
+    pub limit: Option<NonZeroU64>,
+}
+
+/// A column of a query's result.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SqlColumn {
+    /// Its name.
+    #[schema(examples("symbol"))]
+    pub name: String,
+    /// Its type, as PostgreSQL names it.
+    #[schema(examples("text"))]
+    pub r#type: String,
+}
+
+/// The result of a query.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SqlRows {
+    /// The final block as of which the query read.
+    pub height: u64,
+    /// The columns.
+    pub columns: Vec<SqlColumn>,
+    /// The rows. Each value is null or in PostgreSQL's text form, so numbers are exact.
+    #[schema(examples("JPY"))]
+    pub rows: Vec<Vec<Option<String>>>,
+    /// Whether further rows were left out, because of `limit` or because the values reached 2 MiB.
+    pub truncated: bool,
 }
 
 /// Signatures by which a client proves that it is the user of a [`SqlPlanRequest`].

@@ -195,12 +195,17 @@ const CSV_COLUMNS: [&str; 17] = [
     "payment_id",
 ];
 
-/// Puts an apostrophe before text that a spreadsheet would run as a formula.
+/// Puts an apostrophe before text that a spreadsheet would run as a formula. That includes text
+/// after a semicolon, where a spreadsheet with a decimal comma starts a cell despite any quotes.
 #[must_use]
 pub fn escape_formula(text: &str) -> Cow<'_, str> {
-    let is_formula = text.starts_with(['\t', '\r', '\n', '\''])
-        || text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-    if is_formula { format!("'{text}").into() } else { text.into() }
+    let is_formula = |cell: &str| {
+        let start = cell.trim_start_matches(|it: char| it.is_whitespace() || it == '"');
+        cell.starts_with(['\t', '\r', '\n', '\''])
+            || start.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
+    };
+    let escape = |cell| [if is_formula(cell) { "'" } else { "" }, cell];
+    text.split_inclusive(';').flat_map(escape).collect::<String>().into()
 }
 
 impl Statement {

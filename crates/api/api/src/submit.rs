@@ -5,8 +5,9 @@
 //!   never mistakes a failed payment for a paid one.
 
 use crate::{ErrorBody, SubmitOutcome};
-use kanjo_types::id::{ActionId, BundleId, PendingId, ScheduleId};
+use kanjo_types::id::{ActionId, BundleId, OrderId, PendingId, ScheduleId};
 use kanjo_types::transaction::RefusalError;
+use kanjo_types::zone::order::ZoneOperation;
 use kanjo_types::{Operation, TransactionBody, TransactionId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -55,6 +56,8 @@ pub enum ItemKind {
     Schedule,
     /// An administrative action.
     Action,
+    /// An order in a business zone. It is only accepted: ask `/v1/orders/{id}` for its outcome.
+    Order,
 }
 
 /// Returns the items that the operations of `body` create in the transaction `id`. For a replayed
@@ -80,6 +83,11 @@ pub fn created(body: &TransactionBody, id: TransactionId) -> Vec<Created> {
             }
             Operation::Action { .. } => {
                 (ItemKind::Action, ActionId::derive(id, operation, 0).to_string())
+            }
+            Operation::Zone { operation: zone }
+                if matches!(**zone, ZoneOperation::Order { .. }) =>
+            {
+                (ItemKind::Order, OrderId::derive(id, operation, 0).to_string())
             }
             _ => return None,
         };

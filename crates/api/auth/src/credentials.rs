@@ -6,6 +6,7 @@
 
 use crate::AuthError;
 use crate::files::{FILE_BYTES_MAX, read_private, write_private};
+use crate::principal::PHONE_NAME;
 use kanjo_types::{Hash, UserId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -16,6 +17,8 @@ use std::path::Path;
 const NAME_BYTES_MAX: usize = 64;
 /// Maximum number of users of one credential. A proxy passes them on in a header.
 pub(crate) const USERS_MAX: usize = 256;
+/// Maximum number of zones of one credential.
+const ZONES_MAX: usize = 16;
 /// The prefix of the names of a node's own keys.
 pub(crate) const LOCAL_PREFIX: &str = "local-";
 
@@ -168,6 +171,9 @@ pub struct Credential {
     /// The ledger users for whom it reads.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub users: Vec<UserId>,
+    /// The names of the zones whose packets, bindings and zone wallets it reads.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub zones: Vec<String>,
     /// Time of creation, in milliseconds since 1970-01-01 UTC.
     pub created_ms: u64,
     /// Time from which it is refused, if it expires.
@@ -178,6 +184,13 @@ pub struct Credential {
     pub revoked_ms: Option<u64>,
 }
 
+/// Returns the client to which a credential belongs: its name up to the first `@`. Idempotency keys
+/// and limits belong to the client, so both outlast the rotation from `shop` to `shop@2`.
+#[must_use]
+pub fn client_of(credential: &str) -> &str {
+    credential.split_once('@').map_or(credential, |(client, _)| client)
+}
+
 /// Returns whether `name` is safe to print and to use as a file name.
 pub(crate) fn is_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte);
@@ -185,12 +198,18 @@ pub(crate) fn is_name(name: &str) -> bool {
     starts_well && name.len() <= NAME_BYTES_MAX && name.bytes().all(is_allowed)
 }
 
+/// Returns whether a credential can have these zones.
+pub(crate) fn are_zones(zones: &[String]) -> bool {
+    zones.len() <= ZONES_MAX && zones.iter().all(|zone| is_name(zone))
+}
+
 impl Credential {
     /// Returns a credential without users or expiry that is created now.
     #[must_use]
     pub fn new(name: &str, fingerprint: Fingerprint, scopes: Scopes) -> Self {
         let (name, users, created_ms) = (name.to_owned(), Vec::new(), crate::now_ms());
-        Self { name, fingerprint, scopes, users, created_ms, expires_ms: None, revoked_ms: None }
+        let (zones, expires_ms, revoked_ms) = (Vec::new(), None, None);
+        Self { name, fingerprint, scopes, users, zones, created_ms, expires_ms, revoked_ms }
     }
 
     /// Returns `active`, `expired` or `revoked`, at the time `now_ms`.
@@ -215,10 +234,14 @@ impl Credential {
              or digit"
         } else if self.name.starts_with(LOCAL_PREFIX) {
             "names that start with 'local-' are reserved for a node's own keys"
+        } else if client_of(&self.name) == PHONE_NAME {
+            "the name 'passkey' is reserved for phones"
         } else if self.scopes.0 == 0 {
             "it needs at least one scope"
-        } else if reads_own && self.users.is_empty() {
-            "the scope read-own needs at least one user"
+        } else if reads_own && self.users.is_empty() && self.zones.is_empty() {
+            "the scope read-own needs at least one user or zone"
+        } else if !are_zones(&self.zones) {
+            "it can have at most 16 zones, each given by its name"
         } else if self.users.len() > USERS_MAX {
             "it can have at most 256 users"
         } else {
@@ -287,6 +310,12 @@ impl Credentials {
     #[must_use]
     pub fn all(&self) -> &[Credential] {
         &self.credentials
+    }
+
+    /// Returns the credential with this name.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Option<&Credential> {
+        self.credentials.iter().find(|credential| credential.name == name)
     }
 
     /// Returns whether there is, or has been, a credential other than a member's or a gateway's.

@@ -21,6 +21,15 @@ pub enum Denial {
     /// The credential with this name has expired or was revoked, as the second field says.
     #[error("The credential '{0}' is {1}.")]
     Inactive(String, &'static str),
+    /// The server does not admit passkey sessions.
+    #[error("This server admits no passkey sessions; the operator can start it with --passkeys.")]
+    NoSessions,
+    /// A passkey session is malformed, forged or expired, or its key is not its user's.
+    #[error("The passkey session has expired, or its key is not the user's. Sign in again.")]
+    Session,
+    /// A passkey session was used for a route that needs an API key.
+    #[error("A passkey session reads only its user's rows; this request needs an API key.")]
+    SessionRoute,
     /// The credential lacks this scope.
     #[error("This request needs the scope '{}'.", .0.name())]
     Scope(Scope),
@@ -49,10 +58,14 @@ impl Denial {
         match self {
             Self::Host => (StatusCode::FORBIDDEN, "host_not_allowed", "host"),
             Self::CrossSite => (StatusCode::FORBIDDEN, "cross_site", "origin"),
-            Self::NoCredential | Self::UnknownCredential | Self::Inactive(..) => {
-                (StatusCode::UNAUTHORIZED, "unauthenticated", "authorization")
+            Self::NoCredential
+            | Self::UnknownCredential
+            | Self::Inactive(..)
+            | Self::NoSessions
+            | Self::Session => (StatusCode::UNAUTHORIZED, "unauthenticated", "authorization"),
+            Self::Scope(_) | Self::SessionRoute => {
+                (StatusCode::FORBIDDEN, "forbidden", "authorization")
             }
-            Self::Scope(_) => (StatusCode::FORBIDDEN, "forbidden", "authorization"),
             Self::OnBehalfOf => {
                 (StatusCode::BAD_REQUEST, "bad_request", crate::ON_BEHALF_OF_HEADER)
             }

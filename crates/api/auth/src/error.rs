@@ -49,6 +49,9 @@ pub enum AuthError {
     /// The server would be reachable from other machines, but has no credentials.
     #[error("{0} is reachable from other machines, which requires credentials")]
     CredentialsRequired(SocketAddr),
+    /// A service other than a node or gateway was asked to admit passkey sessions.
+    #[error("only nodes and gateways admit passkey sessions; remove --passkeys")]
+    NoPasskeys,
     /// A gateway authenticates its clients, but cannot pass their identity on.
     #[error("this gateway authenticates its clients, but has no key of its own for the nodes")]
     ServiceKeyRequired,

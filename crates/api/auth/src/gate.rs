@@ -8,13 +8,15 @@
 //! - Anonymous requests are admitted only by a server that listens on loopback and has never had a
 //!   client's credential. They never administer and have no user.
 //! - A credential that is presented but not accepted is refused, not treated as anonymous. The
-//!   exception is described at [`SERVICE_HEADER`].
+//!   exceptions are [`SERVICE_HEADER`], and a passkey session where only anonymous requests are
+//!   admitted.
 
 use crate::client::LocalApi;
 use crate::credentials::{Credential, Fingerprint, LOCAL_PREFIX};
 use crate::journal::{Journal, request_line};
 use crate::principal::{SERVICE_HEADER, names_anonymous};
 use crate::routes::{self, ADMINISTER, NoRoute, Right, Routes};
+use crate::session::{self, SIGN_IN_PATH, Session, Token};
 use crate::store::{CredentialStore, Index};
 use crate::tls::{ServerTls, certificate_fingerprint};
 use crate::{ApiKey, AuthDir, AuthError, ClientAuth, Denial, ON_BEHALF_OF_HEADER, Principal};
@@ -23,6 +25,7 @@ use http::request::Parts;
 use http::{HeaderValue, header};
 use parking_lot::RwLock;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,6 +42,8 @@ pub struct AccessConfig {
     pub hosts: Vec<String>,
     /// Origins whose web pages may call the API, such as `https://app.example`.
     pub origins: Vec<String>,
+    /// Whether to admit [passkey sessions](crate::session).
+    pub passkeys: bool,
 }
 
 /// The two ends of a connection, and the client's certificate.
@@ -64,6 +69,7 @@ impl Peer {
 struct Claim {
     from: IpAddr,
     fingerprint: Option<Fingerprint>,
+    session: Option<Token>,
     on_behalf_of: Option<HeaderValue>,
     is_relayed: bool,
 }
@@ -71,17 +77,26 @@ struct Claim {
 impl Claim {
     fn of(request: &Parts, peer: &Peer) -> Result<Self, Denial> {
         let headers = &request.headers;
-        let key = |value: &HeaderValue| {
-            let (scheme, key) = value.to_str().ok()?.split_once(' ')?;
-            key.parse::<ApiKey>().ok().filter(|_| scheme.eq_ignore_ascii_case("bearer"))
-        };
-        let fingerprint = match headers.get(header::AUTHORIZATION) {
-            Some(value) => Some(key(value).ok_or(Denial::UnknownCredential)?.fingerprint()),
-            None => peer.certificate,
+        let bearer = headers.get(header::AUTHORIZATION).map(|value| {
+            let (scheme, token) = value.to_str().ok()?.split_once(' ')?;
+            scheme.eq_ignore_ascii_case("bearer").then_some(token)
+        });
+        let (fingerprint, session) = match bearer {
+            Some(Some(token)) if token.starts_with(session::PREFIX) => {
+                (None, Some(Token(token.to_owned())))
+            }
+            Some(token) => {
+                let key = token.and_then(|token| token.parse::<ApiKey>().ok());
+                (Some(key.ok_or(Denial::UnknownCredential)?.fingerprint()), None)
+            }
+            None if peer.certificate.is_none() && request.uri.path() == SIGN_IN_PATH => {
+                (None, Some(Token::default()))
+            }
+            None => (peer.certificate, None),
         };
         let on_behalf_of = headers.get(ON_BEHALF_OF_HEADER).cloned();
         let is_relayed = origin::is_relayed(headers);
-        Ok(Self { from: peer.from, fingerprint, on_behalf_of, is_relayed })
+        Ok(Self { from: peer.from, fingerprint, session, on_behalf_of, is_relayed })
     }
 }
 
@@ -97,6 +112,7 @@ pub struct Gate {
     routes: Routes,
     /// Whether the server listens on loopback and may admit anonymous requests there.
     is_loopback: bool,
+    admits_sessions: bool,
     service: ClientAuth,
     /// `None` for a gateway without a directory, and after [`Gate::close`].
     journal: RwLock<Option<Journal>>,
@@ -141,6 +157,7 @@ impl Gate {
             origins: config.origins.iter().map(|it| origin::parse(it)).collect::<Result<_, _>>()?,
             routes: routes::ROUTES,
             is_loopback: listen.ip().to_canonical().is_loopback(),
+            admits_sessions: config.passkeys,
             service: dir.map(ClientAuth::service).transpose()?.unwrap_or_default(),
             journal: RwLock::default(),
             refusals: AtomicU64::new(0),
@@ -190,7 +207,7 @@ impl Gate {
     ) -> Result<Self, AuthError> {
         let dir = data.map(AuthDir::create).transpose()?;
         let gate = Self::load(dir.as_ref(), listen, config)?;
-        if gate.service.api_key.is_none() && !gate.admits_anonymous() {
+        if gate.service.api_key.is_none() && (config.passkeys || !gate.admits_anonymous()) {
             return Err(AuthError::ServiceKeyRequired);
         }
         match dir {
@@ -212,6 +229,9 @@ impl Gate {
     ) -> Result<Self, AuthError> {
         let dir = AuthDir::create(data)?;
         let gate = Self::load(Some(&dir), listen, config)?;
+        if config.passkeys {
+            return Err(AuthError::NoPasskeys);
+        }
         Self { routes, is_loopback: false, ..gate }.with_journal(&dir)
     }
 
@@ -291,6 +311,25 @@ impl Gate {
         self.is_loopback && self.credentials().is_ok_and(|index| !index.has_clients)
     }
 
+    /// Returns up to `limit` credentials whose names follow `after`, in order of their names.
+    ///
+    /// # Errors
+    /// Returns [`Denial::CredentialsUnavailable`].
+    pub fn credentials_after(&self, after: &str, limit: usize) -> Result<Vec<Credential>, Denial> {
+        let (index, range) = (self.credentials()?, (Bound::Excluded(after), Bound::Unbounded));
+        Ok(index.by_name.range::<str, _>(range).take(limit).map(|(_, it)| it.clone()).collect())
+    }
+
+    pub(crate) fn credentials_path(&self) -> Option<&Path> {
+        self.store.path()
+    }
+
+    /// Returns the directory of the audit log, if the server has one.
+    #[must_use]
+    pub fn audit_directory(&self) -> Option<PathBuf> {
+        self.journal.read().as_ref().map(|journal| journal.audit_directory().to_owned())
+    }
+
     fn record(&self, write: impl FnOnce(&Journal)) {
         self.journal.read().as_ref().map(write);
     }
@@ -309,12 +348,17 @@ impl Gate {
 
     /// Returns the holder of the presented credential, or the anonymous client.
     fn caller(&self, claim: &Claim) -> Result<Principal, Denial> {
+        if let Some(token) = claim.session.as_ref().filter(|_| self.admits_sessions) {
+            let is_current = token.0.is_empty() || Session::parse(&token.0).is_some();
+            let phone = || Principal::phone(token.clone(), claim.from);
+            return is_current.then(phone).ok_or(Denial::Session);
+        }
         let Some(fingerprint) = &claim.fingerprint else {
             let is_open = self.is_loopback && !self.credentials()?.has_clients;
             let is_admitted = is_open && claim.from.is_loopback() && !claim.is_relayed;
-            return is_admitted
-                .then(|| Principal::anonymous(claim.from))
-                .ok_or(Denial::NoCredential);
+            let is_phone = claim.session.as_ref().is_some_and(|token| !token.0.is_empty());
+            let denial = if is_phone { Denial::NoSessions } else { Denial::NoCredential };
+            return is_admitted.then(|| Principal::anonymous(claim.from)).ok_or(denial);
         };
         if let Some(local) = self.local.iter().find(|local| local.fingerprint == *fingerprint) {
             return Ok(Principal::of(local, claim.from));
@@ -351,8 +395,9 @@ impl Gate {
         if !origin::names_only(&request.uri, &request.headers, |it| self.is_own_host(it, peer)) {
             return Err(Denial::Host);
         }
-        // Any site may link to the reference page, which is the same for every client.
-        let is_page = request.method == http::Method::GET && request.uri.path() == "/docs";
+        // Any site may link to the pages, which are the same for every client.
+        let is_page =
+            request.method == http::Method::GET && matches!(request.uri.path(), "/" | "/docs");
         if !is_page && origin::is_cross_site(&request.headers, &self.origins) {
             return Err(Denial::CrossSite);
         }
@@ -376,6 +421,9 @@ impl Gate {
         *who = self.client(who, &claim)?;
         match right {
             Err(_) => Err(Denial::Path),
+            _ if who.is_phone() && !session::permits(&request.method, request.uri.path()) => {
+                Err(Denial::SessionRoute)
+            }
             Ok(Right::Scope(scope)) if !who.has(scope) => {
                 Err(if who.name().is_some() { Denial::Scope(scope) } else { Denial::NoCredential })
             }

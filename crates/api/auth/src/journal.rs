@@ -56,6 +56,10 @@ impl Journal {
         Ok(Self { audit, access, allowances: Mutex::default() })
     }
 
+    pub(crate) fn audit_directory(&self) -> &std::path::Path {
+        self.audit.directory()
+    }
+
     /// Records an event of the server itself.
     pub(crate) fn note(&self, event: &'static str, detail: String) {
         self.audit.append(AuditEvent::Api { event, name: None, from: None, detail });

@@ -18,6 +18,7 @@
 #![forbid(unsafe_code)]
 
 mod access_log;
+mod admin;
 pub mod audit;
 mod client;
 mod credentials;
@@ -32,11 +33,13 @@ pub mod pki;
 pub mod policy;
 mod principal;
 pub mod routes;
+pub mod session;
 mod store;
 mod tls;
 
+pub use admin::AdminError;
 pub use client::{ClientAuth, LocalApi};
-pub use credentials::{Credential, Credentials, Fingerprint, Scope, Scopes};
+pub use credentials::{Credential, Credentials, Fingerprint, Scope, Scopes, client_of};
 pub use denial::Denial;
 pub use error::AuthError;
 pub use files::AuthDir;

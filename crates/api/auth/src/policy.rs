@@ -3,14 +3,18 @@
 //!
 //! | data | [`Reach::Own`] | [`Reach::Ledger`] | [`Reach::Everything`] |
 //! |---|---|---|---|
-//! | tokens, their roles and freezes, memberships | all | all | all |
+//! | tokens, their roles and freezes, memberships, registered zones | all | all | all |
 //! | other built-in tables, transactions | those that concern its users | all | all |
 //! | a user table's rows, and operations that hold them | with SELECT | with SELECT | all |
+//!
+//! A credential can also name zones, whose rows it then reads: see [`Viewer::may_read_zone`].
 //!
 //! # Invariants
 //! - The rule is pure, and judges old versions by the current grants.
 //! - What is not known to be permitted is hidden, so a new table or operation starts hidden from
 //!   [`Reach::Own`].
+
+mod zones;
 
 use kanjo_types::label::{LabelSubject, LabelTarget};
 use kanjo_types::money::{AdminAction, Condition, FreezeTarget, ReversalEvidence, Scope};
@@ -18,7 +22,7 @@ use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{RIGHT_INSERT, RIGHT_SELECT, RelationRecord, StagingStep};
 use kanjo_types::row::relation_of_key;
-use kanjo_types::{NettingId, Operation, RelationId, TransactionBody, UserId, WalletId};
+use kanjo_types::{ClientId, NettingId, Operation, RelationId, TransactionBody, UserId, WalletId};
 use std::borrow::Cow;
 
 /// The current rows of a ledger, as far as the rule needs them.
@@ -28,6 +32,11 @@ pub trait Rows {
 
     /// Returns a row of an auxiliary table.
     fn record(&self, table: Table, key: RowKey) -> Option<Cow<'_, Record>>;
+
+    /// Returns the client of the zone with this name. Only viewers with zones need it.
+    fn zone(&self, _name: &str) -> Option<ClientId> {
+        None
+    }
 }
 
 /// How much of the ledger a client reads.
@@ -48,6 +57,8 @@ pub struct Viewer<'a> {
     pub reach: Reach,
     /// The users for whom it reads.
     pub users: &'a [UserId],
+    /// The names of the zones for which it reads, as a relayer does.
+    pub zones: &'a [String],
 }
 
 /// Returns whether PUBLIC or one of `users` has all of `rights` on a relation.
@@ -125,6 +136,15 @@ impl Viewer<'_> {
             }
             _ if self.reads_ledger() => true,
             Table::Tokens | Table::Memberships => true,
+            Table::ZoneClients | Table::ZonePermits | Table::MirrorTokens => true,
+            // A slot's earlier versions are other users' packets, so its parties get no right to
+            // it.
+            Table::ZonePackets | Table::ZoneReceipts => {
+                id.is_some_and(|id| self.may_read_zone(rows, ClientId(id)))
+            }
+            Table::Bindings => self.may_read_bindings(rows, from, to),
+            Table::Mirrors if id.is_some_and(|id| self.is(UserId(id))) => true,
+            Table::WalletStates if from == to && self.is_zone_balance(rows, from) => true,
             Table::Users | Table::Attributes | Table::Quotas | Table::Suspensions => {
                 id.is_some_and(|id| self.is(UserId(id)))
             }
@@ -155,6 +175,8 @@ impl Viewer<'_> {
             Record::Row(row) => self.may_select(rows, row.relation),
             _ if self.reads_ledger() => true,
             Record::Token(_) | Record::Membership(_) => true,
+            Record::ZoneClient(_) | Record::ZonePermit(_) | Record::MirrorToken(_) => true,
+            _ if self.is_of_own_zone(rows, record) => true,
             Record::Authority(it) if matches!(it.scope, Scope::Token(_)) => true,
             Record::Freeze(it) if it.target == FreezeTarget::Token => true,
             // Others' transactions change it, but that gives no right to know of them.
@@ -206,6 +228,10 @@ impl Viewer<'_> {
             Record::ExternalId(it) => self.is(it.namespace),
             Record::Refund(it) => owns(it.payer) || owns(it.payee),
             Record::Closure(it) => owns(it.wallet),
+            Record::Binding(it) => self.is(it.owner),
+            Record::Mirror(it) => self.is(it.user),
+            Record::ZonePacket(it) => self.is_party_to_sent(rows, it),
+            Record::ZoneReceipt(it) => self.is_party_to_received(rows, &it.packet),
             _ => false,
         }
     }
@@ -346,6 +372,7 @@ impl Viewer<'_> {
             Operation::RunSchedule { schedule, .. } | Operation::CancelSchedule { schedule } => {
                 item(Table::Schedules, schedule.0)
             }
+            Operation::Zone { operation } => self.is_named_in_order(rows, operation),
             Operation::SettleClaim { claim } => item(Table::Claims, claim.0),
             Operation::CreateNetting { members, .. } => members.iter().any(|it| self.is(it.user)),
             Operation::PayIntoNetting { netting, .. }

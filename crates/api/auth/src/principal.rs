@@ -1,7 +1,8 @@
 //! The principal: who makes a request, and with which rights.
 
-use crate::credentials::{Credential, LOCAL_PREFIX, Scope, Scopes, USERS_MAX, is_name};
+use crate::credentials::{Credential, LOCAL_PREFIX, Scope, Scopes, USERS_MAX, are_zones, is_name};
 use crate::policy::{Reach, Viewer};
+use crate::session::{Session, Token};
 use http::HeaderValue;
 use kanjo_types::UserId;
 use serde::{Deserialize, Serialize};
@@ -17,14 +18,19 @@ pub const ON_BEHALF_OF_HEADER: &str = "kanjo-on-behalf-of";
 /// without its credentials.
 pub const SERVICE_HEADER: &str = "kanjo-service";
 
+/// The name under which phones appear in logs.
+pub(crate) const PHONE_NAME: &str = "passkey";
+
 /// The client behind a request. Every handler finds one in the request's extensions.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Principal {
     name: Option<Arc<str>>,
     scopes: Scopes,
     users: Arc<[UserId]>,
+    zones: Arc<[String]>,
     address: IpAddr,
     via: Option<Arc<str>>,
+    session: Option<Token>,
 }
 
 /// The content of [`ON_BEHALF_OF_HEADER`].
@@ -34,7 +40,11 @@ struct OnBehalfOf {
     name: Option<String>,
     scopes: Scopes,
     users: Vec<UserId>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    zones: Vec<String>,
     address: IpAddr,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    session: Option<Token>,
 }
 
 /// Returns whether the value of [`ON_BEHALF_OF_HEADER`] names the anonymous client.
@@ -47,14 +57,49 @@ impl Principal {
     #[must_use]
     pub fn anonymous(address: IpAddr) -> Self {
         let scopes = Scopes::of(&[Scope::Submit, Scope::ReadAll, Scope::Monitor]);
-        Self { name: None, scopes, users: Arc::default(), address, via: None }
+        let (users, zones) = Default::default();
+        Self { name: None, scopes, users, zones, address, via: None, session: None }
     }
 
     /// Returns the holder of `credential` at `address`.
     #[must_use]
     pub fn of(credential: &Credential, address: IpAddr) -> Self {
         let (name, users) = (credential.name.as_str().into(), credential.users.as_slice().into());
-        Self { name: Some(name), scopes: credential.scopes, users, address, via: None }
+        let zones = credential.zones.as_slice().into();
+        let (name, scopes) = (Some(name), credential.scopes);
+        Self { name, scopes, users, zones, address, via: None, session: None }
+    }
+
+    /// Returns a phone at `address` whose token has not been verified.
+    pub(crate) fn phone(token: Token, address: IpAddr) -> Self {
+        let (name, scopes) =
+            (Some(PHONE_NAME.into()), Scopes::of(&[Scope::Submit, Scope::ReadOwn]));
+        Self { name, scopes, session: Some(token), ..Self::anonymous(address) }
+    }
+
+    /// Returns whether the client has a [passkey session](crate::session), or is about to make one.
+    #[must_use]
+    pub fn is_phone(&self) -> bool {
+        self.session.is_some()
+    }
+
+    /// Returns the client's passkey session, unverified, unless it has expired.
+    #[must_use]
+    pub fn session(&self) -> Option<Session> {
+        Session::parse(&self.session.as_ref()?.0)
+    }
+
+    /// Returns this client as the reader for `user`, once its session has been verified.
+    #[must_use]
+    pub fn signed_in_as(self, user: UserId) -> Self {
+        Self { users: Arc::new([user]), ..self }
+    }
+
+    /// Returns the client in whose name a node submits a phone's sign-up, whose user does not exist
+    /// yet.
+    #[must_use]
+    pub fn without_session(&self) -> Self {
+        Self { session: None, ..self.clone() }
     }
 
     /// Returns the name of the client's credential, which is the same at a gateway and at the
@@ -105,14 +150,16 @@ impl Principal {
             (false, true) => Reach::Ledger,
             (false, false) => Reach::Own,
         };
-        Viewer { reach, users: &self.users }
+        Viewer { reach, users: &self.users, zones: &self.zones }
     }
 
     /// Returns the value of [`ON_BEHALF_OF_HEADER`] for a request that is made for this client.
     #[must_use]
     pub fn on_behalf_of(&self) -> HeaderValue {
         let (name, users) = (self.name().map(str::to_owned), self.users.to_vec());
-        let header = OnBehalfOf { name, scopes: self.scopes, users, address: self.address };
+        let zones = self.zones.to_vec();
+        let (scopes, address, session) = (self.scopes, self.address, self.session.clone());
+        let header = OnBehalfOf { name, scopes, users, zones, address, session };
         let value = serde_json::to_vec(&header).ok().and_then(|json| json.try_into().ok());
         // The content is ASCII. Were it not, the receiver would refuse the empty value.
         value.unwrap_or(HeaderValue::from_static(""))
@@ -123,7 +170,7 @@ impl Principal {
     #[must_use]
     pub fn client_in(&self, header: &[u8]) -> Option<Self> {
         let named: OnBehalfOf = serde_json::from_slice(header).ok()?;
-        if !self.has(Scope::Proxy) || named.users.len() > USERS_MAX {
+        if !self.has(Scope::Proxy) || named.users.len() > USERS_MAX || !are_zones(&named.zones) {
             return None;
         }
         let (address, via) = (named.address, self.name.clone());
@@ -131,7 +178,8 @@ impl Principal {
             None => Self { via, ..Self::anonymous(address) },
             Some(name) if is_name(&name) => {
                 let (name, users) = (Some(name.into()), named.users.into());
-                Self { name, scopes: named.scopes, users, address, via }
+                let (scopes, zones, session) = (named.scopes, named.zones.into(), named.session);
+                Self { name, scopes, users, zones, address, via, session }
             }
             Some(_) => return None,
         };

@@ -50,8 +50,13 @@ pub const ROUTES: Routes = &[
     ("GET", "/v1/alerts", Right::Scope(Scope::Monitor)),
     ("POST", "/v1/transactions", SUBMIT),
     ("POST", "/v1/sql/plan", SUBMIT),
+    ("POST", "/v1/sign-up", SUBMIT),
+    ("GET", "/v1/sign-in", Right::Public),
+    ("POST", "/v1/sql/query", READ_ALL),
     ("POST", "/v1/cluster/leave", ADMINISTER),
     ("GET", "/v1/status", Right::Public),
+    ("GET", "/v1/identity", Right::Public),
+    ("GET", "/v1/activity", Right::Public),
     ("GET", "/v1/genesis", Right::Public),
     ("GET", "/v1/time-zones", Right::Public),
     ("GET", "/v1/tokens", Right::Public),
@@ -66,6 +71,8 @@ pub const ROUTES: Routes = &[
     ("GET", "/v1/proofs/extends", Right::Public),
     ("GET", "/v1/proofs/memberships", Right::Public),
     ("GET", "/v1/feed/tip", Right::Public),
+    ("GET", "/v1/zones", Right::Public),
+    ("GET", "/v1/zones/{zone}", Right::Public),
     // A client that resends a transaction looks up its outcome.
     ("GET", "/v1/transactions", Right::Public),
     ("GET", "/v1/transactions/{id}", READ_OWN),
@@ -93,14 +100,33 @@ pub const ROUTES: Routes = &[
     ("GET", "/v1/proofs/records/{table}/{key}", READ_OWN),
     ("GET", "/v1/proofs/transactions/{id}", READ_OWN),
     ("GET", "/v1/proofs/ranges", READ_OWN),
+    ("GET", "/v1/zones/{zone}/packets", READ_OWN),
+    ("GET", "/v1/zones/{zone}/bindings", READ_OWN),
+    ("GET", "/v1/zones/{zone}/orders", READ_OWN),
+    ("GET", "/v1/orders/{id}", READ_OWN),
+    ("GET", "/v1/proofs/orders/{id}", READ_OWN),
+    ("GET", "/v1/relay/{client}/backlog", READ_OWN),
+    ("GET", "/v1/relay/{client}/evidence", READ_OWN),
+    ("GET", "/v1/relay/{client}/versions", READ_OWN),
     // These hold the balances of both sides of a payment.
     ("GET", "/v1/transactions/{id}/reversal-evidence", READ_ALL),
     ("GET", "/v1/proofs/reversals/{id}", READ_ALL),
     ("GET", "/v1/trial-balance", READ_ALL),
+    ("GET", "/v1/journal", READ_ALL),
+    ("GET", "/v1/tokens/{id}/holders", READ_ALL),
+    ("GET", "/v1/proposals", READ_ALL),
     ("GET", "/v1/cluster/tables", READ_ALL),
     ("GET", "/v1/feed/rows", REPLICATE),
     ("GET", "/v1/feed/blocks", REPLICATE),
 ];
+
+/// Returns whether a path is one of the web application: `/`, `/NAME.EXT` or `/assets/NAME.EXT`.
+/// Anyone may fetch those, since they hold no data of the ledger.
+#[must_use]
+pub fn is_web_file(path: &str) -> bool {
+    let name = path.strip_prefix("/assets/").or(path.strip_prefix('/'));
+    path == "/" || name.is_some_and(|name| !name.contains('/') && name.contains('.'))
+}
 
 /// The reason why a request matches no route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -145,6 +171,9 @@ pub fn right_in(routes: Routes, method: &str, path: &str) -> Result<Right, NoRou
         return Ok(ADMINISTER);
     }
     let method = if method == "HEAD" { "GET" } else { method };
+    if method == "GET" && is_web_file(path) {
+        return Ok(Right::Open);
+    }
     let mut missing = NoRoute::Path;
     for (expected, _, right) in routes.iter().filter(|(_, pattern, _)| matches(pattern, path)) {
         if *expected == method {

@@ -10,7 +10,7 @@ use crate::credentials::{Credential, Credentials, Fingerprint};
 use crate::files::FileVersion;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The credentials of one version of the file.
@@ -76,6 +76,10 @@ impl CredentialStore {
         let file = path.as_deref().map(Credentials::read).transpose()?.unwrap_or_default();
         let index = Arc::new(Index::new(&file, false));
         Ok(Self { path, loaded: Mutex::new(Loaded { version, index, is_usable: true }) })
+    }
+
+    pub(crate) fn path(&self) -> Option<&Path> {
+        self.path.as_deref()
     }
 
     /// Returns the current credentials, or `None` while the file is unusable. Passes a description

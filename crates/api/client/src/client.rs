@@ -79,6 +79,12 @@ impl Client {
         self.transport.base()
     }
 
+    /// Makes later reads fail unless the node has the block at `height`. The client does this
+    /// itself for the blocks of its own submissions.
+    pub fn require_height(&self, height: u64) {
+        self.transport.note_height(height);
+    }
+
     /// Fetches the status of the node and its ledger.
     ///
     /// # Errors

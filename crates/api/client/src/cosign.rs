@@ -11,7 +11,7 @@
 
 use kanjo_proof::ProofFile;
 use kanjo_types::access::{Access, KeySignature};
-use kanjo_types::signature::{self, SecretKey};
+use kanjo_types::signature::SecretKey;
 use kanjo_types::transaction::{SignedTransaction, TransactionBody};
 use kanjo_types::{Genesis, PublicKey, TransactionId, UserId};
 use serde::{Deserialize, Serialize};
@@ -237,8 +237,7 @@ impl Cosigning {
         let ascending = self.signatures.is_sorted_by(|a, b| a.key < b.key);
         for one in &self.signatures {
             let candidate = self.key_positions().find(|(position, ..)| *position == one.key);
-            let is_valid =
-                candidate.is_some_and(|(_, key, _)| signature::verify(key, &id, &one.signature));
+            let is_valid = candidate.is_some_and(|(_, key, _)| one.verify(key, &id));
             if !is_valid || !ascending {
                 return Err(CosignError::BadSignature(one.key));
             }
@@ -281,7 +280,7 @@ impl Cosigning {
             return Err(CosignError::Complete(needed));
         }
         let signature = key.sign(&self.id().0);
-        self.signatures.extend(wanted.into_iter().map(|key| KeySignature { key, signature }));
+        self.signatures.extend(wanted.into_iter().map(|key| KeySignature::new(key, signature)));
         self.signatures.sort_unstable_by_key(|one| one.key);
         Ok(())
     }
@@ -379,7 +378,7 @@ mod tests {
         all.extend([key(4).public(), key(1).public()]);
         assert_eq!(signed.signatures.len(), 4);
         for one in &signed.signatures {
-            assert!(signature::verify(&all[usize::from(one.key)], &id, &one.signature));
+            assert!(one.verify(&all[usize::from(one.key)], &id));
         }
     }
 

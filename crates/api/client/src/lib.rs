@@ -50,11 +50,14 @@ mod journal;
 pub mod keys;
 mod prover;
 mod records;
+mod relay;
+mod service;
 mod sql;
 mod stream;
 mod submit;
 mod tls;
 mod transport;
+pub mod zones;
 
 pub use attribute::AttributeOpening;
 pub use builder::{BuildError, TransactionBuilder, VALID_FOR_DEFAULT, now_ms};
@@ -64,6 +67,8 @@ pub use error::ClientError;
 pub use kanjo_auth::{ApiKey, ClientAuth};
 pub use prover::{ProveError, ProvenToken, Prover};
 pub use records::{ReversalParts, Subject, table_name};
+pub use relay::EvidenceOf;
+pub use service::ServiceClient;
 pub use stream::{EventQuery, Subscription};
 pub use transport::Limits;
 

@@ -9,7 +9,7 @@
 
 use crate::client::Client;
 use crate::error::ClientError;
-use kanjo_proof::{Fact, ProofError, ProofFile, TrustPolicy};
+use kanjo_proof::{Fact, ProofError, ProofFile, Statement, Subject, TrustPolicy};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Genesis, Record, TokenId};
 use std::collections::BTreeMap;
@@ -111,6 +111,16 @@ impl Prover {
     /// Any [`ProveError`].
     pub fn record(&self, table: Table, key: RowKey) -> Result<Option<Record>, ProveError> {
         self.check(&self.client.proof_of_record(table, key)?, table, key)
+    }
+
+    /// Verifies the text of a proof file, which must be about `subject`.
+    ///
+    /// # Errors
+    /// [`ProveError::Proof`] or [`ProveError::Mismatch`].
+    pub fn verify(&self, json: &str, subject: Subject) -> Result<Statement, ProveError> {
+        let file = ProofFile::from_json(json).map_err(|it| ProveError::Mismatch(it.to_string()))?;
+        let policy = TrustPolicy { subject: Some(subject), ..self.policy.clone() };
+        Ok(file.check_with_policy(&self.genesis, &policy)?)
     }
 
     fn check(&self, json: &str, table: Table, key: RowKey) -> Result<Option<Record>, ProveError> {

@@ -59,6 +59,13 @@ pub fn table_name(table: Table) -> &'static str {
         Table::ExternalIds => "external_ids",
         Table::Refunds => "refunds",
         Table::Closures => "closures",
+        Table::ZoneClients => "zone_clients",
+        Table::ZonePackets => "zone_packets",
+        Table::ZoneReceipts => "zone_receipts",
+        Table::ZonePermits => "zone_permits",
+        Table::Bindings => "bindings",
+        Table::MirrorTokens => "mirror_tokens",
+        Table::Mirrors => "mirrors",
     }
 }
 

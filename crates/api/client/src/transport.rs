@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use ureq::config::Config;
 use ureq::http::{HeaderValue, Response, StatusCode, Uri, header};
+use ureq::typestate::WithBody;
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{Connector as _, NextTimeout, TcpConnector, time};
 use ureq::{Agent, Body, RequestBuilder};
@@ -189,6 +190,14 @@ impl Transport {
         self.bases.get(current % self.bases.len().max(1)).map_or("", String::as_str)
     }
 
+    /// Returns a transport for each address alone. They share the connection pool.
+    pub(crate) fn split(&self) -> impl Iterator<Item = Self> + '_ {
+        self.bases.iter().map(|base| {
+            let (current, height) = Default::default();
+            Self { bases: [base.clone()].into(), current, height, ..self.clone() }
+        })
+    }
+
     /// Returns whether there is more than one address.
     pub(crate) fn has_alternatives(&self) -> bool {
         self.bases.len() > 1
@@ -235,9 +244,32 @@ impl Transport {
             Accept::Json => "application/json",
             Accept::Binary => BINARY_MEDIA_TYPE,
         };
-        let request = self
-            .authorized(self.agent.post(format!("{}{path}", self.base())))
-            .header("accept", accept)
+        self.send(self.post(path).header("accept", accept), content)
+    }
+
+    /// Sends a POST request with an `Idempotency-Key`, if there is one, without retries.
+    pub(crate) fn post_with_key(
+        &self,
+        path: &str,
+        key: Option<&str>,
+        content: RequestBody<'_>,
+    ) -> Result<Vec<u8>, TransportError> {
+        match key {
+            Some(key) => self.send(self.post(path).header("idempotency-key", key), content),
+            None => self.send(self.post(path), content),
+        }
+    }
+
+    fn post(&self, path: &str) -> RequestBuilder<WithBody> {
+        self.authorized(self.agent.post(format!("{}{path}", self.base())))
+    }
+
+    fn send(
+        &self,
+        request: RequestBuilder<WithBody>,
+        content: RequestBody<'_>,
+    ) -> Result<Vec<u8>, TransportError> {
+        let request = request
             .content_type(content.media_type)
             .config()
             .timeout_global(Some(self.limits.submit))

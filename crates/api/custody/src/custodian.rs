@@ -141,7 +141,7 @@ impl Custodian {
             return Err(error.into());
         }
         let positions = (0..).take(1 + body.parties().len());
-        let signatures = positions.map(|key| KeySignature { key, signature }).collect();
+        let signatures = positions.map(|key| KeySignature::new(key, signature)).collect();
         Ok((SignedTransaction { body, signatures }, charge))
     }
 

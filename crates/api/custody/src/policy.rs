@@ -3,6 +3,7 @@
 use kanjo_auth::audit::signing::{Kind, TokenAmount};
 use kanjo_types::amount::ParseAmountError;
 use kanjo_types::relation::{RelationChange, StagingStep};
+use kanjo_types::zone::order::ZoneOperation;
 use kanjo_types::{Amount, Operation, TokenId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,6 +83,7 @@ pub fn kinds(operations: &[Operation]) -> BTreeSet<Kind> {
             Op::Require { .. } | Op::RequireUnchanged { .. } | Op::Parties { .. } => {}
             Op::Transfer { .. } => kinds.extend([Kind::Pay]),
             Op::Reserve { .. } | Op::Post { .. } | Op::Void { .. } => kinds.extend([Kind::Hold]),
+            Op::Zone { .. } if amount_of(operation).is_some() => kinds.extend([Kind::Pay]),
             Op::Refund { .. } => kinds.extend([Kind::Refund]),
             Op::Issue { .. } | Op::Redeem { .. } => kinds.extend([Kind::Supply]),
             Op::CreateUser { .. } | Op::CreateWallet { .. } | Op::CloseWallet { .. } => {
@@ -117,6 +119,12 @@ fn amount_of(operation: &Operation) -> Option<TokenAmount> {
         | Operation::Refund { token, amount, .. }
         | Operation::Issue { token, amount, .. }
         | Operation::Redeem { token, amount, .. } => Some(TokenAmount { token, amount }),
+        Operation::Zone { ref operation } => match **operation {
+            ZoneOperation::Order { token, amount, max_fee, ref goods, .. } if goods.is_empty() => {
+                Some(TokenAmount { token, amount: Amount(amount.0.saturating_add(max_fee.0)) })
+            }
+            _ => None,
+        },
         _ => None,
     }
 }

@@ -23,6 +23,7 @@
 //!   has returned for a submission ([`kanjo_api::AT_LEAST_HEADER`]).
 #![forbid(unsafe_code)]
 
+pub mod access;
 mod coalescer;
 mod connections;
 mod cors;
@@ -33,6 +34,7 @@ mod metrics;
 mod nodes;
 mod read;
 mod server;
+mod service;
 mod submit;
 mod upstream;
 mod watch;
@@ -40,9 +42,11 @@ mod write_timeout;
 
 pub use connections::serve_connections;
 pub use forward::{ForwardCounts, ForwardOptions, Forwarder, Reply};
+pub use kanjo_http::WebApp;
 pub use kanjo_limits::Limits;
 pub use limits::{current_alerts, read_submission};
 pub use metrics::register_limit_metrics;
 pub use nodes::{Directory, Leader, NodeHealth, Nodes};
 pub use server::{Config, GatewayHandle, StartError, start};
+pub use service::HttpService;
 pub use submit::{ResponseFormat, Transactions, read_transactions};

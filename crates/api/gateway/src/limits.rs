@@ -42,6 +42,8 @@ const HTTP1_CHUNK_BYTES: usize = 64 << 10;
 fn client_of(principal: &Principal) -> ClientId {
     match principal.name() {
         None => ClientId::of_address(principal.address()),
+        // Anyone can make up passkeys, so a session earns no limits of its own.
+        Some(_) if principal.is_phone() => ClientId::of_address(principal.address()),
         Some(name) if principal.has(Scope::Proxy) || principal.is_local() => {
             ClientId::Peer(name.into())
         }

@@ -1,5 +1,6 @@
 //! Read path: proxies queries to any executor and streams the responses back.
 
+use crate::limits::read_submission;
 use crate::server::Gateway;
 use axum::Extension;
 use axum::body::Body;
@@ -8,13 +9,18 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header}
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use kanjo_api::AT_LEAST_HEADER;
+use kanjo_api::statistics::ACTIVITY_PATH;
 use kanjo_auth::Principal;
+use kanjo_auth::session::SIGN_UP_PATH;
 use kanjo_http::ApiError;
+use kanjo_limits::Caller;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// The only query with a body. It changes nothing, so it can be repeated on another node.
+const SQL_QUERY: &str = "/v1/sql/query";
 /// Timeout for receiving the response headers, across all nodes tried.
 const RESPONSE_HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval for checking that the node with the in-flight query still responds to polls.
@@ -36,21 +42,38 @@ const HOP_BY_HOP_HEADERS: [&str; 9] = [
 pub(crate) async fn read(
     State(gateway): State<Arc<Gateway>>,
     Extension(client): Extension<Principal>,
+    Extension(caller): Extension<Caller>,
     request: Request,
 ) -> Response {
-    let (parts, _) = request.into_parts();
-    if !matches!(parts.method, Method::GET | Method::HEAD) {
-        let message = "A gateway accepts only POST /v1/transactions and GET requests; send other \
-            requests directly to a node.";
+    let (parts, body) = request.into_parts();
+    let is_sql = parts.method == Method::POST && parts.uri.path() == SQL_QUERY;
+    // A sign-up has no body and is idempotent, so it can be sent like a query.
+    let is_sign_up = parts.uri.path() == SIGN_UP_PATH;
+    if !is_sql && !is_sign_up && !matches!(parts.method, Method::GET | Method::HEAD) {
+        let message = "A gateway passes on only GET requests and POST /v1/transactions, /v1/sign-up \
+            and /v1/sql/query; send other requests directly to a node.";
         let error = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message);
         return ([(header::ALLOW, "")], error.field("method")).into_response();
     }
+    let read = if is_sql {
+        read_submission(&caller, &parts.headers, body).await
+    } else {
+        Ok((Bytes::new(), None))
+    };
+    let (body, _permit) = match read {
+        Ok(read) => read,
+        Err(refused) => return refused,
+    };
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
     let mut headers = gateway.query_headers(&parts.headers);
     gateway.forwarder.upstream.name_client(&client, &mut headers);
     let deadline = Instant::now() + RESPONSE_HEADER_TIMEOUT;
     let mut refused = None;
-    let readers = gateway.readers();
+    let mut readers = gateway.readers();
+    if parts.uri.path() == ACTIVITY_PATH {
+        let leader = gateway.leader();
+        readers.sort_by_key(|node| Some(node) != leader.as_ref());
+    }
     let mut untried = readers.len();
     for (position, node) in readers.into_iter().enumerate() {
         untried -= 1;
@@ -59,7 +82,7 @@ pub(crate) async fn read(
         }
         let (method, url) = (parts.method.clone(), format!("{node}{path}"));
         let asked =
-            gateway.forwarder.upstream.send(method, &url, headers.clone(), Bytes::new(), deadline);
+            gateway.forwarder.upstream.send(method, &url, headers.clone(), body.clone(), deadline);
         // A node that is cut off from the gateway neither responds nor closes the connection.
         let replaced = async {
             tokio::time::sleep(HEALTH_CHECK_INTERVAL).await;
@@ -73,6 +96,10 @@ pub(crate) async fn read(
         };
         match answer {
             Ok(response) if is_temporary(response.status()) => refused = Some(response),
+            // Not every node has a SQL server. One that has and is unavailable says more.
+            Ok(response) if is_sql && response.status() == StatusCode::NOT_FOUND => {
+                refused.get_or_insert(response);
+            }
             Ok(response) => return stream(response),
             Err(error) => {
                 tracing::debug!(node = &*node, %error, "retrying a query on another node");

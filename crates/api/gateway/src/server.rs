@@ -16,7 +16,7 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use kanjo_api::retry::highest_block;
 use kanjo_auth::{AccessConfig, AuthError, Gate, Principal, is_safe_for_secrets};
-use kanjo_http::{ApiError, QueryRules};
+use kanjo_http::{ApiError, QueryRules, WebApp};
 use kanjo_limits::{Caller, Limiter, Limits};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -47,6 +47,8 @@ pub struct Config {
     /// The limits for each client and for all together. Those on transactions and SQL plans apply
     /// only to nodes.
     pub limits: Limits,
+    /// The web application that is served at `/`.
+    pub web: WebApp,
 }
 
 impl Config {
@@ -60,6 +62,7 @@ impl Config {
             access: AccessConfig::default(),
             deadline: ForwardOptions::default().deadline,
             limits: Limits::default(),
+            web: WebApp::default(),
         }
     }
 }
@@ -99,6 +102,7 @@ pub(crate) struct Gateway {
     /// consistency.
     pub height: AtomicU64,
     pub limiter: Arc<Limiter>,
+    web: WebApp,
 }
 
 impl Gateway {
@@ -173,6 +177,7 @@ pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
         gate: gate.clone(),
         counts: Counts::default(),
         height: AtomicU64::new(0),
+        web: config.web,
         limiter: Limiter::new(
             config.limits.within_descriptors(kanjo_limits::raise_descriptor_limit()),
         ),
@@ -209,9 +214,10 @@ fn router(gateway: Arc<Gateway>) -> Router {
         .route("/metrics", get(own_metrics))
         // The fallbacks are added later, because a node checks the requests that they pass on.
         .route_layer(middleware::map_request(refuse_parameters))
+        .merge(crate::access::routes(gateway.gate.clone(), true))
         .fallback(read)
         .method_not_allowed_fallback(read)
-        .layer(middleware::from_fn_with_state(gateway.clone(), count))
+        .layer(middleware::from_fn_with_state(gateway.clone(), serve_request))
         .with_state(gateway)
 }
 
@@ -220,8 +226,15 @@ async fn refuse_parameters(request: Request) -> Result<Request, ApiError> {
     QueryRules::default().check(&request).map(|()| request)
 }
 
-async fn count(State(gateway): State<Arc<Gateway>>, request: Request, next: Next) -> Response {
+async fn serve_request(
+    State(gateway): State<Arc<Gateway>>,
+    request: Request,
+    next: Next,
+) -> Response {
     gateway.counts.requests.fetch_add(1, Ordering::Relaxed);
+    if let Some(file) = gateway.web.respond(&request) {
+        return file;
+    }
     next.run(request).await
 }
 

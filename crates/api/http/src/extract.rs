@@ -1,13 +1,22 @@
 //! Extractors whose rejections are problems that name the parameter or field at fault.
 
 use crate::ApiError;
-use axum::body::Bytes;
+use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest, FromRequestParts, MatchedPath, Request};
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use kanjo_types::outcome::Refusal;
+use kanjo_types::transaction::RefusalError;
 use serde::de::DeserializeOwned;
 use std::error::Error;
+use std::time::Duration;
+
+/// Request header: repeats of a request with the same value have no further effect.
+pub const KEY_HEADER: &str = "Idempotency-Key";
+/// Maximum length of an idempotency key, in bytes.
+pub const KEY_BYTES_MAX: usize = 255;
+/// Timeout for receiving a body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The path parameters.
 #[derive(Debug)]
@@ -97,4 +106,33 @@ pub fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
     let value = serde_path_to_error::deserialize(&mut json).map_err(|it| invalid(&it, "body"))?;
     json.end().map_err(|it| ApiError::bad_request(format!("Invalid body: {it}."), "body"))?;
     Ok(value)
+}
+
+/// Returns the value of [`KEY_HEADER`], if the request has one.
+///
+/// # Errors
+/// Returns a 400 if it is repeated or invalid.
+pub fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
+    let mut values = headers.get_all(KEY_HEADER).iter();
+    let Some(value) = values.next() else { return Ok(None) };
+    let is_valid = |key: &&str| {
+        let is_visible = key.bytes().all(|byte| byte.is_ascii_graphic());
+        is_visible && (1..=KEY_BYTES_MAX).contains(&key.len()) && values.next().is_none()
+    };
+    let detail = "Send one Idempotency-Key of 1 to 255 visible ASCII characters, such as a UUID.";
+    value.to_str().ok().filter(is_valid).map(Some).ok_or(ApiError::bad_request(detail, KEY_HEADER))
+}
+
+/// Receives a body of at most `bytes_max`, which is a multiple of 1 KiB.
+///
+/// # Errors
+/// Returns a 408 if it takes too long, and a 413 if it is too large.
+pub async fn read_body(body: Body, bytes_max: usize) -> Result<Bytes, ApiError> {
+    let read = tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, bytes_max));
+    let read = read.await.map_err(|_| {
+        let detail = "The body took too long to arrive; nothing was executed.";
+        ApiError::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", detail)
+    })?;
+    let field = || format!("body: at most {} KiB", bytes_max >> 10);
+    read.map_err(|_| RefusalError::new(Refusal::TooLarge, field()).into())
 }

@@ -10,10 +10,13 @@
 mod codes;
 mod error;
 pub mod extract;
+pub mod monitor;
 pub mod openapi;
 mod page;
 mod query;
+mod web;
 
 pub use codes::{Code, SQLSTATE};
 pub use error::{ApiError, Withheld};
 pub use query::{QueryRules, refuse_unknown_parameters};
+pub use web::{WebApp, WebError};

@@ -97,8 +97,13 @@ impl QueryRules {
     pub fn check(&self, request: &Request) -> Result<(), ApiError> {
         let Some(path) = request.extensions().get::<MatchedPath>() else { return Ok(()) };
         let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
-        let accepted = self.routes.get(path.as_str()).and_then(|it| it.get(method.as_str()));
-        check(accepted.map_or(&[], Vec::as_slice), request.uri().query().unwrap_or_default())
+        let accepted = match self.routes.get(path.as_str()).map(|it| it.get(method.as_str())) {
+            Some(Some(accepted)) => accepted.as_slice(),
+            // The router refuses the method, whatever the query.
+            Some(None) => return Ok(()),
+            None => &[],
+        };
+        check(accepted, request.uri().query().unwrap_or_default())
     }
 }
 

@@ -18,12 +18,14 @@ use kanjo_proof::chunked::Chunked;
 use kanjo_proof::state::{Leaf, LeafUpdate, leaf_group_size};
 use kanjo_proof::{BaseLevel, BuiltTree};
 use kanjo_types::block::{SupplyChange, TokenAmount};
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::Membership;
 use kanjo_types::quota::Quotas;
 use kanjo_types::record::{self, PARTITIONS, Record, WalletStateRecord};
 use kanjo_types::signature::KeyHint;
 use kanjo_types::stored::{Block, Entry, Location, Row as StoredRow};
 use kanjo_types::transaction::LEDGER;
+use kanjo_types::zone::binding::is_zone_wallet_number;
 use kanjo_types::{Access, Amount, ChainId, Genesis, Hash, TokenId, UserId};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -411,8 +413,9 @@ impl Ledger {
                 (record::Table::Users, slot, before)
             }
             Record::Wallet(wallet) => {
-                let version = wallet.version;
-                let row = WalletRow { id: wallet.id, owner: wallet.owner, version, hash, at };
+                let (id, is_zone_wallet) = (wallet.id, is_zone_wallet_number(wallet.number));
+                let version = narrow(wallet.version, "a wallet has one version");
+                let row = WalletRow { id, owner: wallet.owner, is_zone_wallet, version, hash, at };
                 let PutResult { slot, before, old } = self.wallets.put(row);
                 if let Some(undo) = undo {
                     undo.wallets.record(slot, old);

@@ -137,10 +137,7 @@ impl TestLedger {
         let names = signers[..1].iter().copied().chain(parties.iter().map(|(_, name)| *name));
         let signatures = (0u8..)
             .zip(names)
-            .map(|(position, name)| KeySignature {
-                key: position,
-                signature: key(name).sign(&digest),
-            })
+            .map(|(position, name)| KeySignature::new(position, key(name).sign(&digest)))
             .collect();
         SignedTransaction { body, signatures }
     }

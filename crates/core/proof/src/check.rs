@@ -162,6 +162,13 @@ fn kind(record: &Record) -> &'static str {
         Record::ExternalId(_) => "external ids",
         Record::Refund(_) => "refunds",
         Record::Closure(_) => "closures",
+        Record::ZoneClient(_) => "zone clients",
+        Record::ZonePacket(_) => "zone packets",
+        Record::ZoneReceipt(_) => "zone receipts",
+        Record::ZonePermit(_) => "zone permits",
+        Record::Binding(_) => "bindings",
+        Record::MirrorToken(_) => "mirror tokens",
+        Record::Mirror(_) => "mirrors",
     }
 }
 

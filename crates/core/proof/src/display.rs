@@ -2,6 +2,7 @@
 
 use crate::account_display::{write_closure, write_external_id, write_label, write_refund};
 use crate::utc::{Span, Utc};
+use crate::zone_display as zone;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::membership::{MemberStatus, Membership};
 use kanjo_types::money::{
@@ -19,7 +20,7 @@ use kanjo_types::record::{RowKey, StateExtra, TokenRecord, WalletStateRecord};
 use kanjo_types::relation::RelationRecord;
 use kanjo_types::row::{RowOrigin, RowRecord, relation_of_key};
 use kanjo_types::{
-    ActionId, Amount, BundleId, ClaimId, Hash, NettingId, PendingId, Record, RelationId,
+    ActionId, Amount, BundleId, ClaimId, ClientId, Hash, NettingId, PendingId, Record, RelationId,
     ScheduleId, Table, TokenId, UserId, WalletId,
 };
 use std::fmt::{self, Display, Formatter};
@@ -59,6 +60,13 @@ impl Display for RecordLine<'_> {
             Record::ExternalId(id) => write_external_id(f, id)?,
             Record::Refund(refund) => write_refund(f, refund)?,
             Record::Closure(closure) => write_closure(f, closure)?,
+            Record::ZoneClient(client) => zone::write_client(f, client)?,
+            Record::ZonePacket(packet) => zone::write_packet(f, packet)?,
+            Record::ZoneReceipt(receipt) => zone::write_receipt(f, receipt)?,
+            Record::ZonePermit(permit) => zone::write_permit(f, permit)?,
+            Record::Binding(binding) => zone::write_binding(f, binding)?,
+            Record::MirrorToken(token) => zone::write_mirror_token(f, token)?,
+            Record::Mirror(mirror) => zone::write_mirror(f, mirror)?,
         }
         write!(f, " (version {})", self.0.version())
     }
@@ -524,6 +532,7 @@ impl Display for RowKeyLine {
             Table::Schedules if is_item => write!(f, "scheduled payment {}", ScheduleId(id)),
             Table::Actions if is_item => write!(f, "action {}", ActionId(id)),
             Table::Claims if is_item => write!(f, "claim {}", ClaimId(id)),
+            Table::ZoneClients if is_item => write!(f, "zone {}", ClientId(id)),
             Table::Nettings if is_item => write!(f, "netting {}", NettingId(id)),
             Table::NettingAccounts if is(RowKey::netting_account(NettingId(id), self.member())) => {
                 write!(f, "member {} of netting {}", self.member(), NettingId(id))

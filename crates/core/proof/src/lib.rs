@@ -9,6 +9,7 @@
 //!   verification errors.
 //! - [`account_statement`] and [`payment`]: proofs of a wallet's journal.
 //! - [`trust`] and [`subject`]: what a verifier demands of a proof beyond its validity.
+//! - [`evidence`]: the proofs that one zone checks of another.
 //! - [`chunked`]: the chunked vector that stores the trees and the ledger's tables.
 //!
 //! # Crate dependencies
@@ -38,6 +39,7 @@ mod check;
 pub mod chunked;
 mod display;
 pub mod error;
+pub mod evidence;
 pub mod file;
 mod lanes;
 pub mod light_client;
@@ -54,6 +56,7 @@ mod table_display;
 mod tree;
 pub mod trust;
 mod utc;
+mod zone_display;
 
 pub use account_statement::{StatementProof, VerifiedStatement};
 pub use check::check_bytes;

@@ -52,7 +52,9 @@ pub struct VerifiedHeader {
 #[derive(Clone, Debug)]
 pub struct LightClient {
     chain: ChainId,
-    /// Memberships indexed by epoch; never empty.
+    /// The epoch of the first membership: 0, unless the client started from a later one.
+    first_epoch: u64,
+    /// Memberships of consecutive epochs; never empty.
     memberships: Vec<Arc<Membership>>,
     genesis_rules: QuorumRules,
     /// The certificates that led from one epoch to the next, in order.
@@ -67,9 +69,13 @@ impl LightClient {
     /// same key would count twice.
     pub fn new(genesis: &Genesis) -> Result<Self, ProofError> {
         genesis.check()?;
-        let first = Arc::new(Membership::from_genesis(genesis));
-        let (chain, genesis_rules) = (genesis.chain_id(), first.rules);
-        Ok(Self { chain, memberships: vec![first], genesis_rules, links: Vec::new() })
+        Ok(Self::from_membership(genesis.chain_id(), Arc::new(Membership::from_genesis(genesis))))
+    }
+
+    /// Creates a light client that trusts `first` as if it were the genesis membership of `chain`.
+    pub(crate) fn from_membership(chain: ChainId, first: Arc<Membership>) -> Self {
+        let (first_epoch, genesis_rules) = (first.epoch, first.rules);
+        Self { chain, first_epoch, memberships: vec![first], genesis_rules, links: Vec::new() }
     }
 
     /// Returns the chain id.
@@ -81,13 +87,13 @@ impl LightClient {
     /// Returns the latest known epoch.
     #[must_use]
     pub fn epoch(&self) -> u64 {
-        self.memberships.len().saturating_sub(1) as u64
+        self.first_epoch + self.memberships.len().saturating_sub(1) as u64
     }
 
     /// Returns the membership of an epoch, if it is known.
     #[must_use]
     pub fn membership(&self, epoch: u64) -> Option<&Arc<Membership>> {
-        self.memberships.get(usize::try_from(epoch).ok()?)
+        self.memberships.get(usize::try_from(epoch.checked_sub(self.first_epoch)?).ok()?)
     }
 
     /// Returns the latest known membership that was created at or below `height`.

@@ -85,7 +85,7 @@ pub struct VerifiedRange {
 }
 
 impl ProvenRange {
-    fn check(&self, header: &Header) -> Result<VerifiedRange, ProofError> {
+    pub(crate) fn check_rows(&self, header: &Header) -> Result<(), ProofError> {
         let Self { table, from, to, filter, low, rows } = self;
         let matches_range = |filter: &PrimaryKeyFilter| {
             *table == Table::Rows && filter.bounds(*from) == Some((*from, *to))
@@ -93,7 +93,12 @@ impl ProvenRange {
         if !filter.as_ref().is_none_or(matches_range) {
             return Err(ProofError::KeyMismatch { from: *from, to: *to });
         }
-        check_range(header, *table, (*from, *to), low, rows)?;
+        check_range(header, *table, (*from, *to), low, rows)
+    }
+
+    fn check(&self, header: &Header) -> Result<VerifiedRange, ProofError> {
+        self.check_rows(header)?;
+        let Self { table, from, to, filter, rows, .. } = self;
         let records = rows.iter().map(|row| row.record.clone()).collect();
         Ok(VerifiedRange { table: *table, from: *from, to: *to, filter: filter.clone(), records })
     }

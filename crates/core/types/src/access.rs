@@ -1,5 +1,8 @@
 //! Access control for users: a single key or an m-of-n multisignature.
 
+use crate::hash::Hash;
+use crate::passkey::{Assertion, AssertionError};
+use crate::signature::{self, SignatureCheck};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
@@ -8,22 +11,31 @@ use std::str::FromStr;
 /// Maximum number of keys of a user.
 pub const KEYS_MAX: usize = 16;
 
-/// A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`.
+/// A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`,
+/// `passkey:<hex>`.
 ///
 /// P-256 and secp256k1 keys are compressed SEC1 points (33 bytes).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
 pub enum PublicKey {
     /// Ed25519 under ZIP 215 rules.
     Ed25519([u8; 32]),
-    /// ECDSA over NIST P-256 (passkeys, hardware security modules).
+    /// ECDSA over NIST P-256 (hardware security modules).
     P256([u8; 33]),
     /// ECDSA over secp256k1 (Ethereum wallets).
     Secp256k1([u8; 33]),
+    /// A WebAuthn credential: the digest of its P-256 point and its relying party.
+    Passkey([u8; 32]),
 }
+
+// Every user's row holds an access, so a larger kind of key would cost memory for all of them.
+const _: () = assert!(size_of::<Access>() <= 40);
 
 /// An error in parsing a public key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is not a public key: expected ed25519:<64 hex digits>, p256:<66> or secp256k1:<66>")]
+#[error(
+    "'{0}' is not a public key: expected ed25519:<64 hex digits>, p256:<66>, secp256k1:<66> or \
+     passkey:<64>"
+)]
 pub struct ParseKeyError(String);
 
 impl fmt::Display for PublicKey {
@@ -32,6 +44,7 @@ impl fmt::Display for PublicKey {
             Self::Ed25519(bytes) => write!(f, "ed25519:{}", hex::encode(bytes)),
             Self::P256(bytes) => write!(f, "p256:{}", hex::encode(bytes)),
             Self::Secp256k1(bytes) => write!(f, "secp256k1:{}", hex::encode(bytes)),
+            Self::Passkey(bytes) => write!(f, "passkey:{}", hex::encode(bytes)),
         }
     }
 }
@@ -55,6 +68,7 @@ impl FromStr for PublicKey {
             "ed25519" => bytes(digits).map(Self::Ed25519),
             "p256" => bytes(digits).map(Self::P256),
             "secp256k1" => bytes(digits).map(Self::Secp256k1),
+            "passkey" => bytes(digits).map(Self::Passkey),
             _ => None,
         });
         parsed.ok_or_else(|| ParseKeyError(text.chars().take(160).collect()))
@@ -145,7 +159,7 @@ impl Access {
                 return Err(AccessError::KeyOrder);
             }
         }
-        match self.keys().iter().position(|key| !crate::signature::is_key(key)) {
+        match self.keys().iter().position(|key| !signature::is_key(key)) {
             Some(position) => Err(AccessError::InvalidKey(position)),
             None => Ok(()),
         }
@@ -171,19 +185,56 @@ impl Access {
 }
 
 /// A signature over a transaction id by the key at index `key` of the author's [`Access`].
-#[derive(Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeySignature {
     /// Zero-based index of the key.
     pub key: u8,
+    /// What the authenticator signed, if the key is a passkey.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assertion: Option<Box<Assertion>>,
     /// 64 bytes: Ed25519 `R ‖ s`, or ECDSA `r ‖ s` with low `s`. JSON form: 128 hexadecimal digits.
     #[serde(with = "hex::serde")]
     pub signature: [u8; 64],
 }
 
+impl KeySignature {
+    /// Encoded length without an assertion, in bytes.
+    pub const PLAIN_BYTES: usize = 66;
+
+    /// Creates the signature of a key that is not a passkey.
+    #[must_use]
+    pub const fn new(key: u8, signature: [u8; 64]) -> Self {
+        Self { key, assertion: None, signature }
+    }
+
+    /// Returns the check that decides whether this is `key`'s signature of `digest`.
+    ///
+    /// # Errors
+    /// Returns [`AssertionError`] if the assertion is invalid, missing or out of place.
+    #[inline]
+    pub fn check(&self, key: &PublicKey, digest: &Hash) -> Result<SignatureCheck, AssertionError> {
+        match (&self.assertion, key) {
+            (Some(assertion), _) => assertion.check(key, digest, &self.signature),
+            (None, PublicKey::Passkey(_)) => Err(AssertionError::KeyKind),
+            (None, _) => {
+                Ok(SignatureCheck { key: *key, digest: *digest, signature: self.signature })
+            }
+        }
+    }
+
+    /// Returns whether this is `key`'s signature of `digest`.
+    #[must_use]
+    pub fn verify(&self, key: &PublicKey, digest: &Hash) -> bool {
+        self.check(key, digest)
+            .is_ok_and(|it| signature::verify(&it.key, &it.digest, &it.signature))
+    }
+}
+
 impl fmt::Debug for KeySignature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.key, hex::encode(self.signature))
+        write!(f, "{}:{}", self.key, hex::encode(self.signature))?;
+        self.assertion.iter().try_for_each(|assertion| write!(f, ":{assertion:?}"))
     }
 }
 

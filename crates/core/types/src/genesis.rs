@@ -233,6 +233,9 @@ pub enum GenesisError {
     /// A name or key is duplicated, or a name is empty or too long.
     #[error("{0} '{1}' is used twice, empty, or longer than 64 bytes")]
     Name(&'static str, String),
+    /// A wallet has a number that is reserved for zone wallets.
+    #[error("wallet number {0} is reserved for zone wallets; choose another")]
+    ZoneWallet(u64),
     /// A field of a voter is not valid for a node certificate.
     #[error(
         "voter '{0}': invalid {1}; text fields must have 1 to 128 bytes without control \
@@ -460,6 +463,9 @@ impl Genesis {
         let mut wallets = BTreeSet::new();
         for wallet in &self.wallets {
             require_user("a wallet's owner", &wallet.owner)?;
+            if crate::zone::binding::is_zone_wallet_number(wallet.number) {
+                return Err(GenesisError::ZoneWallet(wallet.number));
+            }
             if !wallets.insert((wallet.owner.as_str(), wallet.number)) {
                 return Err(GenesisError::Name("wallet of", wallet.owner.clone()));
             }

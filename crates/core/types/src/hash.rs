@@ -100,8 +100,16 @@ pub const TAG_NOTICE: Tag = Tag(b"kanjo/notice/1\0\0");
 pub const TAG_RECEIPT: Tag = Tag(b"kanjo/receipt/1\0");
 /// A genesis, whose digest is the chain id.
 pub const TAG_GENESIS: Tag = Tag(b"kanjo/genesis/1\0");
+/// A passkey's point and relying party, whose digest is its public key.
+pub const TAG_PASSKEY: Tag = Tag(b"kanjo/passkey/1\0");
+/// A sign-in to the API with a user's key, which can therefore never be a transaction id.
+pub const TAG_SIGN_IN: Tag = Tag(b"kanjo/sign-in/1\0");
 /// A user id.
 pub const TAG_USER: Tag = Tag(b"kanjo/user-id/1\0");
+/// The id of a mirror user.
+pub const TAG_MIRROR_USER: Tag = Tag(b"kanjo/mirror/1\0\0");
+/// The keys that signed an order.
+pub const TAG_ORDER_KEYS: Tag = Tag(b"kanjo/ord-keys/1");
 /// A wallet id.
 pub const TAG_WALLET: Tag = Tag(b"kanjo/wallet/1\0\0");
 /// The id of an item that an operation creates, such as a pending payment, bundle or action.

@@ -163,12 +163,25 @@ item_id!(
     "claim",
     "kjc"
 );
+item_id!(
+    /// The id of a payment order in a business zone. Text form `kjo1…`.
+    OrderId,
+    "order",
+    "kjo"
+);
 
 bech32_id!(
     /// The id of a netting among a set of members in one token. Text form `kjn1…`.
     NettingId,
     "netting",
     "kjn"
+);
+
+bech32_id!(
+    /// The id of the light client that one zone keeps of another. Text form `kjz1…`.
+    ClientId,
+    "zone",
+    "kjz"
 );
 
 macro_rules! hash_id {

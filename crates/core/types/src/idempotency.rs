@@ -1,6 +1,7 @@
 //! Idempotency keys: their form, and the digests by which the ledger remembers them.
 //! `docs/concepts/transactions.md` specifies the rules.
 
+use crate::access::KeySignature;
 use crate::hash::{self, TAG_CONTENT, TAG_IDEMPOTENCY};
 use crate::id::{UserId, first_16};
 use crate::transaction::{Operation, TransactionBody};
@@ -50,14 +51,16 @@ impl TransactionBody {
 }
 
 /// Returns `false` if the canonical bytes of a signed transaction certainly hold no idempotency
-/// key, without decoding them. The body is followed by a count and that many signatures of 65
-/// bytes, and its last byte is zero exactly if it has no key.
+/// key, without decoding them. The body is followed by a count and that many signatures, and
+/// its last byte is zero exactly if it has no key. An assertion has no fixed length, so the search
+/// gives up at the `}` that ends a valid one.
 #[must_use]
 pub fn may_have_key(raw: &[u8]) -> bool {
-    let before_signatures = (0..=raw.len()).rev().step_by(65).filter_map(|end| raw.get(..end));
-    let mut tails = (0..=256u32).zip(before_signatures);
+    let ends = (0..=raw.len()).rev().step_by(KeySignature::PLAIN_BYTES);
+    let mut tails = (0..=256u32).zip(ends.filter_map(|end| raw.get(..end)));
     tails.any(|(count, head)| {
         let body = head.strip_suffix(&count.to_le_bytes());
         body.and_then(<[u8]>::last).is_some_and(|last| *last != 0)
+            || head.split_last_chunk::<64>().is_some_and(|(before, _)| before.ends_with(b"}"))
     })
 }

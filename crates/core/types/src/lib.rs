@@ -45,6 +45,7 @@ pub mod membership;
 pub mod money;
 pub mod netting;
 pub mod outcome;
+pub mod passkey;
 pub mod policy;
 pub mod quorum;
 pub mod quota;
@@ -58,6 +59,7 @@ pub mod stored;
 pub mod transaction;
 mod validate;
 pub mod wide_integer;
+pub mod zone;
 
 pub use access::{Access, KeySignature, PublicKey};
 pub use amount::{Amount, SignedAmount};
@@ -65,8 +67,8 @@ pub use block::{Certificate, Header, Receipt, SupplyChange, Vote};
 pub use genesis::Genesis;
 pub use hash::Hash;
 pub use id::{
-    ActionId, BundleId, ChainId, ClaimId, NettingId, PaymentId, PendingId, RelationId, ScheduleId,
-    TokenId, TransactionId, UserId, WalletId,
+    ActionId, BundleId, ChainId, ClaimId, ClientId, NettingId, OrderId, PaymentId, PendingId,
+    RelationId, ScheduleId, TokenId, TransactionId, UserId, WalletId,
 };
 pub use membership::Membership;
 pub use outcome::{Refusal, ResultCode};

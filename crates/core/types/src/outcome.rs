@@ -109,8 +109,8 @@ codes! {
         AlreadyReversed = 48, "already_reversed", "One of the transactions was already reversed or clawed back.";
         BadEvidence = 49, "bad_evidence", "The supplied proofs do not prove the listed transactions on this ledger, in this \
             order.";
-        NotReversible = 50, "not_reversible", "One of the transactions failed, issued or redeemed money, or moved nothing in \
-            this token.";
+        NotReversible = 50, "not_reversible", "One of the transactions failed, issued or redeemed money, moved nothing in \
+            this token, or settled several zone orders at once.";
         FundsMoved = 51, "funds_moved", "The funds were already spent, and the token's policy does not allow recovering \
             the shortfall.";
         ClaimSettled = 52, "claim_settled", "The claim was already paid in full.";
@@ -206,6 +206,49 @@ codes! {
         RefundMismatch = 133, "refund_mismatch", "A refund must be in the payment's token, from the wallet that received it to \
             the one that paid.";
         RefundExceedsPayment = 134, "refund_exceeds_payment", "The refunds of this payment would add up to more than its amount.";
+        ZoneNotAllowed = 135, "zone_not_allowed", "The issuer has not allowed this token in this zone; holders can only recall.";
+        AlreadyBound = 136, "already_bound", "The wallet's owner already has a binding to this zone in this token.";
+        NotBound = 137, "not_bound", "The user has no binding to this zone in this token, or its first sync has not arrived; bind a \
+            wallet first.";
+        PayeeNotBound = 138, "payee_not_bound", "The payee has no binding to this zone in this token; it must bind a wallet, or be \
+            paid to an ordinary wallet.";
+        TooManyBindings = 139, "too_many_bindings", "A user has at most 256 bindings.";
+        ZoneWallet = 140, "zone_wallet", "A zone wallet is opened by binding and used only by charging, recalling and orders; use \
+            the home wallet.";
+        MirrorToken = 141, "mirror_token", "A mirror token cannot be transferred, issued or redeemed directly; pay with an order.";
+        NotMirrored = 142, "not_mirrored", "The business zone has no mirror of this token; its governors must create one.";
+        MirrorDiffers = 143, "mirror_differs", "The mirror token has other decimal places than the original, or already exists \
+            under another name.";
+        MirrorLimit = 144, "mirror_limit", "The business zone has reached its limit of mirror tokens, or of mirror wallets in this \
+            token.";
+        MirrorUser = 145, "mirror_user", "A mirror user's keys and suspension follow the financial zone; change them there.";
+        KeysChanged = 146, "keys_changed", "The order was signed with keys that the payer has since replaced.";
+        FeeTooHigh = 147, "fee_too_high", "The token's fee is higher than the order's maximum fee.";
+        InvalidGoods = 148, "invalid_goods", "A token whose charter allows credit cannot be delivered as goods.";
+        UnknownZone = 149, "unknown_zone", "There is no such zone; its client must be registered first.";
+        ZoneExists = 150, "zone_exists", "The chain is this ledger or already has a client, or the name or the start of the \
+            client id is taken.";
+        TooManyZones = 151, "too_many_zones", "A ledger has at most 1,024 clients of other zones.";
+        ZoneFrozen = 152, "zone_frozen", "The zone certified two headers of one height, so its client is frozen until the \
+            governors revive it.";
+        ZoneExpired = 153, "zone_expired", "The zone's client was not updated within its trusting period; the governors must \
+            revive it.";
+        ZoneBusy = 154, "zone_busy", "All slots for packets to this zone are in use; try again when a relayer has finished some.";
+        WrongZone = 155, "wrong_zone", "The evidence is from another chain, or is not about that chain's packets and receipts for \
+            this ledger.";
+        RetiredEpoch = 156, "retired_epoch", "The header was signed by an epoch that the zone's client has left behind; prove a \
+            newer header.";
+        UntrustedMembership = 157, "untrusted_membership", "The evidence does not start from the membership that the zone's \
+            client trusts.";
+        WeakCertificate = 158, "weak_certificate", "A certificate in the evidence has fewer signers or executors than the zone's \
+            client requires.";
+        StaleHeader = 159, "stale_header", "The header is older than the trusting period or not above the client's trusted \
+            height, or a revival's height is below the conflict.";
+        FutureHeader = 160, "future_header", "The header's time is more than a minute ahead of this ledger's; check the clocks of \
+            both zones.";
+        InvalidPacket = 161, "invalid_packet", "The packet is malformed or does not match its commitment.";
+        UnknownPort = 162, "unknown_port", "No application of the receiving zone has this packet's port, version and encoding.";
+        PacketTimedOut = 163, "packet_timed_out", "The other zone did not receive the packet before its timeout, and never will.";
     }
 }
 
@@ -271,6 +314,12 @@ codes! {
             must be an earlier payment without another label.";
         InvalidTimeZone = 44, "invalid_time_zone", "The time zone must be a POSIX TZ rule of at most 64 bytes, such as JST-9; \
             GET /v1/time-zones returns the rule for a name.";
+        InvalidZoneMoney = 45, "invalid_zone_money", "A sync must list 1 to 1,024 bindings, and an order may have at most 16 legs \
+            of goods.";
+        InvalidZone = 46, "invalid_zone", "A zone needs a name of 1 to 32 characters of a-z, 0-9 and -, starting with a letter; 1 \
+            to 65,536 slots; a quorum with an executor; and a trusting period of one second to 366 days.";
+        InvalidEvidence = 47, "invalid_evidence", "The evidence about another zone is malformed, forged or too large, or is not \
+            in the first operation; see the field.";
     }
 }
 

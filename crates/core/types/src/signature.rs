@@ -120,7 +120,7 @@ fn sec1(bytes: &[u8]) -> [u8; 33] {
 
 /// Returns whether `key` is acceptable as an account key. It must be a point on its curve. An
 /// Ed25519 key may use any ZIP 215 encoding but must not have small order, because anyone can sign
-/// for such a key.
+/// for such a key. A passkey is a digest, whose point is checked with each signature.
 #[must_use]
 pub fn is_key(key: &PublicKey) -> bool {
     match key {
@@ -128,6 +128,7 @@ pub fn is_key(key: &PublicKey) -> bool {
         PublicKey::Ed25519(bytes) => kanjo_ed25519::is_key_uncached(bytes),
         PublicKey::P256(bytes) => p256_key(bytes).is_some(),
         PublicKey::Secp256k1(bytes) => k256_key(bytes).is_some(),
+        PublicKey::Passkey(_) => true,
     }
 }
 
@@ -206,7 +207,8 @@ fn k256_key(bytes: &[u8; 33]) -> Option<k256::ecdsa::VerifyingKey> {
     key.filter(|_| is_compressed(bytes))
 }
 
-/// Returns whether `signature` is a valid signature of `digest` by `key`.
+/// Returns whether `signature` is a valid signature of `digest` by `key`. A passkey needs an
+/// assertion as well: see [`crate::KeySignature::verify`].
 #[must_use]
 pub fn verify(key: &PublicKey, digest: &Hash, signature: &[u8; 64]) -> bool {
     match key {
@@ -235,6 +237,7 @@ pub fn verify(key: &PublicKey, digest: &Hash, signature: &[u8; 64]) -> bool {
                 _ => false,
             }
         }
+        PublicKey::Passkey(_) => false,
     }
 }
 

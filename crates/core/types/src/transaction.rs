@@ -5,8 +5,8 @@ use crate::amount::Amount;
 use crate::codec::{self, read_ascending};
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{
-    ActionId, BundleId, ChainId, ClaimId, NettingId, PaymentId, PendingId, RelationId, ScheduleId,
-    TokenId, TransactionId, UserId, WalletId,
+    ActionId, BundleId, ChainId, ClaimId, ClientId, NettingId, PaymentId, PendingId, RelationId,
+    ScheduleId, TokenId, TransactionId, UserId, WalletId,
 };
 use crate::idempotency::is_valid_key;
 use crate::label::LabelTarget;
@@ -23,6 +23,8 @@ use crate::relation::{RelationChange, StagingStep};
 use crate::row::{RowChange, RowSelection};
 use crate::signature::{self, SecretKey};
 use crate::validate::ValidationError;
+use crate::zone::client::ClientTrust;
+use crate::zone::order::ZoneOperation;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -546,6 +548,50 @@ pub enum Operation {
         #[serde(with = "crate::row::hexadecimal")]
         evidence: Vec<u8>,
     },
+    /// Creates the light client of another zone, whose id follows from the two chain ids. Signed by
+    /// as many governors as the genesis requires, or by an operator if there are no governors.
+    RegisterZone {
+        /// A unique name of 1 to 32 characters of `a`-`z`, `0`-`9` and `-`, starting with a letter.
+        name: String,
+        /// Chain id of the other zone.
+        peer: ChainId,
+        /// The point from which the client follows it.
+        trust: Box<ClientTrust>,
+        /// Maximum number of packets in flight to it: 1 … 65,536, which is the default.
+        #[serde(default)]
+        slots: Option<u32>,
+    },
+    /// Replaces what a client trusts, and makes it active if it is frozen or expired. Its packets
+    /// are unaffected. Signed like `register_zone`.
+    ReviveZone {
+        /// The client.
+        client: ClientId,
+        /// The point from which it follows its peer from now on.
+        trust: Box<ClientTrust>,
+    },
+    /// Advances a client, and receives, acknowledges or times out the packets that the evidence
+    /// decides. Anyone may submit this, as the first operation of a transaction.
+    RelayPackets {
+        /// The client of the zone that the evidence is from.
+        client: ClientId,
+        /// An encoded `PacketEvidence`. JSON form: hexadecimal digits.
+        #[serde(with = "crate::row::hexadecimal")]
+        evidence: Vec<u8>,
+    },
+    /// Freezes a client whose peer has certified two headers of one height. Anyone may submit this,
+    /// as the first operation of a transaction.
+    ReportMisbehaviour {
+        /// The client.
+        client: ClientId,
+        /// An encoded `Misbehaviour`. JSON form: hexadecimal digits.
+        #[serde(with = "crate::row::hexadecimal")]
+        evidence: Vec<u8>,
+    },
+    /// Binds, charges, recalls or pays money in zones (`docs/concepts/zones.md`).
+    Zone {
+        /// The operation.
+        operation: Box<ZoneOperation>,
+    },
 }
 
 crate::compiled_once!(Operation);
@@ -646,7 +692,7 @@ impl TransactionBody {
     #[must_use]
     pub fn sign(self, key: &SecretKey) -> SignedTransaction {
         let signature = key.sign(&self.id().0);
-        SignedTransaction { body: self, signatures: vec![KeySignature { key: 0, signature }] }
+        SignedTransaction { body: self, signatures: vec![KeySignature::new(0, signature)] }
     }
 
     /// Performs all stateless validation: version, counts, amounts, strings and keys.
@@ -686,6 +732,7 @@ impl TransactionBody {
                 .map_err(|error| error.within(&format!("operations[{position}]")))?;
         }
         self.check_staging()?;
+        self.check_zone_evidence()?;
         self.check_label_targets()?;
         // Each proof may require the header of a different block.
         if self.evidence_count() > ORIGINALS_MAX {
@@ -698,6 +745,23 @@ impl TransactionBody {
             return Err(RefusalError::new(Refusal::InvalidIdempotencyKey, "idempotency_key"));
         }
         Ok(())
+    }
+
+    /// Verifies that only the first operation has evidence about another zone. Nothing can then
+    /// fail before its verification is charged for.
+    fn check_zone_evidence(&self) -> Result<(), RefusalError> {
+        let has_evidence = |operation: &Operation| {
+            matches!(
+                operation,
+                Operation::RelayPackets { .. } | Operation::ReportMisbehaviour { .. }
+            )
+        };
+        match self.operations.iter().rposition(has_evidence) {
+            None | Some(0) => Ok(()),
+            Some(at) => {
+                Err(RefusalError::new(Refusal::InvalidEvidence, format!("operations[{at}].type")))
+            }
+        }
     }
 
     /// Verifies that a staging step is combined only with the operations that it permits.
@@ -733,7 +797,7 @@ impl SignedTransaction {
     /// transaction.
     #[must_use]
     pub fn witness(&self) -> Hash {
-        let mut bytes = Vec::with_capacity(4 + 65 * self.signatures.len());
+        let mut bytes = Vec::with_capacity(4 + KeySignature::PLAIN_BYTES * self.signatures.len());
         codec::append(&self.signatures, &mut bytes);
         hash::digest(TAG_WITNESS, &[&bytes])
     }

@@ -15,7 +15,8 @@ use crate::money::{
 use crate::netting::{check_message, check_netted, check_netting};
 use crate::outcome::Refusal;
 use crate::policy::DURATION_MAX_MS;
-use crate::transaction::{NUMBER_MAX, Operation, RefusalError, check_token};
+use crate::transaction::{NUMBER_MAX, Operation, RefusalError, TRANSACTION_BYTES_MAX, check_token};
+use crate::zone::client::check_zone;
 
 /// A validation result whose error names a direct field.
 pub(crate) type FieldResult = Result<(), (Refusal, &'static str)>;
@@ -53,7 +54,11 @@ impl From<ValidationError> for RefusalError {
 }
 
 /// Validates each item and adds its index to the path of any error.
-fn check_each<T>(items: &[T], parent: &str, check: impl Fn(&T) -> FieldResult) -> ValidationResult {
+pub(crate) fn check_each<T>(
+    items: &[T],
+    parent: &str,
+    check: impl Fn(&T) -> FieldResult,
+) -> ValidationResult {
     for (position, item) in items.iter().enumerate() {
         check(item).map_err(|error| {
             ValidationError::from(error).within(&format!("{parent}[{position}]"))
@@ -134,6 +139,12 @@ impl Operation {
             }
             Self::LimitNetting { .. } | Self::SetQuota { .. } => Ok(()),
             Self::SuspendUser { reason, .. } | Self::ResumeUser { reason, .. } => reason.check(),
+            Self::RegisterZone { name, trust, slots, .. } => check_zone(name, trust, *slots),
+            Self::ReviveZone { trust, .. } => trust.check(),
+            Self::RelayPackets { evidence, .. } | Self::ReportMisbehaviour { evidence, .. } => {
+                Ok(check_zone_evidence(evidence)?)
+            }
+            Self::Zone { operation } => operation.validate().map_err(|it| it.within("operation")),
             Self::ExpirePending { .. }
             | Self::RunSchedule { .. }
             | Self::ApplyNotice { .. }
@@ -208,7 +219,12 @@ fn check_evidence_numbers(evidence: &ReversalEvidence) -> FieldResult {
     before.iter().try_for_each(|row| check_number(row.version(), "before"))
 }
 
-fn check_payment(from: WalletId, to: WalletId, amount: &Amount, reference: &str) -> FieldResult {
+pub(crate) fn check_payment(
+    from: WalletId,
+    to: WalletId,
+    amount: &Amount,
+    reference: &str,
+) -> FieldResult {
     check_positive(amount)?;
     if from == to {
         return Err((Refusal::SameWallet, "to"));
@@ -268,6 +284,15 @@ fn check_guardians(grant: &Grant, delay_ms: u64) -> ValidationResult {
 fn check_evidence(evidence: &[ReversalEvidence], may_reverse: bool) -> FieldResult {
     let max = if may_reverse { ORIGINALS_MAX } else { 0 };
     if evidence.len() > max { Err((Refusal::InvalidReversal, "evidence")) } else { Ok(()) }
+}
+
+/// A refund in the same transaction raises its size limit, but must not raise this one.
+fn check_zone_evidence(evidence: &[u8]) -> FieldResult {
+    if evidence.len() > TRANSACTION_BYTES_MAX {
+        Err((Refusal::TooLarge, "evidence"))
+    } else {
+        Ok(())
+    }
 }
 
 fn check_interest(to: &[WalletId], rate_ppm: u32, days: u16, year: u16) -> FieldResult {

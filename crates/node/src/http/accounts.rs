@@ -36,7 +36,7 @@ use std::sync::Arc;
 type Id = [u8; 16];
 
 /// One more candidate than is examined shows whether there is a next page.
-const CANDIDATES_MAX: usize = ACCOUNTS_PAGE_MAX + 1;
+pub(super) const CANDIDATES_MAX: usize = ACCOUNTS_PAGE_MAX + 1;
 
 /// Where the candidates of a listing come from.
 enum Source<'a> {

@@ -160,7 +160,7 @@ pub(super) async fn membership(
 /// Returns whether a witness can serve `path`. It stores the log but holds no balances.
 fn is_served_by_witness(path: &str) -> bool {
     let is = |prefix: &str| path == prefix || path.starts_with(&format!("{prefix}/"));
-    ["/status", "/alerts", "/genesis", "/cluster", "/time-zones", "/blocks", "/admin"]
+    ["/status", "/identity", "/alerts", "/genesis", "/cluster", "/time-zones", "/blocks", "/admin"]
         .into_iter()
         .any(is)
 }

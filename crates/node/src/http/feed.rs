@@ -28,14 +28,14 @@ use tokio::time::timeout;
 /// Time that a request waits for the rows that it read to become final.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// Time that a long poll waits for the next block.
-const POLL_WAIT: Duration = Duration::from_secs(1);
+pub(super) const POLL_WAIT: Duration = Duration::from_secs(1);
 
 /// Limits the feed's concurrent reads. They do not queue behind proofs and history.
 static READERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(4));
 /// Limits the pages of rows that are in memory while they wait for finality.
 static PAGES: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(16));
 
-fn binary(bytes: Vec<u8>) -> Response {
+pub(super) fn binary(bytes: Vec<u8>) -> Response {
     ([(header::CONTENT_TYPE, BINARY_MEDIA_TYPE)], bytes).into_response()
 }
 

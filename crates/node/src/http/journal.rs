@@ -39,8 +39,8 @@ use utoipa::ToSchema;
 /// Number of entries in a page of CSV, which few clients can page through.
 const CSV_ENTRIES_MAX: usize = 10_000;
 
-/// A trial balance reads every wallet state, so only one is computed at a time.
-static TRIAL_BALANCES: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1));
+/// Lets only one query at a time read every wallet state.
+pub(super) static STATE_SCANS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(1));
 
 impl From<ScanError> for ApiError {
     fn from(error: ScanError) -> Self {
@@ -56,7 +56,7 @@ fn too_large(error: TotalTooLarge) -> ApiError {
     ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, "total_too_large", error.to_string())
 }
 
-fn unit_of(api: &Api, token: &TokenRef) -> Result<TokenUnit, ApiError> {
+pub(super) fn unit_of(api: &Api, token: &TokenRef) -> Result<TokenUnit, ApiError> {
     let id = api.token(token)?;
     token_unit(&api.reader.ledger.read(), id).ok_or_else(unknown_token)
 }
@@ -402,7 +402,7 @@ pub(super) async fn trial_balance(
     Query(query): Query<TrialBalanceQuery>,
 ) -> ApiResult<TrialBalance> {
     let (unit, reader) = (unit_of(&api, &query.token)?, api.reader.clone());
-    let mut scan = run_blocking(&TRIAL_BALANCES, move || Ok(TrialScan::new(&reader, unit))).await?;
+    let mut scan = run_blocking(&STATE_SCANS, move || Ok(TrialScan::new(&reader, unit))).await?;
     wait_final(&api, scan.newest_height).await?;
     let finish = move || {
         scan.rewind(&api.reader)?;

@@ -16,18 +16,25 @@ mod journal;
 mod limits;
 mod lookup;
 mod openapi;
+mod orders;
+mod passkey;
 mod payment;
 mod proof;
+mod proposals;
 mod ranges;
 mod readiness;
 mod record;
+mod references;
+mod relay;
 mod replay;
 mod responses;
 mod sql;
+mod statistics;
 mod stream;
 mod submit;
 mod time_zone;
 mod transaction;
+mod zones;
 
 use crate::cluster::ClusterState;
 use crate::config::{Config, PlannerAddress};
@@ -45,7 +52,7 @@ use axum::{Json, Router};
 use error::ApiError;
 use kanjo_auth::{AuthError, Denial, Gate};
 use kanjo_gateway::{Forwarder, serve_connections};
-use kanjo_http::QueryRules;
+use kanjo_http::{QueryRules, WebApp};
 use kanjo_limits::{Caller, Limiter};
 use std::io;
 use std::sync::atomic::Ordering;
@@ -90,6 +97,8 @@ pub(crate) struct Api {
     forwarder: Option<Forwarder>,
     gate: Arc<Gate>,
     event_blocks: BlockCache,
+    phones: passkey::Phones,
+    web: WebApp,
 }
 
 impl Api {
@@ -115,6 +124,8 @@ impl Api {
             limiter,
             forwarder,
             event_blocks: BlockCache::default(),
+            phones: passkey::Phones::new(config.sponsor.clone()),
+            web: config.web.clone(),
             gate,
         })
     }
@@ -192,6 +203,8 @@ fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
         .route("/transactions", post(submit::submit).get(transaction::outcomes))
         .route("/transactions/{id}", get(transaction::transaction))
         .route("/sql/plan", post(sql::plan))
+        .route("/sql/query", post(sql::query))
+        .route("/proposals", get(proposals::proposals))
         .route("/transactions/{id}/reversal-evidence", get(record::evidence_of))
         .route("/records/{table}", get(record::records))
         .route("/records/{table}/{key}", get(record::record))
@@ -202,11 +215,16 @@ fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
         .route("/wallets/{id}/statement", get(journal::statement))
         .route("/proofs/wallets/{id}/statement", get(journal::statement_proof))
         .route("/trial-balance", get(journal::trial_balance))
+        .route("/journal", get(references::references))
+        .route("/activity", get(statistics::activity))
+        .route("/tokens/{id}/holders", get(statistics::holders))
         .route("/payments", get(payment::payments))
         .route("/payments/{id}", get(payment::payment))
         .route("/wallets/{id}/states/{token}", get(lookup::wallet_state))
         .route("/wallets", get(accounts::wallets))
         .route("/users", get(accounts::users))
+        .route("/sign-in", get(passkey::sign_in))
+        .route("/sign-up", post(passkey::sign_up))
         .route("/time-zones", get(time_zone::time_zone))
         .route("/users/{id}", get(lookup::user))
         .route("/users/{id}/idempotency-keys/{key}", get(replay::idempotency_key))
@@ -229,6 +247,9 @@ fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
         .route("/cluster/tables", get(cluster::tables))
         .route("/cluster/memberships/{epoch}", get(cluster::membership))
         .route("/cluster/leave", post(cluster::leave))
+        .route("/relay/{client}/backlog", get(relay::backlog))
+        .route("/relay/{client}/evidence", get(relay::evidence))
+        .route("/relay/{client}/versions", get(relay::versions))
         .route("/feed/tip", get(feed::tip))
         .route("/feed/rows", get(feed::rows))
         .route("/feed/blocks", get(feed::blocks))
@@ -238,8 +259,9 @@ fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
         .route("/events", get(events::poll))
         .route("/admin/clock", post(readiness::confirm_clock));
     Router::new()
-        .nest("/v1", v1)
+        .nest("/v1", v1.merge(zone_routes()))
         .merge(CONTRACT.routes.clone())
+        .merge(kanjo_gateway::access::routes(api.gate.clone(), false))
         .route("/health/live", get(live))
         .route("/health/ready", get(readiness::ready))
         .route("/metrics", get(metrics))
@@ -248,6 +270,17 @@ fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
         // One layer for all checks: axum clones the inner layers of each on every request.
         .layer(middleware::from_fn_with_state((api.clone(), queries), serve_request))
         .with_state(api)
+}
+
+fn zone_routes() -> Router<Arc<Api>> {
+    Router::new()
+        .route("/zones", get(zones::zones))
+        .route("/zones/{zone}", get(zones::zone))
+        .route("/zones/{zone}/packets", get(zones::packets))
+        .route("/zones/{zone}/bindings", get(zones::bindings))
+        .route("/zones/{zone}/orders", get(orders::orders))
+        .route("/orders/{id}", get(orders::order))
+        .route("/proofs/orders/{id}", get(orders::proof))
 }
 
 async fn serve_request(
@@ -260,8 +293,11 @@ async fn serve_request(
     limits::isolate(&queries, caller, is_urgent, check_and_run(api, request, next)).await
 }
 
-async fn check_and_run(api: Arc<Api>, request: Request, next: Next) -> Response {
+async fn check_and_run(api: Arc<Api>, mut request: Request, next: Next) -> Response {
     api.metrics.requests.fetch_add(1, Ordering::Relaxed);
+    if let Some(file) = api.web.respond(&request) {
+        return file;
+    }
     if let Err(refused) = CONTRACT.rules.check(&request) {
         return refused.into_response();
     }
@@ -277,6 +313,9 @@ async fn check_and_run(api: Arc<Api>, request: Request, next: Next) -> Response 
     }
     // Submissions have their own limits and may wait long for their outcome.
     let is_other = request.method() == Method::POST && !path.ends_with(SUBMIT);
+    if let Err(refused) = passkey::authenticate(&api, &mut request).await {
+        return refused.into_response();
+    }
     let handling = readiness::require_ready(api, request, next);
     if !is_other {
         return handling.await;
@@ -315,6 +354,7 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
         },
         ready: readiness::not_ready(&api).is_none(),
         clock: api.reader.clock_status(),
+        zones: zones::sample(&api),
     };
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     ([(header::CONTENT_TYPE, kind)], api.metrics.render(&gauges, &api.limiter)).into_response()

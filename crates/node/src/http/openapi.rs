@@ -25,7 +25,8 @@ use utoipa::OpenApi;
     servers((url = "/", description = "The server of this document.")),
     tags(
         (name = "transactions"), (name = "accounts"), (name = "journal"), (name = "tokens"),
-        (name = "events"), (name = "ledger"), (name = "records"), (name = "proofs")
+        (name = "events"), (name = "ledger"), (name = "records"), (name = "proofs"),
+        (name = "zones")
     ),
     paths(
         lookup::status,
@@ -37,6 +38,8 @@ use utoipa::OpenApi;
         replay::idempotency_key,
         transaction::transaction,
         sql::plan,
+        sql::query,
+        super::proposals::proposals,
         record::evidence_of,
         record::records,
         record::record,
@@ -49,10 +52,15 @@ use utoipa::OpenApi;
         super::journal::statement,
         super::journal::statement_proof,
         super::journal::trial_balance,
+        super::references::references,
+        super::statistics::activity,
+        super::statistics::holders,
         super::payment::payment,
         super::payment::payments,
         lookup::wallet_state,
         lookup::user,
+        super::passkey::sign_in,
+        super::passkey::sign_up,
         lookup::tokens,
         lookup::token,
         lookup::blocks,
@@ -72,6 +80,9 @@ use utoipa::OpenApi;
         cluster::tables,
         cluster::membership,
         cluster::leave,
+        super::relay::backlog,
+        super::relay::evidence,
+        super::relay::versions,
         feed::tip,
         feed::rows,
         feed::blocks,
@@ -79,6 +90,13 @@ use utoipa::OpenApi;
         super::events::poll,
         super::events::stream_all,
         super::events::stream_wallet,
+        super::zones::zones,
+        super::zones::zone,
+        super::zones::packets,
+        super::zones::bindings,
+        super::orders::orders,
+        super::orders::order,
+        super::orders::proof,
         super::live,
         super::readiness::ready,
         super::readiness::confirm_clock,
@@ -93,7 +111,9 @@ pub(super) fn document() -> Document {
         reads its own writes. Otherwise the problem is `behind`.";
     let allow_stale = "Accepts a response from a cluster member that is not ready. The response \
         header `kanjo-stale` then gives the reason.";
-    Document::new(Annotations::openapi(), CODES, |method, path| right_of(method, path).ok())
+    let annotations =
+        Annotations::openapi().merge_from(kanjo_gateway::access::Annotations::openapi());
+    Document::new(annotations, CODES, |method, path| right_of(method, path).ok())
         .with_query_header(
             AT_LEAST_HEADER,
             at_least,

@@ -44,6 +44,7 @@ use tokio::sync::oneshot;
 /// Limits on the queries that are in the pipeline, where they take time from payments.
 static ROW_QUERIES: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(64));
 static RANGE_QUERIES: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(2));
+static SLOT_QUERIES: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(8));
 /// A large query keeps its permit for this long per row, several times what the row has cost the
 /// pipeline. Pauses below the timer's resolution are skipped.
 const PAUSE_PER_ROW: Duration = Duration::from_micros(20);
@@ -65,13 +66,17 @@ pub(super) async fn blocking_file(
 }
 
 pub(super) async fn query_state(api: &Api, target: ProofTarget) -> Result<ProofAnswer, ApiError> {
-    if target.key() == RowKey::MIN || target.key() == RowKey::MAX {
+    if let Some(RowKey::MIN | RowKey::MAX) = target.key() {
         // These keys are the tables' bounds; nothing beyond them can be proven.
         let message = "No row has an id of all zeros, or a key of all ones.";
         return Err(ApiError::bad_request(message, "id"));
     }
-    let is_ranges = matches!(target, ProofTarget::Ranges(_));
-    let permit = if is_ranges { &RANGE_QUERIES } else { &ROW_QUERIES }.acquire(&caller()).await;
+    let queries = match target {
+        ProofTarget::Ranges(_) => &RANGE_QUERIES,
+        ProofTarget::Slots(_) => &SLOT_QUERIES,
+        _ => &ROW_QUERIES,
+    };
+    let permit = queries.acquire(&caller()).await;
     let (reply, answer) = oneshot::channel();
     match api.pipeline.sequencer.try_send(ToSequencer::Proof(ProofQuery { target, reply })) {
         Ok(()) => {}
@@ -86,9 +91,12 @@ pub(super) async fn query_state(api: &Api, target: ProofTarget) -> Result<ProofA
         let rows = answer.lists.iter().map(|list| 1 + list.rows.len()).sum::<usize>();
         let pause = PAUSE_PER_ROW * u32::try_from(rows + answer.states.len()).unwrap_or(u32::MAX);
         if pause >= PAUSE_MIN {
-            tokio::time::sleep(pause).await;
+            // Only the next query waits.
+            tokio::spawn(async move {
+                tokio::time::sleep(pause).await;
+                drop(permit);
+            });
         }
-        drop(permit);
         Some(answer)
     });
     answered.await.ok().flatten().ok_or_else(ApiError::stopped)
@@ -271,7 +279,17 @@ pub(super) fn state_version_proof(
     (wallet, token): (WalletId, TokenId),
     at: Location,
 ) -> Result<VersionProof, ApiError> {
-    let proof = version_proof(block, Table::WalletStates, RowKey::wallet_state(wallet, token), at);
+    row_version_proof(block, Table::WalletStates, RowKey::wallet_state(wallet, token), at)
+}
+
+/// Returns the proof of the version of any row that was written at `at`, without the transaction.
+pub(super) fn row_version_proof(
+    block: &Block,
+    table: Table,
+    key: RowKey,
+    at: Location,
+) -> Result<VersionProof, ApiError> {
+    let proof = version_proof(block, table, key, at);
     proof.map(|proof| VersionProof { transaction: None, ..proof }).ok_or_else(|| damaged(at.height))
 }
 

@@ -7,17 +7,18 @@ use super::proof::{blocking_file, leaf, query_state, row};
 use super::record::parse_table;
 use super::{Api, ApiResult};
 use crate::query::proofs::{
-    KeyRange, LeafWithPath, ProofTarget, RangeLeaves, STATES_MAX, previous_key,
+    KeyRange, LeafWithPath, ProofAnswer, ProofTarget, RangeLeaves, STATES_MAX, previous_key,
 };
 use crate::query::reader::Reader;
 use axum::extract::State;
 use kanjo_api::schema;
+use kanjo_ledger::Ledger;
 use kanjo_proof::file::ProofFile;
 use kanjo_proof::proof::{Proof, ProvenRow};
 use kanjo_proof::ranges::{ProvenRange, RangesProof};
 use kanjo_types::invariant::narrow;
 use kanjo_types::record::{PARTITIONS, RowKey};
-use kanjo_types::{Hash, Table, codec};
+use kanjo_types::{Hash, Record, Table, codec};
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -25,6 +26,8 @@ use std::sync::Arc;
 const LISTS_MAX: usize = 4 * PARTITIONS;
 /// Maximum total size of the records in one proof.
 const RECORDS_BYTES_MAX: usize = 16 << 20;
+/// Number of records that are copied while the ledger's lock is held.
+const COPIED_ROWS_MAX: usize = 128;
 
 #[derive(Debug, Deserialize)]
 pub(super) struct RangesQuery {
@@ -53,15 +56,16 @@ pub(super) async fn ranges(
         None => {}
     }
     let answer = query_state(&api, ProofTarget::Ranges(ranges)).await?;
-    blocking_file(api, move |reader| {
-        let rows: usize = answer.lists.iter().map(|list| list.rows.len()).sum();
-        if rows > STATES_MAX {
-            return Err(too_large_error(&format!("more than {STATES_MAX} rows")));
-        }
-        let ranges = proven(reader, answer.lists)?;
-        Ok(Proof::Ranges(RangesProof { at: answer.at, ranges }))
-    })
-    .await
+    blocking_file(api, move |reader| Ok(Proof::Ranges(ranges_proof(reader, answer)?))).await
+}
+
+/// Completes the answer to a query for ranges with the records.
+pub(super) fn ranges_proof(reader: &Reader, answer: ProofAnswer) -> Result<RangesProof, ApiError> {
+    let rows: usize = answer.lists.iter().map(|list| list.rows.len()).sum();
+    if rows > STATES_MAX {
+        return Err(too_large_error(&format!("more than {STATES_MAX} rows")));
+    }
+    Ok(RangesProof { ranges: proven(reader, answer.lists)?, at: answer.at })
 }
 
 fn too_large_error(what: &str) -> ApiError {
@@ -131,7 +135,15 @@ fn next_key(key: RowKey) -> RowKey {
     RowKey(Hash(bytes))
 }
 
-/// Reads the records of the proven ranges, in log order so that each block is read once.
+/// Returns the proven version of a row if the ledger still holds it in memory.
+fn in_memory(ledger: &Ledger, table: Table, proven: &LeafWithPath) -> Option<Record> {
+    let row = Table::AUXILIARY.contains(&table).then(|| ledger.auxiliary(table))?;
+    let row = row.get(&proven.leaf.key).filter(|row| row.hash == proven.leaf.row)?;
+    Some(row.record.clone())
+}
+
+/// Reads the records of the proven ranges from memory, or else in log order so that each block is
+/// read once.
 fn proven(reader: &Reader, lists: Vec<RangeLeaves>) -> Result<Vec<ProvenRange>, ApiError> {
     let mut ranges = Vec::with_capacity(lists.len());
     let mut to_read: Vec<(usize, usize, Table, LeafWithPath)> = Vec::new();
@@ -146,13 +158,23 @@ fn proven(reader: &Reader, lists: Vec<RangeLeaves>) -> Result<Vec<ProvenRange>, 
     let mut bytes = 0;
     let mut cursor = reader.cursor();
     let mut read: Vec<(usize, usize, ProvenRow)> = Vec::with_capacity(to_read.len());
-    for (number, row_index, table, proven) in to_read {
-        let row = row(&mut cursor, table, proven)?;
-        bytes += codec::to_bytes(&row.record).len();
-        if bytes > RECORDS_BYTES_MAX {
-            return Err(too_large_error(&format!("more than {RECORDS_BYTES_MAX} bytes")));
+    let mut to_read = to_read.into_iter();
+    while let Some(chunk) = to_read.as_slice().chunks(COPIED_ROWS_MAX).next() {
+        let ledger = reader.ledger.read();
+        let copies = chunk.iter().map(|(.., table, proven)| in_memory(&ledger, *table, proven));
+        let copies: Vec<Option<Record>> = copies.collect();
+        drop(ledger);
+        for (copy, (number, row_index, table, proven)) in copies.into_iter().zip(&mut to_read) {
+            let row = match copy {
+                Some(record) => ProvenRow { record, next: proven.leaf.next, path: proven.path },
+                None => row(&mut cursor, table, proven)?,
+            };
+            bytes += codec::to_bytes(&row.record).len();
+            if bytes > RECORDS_BYTES_MAX {
+                return Err(too_large_error(&format!("more than {RECORDS_BYTES_MAX} bytes")));
+            }
+            read.push((number, row_index, row));
         }
-        read.push((number, row_index, row));
     }
     read.sort_by_key(|(number, row_index, _)| (*number, *row_index));
     for (number, _, row) in read {

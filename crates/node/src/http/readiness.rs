@@ -40,7 +40,7 @@ const READ_GRACE: Duration = Duration::from_secs(1);
 const OUTAGE_GRACE: Duration = Duration::from_secs(3);
 
 /// Returns why this member's data may be stale, if that has been so for `grace`.
-fn staleness(api: &Api, grace: Duration) -> Option<NotReady> {
+pub(super) fn staleness(api: &Api, grace: Duration) -> Option<NotReady> {
     let (reason, lasted) = watchdog::not_ready(api.cluster.as_ref()?, &api.reader.clock)?;
     (lasted >= grace).then_some(reason)
 }
@@ -128,7 +128,7 @@ fn kind(method: &Method, path: &str) -> Kind {
     let path = path.strip_prefix("/v1").unwrap_or(path);
     let segments: Vec<&str> = path.split('/').skip(1).take(4).collect();
     match segments.as_slice() {
-        ["status" | "genesis" | "time-zones"]
+        ["status" | "identity" | "genesis" | "time-zones"]
         | ["cluster" | "admin", ..]
         | ["proofs", "memberships"]
         | ["feed", "blocks"] => Kind::Independent,
@@ -142,11 +142,13 @@ fn kind(method: &Method, path: &str) -> Kind {
 }
 
 fn stale(reason: NotReady) -> Response {
+    stale_error(reason).into_response()
+}
+
+pub(super) fn stale_error(reason: NotReady) -> ApiError {
     let message =
         format!("The node cannot serve current data: {reason}. Try again, or ask another node.");
-    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", message)
-        .field("node")
-        .into_response()
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", message).field("node")
 }
 
 /// Applies the node's readiness to a request under `/v1`.

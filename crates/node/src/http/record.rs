@@ -19,13 +19,13 @@ use kanjo_api::{HistoryPage, RecordPage, RecordView, schema};
 use kanjo_ledger::state::table::Row as _;
 use kanjo_store::index::{RowLocation, Subject};
 use kanjo_types::label::LabelSubject;
-use kanjo_types::money::ReversalEvidence;
+use kanjo_types::money::{ReversalEvidence, Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
 use kanjo_types::{
-    ActionId, BundleId, ClaimId, Hash, NettingId, PendingId, RelationId, ScheduleId, TransactionId,
-    UserId, WalletId,
+    ActionId, BundleId, ClaimId, ClientId, Hash, NettingId, PendingId, RelationId, ScheduleId,
+    TransactionId, UserId, WalletId,
 };
 use serde::Deserialize;
 use std::sync::Arc;
@@ -44,14 +44,17 @@ pub(super) fn parse_key(api: &Api, table: Table, text: &str) -> Result<RowKey, A
         return Ok(key);
     }
     Ok(match table {
-        Table::Users | Table::Quotas | Table::Suspensions => RowKey::user(parse(text, "key")?),
+        Table::Users | Table::Quotas | Table::Suspensions | Table::Mirrors => {
+            RowKey::user(parse(text, "key")?)
+        }
         Table::Wallets | Table::Closures => RowKey::wallet(parse(text, "key")?),
         Table::Labels => RowKey::label(match text.parse() {
             Ok(user) => LabelSubject::User(user),
             Err(_) => LabelSubject::Wallet(parse(text, "key")?),
         }),
         Table::Refunds => RowKey::refund(parse(text, "key")?),
-        Table::Tokens => RowKey::token(api.token(&parse(text, "key")?)?),
+        Table::ZoneClients => RowKey::item(parse::<ClientId>(text, "key")?.0),
+        Table::Tokens | Table::MirrorTokens => RowKey::token(api.token(&parse(text, "key")?)?),
         Table::PendingPayments => RowKey::item(parse::<PendingId>(text, "key")?.0),
         Table::Bundles => RowKey::item(parse::<BundleId>(text, "key")?.0),
         Table::Schedules => RowKey::item(parse::<ScheduleId>(text, "key")?.0),
@@ -69,6 +72,10 @@ pub(super) fn parse_key(api: &Api, table: Table, text: &str) -> Result<RowKey, A
         | Table::Rows
         | Table::ExternalIds
         | Table::NettingAccounts
+        | Table::ZonePackets
+        | Table::ZoneReceipts
+        | Table::ZonePermits
+        | Table::Bindings
         | Table::NettingLimits => RowKey(parse::<Hash>(text, "key")?),
     })
 }
@@ -91,6 +98,7 @@ pub(super) fn unknown_row(table: Table) -> ApiError {
         Table::Attributes => unknown(ResultCode::UnknownAttribute),
         Table::Relations => unknown(ResultCode::NoSuchRelation),
         Table::Nettings | Table::NettingAccounts => unknown(ResultCode::UnknownNetting),
+        Table::ZoneClients => unknown(ResultCode::UnknownZone),
         Table::Authorities
         | Table::Terms
         | Table::Freezes
@@ -103,6 +111,12 @@ pub(super) fn unknown_row(table: Table) -> ApiError {
         | Table::ExternalIds
         | Table::Refunds
         | Table::Closures
+        | Table::ZonePackets
+        | Table::ZoneReceipts
+        | Table::ZonePermits
+        | Table::Bindings
+        | Table::MirrorTokens
+        | Table::Mirrors
         | Table::Suspensions => {
             let message = "There is no row with this key in the table.";
             ApiError::not_found("unknown_record", message, "key")
@@ -188,7 +202,14 @@ fn subject(api: &Api, caller: &Caller, table: Table, text: &str) -> Result<Subje
     }
     if text.starts_with("kju1") {
         let user: UserId = parse(text, "of")?;
-        return permitted(index_keys::user(user), caller.0.viewer().may_read_user(user));
+        // Guardians must find the recoveries that await their approval.
+        let guardians = RowKey::authority(Scope::User(user), Role::Guardian);
+        let is_guardian = || caller.check_key(api, Table::Authorities, guardians).is_ok();
+        let is_own = caller.0.viewer().may_read_user(user);
+        return permitted(
+            index_keys::user(user),
+            is_own || table == Table::Actions && is_guardian(),
+        );
     }
     if text.starts_with("kjw1") {
         let wallet: WalletId = parse(text, "of")?;
@@ -198,8 +219,13 @@ fn subject(api: &Api, caller: &Caller, table: Table, text: &str) -> Result<Subje
     Err(ApiError::bad_request(message, "of"))
 }
 
+/// Returns the cursor that continues after a location.
+pub(super) fn row_cursor(at: RowLocation) -> String {
+    format!("{}.{}.{}", at.height, at.position, at.row)
+}
+
 /// Parses a cursor of the form `height.position.row`.
-fn parse_row_cursor(text: &str) -> Result<RowLocation, ApiError> {
+pub(super) fn parse_row_cursor(text: &str) -> Result<RowLocation, ApiError> {
     let mut parts = text.splitn(3, '.');
     let mut place = || {
         Some(RowLocation {
@@ -252,11 +278,11 @@ pub(super) async fn records(
     caller.ask(&api, |viewer, rows| keys.retain(|key| viewer.may_read_key(rows, table, *key)));
     Ok(Json(RecordPage {
         records: newest_versions(api, table, keys).await?,
-        next_cursor: last.map(|at| format!("{}.{}.{}", at.height, at.position, at.row)),
+        next_cursor: last.map(row_cursor),
     }))
 }
 
-async fn newest_versions(
+pub(super) async fn newest_versions(
     api: Arc<Api>,
     table: Table,
     keys: Vec<RowKey>,

@@ -10,19 +10,20 @@ use crate::health::Health;
 use crate::pipeline::submission::Submission;
 use axum::Extension;
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
-use kanjo_api::submit::Submitted;
-use kanjo_api::{BatchSubmitResponse, SubmitOutcome, schema};
+use kanjo_api::submit::{Submitted, answer};
+use kanjo_api::{BatchSubmitResponse, SubmitOutcome, frames, schema};
 use kanjo_auth::Principal;
-use kanjo_gateway::read_transactions;
+use kanjo_gateway::{Transactions, read_transactions};
 use kanjo_limits::Permit;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
+use kanjo_types::{SignedTransaction, codec};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The JSON response to one transaction as JSON, or to binary frames.
 #[derive(utoipa::ToSchema)]
@@ -60,6 +61,7 @@ pub(super) async fn submit(
         Ok(read) => read,
         Err(refused) => return Ok(refused),
     };
+    let arrival = Instant::now();
     let reply = if transactions.raws.is_empty() {
         Ok(Vec::new())
     } else if is_follower {
@@ -67,7 +69,31 @@ pub(super) async fn submit(
     } else {
         run(&api, &client, transactions.raws, transactions.permit).await
     };
+    let is_new = |it: &SubmitOutcome| matches!(it, SubmitOutcome::Recorded { replayed: false, .. });
+    if reply.as_ref().is_ok_and(|outcomes| outcomes.iter().any(is_new)) {
+        api.metrics.activity.record_submission(arrival.elapsed());
+    }
     Ok(format.respond(&caller, reply).await)
+}
+
+/// Submits a transaction that this node has signed, and returns once it has succeeded.
+pub(super) async fn submit_own(
+    api: &Api,
+    client: &Principal,
+    signed: &SignedTransaction,
+) -> Result<(), ApiError> {
+    let is_follower = forward::should_forward(api, &HeaderMap::new());
+    check_health(api, is_follower)?;
+    let (raw, mut framed) = (Bytes::from(codec::to_bytes(signed)), Vec::new());
+    frames::append(&raw, &mut framed);
+    let transactions = Transactions { frames: framed.into(), raws: vec![raw], permit: None };
+    let mut outcomes = if is_follower {
+        forward::forward(api, client, transactions).await?
+    } else {
+        run(api, client, transactions.raws, None).await?
+    };
+    let outcome = outcomes.pop().ok_or_else(ApiError::stopped)?;
+    answer(&signed.body, outcome).map(drop).map_err(ApiError::from)
 }
 
 fn check_health(api: &Api, is_follower: bool) -> Result<(), ApiError> {

@@ -1,19 +1,24 @@
 //! Secondary index keys: the users, wallets and tokens under which rows of the auxiliary tables are
 //! indexed, and the groups in which users and wallets are listed.
 
-use kanjo_store::index::{Index, IndexEntry, IndexError, Subject};
+use kanjo_api::zones::order_payload;
+use kanjo_store::index::{Index, IndexEntry, IndexError, RowLocation, Subject};
 use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::{AdminAction, FreezeTarget, Scope};
-use kanjo_types::record::auxiliary::ActionRecord;
+use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{Table, TransactionRecord, WalletStateRecord};
 use kanjo_types::stored::Location;
-use kanjo_types::{Record, TokenId, UserId, WalletId, codec};
+use kanjo_types::{ClientId, OrderId, Record, TokenId, UserId, WalletId, codec};
 use sha2::{Digest as _, Sha256};
 
 const USER: u8 = 0;
 const WALLET: u8 = 1;
 const TOKEN: u8 = 2;
 const STATE_VERSION: u8 = 3;
+const ORDER: u8 = 4;
+const ZONE: u8 = 5;
+const REFERENCE: u8 = 12;
+const PROPOSALS: u8 = 16;
 
 /// The versions of a wallet state whose numbers are multiples of this are indexed.
 pub(crate) const VERSION_STRIDE: u64 = 64;
@@ -67,6 +72,11 @@ pub(crate) fn token(id: TokenId) -> Subject {
     subject(TOKEN, &id.0.to_be_bytes())
 }
 
+/// Returns the subject of the actions that were not done at once: those on `token`, or all.
+pub(crate) fn proposals(token: Option<TokenId>) -> Subject {
+    subject(PROPOSALS, &codec::to_bytes(&token))
+}
+
 fn state_version(key: (WalletId, TokenId), version: u64) -> Subject {
     subject(STATE_VERSION, &Sha256::digest(codec::to_bytes(&(key, version))))
 }
@@ -99,6 +109,77 @@ pub(crate) fn state_version_entry(
     })
 }
 
+fn reference(text: &str) -> Subject {
+    subject(REFERENCE, &Sha256::digest(text))
+}
+
+/// Returns the index entry of a posting's reference, unless that is empty.
+pub(crate) fn reference_entry(text: &str, position: u32, operation: u32) -> Option<IndexEntry> {
+    (!text.is_empty()).then(|| {
+        let (subject, table, key) = (reference(text), 0, [0; 32]);
+        IndexEntry::RowOfSubject {
+            subject,
+            table,
+            key,
+            position,
+            row: operation,
+            may_repeat: false,
+        }
+    })
+}
+
+/// Returns up to `limit` operations that have a posting with this reference, newest first. The
+/// `row` of a location is the index of the operation.
+pub(crate) fn find_references(
+    index: &Index,
+    text: &str,
+    limit: usize,
+    after: Option<RowLocation>,
+) -> Result<Vec<RowLocation>, IndexError> {
+    Ok(index.rows_of(&reference(text), 0, limit, after)?.into_iter().map(|(at, _)| at).collect())
+}
+
+/// Returns the subject of the row versions that hold an order which was exchanged with `client`.
+pub(crate) fn order(client: ClientId, id: OrderId) -> Subject {
+    subject(ORDER, &Sha256::digest([client.0, id.0].as_flattened()))
+}
+
+/// Returns the subject of the first row version of each order that was exchanged with `client`.
+pub(crate) fn zone(client: ClientId) -> Subject {
+    subject(ZONE, &client.0)
+}
+
+/// Returns the order in an index entry, which holds its id in place of a row key.
+pub(crate) fn listed_order(value: [u8; 32]) -> OrderId {
+    OrderId(value.first_chunk().copied().unwrap_or_default())
+}
+
+/// Appends the index entries of a version of a slot, if it holds an order.
+fn order_items(record: &Record, position: u32, row: u32, index_items: &mut Vec<IndexEntry>) {
+    let (table, packet, client, is_first) = match record {
+        Record::ZonePacket(it) => {
+            (Table::ZonePackets, &it.packet, it.packet.source_client, it.is_in_flight())
+        }
+        Record::ZoneReceipt(it) => {
+            (Table::ZoneReceipts, &it.packet, it.packet.destination_client, true)
+        }
+        _ => return,
+    };
+    let Some(id) = order_payload(packet).map(|order| order.id) else { return };
+    let (table, mut key) = (table as u8, [0; 32]);
+    key.iter_mut().zip(id.0).for_each(|(to, from)| *to = from);
+    let entry = |subject| IndexEntry::RowOfSubject {
+        subject,
+        table,
+        key,
+        position,
+        row,
+        may_repeat: false,
+    };
+    index_items.push(entry(order(client, id)));
+    index_items.extend(is_first.then(|| entry(zone(client))));
+}
+
 fn scope(scope: Scope) -> Subject {
     match scope {
         Scope::Token(id) => token(id),
@@ -116,6 +197,12 @@ fn target(target: FreezeTarget) -> Option<Subject> {
 
 fn action_subjects(record: &ActionRecord) -> Vec<Subject> {
     let mut subjects = vec![scope(record.action.scope()), user(record.maker)];
+    if record.status != ActionStatus::Done {
+        subjects.push(proposals(None));
+        if let Scope::Token(token) = record.action.scope() {
+            subjects.push(proposals(Some(token)));
+        }
+    }
     match &record.action {
         AdminAction::Freeze { target: on, .. } | AdminAction::Unfreeze { target: on, .. } => {
             subjects.extend(target(*on));
@@ -168,8 +255,17 @@ fn record_subjects(record: &Record) -> Vec<Subject> {
             vec![wallet(refund.payer), wallet(refund.payee), token(refund.token)]
         }
         Record::Closure(closure) => vec![wallet(closure.wallet)],
+        Record::ZonePermit(permit) => vec![token(permit.token)],
+        Record::Binding(it) => {
+            vec![user(it.owner), wallet(it.home), wallet(it.wallet), token(it.token)]
+        }
         // These are looked up by epoch, name or key.
         Record::Membership(_)
+        | Record::ZoneClient(_)
+        | Record::ZonePacket(_)
+        | Record::ZoneReceipt(_)
+        | Record::MirrorToken(_)
+        | Record::Mirror(_)
         | Record::Relation(_)
         | Record::Row(_)
         | Record::User(_)
@@ -193,6 +289,9 @@ pub(crate) fn index_items(
     };
     match record {
         Record::WalletState(_) => return,
+        Record::ZonePacket(_) | Record::ZoneReceipt(_) => {
+            return order_items(record, position, row, index_items);
+        }
         Record::Wallet(wallet) => return join(Group::Owner(wallet.owner), wallet.id.0),
         Record::User(user) => return join(Group::Sponsor(user.sponsor), user.id.0),
         Record::Label(label) => {

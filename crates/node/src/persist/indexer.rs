@@ -11,10 +11,13 @@ use crate::persist::index_keys;
 use crate::persist::pacing::Pacing;
 use crate::persist::store::BlockStore;
 use crate::priority::lower_priority;
+use borsh::BorshDeserialize;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use kanjo_store::index::{IndexEntry, IndexError};
 use kanjo_store::log::ReadError;
+use kanjo_types::journal::PostingKind;
 use kanjo_types::stored::{Entry, Row};
+use kanjo_types::{ChainId, Operation, UserId};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,14 +35,38 @@ pub(crate) fn index_entries(entries: &[Entry], genesis_rows: &[Row]) -> Vec<Inde
     index_items
 }
 
-/// Appends the index entries of `entries`.
-pub(crate) fn add_index_entries(entries: &[Entry], index_items: &mut Vec<IndexEntry>) {
-    for Entry { record, rows, .. } in entries {
+/// Appends the index entries of `entries`, and returns the number of their payments.
+pub(crate) fn add_index_entries(entries: &[Entry], index_items: &mut Vec<IndexEntry>) -> u64 {
+    let mut payments = 0;
+    for entry @ Entry { record, rows, .. } in entries {
+        for_each_posting(entry, |operation, kind, reference| {
+            payments += u64::from(kind.is_payment());
+            index_items.extend(index_keys::reference_entry(reference, record.position, operation));
+        });
         index_items.push(IndexEntry::Transaction { id: record.id.0.0, position: record.position });
         add_row_index_entries(rows, record.position, index_items);
         let states = rows.iter().filter_map(Row::state);
         index_items.extend(states.filter_map(|it| index_keys::state_version_entry(it, record)));
     }
+    payments
+}
+
+/// Calls `visit` with the operation, kind and reference of each transfer and stored posting. Unlike
+/// [`Entry::postings`], it allocates nothing but references, because the sealer runs it.
+fn for_each_posting(entry: &Entry, mut visit: impl FnMut(u32, PostingKind, &str)) {
+    if !entry.rows.iter().any(|row| row.state().is_some()) {
+        return;
+    }
+    // The fields of a body before its operations, and the number of those.
+    type Head = (u8, ChainId, UserId, u64, u64, u32);
+    let mut input = entry.raw.as_ref();
+    for index in 0..Head::deserialize(&mut input).map_or(0, |head| head.5) {
+        if let Ok(Operation::Transfer { reference, .. }) = BorshDeserialize::deserialize(&mut input)
+        {
+            visit(index, PostingKind::Payment, &reference);
+        }
+    }
+    entry.stored_postings.iter().for_each(|it| visit(it.operation, it.kind, &it.reference));
 }
 
 fn add_row_index_entries(rows: &[Row], position: u32, index_items: &mut Vec<IndexEntry>) {

@@ -19,14 +19,16 @@ const HEAD_RESERVE: usize = 1_024;
 pub(crate) struct SealedSummary {
     /// The block's index entries.
     pub index_items: Vec<IndexEntry>,
+    /// The number of payments that the block made.
+    pub payments: u64,
 }
 
 /// Computes the roots and the summary in one pass, calling `read` on all entries in order.
 fn summarize(entries: &[Entry], mut read: impl FnMut(&[Entry])) -> (Roots, SealedSummary) {
-    let mut summary = SealedSummary { index_items: Vec::with_capacity(entries.len()) };
+    let mut summary = SealedSummary { index_items: Vec::with_capacity(entries.len()), payments: 0 };
     let roots = roots_with_visitor(entries, |chunk| {
         read(chunk);
-        add_index_entries(chunk, &mut summary.index_items);
+        summary.payments += add_index_entries(chunk, &mut summary.index_items);
     });
     (roots, summary)
 }

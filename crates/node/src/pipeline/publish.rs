@@ -97,6 +97,7 @@ impl Publisher {
         let metrics = &self.metrics;
         metrics.blocks.fetch_add(1, Ordering::Relaxed);
         metrics.transactions.fetch_add(u64::from(header.transactions), Ordering::Relaxed);
+        metrics.activity.record_block(header.transactions, summary.payments);
         let height = header.height;
         self.store.advance_tip(&header, hash);
         if self.streams.receiver_count() > 0 {

@@ -32,6 +32,7 @@ pub(crate) fn estimate_us(transaction: &SignedTransaction) -> u64 {
         Operation::Transfer { .. } => 3,
         Operation::Write { changes, .. } => 50 + 3 * changes.len() as u64,
         Operation::Refund { evidence, .. } => 50 + evidence.len() as u64 / 256,
+        Operation::RelayPackets { evidence, .. } => 50 + evidence.len() as u64 / 64,
         Operation::Stage { .. } => EXPENSIVE_US,
         _ => 50,
     };

@@ -2,8 +2,8 @@
 //! them here, so no handover between sources can lose or repeat one.
 //!
 //! # Invariants
-//! - An event's id depends only on the ledger: its part follows from the numbers of its postings,
-//!   not from what a client may read.
+//! - An event's id depends only on the ledger: its part follows from the numbers of its postings
+//!   and orders, not from what a client may read.
 //! - A scan returns every event up to the id that it reports, and its time and memory are bounded.
 
 use crate::persist::blocks::{BlockReader, HistoryError};
@@ -12,11 +12,12 @@ use crate::query::reader::Reader;
 use crate::query::rows::LedgerRows;
 use kanjo_api::events::{EVENT_POSTINGS_MAX, Event, EventId, EventPage, EventType};
 use kanjo_api::journal::JournalEntry;
+use kanjo_api::zones::{Order, OrderUpdate};
 use kanjo_auth::policy::Viewer;
 use kanjo_types::stored::{Block, Entry, Row, decode_signed};
 use kanjo_types::{WalletId, codec};
 use parking_lot::Mutex;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// Limits of the [`BlockCache`].
@@ -40,7 +41,11 @@ fn block_bytes(block: &Block) -> usize {
 }
 
 impl BlockCache {
-    fn read(&self, log: &BlockReader, height: u64) -> Result<(Arc<Block>, usize), HistoryError> {
+    pub(crate) fn read(
+        &self,
+        log: &BlockReader,
+        height: u64,
+    ) -> Result<(Arc<Block>, usize), HistoryError> {
         let is_it = |(block, _): &(Arc<Block>, usize)| block.header.height == height;
         let cached = self.0.lock().iter().rfind(|it| is_it(it)).cloned();
         let with_size = |block| {
@@ -84,7 +89,7 @@ pub(crate) struct EventScan<'a> {
 fn event_bytes(event: &Event) -> usize {
     let labels = event.entries.iter().filter_map(|entry| entry.label.as_ref());
     let metadata_bytes: usize = labels.map(|label| codec::length(&label.metadata)).sum();
-    (1 + event.entries.len()) * ITEM_BYTES + metadata_bytes
+    (1 + event.entries.len() + event.orders.len()) * ITEM_BYTES + metadata_bytes
 }
 
 impl EventScan<'_> {
@@ -139,7 +144,16 @@ impl EventScan<'_> {
         }
         let mut entries = journal::entries(ledger, viewer, entry, &body)?;
         entries.retain(|it| self.wallet.is_none() || it.wallet == self.wallet);
-        let event = |part, entries, continued| Event {
+        let mut parts = BTreeMap::<u32, (Vec<JournalEntry>, Vec<OrderUpdate>)>::new();
+        for (number, order) in self.orders_of(entry, &entries) {
+            parts.entry(number / EVENT_POSTINGS_MAX).or_default().1.push(order);
+        }
+        for entry in entries {
+            parts.entry(entry.posting / EVENT_POSTINGS_MAX).or_default().0.push(entry);
+        }
+        let last = parts.last_key_value().map_or(0, |(part, _)| *part);
+        parts.entry(last).or_default();
+        let event = |(part, (entries, orders))| Event {
             id: EventId { height, position, part },
             kind: if entry.result.is_ok() { EventType::Succeeded } else { EventType::Failed },
             transaction_id: record.id,
@@ -153,18 +167,23 @@ impl EventScan<'_> {
             result: entry.result,
             failed_operation: entry.failed_operation,
             entries,
-            continued,
+            orders,
+            continued: part < last,
         };
-        let part_of = |entry: &JournalEntry| entry.posting / EVENT_POSTINGS_MAX;
-        let (mut events, mut entries) = (Vec::new(), entries.into_iter().peekable());
-        loop {
-            let part = entries.peek().map_or(0, part_of);
-            let own = std::iter::from_fn(|| entries.next_if(|it| part_of(it) == part)).collect();
-            let continued = entries.peek().is_some();
-            events.push(event(part, own, continued));
-            if !continued {
-                return Ok(events);
-            }
-        }
+        Ok(parts.into_iter().map(event).collect())
+    }
+
+    /// Returns the orders that a transaction wrote and that pass the filter, with their numbers
+    /// among all its orders. `entries` have passed the filter.
+    fn orders_of(&self, entry: &Entry, entries: &[JournalEntry]) -> Vec<(u32, OrderUpdate)> {
+        let all = entry.rows.iter().filter_map(|row| Some((&row.record, Order::of(&row.record)?)));
+        let passes = |record, order: &Order| {
+            let is_item = |id: String| entries.iter().any(|it| it.item.as_ref() == Some(&id));
+            (self.wallet.is_none() || is_item(order.id.to_string()))
+                && (self.viewer.reads_ledger()
+                    || self.viewer.may_read(&LedgerRows(&self.reader.ledger.read()), record))
+        };
+        let passed = (0..).zip(all).filter(|(_, (record, order))| passes(record, order));
+        passed.map(|(number, (_, order))| (number, order.into())).collect()
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod events;
 pub(crate) mod history;
+pub(crate) mod holders;
 pub(crate) mod journal;
 pub(crate) mod memberships;
 pub(crate) mod proofs;
@@ -12,3 +13,4 @@ pub(crate) mod snapshot;
 pub(crate) mod state_history;
 pub(crate) mod tables;
 pub(crate) mod trial_balance;
+pub(crate) mod zones;

@@ -38,20 +38,22 @@ pub(crate) enum ProofTarget {
     Reversal(TransactionId, TokenId),
     /// All rows of several ranges.
     Ranges(Vec<KeyRange>),
+    /// Like `Ranges`, for a relayer, which must not queue behind other readers.
+    Slots(Vec<KeyRange>),
 }
 
 impl ProofTarget {
-    /// Returns the key of the requested row.
-    pub(crate) fn key(&self) -> RowKey {
-        match self {
+    /// Returns the key of the requested row, or the first of them.
+    pub(crate) fn key(&self) -> Option<RowKey> {
+        Some(match self {
             Self::User(id) => RowKey::user(*id),
             Self::Token(id) => RowKey::token(*id),
             Self::State(wallet, token) => RowKey::wallet_state(*wallet, *token),
             Self::Wallet(id, _) => RowKey::wallet(*id),
             Self::Row(_, key) => *key,
             Self::Reversal(original, token) => RowKey::reversal(*original, *token),
-            Self::Ranges(ranges) => ranges.first().map_or(RowKey::MIN, |range| range.from),
-        }
+            Self::Ranges(ranges) | Self::Slots(ranges) => ranges.first()?.from,
+        })
     }
 }
 
@@ -238,7 +240,7 @@ impl ProofQuery {
                 }
                 (T::Reversals, key, floor_of(ledger, T::Reversals, key))
             }
-            ProofTarget::Ranges(ranges) => {
+            ProofTarget::Ranges(ranges) | ProofTarget::Slots(ranges) => {
                 let mut left = STATES_MAX + 1;
                 lists.extend(
                     ranges.iter().filter_map(|range| resolve_range(ledger, *range, &mut left)),

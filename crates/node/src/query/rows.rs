@@ -5,7 +5,7 @@ use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
-use kanjo_types::{Hash, Record, RelationId, TokenId, UserId, WalletId};
+use kanjo_types::{ClientId, Hash, Record, RelationId, TokenId, UserId, WalletId};
 use serde::Deserialize;
 use serde::de::IntoDeserializer as _;
 use serde::de::value::{Error, StrDeserializer};
@@ -29,6 +29,10 @@ impl Rows for LedgerRows<'_> {
     fn record(&self, table: Table, key: RowKey) -> Option<Cow<'_, Record>> {
         let rows = Table::AUXILIARY.contains(&table).then(|| self.0.auxiliary(table))?;
         rows.get(&key).map(|row| Cow::Borrowed(&row.record))
+    }
+
+    fn zone(&self, name: &str) -> Option<ClientId> {
+        super::zones::clients(self.0).find(|client| client.name == name).map(|client| client.id)
     }
 }
 

@@ -42,7 +42,7 @@ fn row_at(ledger: &Ledger, table: Table, slot: Slot) -> Option<FeedRow> {
         }
         Table::Wallets => {
             let row = ledger.wallets().at(slot)?;
-            feed_row(table, &*row, row.version, RowContent::Wallet(row.owner))
+            feed_row(table, &*row, row.version.into(), RowContent::Wallet(row.owner))
         }
         Table::WalletStates => {
             let row = ledger.states().at(slot)?;

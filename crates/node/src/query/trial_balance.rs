@@ -61,7 +61,7 @@ fn category_of<'a>(ledger: &'a Ledger, partition: u16, state: &StateRow) -> Opti
 }
 
 /// Calls `visit` for every row of a table, with its partition. Releases the lock between chunks.
-fn scan<R: Row>(
+pub(super) fn scan<R: Row>(
     reader: &Reader,
     table: fn(&Ledger) -> &RowTable<R>,
     mut visit: impl FnMut(&Ledger, u16, &R),

@@ -27,12 +27,15 @@ pub struct Bank {
 
 impl Bank {
     pub fn start() -> Self {
-        let ledger = TestLedger::new(4);
+        Self::of(TestLedger::new(4))
+    }
+
+    pub fn of(ledger: TestLedger) -> Self {
         let node = ledger.start();
         Self { admin: admin(&ledger.data()), ledger, node }
     }
 
-    fn edit(&self, change: impl FnOnce(&mut Credentials)) {
+    pub fn edit(&self, change: impl FnOnce(&mut Credentials)) {
         let path = AuthDir::of(&self.ledger.data()).credentials();
         let mut file = Credentials::read(&path).unwrap();
         change(&mut file);

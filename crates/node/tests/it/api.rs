@@ -319,7 +319,8 @@ fn refused_signatures(ledger: &TestLedger) -> Vec<RefusalCase> {
     let flipped = |signed: &mut SignedTransaction| signed.signatures[0].signature[9] ^= 4;
     let changed = |signed: &mut SignedTransaction| signed.body.salt ^= 1;
     let unsigned = |signed: &mut SignedTransaction| signed.signatures.clear();
-    let twice = |signed: &mut SignedTransaction| signed.signatures = vec![signed.signatures[0]; 2];
+    let twice =
+        |signed: &mut SignedTransaction| signed.signatures = vec![signed.signatures[0].clone(); 2];
     let other_key = |signed: &mut SignedTransaction| signed.signatures[0].key = 1;
     vec![
         (until(0), R::Expired, 422, field),
@@ -634,7 +635,9 @@ fn proofs_of_a_busy_wallet_always_verify() {
             assert_eq!(states.len(), 2);
             assert!(states[0].version >= version);
             version = states[0].version;
-            let text = client.proof_of_state(wallet, VSM, Some(1 + version / 2)).expect("a proof");
+            // A fixed depth: otherwise slow rounds let the history grow, which slows the next.
+            let earlier = version.saturating_sub(100).max(1);
+            let text = client.proof_of_state(wallet, VSM, Some(earlier)).expect("a proof");
             assert!(matches!(proven(&ledger, &text), Fact::Version { .. } | Fact::State { .. }));
             let absent = client.proof_of_wallet(WalletId([round + 1; 16])).expect("a proof");
             assert!(matches!(proven(&ledger, &absent), Fact::Absence { .. }));
@@ -685,16 +688,22 @@ fn every_kind_of_proof_verifies_from_the_genesis_alone() {
     stop(node);
 }
 
+/// The ledger that is registered as the zone `peer`.
+const PEER_CHAIN: kanjo_types::ChainId = kanjo_types::ChainId(kanjo_types::Hash([7; 32]));
+
 /// Fills in the parameters of an OpenAPI path.
 fn example_path(path: &str, ledger: &TestLedger, payment: &SignedTransaction) -> String {
     let id = match path {
         _ if path.contains("/wallets/") => ledger.wallets[0].to_string(),
         _ if path.contains("/users/") => ledger.users[0].to_string(),
         _ if path.contains("/tokens/") => "1".to_owned(),
+        _ if path.contains("/orders/") => kanjo_types::OrderId([1; 16]).to_string(),
         _ => payment.body.id().to_string(),
     };
     let filled = path.replace("{id}", &id).replace("{token}", "1").replace("{height}", "1");
-    let filled = filled.replace("{epoch}", "0");
+    let client = kanjo_types::ClientId::derive(ledger.chain, PEER_CHAIN).to_string();
+    let filled =
+        filled.replace("{epoch}", "0").replace("{zone}", "peer").replace("{client}", &client);
     if path.ends_with("/records/{table}") {
         return filled.replace("{table}", "actions") + "?of=1";
     }
@@ -704,6 +713,8 @@ fn example_path(path: &str, ledger: &TestLedger, payment: &SignedTransaction) ->
     let query = match path {
         _ if path.ends_with("/transactions") => format!("?ids={id}"),
         _ if path.ends_with("/payments") => format!("?external_id=1&namespace={}", ledger.users[0]),
+        "/v1/journal" => "?reference=tea".to_owned(),
+        _ if path.ends_with("/evidence") => "?packets=0-0".to_owned(),
         _ if path.ends_with("/time-zones") => "?name=UTC".to_owned(),
         _ if path.ends_with("/extends") => "?from=0&to=1".to_owned(),
         _ if path.ends_with("/ranges") => {
@@ -747,6 +758,10 @@ fn the_openapi_document_and_the_router_agree() {
     let payment = ledger.draft(0).operations([ledger.transfer(0, 1, 1)]).idempotency_key("first");
     let payment = payment.sign(&key(0)).expect("a transaction");
     client.submit(&payment).expect("final");
+    let members = kanjo_types::Membership::from_genesis(&ledger.genesis);
+    let trust = kanjo_types::zone::client::ClientTrust::new(&members, 0);
+    let zone = ledger.draft(0).operation(kanjo_client::zones::register("peer", PEER_CHAIN, trust));
+    client.submit(&zone.sign(&key(0)).expect("a transaction")).expect("final");
     let document = get(address, "/v1/openapi.json");
     assert_eq!(document.status, 200);
     let document = document.json();
@@ -773,7 +788,9 @@ fn the_openapi_document_and_the_router_agree() {
         }
         if item.get("get").is_some() {
             let path = example_path(path, &ledger, &payment);
-            assert_eq!(status_of(address, key.expose(), &path), 200, "{path}");
+            // An order needs a second ledger, as in the tests of zones.
+            let expected = if path.contains("/orders/") { 404 } else { 200 };
+            assert_eq!(status_of(address, key.expose(), &path), expected, "{path}");
         } else {
             let bearer = format!("Bearer {}", key.expose());
             let answer = request(address, "GET", path, &[("authorization", &bearer)], &[]);
@@ -781,7 +798,8 @@ fn the_openapi_document_and_the_router_agree() {
         }
     }
     // Every route of the router is in the document.
-    let source = include_str!("../../src/http/mod.rs");
+    let shared = include_str!("../../../api/gateway/src/access.rs");
+    let source = [include_str!("../../src/http/mod.rs"), shared].concat();
     let routes = source.split(".route(\"").skip(1).filter_map(|rest| rest.split('"').next());
     let mut served = 0;
     for route in routes {
@@ -1144,9 +1162,11 @@ fn shared_accounts_need_their_threshold_in_order() {
         let draft = kanjo_client::TransactionBuilder::new(ledger.chain, user);
         let body = draft.operation(transfer(wallet, ledger.wallets[1], 7)).body().expect("a body");
         let id = body.id().0;
-        let sign = |position: &u8| kanjo_types::KeySignature {
-            key: *position,
-            signature: secrets[usize::from(*position).min(2)].sign(&id),
+        let sign = |position: &u8| {
+            kanjo_types::KeySignature::new(
+                *position,
+                secrets[usize::from(*position).min(2)].sign(&id),
+            )
         };
         SignedTransaction { signatures: positions.iter().map(sign).collect(), body }
     };

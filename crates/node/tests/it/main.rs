@@ -7,6 +7,7 @@
 
 mod access;
 mod accounts;
+mod admin;
 mod api;
 mod archive;
 mod audit;
@@ -27,7 +28,10 @@ mod integrity;
 mod journal;
 mod money;
 mod overload;
+mod passkeys;
 mod quotas;
 mod records;
 mod slow_lane;
+mod statistics;
 mod timers;
+mod zones;

@@ -280,7 +280,7 @@ fn a_party_created_or_rotated_in_the_same_request_is_checked_at_execution() {
         ];
         let body = ledger.draft(0).at(NOON).operations(operations).body().expect("a body");
         let id = body.id().0;
-        let sign = |position, seed| KeySignature { key: position, signature: key(seed).sign(&id) };
+        let sign = |position, seed| KeySignature::new(position, key(seed).sign(&id));
         SignedTransaction { signatures: vec![sign(0, 0), sign(1, with)], body }
     };
     let by_newcomer = |with: u64, operation| {

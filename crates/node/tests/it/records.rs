@@ -195,12 +195,14 @@ fn rows_of_every_table_can_be_read_traced_listed_and_proven() {
     let sample_keys = sample_keys(&ledger, &rows);
     // The remaining tables are tested elsewhere: memberships in `cluster_api`, user tables and
     // netting limits in the ledger's tests, nettings in the terminal's, quotas and suspensions in
-    // `quotas`, and the last four in `accounts` and `idempotency`.
+    // `quotas`, the next four in `accounts` and `idempotency`, and the last seven in `zones`.
     let mut tables: Vec<_> = sample_keys.iter().map(|(table, _, _)| *table).collect();
     tables.extend([Table::Memberships, Table::Relations, Table::Rows]);
     tables.extend([Table::Nettings, Table::NettingAccounts, Table::NettingLimits]);
     tables.extend([Table::Quotas, Table::Suspensions]);
     tables.extend([Table::Labels, Table::ExternalIds, Table::Refunds, Table::Closures]);
+    tables.extend([Table::ZoneClients, Table::ZonePackets, Table::ZoneReceipts]);
+    tables.extend([Table::ZonePermits, Table::Bindings, Table::MirrorTokens, Table::Mirrors]);
     assert_eq!(tables, Table::ALL);
     for (table, text, key) in &sample_keys {
         let table_name = name(*table);

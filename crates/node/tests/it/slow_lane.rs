@@ -35,8 +35,7 @@ impl Committee {
             kanjo_client::TransactionBuilder::new(ledger.chain, self.user).operation(operation);
         let body = draft.body().expect("a body");
         let id = body.id().0;
-        let sign =
-            |(key, secret): (u8, &SecretKey)| KeySignature { key, signature: secret.sign(&id) };
+        let sign = |(key, secret): (u8, &SecretKey)| KeySignature::new(key, secret.sign(&id));
         let signatures = (0u8..).zip(&self.keys).map(sign).collect();
         SignedTransaction { body, signatures }
     }

@@ -1,13 +1,21 @@
 //! Exact decimal amounts, as files state them before their currency is known.
 
 use kanjo_types::Amount;
+use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::str::FromStr;
 
 const PLACES: u8 = 18;
 
-/// A non-negative amount with at most 18 decimal places.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+/// A non-negative amount with at most 18 decimal places. Its JSON form is a string.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub struct Decimal(u128);
+
+/// A text is not a [`Decimal`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("expected an amount such as 1500 or 1500.25, with at most 20 digits before the point")]
+pub struct ParseDecimalError;
 
 impl Decimal {
     /// Parses an unsigned `xs:decimal`, such as `1500`, `1500.00` or `.5`.
@@ -45,5 +53,27 @@ impl Decimal {
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(Amount(self.0).to_decimal(PLACES).trim_end_matches('0').trim_end_matches('.'))
+    }
+}
+
+impl FromStr for Decimal {
+    type Err = ParseDecimalError;
+
+    fn from_str(text: &str) -> Result<Self, ParseDecimalError> {
+        Self::parse(text).ok_or(ParseDecimalError)
+    }
+}
+
+impl TryFrom<String> for Decimal {
+    type Error = ParseDecimalError;
+
+    fn try_from(text: String) -> Result<Self, ParseDecimalError> {
+        text.parse()
+    }
+}
+
+impl From<Decimal> for String {
+    fn from(amount: Decimal) -> Self {
+        amount.to_string()
     }
 }

@@ -21,6 +21,26 @@ pub struct Problem<F = Fault> {
     pub fault: F,
 }
 
+impl From<Problem> for Vec<Problem> {
+    fn from(problem: Problem) -> Self {
+        vec![problem]
+    }
+}
+
+/// Collects all values, or else the problems of all results.
+pub(crate) fn collect_all<T>(
+    results: impl IntoIterator<Item = Result<T, impl Into<Vec<Problem>>>>,
+) -> Result<Vec<T>, Vec<Problem>> {
+    let (mut values, mut problems) = (Vec::new(), Vec::new());
+    for result in results {
+        match result {
+            Ok(value) => values.push(value),
+            Err(more) => problems.extend(more.into()),
+        }
+    }
+    if problems.is_empty() { Ok(values) } else { Err(problems) }
+}
+
 /// The reason a file, or a payment in it, cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
@@ -44,6 +64,9 @@ pub enum Fault {
         /// What the file holds.
         found: String,
     },
+    /// A header follows its message, and could be taken for that of the next one, or has lost it.
+    #[error("no message follows this AppHdr: put each header before its Document")]
+    LoneHeader,
     /// The file holds no payment.
     #[error("there are no payments")]
     Empty,

@@ -27,7 +27,7 @@ mod text;
 mod xml;
 pub mod zengin;
 
-pub use decimal::Decimal;
+pub use decimal::{Decimal, ParseDecimalError};
 pub use error::{Fault, Problem, WriteError, excerpt};
 
 /// Maximum size of a file that is read, in bytes.

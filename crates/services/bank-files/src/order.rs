@@ -39,6 +39,8 @@ pub struct Transfer {
 /// The transfers from one account on one date.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
+    /// The line on which it starts, or the header record of a Zengin file.
+    pub line: usize,
     /// `PmtInfId`, or the client code of a Zengin file.
     pub id: String,
     /// The payer.

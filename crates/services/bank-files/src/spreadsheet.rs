@@ -122,9 +122,22 @@ fn payment(
     if row.len() > columns.len() || columns.iter().zip(row).any(is_stray) {
         return Err(Fault::Cells);
     }
+    // A row may omit its last cells, so the shift can also end in a note.
+    let cells = || columns.iter().zip(row);
+    let is_split = |((first, head), (second, tail)): ((&Column, &str), (&Column, &str))| {
+        let group = tail.split_once('.').map_or(tail, |(whole, _)| whole);
+        let is_group = group.len() == 3 && text::number::<u16>(group).is_some();
+        (*first, *second) == (Column::Amount, Column::Note) && is_first_group(head) && is_group
+    };
+    if locale.delimiter == b','
+        && let Some(((_, head), (_, tail))) = cells().zip(cells().skip(1)).find(|it| is_split(*it))
+    {
+        let expected = "in quotes, or followed by a note that is not three digits";
+        return Err(Fault::value("the amount", &format!("{head},{tail}"), expected));
+    }
     let cell = |wanted: Column| {
         let found = columns.iter().zip(row).find(|(column, _)| **column == wanted);
-        found.map(|(_, cell)| unescape(cell)).filter(|cell| !cell.is_empty())
+        found.map(|(_, cell)| cell).filter(|cell| !cell.is_empty())
     };
     let required = |column, name: &str| cell(column).ok_or_else(|| Fault::Missing(name.to_owned()));
     if cell(Column::Settled).is_some_and(|settled| !settled.eq_ignore_ascii_case("false")) {
@@ -138,20 +151,23 @@ fn payment(
         (code, sign) => code.or(sign.map(str::to_owned)),
     };
     let date = |cell| text::date(cell).ok_or_else(|| Fault::value("the date", cell, "YYYY-MM-DD"));
-    let from = cell(Column::From).map(str::to_owned);
+    let from = cell(Column::From).map(unescape);
     Ok(Payment {
         line,
-        route: Route::Names { from, to: required(Column::To, "payee")?.to_owned() },
+        route: Route::Names { from, to: unescape(required(Column::To, "payee")?) },
         amount,
         currency,
-        reference: required(Column::Reference, "reference")?.to_owned(),
+        reference: unescape(required(Column::Reference, "reference")?),
         date: cell(Column::Date).map(date).transpose()?,
     })
 }
 
 /// Reverses [`escape_formula`], so that an exported payment keeps its identity.
-fn unescape(cell: &str) -> &str {
-    cell.strip_prefix('\'').filter(|rest| escape_formula(rest) == cell).unwrap_or(cell)
+fn unescape(cell: &str) -> String {
+    let parts = cell.split_inclusive(';');
+    parts
+        .map(|it| it.strip_prefix('\'').filter(|rest| escape_formula(rest) == it).unwrap_or(it))
+        .collect()
 }
 
 /// What is known about the way in which a file writes numbers.

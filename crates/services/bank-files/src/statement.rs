@@ -22,6 +22,13 @@ impl<'a> BankStatement<'a> {
         if statement.next_cursor.is_some() {
             return Err(WriteError::Incomplete);
         }
+        // Its balances would be dated on a day on which they can be different.
+        let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default();
+        if let Some(from) = &statement.from
+            && statement.from_ms > now_ms.max(as_of_ms)
+        {
+            return Err(WriteError::value("date", from, "periods that have begun"));
+        }
         let unknown = |_| WriteError::value("time zone", &statement.time_zone, "IANA names");
         let zone = Period::parse(None, None, Some(&statement.time_zone)).map_err(unknown)?.zone;
         let is_shown = |entry: &&JournalEntry| entry.account == AccountKind::Balance;

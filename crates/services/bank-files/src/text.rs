@@ -19,6 +19,10 @@ pub(crate) fn check_size(bytes: &[u8]) -> Result<(), Problem> {
 /// neither XML nor UTF-8 is Shift_JIS, as Japanese spreadsheets write it.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Problem> {
     check_size(bytes)?;
+    if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
+        let found = "a workbook or an archive: save it as CSV, or unpack it".to_owned();
+        return Err(Fault::MessageType { expected: "a text file", found }.at(1));
+    }
     let (encoding, start) = match Encoding::for_bom(bytes) {
         Some(found) => found,
         None if bytes.trim_ascii_start().starts_with(b"<") => (declared_encoding(bytes)?, 0),

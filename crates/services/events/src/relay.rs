@@ -2,7 +2,7 @@
 
 use crate::cursor::{Cursor, CursorFile};
 use crate::error::{Failure, random};
-use crate::metrics::{self, Metrics};
+use crate::metrics::Metrics;
 use crate::outbox::Outbox;
 use crate::{Destination, RelayError, Selection};
 use kanjo_api::PAGE_MAX;
@@ -103,7 +103,9 @@ impl Relay {
     pub async fn run(mut self, stop: impl Future<Output = ()>) -> Result<Cursor, RelayError> {
         let mut tasks = tokio::task::JoinSet::new();
         if let Some(listener) = self.listener.take() {
-            tasks.spawn(metrics::server(listener, self.metrics.clone())?);
+            let server = kanjo_http::monitor::server(listener, self.metrics.clone());
+            let failed = |source| RelayError::System { action: "serve metrics", source };
+            tasks.spawn(server.map_err(failed)?);
         }
         let (mut stop, mut wait) = (pin!(stop), None);
         loop {

@@ -8,6 +8,7 @@
 //! DIR/auth/                  credentials, certificate and request logs, as for a node
 //! ```
 
+pub use kanjo_auth::client_of;
 use kanjo_auth::files::{FileVersion, read_private, write_private};
 use kanjo_auth::{AuthDir, AuthError};
 use kanjo_custody::Limits;
@@ -44,13 +45,6 @@ impl Settings {
     pub fn limits_of(&self, client: &str) -> Limits {
         self.limits.get(client).or_else(|| self.limits.get(ANY_CLIENT)).cloned().unwrap_or_default()
     }
-}
-
-/// Returns the client to which a credential belongs: its name up to the first `@`. Idempotency keys
-/// and limits belong to the client, so both outlast the rotation from `shop` to `shop@2`.
-#[must_use]
-pub fn client_of(credential: &str) -> &str {
-    credential.split_once('@').map_or(credential, |(client, _)| client)
 }
 
 /// The directory of a Wallets Manager.

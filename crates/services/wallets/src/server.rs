@@ -6,25 +6,18 @@ use crate::manager::Manager;
 use kanjo_auth::{AccessConfig, AuthError, Gate};
 use kanjo_client::Client;
 use kanjo_custody::SigningKey;
+use kanjo_gateway::HttpService;
 use kanjo_limits::{Limiter, Limits, raise_descriptor_limit};
 use kanjo_proof::TrustPolicy;
 use kanjo_types::UserId;
 use std::fs::{File, TryLockError};
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::runtime::Runtime;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 /// The port on which a Wallets Manager listens by default.
 pub const PORT_DEFAULT: u16 = 8490;
-/// Maximum number of requests that wait for the ledger at a time, each on a thread.
-const THREADS_MAX: usize = 512;
-/// How long shutdown waits for those threads, after the connections have closed.
-const STOP_GRACE: Duration = Duration::from_secs(1);
 
 /// Configuration of a Wallets Manager.
 #[derive(Debug)]
@@ -65,11 +58,8 @@ pub enum StartError {
 /// A running Wallets Manager. Dropping it lets requests in flight finish, and stops it.
 #[derive(Debug)]
 pub struct Server {
-    address: SocketAddr,
+    service: HttpService,
     user: UserId,
-    gate: Arc<Gate>,
-    stop: watch::Sender<bool>,
-    serving: Option<(Runtime, JoinHandle<()>)>,
     _lock: File,
 }
 
@@ -96,41 +86,19 @@ impl Server {
         let manager = Manager::open(directory, key, client, policy)?;
         let user = manager.user;
         let router = http::router(manager, gate.clone(), limiter.clone());
-
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .thread_name("kanjo-wallets")
-            .max_blocking_threads(THREADS_MAX)
-            .enable_all()
-            .build()?;
-        listener.set_nonblocking(true)?;
-        let listener = runtime.block_on(async { tokio::net::TcpListener::from_std(listener) })?;
-        let (stop, stopped) = watch::channel(false);
-        let serve =
-            kanjo_gateway::serve_connections(listener, router, gate.clone(), limiter, stopped);
-        let task = runtime.spawn(serve);
-        Ok(Self { address, user, gate, stop, serving: Some((runtime, task)), _lock: lock })
+        let service = HttpService::start("kanjo-wallets", listener, router, gate, limiter)?;
+        Ok(Self { service, user, _lock: lock })
     }
 
     /// Returns the URL of the API.
     #[must_use]
     pub fn url(&self) -> String {
-        format!("{}://{}", self.gate.scheme(), self.address)
+        self.service.url()
     }
 
     /// Returns the manager's own user, which is the author of all its transactions.
     #[must_use]
     pub fn user(&self) -> UserId {
         self.user
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.stop.send_replace(true);
-        if let Some((runtime, task)) = self.serving.take() {
-            let _ = runtime.block_on(task);
-            runtime.shutdown_timeout(STOP_GRACE);
-        }
-        self.gate.close();
     }
 }

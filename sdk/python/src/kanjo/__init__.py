@@ -17,9 +17,11 @@ from .errors import (
 from .keys import Key, Signer, shared_access
 from .money import Balance, Token
 from .operations import Leg
+from .passkey import verify_assertion
 from .proof import ProvenStatement, VerifiedProof, verify_proof
 from .transaction import Receipt, Transaction
 from .webhooks import verify_webhook
+from .zone import OrderReturnedError, Zone
 
 __all__ = [
     "Account",
@@ -31,6 +33,7 @@ __all__ = [
     "KanjoError",
     "Key",
     "Leg",
+    "OrderReturnedError",
     "OutcomeUnknownError",
     "ProofError",
     "ProvenStatement",
@@ -43,11 +46,13 @@ __all__ = [
     "UnreachableError",
     "VerifiedProof",
     "WebhookError",
+    "Zone",
     "codec",
     "ids",
     "read_genesis",
     "shared_access",
     "types",
+    "verify_assertion",
     "verify_proof",
     "verify_webhook",
 ]

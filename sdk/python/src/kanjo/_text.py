@@ -8,7 +8,7 @@ from bech32 import CHARSET, bech32_hrp_expand, bech32_polymod, convertbits
 # BIP 350: bech32m is bech32 with another constant in the checksum.
 _BECH32M = 0x2BC830A3
 _HEX = re.compile("[0-9a-fA-F]*")
-_KEY_KINDS = {"ed25519": 0, "p256": 1, "secp256k1": 2}
+_KEY_KINDS = {"ed25519": 0, "p256": 1, "secp256k1": 2, "passkey": 3}
 
 
 def parse_hex(text: str, length: int | None = None) -> bytes:
@@ -47,5 +47,6 @@ def parse_key(text: str) -> bytes:
     """Returns the binary form of a public key, by which keys are sorted."""
     kind, _, digits = text.partition(":")
     if kind not in _KEY_KINDS:
-        raise ValueError("a public key starts with ed25519:, p256: or secp256k1:")
-    return bytes([_KEY_KINDS[kind]]) + parse_hex(digits, 32 if kind == "ed25519" else 33)
+        raise ValueError("a public key starts with ed25519:, p256:, secp256k1: or passkey:")
+    length = 33 if kind in ("p256", "secp256k1") else 32
+    return bytes([_KEY_KINDS[kind]]) + parse_hex(digits, length)

@@ -52,7 +52,7 @@ class Account(Operations[Receipt]):
         if len(self._signers) < threshold:
             raise InvalidArgumentError(f"the signers must hold {threshold} of the user's keys")
         self._key_count = len(keys)
-        self.kanjo = kanjo
+        self.kanjo, self.access = kanjo, access
         self.user = (
             ids.user_id(kanjo.chain, access) if user is None else codec.from_json("UserId", user)
         )

@@ -43,3 +43,15 @@ def item_id(prefix: str, transaction: t.TransactionId, operation: int, part: int
     numbers = to_bytes(operation, "u32") + to_bytes(part, "u32")
     raw = digest("kanjo/item/1", to_bytes(transaction, "Hash"), prefix.encode(), numbers)
     return format_id(prefix, raw[:16])
+
+
+def client_id(host: t.ChainId, peer: t.ChainId) -> t.ClientId:
+    """Returns the id of the light client that the ledger `host` keeps of the ledger `peer`."""
+    raw = digest("kanjo/item/1", to_bytes(host, "Hash"), b"zone client", to_bytes(peer, "Hash"))
+    return format_id("kjz", raw[:16])
+
+
+def mirror_user(financial: t.ChainId, user: t.UserId) -> t.UserId:
+    """Returns the id that a user of the `financial` zone has in every business zone."""
+    raw = digest("kanjo/mirror/1", to_bytes(financial, "Hash"), to_bytes(user, "UserId"))
+    return format_id("kju", raw[:16])

@@ -50,7 +50,7 @@ class LabelOptions(Options, total=False):
 
 @dataclass(frozen=True, kw_only=True)
 class Leg:
-    """One payment of a bundle."""
+    """One payment of a bundle, or the goods of an order."""
 
     from_: t.WalletId
     to: t.WalletId
@@ -85,6 +85,10 @@ class Operations(ABC, Generic[R]):
     def _units(self, amount: Amount, token: TokenRef) -> tuple[t.TokenId, t.Amount]:
         found = self.kanjo.token(token)
         return found.id, found.to_units(amount)
+
+    def _leg(self, leg: Leg) -> t.Leg:
+        token, units = self._units(leg.amount, leg.token)
+        return t.Leg(token=token, from_=leg.from_, to=leg.to, amount=units, reference=leg.reference)
 
     def create_wallet(
         self, *, number: int, owner: t.UserId | None = None, **options: Unpack[LabelOptions]
@@ -264,17 +268,10 @@ class Operations(ABC, Generic[R]):
         **options: Unpack[Options],
     ) -> R:
         """Proposes an atomic exchange, which is paid when all the other `parties` have agreed."""
-
-        def convert(leg: Leg) -> t.Leg:
-            token, units = self._units(leg.amount, leg.token)
-            return t.Leg(
-                token=token, from_=leg.from_, to=leg.to, amount=units, reference=leg.reference
-            )
-
         operation = t.OperationProposeBundle(
             parties=sorted_users(set(parties) - {self.user}),
             conditions=tuple(conditions),
-            legs=tuple(map(convert, legs)),
+            legs=tuple(map(self._leg, legs)),
             expires_ms=milliseconds(expires_at),
         )
         return self.add(operation, **options)

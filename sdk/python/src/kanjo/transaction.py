@@ -14,6 +14,7 @@ _ITEMS: dict[type, tuple[t.ItemKind, str]] = {
     t.OperationProposeBundle: ("bundle", "kjb"),
     t.OperationSchedule: ("schedule", "kjs"),
     t.OperationAction: ("action", "kja"),
+    t.ZoneOperationOrder: ("order", "kjo"),
 }
 
 
@@ -67,6 +68,11 @@ class Receipt:
         return self._created("bundle")
 
     @property
+    def order_id(self) -> t.OrderId:
+        """The id of the only order that the transaction placed in a business zone."""
+        return self._created("order")
+
+    @property
     def wallet_id(self) -> t.WalletId:
         """The id of the only wallet that the transaction created."""
         return self._created("wallet")
@@ -75,7 +81,8 @@ class Receipt:
 def created_items(body: t.TransactionBody, recorded_id: t.TransactionId) -> tuple[t.Created, ...]:
     """Returns what the operations create in the transaction `recorded_id`."""
     created = []
-    for index, operation in enumerate(body.operations):
+    for index, outer in enumerate(body.operations):
+        operation = outer.operation if isinstance(outer, t.OperationZone) else outer
         kind: t.ItemKind
         if isinstance(operation, t.OperationCreateUser):
             kind, item = "user", ids.user_id(body.chain, operation.access, operation.number)

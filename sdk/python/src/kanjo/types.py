@@ -14,13 +14,13 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment"]  # Result of a recorded transaction.
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out"]  # Result of a recorded transaction.
 
-Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
+Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
 Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
 ChainId: TypeAlias = Hash  # The digest of a genesis. It binds everything that is signed to one ledger.
 UserId: TypeAlias = str  # The id of a user: a person or company with keys and roles. Text form `kju1…`.
-PublicKey: TypeAlias = str  # A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`.
+PublicKey: TypeAlias = str  # A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`, `passkey:<hex>`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AccessSingle:
@@ -1255,8 +1255,164 @@ class ClosureRecord:
     links: Links  # Version and hash links.
     closed: bool  # Whether the wallet is closed; `false` after a reversal has returned money to it.
     since_ms: int  # Ledger time of the change.
+ClientId: TypeAlias = str  # The id of the light client that one zone keeps of another. Text form `kjz1…`.
 
-Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord  # A version of a row of any table.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClientTrust:
+    "The point from which a client follows its peer, and what it demands of each certificate."
+    epoch: int  # The peer's epoch.
+    membership: Hash  # Hash of the record of that epoch's membership, as in a header's `membership_hash`.
+    height: int  # Only headers above this height count, whether to prove rows or to freeze the client.
+    required: Quorum  # The signers that every certificate needs, even if the peer lowers its own floor.
+    trusting_period_ms: int  # The client expires if its newest header is older than this, in milliseconds.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClientRecord:
+    "The light client of another zone, with the counters of the packets sent to it."
+    id: ClientId  # The client id.
+    links: Links  # Version and hash links.
+    name: str  # This ledger's unique name for the peer, such as `retail`.
+    peer: ChainId  # Chain id of the peer.
+    counterparty: ClientId  # The id of the peer's client of this ledger.
+    trust: ClientTrust  # What is trusted. Its epoch and membership advance with the peer's.
+    height: int  # Height of the newest verified header; the trusted height before the first.
+    header: Hash  # Hash of that header; zero before the first.
+    updated_ms: int  # The start of the trusting period: the time of that header, or of the registration or revival if that is later.
+    frozen_height: int | None = None  # The height at which the peer certified two headers, if the client is frozen.
+    slots: int  # Maximum number of packets in flight to the peer.
+    slots_used: int  # All slots that have ever held a packet are below this number.
+    next_slot: int  # The slot that the next packet tries first.
+    next_sequence: int  # The sequence of the next packet, starting at 1.
+    in_flight: int  # Number of packets sent and neither acknowledged nor timed out.
+    received: int  # Number of packets received from the peer.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Payload:
+    "What one application sends to another."
+    source_port: str  # The sending application.
+    destination_port: str  # The receiving application.
+    version: str  # The version of the application's protocol.
+    encoding: str  # The encoding of `value`, as a media type.
+    value: bytes  # The application's data. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Packet:
+    "An IBC v2 packet with one payload."
+    sequence: int  # The packet's number among those of its source client, starting at 1.
+    source_client: ClientId  # The sender's client of the receiver.
+    destination_client: ClientId  # The receiver's client of the sender.
+    timeout_s: int  # The receiver's ledger time from which the packet can no longer be received, in seconds since 1970-01-01 UTC.
+    payload: Payload  # The content.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Acknowledgement:
+    "The receiving application's answer to a packet."
+    result: ResultCode  # `ok`, or the reason why the packet was refused and had no effect.
+    value: bytes  # The application's data, or the universal error acknowledgement if the packet was refused. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PacketStatusAcknowledged:
+    "The receiver executed or refused the packet."
+    value: Acknowledgement
+
+PacketStatus: TypeAlias = Literal["in_flight", "timed_out"] | PacketStatusAcknowledged  # The status of a packet on its sender.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PacketRecord:
+    "The latest packet in one of a sender's slots."
+    packet: Packet  # The packet.
+    slot: int  # The slot, among those of the packet's source client.
+    links: Links  # Version and hash links.
+    commitment: Hash  # The IBC v2 commitment to the packet.
+    sender: UserId  # The user whose quota the packet uses while it is in flight; the zero id for nobody.
+    context: bytes  # What the sending application needs to finish the packet, such as an order's goods. It is not part of the packet. JSON form: hexadecimal digits.
+    sent_height: int  # Height of the block that sent the packet.
+    sent_ms: int  # Ledger time of that block.
+    finished_height: int | None = None  # Height of the block that finished the packet.
+    status: PacketStatus  # The current status.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PacketReceipt:
+    "The latest packet that was received from one of a peer's slots, with its acknowledgement."
+    packet: Packet  # The packet. Its payload is empty if the result is `invalid_packet`.
+    slot: int  # The sender's slot.
+    links: Links  # Version and hash links.
+    acknowledgement: Acknowledgement  # The application's answer.
+    commitment: Hash  # The IBC v2 commitment to the acknowledgement.
+    received_height: int  # Height of the block that received the packet.
+    received_ms: int  # Ledger time of that block.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZonePermitRecord:
+    "An issuer's permission to use its token in a business zone. A row of the financial zone."
+    client: ClientId  # The client of the business zone.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    allowed: bool  # Whether holders may bind, charge and order. They can always recall.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneTotals:
+    "All that entered and left a zone wallet other than by its zone's orders. Both sums are modulo 2¹²⁸, so that they can never stop a recall."
+    put_in: Amount  # Charges, interest, and what reversals and claims returned.
+    taken_out: Amount  # Recalls, and what reversals and claims took.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SyncStatusDue:
+    "A sync can be sent from this ledger time on, which is zero unless the last one failed."
+    value: int
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SyncStatusSent:
+    "The packet with this sequence is in flight."
+    value: int
+
+SyncStatus: TypeAlias = Literal["synced"] | SyncStatusDue | SyncStatusSent  # How far a business zone is informed of a binding's latest change.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BindingRecord:
+    "A zone wallet in one token. A row of the financial zone."
+    client: ClientId  # The client of the business zone.
+    owner: UserId  # The owner of both wallets.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    wallet: WalletId  # The zone wallet.
+    home: WalletId  # The wallet that charges come from and recalls go to. Its freezes, claims, approval and limits also govern the zone wallet.
+    totals: ZoneTotals  # The totals that a sync reports.
+    status: SyncStatus  # How far the business zone is informed.
+    failures: int  # Number of consecutive syncs that failed.
+    error: ResultCode | None = None  # Why the last of them failed.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MirrorTokenRecord:
+    "Marks a token as the mirror of a financial zone's token. A row of the business zone."
+    token: TokenId  # The mirror token.
+    links: Links  # Version and hash links.
+    client: ClientId  # The client of the financial zone.
+    origin: TokenId  # The token's id in the financial zone.
+    wallets: int  # Number of mirror wallets in this token.
+    wallets_max: int  # The limit on `wallets`, which bounds the memory that the financial zone can claim.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MirrorBalance:
+    "What a business zone knows of one binding."
+    token: TokenId  # The mirror token.
+    origin: TokenId  # The token's id in the financial zone.
+    sequence: int  # The sequence of the newest sync that was applied.
+    totals: ZoneTotals  # The totals of that sync.
+    shortfall: Amount  # What was taken out in the financial zone but was not in the mirror wallet's balance. The next money to arrive covers it, so if it is positive, the balance is zero.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MirrorRecord:
+    "A mirror user. A row of the business zone."
+    user: UserId  # The mirror user.
+    links: Links  # Version and hash links.
+    client: ClientId  # The client of the financial zone.
+    owner: UserId  # The user's id in the financial zone.
+    wallet: WalletId  # The mirror wallet.
+    suspended: bool  # Whether the user is suspended in the financial zone.
+    balances: List[MirrorBalance]  # One entry per bound token, in order of first sync.
+
+Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord  # A version of a row of any table.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReversalEvidence:
@@ -1471,6 +1627,83 @@ class LabelTargetOperation:
     value: int
 
 LabelTarget: TypeAlias = LabelTargetUser | LabelTargetWallet | LabelTargetOperation  # The target of a `label` operation.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BindingId:
+    "Identifies a binding within its zone."
+    owner: UserId  # The owner of the zone wallet.
+    token: TokenId  # The token.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PayeeUser:
+    "The zone wallet of this user in the same zone. The money stays in the zone."
+    value: UserId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PayeeWallet:
+    "An ordinary wallet. The money leaves the zone."
+    value: WalletId
+
+Payee: TypeAlias = PayeeUser | PayeeWallet  # The receiver of an order, by its id in the financial zone.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneOperationAllow:
+    "Allows or disallows a token in a business zone. Signed by the issuer."
+    client: ClientId  # The client of the business zone.
+    token: TokenId  # The token.
+    allowed: bool  # If false, holders can only recall.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneOperationBind:
+    "Binds a wallet to a zone, and opens its owner's zone wallet if necessary. Signed by the owner, who thereby lets that zone spend whatever the zone wallet holds in this token."
+    client: ClientId  # The client of the business zone.
+    token: TokenId  # The token.
+    home: WalletId  # The wallet that charges will come from and recalls will go to. It is permanent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneOperationCharge:
+    "Moves money from the home wallet to the zone wallet, without a fee. Signed by the owner."
+    client: ClientId  # The client of the business zone.
+    token: TokenId  # The token.
+    owner: UserId  # The owner of both wallets.
+    amount: Amount  # The amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneOperationRecall:
+    "Moves money back to the home wallet, without a fee or the business zone's consent. Signed by the owner."
+    client: ClientId  # The client of the business zone.
+    token: TokenId  # The token.
+    owner: UserId  # The owner of both wallets.
+    amount: Amount | None = None  # The amount; the whole balance if absent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneOperationSync:
+    "Sends a sync for each of these bindings that is due, while there are free slots. Anyone may submit this."
+    client: ClientId  # The client of the business zone.
+    bindings: List[BindingId]  # 1 … `SYNCS_MAX` bindings.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneOperationMirrorToken:
+    "Creates the mirror of a financial zone's token. If it exists with this symbol, name and number of decimals, only sets `wallets_max`. Signed by those who register clients."
+    client: ClientId  # The client of the financial zone.
+    origin: TokenId  # The token's id in the financial zone.
+    symbol: str  # Short name that is unique in this ledger.
+    name: str  # Long name.
+    decimals: int  # Decimal places, which must be those of the original.
+    wallets_max: int  # Maximum number of mirror wallets in this token.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneOperationOrder:
+    "Reserves mirror money and goods, and orders the financial zone to pay. Signed by the payer's mirror user and by the owners of the goods. The order's id is derived from the transaction and this operation."
+    token: TokenId  # The mirror token.
+    payer: UserId  # The payer, by its id in the financial zone.
+    payee: Payee  # The receiver.
+    amount: Amount  # The amount.
+    max_fee: Amount = 0  # The greatest fee that the payer accepts. It is reserved with the amount.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent in both zones.
+    goods: List[Leg] = ()  # At most `GOODS_MAX` payments in this ledger's own tokens, which are made if and only if the financial zone pays.
+
+ZoneOperation: TypeAlias = ZoneOperationAllow | ZoneOperationBind | ZoneOperationCharge | ZoneOperationRecall | ZoneOperationSync | ZoneOperationMirrorToken | ZoneOperationOrder  # An operation on zone money. `mirror_token` and `order` are for a business zone, the others for the financial zone.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationCreateUser:
@@ -1810,7 +2043,38 @@ class OperationRefund:
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
     evidence: bytes  # Inclusion proof of the payment, as a node serves it. JSON form: hexadecimal digits.
 
-Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabelVariant | OperationCloseWallet | OperationRefund  # One operation of a transaction.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRegisterZone:
+    "Creates the light client of another zone, whose id follows from the two chain ids. Signed by as many governors as the genesis requires, or by an operator if there are no governors."
+    name: str  # A unique name of 1 to 32 characters of `a`-`z`, `0`-`9` and `-`, starting with a letter.
+    peer: ChainId  # Chain id of the other zone.
+    trust: ClientTrust  # The point from which the client follows it.
+    slots: int | None = None  # Maximum number of packets in flight to it: 1 … 65,536, which is the default.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationReviveZone:
+    "Replaces what a client trusts, and makes it active if it is frozen or expired. Its packets are unaffected. Signed like `register_zone`."
+    client: ClientId  # The client.
+    trust: ClientTrust  # The point from which it follows its peer from now on.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRelayPackets:
+    "Advances a client, and receives, acknowledges or times out the packets that the evidence decides. Anyone may submit this, as the first operation of a transaction."
+    client: ClientId  # The client of the zone that the evidence is from.
+    evidence: bytes  # An encoded `PacketEvidence`. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationReportMisbehaviour:
+    "Freezes a client whose peer has certified two headers of one height. Anyone may submit this, as the first operation of a transaction."
+    client: ClientId  # The client.
+    evidence: bytes  # An encoded `Misbehaviour`. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationZone:
+    "Binds, charges, recalls or pays money in zones (`docs/concepts/zones.md`)."
+    operation: ZoneOperation  # The operation.
+
+Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabelVariant | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone  # One operation of a transaction.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TransactionBody:
@@ -1824,9 +2088,17 @@ class TransactionBody:
     idempotency_key: str | None = None  # 1 to 128 visible ASCII characters. Within the idempotency window, the ledger records only the first of the author's transactions that have this key.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class Assertion:
+    "What a passkey has signed, and its public key."
+    point: bytes  # The credential's P-256 key, as a compressed SEC1 point. JSON form: 66 hexadecimal digits.
+    authenticator_data: bytes  # The authenticator data: 37 … 256 bytes. JSON form: hexadecimal.
+    client_data: bytes  # The client data, exactly as the browser serialised it: at most 1,024 bytes. JSON form: hexadecimal.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class KeySignature:
     "A signature over a transaction id by the key at index `key` of the author's `Access`."
     key: int  # Zero-based index of the key.
+    assertion: Assertion | None = None  # What the authenticator signed, if the key is a passkey.
     signature: bytes  # 64 bytes: Ed25519 `R ‖ s`, or ECDSA `r ‖ s` with low `s`. JSON form: 128 hexadecimal digits.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1927,7 +2199,7 @@ class MembershipProof:
     path: List[Hash]  # RFC 6962 path to the receipt's rows root, lowest first.
     receipt: ProvenReceipt  # Receipt of the transaction that created the row.
 
-Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures"]  # A table of the ledger that has a state tree.
+Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors"]  # A table of the ledger that has a state tree.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StatePath:
@@ -2078,7 +2350,7 @@ class RangesProof:
 
 StatementAnchor: TypeAlias = StateProof | AbsenceProof | VersionProof  # The proof of the last version in a `StatementProof`.
 
-PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out"]  # The rule by which money moved.
+PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync"]  # The rule by which money moved.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AccountBalance:
@@ -2096,6 +2368,7 @@ class AccountNetting:
     value: NettingId
 
 Account: TypeAlias = Literal["issuance", "clearing"] | AccountBalance | AccountReserved | AccountNetting  # An account of the journal, in one token.
+OrderId: TypeAlias = str  # The id of a payment order in a business zone. Text form `kjo1…`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ItemPending:
@@ -2127,7 +2400,12 @@ class ItemPayment:
     "The payment that is refunded."
     value: PaymentId
 
-Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment  # The object that caused a posting.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemOrder:
+    "An order."
+    value: OrderId
+
+Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder  # The object that caused a posting.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Posting:
@@ -2316,10 +2594,11 @@ class ProblemDetails:
     detail: str  # What was wrong and what to do, for a human reader.
     code: str  # The stable error code.
     field: str | None = None  # The parameter, header or JSON field at fault.
+    position: int | None = None  # The position of the fault in an SQL statement, in characters, starting at 1.
     outcome: SubmitOutcome | None = None  # The outcome of a transaction that was recorded but failed.
     transaction_id: TransactionId | None = None  # The transaction whose outcome is unknown.
 
-ItemKind: TypeAlias = Literal["user", "wallet", "pending", "bundle", "schedule", "action"]  # The kind of a `Created` item.
+ItemKind: TypeAlias = Literal["user", "wallet", "pending", "bundle", "schedule", "action", "order"]  # The kind of a `Created` item.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Created:
@@ -2443,6 +2722,19 @@ class UserPage:
     next_cursor: str | None = None  # Pass as `cursor`, with the same filters, to get the next page; null on the last page.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class SignInView:
+    "What a phone needs to sign in."
+    genesis: Genesis  # The genesis, whose hash a session signs.
+    time_ms: int  # The node's clock, in milliseconds since 1970-01-01 UTC.
+    offers_sign_up: bool  # Whether the node registers strangers.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SignUpView:
+    "A registered user."
+    user: UserId  # The user.
+    wallet: WalletId  # Its wallet number 0.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class WalletSummary:
     "A wallet in a listing."
     id: WalletId  # Wallet id.
@@ -2549,6 +2841,67 @@ class TransactionView:
     withheld_operations: List[int] = ()  # Zero-based indexes of the operations that the client may not read. If there are any, they and the salt are missing from `transaction`, whose signatures then do not verify.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class ActivitySample:
+    "The measurements of one interval."
+    time_ms: int  # Start of the interval, in milliseconds since 1970-01-01 UTC.
+    transactions: int  # Transactions that became final on this node, including failed ones.
+    payments: int  # The payments that they made.
+    submissions: int  # Submit requests to this node that recorded a transaction.
+    finality_mean_us: int | None = None  # Their mean time from the arrival of the body until all outcomes were final, in microseconds.
+    finality_max_us: int | None = None  # The longest of these times. Both are null if there was no submission.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Activity:
+    "What a node has measured in up to 60 consecutive intervals since it started."
+    interval_s: int  # Length of each interval, in seconds.
+    samples: List[ActivitySample]  # The completed intervals, oldest first.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Holder:
+    "A wallet that holds a token."
+    wallet: WalletId  # The wallet.
+    amount: Amount  # Its balance and its reserved funds, in the token's smallest unit.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class HolderPage:
+    "A page of the holders of a token. The amounts are final, but not all of one height."
+    holders: List[Holder]  # Holders, largest first, and then by id.
+    total: int  # Number of holders on all pages.
+    next_cursor: str | None = None  # Pass as `cursor` to get the next page; null on the last page.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BlockSummary:
+    "One entry of the block list."
+    height: int  # Height.
+    time_ms: int  # Time, milliseconds since 1970-01-01 UTC.
+    producer: int  # Index of the block's proposer in the membership.
+    producer_name: str  # Name of the proposer.
+    transactions: int  # Number of transactions.
+    fees: List[TokenAmount]  # Fees by token.
+    hash: Hash  # Hash of the header.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BlockPage:
+    "A page of blocks, newest first."
+    blocks: List[BlockSummary]  # Blocks, newest first.
+    next_before: int | None = None  # Pass as `before` to get the next page; absent once the genesis is reached.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BlockView:
+    "One block."
+    hash: Hash  # Hash of the header.
+    header: Header  # The header.
+    certificate: Certificate  # The block's quorum certificate.
+    transactions: List[TransactionId]  # Ids of the block's transactions, in order; empty without the scope `read-all`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class HistoryPage:
+    "A page of versions of a row, newest first."
+    versions: List[RecordView]  # Versions, newest first.
+    next_before: int | None = None  # Version number of the last item, if earlier versions exist. Pass as `before` to get them.
+    next_cursor: str | None = None  # Pass as `cursor` to get the next page; absent once the first version is reached.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class RecordPage:
     "A page of the rows of a table that relate to a user, wallet or token, newest first."
     records: List[RecordView]  # The latest version of each row, ordered by when the row became related to the subject, newest first.
@@ -2634,6 +2987,17 @@ EventId: TypeAlias = str  # A place in the sequence of events: `HEIGHT-POSITION-
 
 EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed"]  # The type of an event.
 
+OrderStatus: TypeAlias = Literal["accepted", "settled", "refused", "delivered", "returned"]  # How far an order has got.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OrderUpdate:
+    "A change of an order's status, as an event reports it."
+    id: OrderId  # Order id.
+    client: ClientId  # This ledger's light client of the other zone.
+    status: OrderStatus  # The new status.
+    result: ResultCode | None = None  # `ok`, why the financial zone refused, or `packet_timed_out`. Absent until it is known.
+    reference: str  # Payment reference.
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Event:
     "A recorded transaction, or one part of a transaction with many journal entries."
@@ -2647,7 +3011,8 @@ class Event:
     result: ResultCode  # `ok`, or the code of the failure.
     failed_operation: int | None = None  # Zero-based index of the operation that failed.
     entries: List[JournalEntry]  # The journal entries that the client may read; with a wallet filter, those of that wallet.
-    continued: bool  # Whether the next event holds further entries of the same transaction.
+    orders: List[OrderUpdate] = ()  # The orders whose status the transaction set, as far as the client may read them; with a wallet filter, those that moved or reserved that wallet's funds.
+    continued: bool  # Whether the next event holds further entries or orders of the same transaction.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EventPage:
@@ -2670,3 +3035,298 @@ class TimeZoneView:
     "A time zone and its rule."
     name: str  # The IANA name.
     rule: str  # The POSIX TZ rule, for the `time_zone` of a schedule.
+
+RaftRole: TypeAlias = Literal["standalone", "leader", "follower", "candidate", "learner", "stopped"]  # The Raft role of a node.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecoveryView:
+    "The state of a member that cannot show that its state is current."
+    state: str  # `unfounded`, `recovering` (it waits for other members) or `catching_up`.
+    reason: str  # Why its state may not be current.
+    waiting_for: str  # The condition that it is waiting for.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Heights:
+    "The replication progress of one node."
+    certified: int  # Highest height that has a certificate.
+    committed: int | None = None  # Highest height that Raft has committed.
+    log: int | None = None  # Highest height in the local log.
+    peer_final: int | None = None  # Highest height that another member has reported as final.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AttestationView:
+    "The attestation report of a member's sentinel, as appraised by the responding node."
+    state: str  # `appraised`, `refused` or `no_response`.
+    age_ms: int  # Age of this result, in milliseconds.
+    reason: str | None = None  # The reason why the report was rejected or is missing.
+    attestor: str | None = None  # The sentinel's attestor: `software` or `tpm2`.
+    pinned: bool | None = None  # Whether this is the attestor pinned in the member's certificate.
+    counter: int | None = None  # Value of the attestor's monotonic counter.
+    highest_vote: int | None = None  # The highest height that the sentinel voted for.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NodeView:
+    "One member of the cluster."
+    number: int  # Member number; it never changes.
+    name: str  # Member name.
+    kind: MemberKind  # Executor or witness.
+    status: MemberStatus  # The member's status according to the ledger.
+    since_epoch: int  # The epoch since which the member has had this status.
+    reason: str  # The reason for the status; may be empty.
+    api: str  # URL of the member's HTTP API.
+    address: str  # `host:port` for connections from other members.
+    recovering: bool | None = None  # Whether the member reports that it is recovering. Absent if it has not answered.
+    connected: bool | None = None  # Whether the connection to this member is up. Absent for the responding node and for removed members.
+    disconnect_reason: str | None = None  # The reason why the connection is down.
+    round_trip_us: int | None = None  # Round-trip time, in microseconds.
+    height: int | None = None  # Latest final height that the member reported, at most about a second ago.
+    lag: int | None = None  # Number of blocks by which the member trails the responding node, according to the member's own report or, if the responding node is the leader, Raft's replication state.
+    verifications_per_s: int | None = None  # Signature verifications per second, from the member's own benchmark.
+    disk_free: int | None = None  # Free space on the member's data disk, in bytes.
+    on_time_permille: int | None = None  # Fraction of recent blocks for which the member voted on time, in thousandths.
+    attestation: AttestationView | None = None  # The result of this node's remote attestation of the member's sentinel.
+    binary_hash: Hash | None = None  # SHA-256 of the member's binary, as measured by its sentinel and reported by the member.
+    allowed: bool | None = None  # Whether that binary is allowed. Votes from a binary that is not allowed never count, whatever the member reports.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SentinelView:
+    "The status of a sentinel, the process that signs for a node."
+    state: str  # `none` (single-node ledger), `unknown`, `available`, `unreachable` or `refusing`.
+    reason: str | None = None  # The reason why the sentinel is not responding or refuses to sign.
+    attestor: str | None = None  # The sentinel's attestor: `software` or `tpm2`.
+    binary_hash: Hash | None = None  # SHA-256 of this node's binary, as measured by the sentinel.
+    allowed: bool | None = None  # Whether that binary is allowed.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SuspicionView:
+    "Suspected misbehaviour of another member."
+    member: int  # Number of the suspected member.
+    name: str  # Name of the suspected member.
+    age_ms: int  # Time since the observation, in milliseconds.
+    reason: str  # Description of the observation.
+
+NodeRole: TypeAlias = Literal["client", "coordination", "messaging", "worker", "persistence", "backup"]  # A service that a node provides to the cluster.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RoleView:
+    "The assignment of a role to a node."
+    role: NodeRole  # The role.
+    node: int  # Member number of the node.
+    name: str  # Name of the node.
+    reason: str  # The reason why the node was chosen.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClusterStatus:
+    "The cluster as seen by one of its nodes."
+    ledger: str  # Name of the ledger.
+    chain: ChainId  # Chain id.
+    member: int  # Member number of the responding node.
+    name: str  # Name of the responding node.
+    role: RaftRole  # Raft role of the responding node.
+    stopped: str | None = None  # The reason why Raft has stopped or stalled, if it has.
+    recovery: RecoveryView | None = None  # Present while the responding node is held back because its state may not be current.
+    not_ready: Problem | None = None  # The reason why the responding node is not ready, if it is not.
+    clock: ClockStatus  # The clocks of the responding node.
+    term: int  # Current Raft term.
+    leader: int | None = None  # Member number of the Raft leader, if known.
+    epoch: int  # Epoch of the latest membership that this node has executed.
+    epoch_height: int  # Height of the block that created this epoch.
+    quorum: int  # Number of votes that a certificate requires.
+    quorum_executors: int  # Number of those votes that must come from executors.
+    quorum_rules: QuorumRules  # The finality mode (`majority` or `byzantine`), the `floor` below which the quorum never falls, and the floor's `base`, which is null if the floor is fixed.
+    heights: Heights  # Replication progress of this node.
+    raft_voters: List[List[int]]  # Raft voters: one set, or the old and the new set during joint consensus.
+    learners: List[int]  # Raft learners: nodes that replicate the log but do not vote.
+    nodes: List[NodeView]  # All current and former members, ordered by member number.
+    sentinel: SentinelView  # Status of the sentinel, the process that signs for this node.
+    measurements: List[Measurement]  # The binaries that nodes may run. If empty, binaries are not checked.
+    suspicions: List[SuspicionView]  # Suspected misbehaviour of other members that this node has observed.
+    roles: List[RoleView]  # Role assignments, which this node computes from the telemetry of all members.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Alert:
+    "A client that a server is refusing repeatedly."
+    client: str  # The name of the client's credential, or else its address.
+    reason: str  # `authentication`, `authorization`, `bad_signature`, `limit` or `eviction`.
+    count: int  # Number of refusals since the alert was raised.
+    age_s: int  # Seconds since the alert was raised.
+    idle_s: int  # Seconds since the latest refusal.
+
+ClientStatus: TypeAlias = Literal["active", "frozen", "expired"]  # Whether a client can be used.
+
+ZoneTokenRole: TypeAlias = Literal["allowed", "disallowed", "mirror"]  # How a token is used with a zone.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneToken:
+    "A token of this ledger that is used with a zone."
+    token: TokenId  # Token id in this ledger.
+    symbol: str  # Token symbol.
+    decimals: int  # Decimal places of the token.
+    role: ZoneTokenRole  # How it is used.
+    origin: TokenId  # Token id in the financial zone.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneView:
+    "Another zone, as this ledger's light client knows it."
+    id: ClientId  # Id of the light client, which operations take as `client`.
+    name: str  # This ledger's name for the zone.
+    peer: ChainId  # Chain id of the zone.
+    status: ClientStatus  # Whether packets can be sent and received now.
+    trust: ClientTrust  # The trusted membership, and what each certificate must meet.
+    height: int  # Height of the zone's newest verified header.
+    updated_ms: int  # Start of the trusting period, in milliseconds since 1970-01-01 UTC.
+    expires_ms: int  # The time after which the client expires unless a relayer brings a newer header.
+    frozen_height: int | None = None  # The height at which the zone certified two headers, if the client is frozen.
+    slots: int  # Maximum number of packets in flight to the zone.
+    sent: int  # Number of packets ever sent to the zone.
+    in_flight: int  # Number of those that are neither acknowledged nor timed out.
+    received: int  # Number of packets ever received from the zone.
+    tokens: List[ZoneToken]  # The tokens that both ledgers share; at most 256 of each role.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneList:
+    "All zones that a ledger has registered."
+    zones: List[ZoneView]  # The zones, in order of their names.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PacketView:
+    "A packet in flight."
+    sequence: int  # The packet's number among those sent to the zone.
+    slot: int  # The slot that holds it.
+    port: str  # The receiving application: `kanjo.order` or `kanjo.sync`.
+    order: OrderId | None = None  # The order, if the packet is one.
+    sent_height: int  # Height of the block that sent it.
+    sent_ms: int  # Time of that block, in milliseconds since 1970-01-01 UTC.
+    timeout_ms: int  # The zone's ledger time from which it no longer takes the packet.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PacketPage:
+    "A page of packets in flight, in order of their slots."
+    packets: List[PacketView]  # The packets.
+    next_cursor: str | None = None  # Pass as `cursor` to get the next page; absent on the last page.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BindingView:
+    "A user's money for one zone and token: a zone wallet in the financial zone, or its mirror in the business zone."
+    owner: UserId  # The owner's id in the financial zone.
+    user: UserId  # The owner's id in this ledger.
+    wallet: WalletId  # The zone wallet or mirror wallet.
+    home: WalletId | None = None  # In the financial zone: the wallet that charges come from and recalls go to.
+    token: TokenId  # Token id in this ledger.
+    symbol: str  # Token symbol.
+    decimals: int  # Decimal places of the token.
+    balance: Amount  # Balance in the token's smallest unit.
+    reserved: Amount  # In a business zone: the amount reserved for accepted orders; not included in the balance.
+    shortfall: Amount  # In a business zone: what was recalled but could not be taken from the balance.
+    synced: bool | None = None  # In the financial zone: whether the business zone has confirmed the latest change.
+    sync_error: ResultCode | None = None  # In the financial zone: why the last attempt to inform the business zone failed.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BindingPage:
+    "A page of bindings."
+    bindings: List[BindingView]  # The bindings.
+    next_cursor: str | None = None  # Pass as `cursor` to get the next page; absent on the last page.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Order:
+    "An order as one version of a row shows it: of its packet in the business zone, or of its receipt in the financial zone. It follows from that version alone, so a proof of it proves every field."
+    id: OrderId  # Order id.
+    client: ClientId  # This ledger's light client of the other zone.
+    sequence: int  # The sequence of the order's packet.
+    status: OrderStatus  # The status in this ledger.
+    result: ResultCode | None = None  # `ok`, why the financial zone refused, or `packet_timed_out`. Absent until it is known.
+    timeout_ms: int  # The financial zone's ledger time from which it no longer takes the order.
+    payer: UserId  # The payer's id in the financial zone.
+    payee: Payee  # The receiver, by its id in the financial zone.
+    token: TokenId  # Token id in this ledger.
+    amount: Amount  # Amount in the token's smallest unit.
+    max_fee: Amount  # The greatest fee that the payer accepts.
+    fee: Amount | None = None  # The fee that the financial zone charged, once it is known to have paid.
+    reference: str  # Payment reference.
+    goods: List[Leg]  # In the business zone: the payments in its own tokens that depend on this one.
+    accepted_ms: int | None = None  # In the business zone: when it accepted the order, in milliseconds since 1970-01-01 UTC.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OrderView:
+    "An order, and the transaction that gave it its status."
+    id: OrderId  # Order id.
+    client: ClientId  # This ledger's light client of the other zone.
+    sequence: int  # The sequence of the order's packet.
+    status: OrderStatus  # The status in this ledger.
+    result: ResultCode | None = None  # `ok`, why the financial zone refused, or `packet_timed_out`. Absent until it is known.
+    timeout_ms: int  # The financial zone's ledger time from which it no longer takes the order.
+    payer: UserId  # The payer's id in the financial zone.
+    payee: Payee  # The receiver, by its id in the financial zone.
+    token: TokenId  # Token id in this ledger.
+    amount: Amount  # Amount in the token's smallest unit.
+    max_fee: Amount  # The greatest fee that the payer accepts.
+    fee: Amount | None = None  # The fee that the financial zone charged, once it is known to have paid.
+    reference: str  # Payment reference.
+    goods: List[Leg]  # In the business zone: the payments in its own tokens that depend on this one.
+    accepted_ms: int | None = None  # In the business zone: when it accepted the order, in milliseconds since 1970-01-01 UTC.
+    zone: str  # This ledger's name for the other zone.
+    symbol: str | None = None  # Token symbol; absent if a corrupt zone named a token that does not exist.
+    decimals: int  # Decimal places of the token.
+    transaction_id: TransactionId  # Id of the transaction.
+    height: int  # Height of its block.
+    time_ms: int  # Time of that block, in milliseconds since 1970-01-01 UTC.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OrderPage:
+    "A page of the orders exchanged with a zone, newest first."
+    orders: List[OrderView]  # The orders, each with its current status.
+    next_cursor: str | None = None  # Pass as `cursor` to get the next page; absent on the last page.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Identity:
+    "The client of a request, as the server knows it."
+    name: str | None = None  # The name of its credential. An anonymous client has none.
+    scopes: List[str]  # All its scopes, including those that another one implies.
+    users: List[UserId]  # The ledger users for whom it reads.
+    gateway: bool  # Whether the responding server is a gateway rather than a node.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CredentialView:
+    "A credential, without its secret."
+    name: str  # The name under which its client appears in logs and limits.
+    kind: str  # `key` or `certificate`.
+    status: str  # `active`, `expired` or `revoked`.
+    scopes: List[str]  # The granted scopes, without those that another one implies.
+    users: List[UserId]  # The ledger users for whom it reads.
+    zones: List[str]  # The names of the zones for which it reads.
+    created_ms: int  # Time of creation, in milliseconds since 1970-01-01 UTC.
+    expires_ms: int | None = None  # Time from which it is refused, if it expires.
+    revoked_ms: int | None = None  # Time at which it was revoked, if it was.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CredentialPage:
+    "A page of a server's credentials, in order of their names."
+    credentials: List[CredentialView]  # The credentials. A node's own keys are not listed.
+    admits_anonymous: bool  # Whether the server admits anonymous requests. The first credential ends that for good.
+    next_cursor: str | None = None  # The cursor of the next page, or null after the last.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CreatedKey:
+    "A new API key."
+    key: str  # The secret. The server stores only its hash, and cannot show it again.
+    credential: CredentialView  # The credential.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AuditPage:
+    "A page of a server's audit log, newest line first."
+    lines: List[str]  # The lines as they are stored, so that the client can check the hash chain. Each is a JSON object whose member `previous` is the SHA-256 of the line before it.
+    next_cursor: str | None = None  # The cursor of the next page, or null after the oldest line.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SqlColumn:
+    "A column of a query's result."
+    name: str  # Its name.
+    type: str  # Its type, as PostgreSQL names it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SqlRows:
+    "The result of a query."
+    height: int  # The final block as of which the query read.
+    columns: List[SqlColumn]  # The columns.
+    rows: List[List[str | None]]  # The rows. Each value is null or in PostgreSQL's text form, so numbers are exact.
+    truncated: bool  # Whether further rows were left out, because of `limit` or because the values reached 2 MiB.

@@ -25,6 +25,8 @@ export const idKey = (id: string) => pad(idBytes(id));
 export const tokenKey = (token: number) => pad(bigEndian(token, 4));
 export const balanceKey = (wallet: WalletId, token: number) => pad(idBytes(wallet), bigEndian(token, 4));
 
+export const guardiansKey = (user: string) => pad(idBytes(user), "01", bigEndian(encode(Role, "guardian")[0]!, 1));
+
 /** Returns the 16 bytes and the kind of something that has a label. */
 function subjectOf(subject: LabelSubject): [id: string, kind: string] {
   if ("payment" in subject) return [subject.payment.transaction.slice(0, 32), "02"];
@@ -41,11 +43,13 @@ export function locate(row: Exclude<Record, { table: "transaction" }>): [Table, 
     case "action":
     case "claim":
     case "netting":
+    case "zone_client":
       return [`${row.table}s`, idKey(row.id)];
     case "pending":
       return ["pending_payments", idKey(row.id)];
     case "quota":
     case "suspension":
+    case "mirror":
       return [`${row.table}s`, idKey(row.user)];
     case "closure":
       return ["closures", idKey(row.wallet)];
@@ -93,5 +97,15 @@ export function locate(row: Exclude<Record, { table: "transaction" }>): [Table, 
     }
     case "refund":
       return ["refunds", row.payment.slice(0, 56) + bigEndian(Number(row.payment.slice(65)), 4)];
+    case "zone_packet":
+      return ["zone_packets", pad(idBytes(row.packet.source_client), bigEndian(row.slot, 4))];
+    case "zone_receipt":
+      return ["zone_receipts", pad(idBytes(row.packet.destination_client), bigEndian(row.slot, 4))];
+    case "zone_permit":
+      return ["zone_permits", pad(idBytes(row.client), bigEndian(row.token, 4))];
+    case "binding":
+      return ["bindings", idBytes(row.client).slice(0, 24) + idBytes(row.owner) + bigEndian(row.token, 4)];
+    case "mirror_token":
+      return ["mirror_tokens", tokenKey(row.token)];
   }
 }

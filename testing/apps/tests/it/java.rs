@@ -28,6 +28,17 @@ fn with_sdk(mut java: Command) -> Command {
     java
 }
 
+/// Runs `code` as the body of `main`, and returns what it prints.
+pub fn run(ledger: &DevLedger, code: &str) -> String {
+    let packages =
+        "java.nio.file java.time org.kanjo org.kanjo.api org.kanjo.proof org.kanjo.types";
+    let imports = packages.replace(' ', ".*; import ");
+    let main = "public static void main(String[] arguments) throws Exception";
+    let source = format!("import {imports}.*; class Guide {{ {main} {{\n{code}}} }}");
+    fs::write(ledger.dir.path().join("Guide.java"), source).expect("written");
+    output(with_sdk(ledger.command("java")).arg("Guide.java"))
+}
+
 #[test]
 fn the_sdk_and_the_starter_pass_their_tests_and_the_vectors() {
     run_junit("sdk/java");
@@ -54,13 +65,6 @@ fn the_code_of_the_guide_prints_what_its_comments_say() {
         code.lines().filter_map(|line| Some(line.split_once("; // ")?.1)).collect();
     assert!(!expected.is_empty());
 
-    let packages =
-        "java.nio.file java.time org.kanjo org.kanjo.api org.kanjo.proof org.kanjo.types";
-    let imports = packages.replace(' ', ".*; import ");
-    let main = "public static void main(String[] arguments) throws Exception";
-    let ledger = DevLedger::start(&["--no-wallets"]);
-    let source = format!("import {imports}.*; class Guide {{ {main} {{\n{code}}} }}");
-    fs::write(ledger.dir.path().join("Guide.java"), source).expect("written");
-    let printed = output(with_sdk(ledger.command("java")).arg("Guide.java"));
+    let printed = run(&DevLedger::start(&["--no-wallets"]), &code);
     assert_eq!(printed.lines().collect::<Vec<_>>(), expected);
 }

@@ -8,3 +8,4 @@ mod openapi;
 mod python;
 mod typescript;
 mod wallets;
+mod zones;

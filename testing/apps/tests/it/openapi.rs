@@ -18,6 +18,15 @@ fn the_documents_are_complete_and_their_examples_and_all_vectors_fit_their_schem
     };
     check(&["spec/openapi.json", "spec/vectors"]);
     check(&["spec/openapi-wallets.json"]);
+    check(&["spec/openapi-bank.json"]);
+    check(&["spec/openapi-core-bank.json"]);
+}
+
+/// Checks the responses about zones of a node that has orders and admits anonymous requests.
+pub fn check_zone_responses(api: &str) {
+    let mut python = Command::new(checkout(PYTHON));
+    python.env("PYTHONPYCACHEPREFIX", checkout("target/sdks/schemathesis/cache"));
+    output(python.arg(file("check_responses.py")).args([api, "--zones"]));
 }
 
 /// Runs all checks against both servers of a ledger that has data of every kind.

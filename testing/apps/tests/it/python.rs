@@ -16,6 +16,12 @@ fn in_source_tree(mut command: Command) -> Command {
     command
 }
 
+/// Runs `code` in the ledger's directory, and returns what it prints.
+pub fn run(ledger: &DevLedger, code: &str) -> String {
+    let mut python = in_source_tree(ledger.command(interpreter()));
+    output(python.current_dir(ledger.dir.path()).args(["-c", code]))
+}
+
 #[test]
 fn the_code_passes_ruff_and_mypy() {
     let files = [".", "../../examples/python", "--config", "pyproject.toml"];

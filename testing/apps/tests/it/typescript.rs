@@ -2,6 +2,7 @@
 
 use kanjo_apps::{DevLedger, checkout, code_blocks, conformance, output};
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
@@ -30,6 +31,20 @@ fn check_example(ledger: &DevLedger, directory: &Path) {
     assert_eq!(printed, code_blocks(&readme, "text"));
 }
 
+/// Compiles and runs `code` in the place of the example, in a copy of its project.
+pub fn run(ledger: &DevLedger, code: &str) -> String {
+    let (project, example) = (ledger.dir.path(), checkout("examples/typescript"));
+    for file in ["package.json", "tsconfig.json"] {
+        fs::copy(example.join(file), project.join(file)).unwrap();
+    }
+    if !project.join("node_modules").exists() {
+        symlink(example.join("node_modules"), project.join("node_modules")).unwrap();
+    }
+    fs::write(project.join("prepaid.ts"), code).unwrap();
+    compile(project);
+    output(ledger.command("node").arg("dist/prepaid.js"))
+}
+
 #[test]
 fn the_code_is_current_and_formatted_and_passes_the_vectors() {
     output(Command::new("npm").args(["run", "check"]).current_dir(checkout("sdk/typescript")));
@@ -56,18 +71,10 @@ fn the_example_and_the_guide_compile_and_run() {
     let (ledger, example) = (DevLedger::start(&[]), checkout("examples/typescript"));
     check_example(&ledger, &example);
 
-    // The code of each page takes the place of the example in a copy of its project.
-    let project = ledger.dir.path();
-    for file in ["package.json", "tsconfig.json"] {
-        fs::copy(example.join(file), project.join(file)).unwrap();
-    }
-    std::os::unix::fs::symlink(example.join("node_modules"), project.join("node_modules")).unwrap();
     for page in ["docs/guides/typescript.md", "sdk/typescript/README.md"] {
         let page = fs::read_to_string(checkout(page)).unwrap();
         let code = code_blocks(&page, "ts").replace("http://127.0.0.1:8480", &ledger.api);
-        fs::write(project.join("prepaid.ts"), code).unwrap();
-        compile(project);
-        let printed = output(ledger.command("node").arg("dist/prepaid.js"));
+        let printed = run(&ledger, &code);
         assert_eq!(printed, code_blocks(&page, "text"));
     }
 }

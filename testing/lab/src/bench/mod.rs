@@ -23,6 +23,7 @@ mod payment_file;
 pub mod prepare;
 mod report;
 mod sql;
+mod zones;
 
 use accounts::WorkloadConfig;
 use clap::{Args, Subcommand};
@@ -73,6 +74,13 @@ pub enum BenchCommand {
         settings, and runs the same statements on both through the same client, in interleaved\n\
         rounds. Both are removed afterwards. Takes about three minutes.")]
     Sql(sql::SqlArgs),
+    /// Measure payments in a business zone until they are delivered, against plain payments.
+    #[command(
+        after_help = "Example:\n  kanjo bench zones\n  kanjo bench zones --nodes 3 --json\n\n\
+        Starts a financial zone, a business zone and a relayer. Measures plain payments, the latency\n\
+        of orders at a fixed rate, and orders at full speed. Afterwards all balances are checked."
+    )]
+    Zones(zones::ZonesArgs),
 }
 
 /// Options of `kanjo bench emoney`.
@@ -142,6 +150,7 @@ pub fn run(ctx: &Context, command: &BenchCommand) -> CliResult {
         BenchCommand::Growth(args) => growth::run(ctx, args),
         BenchCommand::Netting(args) => netting::run(ctx, args),
         BenchCommand::Sql(args) => sql::run(ctx, args),
+        BenchCommand::Zones(args) => zones::run(ctx, args),
     }
 }
 

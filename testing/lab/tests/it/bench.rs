@@ -44,6 +44,15 @@ fn single_payments_reach_a_cluster_through_its_gateway() {
     assert_eq!(payments, [400, 400, 400, 400, 100], "{json:#}");
 }
 
+/// The benchmark fails unless every order is settled once and the mirrors agree.
+#[test]
+fn the_zones_benchmark_delivers_every_order() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let args = "zones --accounts 20 --payments 200 --orders 600 --rate 20 --seconds 1";
+    let json = bench(dir.path(), &args.split(' ').collect::<Vec<_>>());
+    assert_eq!(json["delivered"], 620, "{json:#}");
+}
+
 #[test]
 fn the_netting_benchmark_includes_the_hidden_round() {
     let dir = tempfile::tempdir().expect("a directory");

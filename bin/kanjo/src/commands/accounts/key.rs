@@ -1,5 +1,6 @@
 //! `kanjo key`: generates, lists, shows and exports keys.
 
+use super::biometric::{BiometricArgs, from_biometric};
 use crate::context::Context;
 use crate::error::CliResult;
 use crate::output::text::{Align, Table, bold, note};
@@ -31,6 +32,8 @@ pub enum KeyCommand {
         #[arg(long)]
         no_passphrase: bool,
     },
+    /// Experimental: derive a key from biometric features and a passphrase, or reproduce it.
+    FromBiometric(BiometricArgs),
     /// List the keys in the home directory.
     #[command(after_help = "Example:\n  kanjo key list")]
     List,
@@ -112,6 +115,7 @@ pub fn key(ctx: &Context, command: KeyCommand) -> CliResult {
                 ctx.suggest(&format!("user create {name} --key {name} --with-wallet"));
             })
         }
+        KeyCommand::FromBiometric(args) => from_biometric(ctx, &args),
         KeyCommand::List => list(ctx),
         KeyCommand::Show { name } => {
             let key = ctx.key(&name)?;

@@ -1,6 +1,7 @@
 //! Commands for keys, users, wallets, attributes, quotas and key recovery.
 
 pub(crate) mod attribute;
+mod biometric;
 pub(crate) mod key;
 pub(crate) mod label;
 mod list;

@@ -7,9 +7,12 @@ use crate::output::text::{bold, dim, green, group_digits};
 use crate::say;
 use crate::trust::{TrustArgs, link_to, parse_trusted_header, proof_error};
 use clap::{Args, Subcommand};
+use kanjo_api::zones::Order;
 use kanjo_proof::statement::{Fact, Statement};
 use kanjo_proof::{ProofFile, Subject, TrustPolicy, TrustedHeader};
+use kanjo_types::money::Leg;
 use kanjo_types::record::{RowKey, WalletStateRecord};
+use kanjo_types::zone::order::Payee;
 use kanjo_types::{Genesis, Record, Table, TokenId, TransactionId};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -206,7 +209,8 @@ fn bad_proof(error: impl std::fmt::Display) -> CliError {
     CliError::new("bad_proof", error).hint("fetch it again: kanjo proof … --out FILE")
 }
 
-fn read_proof(file: &Path) -> CliResult<ProofFile> {
+/// Reads a proof file, without verifying it.
+pub fn read_proof(file: &Path) -> CliResult<ProofFile> {
     let text = std::fs::read_to_string(file).map_err(|error| CliError::file(file, error))?;
     ProofFile::from_json(&text).map_err(|error| bad_proof(format!("{}: {error}", file.display())))
 }
@@ -305,13 +309,38 @@ fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
     let policy = TrustPolicy { subject, ..args.trust.policy() };
     let statement = proof.check_with_policy(&genesis, &policy);
     let statement = statement.map_err(|error| proof_error(&error))?;
-    let json = json!({ "ok": true, "statement": statement });
+    let mut json = json!({ "ok": true, "statement": statement });
+    if let (Some(fields), Some(order)) = (json.as_object_mut(), proven_order(&statement)) {
+        fields.insert("order".to_owned(), json!(order));
+    }
     ctx.output(&json, || print_statement(&statement, &genesis))
+}
+
+/// Returns the order in a proven packet or receipt, if it holds one.
+pub(crate) fn proven_order(statement: &Statement) -> Option<Order> {
+    match &statement.fact {
+        Fact::State { record } | Fact::Version { record, .. } => Order::of(record),
+        _ => None,
+    }
+}
+
+fn print_order(order: &Order) {
+    let Order { id, amount, token, payer, reference, .. } = order;
+    let payee = match order.payee {
+        Payee::User(user) => format!("user {user}"),
+        Payee::Wallet(wallet) => format!("wallet {wallet}"),
+    };
+    say!("  order {id} is {}", bold(order.status.name()));
+    say!("    {amount} of token {token} from user {payer} to {payee}, reference {reference:?}");
+    for Leg { amount, token, from, to, .. } in &order.goods {
+        say!("    against {amount} of token {token} from wallet {from} to wallet {to}");
+    }
 }
 
 fn print_statement(statement: &Statement, genesis: &Genesis) {
     say!("{} Verified against the genesis of {}:", green("✓"), bold(&genesis.name));
     say!();
+    proven_order(statement).iter().for_each(print_order);
     statement.to_string().lines().for_each(|line| say!("  {line}"));
     for line in whole_tokens(statement, genesis) {
         say!("{}", dim(&format!("  {line}")));

@@ -5,7 +5,7 @@
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
 use crate::output::text::{
-    Align, Table, bold, dim, green, group_digits, grouped, line, note, short, utc,
+    Align, Table, bold, dim, green, group_digits, grouped, line, note, short, utc, write_file,
 };
 use crate::proven::untrusted;
 use crate::say;
@@ -19,7 +19,6 @@ use kanjo_proof::light_client::VerifiedHeader;
 use kanjo_proof::{Fact, Proof, ProofFile, Subject, VerifiedStatement};
 use kanjo_types::journal::Side;
 use kanjo_types::{Amount, SignedAmount, WalletId};
-use std::io::Write;
 use std::path::PathBuf;
 
 /// Options of `kanjo statement`.
@@ -50,6 +49,9 @@ pub struct StatementArgs {
     /// Write a bank file instead of a table. It shows the balance, without the reserved funds.
     #[arg(long, value_enum, conflicts_with_all = ["json", "csv"])]
     format: Option<BankFormat>,
+    /// The ISO 4217 code of which one token is one unit, for --format. Default: the symbol.
+    #[arg(long, value_name = "CODE", requires = "format")]
+    currency: Option<String>,
     /// The bank account that a Zengin file names, such as 0001-001-1234567. Default: zeros.
     #[arg(long, value_name = "BANK-BRANCH-NUMBER", requires = "format")]
     zengin_account: Option<zengin::statement::Account>,
@@ -130,7 +132,8 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
     let period = period.map_err(CliError::usage)?;
     let session = ctx.session()?;
     let (wallet, token) = (session.book.wallet(&args.wallet)?, session.token(&args.token)?);
-    let unit = TokenUnit { id: token.id, symbol: token.symbol, decimals: token.decimals };
+    let symbol = args.currency.clone().unwrap_or(token.symbol);
+    let unit = TokenUnit { id: token.id, symbol, decimals: token.decimals };
     let fetch = |after| ProvenPage::fetch(&session, (wallet, &unit, &period), after);
     let mut whole = fetch(None)?;
     while let Some(after) = whole.statement.next {
@@ -154,13 +157,16 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
     };
     if let Some(format) = args.format {
         let file = bank_file(format, args, &statement, whole.at.time_ms);
-        let file = file.map_err(|error| CliError::new("file", error).hint("--csv can hold it"))?;
-        let written = std::io::stdout().write_all(&file).and_then(|()| std::io::stdout().flush());
-        // A closed pipe (`kanjo … | head`) is not an error.
-        if let Some(error) = written.err().filter(|it| it.kind() != std::io::ErrorKind::BrokenPipe)
-        {
-            return Err(CliError::new("file", error));
-        }
+        let file = file.map_err(|error| {
+            let hint = match error {
+                WriteError::Value { what: "currency", .. } => {
+                    "name it with --currency, or use --csv"
+                }
+                _ => "--csv can hold it",
+            };
+            CliError::new("file", error).hint(hint)
+        })?;
+        write_file(&file)?;
         note(&format!("Verified against the genesis: {coverage}"));
         return Ok(());
     }
@@ -183,7 +189,8 @@ fn bank_file(
 ) -> Result<Vec<u8>, WriteError> {
     let created = Timestamp::now();
     let header = MessageHeader { id: &format!("KANJO-{}", created.as_microsecond()), created };
-    let camt = |report| camt::write(report, header, statement, as_of_ms).map(String::into_bytes);
+    let camt =
+        |report| camt::write(report, header, statement, None, as_of_ms).map(String::into_bytes);
     match format {
         BankFormat::Camt053 => camt(camt::Report::Statement),
         BankFormat::Camt054 => camt(camt::Report::Notification),

@@ -96,6 +96,17 @@ fn bad_id(error: impl std::fmt::Display) -> CliError {
     CliError::new("bad_id", error)
 }
 
+fn freeze_target(Names { book, .. }: &Names<'_>, name: &str) -> CliResult<FreezeTarget> {
+    if name == "*" {
+        return Ok(FreezeTarget::Token);
+    }
+    match (book.wallet(name), book.user(name)) {
+        (Ok(wallet), _) => Ok(FreezeTarget::Wallet(wallet)),
+        (_, Ok(user)) => Ok(FreezeTarget::User(user)),
+        (Err(error), _) => Err(error.hint("name a wallet, a user, or *")),
+    }
+}
+
 /// Parses the command-line form of a row key for `table`.
 pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<RowKey> {
     if text.len() == 64
@@ -114,9 +125,12 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
         })
     };
     match table {
-        Table::Users | Table::Quotas | Table::Suspensions => Ok(RowKey::user(book.user(text)?)),
+        Table::Users | Table::Quotas | Table::Suspensions | Table::Mirrors => {
+            Ok(RowKey::user(book.user(text)?))
+        }
         Table::Wallets | Table::Closures => Ok(RowKey::wallet(book.wallet(text)?)),
-        Table::Tokens => Ok(RowKey::token(token(text)?)),
+        Table::Tokens | Table::MirrorTokens => Ok(RowKey::token(token(text)?)),
+        Table::ZoneClients => item(text.parse::<kanjo_types::ClientId>().map(|id| id.0)),
         Table::PendingPayments => item(text.parse::<PendingId>().map(|id| id.0)),
         Table::Bundles => item(text.parse::<BundleId>().map(|id| id.0)),
         Table::Schedules => item(text.parse::<ScheduleId>().map(|id| id.0)),
@@ -136,7 +150,13 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
             ("wallet", wallet) => LabelSubject::Wallet(book.wallet(wallet)?),
             _ => return Err(CliError::usage("a key of labels is user/NAME or wallet/NAME")),
         })),
-        Table::Rows | Table::NettingLimits | Table::ExternalIds => {
+        Table::Rows
+        | Table::NettingLimits
+        | Table::ExternalIds
+        | Table::ZonePackets
+        | Table::ZoneReceipts
+        | Table::ZonePermits
+        | Table::Bindings => {
             let table = table_name(table);
             Err(CliError::usage(format!("a key of {table} must be 64 hexadecimal digits")))
         }
@@ -156,15 +176,7 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
         },
         Table::Freezes => {
             let (symbol, target) = parts()?;
-            let target = match target {
-                "*" => FreezeTarget::Token,
-                name => match (book.wallet(name), book.user(name)) {
-                    (Ok(wallet), _) => FreezeTarget::Wallet(wallet),
-                    (_, Ok(user)) => FreezeTarget::User(user),
-                    (Err(error), _) => return Err(error.hint("name a wallet, a user, or *")),
-                },
-            };
-            Ok(RowKey::freeze(token(symbol)?, target))
+            Ok(RowKey::freeze(token(symbol)?, freeze_target(names, target)?))
         }
         Table::Reversals => {
             let (tx, symbol) = parts()?;

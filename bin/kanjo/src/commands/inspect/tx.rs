@@ -11,8 +11,9 @@ use crate::proven::ProvenRecords;
 use crate::say;
 use crate::submit::{SignArgs, sign_locally, submit_tracked};
 use clap::{Args, Subcommand};
+use kanjo_api::submit::{ItemKind, created};
 use kanjo_client::Cosigning;
-use kanjo_types::TransactionId;
+use kanjo_types::{TransactionBody, TransactionId};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -89,11 +90,31 @@ pub fn tx(ctx: &Context, command: TxCommand) -> CliResult {
 
 /// Submits a fully signed draft file.
 pub fn submit_file(ctx: &Context, file: &Path) -> CliResult {
-    let sent = submit_tracked(ctx, &ctx.client()?, &draft::read(file)?.finish()?)?;
+    let signed = draft::read(file)?.finish()?;
+    let sent = submit_tracked(ctx, &ctx.client()?, &signed).map_err(|error| {
+        let mut named = ctx.home.connections().into_iter().flatten();
+        match named.find(|(_, it)| it.chain == Some(signed.body.chain)) {
+            Some((name, _)) if error.code == "wrong_chain" => {
+                error.hint(format!("it is for the ledger {name}: submit it with --node {name}"))
+            }
+            _ => error,
+        }
+    })?;
+    let orders = orders_of(&signed.body, sent.id());
     ctx.output(&sent, || {
-        say!("Done.");
+        say!(
+            "{}",
+            if orders.is_empty() { "Done." } else { "Accepted; the bank may still refuse." }
+        );
         say!("  {}", dim(&sent.summary()));
+        orders.iter().for_each(|id| ctx.suggest(&format!("zone order {id} --until delivered")));
     })
+}
+
+/// Returns the ids of the orders that `body` places as transaction `id`.
+pub fn orders_of(body: &TransactionBody, id: TransactionId) -> Vec<String> {
+    let orders = created(body, id).into_iter().filter(|item| item.kind == ItemKind::Order);
+    orders.map(|item| item.id).collect()
 }
 
 /// Prints what a draft does, unless the output is JSON, and returns the same as one line per
@@ -192,6 +213,11 @@ fn show(ctx: &Context, id: TransactionId) -> CliResult {
         say!("  block     {}, position {}", view.height, view.position);
         say!("  time      {}", utc(view.time_ms));
         describe(&view.transaction.body, &labels, OPERATIONS_SHOWN_MAX);
+        if view.result.is_ok() && view.withheld_operations.is_empty() {
+            for order in orders_of(&view.transaction.body, id) {
+                say!("  order     {order}; 'kanjo zone order' shows whether it was paid");
+            }
+        }
         if let hidden @ 1.. = view.withheld_operations.len() {
             say!("  withheld  {hidden} operations that this credential may not read");
         }

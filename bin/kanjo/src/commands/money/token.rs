@@ -214,7 +214,7 @@ fn policy_summary(token: &TokenView) -> String {
 }
 
 /// Returns the holders of the issuer role and their approval threshold.
-fn issuers(token: &TokenView) -> (Vec<UserId>, u8) {
+pub fn issuers(token: &TokenView) -> (Vec<UserId>, u8) {
     let found = token.authorities.iter().find(|one| one.role == Role::Issuer);
     found.map_or_else(|| (vec![token.issuer], 1), |one| (one.holders.clone(), one.threshold))
 }

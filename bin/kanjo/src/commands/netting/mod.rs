@@ -14,7 +14,7 @@ use crate::submit::{SignArgs, send_cosigned};
 use clap::{Args, Subcommand};
 use kanjo_netting::obligation::{Saving, example, positions};
 use kanjo_netting::ring::{self, NettingTransaction};
-use kanjo_netting::round::{Phase, Round, Timeouts};
+use kanjo_netting::round::Timeouts;
 use kanjo_netting::{Obligation, Party};
 use kanjo_terminal::config::{Arrangement, read_json};
 use kanjo_types::{NettingId, Operation};
@@ -212,19 +212,9 @@ fn run_hidden_round(payments: &[Obligation]) -> CliResult<Vec<i128>> {
     for one in payments {
         banks.owe(one.payer, one.payee, vec![one.clone()])?;
     }
-    let times = Timeouts { gathering_ms: 1, proving_ms: 1 };
-    let mut round = Round::open(banks.books.clone(), 1, times, 0);
-    let parties = || (0..).map(Party).take(FUNDS.len());
-    while round.phase() <= Phase::Proving {
-        for party in parties() {
-            if let Some(message) = banks.next_message(party, &round)? {
-                round.apply(party, message, 0).map_err(|error| CliError::new("round", error))?;
-            }
-        }
-    }
-    let settlement = round.settlement().ok_or_else(|| CliError::new("round", "nothing settled"))?;
+    let settlement = banks.run_round(Timeouts { gathering_ms: 1, proving_ms: 1 }, |_, _| Ok(()))?;
     banks.books.settle(1, &settlement).map_err(|error| CliError::new("settlement", error))?;
-    let after = parties().map(|party| {
+    let after = (0..banks.count()).map(Party).map(|party| {
         let mut terminal = banks.terminal(party)?;
         terminal.settle(&settlement).map_err(|error| CliError::new("terminal", error))?;
         Ok(terminal.balance())

@@ -270,7 +270,7 @@ pub fn terminal(ctx: &Context, command: &TerminalCommand) -> CliResult {
         TerminalCommand::Owe(args) => owe(ctx, args),
         TerminalCommand::Import(args) => import(ctx, args),
         TerminalCommand::List(args) => list(ctx, args),
-        TerminalCommand::Export(args) => export(args),
+        TerminalCommand::Export(args) => export(ctx, args),
         TerminalCommand::PayIn(args) => pay(ctx, args, Request::PayIn),
         TerminalCommand::PayOut(args) => pay(ctx, args, Request::PayOut),
         TerminalCommand::Net(args) => net(ctx, &args.data),

@@ -222,7 +222,10 @@ pub(super) fn list(ctx: &Context, args: &ListArgs) -> CliResult {
 }
 
 /// Runs `kanjo terminal export`.
-pub(super) fn export(args: &ExportArgs) -> CliResult {
+pub(super) fn export(ctx: &Context, args: &ExportArgs) -> CliResult {
+    if ctx.json {
+        return Err(CliError::usage("an export is not JSON: use 'kanjo terminal list --json'"));
+    }
     let (all, listed) = fetch(&args.list)?;
     let text = match args.format {
         Format::Csv => files::write_csv(&listed, &all),

@@ -84,6 +84,10 @@ pub struct CreateArgs {
     /// A ledger user for whom the client reads: an id or a local name. Can be repeated.
     #[arg(long = "user", value_name = "USER")]
     users: Vec<String>,
+    /// With read-own: a zone, by name, whose packets, bindings and zone wallets the client reads,
+    /// as its relayers must. Can be repeated.
+    #[arg(long = "zone", value_name = "ZONE")]
+    zones: Vec<String>,
     /// When the credential expires: a time (2027-06-01T00:00:00Z) or a duration from now (90d).
     #[arg(long, value_name = "TIME", value_parser = parse_when)]
     expires: Option<TimeArg>,
@@ -106,8 +110,13 @@ pub(crate) fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
     }
     let entries = std::fs::read_dir(dir).map_err(|error| CliError::file(dir, error))?;
     let inside = entries.filter_map(Result::ok).map(|entry| entry.path());
-    // A credential for the ledger must not gain rights at a Wallets Manager in its directory.
-    let inside = inside.filter(|path| has_auth(path) && !Directory::new(path).exists());
+    // A credential for the ledger must not gain rights at a service in its directory.
+    let is_service = |path: &Path| {
+        Directory::new(path).exists()
+            || kanjo_bank::Directory::new(path).exists()
+            || path.join(kanjo_bank::reference::SETTINGS_FILE).exists()
+    };
+    let inside = inside.filter(|path| has_auth(path) && !is_service(path));
     let inside: BTreeSet<PathBuf> = inside.collect();
     Ok([dir.to_owned()].into_iter().chain(inside).collect())
 }
@@ -214,6 +223,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     let expires_ms = args.expires.map(|when| when.ms(now_ms()));
     let credential = Credential {
         users: args.location.users(ctx, &args.users)?,
+        zones: args.zones.clone(),
         expires_ms: expires_ms.into_iter().chain(certificate_expires_ms).min(),
         ..Credential::new(&args.name, fingerprint, Scopes::of(&args.scopes))
     };
@@ -263,7 +273,9 @@ fn list(ctx: &Context, location: &Location) -> CliResult {
         let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
         for credential in &all {
             let is_key = matches!(credential.fingerprint, Fingerprint::KeySha256(_));
-            let users: Vec<String> = credential.users.iter().map(UserId::to_string).collect();
+            let zones = credential.zones.iter().map(|zone| format!("zone:{zone}"));
+            let users = credential.users.iter().map(UserId::to_string);
+            let users: Vec<String> = users.chain(zones).collect();
             table.row([
                 credential.name.clone(),
                 if is_key { "key" } else { "certificate" }.to_owned(),

@@ -6,7 +6,10 @@ use crate::commands::operate::node::{
     ListenArgs, ShutdownSignal, log_to_stderr, run_until_shutdown, start, wait,
 };
 use crate::commands::operate::wallets_manager::{DevWallets, DevWalletsArgs};
+use crate::commands::operate::web::browser_url;
+use crate::connect::admin_client;
 use crate::context::Context;
+use crate::demo::sample::{EMONEY, Sample};
 use crate::error::CliResult;
 use crate::home::{AddressBook, Home};
 use crate::output::text::{bold, dim, grouped};
@@ -32,13 +35,16 @@ pub(crate) fn bind_near(port: u16) -> Option<TcpListener> {
 
 /// Options of `kanjo dev`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  kanjo dev\n\n\
+#[command(after_help = "Example:\n  kanjo dev\n  kanjo dev --sample\n\n\
     The first run creates a ledger with open registration and an unencrypted operator key. Later\n\
     runs resume it. Keys and names are stored in DIR/home. Ctrl-C stops the node cleanly.")]
 pub struct DevArgs {
     /// Data directory.
     #[arg(long, value_name = "DIR", default_value = "./kanjo-dev")]
     data: PathBuf,
+    /// Fill the ledger with a small economy that keeps paying while the node runs.
+    #[arg(long)]
+    sample: bool,
     #[command(flatten)]
     listen: ListenArgs,
     #[command(flatten)]
@@ -65,12 +71,19 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     }
     log_to_stderr();
     args.crypto.select()?;
+    config.access.passkeys = true;
+    config.sponsor = super::sign_up::development_sponsor(ctx);
     config.downtime_max_ms = DOWNTIME_MAX_MS;
     config.sql_planner = sql.planner();
+    let has_web = config.web.is_built();
     let node = start(config, &mut sql)?;
-    let wallets = wallets.map(|listener| DevWallets::start(ctx, &args.data, listener)).transpose();
-    let wallets = match wallets {
-        Ok(wallets) => wallets.flatten(),
+    let start_clients = || {
+        let wallets = wallets.map(|listener| DevWallets::start(ctx, &args.data, listener));
+        let sample = || Sample::start(ctx, admin_client(&args.data)?, node.chain());
+        CliResult::Ok((wallets.transpose()?.flatten(), args.sample.then(sample).transpose()?))
+    };
+    let (wallets, sample) = match start_clients() {
+        Ok(clients) => clients,
         Err(error) => {
             drop(sql);
             let _ = node.stop();
@@ -81,10 +94,10 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     // causes a clean shutdown.
     let shutdown = ShutdownSignal::listen(false)?;
     let book = ctx.home.book(node.chain())?;
-    announce(ctx, args, &node, (&sql, wallets.as_ref()), &book, is_new);
-    // The manager stops first, so that the node can still answer its requests in flight.
+    announce(ctx, args, &node, (&sql, wallets.as_ref(), has_web), &book, is_new);
+    // The clients stop first, so that the node can still answer their requests in flight.
     wait(&node, &shutdown);
-    drop(wallets);
+    drop((wallets, sample));
     run_until_shutdown(node, sql, &shutdown)?;
     if !ctx.json {
         say!();
@@ -102,7 +115,7 @@ fn announce(
     ctx: &Context,
     args: &DevArgs,
     node: &RunningNode,
-    (sql, wallets): (&Sql, Option<&DevWallets>),
+    (sql, wallets, has_web): (&Sql, Option<&DevWallets>, bool),
     book: &AddressBook,
     is_new: bool,
 ) {
@@ -111,6 +124,7 @@ fn announce(
         let json = json!({
             "address": node.address().to_string(), "api": api, "chain": node.chain(),
             "height": node.height(), "data": args.data, "home": ctx.home.directory(),
+            "web": has_web.then(|| browser_url(&api)), "sample": args.sample,
             "new": is_new, "sql": sql.url(), "sql_build_command": sql.build_command(),
             "wallets": wallets.map(|it| it.server.url()),
             "wallets_key_file": wallets.map(|it| &it.key_file),
@@ -128,6 +142,11 @@ fn announce(
     say!("  {}  {}", bold("kanjo dev"), dim("one node on this machine, with data stored on disk"));
     say!();
     say!("  ledger    {data} ({state})");
+    if has_web {
+        say!("  browser   {}, for the explorer, console and wallet", bold(&browser_url(&api)));
+    } else {
+        say!("  browser   not built; to add it, run 'cargo xtask web' and restart");
+    }
     say!("  API       {api}/v1, described at {api}/v1/openapi.json");
     if let Some(DevWallets { server, key_file }) = wallets {
         let (url, key_file) = (server.url(), key_file.display());
@@ -141,6 +160,9 @@ fn announce(
     }
     say!("  chain     {}", node.chain());
     say!("  operator  an unencrypted key in {}/keys", ctx.home.directory().display());
+    if args.sample {
+        say!("  sample    customers pay in {EMONEY}; its officers' keys are 'maker' and 'checker'");
+    }
     say!();
     say!("  {}", bold("Try next, from this directory in another terminal"));
     say!();

@@ -2,6 +2,7 @@
 
 use crate::commands::operate::node::{LimitArgs, ShutdownSignal};
 use crate::commands::operate::tls::AccessArgs;
+use crate::commands::operate::web::WebArgs;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim};
@@ -37,6 +38,8 @@ pub struct GatewayArgs {
     data: Option<PathBuf>,
     #[command(flatten)]
     access: AccessArgs,
+    #[command(flatten)]
+    web: WebArgs,
     /// Timeout for one submission, in seconds. Clients should use a longer one.
     #[arg(long, value_name = "SECONDS", default_value_t = 30,
         value_parser = clap::value_parser!(u64).range(1..=3_600))]
@@ -59,6 +62,7 @@ pub fn gateway(ctx: &Context, args: &GatewayArgs) -> CliResult {
     config.access = args.access.config();
     config.deadline = Duration::from_secs(args.deadline);
     config.limits = args.limits.limits()?;
+    config.web = args.web.load()?;
     init_logging(ctx);
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()

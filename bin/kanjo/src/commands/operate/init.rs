@@ -5,6 +5,7 @@ use crate::commands::accounts::key::new_key;
 use crate::commands::accounts::quota::{QuotaArg, parse_quota};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
+use crate::home::Home;
 use crate::output::text::{bold, dim, parse_duration};
 use crate::say;
 use clap::Args;
@@ -77,6 +78,8 @@ pub struct GenesisPlan {
     pub name: String,
     /// Operators by name.
     pub operators: Vec<(String, Access)>,
+    /// Further users by name.
+    pub users: Vec<(String, Access)>,
     /// Whether anyone may register users.
     pub open_registration: bool,
     /// Whether anyone may create tokens.
@@ -107,6 +110,7 @@ impl GenesisPlan {
         Ok(Self {
             name: name.to_owned(),
             operators,
+            users: Vec::new(),
             open_registration: false,
             open_tokens: false,
             quotas: Quotas::DEFAULT,
@@ -129,6 +133,7 @@ impl GenesisPlan {
         let users = self
             .operators
             .iter()
+            .chain(&self.users)
             .map(|(name, access)| GenesisUser { name: name.clone(), access: access.clone() });
         Ok(Genesis {
             version: GENESIS_VERSION,
@@ -161,19 +166,23 @@ impl GenesisPlan {
     }
 }
 
+/// Returns the key `name`, and generates an unencrypted one if the home directory has none.
+pub fn development_key(home: &Home, name: &str) -> CliResult<KeyFile> {
+    let store = home.keys();
+    match store.load(name) {
+        Err(KeyError::Unknown { .. }) => {
+            let key = KeyFile::generate(name, KeyKind::Ed25519, Protection::Plain)?;
+            store.save(&key)?;
+            Ok(key)
+        }
+        loaded => Ok(loaded?),
+    }
+}
+
 /// Returns the plan of a development ledger, on which anyone may register and create tokens.
 /// Generates an unencrypted operator key if the home directory has none.
 pub fn development_plan(ctx: &Context, name: &str) -> CliResult<GenesisPlan> {
-    let store = ctx.home.keys();
-    let key = match store.load(OPERATOR) {
-        Ok(key) => key,
-        Err(KeyError::Unknown { .. }) => {
-            let key = KeyFile::generate(OPERATOR, KeyKind::Ed25519, Protection::Plain)?;
-            store.save(&key)?;
-            key
-        }
-        Err(error) => return Err(error.into()),
-    };
+    let key = development_key(&ctx.home, OPERATOR)?;
     let mut plan =
         GenesisPlan::new(name, vec![(OPERATOR.to_owned(), Access::Single(key.public()))])?;
     plan.open_registration = true;
@@ -252,16 +261,7 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
 /// Saves the ids of the genesis users and their first wallets in the address book.
 pub fn save_genesis_names(ctx: &Context, genesis: &Genesis) -> CliResult {
     let mut book = ctx.home.book(genesis.chain_id())?;
-    for user in &genesis.users {
-        if let Some(id) = genesis.user_id(&user.name) {
-            book.users.insert(user.name.clone(), id);
-        }
-    }
-    for wallet in genesis.wallets.iter().filter(|wallet| wallet.number == 0) {
-        if let Some(id) = genesis.wallet_id(&wallet.owner, 0) {
-            book.wallets.insert(wallet.owner.clone(), id);
-        }
-    }
+    book.add_genesis(genesis);
     ctx.home.save_book(&book)
 }
 

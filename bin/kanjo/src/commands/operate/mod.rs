@@ -11,5 +11,8 @@ pub(crate) mod gateway;
 pub(crate) mod init;
 pub(crate) mod node;
 pub(crate) mod node_member;
+pub(crate) mod relay;
+pub(crate) mod sign_up;
 pub(crate) mod tls;
 pub(crate) mod wallets_manager;
+pub(crate) mod web;

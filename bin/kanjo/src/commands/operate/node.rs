@@ -4,7 +4,9 @@ use super::archive::RetentionArgs;
 use super::clock::{self, ConfirmClockArgs};
 use super::crypto::CryptoArgs;
 use super::node_member::{self, JoinArgs, LeaveArgs};
+use super::sign_up::SignUpArgs;
 use super::tls::AccessArgs;
+use super::web::WebArgs;
 use crate::args::{ArgError, millis};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
@@ -49,6 +51,8 @@ pub struct NodeArgs {
     crypto: CryptoArgs,
     #[command(flatten)]
     limits: LimitArgs,
+    #[command(flatten)]
+    sign_up: SignUpArgs,
     /// Close a block at most this many milliseconds after its first transaction.
     #[arg(long, value_name = "MS")]
     block_interval_ms: Option<u64>,
@@ -110,6 +114,8 @@ pub struct ListenArgs {
     pub listen: SocketAddr,
     #[command(flatten)]
     access: AccessArgs,
+    #[command(flatten)]
+    web: WebArgs,
 }
 
 impl ListenArgs {
@@ -118,7 +124,7 @@ impl ListenArgs {
     pub fn config(&self, data: &Path, listen: SocketAddr) -> CliResult<Config> {
         let access = self.access.config();
         Gate::check(Some(data), listen, &access)?;
-        Ok(Config { listen, access, ..Config::new(data) })
+        Ok(Config { listen, access, web: self.web.load()?, ..Config::new(data) })
     }
 }
 
@@ -162,7 +168,7 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
         return node_member::run(ctx, data, args);
     }
     let mut sql = args.sql.listen(ctx, data)?;
-    let mut config = args.config(data, args.listen.listen)?;
+    let mut config = args.config(ctx, data, args.listen.listen)?;
     config.sql_planner = sql.planner();
     let node = start(config, &mut sql)?;
     // Install the signal handlers before announcing readiness, so that an immediate signal still
@@ -209,8 +215,9 @@ impl NodeArgs {
     }
 
     /// Builds the node's configuration.
-    pub fn config(&self, data: &Path, listen: SocketAddr) -> CliResult<Config> {
+    pub fn config(&self, ctx: &Context, data: &Path, listen: SocketAddr) -> CliResult<Config> {
         let mut config = self.listen.config(data, listen)?;
+        config.sponsor = self.sign_up.sponsor(ctx)?;
         config.limits = self.limits.limits()?;
         config.archiving = self.keep.archiving()?;
         self.apply_overrides(&mut config);
@@ -417,6 +424,7 @@ mod tests {
             let args = ListenArgs {
                 listen: text.parse().expect("an address"),
                 access: AccessArgs::default(),
+                web: WebArgs::default(),
             };
             args.config(Path::new("no-such-directory"), args.listen)
         };

@@ -33,7 +33,7 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
         return Err(CliError::usage("a witness stores no state, so it cannot serve SQL")
             .hint("serve SQL from an executor node, and run this one without --sql"));
     }
-    let mut config = args.config(data, args.member_listen(file.listen))?;
+    let mut config = args.config(ctx, data, args.member_listen(file.listen))?;
     config.sql_planner = sql.planner();
     let mut supervisor = Supervisor::open(config)?;
     supervisor.options.peer_via = args.peer_via();

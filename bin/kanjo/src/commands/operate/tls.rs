@@ -34,6 +34,10 @@ pub struct AccessArgs {
     #[arg(long, value_name = "ORIGIN")]
     #[allow(rustdoc::bare_urls, clippy::doc_markdown, reason = "this is help text")]
     allow_origin: Vec<String>,
+    /// Let users of the phone wallet sign in with a passkey instead of an API key. They can submit
+    /// and read their own rows. The genesis becomes public.
+    #[arg(long)]
+    passkeys: bool,
 }
 
 impl AccessArgs {
@@ -44,6 +48,7 @@ impl AccessArgs {
             tls: self.tls_cert.clone().zip(self.tls_key.clone()),
             hosts: self.allow_host.clone(),
             origins: self.allow_origin.clone(),
+            passkeys: self.passkeys,
         }
     }
 }

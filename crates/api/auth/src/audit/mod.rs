@@ -2,6 +2,7 @@
 //! administrative requests, changes of credentials and refusals; the SQL server records logins;
 //! and it and the Wallets Manager record uses of custodial keys.
 
+pub mod page;
 pub mod reader;
 pub mod signing;
 pub mod writer;

@@ -10,7 +10,7 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 /// Maximum length of a line.
-const LINE_BYTES_MAX: u64 = 1 << 20;
+pub(crate) const LINE_BYTES_MAX: u64 = 1 << 20;
 
 /// An audit log entry, stored as one line of JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,7 +108,7 @@ pub(crate) fn path(directory: &Path, file: u32) -> PathBuf {
 }
 
 /// Returns the numbers of the existing log files, in ascending order.
-fn files(directory: &Path) -> Result<Vec<u32>, AuditError> {
+pub(crate) fn files(directory: &Path) -> Result<Vec<u32>, AuditError> {
     let entries = match std::fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         other => other.map_err(|error| AuditError::io(directory, error))?,

@@ -5,7 +5,8 @@
 use kanjo_auth::audit::reader::{AuditEntry, AuditReader};
 use kanjo_auth::pki::Authority;
 use kanjo_auth::routes::{NoRoute, ROUTES, Right, right_of};
-use kanjo_auth::{AccessConfig, ApiKey, AuthDir, AuthError, Credential, Credentials, Denial};
+use kanjo_auth::{AccessConfig, AdminError, ApiKey, AuthDir, AuthError};
+use kanjo_auth::{Credential, Credentials, Denial};
 use kanjo_auth::{Gate, ON_BEHALF_OF_HEADER, Pass, Peer, Principal, SERVICE_HEADER, Scope, Scopes};
 use kanjo_types::UserId;
 use proptest::prelude::*;
@@ -104,6 +105,26 @@ fn anonymous_requests_end_with_the_first_client_credential_and_never_return() {
     fs::remove_file(AuthDir::of(server.data.path()).credentials()).unwrap();
     assert_eq!(server.status(&[]), Err(Denial::NoCredential));
     assert!(server.send("GET /health/ready", &[]).is_ok());
+}
+
+#[test]
+fn no_key_is_created_by_a_revoked_client_or_in_a_full_file() {
+    let server = Server::start();
+    let [first, second] = ["first", "second"].map(|name| {
+        server.status(&[("authorization", &server.add(name, &[Scope::Administer]))]).unwrap()
+    });
+    let create = |creator, name| {
+        let new = credential(name, &ApiKey::generate().unwrap(), &[Scope::Administer]);
+        server.gate.create_credential(creator, new)
+    };
+    create(&first, "deputy").unwrap();
+    server.gate.revoke_credential("first").unwrap();
+    assert!(matches!(create(&first, "heir"), Err(AdminError::Lifetime)));
+
+    let path = AuthDir::of(server.data.path()).credentials();
+    fs::write(&path, fs::read_to_string(&path).unwrap() + &" ".repeat(16 << 20)).unwrap();
+    assert!(matches!(create(&second, "heir"), Err(AdminError::File(_))));
+    server.gate.revoke_credential("deputy").unwrap();
 }
 
 #[test]
@@ -292,7 +313,14 @@ fn only_listed_paths_have_a_right() {
     }
     assert_eq!(right_of("HEAD", "/metrics"), Ok(Right::Scope(Scope::Monitor)));
     assert_eq!(right_of("GET", "/v1/cluster/leave"), Err(NoRoute::Method));
-    for path in ["/", "/v1/status/", "//v1/status", "/v1/wallets/", "/health/live/../../metrics"] {
+    for path in ["/", "/sw.js", "/assets/index-1a.js"] {
+        assert_eq!(right_of("GET", path), Ok(Right::Open));
+        assert_eq!(right_of("POST", path), Err(NoRoute::Path));
+    }
+    for path in ["/assets/../v1/status", "/v1/a.js", "/assets/"] {
+        assert_eq!(right_of("GET", path), Err(NoRoute::Path), "{path}");
+    }
+    for path in ["/v1/status/", "//v1/status", "/v1/wallets/", "/health/live/../../metrics"] {
         assert_eq!(right_of("GET", path), Err(NoRoute::Path), "{path}");
     }
 }

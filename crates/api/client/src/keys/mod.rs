@@ -16,8 +16,11 @@
 //! - KDF parameters read from a file are bounded, so that a crafted file cannot exhaust memory.
 
 mod seal;
+mod sketch;
 mod store;
 
+pub use kanjo_biometric::Features;
+pub use sketch::{Sketch, SketchError};
 pub use store::KeyStore;
 
 use kanjo_types::PublicKey;

@@ -40,7 +40,7 @@ enum KdfAlgorithm {
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Kdf {
+pub(super) struct Kdf {
     name: KdfAlgorithm,
     memory_kib: u32,
     passes: u32,
@@ -50,7 +50,12 @@ struct Kdf {
 }
 
 impl Kdf {
-    fn derive(&self, passphrase: &[u8]) -> Result<Zeroizing<[u8; 32]>, KeyError> {
+    /// Returns the parameters for a new secret, with a random salt.
+    pub(super) fn new(KdfCost { memory_kib, passes, lanes }: KdfCost) -> Result<Self, KeyError> {
+        Ok(Self { name: KdfAlgorithm::Argon2id, memory_kib, passes, lanes, salt: random()? })
+    }
+
+    pub(super) fn derive(&self, passphrase: &[u8]) -> Result<Zeroizing<[u8; 32]>, KeyError> {
         if self.memory_kib > MEMORY_KIB_MAX || self.passes > PASSES_MAX || self.lanes > LANES_MAX {
             return Err(KeyError::Derivation(format!(
                 "the file requests {} KiB, {} passes and {} lanes; the limits are \
@@ -70,7 +75,7 @@ impl Kdf {
     }
 }
 
-fn random<const N: usize>() -> Result<[u8; N], KeyError> {
+pub(super) fn random<const N: usize>() -> Result<[u8; N], KeyError> {
     let mut bytes = [0u8; N];
     getrandom::fill(&mut bytes).map_err(|error| KeyError::NoRandomness(error.to_string()))?;
     Ok(bytes)
@@ -82,8 +87,7 @@ pub(super) fn seal(
     cost: KdfCost,
     associated_data: &[u8],
 ) -> Result<EncryptedSeed, KeyError> {
-    let KdfCost { memory_kib, passes, lanes } = cost;
-    let kdf = Kdf { name: KdfAlgorithm::Argon2id, memory_kib, passes, lanes, salt: random()? };
+    let kdf = Kdf::new(cost)?;
     let nonce = random::<24>()?;
     let key = kdf.derive(passphrase)?;
     let payload = Payload { msg: seed.as_slice(), aad: associated_data };

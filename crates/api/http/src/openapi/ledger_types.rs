@@ -11,7 +11,7 @@ const HASH_EXAMPLE: &str = "e21b6e4ddc8a24d9d823c68909899e329bd08294167108747c39
 const KEY_EXAMPLE: &str =
     "ed25519:8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c";
 /// An id for each prefix.
-const ID_EXAMPLES: [&str; 8] = [
+const ID_EXAMPLES: [&str; 10] = [
     "kju1symhvn3juc2favnre6xqyms6fyxqm8a6",
     "kjw1spsqd7rcj9qm4wfmjwpmcs7uzy7v42e4",
     "kjp1hm0vgzfguhc2m92jv4v7rlwudul9pnsk",
@@ -20,6 +20,8 @@ const ID_EXAMPLES: [&str; 8] = [
     "kja1fmcvzg72wgg2c4te2trw2mwwzv02lcv8",
     "kjc1gy864slvhja7ccfjh6vkcu9mhyf2gap4",
     "kjn14msfz4a6j6xe8f9h0hee8afvgc7f4f0a",
+    "kjo1vhqg3pjxxs40sdx2g2f8l9zp2ylzuxrc",
+    "kjz12qvlpx4pmfudzscedksvlzmjjcvrffzq",
 ];
 
 /// Returns the schemas of all ledger types by name. Each variant of a tagged enum is a schema of
@@ -64,7 +66,7 @@ fn primitive(name: &str) -> Value {
             text(&format!("{HEX}{{64}}-(0|[1-9][0-9]{{0,9}})"), &format!("{HASH_EXAMPLE}-0"))
         }
         "PublicKey" => {
-            text(&format!("(ed25519:{HEX}{{64}}|(p256|secp256k1):0[23]{HEX}{{64}})"), KEY_EXAMPLE)
+            text(&format!("((ed25519|passkey):|(p256|secp256k1):0[23]){HEX}{{64}}"), KEY_EXAMPLE)
         }
         _ => json!({}),
     }

@@ -54,8 +54,8 @@ fn only_certified_heights_are_released_and_in_order() {
     let wanted = [
         Output::Final(1),
         Output::Block(1),
-        Output::Final(2),
         Output::Blockless,
+        Output::Final(2),
         Output::Block(2),
         Output::Blockless,
     ];

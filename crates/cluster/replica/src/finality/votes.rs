@@ -140,16 +140,17 @@ impl<B: Batch, P> Finality<B, P> {
     pub(super) fn release_ready(&mut self) {
         loop {
             let height = self.next_release;
+            // A batch without a block waits for the last block before it. It is released before
+            // the next height is final, because its proofs take the newest certificate.
+            if self.waiting.front().is_some_and(|next| !next.has_block && next.needs < height) {
+                self.release_next(false);
+                continue;
+            }
             let is_computed = self.pending.get(&height).is_some_and(|pending| pending.is_computed);
             if is_computed && let Some(signed) = self.certified.remove(&height) {
                 self.finalize(height, signed);
-                continue;
-            }
-            // A batch without a block, such as one of refusals only, waits for the last block
-            // before it.
-            match self.waiting.front() {
-                Some(next) if !next.has_block && next.needs < height => self.release_next(false),
-                _ => return,
+            } else {
+                return;
             }
         }
     }

@@ -7,11 +7,13 @@ use crate::Ledger;
 use crate::admission::resolved::{ResolvedReads, StateSlots};
 use crate::ops::money::refund::evidence_height;
 use crate::ops::netting;
+use crate::ops::zone::evidence;
 use crate::state::idempotency::Fingerprint;
 use crate::state::table::Slot;
 use bytes::Bytes;
 use kanjo_types::access::KeySignature;
 use kanjo_types::hash::{self, TAG_SIGNERS};
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::signature::{self, KeyHint, SignatureCheck};
 use kanjo_types::stored;
@@ -36,8 +38,8 @@ pub struct PreparedTransaction {
 }
 
 impl PreparedTransaction {
-    /// Returns an upper bound on the number of confidential-amount proofs left to verify. Each
-    /// takes about a millisecond.
+    /// Returns roughly how many milliseconds it takes to verify the remaining proofs: those of
+    /// confidential amounts, and evidence about other zones.
     #[must_use]
     pub fn proofs(&self) -> usize {
         self.proofs
@@ -46,7 +48,7 @@ impl PreparedTransaction {
     /// Verifies the transaction's proofs now, so that later stages can skip them.
     ///
     /// # Errors
-    /// [`Refusal::InvalidNetting`] if a proof is invalid.
+    /// [`Refusal::InvalidNetting`] or [`Refusal::InvalidEvidence`] if a proof is invalid.
     pub(crate) fn check_proofs(mut self) -> Result<Self, RefusalError> {
         check_proofs(&self)?;
         self.proofs = 0;
@@ -186,6 +188,7 @@ impl DecodedTransaction {
         if proofs > 0 {
             netting::check_single_proof_operation(&transaction)?;
         }
+        let proofs = proofs + evidence::cost_ms(&transaction);
         let fingerprint = Fingerprint::of(&transaction.body).map(Box::new);
         Ok(PreparedTransaction { raw, transaction, id, witness, proofs, fingerprint })
     }
@@ -301,7 +304,7 @@ impl AuthorKeys {
         let weight = |key: &PublicKey| match key {
             PublicKey::Ed25519(_) => 1,
             PublicKey::Secp256k1(_) => 3,
-            PublicKey::P256(_) => 7,
+            PublicKey::P256(_) | PublicKey::Passkey(_) => 7,
         };
         let cost = |access: &Access| {
             let most_expensive = access.keys().iter().map(weight).max().unwrap_or_default();
@@ -423,7 +426,8 @@ impl Ledger {
 /// party's. Each signer must provide exactly as many signatures as its threshold.
 ///
 /// # Errors
-/// [`Refusal::SignatureCount`], [`Refusal::SignatureOrder`] or [`Refusal::UnknownKey`].
+/// [`Refusal::SignatureCount`], [`Refusal::SignatureOrder`], [`Refusal::UnknownKey`], or
+/// [`Refusal::BadSignature`] for an invalid assertion. `checks` may then have grown.
 fn collect_checks(
     signers: &[Access],
     id: TransactionId,
@@ -437,37 +441,49 @@ fn collect_checks(
     if !signatures.is_sorted_by(|a, b| a.key < b.key) {
         return Err(RefusalError::new(Refusal::SignatureOrder, "signatures"));
     }
-    let start = checks.len();
     let mut rest = signatures.iter().enumerate().peekable();
     let mut offset = 0usize;
     for access in signers {
         let keys = access.keys();
-        let mut signed = 0usize;
-        while let Some((_, signature)) =
+        let start = checks.len();
+        let mut has_passkey = false;
+        while let Some((position, signature)) =
             rest.next_if(|(_, signature)| usize::from(signature.key) < offset + keys.len())
         {
-            if let Some(key) = keys.get(usize::from(signature.key) - offset) {
-                checks.push(SignatureCheck {
-                    key: *key,
-                    digest: id.0,
-                    signature: signature.signature,
-                });
+            let key = keys.get(usize::from(signature.key) - offset);
+            let check = signature.check(guaranteed(key, "the index is in range"), &id.0);
+            let check = check.map_err(|error| bad_assertion(position, error))?;
+            has_passkey |= signature.assertion.is_some();
+            if has_passkey && checks.iter().skip(start).any(|it| is_same_secret(it, &check)) {
+                return Err(bad_assertion(position, "its P-256 key has already signed"));
             }
-            signed += 1;
+            checks.push(check);
         }
-        if signed != usize::from(access.threshold())
+        if checks.len() - start != usize::from(access.threshold())
             && rest.peek().is_none_or(|_| signers.len() > 1)
         {
-            checks.truncate(start);
             return Err(RefusalError::new(Refusal::SignatureCount, "signatures"));
         }
         offset += keys.len();
     }
     if let Some((position, _)) = rest.next() {
-        checks.truncate(start);
         return Err(RefusalError::new(Refusal::UnknownKey, format!("signatures[{position}].key")));
     }
     Ok(())
+}
+
+/// Returns whether one P-256 secret can pass both checks, which must then not count as two keys. A
+/// point and its negation differ only in their first byte.
+fn is_same_secret(one: &SignatureCheck, other: &SignatureCheck) -> bool {
+    matches!(
+        (one.key, other.key),
+        (PublicKey::P256([_, x @ ..]), PublicKey::P256([_, other_x @ ..])) if x == other_x
+    )
+}
+
+#[cold]
+fn bad_assertion(position: usize, reason: impl std::fmt::Display) -> RefusalError {
+    RefusalError::new(Refusal::BadSignature, format!("signatures[{position}].assertion: {reason}"))
 }
 
 pub(crate) fn unknown_author() -> RefusalError {
@@ -523,12 +539,9 @@ impl VerificationResults {
         let (mut checks, mut hints) = (Vec::with_capacity(count), Vec::with_capacity(count));
         let list = |(prepared, keys): &(PreparedTransaction, Option<AuthorKeys>)| {
             let (keys, start) = (keys.as_ref().ok_or_else(unknown_author)?, checks.len());
-            collect_checks(
-                &keys.access,
-                prepared.id,
-                &prepared.transaction.signatures,
-                &mut checks,
-            )?;
+            let signatures = &prepared.transaction.signatures;
+            collect_checks(&keys.access, prepared.id, signatures, &mut checks)
+                .inspect_err(|_| checks.truncate(start))?;
             hints.extend(keys.hint());
             hints.resize(checks.len(), KeyHint::default());
             Ok(start..checks.len())
@@ -577,7 +590,11 @@ impl Iterator for VerificationResults {
 /// Verifies the proofs. This runs after signature verification, so that unauthenticated senders
 /// cannot cause this expensive work.
 fn check_proofs(prepared: &PreparedTransaction) -> Result<(), RefusalError> {
-    if prepared.proofs == 0 { Ok(()) } else { netting::check_proofs(&prepared.transaction) }
+    if prepared.proofs == 0 {
+        return Ok(());
+    }
+    evidence::check(&prepared.transaction)?;
+    netting::check_proofs(&prepared.transaction)
 }
 
 /// Like [`verify`], for a single transaction.

@@ -39,6 +39,7 @@ pub(crate) type StateSlots = [Option<Slot>; 2];
 pub(crate) struct ResolvedWallet {
     pub slot: Slot,
     pub owner: UserId,
+    pub is_zone_wallet: bool,
     /// The hash of the wallet record.
     pub hash: Hash,
 }
@@ -81,7 +82,8 @@ impl Ledger {
     pub(crate) fn wallet_at(&self, wallet: WalletId, slot: Slot) -> Option<ResolvedWallet> {
         let row = self.wallets.at(slot)?;
         assert!(row.id == wallet, "the wallet is in the slot where it was found");
-        Some(ResolvedWallet { slot, owner: row.owner, hash: row.hash })
+        let (owner, is_zone_wallet) = (row.owner, row.is_zone_wallet);
+        Some(ResolvedWallet { slot, owner, is_zone_wallet, hash: row.hash })
     }
 
     /// Pre-resolves the wallet-state slots and the wallets of the single-transfer transactions in

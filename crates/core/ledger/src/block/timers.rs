@@ -16,7 +16,9 @@ use kanjo_types::record::auxiliary::{PendingStatus, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::{BODY_VERSION, LEDGER, RefusalError};
-use kanjo_types::{Hash, Operation, ResultCode, SignedTransaction, TransactionBody, UserId, codec};
+use kanjo_types::{
+    ClientId, Hash, Operation, ResultCode, SignedTransaction, TransactionBody, UserId, codec,
+};
 use std::collections::BTreeSet;
 
 /// Limit on the timers that fire in one block. The rest fire in later blocks, as they do once the
@@ -50,6 +52,8 @@ pub(crate) struct TimerKeys {
     due_ms: Option<u64>,
     /// For a schedule that is active or waiting, its payer.
     payer: Option<UserId>,
+    /// For a binding that needs a sync, its client and the time from which that is due.
+    sync: Option<(ClientId, u64)>,
 }
 
 impl TimerKeys {
@@ -58,15 +62,23 @@ impl TimerKeys {
             Record::Schedule(schedule) if is_open(schedule) => Some(schedule.payer),
             _ => None,
         };
-        Self { due_ms: due_ms(record), payer }
+        let sync = match record {
+            Record::Binding(binding) => {
+                binding.sync_due_ms().map(|due_ms| (binding.client, due_ms))
+            }
+            _ => None,
+        };
+        Self { due_ms: due_ms(record), payer, sync }
     }
 }
 
-/// The timers in order of due time, and the open schedules of each payer. Derived from the rows.
+/// The timers in order of due time, the open schedules of each payer, and the syncs that each zone
+/// waits for. Derived from the rows.
 #[derive(Default)]
 pub(crate) struct TimerQueue {
     due: BTreeSet<(u64, Table, RowKey)>,
     schedules: BTreeSet<(UserId, RowKey)>,
+    syncs: BTreeSet<((ClientId, u64), RowKey)>,
 }
 
 impl TimerQueue {
@@ -78,6 +90,10 @@ impl TimerQueue {
         if let Some(payer) = old.payer {
             self.schedules.remove(&(payer, key));
         }
+        if let Some(sync) = old.sync {
+            self.syncs.remove(&(sync, key));
+        }
+        self.syncs.extend(new.sync.map(|sync| (sync, key)));
         self.due.extend(new.due_ms.map(|due_ms| (due_ms, table, key)));
         self.schedules.extend(new.payer.map(|payer| (payer, key)));
     }
@@ -86,6 +102,7 @@ impl TimerQueue {
     pub(crate) fn clear_partition(&mut self, partition: u16) {
         self.due.retain(|(_, _, key)| key.partition() != partition);
         self.schedules.retain(|(_, key)| key.partition() != partition);
+        self.syncs.retain(|(_, key)| key.partition() != partition);
     }
 
     /// Returns the keys of a payer's active and waiting schedules, in ascending order.
@@ -95,6 +112,13 @@ impl TimerQueue {
 }
 
 impl Ledger {
+    /// Returns the keys of a client's bindings whose sync is due at `time_ms`. Those whose last
+    /// sync failed come last.
+    pub fn due_syncs(&self, client: ClientId, time_ms: u64) -> impl Iterator<Item = RowKey> + '_ {
+        let (first, last) = (((client, 0), RowKey::MIN), ((client, time_ms), RowKey::MAX));
+        self.timers.syncs.range(first..=last).map(|(_, key)| *key)
+    }
+
     /// Returns the time of the earliest timer, in milliseconds.
     #[must_use]
     pub fn next_due_ms(&self) -> Option<u64> {

@@ -34,6 +34,7 @@ use kanjo_types::quota::Resource;
 use kanjo_types::record::{Record, RowKey, SpentState, StateExtra, Table, TransactionRecord};
 use kanjo_types::stored::{Entry, ImpliedKeys, Location, spent_states};
 use kanjo_types::transaction::RefusalError;
+use kanjo_types::zone::binding::is_zone_wallet_number;
 use kanjo_types::{Hash, Operation, TransactionBody, TransactionId, UserId, WalletId, codec};
 
 /// For each written wallet state, whether it is the next one that the operations name.
@@ -375,7 +376,9 @@ impl Ledger {
     ) -> OperationResult {
         self.write_set.work.charge(self.operation_work(operation))?;
         self.write_set.postings.extend(Posting::implied_by(ctx.number, operation));
+        let first_stored = self.write_set.postings.len();
         self.apply(ctx, operation)?;
+        self.add_postings_to_bindings(first_stored)?;
         self.check_limits()
     }
 
@@ -403,12 +406,11 @@ impl Ledger {
                 self.transfer(ctx, *token, *from, *to, *amount)
             }
             Operation::RotateKeys { user, access } => {
-                let sponsor = self.sponsor_of(user).ok_or(ResultCode::UnknownUser)?;
+                self.check_users_known(&[*user])?;
                 if !ctx.signed_by(user) {
                     return Err(ResultCode::NotYourUser);
                 }
-                self.stage_user(*user, UserWrite { access: access.clone(), sponsor });
-                Ok(())
+                self.replace_keys(*user, access)
             }
             Operation::SetQuota { user, resource, limit } => {
                 self.set_quota(ctx, *user, *resource, *limit)
@@ -418,6 +420,17 @@ impl Ledger {
             Operation::Label { .. } => self.label(ctx, operation),
             Operation::CloseWallet { wallet } => self.close_wallet(ctx, *wallet),
             Operation::Refund { .. } => self.refund(ctx, operation),
+            Operation::RegisterZone { name, peer, trust, slots } => {
+                self.register_zone(ctx, (name, *peer), **trust, *slots)
+            }
+            Operation::ReviveZone { client, trust } => self.revive_zone(ctx, *client, **trust),
+            Operation::RelayPackets { client, evidence } => {
+                self.relay_packets(ctx, *client, evidence)
+            }
+            Operation::ReportMisbehaviour { client, evidence } => {
+                self.report_misbehaviour(ctx, *client, evidence)
+            }
+            Operation::Zone { operation } => self.apply_zone(ctx, operation),
             _ => self.apply_extended(ctx, operation),
         }
     }
@@ -539,6 +552,9 @@ impl Ledger {
         if !ctx.signed_by(&owner) && !ctx.signed_by(&sponsor) {
             return Err(ResultCode::NotPermitted);
         }
+        if is_zone_wallet_number(number) {
+            return Err(ResultCode::ZoneWallet);
+        }
         let id = WalletId::derive(self.chain(), owner, number);
         if self.write_set.wallets.position(&id).is_some() || self.wallets.find(&id).is_some() {
             return Err(ResultCode::WalletExists);
@@ -547,9 +563,14 @@ impl Ledger {
             let signer = if ctx.signed_by(&owner) { owner } else { sponsor };
             self.use_quota(signer, Resource::Wallets, 1);
         }
-        self.write_set.wallets.push(id, WalletWrite { owner, number });
-        self.write_set.order.push(WriteKey::Wallet(id));
+        self.stage_wallet(id, WalletWrite { owner, number });
         Ok(())
+    }
+
+    /// Stages a wallet that does not exist yet.
+    pub(crate) fn stage_wallet(&mut self, id: WalletId, write: WalletWrite) {
+        self.write_set.wallets.push(id, write);
+        self.write_set.order.push(WriteKey::Wallet(id));
     }
 
     /// Returns the latest version of an auxiliary row, including this transaction's pending writes.

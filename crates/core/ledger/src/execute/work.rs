@@ -44,7 +44,7 @@ pub(crate) const DECIMAL_STEP: usize = 60;
 /// The price of defining a relation.
 pub(crate) const DEFINITION: usize = 10_000;
 /// The price of an operation on elliptic curve points.
-const CURVE_OPERATION: usize = 5_000;
+pub(crate) const CURVE_OPERATION: usize = 5_000;
 
 /// The work that the current transaction has done.
 ///
@@ -116,6 +116,9 @@ impl Ledger {
             }
             // Covers reading the header hash and hashing the evidence.
             Operation::Refund { evidence, .. } => 5 * OPERATION + evidence.len() / 4,
+            // Covers decoding and the Merkle paths. The votes are charged once they are decoded.
+            Operation::RelayPackets { evidence, .. }
+            | Operation::ReportMisbehaviour { evidence, .. } => evidence.len() / 2,
             Operation::ChangeMembership { .. } => 64 * self.membership.members.len(),
             Operation::Define { .. } => DEFINITION,
             Operation::CreateNetting { members, .. } => 1_000 * members.len(),

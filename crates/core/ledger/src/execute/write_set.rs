@@ -17,7 +17,7 @@ use kanjo_types::quota::{QuotaRecord, Quotas};
 use kanjo_types::record::{Record, RowKey, StateExtra, Table, TokenRecord};
 use kanjo_types::stored::Location;
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{Access, Amount, Hash, PendingId, TokenId, UserId, WalletId, codec};
+use kanjo_types::{Access, Amount, ClientId, Hash, PendingId, TokenId, UserId, WalletId, codec};
 use std::collections::BTreeSet;
 
 /// Up to this many pending writes of one kind are searched linearly. A simple transfer has two.
@@ -156,6 +156,8 @@ pub(crate) fn weight(record: &Record) -> usize {
         Record::Relation(relation) => codec::length(relation.as_ref()) / 128,
         Record::Row(row) => codec::length(row.as_ref()) / 128,
         Record::Label(label) => codec::length(label.as_ref()) / 128,
+        Record::ZonePacket(packet) => codec::length(packet.as_ref()) / 128,
+        Record::ZoneReceipt(receipt) => codec::length(receipt.as_ref()) / 128,
         Record::Netting(netting) => codec::length(netting.as_ref()) / 128,
         Record::NettingAccount(account) => codec::length(account.as_ref()) / 128,
         _ => 0,
@@ -253,6 +255,8 @@ pub(crate) struct WriteSet {
     pub chain: Option<PendingId>,
     /// Symbols of tokens created by this transaction.
     pub new_symbols: BTreeSet<String>,
+    /// The clients that this transaction may have registered. `auxiliary` says whether it did.
+    pub new_clients: Vec<ClientId>,
     /// Cached wallet look-ups, which are reused when the wallet states are committed.
     pub resolved_wallets: WriteMap<WalletId, ResolvedWallet>,
     /// Hints for the slots of the current transfer's wallet states.
@@ -287,6 +291,7 @@ impl WriteSet {
         if !self.new_symbols.is_empty() {
             self.new_symbols.clear();
         }
+        self.new_clients.clear();
         self.resolved_wallets.clear();
         self.state_slots = StateSlots::default();
         if self.relations.is_used() {
@@ -318,6 +323,7 @@ impl WriteSet {
             relations: _,
             is_over_quota: _,
             // Not effects:
+            new_clients: _,
             resolved_wallets: _,
             state_slots: _,
             author: _,

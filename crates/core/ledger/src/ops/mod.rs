@@ -7,3 +7,4 @@ pub mod governance;
 pub mod money;
 pub(crate) mod netting;
 pub mod tables;
+pub(crate) mod zone;

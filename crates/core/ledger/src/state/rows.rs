@@ -85,8 +85,10 @@ pub struct WalletRow {
     pub id: WalletId,
     /// The wallet's owner.
     pub owner: UserId,
+    /// Whether it is a zone wallet, which follows from its number.
+    pub is_zone_wallet: bool,
     /// The version number of the record.
-    pub version: u64,
+    pub version: u32,
     /// The hash of the record.
     pub hash: Hash,
     /// The location of this version in the block log.

@@ -23,13 +23,16 @@ fn all_scenarios_pass_and_cover_every_result_code() {
     println!("{} scenarios", played.len());
     let seen: BTreeSet<String> = played.into_iter().flatten().flatten().collect();
     // Exempt from coverage: 4 billion tokens don't fit in a test, other limits have their own
-    // tests, the refusals that follow `BadSignature` come from the node, and netting needs proofs
-    // that tables cannot express.
+    // tests, the refusals that follow `BadSignature` come from the node, netting needs proofs that
+    // tables cannot express, and zones need two ledgers (`testing/zones`).
     let results = ResultCode::ALL.iter().filter(|code| !NOT_COVERED_BY_SCENARIOS.contains(code));
     let netting = ResultCode::UnknownNetting..ResultCode::QuotaExceeded;
-    let results = results.filter(|code| !netting.contains(*code));
+    let zones = ResultCode::ZoneNotAllowed..=ResultCode::PacketTimedOut;
+    let results = results.filter(|code| !netting.contains(*code) && !zones.contains(*code));
     let of_node = Refusal::Overloaded..Refusal::SignerSuspended;
-    let in_tables = |code: &&Refusal| **code != Refusal::InvalidNetting;
+    let of_zones = Refusal::InvalidZoneMoney..=Refusal::InvalidEvidence;
+    let in_tables =
+        |code: &&Refusal| **code != Refusal::InvalidNetting && !of_zones.contains(*code);
     let refusals = Refusal::ALL.iter().filter(|code| !of_node.contains(*code)).filter(in_tables);
     let codes = results.map(|code| code.code()).chain(refusals.map(|code| code.code()));
     let missing: Vec<&str> = codes.filter(|code| !seen.contains(*code)).collect();

@@ -69,7 +69,7 @@ fn a_leaf(number: u64) -> Leaf {
 fn the_empty_state_is_pinned() {
     let empty = StateTree::new();
     assert_eq!(empty.root(), naive_root(&BTreeMap::new()));
-    let pinned = "408bf51cadf5e332c24af3ea3d2d28c633f2c2f2a9aab49a4598afcbc1dc7223";
+    let pinned = "075b29ca64249047af741a2016fb1599f6f0b98fb46a28fb6e54d42be480bc86";
     assert_eq!(empty.root().to_string(), pinned);
 }
 
@@ -81,7 +81,7 @@ fn a_fixed_sequence_is_pinned() {
     ledger.put((0..300).map(|number| balance(number, 1, 7, zero)).collect());
     ledger.put((100..700).map(|number| balance(number, 1, 8, zero)).collect());
     assert_eq!(ledger.tree.root(), naive_root(&ledger.leaves));
-    let pinned = "4aecb144b9ba9697767c9c976c4f0fc9157e339a085e1c379a54bf8753f7f113";
+    let pinned = "77cca016736c61fcc1fb22482ed82d7a3c6b60291f5fa9db529f8122f1bf451c";
     assert_eq!(ledger.tree.root().to_string(), pinned);
 }
 

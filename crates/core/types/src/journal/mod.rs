@@ -24,7 +24,7 @@ use crate::amount::Amount;
 #[cfg(doc)]
 use crate::amount::SignedAmount;
 use crate::id::{ActionId, BundleId, ClaimId, NettingId, PendingId, ScheduleId, TokenId, WalletId};
-use crate::{Operation, PaymentId};
+use crate::{Operation, OrderId, PaymentId};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -122,6 +122,14 @@ pub enum PostingKind {
     PayIn,
     /// A payment out of a netting.
     PayOut,
+    /// A move from a home wallet to its zone wallet.
+    Charge,
+    /// A move from a zone wallet to its home wallet.
+    Recall,
+    /// The settlement of an order, or the delivery of its mirror money or goods.
+    Order,
+    /// Mirror money that is issued or redeemed to follow a zone wallet.
+    Sync,
 }
 
 impl PostingKind {
@@ -131,7 +139,12 @@ impl PostingKind {
     pub fn is_payment(self) -> bool {
         matches!(
             self,
-            Self::Payment | Self::Capture | Self::Schedule | Self::Bundle | Self::Netting
+            Self::Payment
+                | Self::Capture
+                | Self::Schedule
+                | Self::Bundle
+                | Self::Netting
+                | Self::Order
         )
     }
 
@@ -156,6 +169,10 @@ impl PostingKind {
             Self::Netting => "netting",
             Self::PayIn => "pay_in",
             Self::PayOut => "pay_out",
+            Self::Charge => "charge",
+            Self::Recall => "recall",
+            Self::Order => "order",
+            Self::Sync => "sync",
         }
     }
 }
@@ -178,6 +195,8 @@ pub enum Item {
     Claim(ClaimId),
     /// The payment that is refunded.
     Payment(PaymentId),
+    /// An order.
+    Order(OrderId),
 }
 
 /// Displays the item's id.
@@ -190,6 +209,7 @@ impl fmt::Display for Item {
             Self::Action(id) => id.fmt(f),
             Self::Claim(id) => id.fmt(f),
             Self::Payment(id) => id.fmt(f),
+            Self::Order(id) => id.fmt(f),
         }
     }
 }

@@ -25,6 +25,9 @@ use crate::record::auxiliary::{
 };
 use crate::relation::RelationRecord;
 use crate::row::RowRecord;
+use crate::zone::binding::{BindingRecord, MirrorRecord, MirrorTokenRecord, ZonePermitRecord};
+use crate::zone::client::ClientRecord;
+use crate::zone::packet::{PacketReceipt, PacketRecord};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
@@ -99,11 +102,25 @@ pub enum Table {
     Refunds = 24,
     /// Closures by wallet id.
     Closures = 25,
+    /// Light clients of other zones by id.
+    ZoneClients = 26,
+    /// Packets sent to other zones, by client id and slot.
+    ZonePackets = 27,
+    /// Receipts of packets from other zones, by client id and slot.
+    ZoneReceipts = 28,
+    /// Issuers' permits by client id and token number.
+    ZonePermits = 29,
+    /// Bindings by client id, owner and token number.
+    Bindings = 30,
+    /// Mirror tokens by token number.
+    MirrorTokens = 31,
+    /// Mirror users by user id.
+    Mirrors = 32,
 }
 
 impl Table {
     /// Every table, in the order of the state root.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 33] = [
         Self::Users,
         Self::Wallets,
         Self::Tokens,
@@ -130,10 +147,17 @@ impl Table {
         Self::ExternalIds,
         Self::Refunds,
         Self::Closures,
+        Self::ZoneClients,
+        Self::ZonePackets,
+        Self::ZoneReceipts,
+        Self::ZonePermits,
+        Self::Bindings,
+        Self::MirrorTokens,
+        Self::Mirrors,
     ];
 
     /// The auxiliary tables ([`crate::record::auxiliary`]), in the order of the state root.
-    pub const AUXILIARY: [Self; 22] = [
+    pub const AUXILIARY: [Self; 29] = [
         Self::PendingPayments,
         Self::Bundles,
         Self::Schedules,
@@ -156,6 +180,13 @@ impl Table {
         Self::ExternalIds,
         Self::Refunds,
         Self::Closures,
+        Self::ZoneClients,
+        Self::ZonePackets,
+        Self::ZoneReceipts,
+        Self::ZonePermits,
+        Self::Bindings,
+        Self::MirrorTokens,
+        Self::Mirrors,
     ];
 }
 
@@ -192,7 +223,7 @@ impl RowKey {
     /// Concatenates and pads `parts`. Every lookup builds a key; when inlined with known lengths,
     /// this compiles to a few moves.
     #[inline]
-    fn padded(parts: [&[u8]; 2]) -> Self {
+    pub(crate) fn padded<const N: usize>(parts: [&[u8]; N]) -> Self {
         let mut key = [0u8; 32];
         let mut rest = key.as_mut_slice();
         for part in parts {
@@ -547,6 +578,20 @@ pub enum Record {
     Refund(Box<RefundRecord>),
     /// A row of `closures`.
     Closure(Box<ClosureRecord>),
+    /// A row of `zone_clients`.
+    ZoneClient(Box<ClientRecord>),
+    /// A row of `zone_packets`.
+    ZonePacket(Box<PacketRecord>),
+    /// A row of `zone_receipts`.
+    ZoneReceipt(Box<PacketReceipt>),
+    /// A row of `zone_permits`.
+    ZonePermit(Box<ZonePermitRecord>),
+    /// A row of `bindings`.
+    Binding(Box<BindingRecord>),
+    /// A row of `mirror_tokens`.
+    MirrorToken(Box<MirrorTokenRecord>),
+    /// A row of `mirrors`.
+    Mirror(Box<MirrorRecord>),
 }
 
 crate::compiled_once!(Record);
@@ -669,6 +714,21 @@ impl Record {
             }
             Self::Refund(record) => (Table::Refunds, RowKey::refund(record.payment)),
             Self::Closure(record) => (Table::Closures, RowKey::wallet(record.wallet)),
+            Self::ZoneClient(record) => (Table::ZoneClients, RowKey::item(record.id.0)),
+            Self::ZonePacket(record) => {
+                (Table::ZonePackets, RowKey::slot(record.packet.source_client, record.slot))
+            }
+            Self::ZoneReceipt(record) => {
+                (Table::ZoneReceipts, RowKey::slot(record.packet.destination_client, record.slot))
+            }
+            Self::ZonePermit(record) => {
+                (Table::ZonePermits, RowKey::zone_permit(record.client, record.token))
+            }
+            Self::Binding(record) => {
+                (Table::Bindings, RowKey::binding(record.client, record.owner, record.token))
+            }
+            Self::MirrorToken(record) => (Table::MirrorTokens, RowKey::token(record.token)),
+            Self::Mirror(record) => (Table::Mirrors, RowKey::user(record.user)),
         })
     }
 
@@ -698,6 +758,13 @@ impl Record {
             Self::ExternalId(record) => &record.links,
             Self::Refund(record) => &record.links,
             Self::Closure(record) => &record.links,
+            Self::ZoneClient(record) => &record.links,
+            Self::ZonePacket(record) => &record.links,
+            Self::ZoneReceipt(record) => &record.links,
+            Self::ZonePermit(record) => &record.links,
+            Self::Binding(record) => &record.links,
+            Self::MirrorToken(record) => &record.links,
+            Self::Mirror(record) => &record.links,
             Self::User(_)
             | Self::Wallet(_)
             | Self::Token(_)
@@ -731,6 +798,13 @@ impl Record {
             Self::ExternalId(record) => &mut record.links,
             Self::Refund(record) => &mut record.links,
             Self::Closure(record) => &mut record.links,
+            Self::ZoneClient(record) => &mut record.links,
+            Self::ZonePacket(record) => &mut record.links,
+            Self::ZoneReceipt(record) => &mut record.links,
+            Self::ZonePermit(record) => &mut record.links,
+            Self::Binding(record) => &mut record.links,
+            Self::MirrorToken(record) => &mut record.links,
+            Self::Mirror(record) => &mut record.links,
             Self::User(_)
             | Self::Wallet(_)
             | Self::Token(_)

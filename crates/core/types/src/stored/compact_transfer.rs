@@ -5,7 +5,7 @@
 //!             length:Compact reference signature:64
 //! ```
 //! It applies to a transaction with one transfer, no idempotency key, and one signature, made by
-//! the author's first key.
+//! the author's first key, which is not a passkey.
 
 use super::{Compact, ReadResult, append_parts, invalid, take, take_count, take_value};
 use crate::codec;
@@ -14,8 +14,9 @@ use crate::transaction::BODY_VERSION;
 
 /// The bytes after the salt: an operation count of 1 and the tag of a transfer.
 const TRANSFER: &[u8] = &[1, 0, 0, 0, 5];
-/// The bytes after the reference: no idempotency key, a signature count of 1 and key index 0.
-const SIGNED: &[u8] = &[0, 1, 0, 0, 0, 0];
+/// The bytes after the reference: no idempotency key, a signature count of 1, key index 0 and no
+/// assertion.
+const SIGNED: &[u8] = &[0, 1, 0, 0, 0, 0, 0];
 /// Offset of the author, which follows the version and the chain id.
 const AUTHOR_OFFSET: usize = 33;
 
@@ -140,7 +141,7 @@ mod tests {
             operations: vec![transfer; transfers],
             idempotency_key: None,
         };
-        let signatures = vec![KeySignature { key, signature: [5; 64] }];
+        let signatures = vec![KeySignature::new(key, [5; 64])];
         codec::to_bytes(&SignedTransaction { body, signatures })
     }
 

@@ -592,11 +592,11 @@ fn skip_raw(input: &mut &[u8]) -> ReadResult<()> {
     }
 }
 
-/// Returns the length of the signed body within a transaction's canonical bytes. The signatures
-/// follow it: a 4-byte count, then 65 bytes each.
+/// Returns the length of the signed body within a transaction's canonical bytes. The list of
+/// signatures follows it.
 #[must_use]
 pub fn body_length(raw: &[u8], transaction: &SignedTransaction) -> usize {
-    raw.len().saturating_sub(4 + 65 * transaction.signatures.len())
+    raw.len().saturating_sub(codec::length(&transaction.signatures))
 }
 
 /// Decodes a signed transaction and computes its id from the canonical bytes.

@@ -99,7 +99,7 @@ fn signatures_match_rfc6979_vectors_with_low_s() {
         let secret = SecretKey::from_seed(known.kind, bytes(known.secret)).expect("secret key");
         let public = match secret.public() {
             PublicKey::P256(bytes) | PublicKey::Secp256k1(bytes) => hex::encode(bytes),
-            PublicKey::Ed25519(_) => panic!("an ECDSA key"),
+            _ => panic!("an ECDSA key"),
         };
         assert_eq!(public, known.public);
         let order = order(known.kind);
@@ -159,7 +159,7 @@ fn a_signature_does_not_verify_under_another_key_kind() {
         let relabelled = match secret.public() {
             PublicKey::P256(bytes) => PublicKey::Secp256k1(bytes),
             PublicKey::Secp256k1(bytes) => PublicKey::P256(bytes),
-            key @ PublicKey::Ed25519(_) => key,
+            key => key,
         };
         let same = relabelled == secret.public();
         assert_eq!(verify(&relabelled, &digest, &signature), same, "{kind:?}");

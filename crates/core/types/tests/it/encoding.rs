@@ -102,7 +102,7 @@ fn generate_vectors() -> Vec<Vector> {
     let user_operations = operations().into_iter().chain(parties).chain(money::operations());
     let user_operations = user_operations.chain(cluster::operations()).chain(tables::operations());
     let user_operations = user_operations.chain(netting::operations()).chain(quota::operations());
-    let user_operations = user_operations.chain(accounts::operations());
+    let user_operations = user_operations.chain(accounts::operations()).chain(zones::operations());
     for (name, operation) in user_operations.chain(money::of_the_ledger()).chain(cluster::notices())
     {
         all.push(vector("Operation", name, &operation, &[]));
@@ -124,6 +124,7 @@ fn generate_vectors() -> Vec<Vector> {
     let auxiliary_records = auxiliary::records().into_iter().chain(cluster::records());
     let auxiliary_records = auxiliary_records.chain(netting::records()).chain(quota::records());
     let auxiliary_records = auxiliary_records.chain(tables::records()).chain(accounts::records());
+    let auxiliary_records = auxiliary_records.chain(zones::records());
     for (name, record) in records().into_iter().chain(auxiliary_records) {
         let mut derived = vec![("hash", record.hash().to_string())];
         if let Some((table, key)) = record.table_and_key() {
@@ -380,8 +381,8 @@ fn vectors_cover_every_operation_record_and_table() {
         let of_kind = vectors.iter().filter(|vector| vector.r#type == kind);
         of_kind.map(|vector| vector.bytes[..2].to_owned()).collect()
     };
-    assert_eq!(tags("Operation").len(), 50);
-    assert_eq!(tags("Record").len(), 27);
+    assert_eq!(tags("Operation").len(), 55);
+    assert_eq!(tags("Record").len(), 34);
     assert_eq!(tags("Value").len(), 14);
     let defined = vectors.iter().filter(|vector| vector.name.starts_with("define: "));
     let changes: BTreeSet<&str> = defined
@@ -424,7 +425,7 @@ fn a_simple_transfer_matches_the_documented_layout() {
     // Matches the byte diagram in spec/format.md.
     let bytes = to_bytes(&payment());
     let (chain, author, from, to) = ids();
-    assert_eq!(bytes.len(), 196);
+    assert_eq!(bytes.len(), 197);
     assert_eq!(bytes[0], 1, "version");
     assert_eq!(bytes[1..33], chain.0.0, "chain");
     assert_eq!(bytes[33..49], author.0, "author");
@@ -440,7 +441,8 @@ fn a_simple_transfer_matches_the_documented_layout() {
     assert_eq!(bytes[126], 0, "no idempotency key");
     assert_eq!(bytes[127..131], 1u32.to_le_bytes(), "one signature");
     assert_eq!(bytes[131], 0, "key 0");
-    assert_eq!(bytes[132..196], payment().signatures[0].signature, "signature");
+    assert_eq!(bytes[132], 0, "no assertion");
+    assert_eq!(bytes[133..197], payment().signatures[0].signature, "signature");
 }
 
 #[test]

@@ -251,7 +251,7 @@ impl Ledger {
             operations,
             idempotency_key: None,
         };
-        let signature = KeySignature { key: 0, signature: [0x66; 64] };
+        let signature = KeySignature::new(0, [0x66; 64]);
         let signatures = if is_system { vec![] } else { vec![signature] };
         let signed = SignedTransaction { body, signatures };
         let operations = &signed.body.operations;

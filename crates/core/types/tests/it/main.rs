@@ -10,6 +10,7 @@ mod ecdsa;
 mod encoding;
 mod json;
 mod ledger;
+mod passkey;
 mod rows;
 mod stored;
 mod validate;

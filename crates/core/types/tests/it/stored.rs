@@ -274,7 +274,7 @@ fn fixtures() -> Vec<Fixture> {
 
 /// Digest of the bytes of all blocks in `spec/vectors/blocks.json`. It changes only with the
 /// format.
-const PINNED: &str = "803004014b03a9f6850d435d3cc55ed24b43c5a1bae67e556dfa86ccd43efcaf";
+const PINNED: &str = "94650f6c0cc4f42eec5658c432e8bab3505d4fb652c3ce007fd345dd27163837";
 
 #[test]
 #[ignore = "writes spec/vectors/blocks.json"]

@@ -177,6 +177,7 @@ pub struct Cluster {
     pub users: Vec<UserId>,
     pub wallets: Vec<WalletId>,
     pub options: MemberOptions,
+    pub sponsor: Option<kanjo_node::Sponsor>,
 }
 
 impl Cluster {
@@ -243,6 +244,7 @@ impl Cluster {
             users: (0..accounts).filter_map(|n| genesis.user_id(&name(n))).collect(),
             wallets: (0..accounts).filter_map(|n| genesis.wallet_id(&name(n), 0)).collect(),
             temp_dir,
+            sponsor: None,
             genesis,
             members,
             options: MemberOptions { eject_after: Duration::from_secs(2), ..Default::default() },
@@ -275,6 +277,7 @@ impl Cluster {
         config.segment_bytes = 256 << 10;
         config.checkpoint_interval_s = 1;
         config.verify_threads = 1;
+        config.sponsor = self.sponsor.clone();
         let disk =
             SmallDisk { segment_delay: member.segment_delay, is_full: member.is_full.clone() };
         let environment = Environment {

@@ -137,8 +137,13 @@ pub fn genesis(name: &str, accounts: u64, vote_secret: [u8; 32]) -> Genesis {
 
 impl TestLedger {
     pub fn new(accounts: u64) -> Self {
+        Self::named("Test ledger", accounts)
+    }
+
+    /// Creates a ledger whose chain id differs from those with other names.
+    pub fn named(name: &str, accounts: u64) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let genesis = genesis("Test ledger", accounts, VOTE_SECRET);
+        let genesis = genesis(name, accounts, VOTE_SECRET);
         kanjo_node::persist::data::create(&dir.path().join("data"), &genesis, VOTE_SECRET)
             .expect("a new ledger");
         let name = |n: u64| format!("u{n}");

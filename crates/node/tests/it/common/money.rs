@@ -56,9 +56,8 @@ pub fn sign_with(
     let body = draft.valid_for(std::time::Duration::from_secs(86_000)).body().expect("a body");
     let id = body.id().0;
     let seeds = std::iter::once(author).chain(signers.iter().map(|(_, seed)| *seed));
-    let sign = |(position, seed): (usize, usize)| KeySignature {
-        key: position as u8,
-        signature: key(seed as u64).sign(&id),
+    let sign = |(position, seed): (usize, usize)| {
+        KeySignature::new(position as u8, key(seed as u64).sign(&id))
     };
     let signatures = seeds.enumerate().map(sign).collect();
     SignedTransaction { body, signatures }

@@ -20,7 +20,8 @@ pub enum Report {
 }
 
 /// Writes the entries of a wallet's available balance. The statement must be complete up to the
-/// ledger time `as_of_ms`.
+/// ledger time `as_of_ms`. `account` is the number under which the reader knows the wallet, if it
+/// has one: an IBAN, or at most 34 characters.
 ///
 /// # Errors
 /// [`WriteError`] if the statement has more pages, or the schema cannot hold an amount or the
@@ -29,13 +30,14 @@ pub fn write(
     report: Report,
     header: MessageHeader<'_>,
     statement: &Statement,
+    account: Option<&str>,
     as_of_ms: u64,
 ) -> Result<String, WriteError> {
     let currency = Currency::new(&statement.symbol, statement.decimals)?;
     let shown = BankStatement::new(statement, as_of_ms)?;
     let wallet = statement.wallet;
-    let account =
-        [account_id(wallet), Markup::value("Ccy", currency.code), Markup::value("Nm", wallet)];
+    let id = account.map_or_else(|| account_id(wallet), account_number);
+    let account = [id, Markup::value("Ccy", currency.code), Markup::value("Nm", wallet)];
     let mut parts = vec![
         write_id("Id", header.id)?,
         Markup::value("CreDtTm", format!("{:.3}", header.created)),
@@ -71,6 +73,12 @@ pub fn write(
 fn account_id(wallet: WalletId) -> Markup {
     let text = wallet.to_string();
     Markup::value("Id/Othr/Id", text.split_once('1').map_or(text.as_str(), |(_, data)| data))
+}
+
+fn account_number(number: &str) -> Markup {
+    let is_iban = matches!(number.as_bytes(), [b'A'..=b'Z', b'A'..=b'Z', b'0'..=b'9', b'0'..=b'9', rest @ ..]
+        if !rest.is_empty() && rest.iter().all(u8::is_ascii_alphanumeric));
+    Markup::value(if is_iban { "Id/IBAN" } else { "Id/Othr/Id" }, number)
 }
 
 fn time(path: &str, time: &ZonedDateTime) -> Markup {

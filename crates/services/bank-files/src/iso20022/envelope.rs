@@ -27,13 +27,13 @@ pub(super) fn messages<'a>(
     file: &'a Element,
     types: &MessageTypes,
 ) -> Result<Vec<Message<'a>>, Problem> {
-    let mut found = Vec::new();
-    search(file, types, &mut None, &mut found)?;
+    let (mut found, mut header) = (Vec::new(), None);
+    search(file, types, &mut header, &mut found)?;
     if found.is_empty() {
         let top = file.children.first().map_or("nothing", |top| &top.name);
         return Err(types.mismatch(top, file));
     }
-    Ok(found)
+    header.map_or(Ok(found), |unused| Err(Fault::LoneHeader.at(unused.line)))
 }
 
 impl MessageTypes {
@@ -63,13 +63,20 @@ fn search<'a>(
                 }
                 found.push(Message { header: header.take(), identifier, body: child });
             }
-            (None, "AppHdr") => *header = Some(child),
+            (None, "AppHdr") => {
+                if let Some(unused) = header.replace(child) {
+                    return Err(Fault::LoneHeader.at(unused.line));
+                }
+            }
             (None, name)
                 if name == "GrpHdr" || (&*parent.name == "Document" && name != "Document") =>
             {
                 let name = if name == "GrpHdr" { &parent.name } else { name };
                 let definition = definition(child).map(|it| format!(" ({it})")).unwrap_or_default();
                 return Err(types.mismatch(&format!("{name}{definition}"), child));
+            }
+            (None, _) if child.text().is_ok_and(|text| text.contains("GrpHdr>")) => {
+                return Err(types.mismatch("a message that is escaped as text", child));
             }
             (None, _) => search(child, types, header, found)?,
         }

@@ -145,8 +145,12 @@ impl MessageHeader<'_> {
     }
 }
 
+fn is_id(text: &str) -> bool {
+    (1..=ID_CHARS_MAX).contains(&text.chars().count()) && text.chars().all(is_printable)
+}
+
 fn write_id(path: &str, id: &str) -> Result<Markup, WriteError> {
-    if (1..=ID_CHARS_MAX).contains(&id.chars().count()) && id.chars().all(is_printable) {
+    if is_id(id) {
         return Ok(Markup::value(path, id));
     }
     Err(WriteError::value("id", id, "1 to 35 printable characters"))

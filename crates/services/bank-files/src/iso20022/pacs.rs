@@ -5,7 +5,8 @@
 //! agents and amounts with the same names, which say nothing about the settlement.
 
 use super::envelope::{Message, MessageTypes, messages};
-use super::{Agent, NOT_PROVIDED, check_count, check_sum, read_date, read_money};
+use super::{Agent, ID_CHARS_MAX, NOT_PROVIDED, REMITTANCE_CHARS_MAX};
+use super::{check_count, check_sum, read_date, read_money};
 use crate::interbank::{Agents, Payment, Route, is_uetr};
 use crate::xml::{self, Element};
 use crate::{Fault, PAYMENTS_MAX, Problem};
@@ -39,6 +40,15 @@ pub(crate) fn read(text: &str) -> Result<Vec<Result<Payment, Problem>>, Problem>
     Ok(entries)
 }
 
+/// Reads the sender or receiver of a business application header, which names a bank either as a
+/// financial institution or as an organisation with a BIC.
+fn header_party(header: &Element, role: &str) -> Result<Option<Agent>, Problem> {
+    let bic = header.first_text(&[&format!("{role}/OrgId/Id/OrgId/AnyBIC")])?;
+    let bic = bic.map(|bic| bic.chars().take(ID_CHARS_MAX).collect());
+    let organisation = bic.map(|bic| Agent { bic: Some(bic), ..Agent::default() });
+    Ok(Agent::read(header, &format!("{role}/FIId"))?.or(organisation))
+}
+
 /// What the headers of a message say about all its transactions.
 struct Group<'a> {
     header: &'a Element,
@@ -63,18 +73,18 @@ impl<'a> Group<'a> {
         }
         let is_copy = |it: &&Element| it.all("CpyDplct").any(|kind| kind.text() != Ok("DUPL"));
         let original = message.header.filter(|it| !is_copy(it));
-        let party = |path| original.map_or(Ok(None), |it| Agent::read(it, path));
+        let party = |role| original.map_or(Ok(None), |it| header_party(it, role));
         let id = header.first_text(&["MsgId"])?;
         Ok(Self {
             header,
-            id: id.filter(|id| id.len() <= super::REMITTANCE_CHARS_MAX),
+            id: id.filter(|id| id.len() <= REMITTANCE_CHARS_MAX),
             has_bank_parties: message.identifier == "pacs.009",
             is_cleared: method.as_deref() == Some("CLRG"),
             date: header.find("IntrBkSttlmDt")?.map(read_date).transpose()?,
             instructing: Agent::read(header, "InstgAgt")?,
             instructed: Agent::read(header, "InstdAgt")?,
-            sender: party("Fr/FIId")?,
-            receiver: party("To/FIId")?,
+            sender: party("Fr")?,
+            receiver: party("To")?,
         })
     }
 
@@ -121,20 +131,29 @@ impl<'a> Group<'a> {
             route: Route::Agents(Box::new(self.agents(transaction)?)),
             amount,
             currency: Some(currency),
-            reference: self.reference(transaction.require("PmtId")?, place)?,
+            reference: self.reference(transaction, place)?,
             date: date.or(self.date),
         })
     }
 
     /// Returns the identity of a payment. Only the UETR is unique everywhere; banks assign the next
     /// two, and a customer may reuse an end-to-end id every month.
-    fn reference(&self, ids: &Element, place: usize) -> Result<String, Problem> {
+    fn reference(&self, transaction: &Element, place: usize) -> Result<String, Problem> {
+        let ids = transaction.require("PmtId")?;
         if let Some(uetr) = ids.find("UETR")? {
             return uetr.value("a UUID", |text| is_uetr(text).then(|| text.to_ascii_lowercase()));
         }
         for name in ["TxId", "InstrId", "EndToEndId"] {
             if let Some(id) = ids.first_text(&[name])?.filter(|id| id != NOT_PROVIDED) {
-                return Ok(id);
+                // An export continues a long reference in its remittance information.
+                let is_cut = |line: &str| {
+                    line.chars().take(ID_CHARS_MAX).collect::<String>().trim_end() == id
+                };
+                let lines = transaction.all("RmtInf").flat_map(|it| it.all("Ustrd"));
+                let whole = lines.filter_map(|line| line.text().ok()).find(|line| {
+                    self.has_bank_parties && line.len() <= REMITTANCE_CHARS_MAX && is_cut(line)
+                });
+                return Ok(whole.map_or(id, str::to_owned));
             }
         }
         let in_message = self.id.as_ref().map(|id| format!("{id}/{place}"));

@@ -2,12 +2,14 @@
 //! `pain.002.001.03`.
 
 use super::envelope::{MessageTypes, definition, messages};
-use super::{Agent, MessageHeader, NOT_PROVIDED};
+use super::{Agent, MessageHeader, NOT_PROVIDED, is_id};
 use super::{check_count, check_sum, read_date, read_money, write_id};
+use crate::error::collect_all;
 use crate::order::{Batch, Party, Transfer};
 use crate::xml::{self, Element, Markup};
-use crate::{Decimal, Fault, PAYMENTS_MAX, Problem, WriteError, text};
+use crate::{Decimal, Fault, PAYMENTS_MAX, Problem, WriteError, excerpt, text};
 use jiff::civil::Date;
+use std::collections::BTreeSet;
 
 const TYPES: MessageTypes =
     MessageTypes { expected: "a pain.001 message", roots: &[("CstmrCdtTrfInitn", "pain.001")] };
@@ -28,22 +30,39 @@ pub struct Initiation {
 /// Reads a file with one message, of version 3 or later.
 ///
 /// # Errors
-/// The first [`Problem`], including a count or control sum that does not match.
-pub fn read(bytes: &[u8]) -> Result<Initiation, Problem> {
+/// A [`Problem`] for each faulty batch or transfer, or one for the message, such as a count or
+/// control sum that does not match.
+pub fn read(bytes: &[u8]) -> Result<Initiation, Vec<Problem>> {
     let file = xml::parse(&text::decode(bytes)?)?;
     let messages = messages(&file, &TYPES)?;
     let [message] = messages.as_slice() else {
-        return Err(Fault::Limit(1, "message").at(messages.get(1).map_or(1, |it| it.body.line)));
+        let line = messages.get(1).map_or(1, |it| it.body.line);
+        return Err(Fault::Limit(1, "message").at(line).into());
     };
     let (body, header) = (message.body, message.body.require("GrpHdr")?);
-    if body.all("PmtInf").flat_map(|batch| batch.all("CdtTrfTxInf")).count() > PAYMENTS_MAX {
-        return Err(Fault::Limit(PAYMENTS_MAX, "payments").at(body.line));
+    let count = |batch: &Element| batch.all("CdtTrfTxInf").count().max(1);
+    if body.all("PmtInf").map(count).sum::<usize>() > PAYMENTS_MAX {
+        return Err(Fault::Limit(PAYMENTS_MAX, "payments").at(body.line).into());
     }
-    let batches = body.all("PmtInf").map(batch).collect::<Result<Vec<_>, _>>()?;
+    let batches = collect_all(body.all("PmtInf").map(batch))?;
     header.require("NbOfTxs")?;
     check_totals(header, &batches)?;
-    let definition = definition(body).unwrap_or(message.identifier).to_owned();
-    Ok(Initiation { id: header.require_text(&["MsgId"])?, definition, batches })
+    let definition = definition(body).filter(|it| is_id(it)).unwrap_or(message.identifier);
+    let id = read_id(header.require("MsgId")?)?;
+    Ok(Initiation { id, definition: definition.to_owned(), batches })
+}
+
+/// Reads an id. A status report must be able to repeat it.
+fn read_id(element: &Element) -> Result<String, Problem> {
+    element.value("1 to 35 printable characters", |id| is_id(id).then(|| id.to_owned()))
+}
+
+/// Refuses a choice with both its alternatives, since another reader could take the other one.
+fn check_choice(element: &Element, what: &str, [one, other]: [&str; 2]) -> Result<(), Problem> {
+    match (element.find(one)?, element.find(other)?) {
+        (Some(_), Some(second)) => Err(Fault::Repeated(what.to_owned()).at(second.line)),
+        _ => Ok(()),
+    }
 }
 
 fn check_totals(group: &Element, batches: &[Batch]) -> Result<(), Problem> {
@@ -55,35 +74,64 @@ fn check_totals(group: &Element, batches: &[Batch]) -> Result<(), Problem> {
     check_sum(group, "CtrlSum", amounts())
 }
 
-fn batch(element: &Element) -> Result<Batch, Problem> {
+fn batch(element: &Element) -> Result<Batch, Vec<Problem>> {
     // `CHK` orders a cheque, and `TRA` is a transfer with an advice.
     element
         .require("PmtMtd")?
         .value("TRF", |method| matches!(method, "TRF" | "TRA").then_some(()))?;
     let batch = Batch {
-        id: element.require_text(&["PmtInfId"])?,
+        line: element.line,
+        id: read_id(element.require("PmtInfId")?)?,
         debtor: party(element, "Dbtr")?,
         date: execution_date(element.require("ReqdExctnDt")?)?,
-        transfers: element.all("CdtTrfTxInf").map(transfer).collect::<Result<_, _>>()?,
+        transfers: collect_all(element.all("CdtTrfTxInf").map(transfer))?,
     };
     check_totals(element, std::slice::from_ref(&batch))?;
+    let account = element.require("DbtrAcct")?;
+    let currencies: BTreeSet<_> = batch.transfers.iter().map(|it| &it.currency).collect();
+    currencies.into_iter().try_for_each(|currency| check_currency(account, currency))?;
     Ok(batch)
 }
 
 /// Reads a date, which from version 8 on is a choice of a date or a time.
 fn execution_date(element: &Element) -> Result<Date, Problem> {
+    check_choice(element, "the execution date", ["Dt", "DtTm"])?;
     match element.find("DtTm")? {
         Some(time) => time.value("a date and time", |time| text::date(time.split_once('T')?.0)),
         None => read_date(element.find("Dt")?.unwrap_or(element)),
     }
 }
 
+/// Refuses an account in another currency than its transfer, which would order an exchange.
+fn check_currency(account: &Element, currency: &str) -> Result<(), Problem> {
+    let Some(other) = account.first_text(&["Ccy"])?.filter(|it| it != currency) else {
+        return Ok(());
+    };
+    Err(Fault::Contradiction("currency", excerpt(&other), currency.to_owned()).at(account.line))
+}
+
+/// Splits a Zengin member id of seven digits into the codes of its bank and its branch.
+fn split_branch(bank: &mut Agent) -> Option<String> {
+    let is_zengin = matches!(bank.clearing_system.as_deref(), None | Some("JPZGN"));
+    let id = bank.member_id.as_mut().filter(|id| is_zengin && id.len() == 7)?;
+    text::number::<u32>(id).map(|_| id.split_off(4))
+}
+
 fn party(parent: &Element, role: &str) -> Result<Party, Problem> {
     let account = parent.require(&format!("{role}Acct"))?;
+    check_choice(account, "the account number", ["Id/IBAN", "Id/Othr"])?;
+    let mut bank = Agent::read(parent, &format!("{role}Agt"))?;
+    let stated = parent.first_text(&[&format!("{role}Agt/BrnchId/Id")])?;
+    let branch = match (bank.as_mut().and_then(split_branch), stated) {
+        (Some(own), Some(stated)) if own != stated => {
+            return Err(Fault::Contradiction("branch", own, excerpt(&stated)).at(parent.line));
+        }
+        (own, stated) => own.or(stated),
+    };
     Ok(Party {
         name: parent.first_text(&[&format!("{role}/Nm")])?.unwrap_or_default(),
-        bank: Agent::read(parent, &format!("{role}Agt"))?,
-        branch: parent.first_text(&[&format!("{role}Agt/BrnchId/Id")])?,
+        bank,
+        branch,
         account_type: account.first_text(&["Tp/Prtry", "Tp/Cd"])?,
         account: account.require_text(&["Id/IBAN", "Id/Othr/Id"])?,
     })
@@ -92,16 +140,19 @@ fn party(parent: &Element, role: &str) -> Result<Party, Problem> {
 fn transfer(element: &Element) -> Result<Transfer, Problem> {
     // An equivalent amount (`EqvtAmt`) would need an exchange rate.
     let (amount, currency) = read_money(element.require("Amt/InstdAmt")?)?;
+    check_choice(element, "the amount", ["Amt/InstdAmt", "Amt/EqvtAmt"])?;
+    check_currency(element.require("CdtrAcct")?, &currency)?;
     if amount == Decimal::default() {
         return Err(Fault::value("InstdAmt", "0", "positive").at(element.line));
     }
     let lines = element.find("RmtInf")?.into_iter().flat_map(|it| it.all("Ustrd"));
+    let end_to_end_id = element.find("PmtId/EndToEndId")?.map(read_id).transpose()?;
     Ok(Transfer {
         line: element.line,
         creditor: party(element, "Cdtr")?,
         amount,
         currency,
-        end_to_end_id: element.first_text(&["PmtId/EndToEndId"])?.filter(|id| id != NOT_PROVIDED),
+        end_to_end_id: end_to_end_id.filter(|id| id != NOT_PROVIDED),
         remittance: lines.map(Element::text).collect::<Result<Vec<_>, _>>()?.join(" "),
     })
 }
@@ -131,7 +182,7 @@ impl Status {
         }
     }
 
-    fn markup(&self, transfer: &Transfer) -> Result<Markup, WriteError> {
+    fn markup(&self, end_to_end_id: Option<&str>) -> Result<Markup, WriteError> {
         let reason = match self {
             Self::Rejected { code, .. } if !(1..=4).contains(&code.len()) => {
                 return Err(WriteError::value("reason code", code, "1 to 4 characters"));
@@ -142,30 +193,38 @@ impl Status {
             }
             Self::Settled | Self::Pending => Markup::default(),
         };
-        let id =
-            write_id("OrgnlEndToEndId", transfer.end_to_end_id.as_deref().unwrap_or(NOT_PROVIDED))?;
+        let id = write_id("OrgnlEndToEndId", end_to_end_id.unwrap_or(NOT_PROVIDED))?;
         Ok(Markup::nest("TxInfAndSts", [id, Markup::value("TxSts", self.code()), reason]).line())
     }
 }
 
-/// Writes the report on every transfer of a message.
+/// The outcome of a transfer, with the ids that its message gave it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TransferStatus<'a> {
+    /// The id of its batch.
+    pub batch: &'a str,
+    /// The debtor's id of the transfer.
+    pub end_to_end_id: Option<&'a str>,
+    /// The outcome.
+    pub status: Status,
+}
+
+/// Writes the report on every transfer of the message with this id and definition.
 ///
 /// # Errors
 /// [`WriteError`] if the schema cannot hold an id or a reason code.
 pub fn write_status(
     header: MessageHeader<'_>,
-    original: &Initiation,
-    mut status_of: impl FnMut(&Batch, &Transfer) -> Status,
+    (id, definition): (&str, &str),
+    transfers: &[TransferStatus<'_>],
 ) -> Result<String, WriteError> {
-    let (mut codes, mut batches) = (Vec::new(), Vec::new());
-    for batch in &original.batches {
-        let mut parts = vec![write_id("OrgnlPmtInfId", &batch.id)?];
-        for transfer in &batch.transfers {
-            let status = status_of(batch, transfer);
-            codes.push(status.code());
-            parts.push(status.markup(transfer)?);
-        }
-        batches.push(Markup::nest("OrgnlPmtInfAndSts", parts).line());
+    let codes: Vec<_> = transfers.iter().map(|transfer| transfer.status.code()).collect();
+    let mut batches = Vec::new();
+    for batch in transfers.chunk_by(|one, next| one.batch == next.batch) {
+        let id = batch.first().map(|first| write_id("OrgnlPmtInfId", first.batch));
+        let parts = id.into_iter().chain(batch.iter().map(|it| it.status.markup(it.end_to_end_id)));
+        batches
+            .push(Markup::nest("OrgnlPmtInfAndSts", parts.collect::<Result<Vec<_>, _>>()?).line());
     }
     let first = *codes.first().ok_or(WriteError::Empty)?;
     let group_status = if codes.iter().all(|code| *code == first) {
@@ -176,8 +235,8 @@ pub fn write_status(
         Status::Pending.code()
     };
     let group = [
-        write_id("OrgnlMsgId", &original.id)?,
-        write_id("OrgnlMsgNmId", &original.definition)?,
+        write_id("OrgnlMsgId", id)?,
+        write_id("OrgnlMsgNmId", definition)?,
         Markup::value("OrgnlNbOfTxs", codes.len()),
         Markup::value("GrpSts", group_status),
     ];

@@ -18,13 +18,15 @@ const KANA: std::ops::RangeInclusive<char> = 'ｦ'..='ﾟ';
 const SMALL_KANA: &str = "ァィゥェォッャュョヮヵヶー・";
 const LARGE_KANA: &str = "アイウエオツヤユヨワカケ-.";
 
-/// The ordinary deposit account under which the reader of the file knows the wallet. Its text form
-/// is `BANK-BRANCH-NUMBER`, such as `0001-001-1234567`.
+/// The deposit account under which the reader of the file knows the wallet. Its text form is
+/// `BANK-BRANCH-NUMBER`, such as `0001-001-1234567`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Account {
     bank: u16,
     branch: u16,
     number: u64,
+    /// The digit of its kind, such as 2 for a current account. By default it is an ordinary one.
+    pub kind: Option<u8>,
 }
 
 impl FromStr for Account {
@@ -39,6 +41,7 @@ impl FromStr for Account {
                 bank: digits(bank)?,
                 branch: digits(branch)?,
                 number: crate::text::number(number)?,
+                kind: None,
             };
             (bank.len() == 4 && branch.len() == 3 && number.len() <= 10).then_some(account)
         };
@@ -189,8 +192,9 @@ pub fn write(
         Text("", 15),
         Number(account.branch.into(), 3),
         Text("", 15),
-        // Three unused digits, and the type of an ordinary deposit.
-        Text("0001", 4),
+        // Unused.
+        Number(0, 3),
+        Number(account.kind.unwrap_or(1).into(), 1),
         Number(account.number.into(), 10),
         Text(&statement.wallet.to_string(), 40),
         sign(statement.opening_balance),

@@ -66,7 +66,8 @@ impl Record<'_> {
         self.value(("the character code", 1), "0 (JIS)", |code| (code == "0").then_some(()))?;
         let (id, name) = (self.digits("the client code", 10)?, self.text(40));
         let date = self.value(("the date", 4), "MMDD", |text| nearest_date(text, today))?;
-        Ok(Batch { id, debtor: Party { name, ..self.party(0)? }, date, transfers: Vec::new() })
+        let debtor = Party { name, ..self.party(0)? };
+        Ok(Batch { line: self.number, id, debtor, date, transfers: Vec::new() })
     }
 
     fn transfer(&mut self) -> Result<Transfer, Problem> {
@@ -110,53 +111,72 @@ fn nearest_date(text: &str, today: Date) -> Option<Date> {
     Date::new(today.year() + years, month, day).ok()
 }
 
-/// Splits a file into records, with or without line breaks between them.
-fn records(bytes: &[u8]) -> Result<Vec<Record<'_>>, Problem> {
-    let (mut rest, mut records) = (bytes.strip_suffix(END_OF_FILE).unwrap_or(bytes), Vec::new());
-    while !rest.is_empty() {
-        let number = records.len() + 1;
-        let is_legal = |byte: &u8| matches!(byte, 0x20..=0x7e | 0xa1..=0xdf);
-        let split = rest.split_at_checked(RECORD_BYTES);
-        let Some((record, after)) = split.filter(|(record, _)| record.iter().all(is_legal)) else {
-            let why = "a record must be 120 half-width characters in Shift_JIS".to_owned();
-            return Err(Fault::Syntax("Zengin file", why).at(number));
-        };
-        records.push(Record { rest: record, number });
-        let breaks = after.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
-        rest = after.split_at(breaks).1;
-    }
-    Ok(records)
+/// Takes the next record, and any line breaks after it.
+fn next_record<'a>(rest: &mut &'a [u8], number: usize) -> Result<Record<'a>, Problem> {
+    let split = rest.split_at_checked(RECORD_BYTES);
+    let (record, after) =
+        split.filter(|(it, _)| !it.contains(&b'\n')).ok_or_else(|| malformed(number))?;
+    let breaks = after.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
+    *rest = after.split_at(breaks).1;
+    Ok(Record { rest: record, number })
+}
+
+fn malformed(number: usize) -> Problem {
+    let why = "a record must be 120 half-width characters in Shift_JIS".to_owned();
+    Fault::Syntax("Zengin file", why).at(number)
 }
 
 /// Reads the batches of a file. Its dates have no year, so they are taken to be near `today`.
 ///
 /// # Errors
-/// The first [`Problem`], including a trailer that does not match and a missing end record.
-pub fn read(bytes: &[u8], today: Date) -> Result<Vec<Batch>, Problem> {
+/// A [`Problem`] for each faulty transfer, up to the first in the file's structure, such as a
+/// trailer that does not match or a missing end record.
+pub fn read(bytes: &[u8], today: Date) -> Result<Vec<Batch>, Vec<Problem>> {
     text::check_size(bytes)?;
-    let records = records(bytes)?;
-    let (last, mut count) = (records.len(), 0);
+    let mut problems = Vec::new();
+    let batches = batches(bytes.strip_suffix(END_OF_FILE).unwrap_or(bytes), today, &mut problems);
+    let batches = batches.map_err(|last| problems.push(last));
+    batches.ok().filter(|_| problems.is_empty()).ok_or(problems)
+}
+
+/// Reads the batches without their faulty transfers, which it adds to `problems`.
+fn batches(
+    mut rest: &[u8],
+    today: Date,
+    problems: &mut Vec<Problem>,
+) -> Result<Vec<Batch>, Problem> {
     let (mut batches, mut open) = (Vec::new(), None::<Batch>);
-    for mut record in records {
+    let (mut number, mut count) = (0, 0);
+    while !rest.is_empty() {
+        number += 1;
+        let mut record = next_record(&mut rest, number)?;
+        let is_legal = record.rest.iter().all(|byte| matches!(byte, 0x20..=0x7e | 0xa1..=0xdf));
         match (record.raw(1).as_str(), &mut open) {
-            ("1", None) => open = Some(record.header(today)?),
             ("2", Some(_)) if count == PAYMENTS_MAX => {
-                return Err(Fault::Limit(PAYMENTS_MAX, "payments").at(record.number));
+                return Err(Fault::Limit(PAYMENTS_MAX, "payments").at(number));
             }
             ("2", Some(batch)) => {
-                batch.transfers.push(record.transfer()?);
                 count += 1;
+                match if is_legal { record.transfer() } else { Err(malformed(number)) } {
+                    Ok(transfer) => batch.transfers.push(transfer),
+                    Err(problem) => problems.push(problem),
+                }
             }
+            _ if !is_legal => return Err(malformed(number)),
+            ("1", None) => open = Some(record.header(today)?),
             ("8", Some(batch)) => {
-                record.check_trailer(&batch.transfers)?;
+                // The totals include the transfers that could not be read.
+                if problems.is_empty() {
+                    record.check_trailer(&batch.transfers)?;
+                }
                 batches.extend(open.take());
             }
-            ("9", None) if record.number == last && !batches.is_empty() => return Ok(batches),
+            ("9", None) if rest.is_empty() && !batches.is_empty() => return Ok(batches),
             (kind, _) => {
                 let expected = "in the order header (1), data (2), trailer (8), end (9)";
-                return Err(Fault::value("the record type", kind, expected).at(record.number));
+                return Err(Fault::value("the record type", kind, expected).at(number));
             }
         }
     }
-    Err(Fault::Missing("end record".to_owned()).at(last.max(1)))
+    Err(Fault::Missing("end record".to_owned()).at(number.max(1)))
 }

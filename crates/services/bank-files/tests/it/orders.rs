@@ -3,7 +3,7 @@
 use crate::schema::{HEADER, assert_valid};
 use jiff::civil::date;
 use kanjo_bank_files::iso20022::pain::{self, Status};
-use kanjo_bank_files::{Decimal, zengin};
+use kanjo_bank_files::{Decimal, Problem, zengin};
 
 const PAIN_001: &str = include_str!("../cases/pain.001.xml");
 const BULK_TRANSFER: &[u8] = include_bytes!("../cases/bulk-transfer.txt");
@@ -39,7 +39,7 @@ fn a_damaged_bulk_transfer_is_refused() {
     ] {
         let mut bytes = BULK_TRANSFER.to_vec();
         bytes[record * 122 + offset] = byte;
-        let problem = read(&bytes).expect_err(why).to_string();
+        let problem = read(&bytes).expect_err(why)[0].to_string();
         assert!(problem.starts_with(why), "{problem}");
     }
     assert!((0..BULK_TRANSFER.len() - 2).all(|length| read(&BULK_TRANSFER[..length]).is_err()));
@@ -50,6 +50,8 @@ fn a_damaged_bulk_transfer_is_refused() {
 fn an_initiation_is_read_and_checked() {
     assert_valid(PAIN_001, "pain001/templates/pain.001.001.03/pain.001.001.03");
     let newer = PAIN_001.replace("001.03", "001.09").replace("2027-01-05", "<Dt>2027-01-05</Dt>");
+    let read = |text: &str| pain::read(text.as_bytes()).expect("valid");
+    assert_eq!(read(&PAIN_001.replace(">0005<", ">0005123<")), read(PAIN_001));
     for text in [PAIN_001, &newer] {
         let batch = &pain::read(text.as_bytes()).expect("valid").batches[0];
         assert_eq!((batch.date, &*batch.debtor.account), (date(2027, 1, 5), "1234567"));
@@ -64,12 +66,31 @@ fn an_initiation_is_read_and_checked() {
         ("<NbOfTxs>2", "<NbOfTxs>3", "count of payments is 3"),
         (">900<", ">901<", "add up to 2401"),
         (">TRF<", ">CHK<", "PmtMtd is 'CHK'"),
+        (">M-7<", ">123456789012345678901234567890123456<", "MsgId is '1234"),
+        (">E-2<", ">E&#9;2<", "EndToEndId is 'E\\t2'"),
+        ("</IBAN>", "</IBAN><Othr><Id>1</Id></Othr>", "account number occurs more than once"),
+        ("2027-01-05", "<Dt>2027-01-05</Dt><DtTm>2027-01-04T09:00:00</DtTm>", "date occurs more"),
+        ("</InstdAmt>", "</InstdAmt><EqvtAmt/>", "amount occurs more than once"),
+        ("</DbtrAcct>", "<Ccy>USD</Ccy></DbtrAcct>", "currency: USD and JPY"),
+        ("</CdtrAcct>", "<Ccy>USD</Ccy></CdtrAcct>", "currency: USD and JPY"),
+        (">0005<", ">0005999<", "branch: 999 and 123"),
         ("InstdAmt", "EqvtAmt", "no Amt/InstdAmt"),
         ("CstmrCdtTrfInitn", "CstmrDrctDbtInitn", "expected a pain.001"),
     ] {
-        let problem = pain::read(PAIN_001.replace(from, to).as_bytes()).expect_err(why);
+        let problem = pain::read(PAIN_001.replace(from, to).as_bytes()).expect_err(why).remove(0);
         assert!(problem.to_string().contains(why), "{problem}");
     }
+}
+
+#[test]
+fn every_faulty_transfer_is_reported() {
+    let lines = |problems: Vec<Problem>| problems.iter().map(|it| it.line).collect::<Vec<_>>();
+    let mut bytes = BULK_TRANSFER[..4 * 122].to_vec();
+    (bytes[122 + 50], bytes[2 * 122 + 80]) = (0x88, b'-');
+    let problems = zengin::transfer::read(&bytes, date(2026, 12, 28)).expect_err("faulty");
+    assert_eq!(lines(problems), [2, 3, 4]);
+    let negative = PAIN_001.replace("\"JPY\">", "\"JPY\">-");
+    assert_eq!(lines(pain::read(negative.as_bytes()).expect_err("faulty")), [15, 26]);
 }
 
 #[test]
@@ -82,8 +103,15 @@ fn a_status_report_is_valid_and_names_each_transfer() {
         ([Status::Settled, rejected.clone()], "PART"),
         ([rejected.clone(), rejected], "RJCT"),
     ] {
-        let mut statuses = statuses.into_iter();
-        let report = pain::write_status(HEADER, &original, |_, _| statuses.next().expect("two"));
+        let batch = &original.batches[0];
+        let transfers =
+            batch.transfers.iter().zip(statuses).map(|(it, status)| pain::TransferStatus {
+                batch: &batch.id,
+                end_to_end_id: it.end_to_end_id.as_deref(),
+                status,
+            });
+        let message = (&*original.id, &*original.definition);
+        let report = pain::write_status(HEADER, message, &transfers.collect::<Vec<_>>());
         let report = report.expect("valid");
         assert_valid(&report, "pain001/pain002/schemas/pain.002.001.03");
         assert!(

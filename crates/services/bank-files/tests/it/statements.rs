@@ -56,7 +56,7 @@ fn camt_messages_are_valid_and_show_the_available_balance() {
     for (report, schema) in [(Report::Statement, "053"), (Report::Notification, "054")] {
         let schema = format!("camt053/xsd/camt.{schema}.001.08");
         for reference in ["", "\u{1}", &"<請&\u{ffff}".repeat(60)] {
-            let text = camt::write(report, HEADER, &statement("EUR", 2, reference), TIME_MS);
+            let text = camt::write(report, HEADER, &statement("EUR", 2, reference), None, TIME_MS);
             let text = text.expect("valid");
             assert_valid(&text, &schema);
             assert_eq!(text.matches("<Ntry>").count(), 2);
@@ -65,13 +65,18 @@ fn camt_messages_are_valid_and_show_the_available_balance() {
             assert_eq!(text.contains(closing), report == Report::Statement, "{text}");
         }
         let empty = Statement { entries: Vec::new(), ..statement("JPY", 0, "") };
-        assert_valid(&camt::write(report, HEADER, &empty, u64::MAX).expect("valid"), &schema);
+        assert_valid(
+            &camt::write(report, HEADER, &empty, Some("DE89370400440532013000"), u64::MAX)
+                .expect("valid"),
+            &schema,
+        );
     }
 }
 
 #[test]
 fn a_statement_that_a_format_cannot_hold_is_refused() {
-    let camt = |statement| camt::write(Report::Statement, HEADER, &statement, TIME_MS).map(drop);
+    let camt =
+        |statement| camt::write(Report::Statement, HEADER, &statement, None, TIME_MS).map(drop);
     let zengin =
         |statement| zengin::statement::write(&statement, Default::default(), TIME_MS).map(drop);
     let page = Statement { next_cursor: Some("1".to_owned()), ..statement("JPY", 0, "") };
@@ -80,6 +85,7 @@ fn a_statement_that_a_format_cannot_hold_is_refused() {
         (camt(statement("EUR", 8, "")), "5 decimal places"),
         (camt(statement("POINT", 0, "")), "ISO 4217"),
         (camt(page), "incomplete"),
+        (camt(Statement { from_ms: 1 << 47, ..statement("JPY", 0, "") }), "have begun"),
         (zengin(statement("EUR", 0, "")), "yen"),
         (zengin(statement("JPY", 3, "")), "whole yen"),
         (zengin(large), "fewer digits"),

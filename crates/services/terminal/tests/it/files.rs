@@ -144,6 +144,9 @@ fn a_payment_settles_between_its_instructing_and_instructed_agent() {
     let mut with_branch = all.clone();
     with_branch.banks[2].bic = Some("BOTAJPJTOSA".to_owned());
     check(case("branch.xml"), &with_branch, "Cha 1500 X14");
+    let to = "<To><OrgId><Id><OrgId><AnyBIC>CHAAJPJT</AnyBIC></OrgId></Id></OrgId></To>";
+    let onward = message("", &agents("DbtrAgt=ASAA CdtrAgt=BOTA"));
+    check(format!("<AppHdr>{to}</AppHdr>{onward}"), &all, "Cha 1500 E");
 }
 
 #[test]
@@ -190,6 +193,10 @@ fn messages_are_read_in_any_wrapping_and_checked() {
         (format!("<Document><FIToFIPmtStsRpt>{plain}</FIToFIPmtStsRpt></Document>"), "!but found"),
         (with("pacs.008", "pacs.003"), "!but found pacs.003.001.08"),
         (with("<InstdAgt>", "<InstdAgt xmlns=\"other\">"), "!the namespace of InstdAgt"),
+        (format!("{plain}<AppHdr/>"), "!no message follows this AppHdr"),
+        (format!("<AppHdr/><AppHdr/>{plain}"), "!no message follows this AppHdr"),
+        (format!("{plain}<Next><![CDATA[{plain}]]></Next>"), "!escaped as text"),
+        ("PK\u{3}\u{4}".to_owned(), "!save it as CSV"),
         (uetr("1"), "!must be a UUID"),
         (with("1500", "1500.5"), "!more than the currency's 0 decimal places"),
         (with("1500", "-1500"), "!positive number"),
@@ -233,6 +240,8 @@ fn spreadsheets_are_read_unless_they_are_ambiguous() {
         ("from,to,amount,reference\nCha,Botan,1,r\n", "!owed by Cha"),
         ("to,amount,reference\nBotan,1,500,r\n", "!do not match the header"),
         ("to,reference,amount,\nBotan,r,1,500\n", "!do not match the header"),
+        ("to,reference,amount,note\nBotan,r,1,500\n", "!is '1,500', but must be in quotes"),
+        ("to,reference,amount,note\nBotan,r,1500,123\n", taken),
         ("to,amount,reference\nBotan,1.000,r\n", "!ambiguous"),
         ("to;amount;reference\nBotan;1,000;r\n", "!ambiguous"),
         ("to,amount,reference\nBotan,\"15,00\",r\n", "!positive number"),
@@ -301,6 +310,9 @@ fn csv_exports_escape_formulas_and_keep_their_identity() {
     let text = files::write_csv(&[listed(1, "=1+1"), listed(2, "'a")], &all);
     assert!(text.contains("\nAsa,Botan,1,'=1+1,true,false,,,JPY\n"), "{text}");
     check(text, &all, "Botan 1 =1+1\nBotan 2 'a");
+    let text = files::write_csv(&[listed(3, "a;=1+1;b")], &all);
+    assert!(text.contains(",a;'=1+1;b,"), "{text}");
+    check(text, &all, "Botan 3 a;=1+1;b");
     let settled = ListedObligation { settled_in: Some(4), ..listed(1, "r") };
     let text = files::write_csv(&[settled], &all);
     assert!(text.contains(",r,true,true,4,"), "{text}");
@@ -326,11 +338,7 @@ fn pacs009_exports_fit_the_schema_or_are_refused() {
     let owed = [listed(1_500_000, "R&D <1>"), listed(10, UETR), listed(20, &long), unsigned];
     let text = files::write_pacs009(&owed, &all, header).expect("valid");
     assert!(text.contains(">1.5<") && text.contains(&format!("<Ustrd>{long}</Ustrd>")), "{text}");
-    check(
-        text,
-        &all,
-        &format!("Botan 1500000 R&D <1>\nBotan 10 {UETR}\nBotan 20 {}", "é".repeat(35)),
-    );
+    check(text, &all, &format!("Botan 1500000 R&D <1>\nBotan 10 {UETR}\nBotan 20 {long}"));
     all.banks[1].member_ids.clear();
     assert!(refusal(listed(10, "r"), &all).contains("the bank Botan"));
 }

@@ -11,24 +11,16 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kanjo_auth::{Denial, Principal, Scope};
 use kanjo_http::ApiError;
-use kanjo_http::extract::parse_json;
-use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Operation, Refusal};
+use kanjo_http::extract::{idempotency_key, parse_json, read_body};
+use kanjo_types::Operation;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// Request header: repeats of a request with the same value have no further effect.
-pub(super) const KEY_HEADER: &str = "Idempotency-Key";
 /// Response header: an earlier request got this response.
 pub(super) const REPLAYED_HEADER: &str = "Idempotent-Replayed";
-/// Maximum length of an idempotency key, in bytes.
-pub(super) const KEY_BYTES_MAX: usize = 255;
 /// Maximum size of a body, in bytes. The largest label fits even if all of it is escaped.
 const BODY_BYTES_MAX: usize = 64 << 10;
-/// Timeout for receiving a body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request with the body `T`. An empty body counts as `{}`.
 pub(super) struct Command<T> {
@@ -52,17 +44,6 @@ impl Rights {
     }
 }
 
-fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>> {
-    let mut values = headers.get_all(KEY_HEADER).iter();
-    let Some(value) = values.next() else { return Ok(None) };
-    let is_valid = |key: &&str| {
-        let is_visible = key.bytes().all(|byte| byte.is_ascii_graphic());
-        is_visible && (1..=KEY_BYTES_MAX).contains(&key.len()) && values.next().is_none()
-    };
-    let detail = "Send one Idempotency-Key of 1 to 255 visible ASCII characters, such as a UUID.";
-    value.to_str().ok().filter(is_valid).map(Some).ok_or(ApiError::bad_request(detail, KEY_HEADER))
-}
-
 fn check_media_type(headers: &HeaderMap) -> Result<()> {
     let Some(sent) = headers.get(header::CONTENT_TYPE) else { return Ok(()) };
     let essence = sent.to_str().unwrap_or_default().split(';').next().unwrap_or_default().trim();
@@ -83,13 +64,7 @@ impl<T: Serialize + DeserializeOwned> FromRequest<Arc<Api>> for Command<T> {
         let (parts, body) = request.into_parts();
         let principal = parts.extensions.get::<Principal>().ok_or(Denial::NoCredential)?;
         let client = client_of(principal.name().ok_or(Denial::NoCredential)?);
-        let read = tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, BODY_BYTES_MAX));
-        let read = read.await.map_err(|_| {
-            let detail = "The body took too long to arrive; nothing was executed.";
-            ApiError::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", detail)
-        })?;
-        let bytes =
-            read.map_err(|_| RefusalError::new(Refusal::TooLarge, "body: at most 64 KiB"))?;
+        let bytes = read_body(body, BODY_BYTES_MAX).await?;
         check_media_type(&parts.headers)?;
         let body: T = parse_json(if bytes.is_empty() { b"{}" } else { &bytes })?;
         let canonical = serde_json::to_string(&body);

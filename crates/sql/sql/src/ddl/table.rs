@@ -42,10 +42,9 @@ pub(super) fn result_columns(
             "a relation cannot be defined by a data change or with parameters",
         ));
     }
-    if query.dependencies.functions.iter().any(|function| function.name == dml::PAY) {
-        return Err(SqlError::not_supported(
-            "kanjo.pay is not supported in the definition of a relation",
-        ));
+    if let Some(function) = query.dependencies.functions.iter().find(|it| dml::adds_operation(it)) {
+        let message = format!("{} is not supported in the definition of a relation", function.name);
+        return Err(SqlError::not_supported(message));
     }
     if names.len() > columns.len() {
         return Err(SqlError::new(code::SYNTAX, "too many column names were specified"));

@@ -288,7 +288,7 @@ impl engine::Catalog for PinnedNames {
     fn functions(&self, name: &QualifiedName) -> &'static [Function] {
         // Reading a view must never pay.
         Some(self.names.functions(name))
-            .filter(|found| found.iter().all(|it| it.name != dml::PAY))
+            .filter(|found| found.iter().all(|it| !dml::adds_operation(it)))
             .unwrap_or_default()
     }
 }

@@ -22,10 +22,11 @@ mod sequence_functions;
 mod store;
 mod violation;
 mod writer;
+mod zones;
 
 pub(crate) use bulk::{BulkInsert, Defaults};
 pub(crate) use checks::{Deferred, prepare_commit, set_constraints};
-pub(crate) use pay::{PAY, check_statement, check_stored};
+pub(crate) use pay::{adds_operation, check_statement, check_stored};
 pub(crate) use sequence::{Sequences, SessionSequences, reset_sequence, sequence_state};
 pub(crate) use sequence_functions::{RIGHT_USAGE, sequence_table};
 pub(crate) use store::Store;
@@ -34,7 +35,7 @@ pub(crate) use writer::writer;
 
 use kanjo_sql_types::function::Function;
 
-/// Returns the sequence functions and `kanjo.pay`.
+/// Returns the sequence functions, `kanjo.pay` and the functions of zones.
 pub(crate) fn functions() -> Vec<Function> {
     sequence_functions::functions().into_iter().chain(pay::functions()).collect()
 }

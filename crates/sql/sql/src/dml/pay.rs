@@ -1,5 +1,6 @@
 //! Payments: `SELECT kanjo.pay(from, to, token, amount [, reference]) [FROM …]`. The money moves at
-//! commit, atomically with the transaction's row changes.
+//! commit, atomically with the transaction's row changes. The [functions of zones](super::zones)
+//! follow the same rules.
 //!
 //! # Invariants
 //! - The function that names resolve to only fails. [`check_statement`] replaces it with the one
@@ -12,34 +13,55 @@ use super::Store;
 use crate::error::{Result, SqlError, code};
 use crate::values;
 use kanjo_sql_engine::bound::{Action, ColumnId, Expr, ExprKind, Node, Statement, StatementKind};
-use kanjo_sql_types::function::{Call, Function, ScalarFn};
+use kanjo_sql_types::function::{Body, Call, Function, ScalarFn};
 use kanjo_sql_types::{Datum, Type};
-use kanjo_types::{Amount, Operation, WalletId};
+use kanjo_types::record::TokenRecord;
+use kanjo_types::{Amount, Operation, UserId};
+use std::fmt::Display;
+use std::str::FromStr;
 use std::sync::LazyLock;
 
-/// The name of the function.
-pub(crate) const PAY: &str = "kanjo.pay";
+const PAY: &str = "kanjo.pay";
 
-static PAYING: LazyLock<Function> = LazyLock::new(|| overload(Type::TEXT, pay));
+/// The functions that add an operation to the transaction.
+static ADDING: LazyLock<Vec<Function>> = LazyLock::new(|| {
+    let overload = |token| {
+        let params = [Type::TEXT, Type::TEXT, token, Type::NUMERIC, Type::TEXT];
+        let names = &["from_wallet", "to_wallet", "token", "amount", "reference"];
+        define(PAY, names, &params, pay).with_defaults(&[""])
+    };
+    [Type::TEXT, Type::INT8].map(overload).into_iter().chain(super::zones::functions()).collect()
+});
 
-fn overload(token: Type, body: ScalarFn) -> Function {
-    let params = [Type::TEXT, Type::TEXT, token, Type::NUMERIC, Type::TEXT];
-    let names = &["from_wallet", "to_wallet", "token", "amount", "reference"];
-    let function = Function::scalar(PAY, &params, Type::INT8, body).named(names);
-    function.with_defaults(&[""]).accepts_null().volatile()
+/// Defines an overload of a function that adds an operation and returns its number.
+pub(super) fn define(
+    name: &'static str,
+    names: &'static [&'static str],
+    params: &[Type],
+    body: ScalarFn,
+) -> Function {
+    Function::scalar(name, params, Type::INT8, body).named(names).accepts_null().volatile()
 }
 
-pub(super) fn functions() -> [Function; 2] {
-    [Type::TEXT, Type::INT8].map(|token| overload(token, |_| Err(misplaced())))
+pub(super) fn functions() -> impl Iterator<Item = Function> {
+    let body = Body::Scalar(|_| Err(misplaced()));
+    ADDING.iter().map(move |function| Function { body, ..function.clone() })
 }
 
 fn misplaced() -> SqlError {
-    let message = "kanjo.pay is supported only as the one item of a select list, without DISTINCT or sorting by it";
-    SqlError::not_supported(message)
+    SqlError::not_supported(
+        "kanjo.pay and the functions of zones are supported only as the one item of a select list, \
+         without DISTINCT or sorting by it",
+    )
+}
+
+/// Returns whether a function is `kanjo.pay` or one of zones.
+pub(crate) fn adds_operation(function: &Function) -> bool {
+    function.name.starts_with("kanjo.") && ADDING.iter().any(|it| it.name == function.name)
 }
 
 fn is_payment(expr: &Expr) -> bool {
-    matches!(&expr.kind, ExprKind::Call { function, .. } if function.name == PAY)
+    matches!(&expr.kind, ExprKind::Call { function, .. } if adds_operation(function))
 }
 
 /// Refuses the functions of the schema `kanjo` in a default or generated column, where they would
@@ -76,7 +98,7 @@ pub(crate) fn check_statement(statement: &mut Statement) -> Result<bool> {
     if statement.writes {
         check_new_rows(&statement.query.root)?;
     }
-    if !statement.dependencies.functions.iter().any(|function| function.name == PAY) {
+    if !statement.dependencies.functions.iter().any(|function| adds_operation(function)) {
         return Ok(false);
     }
     let (StatementKind::Select, &[result]) = (statement.kind, &statement.query.columns[..]) else {
@@ -94,7 +116,8 @@ pub(crate) fn check_statement(statement: &mut Statement) -> Result<bool> {
     let (ExprKind::Call { function, .. }, false) = (&mut call.kind, is_misplaced) else {
         return Err(misplaced());
     };
-    *function = &PAYING;
+    let is_same = |it: &&Function| it.name == function.name && it.params == function.params;
+    *function = ADDING.iter().find(is_same).ok_or_else(misplaced)?;
     // The arguments may read common table expressions.
     let mut top = &mut root;
     while let Node::With { body, .. } = top {
@@ -123,41 +146,72 @@ fn take_call(node: &mut Node, id: ColumnId) -> Option<Expr> {
     }
 }
 
-/// Adds a payment to the transaction, and returns its number within that.
-fn pay(call: &Call<'_>) -> Result<Datum> {
-    let store = Store::of(call.env)?;
-    store.context.check_writable(PAY)?;
-    let names = ["the paying wallet", "the receiving wallet", "the token", "the amount"];
-    if let Some((_, name)) = (0..).zip(names).find(|(index, _)| call.is_null(*index)) {
-        return Err(SqlError::new("22004", format!("kanjo.pay: {name} is null")));
+/// The arguments of a call that adds an operation.
+pub(super) struct Arguments<'a> {
+    name: &'static str,
+    pub call: &'a Call<'a>,
+    pub store: Store<'a>,
+    /// The user who will sign.
+    pub user: UserId,
+}
+
+impl<'a> Arguments<'a> {
+    /// Checks that the session may write, and that the first `required` arguments are not null.
+    pub(super) fn of(name: &'static str, call: &'a Call<'a>, required: usize) -> Result<Self> {
+        let store = Store::of(call.env)?;
+        let arguments = Self { name, call, store, user: store.context.check_writable(name)? };
+        match (0..required).find(|index| call.is_null(*index)) {
+            Some(index) => Err(arguments.error("22004", format!("argument {} is null", index + 1))),
+            None => Ok(arguments),
+        }
     }
-    let wallet = |index| {
-        let text = call.text(index)?;
-        let invalid =
-            |error| SqlError::new(code::BAD_TEXT, format!("kanjo.pay: wallet '{text}': {error}"));
-        text.parse::<WalletId>().map_err(invalid)
-    };
-    let (from, to) = (wallet(0)?, wallet(1)?);
-    let Some(token) = store.token(&values::scalar_value(call.arg(2)?, false)?)? else {
-        let name = call
-            .int(2)
-            .map_or_else(|_| call.text(2).map(str::to_owned), |number| Ok(number.to_string()))?;
-        let message = format!("kanjo.pay: token '{name}' does not exist");
-        return Err(SqlError::new("42704", message).hint("SELECT id, symbol FROM kanjo.tokens"));
-    };
-    let (given, decimals) = (call.numeric(3)?, token.decimals);
-    let Some(units) = given.to_scaled(decimals.into()).filter(|units| *units > 0) else {
-        let message = format!(
-            "kanjo.pay: invalid amount {given}: it must be positive, with at most {decimals} decimal places"
-        );
-        return Err(SqlError::new(code::BAD_VALUE, message));
-    };
-    let (amount, reference) = (
-        Amount(units.unsigned_abs()),
-        call.optional(4, Call::text)?.unwrap_or_default().to_owned(),
-    );
-    store.context.with_writes(|writes| {
-        writes.pay(Operation::Transfer { token: token.id, from, to, amount, reference })?;
-        Ok(Datum::Int(i64::try_from(writes.payments()).unwrap_or(i64::MAX)))
-    })
+
+    pub(super) fn error(&self, code: &'static str, message: String) -> SqlError {
+        SqlError::new(code, format!("{}: {message}", self.name))
+    }
+
+    pub(super) fn id<T: FromStr<Err: Display>>(&self, index: usize, what: &str) -> Result<T> {
+        let text = self.call.text(index)?;
+        text.parse()
+            .map_err(|error| self.error(code::BAD_TEXT, format!("{what} '{text}': {error}")))
+    }
+
+    /// Returns the token that an argument names by its symbol or number.
+    pub(super) fn token(&self, index: usize) -> Result<TokenRecord> {
+        let call = self.call;
+        if let Some(token) = self.store.token(&values::scalar_value(call.arg(index)?, false)?)? {
+            return Ok(token);
+        }
+        let text = |_| call.text(index).map(str::to_owned);
+        let name = call.int(index).map_or_else(text, |number| Ok(number.to_string()))?;
+        let error = self.error("42704", format!("token '{name}' does not exist"));
+        Err(error.hint("SELECT id, symbol FROM kanjo.tokens"))
+    }
+
+    /// Converts a positive amount in the display units of `token`.
+    pub(super) fn amount(&self, index: usize, token: &TokenRecord) -> Result<Amount> {
+        let (given, decimals) = (self.call.numeric(index)?, token.decimals);
+        let units = given.to_scaled(decimals.into()).filter(|units| *units > 0);
+        units.map(|units| Amount(units.unsigned_abs())).ok_or_else(|| {
+            let rule = format!("it must be positive, with at most {decimals} decimal places");
+            self.error(code::BAD_VALUE, format!("invalid amount {given}: {rule}"))
+        })
+    }
+
+    /// Adds an operation to the transaction, and returns its number within that.
+    pub(super) fn add(&self, operation: Operation) -> Result<Datum> {
+        self.store.context.with_writes(|writes| {
+            writes.pay(operation)?;
+            Ok(Datum::Int(i64::try_from(writes.payments()).unwrap_or(i64::MAX)))
+        })
+    }
+}
+
+fn pay(call: &Call<'_>) -> Result<Datum> {
+    let arguments = Arguments::of(PAY, call, 4)?;
+    let (from, to) = (arguments.id(0, "wallet")?, arguments.id(1, "wallet")?);
+    let token = arguments.token(2)?;
+    let amount = arguments.amount(3, &token)?;
+    let reference = call.optional(4, Call::text)?.unwrap_or_default().to_owned();
+    arguments.add(Operation::Transfer { token: token.id, from, to, amount, reference })
 }

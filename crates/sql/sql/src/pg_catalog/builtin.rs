@@ -26,6 +26,7 @@ const PAYMENT_REFERENCES: &[(&str, &str)] =
     &[("token", "tokens"), ("from_wallet", "wallets"), ("to_wallet", "wallets")];
 const BALANCE_REFERENCES: &[(&str, &str)] = &[("wallet", "wallets"), ("token", "tokens")];
 const BLOCK_REFERENCES: &[(&str, &str)] = &[("height", "blocks")];
+const CLIENT: (&str, &str) = ("client", "zone_clients");
 
 /// All built-in tables. A table's index determines its OID, so append new ones at the end.
 pub(crate) const BUILTIN_TABLES: &[BuiltinTable] = &[
@@ -74,4 +75,22 @@ pub(crate) const BUILTIN_TABLES: &[BuiltinTable] = &[
         &[("transaction_id", "transactions"), ("wallet", "wallets"), ("token", "tokens")],
     ),
     builtin("trial_balance", &[], &[("token", "tokens")]),
+    BuiltinTable { unique: Some("name"), ..builtin("zone_clients", &["id"], &[]) },
+    builtin("zone_packets", &["client", "slot"], &[CLIENT]),
+    builtin("zone_receipts", &["client", "slot"], &[CLIENT]),
+    builtin("zone_permits", &["client", "token"], &[CLIENT, ("token", "tokens")]),
+    builtin(
+        "zone_bindings",
+        &["client", "owner", "token"],
+        &[
+            CLIENT,
+            ("owner", "users"),
+            ("token", "tokens"),
+            ("wallet", "wallets"),
+            ("home", "wallets"),
+        ],
+    ),
+    builtin("mirror_tokens", &["token"], &[CLIENT, ("token", "tokens")]),
+    builtin("mirror_users", &["user_id"], &[CLIENT, ("user_id", "users"), ("wallet", "wallets")]),
+    builtin("zone_orders", &[], &[CLIENT, ("transaction_id", "transactions")]),
 ];

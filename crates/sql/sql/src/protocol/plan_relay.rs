@@ -1,11 +1,11 @@
-//! Serves the planning requests that a node relays from `POST /v1/sql/plan`. The format is
-//! described at [`PlanResponse`].
+//! Serves the requests that a node relays from `POST /v1/sql/plan` and `POST /v1/sql/query`. The
+//! format is described at [`RelayedRequest`].
 
 use crate::error::{SqlError, code};
 use crate::session::planner::{Plan, Planner};
 use crate::session::summary::{describe_literally, summarize};
 use kanjo_api::ErrorBody;
-use kanjo_api::sql::{PLAN_MESSAGE_BYTES_MAX, PlanResponse, RelayedPlanRequest, SqlPlan};
+use kanjo_api::sql::{PLAN_MESSAGE_BYTES_MAX, RelayedRequest, RelayedTask, SqlPlan};
 use kanjo_auth::policy::Reach;
 use kanjo_auth::{ApiKey, Fingerprint};
 use std::io;
@@ -19,6 +19,8 @@ use tokio::sync::Semaphore;
 const CONNECTIONS_MAX: usize = 16;
 /// Time limit of a connection, which is also the node's limit for the request.
 const TIMEOUT: Duration = Duration::from_mins(1);
+/// Maximum length of an error's message, in characters.
+const MESSAGE_CHARS_MAX: usize = 4_096;
 /// Delay after a failed `accept`, for example because of too many open files.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -46,22 +48,36 @@ pub(crate) async fn accept(listener: TcpListener, planner: Planner, secret: Fing
 async fn respond(mut socket: TcpStream, planner: &Planner, secret: Fingerprint) -> io::Result<()> {
     let mut request = Vec::new();
     (&mut socket).take(PLAN_MESSAGE_BYTES_MAX).read_to_end(&mut request).await?;
-    let request: RelayedPlanRequest = serde_json::from_slice(&request)?;
+    let request: RelayedRequest = serde_json::from_slice(&request)?;
     if !request.secret.parse::<ApiKey>().is_ok_and(|key| key.fingerprint() == secret) {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
-    let planned = plan(planner, request).await;
-    let response: PlanResponse = planned.map_err(|error| {
-        let fields = error.into_fields();
-        ErrorBody::new(422, fields.code, fields.message)
-    });
-    socket.write_all(&serde_json::to_vec(&response)?).await?;
+    let response = match request.task {
+        RelayedTask::Plan { user, reads_ledger, sql } => {
+            let reach = if reads_ledger { Reach::Ledger } else { Reach::Own };
+            serde_json::to_vec(
+                &planner.plan(user, reach, sql).await.and_then(describe).map_err(problem),
+            )
+        }
+        RelayedTask::Query(query) => {
+            serde_json::to_vec(&planner.query(query).await.map_err(problem))
+        }
+    };
+    socket.write_all(&response?).await?;
     socket.shutdown().await
 }
 
-async fn plan(planner: &Planner, request: RelayedPlanRequest) -> Result<SqlPlan, SqlError> {
-    let reach = if request.reads_ledger { Reach::Ledger } else { Reach::Own };
-    let Plan { body, records, results } = planner.plan(request.user, reach, request.sql).await?;
+/// Converts an error into a problem, whose detail has the error's hint on a second line.
+fn problem(error: SqlError) -> ErrorBody {
+    let fields = error.into_fields();
+    // A message can quote a value of any size.
+    let message = fields.message.chars().take(MESSAGE_CHARS_MAX).collect::<String>();
+    let detail = [Some(message), fields.hint].into_iter().flatten().collect::<Vec<_>>().join("\n");
+    let position = fields.position.and_then(|it| u32::try_from(it).ok()?.try_into().ok());
+    ErrorBody { position, ..ErrorBody::new(422, fields.code, detail) }
+}
+
+fn describe(Plan { body, records, results }: Plan) -> Result<SqlPlan, SqlError> {
     let text = summarize(&body, &records, &describe_literally)
         .map_err(|error| SqlError::new(code::INTERNAL, error.to_string()))?;
     Ok(SqlPlan { id: body.id(), body, records, text, results })

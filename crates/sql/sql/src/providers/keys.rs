@@ -5,7 +5,7 @@ use kanjo_sql_types::Datum;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::record::RowKey;
 use kanjo_types::{
-    ActionId, BundleId, ClaimId, Hash, NettingId, PendingId, ScheduleId, UserId, WalletId,
+    ActionId, BundleId, ClaimId, ClientId, Hash, NettingId, PendingId, ScheduleId, UserId, WalletId,
 };
 use std::ops::Bound;
 use std::str::FromStr;
@@ -28,6 +28,9 @@ pub(crate) enum KeyEncoding {
     Action,
     Claim,
     Netting,
+    Client,
+    /// The part of a client id that the key of a binding has.
+    ClientPrefix,
     /// A user or a wallet.
     LabelSubject,
     Payment,
@@ -82,6 +85,10 @@ impl KeyEncoding {
             Self::Action => id::<ActionId>(value)?.0,
             Self::Claim => id::<ClaimId>(value)?.0,
             Self::Netting => id::<NettingId>(value)?.0,
+            Self::Client => id::<ClientId>(value)?.0,
+            Self::ClientPrefix => {
+                return Some(id::<ClientId>(value)?.0.first_chunk::<12>()?.to_vec());
+            }
             Self::LabelSubject => {
                 let subject = id(value)
                     .map(LabelSubject::User)

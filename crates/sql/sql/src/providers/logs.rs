@@ -16,7 +16,7 @@ pub(crate) struct LogCell<'a> {
     pub entry: Option<&'a Entry>,
     /// The entry's decoded transaction.
     pub signed: Option<&'a SignedTransaction>,
-    /// The index of the operation or vote.
+    /// The index of the operation, row or vote.
     pub part: usize,
 }
 
@@ -28,6 +28,8 @@ pub(crate) enum Granularity {
     Transaction,
     /// An issue, redeem or transfer operation.
     Movement,
+    /// A row version that holds an order.
+    Order,
 }
 
 /// A column of a log table.
@@ -52,7 +54,7 @@ fn malformed_block() -> SqlError {
 }
 
 impl LogCell<'_> {
-    fn entry(&self) -> Result<&Entry, SqlError> {
+    pub(super) fn entry(&self) -> Result<&Entry, SqlError> {
         self.entry.ok_or_else(malformed_block)
     }
 
@@ -116,7 +118,7 @@ pub(crate) fn movement(operation: &Operation) -> Option<Movement<'_>> {
     Some(Movement { kind, token: *token, from, to, amount: *amount, reference })
 }
 
-fn column(
+pub(super) fn column(
     name: &'static str,
     kind: Kind,
     get: fn(&LogCell<'_>) -> Result<Value, SqlError>,
@@ -124,7 +126,7 @@ fn column(
     LogColumn { name, kind, nullable: false, get }
 }
 
-fn optional(
+pub(super) fn optional(
     name: &'static str,
     kind: Kind,
     get: fn(&LogCell<'_>) -> Result<Value, SqlError>,
@@ -132,15 +134,15 @@ fn optional(
     LogColumn { name, kind, nullable: true, get }
 }
 
-fn height() -> LogColumn {
+pub(super) fn height() -> LogColumn {
     column("height", Kind::Bigint, |cell| Ok(Value::Bigint(cell.block.header.height)))
 }
 
-fn time() -> LogColumn {
+pub(super) fn time() -> LogColumn {
     column("time", Kind::Time, |cell| Ok(Value::Time(cell.block.header.time_ms)))
 }
 
-fn position() -> LogColumn {
+pub(super) fn position() -> LogColumn {
     column("position", Kind::Bigint, |cell| {
         Ok(Value::Bigint(u64::from(cell.entry()?.record.position)))
     })
@@ -158,7 +160,7 @@ fn failed_operation() -> LogColumn {
 
 /// Returns all log tables.
 pub(crate) fn tables() -> Vec<LogTable> {
-    vec![blocks(), certificates(), transactions(), transfers(), receipts()]
+    vec![blocks(), certificates(), transactions(), transfers(), receipts(), super::orders::table()]
 }
 
 fn blocks() -> LogTable {

@@ -10,6 +10,7 @@ mod journal;
 pub(crate) mod keys;
 mod logs;
 pub(crate) mod names;
+mod orders;
 pub(crate) mod read_log;
 pub(crate) mod read_rows;
 pub(crate) mod relation;

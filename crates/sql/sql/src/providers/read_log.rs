@@ -7,6 +7,7 @@ use super::names::LEDGER_SCHEMA;
 use super::scope::{Scope, ask_node, scope_of};
 use super::values::{check_read_only, index, read_columns, table_schema};
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
+use kanjo_api::zones::Order;
 use kanjo_sql_engine::catalog::{
     Cursor, Index, KeyRange, Privilege, Row, ScanRequest, Table, TableSchema,
 };
@@ -203,10 +204,17 @@ fn rows(
         Granularity::Vote => {
             return (0..block.certificate.votes.len()).map(|vote| row(None, None, vote)).collect();
         }
-        Granularity::Transaction | Granularity::Movement => {}
+        Granularity::Transaction | Granularity::Movement | Granularity::Order => {}
     }
     let mut rows = Vec::new();
     for entry in block.entries.get(positions).unwrap_or_default() {
+        if table.granularity == Granularity::Order {
+            let orders = entry.rows.iter().enumerate();
+            for (part, _) in orders.filter(|(_, row)| Order::of(&row.record).is_some()) {
+                rows.push(row(Some(entry), None, part)?);
+            }
+            continue;
+        }
         let signed = decode(entry)?;
         let operations = signed.body.operations.iter().enumerate();
         let parts: Vec<usize> = match table.granularity {

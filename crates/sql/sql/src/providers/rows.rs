@@ -128,6 +128,7 @@ macro_rules! of {
 }
 
 mod labels;
+mod zones;
 
 /// Appends the columns that every table has: version, location, hash and hash links.
 fn with_links(mut columns: Vec<Column>, links_in_log: bool) -> Vec<Column> {
@@ -154,7 +155,7 @@ pub(super) const WALLET_AND_TOKEN: &[KeyPart] = &[
 
 /// Returns all built-in row tables.
 pub(crate) fn tables() -> Vec<RowTable> {
-    vec![
+    let others = [
         users(),
         wallets(),
         tokens(),
@@ -180,7 +181,8 @@ pub(crate) fn tables() -> Vec<RowTable> {
         labels::external_ids(),
         labels::refunds(),
         labels::closures(),
-    ]
+    ];
+    others.into_iter().chain(zones::tables()).collect()
 }
 
 fn users() -> RowTable {

@@ -122,7 +122,7 @@ impl Scope {
 
     /// Returns the client's right to read.
     pub(crate) fn viewer(&self) -> Viewer<'_> {
-        Viewer { reach: self.reach, users: self.user.as_slice() }
+        Viewer { reach: self.reach, users: self.user.as_slice(), zones: &[] }
     }
 
     /// Checks that the client may use `name`, which reads the built-in tables of all users.

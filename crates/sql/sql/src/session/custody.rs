@@ -7,9 +7,26 @@ use crate::session::roles::Role;
 use kanjo_client::{BuildError, TransactionBuilder};
 use kanjo_custody::{Charge, CustodyError};
 use kanjo_mvcc::{Content, Snapshot};
-use kanjo_types::TokenId;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::transaction::{Operation, SignedTransaction};
+use kanjo_types::{Refusal, TokenId};
+
+/// Converts the reason why operations make no valid transaction.
+pub(super) fn build_error(error: BuildError) -> SqlError {
+    use Refusal::{
+        InvalidDecimals, InvalidName, InvalidReference, InvalidSymbol, InvalidZone, SameWallet,
+    };
+    let BuildError::Refused(refused) = error else {
+        return SqlError::new(code::IO, error.to_string());
+    };
+    let code = match refused.refusal {
+        // The arguments of `kanjo.pay` and of the functions of zones.
+        InvalidDecimals | InvalidName | InvalidReference | InvalidSymbol | InvalidZone
+        | SameWallet => code::BAD_VALUE,
+        _ => code::LIMIT_EXCEEDED,
+    };
+    SqlError::new(code, format!("cannot build the transaction: {refused}"))
+}
 
 /// Returns a token's symbol and number of decimal places.
 fn token(snapshot: &Snapshot, id: TokenId) -> Option<(String, u8)> {
@@ -44,12 +61,7 @@ pub(crate) fn sign(
     let role_removed = || not_permitted(format!("role \"{name}\" no longer exists"));
     let limits = limits.ok_or_else(role_removed)?;
     let body = TransactionBuilder::new(engine.chain, role.user).operations(operations).body();
-    let body = body.map_err(|error| match error {
-        BuildError::Refused(refused) => {
-            SqlError::new(code::LIMIT_EXCEEDED, format!("cannot build the transaction: {refused}"))
-        }
-        BuildError::NoRandomness(_) => SqlError::new(code::IO, error.to_string()),
-    })?;
+    let body = body.map_err(build_error)?;
     let role = kanjo_custody::Role { name, limits: &limits, key };
     authenticator.custodian.sign(role, body, &|id| token(snapshot, id)).map_err(|error| {
         let unsent = SqlError::new(code::IO, format!("{error}, so nothing was submitted"));

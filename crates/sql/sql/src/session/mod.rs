@@ -13,6 +13,7 @@ pub(crate) mod interrupt;
 pub(crate) mod memory;
 pub(crate) mod notice;
 pub(crate) mod planner;
+mod read_only;
 pub(crate) mod registry;
 pub(crate) mod roles;
 pub(crate) mod settings;
@@ -56,8 +57,8 @@ pub(crate) struct Login {
     /// How much of the built-in tables the session reads.
     pub reach: Reach,
     pub database: Arc<str>,
-    /// Whether the session only plans a transaction for its user to sign. No custodial key signs
-    /// for it.
+    /// Whether the session serves a client of the HTTP API: it plans a transaction for its user to
+    /// sign, or runs a query. No custodial key signs for it.
     pub is_planner: bool,
 }
 

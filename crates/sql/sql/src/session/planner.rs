@@ -10,8 +10,9 @@ use crate::query::engine::{DATABASE, Engine};
 use crate::session::backend::{Backend, Outcome};
 use crate::session::transaction::commit;
 use crate::session::{self, Login};
+use kanjo_api::sql::{SqlQueryRequest, SqlRows};
 use kanjo_auth::policy::{Reach, Rows as _, Viewer};
-use kanjo_client::{BuildError, TransactionBuilder};
+use kanjo_client::TransactionBuilder;
 use kanjo_mvcc::{Content, Snapshot};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::RelationKind;
@@ -22,7 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, oneshot};
 
-/// Maximum number of concurrent plans. Further requests are refused.
+/// Maximum number of concurrent plans and queries. Further requests are refused.
 const CONCURRENT_PLANS_MAX: usize = 16;
 
 /// An unsigned transaction planned from SQL.
@@ -61,15 +62,33 @@ impl Planner {
     /// Returns [`SqlError`] if a statement fails or is not a write, if nothing would change, or if
     /// too many plans are in progress.
     pub async fn plan(&self, user: UserId, reach: Reach, sql: String) -> Result<Plan> {
+        self.spawn(move |engine| plan(engine, user, reach, &sql)).await
+    }
+
+    /// Runs one read-only statement, which may read the built-in tables.
+    ///
+    /// # Errors
+    /// Returns [`SqlError`] if the statement fails or would write, or if too many plans and queries
+    /// are in progress.
+    pub async fn query(&self, request: SqlQueryRequest) -> Result<SqlRows> {
+        self.spawn(move |engine| session::read_only::query(engine, request)).await
+    }
+
+    /// Runs `work` on a session's thread.
+    async fn spawn<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Arc<Engine>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
-            let message =
-                format!("{CONCURRENT_PLANS_MAX} plans are already in progress; try again");
+            let message = format!(
+                "{CONCURRENT_PLANS_MAX} plans and queries are already in progress; try again"
+            );
             return Err(SqlError::new(code::TOO_MANY_CONNECTIONS, message));
         };
         let engine = Arc::clone(&self.engine);
         let (sender, planned) = oneshot::channel();
         session::spawn(move || {
-            let planned = plan(&engine, user, reach, &sql);
+            let planned = work(&engine);
             drop(permit);
             // The requester may have gone.
             let _ = sender.send(planned);
@@ -112,7 +131,7 @@ fn run(backend: &mut Backend, sql: &str) -> Result<Vec<String>> {
 }
 
 fn plan(engine: &Arc<Engine>, user: UserId, reach: Reach, sql: &str) -> Result<Plan> {
-    let role = engine.roles.name_of(user).map_or_else(|| user.to_string(), str::to_owned);
+    let role = engine.roles.name_or_id(user);
     let login =
         Login { role, user: Some(user), reach, database: DATABASE.into(), is_planner: true };
     let mut backend = Backend::open(engine, login)?;
@@ -128,20 +147,15 @@ fn plan(engine: &Arc<Engine>, user: UserId, reach: Reach, sql: &str) -> Result<P
     let records = referenced_records(&operations, &snapshot)?;
     check_readable(user, &records, &snapshot)?;
     let builder = TransactionBuilder::new(engine.chain, user).operations(operations);
-    let body = builder.body().map_err(|error| match error {
-        BuildError::Refused(refused) => {
-            let message = format!("cannot build the transaction: {refused}");
-            SqlError::new(code::LIMIT_EXCEEDED, message)
-        }
-        BuildError::NoRandomness(_) => SqlError::new(code::IO, error.to_string()),
-    })?;
+    let body = builder.body().map_err(super::custody::build_error)?;
     Ok(Plan { body, records, results })
 }
 
 /// Refuses a plan that would show its signer rows or definitions that it may not read, as a cascade
 /// into another user's table does.
 fn check_readable(user: UserId, records: &[Record], snapshot: &Snapshot) -> Result<()> {
-    let (viewer, rows) = (Viewer { reach: Reach::Own, users: &[user] }, SnapshotRows(snapshot));
+    let viewer = Viewer { reach: Reach::Own, users: &[user], zones: &[] };
+    let rows = SnapshotRows(snapshot);
     // A user who may draw from a sequence learns its state anyway.
     let is_sequence = |number| {
         let found = rows.record(Table::Relations, RowKey::relation(number));

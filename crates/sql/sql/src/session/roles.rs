@@ -49,6 +49,11 @@ impl Roles {
         self.0.keys().map(String::as_str).collect()
     }
 
+    /// Returns the name of a role that acts as `user`, or else the user's id.
+    pub(crate) fn name_or_id(&self, user: UserId) -> String {
+        self.name_of(user).map_or_else(|| user.to_string(), str::to_owned)
+    }
+
     /// Returns the name of a role that acts as `user`, if there is one.
     #[must_use]
     pub fn name_of(&self, user: UserId) -> Option<&str> {

@@ -23,3 +23,4 @@ mod temporal;
 mod tpcc;
 mod wire;
 mod writes;
+mod zones;

@@ -2,7 +2,7 @@
 
 use crate::common::node::Node;
 use crate::common::text;
-use kanjo_api::sql::RelayedPlanRequest;
+use kanjo_api::sql::{RelayedRequest, RelayedTask, SqlQueryRequest};
 use kanjo_auth::ApiKey;
 use kanjo_auth::policy::Reach;
 use std::io::{Read as _, Write as _};
@@ -157,6 +157,49 @@ async fn the_catalog_shows_a_client_without_read_all_only_its_relations() {
     }
 }
 
+#[tokio::test]
+async fn a_query_over_http_reads_as_its_user_within_limits_and_never_writes() {
+    let node = Node::start();
+    let alice = node.connect("alice").await;
+    alice.batch_execute(&format!("{CREATE}; CREATE SEQUENCE numbers")).await.unwrap();
+    let planner = node.server.as_ref().unwrap().planner();
+    let query = |name: Option<&str>, sql: &str| {
+        let user = name.map(|name| node.user(name).parse().unwrap());
+        planner.query(SqlQueryRequest { sql: sql.to_owned(), user, ..SqlQueryRequest::default() })
+    };
+    let result = query(Some("alice"), "SELECT note, NULL FROM salaries").await.unwrap();
+    assert_eq!((result.rows, result.truncated), (vec![vec![Some(SECRET.to_owned()), None]], false));
+    for name in [None, Some("bob")] {
+        assert_eq!(query(name, "TABLE salaries").await.unwrap_err().code, "42501");
+    }
+    for (sql, code) in [
+        ("DELETE FROM salaries", "25006"),
+        ("WITH gone AS (DELETE FROM salaries RETURNING id) SELECT * FROM gone", "25006"),
+        ("EXPLAIN ANALYZE DELETE FROM salaries", "25006"),
+        ("SELECT nextval('numbers')", "25006"),
+        ("DROP TABLE salaries", "25006"),
+        ("COPY salaries FROM STDIN", "25006"),
+        ("SELECT 1; DELETE FROM salaries", "0A000"),
+        ("SELECT pg_advisory_lock(1)", "0A000"),
+    ] {
+        assert_eq!(query(Some("alice"), sql).await.unwrap_err().code, code, "{sql}");
+    }
+    assert!(shown(&alice, "TABLE salaries").await.contains(SECRET));
+    for (sql, rows, truncated) in [
+        ("SELECT generate_series(1, 1000)", 1_000, false),
+        ("SELECT generate_series(1, 1001)", 1_000, true),
+        ("SELECT repeat('x', 1000000) FROM generate_series(1, 9)", 2, true),
+    ] {
+        let result = query(None, sql).await.unwrap();
+        assert_eq!((result.rows.len(), result.truncated), (rows, truncated), "{sql}");
+    }
+    assert_eq!(
+        query(None, "SHOW statement_timeout").await.unwrap().rows,
+        [[Some("10s".to_owned())]]
+    );
+    assert_eq!(query(None, "SELECT 1, nothing").await.unwrap_err().position, Some(11));
+}
+
 #[test]
 fn only_the_node_can_use_the_planners_port() {
     let node = Node::start();
@@ -166,7 +209,8 @@ fn only_the_node_can_use_the_planners_port() {
     node.server.as_ref().unwrap().serve_plans(listener, &secret).unwrap();
     let ask = |secret: ApiKey| {
         let (user, sql) = (node.user("alice").parse().unwrap(), CREATE.to_owned());
-        let request = RelayedPlanRequest { secret: secret.into(), user, reads_ledger: true, sql };
+        let task = RelayedTask::Plan { user, reads_ledger: true, sql };
+        let request = RelayedRequest { secret: secret.into(), task };
         let (mut socket, mut response) = (TcpStream::connect(address).unwrap(), String::new());
         socket.write_all(&serde_json::to_vec(&request).unwrap()).unwrap();
         socket.shutdown(Shutdown::Write).unwrap();

@@ -25,6 +25,8 @@ _KEYED_BY_ID: dict[type, tuple[t.Table, str, str]] = {
     t.QuotaRecord: ("quotas", "user", "UserId"),
     t.SuspensionRecord: ("suspensions", "user", "UserId"),
     t.ClosureRecord: ("closures", "wallet", "WalletId"),
+    t.ClientRecord: ("zone_clients", "id", "ClientId"),
+    t.MirrorRecord: ("mirrors", "user", "UserId"),
 }
 
 
@@ -42,6 +44,10 @@ def wallet_row(wallet: t.WalletId) -> Row:
 
 def state_key(wallet: t.WalletId, token: t.TokenId) -> t.RowKey:
     return padded(to_bytes(wallet, "WalletId"), big_endian(token))
+
+
+def _zone_key(client: t.ClientId, number: int) -> t.RowKey:
+    return padded(to_bytes(client, "ClientId"), big_endian(number))
 
 
 def _item(*parts: bytes) -> bytes:
@@ -94,6 +100,17 @@ def row_of(record: t.Record) -> Row:
         case t.RefundRecord():
             payment = to_bytes(record.payment, "PaymentId")
             return "refunds", padded(payment[:28], payment[32:][::-1])
+        case t.PacketRecord():
+            return "zone_packets", _zone_key(record.packet.source_client, record.slot)
+        case t.PacketReceipt():
+            return "zone_receipts", _zone_key(record.packet.destination_client, record.slot)
+        case t.ZonePermitRecord():
+            return "zone_permits", _zone_key(record.client, record.token)
+        case t.BindingRecord():
+            client, owner = to_bytes(record.client, "ClientId"), to_bytes(record.owner, "UserId")
+            return "bindings", padded(client[:12], owner, big_endian(record.token))
+        case t.MirrorTokenRecord():
+            return "mirror_tokens", padded(big_endian(record.token))
     table, field, type_name = _KEYED_BY_ID[type(record)]
     return table, padded(to_bytes(getattr(record, field), type_name))
 

@@ -6,6 +6,7 @@ mod sentinel;
 
 use kanjo_api::{BatchSubmitResponse, SubmitOutcome, frames};
 use kanjo_fuzz::sample::sample;
+use kanjo_fuzz::zones::{VECTORS, evidence_bytes};
 use kanjo_replica::fork::CertifiedHash;
 use kanjo_replica::recovery::{PeerRequest, Report, Watermark};
 use kanjo_store::checkpoint::CheckpointStore;
@@ -19,6 +20,7 @@ use kanjo_transport::wire::Item;
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::encode_block;
+use kanjo_types::zone::packet::Packet;
 use kanjo_types::{Amount, Hash, PublicKey, TransactionId, codec};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -89,7 +91,17 @@ pub fn corpus() -> Corpus {
     sentinel::sentinel(&mut corpus);
     netting::netting(&mut corpus);
     proofs::proofs(&mut corpus);
+    zones(&mut corpus);
     corpus
+}
+
+/// Adds the evidence and the payloads of the vectors.
+fn zones(corpus: &mut Corpus) {
+    corpus.extend(["packets", "misbehaviour"].map(|name| ("zone_evidence", evidence_bytes(name))));
+    for vector in VECTORS["packets"].as_array().expect("packets") {
+        let packet: Packet = serde_json::from_value(vector["packet"].clone()).expect("a packet");
+        corpus.push(("zone_payload", codec::to_bytes(&packet.payload)));
+    }
 }
 
 /// Adds the files that the tests of the bank formats and of the terminal read.
@@ -172,6 +184,7 @@ fn signatures(corpus: &mut Corpus) {
             PublicKey::Ed25519(key) => item(0, &key, &digest.0, &signature),
             PublicKey::P256(key) => item(1, &key, &digest.0, &signature),
             PublicKey::Secp256k1(key) => item(2, &key, &digest.0, &signature),
+            PublicKey::Passkey(_) => panic!("no secret key is a passkey"),
         }
     });
     corpus.push(("verify_signatures", mixed.concat()));

@@ -19,11 +19,12 @@ use kanjo::load::{self, LoadOptions, Outcome, PreparedRequest};
 use kanjo::output::format::per_second;
 use kanjo::output::text::{Align, Table, grouped};
 use kanjo::say;
-use kanjo_api::{SubmitOutcome, frames};
+use kanjo_api::SubmitOutcome;
 use kanjo_client::{Client, Limits};
+use kanjo_types::Genesis;
 use kanjo_types::transaction::SignedTransaction;
-use kanjo_types::{Genesis, codec};
 use payments::RandomPayments;
+pub use payments::pairs;
 use serde::Serialize;
 use serde_json::json;
 use std::net::SocketAddr;
@@ -104,7 +105,7 @@ pub fn run(ctx: &Context, args: &AppsArgs) -> CliResult {
 }
 
 /// The setting that lifts the limit on one client's requests per second.
-const UNLIMITED_RATE: &str = "client-rate=100000000";
+pub const UNLIMITED_RATE: &str = "client-rate=100000000";
 
 fn measure(
     ctx: &Context,
@@ -143,13 +144,9 @@ fn to_json(bodies: &[impl Serialize]) -> CliResult<Vec<Bytes>> {
     bodies.iter().map(|one| encode(one).map(Bytes::from)).collect()
 }
 
-fn batched(client: &Client, signed: &[SignedTransaction]) -> CliResult<Outcome> {
-    let request = |batch: &[SignedTransaction]| {
-        let mut bytes = Vec::new();
-        batch.iter().for_each(|one| frames::append(&codec::to_bytes(one), &mut bytes));
-        PreparedRequest { bytes, transactions: batch.len(), payments: batch.len() as u64 }
-    };
-    let requests: Vec<_> = signed.chunks(BATCH_SIZE).map(request).collect();
+/// Submits payments in large requests, as fast as the node takes them.
+pub fn batched(client: &Client, signed: &[SignedTransaction]) -> CliResult<Outcome> {
+    let requests: Vec<_> = signed.chunks(BATCH_SIZE).map(PreparedRequest::of).collect();
     let clients = std::slice::from_ref(client);
     let options = LoadOptions { clients, connections: BATCH_CONNECTIONS, pace: None };
     load::run(&options, requests.as_slice(), &|_| {})

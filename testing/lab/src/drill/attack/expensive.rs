@@ -67,7 +67,7 @@ fn badly_signed_payment(scene: &Fixture, committee: &MultisigUser) -> SignedTran
     let draft = TransactionBuilder::new(scene.chain, committee.user).operation(operation);
     let body = draft.valid_for(VALID_FOR).body_with_salt(scene.salt());
     let signature = committee.key.sign(&Hash([7; 32]));
-    let signatures = (0..MULTISIG_KEYS).map(|key| KeySignature { key, signature });
+    let signatures = (0..MULTISIG_KEYS).map(|key| KeySignature::new(key, signature));
     SignedTransaction { body, signatures: signatures.collect() }
 }
 

@@ -39,7 +39,7 @@ fn forged(scene: &Fixture) -> [AttackRequest; 6] {
         signed.signature = plus_order(signed.signature);
     }
     let mut small_order = scene.victim_payment(AMOUNT);
-    small_order.signatures = vec![KeySignature { key: 0, signature: identity_signature() }];
+    small_order.signatures = vec![KeySignature::new(0, identity_signature())];
     let access = Access::Single(PublicKey::Ed25519(IDENTITY));
     let weak_key = Operation::CreateUser { access, number: scene.salt() };
     [

@@ -8,8 +8,8 @@ use std::ops::Range;
 /// Named byte ranges, in order.
 pub type Parts = Vec<(&'static str, Range<u64>)>;
 
-/// Size of a signature with its key index.
-const SIGNATURE_BYTES: usize = 65;
+/// Size of a signature with its key index, and without an assertion.
+const SIGNATURE_BYTES: usize = kanjo_types::KeySignature::PLAIN_BYTES;
 /// Size of a hash.
 const HASH_BYTES: usize = 32;
 /// Name of the header, which is one part in [`block_parts`] and is split into fields by
@@ -63,10 +63,10 @@ fn entry_parts(entry: &Entry, builder: &mut PartsBuilder) {
     let failed = entry.failed_operation.map_or(0, |operation| u128::from(operation) + 1);
     let result = 1 + length(&Compact(failed));
     let transaction_bytes = encoded(&bare).len().saturating_sub(result + HASH_BYTES + 3);
-    // A compact transfer starts with a zero byte and has one signature, whose key index (0) is
-    // omitted.
+    // A compact transfer starts with a zero byte and has one signature, whose key index (0) and
+    // absent assertion are omitted.
     let signatures = match whole.first() {
-        Some(0) => SIGNATURE_BYTES - 1,
+        Some(0) => SIGNATURE_BYTES - 2,
         _ => decode_signed(&entry.raw)
             .map_or(0, |(signed, _)| 4 + SIGNATURE_BYTES * signed.signatures.len()),
     };

@@ -4,7 +4,7 @@ use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim, note};
 use crate::say;
-use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use crate::submit::{SendOutcome, SignArgs, pick_signers, send_cosigned};
 use clap::Args;
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_sentinel::measure::hash_binary;
@@ -198,20 +198,24 @@ fn governors(session: &Session) -> CliResult<(Vec<UserId>, u8)> {
     Ok((users, cluster.threshold))
 }
 
-/// Returns the governors named with `--as`, or else enough governors with local keys to reach the
-/// threshold.
-fn signers(ctx: &Context, session: &Session, args: &GovernArgs) -> CliResult<Vec<UserId>> {
-    let (mut candidates, threshold) = governors(session)?;
-    if !args.signers.is_empty() {
-        return args.signers.iter().map(|user| session.book.user(user)).collect();
+impl GovernArgs {
+    /// Signs and submits, or drafts, an operation that governs zones. The governors sign, or one
+    /// operator if the ledger has none.
+    pub fn send_as_zone_governors(
+        &self,
+        ctx: &Context,
+        session: &Session,
+        operation: Operation,
+    ) -> CliResult<SendOutcome> {
+        let genesis = session.proven.genesis()?;
+        let candidates = if genesis.cluster.governors.is_empty() {
+            (genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name)).collect(), 1)
+        } else {
+            governors(session)?
+        };
+        let signers = pick_signers(ctx, session, candidates, &self.signers, &self.sign)?;
+        send_cosigned(ctx, session, &signers, vec![operation], &self.sign)
     }
-    let mut signers = Vec::new();
-    for _ in 0..threshold.max(1) {
-        let next = pick_signer(ctx, session, &candidates, None, &args.sign)?;
-        candidates.retain(|user| *user != next);
-        signers.push(next);
-    }
-    Ok(signers)
 }
 
 /// Signs and submits, or drafts, a change.
@@ -226,7 +230,7 @@ pub(super) fn change_membership(
         ..CliError::new(refusal.code(), refusal.message())
     })?;
     let session = ctx.session()?;
-    let signers = signers(ctx, &session, args)?;
+    let signers = pick_signers(ctx, &session, governors(&session)?, &args.signers, &args.sign)?;
     let operations = vec![Operation::ChangeMembership { change: change.clone() }];
     let sent = send_cosigned(ctx, &session, &signers, operations, &args.sign)?;
     ctx.output(&json!({ "change": change, "sent": sent }), || {

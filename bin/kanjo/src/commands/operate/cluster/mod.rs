@@ -9,7 +9,8 @@ mod init;
 mod recover;
 mod status;
 
-pub use init::{ClusterPlan, measure};
+pub use govern::GovernArgs;
+pub use init::{ClusterPlan, free_endpoints, measure};
 pub use status::wait_ready;
 
 use crate::context::Context;

@@ -50,12 +50,10 @@ impl Ledger {
                 }
             }
             AdminAction::SetTerms { wallet, .. } => {
-                self.check_wallet(*wallet, ResultCode::UnknownWallet)
+                self.check_wallet(*wallet, ResultCode::UnknownWallet)?;
+                self.check_not_zone_wallet(*wallet)
             }
-            AdminAction::SetPolicy { policy, .. } => match policy.fee {
-                Some(fee) => self.check_wallet(fee.receiver, ResultCode::UnknownTargetWallet),
-                None => Ok(()),
-            },
+            AdminAction::SetPolicy { policy, .. } => self.check_fee_receiver(policy),
             AdminAction::SetRole { grant, .. } => self.check_users_known(&grant.holders),
             AdminAction::Reverse { .. }
             | AdminAction::Recover { .. }
@@ -150,7 +148,7 @@ impl Ledger {
                 self.set_role(*token, grant);
                 Ok(())
             }
-            AdminAction::Recover { user, access } => self.recover(*user, access),
+            AdminAction::Recover { user, access } => self.replace_keys(*user, access),
             // The action's own record is the only effect.
             AdminAction::Audit { .. } => Ok(()),
         }
@@ -238,10 +236,12 @@ impl Ledger {
         self.stage_grant(Scope::Token(token), grant, 0);
     }
 
-    fn recover(&mut self, user: UserId, access: &Access) -> OperationResult {
+    /// Replaces a user's keys, here and in its mirrors. The caller must check authorization.
+    pub(crate) fn replace_keys(&mut self, user: UserId, access: &Access) -> OperationResult {
         let sponsor = self.sponsor_of(&user).ok_or(ResultCode::UnknownUser)?;
+        self.check_not_mirror_user(user)?;
         self.stage_user(user, UserWrite { access: access.clone(), sponsor });
-        Ok(())
+        self.touch_bindings_of(user)
     }
 }
 

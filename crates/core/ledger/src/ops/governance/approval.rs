@@ -52,6 +52,7 @@ impl Ledger {
         delay_ms: u64,
     ) -> OperationResult {
         self.check_users_known(&grant.holders)?;
+        self.check_not_mirror_user(ctx.author)?;
         if grant.holders.contains(&ctx.author) {
             return Err(ResultCode::NotPermitted);
         }

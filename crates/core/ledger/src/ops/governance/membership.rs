@@ -325,7 +325,7 @@ impl Ledger {
         );
     }
 
-    fn check_governors(&self, ctx: &ExecutionContext<'_>) -> OperationResult {
+    pub(crate) fn check_governors(&self, ctx: &ExecutionContext<'_>) -> OperationResult {
         match ctx.signers().filter(|user| self.governors.contains(user)).count() {
             0 => Err(ResultCode::NotPermitted),
             signing if signing < self.governors_needed => Err(ResultCode::GovernorsNeeded),

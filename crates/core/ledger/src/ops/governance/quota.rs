@@ -158,7 +158,8 @@ impl Ledger {
             }
         }
         // Governors must always be able to change the membership, and owners to close a wallet.
-        if is_new && !matches!(table, Table::Memberships | Table::Closures) {
+        // Slots are shared, and their number is bounded.
+        if is_new && !matches!(table, Table::Memberships | Table::Closures | Table::ZonePackets) {
             let author = self.write_set.author;
             self.use_quota(author, Resource::StorageBytes, permanent_bytes(record));
             if table == Table::Attributes {
@@ -181,6 +182,9 @@ impl Ledger {
         let (user, counted, bytes) = match record {
             Record::Pending(pending) if pending.status == PendingStatus::Open => {
                 (self.owner_of(pending.from)?, Some(Resource::PendingPayments), 0)
+            }
+            Record::ZonePacket(sent) if sent.is_in_flight() => {
+                (sent.sender, Some(Resource::PendingPayments), 0)
             }
             Record::Schedule(schedule) if schedule.status == ScheduleStatus::Active => {
                 (schedule.payer, Some(Resource::Schedules), 0)

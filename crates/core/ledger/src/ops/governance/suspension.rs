@@ -75,6 +75,9 @@ impl Ledger {
             (false, false) => return Err(ResultCode::NotSuspended),
             _ => {}
         }
+        if self.mirror(user).is_some_and(|mirror| mirror.suspended) {
+            return Err(ResultCode::MirrorUser);
+        }
         self.stage_auxiliary(Record::Suspension(Box::new(SuspensionRecord {
             user,
             links: Links::default(),
@@ -83,7 +86,7 @@ impl Ledger {
             operator,
             reason: reason.clone(),
         })));
-        Ok(())
+        self.touch_bindings_of(user)
     }
 
     /// Checks that the user has been able to veto a recovery of its keys for all of the last

@@ -1,7 +1,8 @@
 //! Closed wallets.
 //!
-//! Nothing is paid to or from a closed wallet, with one exception: money that a reversal returns
-//! reopens it. Otherwise a thief who has emptied a wallet could close it to keep the money.
+//! Nothing is paid to or from a closed wallet, except money that must not be stopped, which reopens
+//! it: what a reversal returns, a recall, and what a sync or an accepted order brings. Otherwise a
+//! thief who has emptied a wallet could close it to keep the money.
 //!
 //! # Invariant
 //! A closed wallet has a balance of zero in every token, so a payment between wallets that hold
@@ -33,8 +34,10 @@ impl Ledger {
         says_closed(self.auxiliary_record(Table::Closures, RowKey::wallet(wallet)))
     }
 
-    /// Checks that none of the wallets, which are to pay or receive in `token`, is closed.
+    /// Checks that the wallets are open to ordinary payments in `token`: none is closed or a zone
+    /// wallet, and the token is no mirror.
     pub(crate) fn check_open(&self, token: TokenId, wallets: &[WalletId]) -> OperationResult {
+        self.check_not_zone_money(token, wallets)?;
         if self.write_set.auxiliary.is_empty() && self.auxiliary(Table::Closures).is_empty() {
             return Ok(());
         }
@@ -53,6 +56,7 @@ impl Ledger {
         if !ctx.signed_by(&owner) {
             return Err(ResultCode::NotWalletOwner);
         }
+        self.check_not_zone_wallet(wallet)?;
         if self.is_closed_now(wallet) {
             return Err(ResultCode::WalletClosed);
         }
@@ -74,7 +78,7 @@ impl Ledger {
         [balance, reserved, overdraft, claims] == [Amount::ZERO; 4]
     }
 
-    /// Reopens a wallet, if it is closed, before a reversal or its claim returns money to it.
+    /// Reopens a wallet, if it is closed, before it receives money that must not be stopped.
     pub(crate) fn reopen(&mut self, ctx: &ExecutionContext<'_>, wallet: WalletId) {
         if self.is_closed_now(wallet) {
             self.stage_closure(ctx, wallet, false);

@@ -38,6 +38,10 @@ impl PaymentRules {
             fee: policy.fee,
         }
     }
+
+    pub(crate) fn fee_receiver(self) -> Option<WalletId> {
+        self.fee.map(|fee| fee.receiver)
+    }
 }
 
 /// The terms that the approver set for a wallet. The default applies if it set none.
@@ -348,13 +352,24 @@ impl Ledger {
         token: TokenId,
         time_ms: u64,
     ) -> OperationResult {
+        self.check_room((wallet, wallet), token, time_ms, Amount::ZERO)
+    }
+
+    /// Checks that a wallet can take `incoming` within the balance limit of the class of `home`.
+    pub(crate) fn check_room(
+        &self,
+        (wallet, home): (WalletId, WalletId),
+        token: TokenId,
+        time_ms: u64,
+        incoming: Amount,
+    ) -> OperationResult {
         let Some(policy) = self.policy(token, time_ms).filter(|policy| !policy.classes.is_empty())
         else {
             return Ok(());
         };
-        let limit = policy.limits(self.terms(wallet, token).class).max_balance;
+        let limit = policy.limits(self.terms(home, token).class).max_balance;
         let (balance, extra) = self.current_state(wallet, token);
-        let held = balance.checked_add(extra.reserved);
+        let held = balance.checked_add(extra.reserved).and_then(|held| held.checked_add(incoming));
         match limit {
             Some(limit) if held.is_none_or(|held| held > limit) => Err(ResultCode::BalanceLimit),
             _ => Ok(()),
@@ -425,13 +440,13 @@ impl Ledger {
     pub(crate) fn collect_fee(
         &mut self,
         token: TokenId,
-        fee: Option<Fee>,
+        receiver: Option<WalletId>,
         amount: Amount,
     ) -> OperationResult {
-        let Some(fee) = fee.filter(|_| amount.0 > 0) else { return Ok(()) };
-        self.credit(fee.receiver, token, amount)?;
+        let Some(receiver) = receiver.filter(|_| amount.0 > 0) else { return Ok(()) };
+        self.credit(receiver, token, amount)?;
         self.write_set.fees.push((token, amount));
-        self.add_fee_posting(fee.receiver, amount);
+        self.add_fee_posting(receiver, amount);
         Ok(())
     }
 
@@ -455,7 +470,7 @@ impl Ledger {
         if rules.limited {
             self.check_balance_limit(to, token, ctx.time_ms())?;
         }
-        self.collect_fee(token, rules.fee, fee)
+        self.collect_fee(token, rules.fee_receiver(), fee)
     }
 
     /// Runs the checks on the payer's side, then debits the amount and the fee. Returns the fee.

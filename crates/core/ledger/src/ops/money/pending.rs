@@ -3,7 +3,7 @@
 //!
 //! # Invariant
 //! A wallet's reserved amount in a token equals the sum of the amounts and fees of its open pending
-//! payments in that token, including those in chains.
+//! payments in that token, including those in chains, and of what its orders in flight hold.
 
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
@@ -87,7 +87,7 @@ impl Ledger {
 
     /// Runs the checks of a payment, then moves the amount and the fee from the payer's balance to
     /// its reserved funds. Returns the fee.
-    fn reserve_money(
+    pub(crate) fn reserve_money(
         &mut self,
         ctx: &ExecutionContext<'_>,
         payment: &Payment,
@@ -150,7 +150,7 @@ impl Ledger {
             if rules.limited {
                 self.check_balance_limit(to, token, ctx.time_ms())?;
             }
-            self.collect_fee(token, rules.fee, fee)?;
+            self.collect_fee(token, rules.fee_receiver(), fee)?;
         }
         self.stage_pending(PendingRecord { status: PendingStatus::Posted(amount), ..pending });
         Ok(())

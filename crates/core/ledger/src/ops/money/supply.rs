@@ -7,10 +7,10 @@ use crate::ledger::Ledger;
 use crate::state::table::Row as _;
 use kanjo_types::money::{Role, Scope};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::policy::TokenRules;
+use kanjo_types::policy::{Policy, TokenRules};
 use kanjo_types::quota::Resource;
 use kanjo_types::record::TokenRecord;
-use kanjo_types::{Amount, Hash, Operation, TokenId, WalletId};
+use kanjo_types::{Amount, Hash, Operation, TokenId, UserId, WalletId};
 
 impl Ledger {
     pub(crate) fn check_issuer(
@@ -178,9 +178,29 @@ impl Ledger {
         if users.any(|user| !self.user_known(user)) {
             return Err(ResultCode::UnknownUser);
         }
-        if policy.fee.is_some_and(|fee| self.owner_of(fee.receiver).is_none()) {
-            return Err(ResultCode::UnknownTargetWallet);
+        self.check_fee_receiver(policy)?;
+        let id = self.stage_new_token((symbol, name, *decimals), *issuer, policy)?;
+        self.use_quota(ctx.author, Resource::Tokens, 1);
+        for grant in grants {
+            self.stage_grant(Scope::Token(id), grant, 0);
         }
+        Ok(())
+    }
+
+    /// Checks that the receiver of a policy's fee exists and is an ordinary wallet.
+    pub(crate) fn check_fee_receiver(&self, policy: &Policy) -> OperationResult {
+        let Some(fee) = policy.fee else { return Ok(()) };
+        self.owner_of(fee.receiver).ok_or(ResultCode::UnknownTargetWallet)?;
+        self.check_not_zone_wallet(fee.receiver)
+    }
+
+    /// Stages a token under the next id, and returns that id. The caller must check authorization.
+    pub(crate) fn stage_new_token(
+        &mut self,
+        (symbol, name, decimals): (&str, &str, u8),
+        issuer: UserId,
+        policy: &Policy,
+    ) -> Result<TokenId, ResultCode> {
         let taken =
             self.symbols.contains_key(symbol) || self.write_set.new_symbols.contains(symbol);
         if taken {
@@ -192,10 +212,10 @@ impl Ledger {
         let record = TokenRecord {
             id,
             version: 1,
-            symbol: symbol.clone(),
-            name: name.clone(),
-            decimals: *decimals,
-            issuer: *issuer,
+            symbol: symbol.to_owned(),
+            name: name.to_owned(),
+            decimals,
+            issuer,
             issued: Amount::ZERO,
             redeemed: Amount::ZERO,
             rules: TokenRules::new(policy),
@@ -203,13 +223,9 @@ impl Ledger {
             transaction: Hash::ZERO,
             issuer_record: Hash::ZERO,
         };
-        self.use_quota(ctx.author, Resource::Tokens, 1);
         self.write_set.tokens.push(id, record);
-        self.write_set.new_symbols.insert(symbol.clone());
+        self.write_set.new_symbols.insert(symbol.to_owned());
         self.write_set.order.push(WriteKey::Token(id));
-        for grant in grants {
-            self.stage_grant(Scope::Token(id), grant, 0);
-        }
-        Ok(())
+        Ok(id)
     }
 }

@@ -299,7 +299,7 @@ fn invalid_proofs_are_refused_at_admission() {
             operations: vec![operation],
             idempotency_key: None,
         };
-        let signatures = vec![KeySignature { key: 0, signature: [0; 64] }];
+        let signatures = vec![KeySignature::new(0, [0; 64])];
         check_proofs(&SignedTransaction { body, signatures }).err().map(|refused| refused.refusal)
     };
     let invalid = Some(Refusal::InvalidNetting);

@@ -89,7 +89,7 @@ impl KeySet {
         let signature = |position: &u8| {
             let (kind, seed) = *self.seeds.get(usize::from(*position)).unwrap_or(&self.seeds[0]);
             let signature = SecretKey::from_seed(kind, seed).unwrap().sign(&digest);
-            KeySignature { key: *position, signature }
+            KeySignature::new(*position, signature)
         };
         let signatures = positions.iter().map(signature).collect();
         SignedTransaction { body, signatures }

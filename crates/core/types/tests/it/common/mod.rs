@@ -82,6 +82,7 @@ pub fn public_key() -> impl Strategy<Value = PublicKey> {
         bytes::<32>().prop_map(PublicKey::Ed25519),
         bytes::<33>().prop_map(PublicKey::P256),
         bytes::<33>().prop_map(PublicKey::Secp256k1),
+        bytes::<32>().prop_map(PublicKey::Passkey),
     ]
 }
 
@@ -165,8 +166,17 @@ pub fn body() -> impl Strategy<Value = TransactionBody> {
 }
 
 pub fn signed() -> impl Strategy<Value = SignedTransaction> {
-    let signature =
-        (any::<u8>(), bytes::<64>()).prop_map(|(key, signature)| KeySignature { key, signature });
+    let assertion =
+        (bytes::<33>(), vec(any::<u8>(), 0..70), text(70)).prop_map(|(point, data, text)| {
+            let client_data = format!("{text}}}").into_bytes();
+            Box::new(kanjo_types::passkey::Assertion {
+                point,
+                authenticator_data: data,
+                client_data,
+            })
+        });
+    let signature = (any::<u8>(), proptest::option::weighted(0.2, assertion), bytes::<64>())
+        .prop_map(|(key, assertion, signature)| KeySignature { key, assertion, signature });
     (body(), vec(signature, 0..4))
         .prop_map(|(body, signatures)| SignedTransaction { body, signatures })
 }

@@ -8,6 +8,7 @@ pub mod money;
 pub mod netting;
 pub mod quota;
 pub mod tables;
+pub mod zones;
 
 use kanjo_types::access::{Access, KeySignature, PublicKey};
 use kanjo_types::block::{
@@ -167,7 +168,7 @@ pub fn by_the_board() -> SignedTransaction {
     let mut body = body(all.filter(board_can_author).map(|(_, operation)| operation).collect());
     body.author = genesis().user_id("board").expect("board");
     let id = body.id();
-    let sign = |key, kind| KeySignature { key, signature: secret(kind, 3).sign(&id.0) };
+    let sign = |key, kind| KeySignature::new(key, secret(kind, 3).sign(&id.0));
     let signatures = vec![sign(0, KeyKind::Ed25519), sign(2, KeyKind::Secp256k1)];
     SignedTransaction { body, signatures }
 }

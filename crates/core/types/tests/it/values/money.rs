@@ -265,7 +265,7 @@ pub fn by_bank_and_board() -> SignedTransaction {
     let id = body.id();
     let sign = |key, kind, seed| {
         let signature = secret(kind, seed).sign(&id.0);
-        KeySignature { key, signature }
+        KeySignature::new(key, signature)
     };
     let signatures = vec![
         sign(0, KeyKind::Ed25519, 1),

@@ -10,6 +10,7 @@ use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
 use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::zone::binding::mirror_user;
 use kanjo_types::{Access, Amount, Genesis, Policy, PublicKey, WalletId};
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -63,6 +64,11 @@ fn genesis() -> Genesis {
     }
 }
 
+/// Returns the genesis of another ledger, whose users have the same keys but no tokens.
+fn business_genesis() -> Genesis {
+    Genesis { name: "retail".to_owned(), tokens: Vec::new(), wallets: Vec::new(), ..genesis() }
+}
+
 /// Returns the credential of the SQL server of the node in `data`.
 pub fn replica_auth(data: &std::path::Path) -> ClientAuth {
     let dir = AuthDir::of(data);
@@ -95,8 +101,17 @@ impl Node {
     }
 
     pub fn with(limits: Limits) -> Self {
+        Self::create(genesis(), limits)
+    }
+
+    /// Starts a business zone for the ledger of [`Node::start`]. The mirrors of that ledger's users
+    /// have roles such as `mirror_bob`.
+    pub fn business_zone() -> Self {
+        Self::create(business_genesis(), Limits::default())
+    }
+
+    fn create(genesis: Genesis, limits: Limits) -> Self {
         let dir = Arc::new(tempfile::tempdir().unwrap());
-        let genesis = genesis();
         kanjo_node::persist::data::create(&dir.path().join("data"), &genesis, VOTE_SECRET).unwrap();
         Self::open(dir, genesis, limits)
     }
@@ -121,8 +136,13 @@ impl Node {
         let follower = Follower::start(&url, &auth, node.chain()).unwrap();
         let mut roles = Roles::default();
         for (seed, name) in (1u8..).zip(USERS) {
-            let user = genesis.user_id(name).unwrap();
-            roles.add(name, Role { user, key: Some(Arc::new(key(seed).into())) });
+            let role = |user| Role { user, key: Some(Arc::new(key(seed).into())) };
+            roles.add(name, role(genesis.user_id(name).unwrap()));
+            if *genesis == business_genesis() {
+                let financial = self::genesis();
+                let mirror = mirror_user(financial.chain_id(), financial.user_id(name).unwrap());
+                roles.add(format!("mirror_{name}"), role(mirror));
+            }
         }
         let service = Service {
             store: follower.store(),

@@ -18,6 +18,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::ClaimRecord;
 use kanjo_types::record::{Record, WalletStateRecord};
 use kanjo_types::stored::{Entry, Location, Row};
+use kanjo_types::zone::payload::ZonePayload;
 use kanjo_types::{Amount, Hash, PaymentId, SignedAmount, TokenId, TransactionId, WalletId};
 use std::collections::BTreeMap;
 
@@ -90,6 +91,9 @@ pub(crate) struct ProvenEffects {
     /// as one and is excluded from `changes`, so nobody can make a payment irreversible by settling
     /// a claim in the same transaction.
     pub is_reversal: bool,
+    /// Whether it settled several orders in this token. A relayer batches those of strangers, and
+    /// the rows do not tell their effects apart.
+    pub is_order_batch: bool,
 }
 
 /// Verifies the proof of transaction `id` against the header hashes of earlier blocks (in ascending
@@ -127,11 +131,19 @@ pub(crate) fn check(
         changes,
         refunds,
         is_reversal: rows.iter().any(|row| is_reversal_record(row, token)),
+        is_order_batch: rows.iter().filter(|row| is_settled_order(row, token)).nth(1).is_some(),
     })
 }
 
 fn is_reversal_record(record: &Record, token: TokenId) -> bool {
     matches!(record, Record::Reversal(reversal) if reversal.token == token)
+}
+
+fn is_settled_order(record: &Record, token: TokenId) -> bool {
+    let Record::ZoneReceipt(receipt) = record else { return false };
+    let payload = ZonePayload::decode(&receipt.packet.payload);
+    receipt.acknowledgement.answer().is_ok()
+        && matches!(payload, Some(ZonePayload::Order(order)) if order.token == token)
 }
 
 /// The net amount that each wallet received through claim settlements.

@@ -113,14 +113,14 @@ impl Ledger {
         Ok(())
     }
 
-    /// Checks that the transaction succeeded, has not been reversed or followed before, and is not
-    /// itself a reversal.
+    /// Checks that the transaction succeeded, has not been reversed or followed before, and is
+    /// neither a reversal nor a batch of orders.
     fn check_reversible(&self, token: TokenId, transaction: &ProvenEffects) -> OperationResult {
         let key = RowKey::reversal(transaction.id, token);
         if self.auxiliary_record(Table::Reversals, key).is_some() {
             return Err(ResultCode::AlreadyReversed);
         }
-        if !transaction.result.is_ok() || transaction.is_reversal {
+        if !transaction.result.is_ok() || transaction.is_reversal || transaction.is_order_batch {
             return Err(ResultCode::NotReversible);
         }
         Ok(())

@@ -13,6 +13,7 @@ public final class Account {
   private final Kanjo kanjo;
   private final UserId user;
   private final WalletId wallet;
+  private final Access access;
   private final int keyCount;
   /** As many signers as the threshold, by the position of their keys. */
   private final SortedMap<Integer, Signer> signers = new TreeMap<>();
@@ -20,6 +21,7 @@ public final class Account {
   Account(Kanjo kanjo, UserId user, Access access, List<? extends Signer> available) {
     this.kanjo = kanjo;
     this.user = user;
+    this.access = access;
     wallet = Ids.wallet(kanjo.chain(), user, 0);
     var shared = access instanceof Access.Shared it ? it : new Access.Shared(1, List.of(((Access.Single) access).value()));
     keyCount = shared.keys().size();
@@ -69,9 +71,19 @@ public final class Account {
     return kanjo.account(signer);
   }
 
+  Hash chain() {
+    return kanjo.chain();
+  }
+
+  /** Returns the account of a user of another ledger who has the same keys. */
+  Account on(Kanjo ledger, UserId id) {
+    return new Account(ledger, id, access, List.copyOf(signers.values()));
+  }
+
   /** Appends this user's signatures, and returns the position of the next user's first key. */
   int sign(Hash id, int firstPosition, List<KeySignature> signatures) {
-    signers.forEach((position, signer) -> signatures.add(new KeySignature(firstPosition + position, new Bytes(signer.sign(id.toArray())))));
+    signers.forEach((position, signer) ->
+        signatures.add(new KeySignature(firstPosition + position, null, new Bytes(signer.sign(id.toArray())))));
     return firstPosition + keyCount;
   }
 

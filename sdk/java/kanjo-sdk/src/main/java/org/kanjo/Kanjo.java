@@ -294,6 +294,10 @@ public final class Kanjo implements AutoCloseable {
     transport.close();
   }
 
+  Transport transport() {
+    return transport;
+  }
+
   long validUntilMs() {
     return System.currentTimeMillis() + validForMs;
   }

@@ -32,6 +32,10 @@ public final class Prover {
     this.maxAge = maxAge;
   }
 
+  Membership firstMembership() {
+    return verifier.firstMembership();
+  }
+
   /**
    * Proves all balances of a wallet, by token number; empty if the wallet does not exist. With more
    * than 1,000 tokens, each page has its own header, and the result has that of the last.

@@ -14,7 +14,7 @@ import org.kanjo.types.*;
  * @param height the height of its block
  * @param position its position in the block
  * @param replayed whether an earlier call had already recorded it, so that this one changed nothing
- * @param created the ids of the users, wallets, holds, bundles, schedules and actions that it
+ * @param created the ids of the users, wallets, holds, bundles, schedules, actions and orders that it
  *     created, in order. Empty in the result of a look-up.
  */
 public record TransactionReceipt(Hash id, long height, long position, boolean replayed, List<Id> created) {
@@ -61,6 +61,8 @@ public record TransactionReceipt(Hash id, long height, long position, boolean re
       return new BundleId(Ids.item(BundleId.PREFIX, id, index, 0));
     } else if (operation instanceof Operation.Schedule) {
       return new ScheduleId(Ids.item(ScheduleId.PREFIX, id, index, 0));
+    } else if (operation instanceof Operation.Zone it && it.operation() instanceof ZoneOperation.Order) {
+      return new OrderId(Ids.item(OrderId.PREFIX, id, index, 0));
     }
     return operation instanceof Operation.Action ? new ActionId(Ids.item(ActionId.PREFIX, id, index, 0)) : null;
   }

@@ -83,7 +83,7 @@ final class FaultyNode implements AutoCloseable {
 
   static String event(String id) {
     var event = new Event(id, EventType.TRANSACTION_SUCCEEDED, Hash.ZERO, 1, 0, new UserId(new byte[16]), null, ResultCode.OK, null,
-        List.of(), false);
+        List.of(), List.of(), false);
     return Event.CODEC.toJson(event).toString();
   }
 

@@ -33,6 +33,11 @@ public final class ProofVerifier {
     founding = Quorums.founding(genesis);
   }
 
+  /** Returns the membership of epoch 0, which the genesis defines. */
+  public Membership firstMembership() {
+    return founding;
+  }
+
   /**
    * Parses a proof file without verifying it.
    *

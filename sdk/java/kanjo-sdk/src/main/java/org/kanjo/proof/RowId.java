@@ -112,6 +112,21 @@ public record RowId(Table table, Hash key) {
       return new Version(padded(Table.REFUNDS, transaction, bigEndian(it.payment().posting(), 4)), it.links());
     } else if (record instanceof ClosureRecord it) {
       return new Version(of(Table.CLOSURES, it.wallet()), it.links());
+    } else if (record instanceof ClientRecord it) {
+      return new Version(of(Table.ZONE_CLIENTS, it.id()), it.links());
+    } else if (record instanceof PacketRecord it) {
+      return new Version(padded(Table.ZONE_PACKETS, it.packet().sourceClient().toArray(), bigEndian(it.slot(), 4)), it.links());
+    } else if (record instanceof PacketReceipt it) {
+      return new Version(padded(Table.ZONE_RECEIPTS, it.packet().destinationClient().toArray(), bigEndian(it.slot(), 4)), it.links());
+    } else if (record instanceof ZonePermitRecord it) {
+      return new Version(padded(Table.ZONE_PERMITS, it.client().toArray(), bigEndian(it.token(), 4)), it.links());
+    } else if (record instanceof BindingRecord it) {
+      byte[] client = Arrays.copyOf(it.client().toArray(), 12);
+      return new Version(padded(Table.BINDINGS, client, it.owner().toArray(), bigEndian(it.token(), 4)), it.links());
+    } else if (record instanceof MirrorTokenRecord it) {
+      return new Version(padded(Table.MIRROR_TOKENS, bigEndian(it.token(), 4)), it.links());
+    } else if (record instanceof MirrorRecord it) {
+      return new Version(of(Table.MIRRORS, it.user()), it.links());
     }
     throw new ProofException("wrong_record", "the record is not a row of a table");
   }

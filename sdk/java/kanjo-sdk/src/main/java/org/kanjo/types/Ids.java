@@ -46,6 +46,17 @@ public final class Ids {
     return half(Hash.tagged("kanjo/item/1", transaction.toArray(), kind, Codecs.U32.encode(operation), Codecs.U32.encode(part)));
   }
 
+  /** Returns the id of the light client that the ledger {@code host} keeps of {@code peer}. */
+  public static ClientId client(Hash host, Hash peer) {
+    byte[] kind = "zone client".getBytes(StandardCharsets.US_ASCII);
+    return new ClientId(half(Hash.tagged("kanjo/item/1", host.toArray(), kind, peer.toArray())));
+  }
+
+  /** Returns the id that a user of the {@code financial} zone has in every business zone. */
+  public static UserId mirrorUser(Hash financial, UserId user) {
+    return new UserId(half(Hash.tagged("kanjo/mirror/1", financial.toArray(), user.toArray())));
+  }
+
   /** Returns the commitment to a personal attribute, for {@link Operation.SetAttribute}. */
   public static Hash attribute(Hash salt, String name, byte[] value) {
     byte[] text = name.getBytes(StandardCharsets.UTF_8);

@@ -18,14 +18,15 @@ import org.kanjo.codec.VariantCodec;
  * A public key. Its text form is its kind, a colon and hexadecimal digits.
  *
  * @param kind the signature scheme
- * @param bytes 32 bytes for Ed25519, and a compressed SEC1 point of 33 bytes for ECDSA
+ * @param bytes 32 bytes for Ed25519 or a passkey, and a compressed SEC1 point of 33 bytes for ECDSA
  */
 public record PublicKey(Kind kind, Bytes bytes) implements Comparable<PublicKey> {
   /** A signature scheme. */
   public enum Kind {
     ED25519,
     P256,
-    SECP256K1;
+    SECP256K1,
+    PASSKEY;
 
     @Override
     public String toString() {
@@ -58,13 +59,16 @@ public record PublicKey(Kind kind, Bytes bytes) implements Comparable<PublicKey>
    *
    * <p>Ed25519 uses the cofactored equation of ZIP 215 and accepts nothing that the ledger rejects.
    * Unlike the ledger, it rejects keys of small order and non-canonical encodings of a point, which
-   * no honest signer produces.
+   * no honest signer produces. A passkey needs an assertion: see {@link org.kanjo.proof.Assertions}.
    */
   public boolean verify(Hash digest, Bytes signature) {
     byte[] message = digest.toArray();
     byte[] parts = signature.withLength(64).toArray();
     if (kind == Kind.ED25519) {
       return Ed25519.verify(parts, 0, bytes.toArray(), 0, message, 0, message.length);
+    }
+    if (kind == Kind.PASSKEY) {
+      return false;
     }
     var curve = new ECDomainParameters(CustomNamedCurves.getByName(kind == Kind.P256 ? "secp256r1" : "secp256k1"));
     var ecdsa = new ECDSASigner();
@@ -90,6 +94,6 @@ public record PublicKey(Kind kind, Bytes bytes) implements Comparable<PublicKey>
   }
 
   private static int length(Kind kind) {
-    return kind == Kind.ED25519 ? 32 : 33;
+    return kind == Kind.ED25519 || kind == Kind.PASSKEY ? 32 : 33;
   }
 }

@@ -43,6 +43,20 @@ class VectorsTest {
   }
 
   @TestFactory
+  Stream<DynamicTest> everyAssertionGetsTheSpecifiedVerdict() throws IOException {
+    return each(read("passkeys"), vector -> {
+      String verdict = "accepted";
+      try {
+        Assertions.verify(PublicKey.CODEC.fromJson(vector.get("key")), Hash.CODEC.fromJson(vector.get("challenge")),
+            KeySignature.CODEC.fromJson(vector.get("signature")));
+      } catch (ProofException refused) {
+        verdict = refused.code();
+      }
+      assertEquals(vector.get("verdict").asString(), verdict);
+    });
+  }
+
+  @TestFactory
   Stream<DynamicTest> everyProofGetsTheSpecifiedVerdict() throws IOException {
     JsonNode all = read("proofs");
     return each(all.get("vectors"), vector -> {

@@ -1,0 +1,107 @@
+//! `kanjo key from-biometric`: derives a key from biometric features and a passphrase.
+
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::text::{bold, note};
+use crate::say;
+use clap::Args;
+use kanjo_client::keys::{Features, KeyError, KeyFile, Sketch, SketchError};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use std::fs::File;
+use std::io::{Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
+
+/// Size limit of a feature or sketch file.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Options of `kanjo key from-biometric`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  \
+    kanjo key from-biometric alice --features scan-1.json --sketch alice.sketch --enroll\n  \
+    kanjo key from-biometric alice --features scan-2.json --sketch alice.sketch\n\n\
+    The second command reproduces the key, for example on a new machine. Both store it encrypted\n\
+    under the passphrase. A biometric is not a secret, so the passphrase must be strong on its\n\
+    own. For everyday use, prefer a passkey.")]
+pub struct BiometricArgs {
+    /// Name of the key and of its file.
+    name: String,
+    /// A reading: a JSON array of 128 to 4,096 numbers, such as a face embedding or an iris code.
+    #[arg(long, value_name = "FILE")]
+    features: PathBuf,
+    /// The helper data that enrollment writes and reproduction reads.
+    #[arg(long, value_name = "FILE")]
+    sketch: PathBuf,
+    /// Create a new key and its sketch, instead of reproducing one.
+    #[arg(long)]
+    enroll: bool,
+}
+
+/// Runs `kanjo key from-biometric`.
+pub fn from_biometric(ctx: &Context, args: &BiometricArgs) -> CliResult {
+    note("warning: biometric keys are experimental; they have been tested on synthetic data only");
+    let values: Zeroizing<Vec<f64>> =
+        Zeroizing::new(read_json(&args.features, "a JSON array of numbers")?);
+    let features = Features::new(&values).map_err(SketchError::from).map_err(explain)?;
+    let key =
+        if args.enroll { enroll(ctx, args, &features) } else { reproduce(ctx, args, &features) }?;
+    let (name, public, file) = (&args.name, key.public(), ctx.home.keys().path(&args.name)?);
+    let json = json!({ "name": name, "public": public, "file": file, "sketch": args.sketch, "experimental": true });
+    ctx.output(&json, || {
+        say!("{} key {}.", if args.enroll { "Enrolled" } else { "Reproduced" }, bold(name));
+        say!("  public  {public}");
+        say!("  file    {}", file.display());
+        say!("  sketch  {}", args.sketch.display());
+    })
+}
+
+fn enroll(ctx: &Context, args: &BiometricArgs, features: &Features) -> CliResult<KeyFile> {
+    if ctx.home.keys().path(&args.name)?.exists() {
+        return Err(KeyError::Exists(args.name.clone()).into());
+    }
+    let (sketch, key) = Sketch::enroll(&args.name, features, &ctx.new_passphrase(&args.name)?)?;
+    // Overwriting a sketch would lose the key that it belongs to.
+    let write = || {
+        let mut file =
+            File::options().write(true).create_new(true).mode(0o600).open(&args.sketch)?;
+        writeln!(file, "{:#}", json!(sketch))?;
+        file.sync_all()
+    };
+    write()
+        .map_err(|error| CliError::file(&args.sketch, error).hint("name a new --sketch file"))?;
+    ctx.home.keys().save(&key)?;
+    Ok(key)
+}
+
+fn reproduce(ctx: &Context, args: &BiometricArgs, features: &Features) -> CliResult<KeyFile> {
+    let sketch: Sketch = read_json(&args.sketch, "a sketch")
+        .map_err(|error| error.hint("to create a key and its sketch, add --enroll"))?;
+    let passphrase = ctx.passphrase_for(&args.name)?;
+    let key = sketch.reproduce(&args.name, features, &passphrase).map_err(explain)?;
+    let store = ctx.home.keys();
+    if !store.load(&args.name).is_ok_and(|stored| stored.public() == key.public()) {
+        store.save(&key)?;
+    }
+    Ok(key)
+}
+
+fn read_json<T: DeserializeOwned>(path: &Path, expected: &str) -> CliResult<T> {
+    let mut bytes = Zeroizing::new(Vec::new());
+    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
+    read.map_err(|error| CliError::file(path, error))?;
+    serde_json::from_slice(&bytes)
+        .map_err(|error| CliError::file(path, format!("not {expected} of at most 1 MiB: {error}")))
+}
+
+fn explain(error: SketchError) -> CliError {
+    match error {
+        SketchError::Key(error) => error.into(),
+        SketchError::Version(_) => CliError::new("invalid_sketch", error),
+        SketchError::Features(_) => CliError::new("invalid_features", error),
+        SketchError::NoMatch => {
+            CliError::new("no_match", error).hint("check the passphrase, and take a new reading")
+        }
+    }
+}

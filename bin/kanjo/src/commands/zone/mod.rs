@@ -1,0 +1,189 @@
+//! `kanjo zone`: registers zones, moves money between a financial zone and its business zones, and
+//! follows payments through both.
+//!
+//! A signature covers client ids, whereas people mean zones' names. As for tokens, that translation
+//! comes from a proof, never from a plain response.
+
+mod binding;
+mod check;
+mod demo;
+mod dev;
+mod order;
+mod pay;
+mod registration;
+mod show;
+
+use crate::commands::listing::unexpected_record;
+use crate::connect::Connection;
+use crate::context::{Context, Session};
+use crate::error::{CliError, CliResult};
+use crate::output::text::{bold, dim};
+use crate::proven::untrusted;
+use crate::say;
+use crate::submit::SendOutcome;
+use clap::Subcommand;
+use kanjo_api::TokenView;
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::zone::binding::MirrorTokenRecord;
+use kanjo_types::zone::client::ClientRecord;
+use kanjo_types::{ChainId, ClientId, Record};
+use serde_json::Value;
+
+/// Zone commands.
+#[derive(Debug, Subcommand)]
+pub enum ZoneCommand {
+    /// Follow one deposit through two zones and back, in seconds, and prove the result.
+    #[command(after_help = "Example:\n  kanjo zone demo\n  kanjo zone demo --json\n\n\
+        Runs two ledgers, a relayer, a bank link and a core bank in a temporary directory. Exits\n\
+        with 0 if all checks pass.")]
+    Demo,
+    /// Run a financial zone, two business zones, relayers and a bank on this machine.
+    Dev(dev::DevArgs),
+    /// Give the ledger at --node a local name, which --node then accepts.
+    Connect(show::ConnectArgs),
+    /// List the zones that this ledger has registered.
+    #[command(after_help = "Example:\n  kanjo zone list")]
+    List,
+    /// Show a zone: its light client, tokens, bindings and newest orders.
+    Show(show::ShowArgs),
+    /// Register another ledger as a zone. Each of the two ledgers registers the other.
+    Register(registration::RegisterArgs),
+    /// Make a frozen or expired zone usable again.
+    Revive(registration::ReviveArgs),
+    /// Freeze a zone that has certified two different blocks at one height.
+    Report(registration::ReportArgs),
+    /// Financial zone: as its issuer, allow a token in a business zone.
+    Allow(registration::PermitArgs),
+    /// Financial zone: stop a token's use in a business zone. Holders can still recall.
+    Disallow(registration::PermitArgs),
+    /// Business zone: create the mirror of a financial zone's token.
+    Mirror(registration::MirrorArgs),
+    /// Financial zone: bind a wallet to a business zone.
+    Bind(binding::BindArgs),
+    /// Financial zone: move money from a bound wallet into a business zone.
+    Charge(binding::ChargeArgs),
+    /// Financial zone: take money back from a business zone, even if that is down.
+    Recall(binding::RecallArgs),
+    /// Business zone: pay, optionally against goods, and wait for the delivery.
+    Pay(pay::PayArgs),
+    /// Show or follow a payment: accepted, settled, and then delivered or returned.
+    Order(order::OrderArgs),
+    /// Prove that a business zone's mirrors agree with the financial zone.
+    Check(check::CheckArgs),
+}
+
+/// Runs `kanjo zone`.
+pub fn zone(ctx: &Context, command: &ZoneCommand) -> CliResult {
+    match command {
+        ZoneCommand::Demo => demo::run(ctx),
+        ZoneCommand::Dev(args) => dev::run(ctx, args),
+        ZoneCommand::Connect(args) => show::connect(ctx, args),
+        ZoneCommand::List => show::list(ctx),
+        ZoneCommand::Show(args) => show::show(ctx, args),
+        ZoneCommand::Register(args) => registration::register(ctx, args),
+        ZoneCommand::Revive(args) => registration::revive(ctx, args),
+        ZoneCommand::Report(args) => registration::report(ctx, args),
+        ZoneCommand::Allow(args) => registration::permit(ctx, args, true),
+        ZoneCommand::Disallow(args) => registration::permit(ctx, args, false),
+        ZoneCommand::Mirror(args) => registration::mirror(ctx, args),
+        ZoneCommand::Bind(args) => binding::bind(ctx, args),
+        ZoneCommand::Charge(args) => binding::charge(ctx, args),
+        ZoneCommand::Recall(args) => binding::recall(ctx, args),
+        ZoneCommand::Pay(args) => pay::pay(ctx, args),
+        ZoneCommand::Check(args) => check::run(ctx, args),
+        ZoneCommand::Order(args) => order::show(ctx, args),
+    }
+}
+
+/// Returns the proven client with this id.
+fn client_record(session: &Session, id: ClientId) -> CliResult<ClientRecord> {
+    match session.proven.record(Table::ZoneClients, RowKey::item(id.0))? {
+        Some(Record::ZoneClient(client)) => Ok(*client),
+        Some(_) => Err(unexpected_record()),
+        None => Err(untrusted(format!("the ledger has no zone {id}"))),
+    }
+}
+
+/// Returns the proven client of the zone with this name or id.
+fn find_zone(session: &Session, zone: &str) -> CliResult<ClientRecord> {
+    let zones = session.client.zones()?;
+    let is_it = |name: &str, id: ClientId| name == zone || id.to_string() == zone;
+    let Some(found) = zones.iter().find(|it| is_it(&it.name, it.id)) else {
+        let names: Vec<&str> = zones.iter().take(12).map(|it| it.name.as_str()).collect();
+        let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+        let ledger = &session.status.ledger;
+        let message = format!("'{ledger}' has no zone '{zone}'; it has registered: {names}");
+        return Err(CliError::new("unknown_zone", message)
+            .hint("check --node, or register it: kanjo zone register NAME GENESIS_FILE"));
+    };
+    let client = client_record(session, found.id)?;
+    match is_it(&client.name, client.id) {
+        true => Ok(client),
+        false => Err(untrusted(format!("zone {} is '{}', not '{zone}'", client.id, client.name))),
+    }
+}
+
+/// Returns the proven record that makes a token a mirror, if it is one.
+fn mirror_record(session: &Session, token: &TokenView) -> CliResult<Option<MirrorTokenRecord>> {
+    match session.proven.record(Table::MirrorTokens, RowKey::token(token.id))? {
+        Some(Record::MirrorToken(mirror)) => Ok(Some(*mirror)),
+        Some(_) => Err(unexpected_record()),
+        None => Ok(None),
+    }
+}
+
+/// Fails if a business zone's mirror is given where the financial zone's token is meant.
+fn refuse_mirror(session: &Session, token: &TokenView) -> CliResult {
+    let Some(mirror) = mirror_record(session, token)? else { return Ok(()) };
+    let (ledger, bank) = (&session.status.ledger, client_record(session, mirror.client)?.name);
+    let message = format!("{} in '{ledger}' only mirrors a token of the zone {bank}", token.symbol);
+    Err(CliError::new("mirror_token", message)
+        .hint(format!("the two ledgers are swapped; select the financial zone, {bank}, instead")))
+}
+
+/// Replaces the hint of an error that has this code.
+fn with_hint(error: CliError, code: &str, hint: &str) -> CliError {
+    if error.code == code { error.hint(hint) } else { error }
+}
+
+/// Returns the local name and the connection of a ledger, if it has one.
+fn connection_of(ctx: &Context, chain: ChainId) -> CliResult<Option<(String, Connection)>> {
+    Ok(ctx.home.connections()?.into_iter().find(|(_, it)| it.chain == Some(chain)))
+}
+
+/// Opens a session with the other ledger `chain`: at `given`, which is an address or a name, or
+/// else through its named connection.
+fn peer_session(ctx: &Context, chain: ChainId, given: Option<&str>) -> CliResult<Session> {
+    let client = match (given, connection_of(ctx, chain)?) {
+        (Some(given), _) => ctx.peer_client(given)?,
+        (None, _) if ctx.names_chain(chain) => ctx.client()?,
+        (None, Some((_, connection))) => connection.client()?,
+        (None, None) => {
+            let message = format!("the address of the other ledger, {chain}, is not known");
+            return Err(CliError::new("unknown_peer", message)
+                .hint("pass --peer URL, or name it once: kanjo --node URL zone connect NAME"));
+        }
+    };
+    ctx.session_of(client, Some(chain))
+}
+
+/// Prints the outcome of a transaction that did `done`, with `json` and `sent` as its JSON form.
+fn print_sent(
+    ctx: &Context,
+    mut json: Value,
+    sent: &SendOutcome,
+    done: &str,
+    next: &str,
+) -> CliResult {
+    json.as_object_mut().map(|fields| fields.insert("sent".to_owned(), serde_json::json!(sent)));
+    ctx.output(&json, || {
+        let is_recorded = matches!(sent, SendOutcome::Recorded { .. });
+        if is_recorded {
+            say!("{}", bold(done));
+        }
+        say!("  {}", dim(&sent.summary()));
+        if is_recorded && !next.is_empty() {
+            say!("{}", dim(next));
+        }
+    })
+}

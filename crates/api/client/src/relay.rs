@@ -1,0 +1,90 @@
+//! Requests of the [relayer's feed](kanjo_api::relay).
+
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::transport::Limits;
+use kanjo_api::relay::{Backlog, SlotRuns, SlotVersions};
+use kanjo_proof::evidence::PacketEvidence;
+use kanjo_types::{ClientId, codec};
+use std::sync::Arc;
+
+/// The rows that evidence shows.
+#[derive(Debug, Clone, Copy)]
+pub enum EvidenceOf<'a> {
+    /// None: it only advances a client.
+    Header,
+    /// The packets in these slots.
+    Packets(&'a SlotRuns),
+    /// The receipts in these slots, or their absence.
+    Receipts(&'a SlotRuns),
+}
+
+impl Client {
+    /// Returns a clone with other limits. The timeout for connecting stays as it is.
+    #[must_use]
+    pub fn limited(&self, limits: Limits) -> Self {
+        let mut client = self.clone();
+        client.transport.limits = limits;
+        client
+    }
+
+    /// Returns a client for each of this client's addresses alone.
+    #[must_use]
+    pub fn each_node(&self) -> Vec<Self> {
+        self.transport
+            .split()
+            .map(|transport| Self { transport, coalescer: Arc::default() })
+            .collect()
+    }
+
+    /// Fetches the packets in flight and the syncs that are due for the zone of `client`. With
+    /// `after`, the node waits up to a second for a change above that height. All later reads of
+    /// this client reflect at least the result.
+    ///
+    /// # Errors
+    /// Any [`ClientError`]; `unknown_zone` if there is no such client.
+    pub fn backlog(&self, client: ClientId, after: Option<u64>) -> Result<Backlog, ClientError> {
+        let query = after.map_or_else(String::new, |after| format!("?after={after}"));
+        let bytes = self.transport.get(&format!("/v1/relay/{client}/backlog{query}"))?;
+        let backlog: Backlog =
+            codec::from_bytes(&bytes).map_err(|it| self.transport.bad_response(&it.to_string()))?;
+        self.transport.note_height(backlog.height);
+        Ok(backlog)
+    }
+
+    /// Fetches evidence about the slots of `client` at the newest header, for a peer whose own
+    /// client has reached `epoch`. It is not verified.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn packet_evidence(
+        &self,
+        client: ClientId,
+        epoch: u64,
+        rows: EvidenceOf<'_>,
+    ) -> Result<PacketEvidence, ClientError> {
+        let rows = match rows {
+            EvidenceOf::Header => String::new(),
+            EvidenceOf::Packets(slots) => format!("&packets={slots}"),
+            EvidenceOf::Receipts(slots) => format!("&receipts={slots}"),
+        };
+        let bytes =
+            self.transport.get(&format!("/v1/relay/{client}/evidence?epoch={epoch}{rows}"))?;
+        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+    }
+
+    /// Fetches the versions of the slots of `client` from the block at height `last` downwards, to
+    /// height `first` or the end of a page. They are not verified.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn slot_versions(
+        &self,
+        client: ClientId,
+        (first, last): (u64, u64),
+    ) -> Result<SlotVersions, ClientError> {
+        let path = format!("/v1/relay/{client}/versions?first={first}&last={last}");
+        let bytes = self.transport.get(&path)?;
+        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+    }
+}

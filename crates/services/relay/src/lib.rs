@@ -1,0 +1,36 @@
+//! The IBC relayer behind `kanjo relay`, and the reconciliation behind `kanjo zone check`.
+//!
+//! ```text
+//!  backlog of A ─▶ schedule ─▶ attempt: evidence of A ─▶ B, evidence of B ─▶ A
+//!   long poll      batches,     up to 8 at a time; the planner decides each step
+//!                  backoff
+//! ```
+//! The same runs from B to A. A watchtower compares each ledger's headers with its client.
+//!
+//! # Invariants
+//! - The ledgers are the only state, so a relayer can be killed at any time, and several can race.
+//! - Nobody trusts a relayer: the ledgers verify its evidence, so it can only delay.
+//! - An idle relayer makes blocks only at its start and to keep a client from expiring. Work that
+//!   does not succeed is retried with exponential backoff.
+#![forbid(unsafe_code)]
+
+mod attempt;
+mod check;
+mod direction;
+mod error;
+pub mod planner;
+mod relayer;
+mod schedule;
+mod side;
+mod startup;
+mod status;
+mod watchtower;
+
+pub use check::{
+    Balances, CheckError, Difference, Discrepancy, LedgerSummary, Report, Source, check,
+};
+pub use error::StartError;
+pub use relayer::{Config, Relayer};
+pub use side::Account;
+pub use startup::patiently;
+pub use status::{DirectionStatus, Status};

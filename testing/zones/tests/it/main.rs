@@ -1,0 +1,12 @@
+//! Tests of the rules between zones.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
+
+mod clients;
+mod economy;
+mod money;
+mod orders;
+mod packets;
+mod pair;
+mod vectors;
+mod zone_ibc_go;
+mod zone_simulator;

@@ -1,0 +1,7 @@
+/** The shared components. */
+
+export { Columns, Facts, Page, Panel, Stat } from "./layout";
+export { Empty, ErrorState, Loaded, Loading, useErrorText } from "./states";
+export { type Column, DataTable, PagedTable, Pager } from "./table";
+export { Account, Amount, Height, Id, nameOf, routeOf, SafeText, Time, useName } from "./values";
+export { type AnyProof, isForged, ProofDetails, ProofMark } from "./ProofMark";

@@ -1,0 +1,238 @@
+/** Proposes a freeze, an unfreeze or a reversal: a form, and then a review of its proven subject. */
+
+import { useKanjo } from "@/app/connection";
+import { refresh } from "@/app/queries";
+import { Columns, Facts, Panel, ProofMark, Time } from "@/components";
+import { FailedError, InvalidArgumentError, KanjoError, ledger } from "@kanjo/sdk";
+import { Button, Group, NativeSelect, SegmentedControl, Stack, Text, Textarea, TextInput } from "@mantine/core";
+import { useMutation } from "@tanstack/react-query";
+import { useRef, useState } from "react";
+import { useNavigate, useSearchParams } from "react-router";
+import { ScopedPage } from "../access";
+import { useT } from "../messages";
+import { DAY_MS, Failure, submitting, textOf, useTokenChoice, wordsOf } from "../shared";
+import { type Officer, OfficerButton, submitAs, useOfficer } from "./Officer";
+import { type Dossier, effectOf, proveDraft } from "./proofs";
+import { Review } from "./Review";
+import { Signing } from "./status";
+
+const KINDS = ["freeze", "unfreeze", "reverse"] as const;
+const DIRECTIONS = ["both", "outgoing", "incoming"] as const;
+const REFERENCE_BYTES_MAX = 64;
+const TRANSACTION_IDS = "[\\s,]*([0-9a-f]{64}[\\s,]*)+";
+
+type Kind = (typeof KINDS)[number];
+
+/** Throws `InvalidArgumentError` if an id is malformed. */
+function requestOf(type: Kind, token: number | undefined, form: FormData): ledger.ActionRequest {
+  const [id, until, reference] = [textOf(form, "target"), textOf(form, "until"), textOf(form, "reference")];
+  if (new TextEncoder().encode(reference).length > REFERENCE_BYTES_MAX)
+    throw new KanjoError("long_reference", "The case reference is too long.");
+  const target = textOf(form, "extent") === "token" ? "token" : id.startsWith("kju1") ? { user: id } : { wallet: id };
+  const fields = {
+    freeze: { target, direction: textOf(form, "direction"), until_ms: until ? new Date(until).getTime() : null },
+    unfreeze: { target },
+    reverse: { originals: [...new Set(wordsOf(form, "originals"))], trail: [...new Set(wordsOf(form, "trail"))] },
+  }[type];
+  const reason = { code: textOf(form, "code").toUpperCase(), reference };
+  return ledger.ActionRequest.parse({
+    action: { type, token, ...fields },
+    reason,
+    expires_ms: Date.now() + Number(form.get("days")) * DAY_MS,
+  });
+}
+
+function TargetFields({ initial }: { initial: string }) {
+  const [t, [extent, setExtent]] = [useT(), useState("account")];
+  const extents = (["account", "token"] as const).map((value) => ({ value, label: t(`propose.extents.${value}`) }));
+  return (
+    <>
+      <NativeSelect
+        name="extent"
+        label={t("review.target")}
+        data={extents}
+        value={extent}
+        onChange={(event) => setExtent(event.target.value)}
+      />
+      {extent === "account" && (
+        <TextInput
+          name="target"
+          label={t("propose.target")}
+          placeholder="kjw1… / kju1…"
+          defaultValue={initial}
+          required
+          spellCheck={false}
+          autoComplete="off"
+        />
+      )}
+    </>
+  );
+}
+
+function ProposalForm({ onReview, isHidden }: { onReview: (dossier: Dossier) => void; isHidden: boolean }) {
+  const [t, kanjo, [search], [token, tokenChoice, pending]] = [
+    useT(),
+    useKanjo(),
+    useSearchParams(),
+    useTokenChoice("action", { hasLabel: true }),
+  ];
+  const [kind, setKind] = useState<Kind>(KINDS.find((it) => it === search.get("action")) ?? "freeze");
+  const draft = useMutation({
+    mutationFn: async (form: FormData) => onReview(await proveDraft(kanjo, requestOf(kind, token, form))),
+  });
+  const subject = search.get("subject") ?? "";
+  return (
+    <form onSubmit={submitting(draft.mutate)} hidden={isHidden}>
+      <Panel>
+        <Stack>
+          <SegmentedControl
+            aria-label={t("review.action")}
+            data={KINDS.map((value) => ({ value, label: t(`actions.${value}`) }))}
+            value={kind}
+            onChange={(it) => setKind(it as Kind)}
+          />
+          {token ? tokenChoice : pending}
+          {kind === "reverse" ? (
+            <>
+              <TextInput
+                name="originals"
+                label={t("propose.originals")}
+                description={t("propose.originalsHint")}
+                defaultValue={subject}
+                required
+                pattern={TRANSACTION_IDS}
+                spellCheck={false}
+                autoComplete="off"
+              />
+              <Textarea
+                name="trail"
+                label={t("propose.trail")}
+                description={t("propose.trailHint")}
+                rows={2}
+                spellCheck={false}
+              />
+            </>
+          ) : (
+            <TargetFields initial={subject} />
+          )}
+          {kind === "freeze" && (
+            <Columns min={200}>
+              <NativeSelect
+                name="direction"
+                label={t("review.blocks")}
+                data={DIRECTIONS.map((value) => ({ value, label: t(`review.directions.${value}`) }))}
+              />
+              <TextInput name="until" type="datetime-local" label={t("propose.until")} />
+            </Columns>
+          )}
+          <Columns min={200}>
+            <TextInput
+              name="code"
+              label={t("propose.code")}
+              description={t("propose.codeHint")}
+              placeholder="COURT_ORDER"
+              required
+              pattern="\w{1,16}"
+              maxLength={16}
+            />
+            <TextInput
+              name="reference"
+              label={t("review.case")}
+              description={t("propose.referenceHint")}
+              maxLength={REFERENCE_BYTES_MAX}
+            />
+          </Columns>
+          <NativeSelect
+            name="days"
+            label={t("propose.deadline")}
+            data={[1, 7, 30].map((count) => ({ value: `${count}`, label: t("days", { count }) }))}
+            defaultValue="7"
+          />
+          <Failure error={draft.error instanceof InvalidArgumentError ? new Error(t("propose.badId")) : draft.error} />
+          <Button type="submit" loading={draft.isPending} disabled={!token}>
+            {t("propose.review")}
+          </Button>
+        </Stack>
+      </Panel>
+    </form>
+  );
+}
+
+function Signature({ dossier, officer }: { dossier: Dossier; officer: Officer }) {
+  const [t, kanjo, navigate] = [useT(), useKanjo(), useNavigate()];
+  const [{ action, reason, expires_ms, deciders }, { executes, evidence }] = [
+    dossier,
+    effectOf(dossier, [officer.user]),
+  ];
+  // If the outcome is unknown, signing again must not propose twice.
+  const attempt = useRef(crypto.randomUUID());
+  const propose = useMutation({
+    mutationFn: () =>
+      submitAs(kanjo, officer, { type: "action", request: { action, reason, expires_ms }, evidence }, attempt.current),
+    onError: (error) => void (error instanceof FailedError && (attempt.current = crypto.randomUUID())),
+    onSuccess({ created }) {
+      void refresh();
+      void navigate(`/console/approvals/${created[0]?.id ?? ""}`);
+    },
+  });
+  const role = t(`roles.${deciders.role}`);
+  if (!deciders.holders.includes(officer.user))
+    return (
+      <Text size="sm" className="bad">
+        {t("decide.notHolder", { role })}
+      </Text>
+    );
+  return (
+    <>
+      <Text size="sm">
+        {executes ? t("propose.executes", { role }) : t("propose.waits", { count: deciders.threshold - 1 })}
+      </Text>
+      <Failure error={propose.error} />
+      <Button color={executes ? "red" : undefined} loading={propose.isPending} onClick={() => propose.mutate()}>
+        {t(executes ? "propose.signAndExecute" : "propose.sign")}
+      </Button>
+    </>
+  );
+}
+
+function Proposal() {
+  const [t, officer, [dossier, setDossier]] = [useT(), useOfficer(), useState<Dossier | null>(null)];
+  return (
+    <ScopedPage
+      scope="read-all"
+      title={t("propose.title")}
+      description={t("propose.description")}
+      actions={officer && <OfficerButton />}
+    >
+      <div className="form-page">
+        <ProposalForm onReview={setDossier} isHidden={dossier !== null} />
+        {dossier && (
+          <Panel
+            title={t("review.title")}
+            actions={<ProofMark query={{ data: dossier.proof, error: null }} covers={t("propose.covers")} />}
+          >
+            <Stack ref={focus} tabIndex={-1} className="focus-target">
+              <Review dossier={dossier} />
+              <Facts items={[[t("inbox.deadline"), <Time ms={dossier.expires_ms} style="full" />]]} />
+              <Signing>{(officer) => <Signature key={officer.user} {...{ dossier, officer }} />}</Signing>
+              <Group justify="center">
+                <Button variant="subtle" color="gray" onClick={() => setDossier(null)}>
+                  {t("propose.edit")}
+                </Button>
+              </Group>
+            </Stack>
+          </Panel>
+        )}
+      </div>
+    </ScopedPage>
+  );
+}
+
+/** A link to another subject starts afresh. */
+export function ProposalPage() {
+  const [search] = useSearchParams();
+  return <Proposal key={`${search.get("action")} ${search.get("subject")}`} />;
+}
+
+/** The form that had the keyboard's focus is hidden during the review. */
+const focus = (element: HTMLElement | null) => element?.focus();

@@ -1,0 +1,163 @@
+/** An action as an officer reviews it: proven values only, and ids in full. */
+
+import { formatDuration, reveal } from "@/app/format";
+import { useLanguage } from "@/app/i18n";
+import { useLedger, useToken } from "@/app/queries";
+import { Amount, Facts, Height, Id, isForged, SafeText, Time } from "@/components";
+import { type ledger, stringify } from "@kanjo/sdk";
+import { Stack } from "@mantine/core";
+import type { ReactNode } from "react";
+import { useT } from "../messages";
+import { type Dossier, proveName, type Reversed } from "./proofs";
+
+type Item = [string, ReactNode];
+
+/** A user or wallet with its proven name. Anyone can choose any name, so the id is what counts. */
+export function Party({ id, isShort }: { id: string; isShort?: boolean }) {
+  const t = useT();
+  const {
+    data: name,
+    error,
+    isPending,
+  } = useLedger(["proven-name", id], (kanjo, options) => proveName(kanjo, id, options), { immutable: true });
+  return (
+    <span className="party" aria-busy={isPending}>
+      {isForged(error) && <strong className="bad">{t("review.forgedName")}</strong>}
+      {name && (
+        <strong>
+          <SafeText>{name}</SafeText>
+        </strong>
+      )}
+      <Id value={id} full={!isShort} />
+    </span>
+  );
+}
+
+export function TokenSymbol({ token }: { token: ledger.TokenId }) {
+  const { data } = useToken(token);
+  return data ? reveal(data.symbol) : `#${token}`;
+}
+
+const Parties = ({ ids }: { ids: string[] }) => ids.map((id) => <Party key={id} id={id} />);
+
+/** Shows every field of a value that has no form of its own, so that nothing is approved unseen. */
+const Fields = ({ value }: { value: unknown }) => (
+  <pre className="excerpt mono">
+    {JSON.stringify(JSON.parse(stringify(value)), null, 2)
+      .split("\n")
+      .map(reveal)
+      .join("\n")}
+  </pre>
+);
+
+function useTerms(action: ledger.AdminAction): Item[] {
+  const t = useT();
+  const money = (units: bigint) => "token" in action && <Amount units={units} token={action.token} />;
+  const target = (it: ledger.FreezeTarget): Item =>
+    it === "token"
+      ? [t("review.target"), <strong className="bad">{t("review.wholeToken")}</strong>]
+      : "user" in it
+        ? [t("review.user"), <Party id={it.user} />]
+        : [t("review.wallet"), <Party id={it.wallet} />];
+  switch (action.type) {
+    case "freeze":
+      return [
+        target(action.target),
+        [t("review.blocks"), t(`review.directions.${action.direction}`)],
+        [
+          t("review.until"),
+          action.until_ms == null ? t("review.indefinitely") : <Time ms={action.until_ms} style="full" />,
+        ],
+      ];
+    case "unfreeze":
+      return [target(action.target)];
+    case "issue":
+    case "redeem":
+      return [target({ wallet: "to" in action ? action.to : action.from }), [t("amount"), money(action.amount)]];
+    case "set_terms":
+      return [
+        target(action),
+        [t("review.approved"), t(action.approved ? "yes" : "no")],
+        [t("review.class"), action.class ?? 0],
+        [t("review.credit"), money(action.credit ?? 0n)],
+        [t("review.floor"), money(action.floor ?? 0n)],
+      ];
+    case "set_role":
+      return [
+        [t("review.role"), t(`roles.${action.grant.role}`)],
+        [t("review.holders"), <Parties ids={action.grant.holders} />],
+        [t("review.threshold"), action.grant.threshold],
+      ];
+    case "set_policy":
+      return [[t("review.policy"), <Fields value={action.policy} />]];
+    case "recover":
+      return [target(action), [t("review.newKeys"), <Fields value={action.access} />]];
+    case "audit":
+      return [
+        [t("review.block"), <Height value={action.height} />],
+        [t("review.header"), <Id value={action.header} full />],
+      ];
+    case "reverse":
+      return [];
+  }
+}
+
+function ReversedTransaction({ reversed: { proof, changes }, isTrail }: { reversed: Reversed; isTrail: boolean }) {
+  const [t, language, { record, transaction }] = [useT(), useLanguage(), proof.fact];
+  const references = transaction.body.operations.flatMap((it) => ("reference" in it && it.reference) || []);
+  return (
+    <div className="reversed">
+      <strong>{t(isTrail ? "review.followed" : "review.undone")}</strong>
+      <Facts
+        items={[
+          [t("review.transaction"), <Id value={record.id} transaction full />],
+          [
+            t("time"),
+            <>
+              <Time ms={record.time_ms} style="full" />{" "}
+              <span className="dimmed nowrap">
+                ({t("ago", { time: formatDuration(Math.max(1000, Date.now() - record.time_ms), language) })})
+              </span>
+            </>,
+          ],
+          references.length > 0 && [
+            t("reference"),
+            <SafeText>{[...new Set(references)].slice(0, 5).join(" · ")}</SafeText>,
+          ],
+        ]}
+      />
+      <small className="dimmed">{t("review.moved")}</small>
+      <ul>
+        {changes
+          .toSorted((a, b) => (a.units < b.units ? -1 : 1))
+          .map(({ wallet, token, units }, index) => (
+            <li key={wallet}>
+              {index < 20 ? <Party id={wallet} isShort /> : <Id value={wallet} />}
+              <Amount units={units} token={token} signed />
+            </li>
+          ))}
+      </ul>
+    </div>
+  );
+}
+
+export function Review({ dossier: { action, reason, reversed } }: { dossier: Dossier }) {
+  const [t, terms] = [useT(), useTerms(action)];
+  return (
+    <Stack>
+      <Facts
+        items={[
+          [t("review.action"), <strong>{t(`actions.${action.type}`)}</strong>],
+          "token" in action && [t("token"), <TokenSymbol token={action.token} />],
+          ...terms,
+          [t("review.reason"), <span className="mono">{reason.code}</span>],
+          reason.reference && [t("review.case"), <SafeText>{reason.reference}</SafeText>],
+        ]}
+      />
+      {action.type === "reverse" &&
+        reversed.map((it, index) => (
+          <ReversedTransaction key={index} reversed={it} isTrail={index >= action.originals.length} />
+        ))}
+    </Stack>
+  );
+}

@@ -1,0 +1,142 @@
+/**
+ * Shows any operation or record by the names of its fields, so that a new kind needs no new page.
+ *
+ * Text that users write is never taken for an id or a term, whatever it looks like.
+ */
+
+import { formatDuration, formatNumber } from "@/app/format";
+import { useLanguage } from "@/app/i18n";
+import { useToken } from "@/app/queries";
+import { Account, Amount, Facts, Height, Id, routeOf, SafeText, Time } from "@/components";
+import { ledger } from "@kanjo/sdk";
+import { Badge, Button, Stack } from "@mantine/core";
+import { Check, X } from "lucide-react";
+import { createContext, type ReactNode, use, useState } from "react";
+import { Link } from "react-router";
+import { useT, useTerm } from "./i18n";
+
+/** If it is set, nothing is read from the node: tokens are known only from this genesis. */
+export const OfflineGenesis = createContext<ledger.Genesis | null>(null);
+
+const names = (text: string) => new Set(text.split(/\s+/));
+
+const AMOUNTS = names(`amount balance balances claims credit fee flat floor given held issued max_amount max_balance
+  max_day max_fee max_payment overdraft paid paid_today posted put_in redeemed refunded remaining reserved shortfall
+  supply_cap taken taken_out`);
+const DURATIONS = names(`after_ms delay_ms gathering_ms milliseconds notice_ms proving_ms round_ms
+  trusting_period_ms window_ms`);
+const FREE_TEXT = names(`category code comment external_id idempotency_key metadata name note reason reference schema
+  symbol text values`);
+const TERMS = names(`clawback direction kind on_insufficient_funds resource role side status table target type`);
+const TRANSACTIONS = names(`original originals trail transaction_id`);
+const ITEMS_SHOWN = 20;
+
+interface ValueProps {
+  name: string;
+  value: unknown;
+  /** The token of the amounts: that of the nearest enclosing object that names one. */
+  token?: number;
+}
+
+function Units({ units, token }: { units: bigint; token?: number }) {
+  const [t, genesis] = [useT(), use(OfflineGenesis)];
+  const unit = token && genesis ? genesis.tokens[token - 1] : token;
+  return unit ? <Amount units={units} token={unit} /> : t("fields.units", { units: formatNumber(units) });
+}
+
+export function TokenLink({ id }: { id: number }) {
+  return <Link to={`/tokens/${id}`}>{useToken(id).data?.symbol ?? `#${id}`}</Link>;
+}
+
+function NumberValue({ name, value }: { name: string; value: number }) {
+  const [language, genesis] = [useLanguage(), use(OfflineGenesis)];
+  if (name === "token") return genesis ? (genesis.tokens[value - 1]?.symbol ?? `#${value}`) : <TokenLink id={value} />;
+  if (DURATIONS.has(name)) return formatDuration(value, language);
+  if (name.endsWith("_ms")) return <Time ms={value} style="full" />;
+  return name === "height" ? <Height value={value} /> : formatNumber(value);
+}
+
+function TextValue({ name, value }: { name: string; value: string }) {
+  const [term, isOffline] = [useTerm(), use(OfflineGenesis) !== null];
+  if (FREE_TEXT.has(name)) return <SafeText>{value}</SafeText>;
+  if (routeOf(value)) return isOffline ? <Id value={value} full /> : <Account id={value} />;
+  if (name === "payment") return <Id value={value} to={`/transactions/${value.slice(0, 64)}`} />;
+  if (/^(\w+:)?[\da-f]{32,}$/.test(value)) return <Id value={value} transaction={TRANSACTIONS.has(name)} />;
+  if (name === "result") return <Outcome result={value} />;
+  return TERMS.has(name) && /^[a-z_]+$/.test(value) ? term(value) : <SafeText>{value}</SafeText>;
+}
+
+/** Shows the first items, and more on request. */
+export function Items<Item>({
+  items,
+  children,
+}: {
+  items: readonly Item[];
+  children: (item: Item, index: number) => ReactNode;
+}) {
+  const [t, [shown, setShown]] = [useT(), useState(ITEMS_SHOWN)];
+  return (
+    <Stack gap="sm" className="items">
+      {items.slice(0, shown).map((item, index) => (
+        <div key={index}>{children(item, index)}</div>
+      ))}
+      {items.length > shown && (
+        <Button variant="subtle" size="xs" onClick={() => setShown(shown + 5 * ITEMS_SHOWN)}>
+          {t("fields.more", { number: formatNumber(items.length - shown) })}
+        </Button>
+      )}
+    </Stack>
+  );
+}
+
+export function Value({ name, value, token }: ValueProps): ReactNode {
+  const t = useT();
+  if (typeof value === "bigint") return AMOUNTS.has(name) ? <Units units={value} token={token} /> : `${value}`;
+  if (typeof value === "number") return <NumberValue name={name} value={value} />;
+  if (typeof value === "string") return <TextValue name={name} value={value} />;
+  if (typeof value === "boolean") return t(value ? "yes" : "no");
+  if (!value || typeof value !== "object") return null;
+  if (Array.isArray(value)) return <Items items={value}>{(item) => <Value {...{ name, token }} value={item} />}</Items>;
+  if (name !== "metadata") return <Fields of={value} token={token} />;
+  const pairs = Object.entries(value).map(
+    ([key, text]) => [<SafeText>{key}</SafeText>, <SafeText>{text}</SafeText>] as const,
+  );
+  return <Facts items={pairs} />;
+}
+
+const isBlank = (value: unknown) =>
+  value === null ||
+  value === "" ||
+  value === undefined ||
+  (typeof value === "object" && Object.keys(value).length === 0);
+
+/** The fields of an object that have a value, except those in `omit`. */
+export function Fields({ of, omit = [], token }: { of: object; omit?: string[]; token?: number }) {
+  const term = useTerm();
+  const { table, id, token: named } = of as Record<string, unknown>;
+  const own = [table === "token" && id, named, token].find((it) => typeof it === "number");
+  const fields = Object.entries(of).filter(([name, value]) => !omit.includes(name) && !isBlank(value));
+  return <Facts items={fields.map(([name, value]) => [term(name), <Value name={name} value={value} token={own} />])} />;
+}
+
+/** The result of a transaction. */
+export function Outcome({ result }: { result: ledger.ResultCode }) {
+  const [t, term] = [useT(), useTerm()];
+  const isKnown = Object.hasOwn(ledger.ResultCodeMessages, result);
+  return result === "ok" ? (
+    <Badge color="green" leftSection={<Check size={12} />}>
+      {t("transaction.succeeded")}
+    </Badge>
+  ) : (
+    <Badge color="red" leftSection={<X size={12} />}>
+      {isKnown ? t("transaction.failedWith", { reason: term(result) }) : t("transaction.failed")}
+    </Badge>
+  );
+}
+
+/** One side of a posting: a wallet, a netting, or an account such as `issuance`. */
+export function Party({ id }: { id: string | null }) {
+  const term = useTerm();
+  if (!id) return <span className="dimmed">—</span>;
+  return routeOf(id) ? <Account id={id} /> : <span className="dimmed">{/^[a-z]+$/.test(id) && term(id)}</span>;
+}

@@ -1,0 +1,238 @@
+/** The list of tokens, and one token with its supply, policy, roles and holders. */
+
+import { formatDuration, formatNumber } from "@/app/format";
+import { useLanguage } from "@/app/i18n";
+import { useLedger } from "@/app/queries";
+import { Account, Amount, Columns, Facts, Loaded, Page, PagedTable, Panel, SafeText, Time } from "@/components";
+import { type Kanjo, ledger, tokenKey, type Verified } from "@kanjo/sdk";
+import { Badge, Stack } from "@mantine/core";
+import { useState } from "react";
+import { Link, useParams } from "react-router";
+import { Items, Value } from "../fields";
+import { LinkGraph } from "../graph/LinkGraph";
+import { useT, useTerm } from "../i18n";
+import { ensureSame, Proven, Reported, type Row, rowOf } from "../proven";
+import { RelatedRows } from "../related";
+
+const PAGE_SIZE = 20;
+const TokenList = { parse: (json: unknown) => (json as unknown[]).slice(0, PAGE_SIZE + 1).map(ledger.TokenView.parse) };
+
+export function TokensPage() {
+  const t = useT();
+  return (
+    <Page title={t("tokens.title")}>
+      <Panel flush>
+        <PagedTable
+          label={t("tokens.title")}
+          queryKey={["tokens"]}
+          load={async (kanjo, from, options) => {
+            const tokens = await kanjo.get(TokenList, "tokens", { from }, options);
+            return { rows: tokens.slice(0, PAGE_SIZE), next: tokens[PAGE_SIZE]?.id ?? null };
+          }}
+          columns={[
+            {
+              header: t("columns.token"),
+              cell: (it) => (
+                <Link to={`/tokens/${it.id}`}>
+                  <span className="nowrap">
+                    <SafeText>{it.symbol}</SafeText>
+                  </span>
+                </Link>
+              ),
+            },
+            { header: t("columns.name"), cell: (it) => <SafeText>{it.name}</SafeText> },
+            { header: t("tokens.issuer"), cell: (it) => <Account id={it.issuer} />, wide: true },
+            { header: t("tokens.supply"), cell: (it) => <Amount units={it.supply} token={it} />, align: "end" },
+          ]}
+          rowKey={(it) => it.id}
+          empty={t("tokens.none")}
+        />
+      </Panel>
+    </Page>
+  );
+}
+
+function Supply({ token }: { token: Row<"token"> }) {
+  const [t, term] = [useT(), useTerm()];
+  return (
+    <Stack>
+      <div className="transfer">
+        <strong>
+          <Amount units={token.issued - token.redeemed} token={token} />
+        </strong>
+      </div>
+      <Facts
+        items={[
+          [term("issued"), <Amount units={token.issued} token={token} />],
+          [term("redeemed"), <Amount units={token.redeemed} token={token} />],
+          [t("tokens.issuer"), <Account id={token.issuer} />],
+          [term("decimals"), token.decimals],
+          [term("number"), token.id],
+        ]}
+      />
+    </Stack>
+  );
+}
+
+function Policy({ policy, token }: { policy: ledger.Policy; token: Row<"token"> }) {
+  const [t, term, language] = [useT(), useTerm(), useLanguage()];
+  const { fee, reversal, supply_cap, classes = [], notice_ms } = policy;
+  const none = <span className="dimmed">{t("none")}</span>;
+  const flag = (name: "freezable" | "allow_list" | "credit" | "floors") =>
+    [t(`tokens.${name}`), policy[name] ? t("yes") : <span className="dimmed">{t("no")}</span>] as const;
+  const rate = fee && (
+    <>
+      <Amount units={fee.flat} token={token} /> + {fee.basis_points / 100}%
+    </>
+  );
+  return (
+    <Facts
+      items={[
+        [term("fee"), rate ?? none],
+        fee && [t("tokens.feeReceiver"), <Account id={fee.receiver} />],
+        [term("supply_cap"), typeof supply_cap === "bigint" ? <Amount units={supply_cap} token={token} /> : none],
+        [
+          t("tokens.reversal"),
+          reversal
+            ? t("tokens.within", {
+                window: formatDuration(reversal.window_ms, language),
+                clawback: term(reversal.clawback),
+              })
+            : none,
+        ],
+        ...(["freezable", "allow_list", "credit", "floors"] as const).map(flag),
+        classes.length > 0 && [
+          term("classes"),
+          <Value name="classes" value={classes.map((it, index) => ({ class: index, ...it }))} token={token.id} />,
+        ],
+        !!notice_ms && [term("notice_ms"), formatDuration(notice_ms, language)],
+      ]}
+    />
+  );
+}
+
+/** A token's record keeps an announced policy beside the old one, also after it takes effect. */
+function Policies({ token }: { token: Row<"token"> }) {
+  const [t, scheduled] = [useT(), token.rules?.scheduled_policy];
+  if (scheduled && scheduled.from_ms <= Date.now()) return <Policy policy={scheduled.policy} token={token} />;
+  return (
+    <Stack>
+      <Policy policy={token.rules?.policy ?? {}} token={token} />
+      {scheduled && (
+        <div className="operation">
+          <h3>
+            {t("tokens.scheduled")} <Time ms={scheduled.from_ms} style="full" />
+          </h3>
+          <Policy policy={scheduled.policy} token={token} />
+        </div>
+      )}
+    </Stack>
+  );
+}
+
+function Holders({ token }: { token: Row<"token"> }) {
+  const [t, supply] = [useT(), token.issued - token.redeemed];
+  const [total, setTotal] = useState<number>();
+  const share = ({ amount }: ledger.Holder) => {
+    const percent = supply > 0n ? Number((amount * 10_000n) / supply) / 100 : 0;
+    return (
+      <span className="share">
+        <span className="share-bar wide-only">
+          <span style={{ width: `${Math.min(percent, 100)}%` }} />
+        </span>
+        <span>{percent.toFixed(2)}%</span>
+      </span>
+    );
+  };
+  return (
+    <Reported
+      title={t("tokens.holders")}
+      description={total !== undefined && t("tokens.holdersHint", { number: formatNumber(total) })}
+      flush
+    >
+      <PagedTable
+        label={t("tokens.holders")}
+        queryKey={["holders", token.id]}
+        load={async (kanjo, cursor, options) => {
+          const page = await kanjo.get(ledger.HolderPage, `tokens/${token.id}/holders`, { cursor, limit: 10 }, options);
+          setTotal(page.total);
+          return { rows: page.holders, next: page.next_cursor };
+        }}
+        columns={[
+          { header: t("columns.wallet"), cell: (it) => <Account id={it.wallet} /> },
+          { header: t("columns.amount"), cell: (it) => <Amount units={it.amount} token={token} />, align: "end" },
+          { header: t("tokens.share"), cell: share, align: "end" },
+        ]}
+        rowKey={(it) => it.wallet}
+        empty={t("tokens.noHolders")}
+      />
+    </Reported>
+  );
+}
+
+function Roles({ view }: { view: ledger.TokenView }) {
+  const [t, term] = [useT(), useTerm()];
+  const holders = ({ holders, threshold }: ledger.AuthorityView) => (
+    <span className="inline-list">
+      {holders.length > 1 && <Badge color="gray">{t("threshold", { threshold, total: holders.length })}</Badge>}
+      <Items items={holders}>{(id) => <Account id={id} />}</Items>
+    </span>
+  );
+  return <Facts items={view.authorities.map((it) => [term(it.role), holders(it)])} />;
+}
+
+type TokenProof = Verified<"state" | "absence"> & { token: Row<"token">; view: ledger.TokenView };
+
+async function prove(kanjo: Kanjo, name: string, options: { signal: AbortSignal }): Promise<TokenProof> {
+  const { id } = await kanjo.token(/^\d+$/.test(name) ? Number(name) : name, options);
+  const [proof, view] = await Promise.all([
+    kanjo.proveRow("tokens", tokenKey(id), options),
+    kanjo.get(ledger.TokenView, `tokens/${id}`, {}, options),
+  ]);
+  const token = rowOf("token", proof);
+  // The supply can change between the two answers, but these cannot.
+  ensureSame("the token", [view.symbol, view.name, view.decimals], [token?.symbol, token?.name, token?.decimals]);
+  return { ...proof, token: token!, view };
+}
+
+export function TokenPage() {
+  const [t, { id = "" }] = [useT(), useParams()];
+  const proof = useLedger(["token-proof", id], (kanjo, options) => prove(kanjo, id, options), { live: true });
+  const { token, view } = proof.data ?? {};
+  return (
+    <Page
+      title={token?.symbol ?? t("columns.token")}
+      description={<SafeText>{token?.name}</SafeText>}
+      actions={
+        view?.frozen && (
+          <Badge color="red" size="lg">
+            {t("tokens.frozen")}
+          </Badge>
+        )
+      }
+    >
+      <Columns min={340}>
+        <Proven title={t("tokens.supply")} query={proof}>
+          {(it) => <Supply token={it.token} />}
+        </Proven>
+        {token && (
+          <Proven title={t("tokens.policy")} query={proof}>
+            {(it) => <Policies token={it.token} />}
+          </Proven>
+        )}
+      </Columns>
+      {token && (
+        <>
+          <Holders token={token} />
+          <Columns min={400}>
+            <Reported title={t("tokens.roles")}>
+              <Loaded query={proof}>{(it) => <Roles view={it.view} />}</Loaded>
+            </Reported>
+            <RelatedRows of={token.id} tables={["actions", "freezes", "pending_payments", "schedules", "reversals"]} />
+          </Columns>
+          <LinkGraph root={token} />
+        </>
+      )}
+    </Page>
+  );
+}

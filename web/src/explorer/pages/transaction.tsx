@@ -1,0 +1,190 @@
+/** One transaction: what was signed, what it posted, and what it links to. */
+
+import { formatNumber } from "@/app/format";
+import { useLedger } from "@/app/queries";
+import {
+  Account,
+  Amount,
+  Columns,
+  Facts,
+  Height,
+  Id,
+  Loaded,
+  Page,
+  Panel,
+  ProofMark,
+  SafeText,
+  Time,
+} from "@/components";
+import { ApiError, type Kanjo, type ledger, type Verified } from "@kanjo/sdk";
+import { Badge, Group, Stack } from "@mantine/core";
+import { useParams } from "react-router";
+import { PostingTable } from "../entries";
+import { Fields, Items, Outcome } from "../fields";
+import { LinkGraph } from "../graph/LinkGraph";
+import { versionOf } from "../graph/links";
+import { useT, useTerm } from "../i18n";
+import { ensureSame, Proven, Reported } from "../proven";
+import { RowLink } from "../related";
+
+/** What a proof establishes about a transaction, in the form in which the node reports it. */
+type Signed = Pick<
+  ledger.TransactionView,
+  "transaction" | "result" | "failed_operation" | "height" | "position" | "time_ms"
+>;
+
+const signedOf = ({ transaction, result, failed_operation, height, position, time_ms }: Signed): Signed => ({
+  transaction,
+  result,
+  failed_operation,
+  height,
+  position,
+  time_ms,
+});
+
+const provenOf = ({ fact }: Verified<"transaction">) =>
+  signedOf({ ...fact.record, ...fact.receipt, transaction: fact.transaction });
+
+async function prove(kanjo: Kanjo, id: string, options: { signal: AbortSignal }) {
+  // In turn, because checking a large transaction would use up the time of a request beside it.
+  const view = await kanjo.transaction(id, options);
+  const proof = await kanjo.proveTransaction(id, options);
+  if (view.withheld_operations.length === 0) ensureSame("the transaction", signedOf(view), provenOf(proof));
+  // A transfer implies its posting, so that much of the journal can be checked too.
+  for (const entry of view.entries.filter((it) => it.kind === "payment")) {
+    const operation = proof.fact.transaction.body.operations[entry.operation];
+    if (operation?.type !== "transfer") continue;
+    const { token, amount, from, to, reference } = operation;
+    const sides = entry.direction === "debit" ? [from, to] : [to, from];
+    ensureSame(
+      "a payment",
+      [entry.token, entry.amount, entry.wallet, entry.counterparty, entry.reference],
+      [token, amount, ...sides, reference],
+    );
+  }
+  return { ...proof, view };
+}
+
+function Transfer({
+  transfer,
+  hasFailed,
+}: {
+  transfer: Extract<ledger.Operation, { type: "transfer" }>;
+  hasFailed: boolean;
+}) {
+  const t = useT();
+  return (
+    <div className="transfer" data-failed={hasFailed || undefined}>
+      <strong>
+        <Amount units={transfer.amount} token={transfer.token} />
+      </strong>
+      <div className="flow">
+        <div>
+          <small className="dimmed">{t("columns.from")}</small>
+          <Account id={transfer.from} />
+        </div>
+        <div>
+          <small className="dimmed">{t("columns.to")}</small>
+          <Account id={transfer.to} />
+        </div>
+      </div>
+      {transfer.reference && (
+        <div>
+          <small className="dimmed">{t("columns.reference")}</small>
+          <SafeText>{transfer.reference}</SafeText>
+        </div>
+      )}
+    </div>
+  );
+}
+
+function Body({ signed, withheld = 0 }: { signed: Signed; withheld?: number }) {
+  const [t, term, { body, signatures }] = [useT(), useTerm(), signed.transaction];
+  return (
+    <Columns min={340}>
+      <Stack gap="sm">
+        <Items items={body.operations}>
+          {(operation, index) => (
+            <div className="operation">
+              <Group gap="xs" mb={8}>
+                <h3>{term(operation.type)}</h3>
+                {withheld === 0 && index === signed.failed_operation && (
+                  <Badge color="red">{t("transaction.failed")}</Badge>
+                )}
+              </Group>
+              {operation.type === "transfer" ? (
+                <Transfer transfer={operation} hasFailed={signed.result !== "ok"} />
+              ) : (
+                <Fields of={operation} omit={["type", "evidence"]} />
+              )}
+            </div>
+          )}
+        </Items>
+        {withheld > 0 && <div className="dimmed">{t("transaction.withheld", { count: withheld })}</div>}
+      </Stack>
+      <div className="aside">
+        <Facts
+          items={[
+            [t("columns.status"), <Outcome result={signed.result} />],
+            [t("columns.time"), <Time ms={signed.time_ms} style="full" />],
+            [t("columns.block"), <Height value={signed.height} />],
+            [t("transaction.position"), formatNumber(signed.position)],
+            [t("transaction.author"), <Account id={body.author} />],
+            [t("transaction.signatures"), formatNumber(signatures.length)],
+            body.idempotency_key && [term("idempotency_key"), <SafeText>{body.idempotency_key}</SafeText>],
+          ]}
+        />
+      </div>
+    </Columns>
+  );
+}
+
+function Effects({ view: { entries, rows } }: { view: ledger.TransactionView }) {
+  const [t, term] = [useT(), useTerm()];
+  return (
+    <>
+      {entries.length > 0 && (
+        <Reported title={t("transaction.postings")} flush>
+          <PostingTable label={t("transaction.postings")} entries={entries} />
+        </Reported>
+      )}
+      {rows.length > 0 && (
+        <Reported title={t("transaction.rows")}>
+          <Items items={rows}>
+            {(row) => (
+              <Group gap="xs">
+                {term(row.table)} <RowLink record={row} /> <span className="dimmed">v{versionOf(row)}</span>
+              </Group>
+            )}
+          </Items>
+        </Reported>
+      )}
+    </>
+  );
+}
+
+export function TransactionPage() {
+  const [t, { id = "" }] = [useT(), useParams()];
+  const proof = useLedger(["transaction-proof", id], (kanjo, options) => prove(kanjo, id, options));
+  // There is no proof for a client that may read only some of the operations.
+  const isPartial = proof.error instanceof ApiError && proof.error.status === 403;
+  const partial = useLedger(["transaction", id], (kanjo, options) => kanjo.transaction(id, options), {
+    enabled: isPartial,
+  });
+  const view = isPartial ? partial.data : proof.isSuccess && proof.data.view;
+  return (
+    <Page title={t("columns.transaction")} description={<Id value={id} full />}>
+      {isPartial ? (
+        <Panel title={t("transaction.signed")} actions={<ProofMark query={proof} />}>
+          <Loaded query={partial}>{(it) => <Body signed={it} withheld={it.withheld_operations.length} />}</Loaded>
+        </Panel>
+      ) : (
+        <Proven title={t("transaction.signed")} query={proof}>
+          {(it) => <Body signed={provenOf(it)} />}
+        </Proven>
+      )}
+      {view && <Effects view={view} />}
+      {proof.isSuccess && <LinkGraph root={{ table: "transaction", ...proof.data.fact.record }} />}
+    </Page>
+  );
+}

@@ -1,0 +1,139 @@
+/** One wallet: its proven balances, and its statement in one token. */
+
+import { formatNumber } from "@/app/format";
+import { useLedger } from "@/app/queries";
+import { Account, Amount, Columns, Facts, Height, Id, Loaded, Page, SafeText, useName } from "@/components";
+import type { Kanjo, ledger, Verified } from "@kanjo/sdk";
+import { Badge, Stack } from "@mantine/core";
+import { Snowflake } from "lucide-react";
+import { useParams, useSearchParams } from "react-router";
+import { Items } from "../fields";
+import { LinkGraph } from "../graph/LinkGraph";
+import { useT, useTerm } from "../i18n";
+import { Absence, ensureSame, Proven, Reported, type Row } from "../proven";
+import { RelatedRows } from "../related";
+import { LabelFields } from "./accounts";
+import { Statement } from "./statement";
+
+type WalletProof = Verified<"wallet" | "absence"> & { view?: ledger.WalletView };
+
+/** Proves a wallet, and compares the node's plain answer with the proof where both have one version. */
+async function prove(kanjo: Kanjo, id: string, options: { signal: AbortSignal }): Promise<WalletProof> {
+  const proof = await kanjo.proveWallet(id, { ...options, fromToken: 0 });
+  if (proof.fact.kind === "absence") return proof;
+  const view = await kanjo.wallet(id, options);
+  ensureSame("the owner", view.owner, proof.fact.wallet.owner);
+  for (const { token, version, balance, extra } of proof.fact.states) {
+    const reported = view.balances.find((it) => it.token === token && it.version === version);
+    const proven = [balance, extra?.reserved ?? 0n, extra?.overdraft ?? 0n];
+    if (reported) ensureSame("a balance", [reported.balance, reported.reserved, reported.overdraft], proven);
+  }
+  return { ...proof, view };
+}
+
+function Balance({
+  state,
+  isChosen,
+  onChoose,
+}: {
+  state: Row<"wallet_state">;
+  isChosen: boolean;
+  onChoose: () => void;
+}) {
+  const [term, { token, extra }] = [useTerm(), state];
+  return (
+    <button className="balance" aria-pressed={isChosen} onClick={onChoose}>
+      <strong>
+        <Amount units={state.balance - (extra?.overdraft ?? 0n)} token={token} />
+      </strong>
+      {(["reserved", "claims"] as const).map(
+        (name) =>
+          !!extra?.[name] && (
+            <small key={name} className="dimmed">
+              {term(name)} <Amount units={extra[name]} token={token} />
+            </small>
+          ),
+      )}
+    </button>
+  );
+}
+
+function Restrictions({ view }: { view: ledger.WalletView }) {
+  const [t, term] = [useT(), useTerm()];
+  const frozen = view.balances.filter((it) => it.frozen).slice(0, 5);
+  return (
+    <>
+      {view.closed && (
+        <Badge color="gray" size="lg">
+          {t("wallets.closed")}
+        </Badge>
+      )}
+      {frozen.map(({ token, symbol, frozen }) => (
+        <Badge key={token} color="red" size="lg" leftSection={<Snowflake size={13} />}>
+          <SafeText>{t("wallets.frozen", { symbol, direction: term(frozen!) })}</SafeText>
+        </Badge>
+      ))}
+    </>
+  );
+}
+
+export function WalletPage() {
+  const [t, { id = "" }, [search, setSearch]] = [useT(), useParams(), useSearchParams()];
+  const proof = useLedger(["wallet-proof", id], (kanjo, options) => prove(kanjo, id, options), { live: true });
+  const name = useName(id);
+  const fact = proof.data?.fact.kind === "wallet" ? proof.data.fact : null;
+  const busiest = fact?.states.toSorted((a, b) => b.version - a.version)[0];
+  const chosen = fact?.states.find((it) => `${it.token}` === search.get("token")) ?? busiest;
+  const balances = ({ fact, at }: WalletProof) =>
+    fact.kind === "absence" ? (
+      <Absence />
+    ) : (
+      <Stack>
+        {fact.states.length === 0 && <div className="dimmed">{t("wallets.noBalances")}</div>}
+        <div className="balances">
+          <Items items={fact.states}>
+            {(state) => (
+              <Balance
+                state={state}
+                isChosen={state === chosen}
+                onChoose={() => setSearch({ token: `${state.token}` }, { replace: true })}
+              />
+            )}
+          </Items>
+        </div>
+        {fact.tokens.last < 0xffff_ffff && (
+          <div className="dimmed">{t("wallets.partial", { last: formatNumber(fact.tokens.last) })}</div>
+        )}
+        <Facts
+          items={[
+            [t("columns.owner"), <Account id={fact.wallet.owner} />],
+            [t("proof.asOf"), <Height value={at.height} />],
+          ]}
+        />
+      </Stack>
+    );
+  return (
+    <Page
+      title={t("columns.wallet")}
+      heading={name && <SafeText>{name}</SafeText>}
+      description={<Id value={id} to={null} full />}
+      actions={proof.data?.view && <Restrictions view={proof.data.view} />}
+    >
+      <Columns min={340}>
+        <Proven title={t("columns.balances")} query={proof}>
+          {balances}
+        </Proven>
+        {proof.data?.view?.label && (
+          <Reported title={t("users.label")}>
+            <Loaded query={proof}>{({ view }) => <LabelFields label={view?.label ?? null} />}</Loaded>
+          </Reported>
+        )}
+      </Columns>
+      {chosen && <Statement key={chosen.token} state={chosen} />}
+      {fact && <LinkGraph key={`graph-${chosen?.token}`} root={chosen ?? fact.wallet} />}
+      {fact && (
+        <RelatedRows of={fact.wallet.id} tables={["pending_payments", "schedules", "freezes", "claims", "actions"]} />
+      )}
+    </Page>
+  );
+}

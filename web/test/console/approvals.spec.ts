@@ -1,0 +1,215 @@
+import { Key } from "@kanjo/sdk";
+import type { Page } from "@playwright/test";
+import { createHash, ECDH, generateKeyPairSync } from "node:crypto";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { passkeyOf } from "../../../sdk/typescript/src/assertion";
+import { type DevNode, expect, inspect, tamper, test } from "../support";
+import { button } from "./helpers";
+
+const PASSPHRASE = "correct horse";
+
+/** Creates a token whose freezes and reversals need both of two officers, and a payment in it. */
+async function setUp(node: DevNode, isEncrypted = false) {
+  const officer = async (name: string, passphrase?: string) => {
+    if (passphrase) writeFileSync(join(node.directory, "passphrase"), passphrase, { mode: 0o600 });
+    await node.cli("key", "new", name, ...(passphrase ? ["--passphrase-file", "passphrase"] : ["--no-passphrase"]));
+    const key = await Key.fromFile(node.read(`home/keys/${name}.json`), passphrase);
+    const account = await node.operator.createUser({ key, metadata: { name } });
+    return { account, key, passphrase, file: join(node.data, `home/keys/${name}.json`) };
+  };
+  const [maker, checker] = [await officer("Mika"), await officer("Chiro", isEncrypted ? PASSPHRASE : undefined)];
+  const grants = ["freezer", "reverser"].flatMap((role) => [
+    "--grant",
+    `${role}=${maker.account.user},${checker.account.user}:2`,
+  ]);
+  await node.cli(
+    "token",
+    "create",
+    "GBP",
+    "--name",
+    "Pound",
+    "--decimals",
+    "2",
+    "--issuer",
+    "operator",
+    "--freezable",
+    "--reversible",
+    "7d",
+    ...grants,
+  );
+  const [alice, mallory] = [await node.customer("Alice", "0"), await node.customer("<b>Mallory</b>", "0")];
+  await node.operator.issue({ to: alice.wallet, amount: "1000", token: "GBP" });
+  const payment = await alice.pay({ to: mallory.wallet, amount: "300.25", token: "GBP", reference: "fake invoice" });
+  const payBack = () => mallory.pay({ to: alice.wallet, amount: "0.25", token: "GBP" });
+  return { maker, checker, alice, mallory, payment, payBack };
+}
+
+async function unlock(page: Page, { file, passphrase }: { file: string; passphrase?: string }) {
+  await button(page, "Unlock signing key").click();
+  await page.getByLabel("Key file").setInputFiles(file);
+  if (passphrase) await page.getByLabel("Passphrase", { exact: true }).fill(passphrase);
+  await button(page, "Use key file").click();
+  await expect(button(page, /^Lock key/)).toBeVisible({ timeout: 90_000 });
+}
+
+async function draft(page: Page, action: "freeze" | "unfreeze" | "reverse", subject: string) {
+  await page.goto(`/#/console/approvals/new?action=${action}&subject=${subject}`);
+  await page.getByLabel("Token", { exact: true }).selectOption("GBP");
+  await page.getByLabel("Reason code").fill("fraud");
+  await page.getByLabel("Case reference").fill("case 8");
+  await button(page, "Review").click();
+}
+
+const state = (page: Page) => page.getByRole("region", { name: "Approvals" }).getByRole("status");
+
+async function propose(page: Page) {
+  await button(page, "Sign and propose").click();
+  await expect(state(page)).toHaveText("Proposed");
+}
+
+async function decide(page: Page, choice: string, outcome: string) {
+  await page.getByLabel("I have reviewed this action").check();
+  await button(page, choice).click();
+  await expect(state(page)).toHaveText(outcome);
+}
+
+test("one officer proposes a freeze and another approves it, and no secret leaves the page @smoke", async ({
+  page,
+  node,
+}) => {
+  const { maker, checker, mallory, payBack } = await setUp(node);
+  const sent: string[] = [];
+  page.on("request", (it) => sent.push(it.url(), `${it.postDataBuffer()}`, `${it.postDataBuffer()?.toString("hex")}`));
+  await draft(page, "freeze", mallory.wallet);
+  await expect(page.getByText("<b>Mallory</b>")).toBeVisible();
+  await unlock(page, maker);
+  await propose(page);
+  await expect(button(page, "Sign and approve")).toBeHidden();
+  await payBack();
+
+  await button(page, /^Lock key/).click();
+  await page.getByRole("link", { name: "Approvals" }).click();
+  await page.getByRole("table", { name: "Awaiting a decision" }).getByRole("link", { name: "Freeze GBP" }).click();
+  await expect(page.locator("[data-proof=verified]")).toBeVisible();
+  await unlock(page, checker);
+  await decide(page, "Sign and approve", "Executed");
+  await expect(payBack()).rejects.toMatchObject({ code: expect.stringContaining("frozen") });
+  const stored = await page.evaluate(() => JSON.stringify([localStorage, sessionStorage]));
+  for (const { key } of [maker, checker]) expect(stored + sent.join()).not.toContain(key.seed());
+});
+
+test("two officers reverse a payment after seeing its proven amounts, and reject another proposal", async ({
+  page,
+  node,
+}) => {
+  test.slow();
+  const { maker, checker, alice, payment } = await setUp(node, true);
+  await page.goto("/#/console/approvals");
+  await unlock(page, maker);
+  await page.getByRole("link", { name: "New proposal" }).click();
+  await expect(button(page, "Review")).toBeEnabled();
+  await inspect(page, "console-proposal");
+  await page.getByRole("link", { name: "Approvals" }).click();
+  await draft(page, "freeze", alice.user);
+  await propose(page);
+  await draft(page, "reverse", payment.id);
+  await inspect(page, "console-review");
+  await propose(page);
+
+  await page.reload();
+  await expect(page.getByRole("listitem").filter({ hasText: "Alice" })).toContainText("−300.25");
+  await button(page, "Unlock signing key").click();
+  await page.getByLabel("Key file").setInputFiles(checker.file);
+  await button(page, "Use key file").click();
+  await expect(page.getByRole("dialog")).toContainText("The passphrase is missing or wrong.");
+  await inspect(page, "console-unlock");
+  await page.keyboard.press("Escape");
+  await unlock(page, checker);
+  await inspect(page, "console-action");
+  await decide(page, "Sign and approve", "Executed");
+  expect(`${(await node.kanjo.balance(alice.wallet, "GBP")).balance}`).toBe("1000.00");
+
+  await page.getByRole("link", { name: "Approvals" }).click();
+  await inspect(page, "console-inbox");
+  await page.getByRole("table", { name: "Awaiting a decision" }).getByRole("link", { name: "Freeze GBP" }).click();
+  await decide(page, "Reject", "Rejected");
+  await page.getByRole("link", { name: "Approvals" }).click();
+  await expect(page.getByText("No proposal is waiting")).toBeVisible();
+});
+
+test("nothing can be signed if the node lies about an action or about what a reversal moves", async ({
+  page,
+  node,
+}) => {
+  const { maker, mallory, payment } = await setUp(node);
+  await draft(page, "reverse", payment.id);
+  await unlock(page, maker);
+  await propose(page);
+  const lies: [RegExp, (json: any) => void][] = [
+    [/proofs\/records\/actions/, (json) => (json.proof.row.record.reason.reference = "harmless")],
+    [/proofs\/records\/authorities/, (json) => (json.proof.row.record.holders[0] = mallory.user)],
+    [/reversal-evidence/, (json) => (json.rows.find((it: any) => it.table === "wallet_state").balance = "1")],
+    [/reversal-evidence/, (json) => (json.before[0].balance = "1")],
+  ];
+  for (const [url, lie] of lies) {
+    await tamper(page, url, lie);
+    await page.reload();
+    await expect(page.locator("[data-proof=failed]"), `${lie}`).toBeVisible();
+    await expect(page.getByText("fake invoice")).toBeHidden();
+    await expect(button(page, "Unlock signing key")).toBeHidden();
+    await page.unroute(url);
+  }
+});
+
+test("an officer approves with a passkey", async ({ page, context, node }) => {
+  const { maker, checker, mallory, payBack } = await setUp(node);
+  const session = await context.newCDPSession(page);
+  await session.send("WebAuthn.enable");
+  const options = {
+    protocol: "ctap2",
+    transport: "internal",
+    hasResidentKey: true,
+    hasUserVerification: true,
+    isUserVerified: true,
+  } as const;
+  const { authenticatorId } = await session.send("WebAuthn.addVirtualAuthenticator", { options });
+  const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+  const credential = {
+    credentialId: btoa("officer"),
+    isResidentCredential: true,
+    rpId: "localhost",
+    privateKey: privateKey.export({ type: "pkcs8", format: "der" }).toString("base64"),
+    userHandle: btoa(checker.account.user),
+    signCount: 0,
+  };
+  await session.send("WebAuthn.addCredential", { authenticatorId, credential });
+  const point = ECDH.convertKey(
+    publicKey.export({ type: "spki", format: "der" }).subarray(-65),
+    "prime256v1",
+    undefined,
+    "hex",
+    "compressed",
+  ) as string;
+  const passkey = passkeyOf({ point, authenticator_data: createHash("sha256").update("localhost").digest("hex") });
+  await checker.account
+    .transaction()
+    .add({ type: "rotate_keys", user: checker.account.user, access: { single: passkey } })
+    .submit();
+
+  await draft(page, "freeze", mallory.wallet);
+  await unlock(page, maker);
+  await propose(page);
+  await button(page, /^Lock key/).click();
+  await button(page, "Unlock signing key").click();
+  await button(page, "Use a passkey").click();
+  await decide(page, "Sign and approve", "Executed");
+  await expect(payBack()).rejects.toMatchObject({ code: expect.stringContaining("frozen") });
+
+  await draft(page, "unfreeze", mallory.wallet);
+  await propose(page);
+  await button(page, /^Lock key/).click();
+  await unlock(page, maker);
+  await decide(page, "Sign and approve", "Executed");
+  await payBack();
+});

@@ -1,0 +1,106 @@
+/** The console of a real cluster through its gateway, and of real zones. */
+
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { promisify } from "node:util";
+import { test as base, expect, inspect } from "../support";
+import { BINARY, WEB } from "../support/node";
+import { runSql, switchToJapanese } from "./helpers";
+
+const test = base.extend<{ launch: (...args: string[]) => Promise<any> }>({
+  baseURL: ({}, use) => use(undefined),
+  /** Starts `kanjo --json ARGS` in a temporary directory, and returns its first line. */
+  async launch({}, use) {
+    const [cwd, stops] = [mkdtempSync(join(tmpdir(), "kanjo-web-")), [] as (() => Promise<unknown>)[]];
+    await use(async (...args) => {
+      const env = { ...process.env, KANJO_WEB: WEB, KANJO_HOME: join(cwd, "home") };
+      const child = spawn(BINARY, ["--json", ...args], { cwd, env, stdio: ["ignore", "pipe", "ignore"] });
+      const closed = once(child, "close");
+      stops.unshift(() => (child.kill(), closed));
+      const [line] = await Promise.race([
+        once(createInterface(child.stdout), "line"),
+        closed.then(() => [`"${args} has ended"`]),
+      ]);
+      return JSON.parse(line);
+    });
+    for (const stop of stops) await stop();
+    rmSync(cwd, { recursive: true, force: true });
+  },
+});
+
+test.setTimeout(300_000);
+
+const consoleAt = (api: string, route = "") => `${api.replace("127.0.0.1", "localhost")}/#/console${route}`;
+
+test("through a gateway, the picture follows a failover and SQL still runs", async ({ page, launch }) => {
+  const { gateway, nodes } = await launch("cluster", "dev", "--gateway", "127.0.0.1:0", "--sql");
+  await page.goto(consoleAt(gateway));
+  await expect(page.getByText("Through a gateway")).toBeVisible();
+  await expect(page.getByRole("group", { name: "Voters available" })).toContainText("3 / 3");
+  await expect(page.getByText("Attested")).toHaveCount(2, { timeout: 90_000 });
+  await inspect(page, "console-cluster");
+
+  const leader = page.locator("[data-leader] strong");
+  const name = await leader.innerText();
+  process.kill(nodes.find((it: { name: string }) => it.name === name).pid, "SIGKILL");
+  await expect(page.getByRole("region", { name: "Alerts" })).toContainText(`${name}: Unreachable`);
+  await expect(leader).not.toHaveText(name);
+  await page.getByRole("link", { name: "SQL" }).click();
+  await runSql(page, "SELECT symbol FROM tokens");
+  await expect(page.getByRole("table", { name: "Result" })).toContainText("VSM");
+  await switchToJapanese(page);
+  await page.getByRole("link", { name: "クラスター" }).click();
+  await inspect(page, "console-failover-ja");
+});
+
+test("a packet stays in flight while the relayer rests, and its order is then delivered", async ({ page, launch }) => {
+  const { zones, processes, home } = await launch("zone", "dev", "--relayers", "1");
+  const kanjo = (...args: string[]) => promisify(execFile)(BINARY, ["--home", home, "--node", "financial", ...args]);
+  const pay = (amount: string, reference: string, ...rest: string[]) =>
+    kanjo(
+      "zone",
+      "pay",
+      "alice",
+      "shop",
+      amount,
+      "--token",
+      "JPY",
+      "--zone",
+      "retail",
+      "--reference",
+      reference,
+      ...rest,
+    );
+  await pay("3000", "Two tickets", "--goods", "2 TICKET");
+  await kanjo("freeze", "alice", "--token", "JPY", "--reason", "FRAUD");
+  await expect(pay("700", "Poster")).rejects.toMatchObject({ code: 1 });
+  await kanjo("unfreeze", "alice", "--token", "JPY", "--reason", "CLEARED");
+
+  const order = (reference: string) => page.getByRole("row", { name: reference });
+  const { pid } = processes["relay-retail-1"];
+  process.kill(pid, "SIGSTOP");
+  try {
+    await pay("1200", "<i>Programme</i>", "--until", "accepted");
+    await page.goto(consoleAt(zones.retail.api, "/zones"));
+    await expect(page.getByText("1 in flight")).toBeVisible();
+    await expect(page.getByRole("table", { name: "In flight to financial" })).toContainText("kjo1");
+    await expect(order("<i>Programme</i>")).toContainText("Accepted");
+    await expect(order("Poster")).toContainText(/Returned.*frozen/);
+    await inspect(page, "console-zone");
+  } finally {
+    process.kill(pid, "SIGCONT");
+  }
+  await expect(order("<i>Programme</i>")).toContainText("Delivered", { timeout: 60_000 });
+  await expect(page.getByText("No packet is in flight")).toBeVisible();
+
+  await page.goto(consoleAt(zones.financial.api, "/zones"));
+  await page.getByLabel("Zone", { exact: true }).selectOption("retail");
+  await expect(order("Two tickets")).toContainText(/Settled.*3,000 JPY/);
+  await expect(order("Poster")).toContainText("Refused");
+  await switchToJapanese(page);
+  await inspect(page, "console-zones-ja");
+});

@@ -1,0 +1,91 @@
+/** A node that replays true proofs or withholds them, and a payer who sends something else. */
+
+import type { Page } from "@playwright/test";
+import { expect } from "../support";
+import { test } from "./phone";
+
+/** Records the node's next answer at `url`. Returns a function after which the node gives only that. */
+async function record(page: Page, url: RegExp) {
+  const request = await page.waitForRequest(url);
+  const body = await (await request.response())!.text();
+  return async () => {
+    await page.route(url, (route) => route.fulfill({ body, contentType: "application/json" }));
+    await page.waitForResponse(url);
+  };
+}
+
+test("an old proof of the keys cannot bring back a removed device", async ({ node, newPhone }) => {
+  const alice = await (await newPhone()).signUp();
+  async function add(digit: string) {
+    await alice.open("/settings/devices/add");
+    await alice.paste(
+      `${node.url}/#/wallet/key?chain=${node.kanjo.chain}&user=${alice.user}&key=passkey:${digit.repeat(64)}`,
+    );
+    await alice.page.getByLabel("The new phone shows the same code").check();
+    await alice.press("Add with passkey");
+  }
+  await add("f");
+  await expect(alice.page.locator(".row")).toHaveCount(2);
+  const replay = await record(alice.page, /proofs\/records\/users/);
+  await alice.press("Remove");
+  await alice.press("Remove with passkey");
+  await expect(alice.page.locator(".row")).toHaveCount(1);
+
+  await replay();
+  await alice.page.reload();
+  await alice.press("Unlock");
+  await alice.see("Each of these passkeys");
+  await add("e");
+  await alice.see("The node's answer is out of date.");
+  expect(await node.cli("user", "show", alice.user).then(JSON.stringify)).not.toContain("f".repeat(64));
+});
+
+test("only what was requested is shown as a success", async ({ node, newPhone }) => {
+  const shop = await (await newPhone()).signUp();
+  const [alerts, url] = [shop.page.getByRole("alert"), /proofs\/wallets\/\w+$/];
+  await node.operator.createToken({ symbol: "JPY0", name: "Yen", decimals: 0 });
+  const replay = await record(shop.page, url);
+  await shop.pay(node.operator.wallet, "2400");
+  await shop.open("");
+  await shop.expectBalance("7,600 JPY");
+  await shop.open("/request");
+  await shop.page.getByLabel("Amount").fill("2400");
+  await shop.page.waitForResponse(url);
+  await replay();
+  await shop.page.waitForResponse(url);
+  await expect(alerts).toHaveCount(0);
+
+  await shop.page.unrouteAll();
+  await node.operator.issue({ to: shop.wallet, amount: "24", token: "JPY" });
+  await expect(alerts).toHaveText(["This is not what you requested+24 JPY"]);
+  await node.operator.issue({ to: shop.wallet, amount: "2376", token: "JPY" });
+  await node.operator.issue({ to: shop.wallet, amount: "2400", token: "JPY0" });
+  await expect(alerts).toHaveText(["Your balance has risen+2,400 JPY", "This is not what you requested+2,400 JPY0"]);
+});
+
+test("a stranger's token does not come first, and a payment without a proof is not a success", async ({
+  node,
+  newPhone,
+}) => {
+  const alice = await (await newPhone()).signUp();
+  await node.operator.createToken({ symbol: "JPY0", name: "Yen", decimals: 0 });
+  for (const amount of ["1", "2"]) await node.operator.issue({ to: alice.wallet, amount, token: "JPY0" });
+  await alice.see("3 JPY0");
+  await alice.expectBalance("10,000 JPY");
+  await alice.prepare(node.operator.wallet, "10001");
+  await expect(alice.page.getByRole("alert")).toHaveText("This is more than your balanceBalance 10,000 JPY");
+
+  await alice.open("");
+  await alice.page.route(/proofs\/transactions/, (route) => route.fulfill({ status: 404, json: {} }));
+  await alice.prepare(node.operator.wallet, "1");
+  await alice.press("Pay with passkey");
+  await alice.expectOutcome(/has not proven it/);
+});
+
+test("a server that drops the session says so at sign-up", async ({ newPhone }) => {
+  const phone = await newPhone();
+  await phone.page.route(/sign-up/, (route) => route.continue({ headers: {} }));
+  await phone.page.goto("/#/wallet");
+  await phone.press("Create an account");
+  await phone.see(/can start it with --passkeys/);
+});

@@ -1,0 +1,223 @@
+import { walletId } from "@kanjo/sdk";
+import { type DevNode, expect, expectAccessible, tamper } from "../support";
+import { test } from "./phone";
+
+const yen = async (node: DevNode, wallet: string) => `${(await node.kanjo.balance(wallet, "JPY")).balance}`;
+
+test("a stranger signs up on a secured node, pays, and signs in again with empty storage @smoke", async ({
+  node,
+  newPhone,
+}) => {
+  await node.cli("api-key", "create", "closed", "--data", node.data, "--scope", "monitor");
+  expect((await fetch(`${node.url}/v1/status`)).status).toBe(401);
+  const [alice, shop] = [await (await newPhone()).signUp(), await node.customer("Shop", "0")];
+  await alice.pay(shop.wallet, "1200");
+  await expect(alice.page.locator("[data-proof=verified]")).toBeVisible();
+  expect(await yen(node, shop.wallet)).toBe("1200");
+
+  expect(await alice.page.evaluate(() => JSON.stringify([localStorage, sessionStorage]))).not.toContain("kanjo_ps_");
+  await alice.page.evaluate(() => localStorage.clear());
+  await alice.page.reload();
+  await alice.press("Sign in with a passkey");
+  await alice.expectBalance("8,800 JPY");
+  await expect(alice.page.locator("[data-proof=verified]")).toBeVisible();
+  await expectAccessible(alice.page);
+});
+
+test("a request travels by QR code, and the payer sees amount, fee and payee", async ({ node, newPhone }) => {
+  test.slow();
+  const [alice, bob] = [await newPhone(), await (await newPhone()).signUp()];
+  await alice.page.goto("/#/wallet");
+  await alice.see("Create an account");
+  await alice.inspect("entrance");
+  await alice.signUp();
+  const fee = { flat: 10n, basis_points: 100, receiver: node.operator.wallet };
+  await node.operator.createToken({ symbol: "GBP", name: "Pound", decimals: 2, policy: { fee } });
+  for (const { wallet } of [alice, bob]) await node.operator.issue({ to: wallet, amount: "50", token: "GBP" });
+
+  await bob.open("/request");
+  await bob.page.getByLabel("Currency").selectOption("GBP");
+  await bob.page.getByLabel("Amount").fill("12.5");
+  await bob.page.getByLabel("Reference").fill("<b>Lunch</b>\u202e");
+  await bob.page.getByLabel("Your name").fill("Bob");
+  await bob.inspect("request");
+  await alice.open("/pay");
+  await alice.inspect("scan");
+  await alice.scan(bob);
+  await alice.see("Given by the code, not verified");
+  await alice.inspect("details");
+  await alice.press("Review");
+  await expect(alice.page.locator(".figure")).toHaveText("12.50 GBP");
+  const terms = [bob.wallet, /^Bob/, "<b>Lunch</b>‹U+202E›", "0.22 GBP", "12.72 GBP"];
+  await expect(alice.page.locator("dd")).toHaveText(terms);
+  await alice.inspect("confirm");
+  await alice.press("Pay with passkey");
+  await alice.expectOutcome("Paid");
+  await alice.inspect("paid");
+  await expect(bob.page.getByRole("alert")).toHaveText("Your balance has risen+12.50 GBP");
+  await bob.inspect("arrived");
+
+  await alice.open("");
+  await alice.expectBalance("37.28 GBP");
+  await alice.inspect("home");
+  await alice.page.getByRole("link", { name: "Passbook" }).click();
+  await expect(alice.page.locator(".end > .amount")).toHaveText(["−0.22 GBP", "−12.50 GBP", "+50.00 GBP"]);
+  await expect(alice.page.locator("[data-proof=verified]")).toBeVisible();
+  await alice.inspect("passbook");
+  await alice.press("Previous month");
+  await alice.see("Nothing in this month");
+  await alice.open("/settings");
+  await alice.inspect("settings");
+  await alice.page.getByLabel("Language").selectOption("ja");
+  await alice.open("");
+  await alice.see("残高");
+});
+
+test("the camera reads a request", async ({ newPhone }) => {
+  const [alice, bob] = [await (await newPhone()).signUp(), await (await newPhone()).signUp()];
+  await bob.open("/request");
+  await alice.open("/pay");
+  await alice.page.evaluate(
+    async (src) => {
+      const [image, canvas] = [Object.assign(new Image(), { src }), document.createElement("canvas")];
+      await image.decode();
+      canvas.width = canvas.height = 480;
+      setInterval(() => {
+        const context = canvas.getContext("2d")!;
+        context.fillStyle = "white";
+        context.fillRect(0, 0, 480, 480);
+        context.drawImage(image, 40, 40, 400, 400);
+      }, 100);
+      navigator.mediaDevices.getUserMedia = async () => canvas.captureStream();
+    },
+    (await bob.page.locator(".qr img").getAttribute("src"))!,
+  );
+  await alice.press("Scan with the camera");
+  await expect(alice.page.locator("dd").first()).toHaveText(bob.wallet);
+});
+
+test("hostile requests are refused", async ({ node, newPhone }) => {
+  const [alice, to, { chain }] = [await (await newPhone()).signUp(), node.operator.wallet, node.kanjo];
+  const link = (query: string, kind = "pay") => `https://evil.example/#/wallet/${kind}?${query}`;
+  const good = `chain=${chain}&to=${to}&token=JPY`;
+  const malformed = [
+    "javascript:alert(1)",
+    link(`to=${to}`),
+    link(`${good}&to=${alice.wallet}`),
+    link(`${good}&amount=-5`),
+    link(`${good}&amount=1e3`),
+    link(`${good}&from=${to}`),
+    link(`${good}&reference=${"x".repeat(65)}`),
+    link(`chain=${chain}&to=${to}&amount=5`),
+    link(`chain=${chain}&to=${to.slice(0, -1)}`),
+    link(`chain=${chain}&user=${alice.user}&key=passkey:${"1".repeat(64)}`, "key"),
+  ];
+  for (const [index, text] of malformed.entries()) {
+    await alice.open(index % 2 ? "/pay" : "/pay/");
+    // The previous screen must be gone, with its field and its alert.
+    await expect(alice.page.getByRole("alert")).toHaveCount(0);
+    await alice.paste(text);
+    await expect(alice.page.getByRole("alert"), text).toHaveText(/not the kind of code/);
+  }
+  await alice.open(`/pay?chain=${"0".repeat(64)}&to=${to}`);
+  await alice.see("This code is for another ledger.");
+  await alice.open(`/pay?${good}&amount=0.5`);
+  await alice.press("Review");
+  await alice.see(/no more decimals than the currency has/);
+  await alice.open(`/key?chain=${chain}&user=${alice.user}&key=passkey:${"1".repeat(64)}`);
+  await alice.see(/it does nothing here/);
+
+  await alice.prepare(walletId(chain, alice.user, 7), "1");
+  await alice.press("Pay with passkey");
+  await alice.see("The payee's wallet does not exist.");
+
+  await alice.prepare(to, "10001");
+  await alice.press("Pay with passkey");
+  await alice.expectOutcome("Not paid");
+  await alice.see("Your balance does not cover the amount and the fee.");
+});
+
+test("nothing is paid without user verification", async ({ node, newPhone }) => {
+  const alice = await (await newPhone()).signUp();
+  await alice.prepare(node.operator.wallet, "5");
+  await alice.setUserVerified(false);
+  await alice.press("Pay with passkey");
+  await alice.see(/The passkey was not used/);
+  await alice.setUserVerified(true);
+  await alice.skipVerification();
+  await alice.press("Pay with passkey");
+  await alice.see(/did not verify you/);
+  expect(await yen(node, alice.wallet)).toBe("10000");
+});
+
+test("a payment whose answer is lost is made once, across a reload and a restart", async ({ node, newPhone }) => {
+  const alice = await (await newPhone()).signUp();
+  const sent = new Set<string>();
+  alice.page.on("request", (it) => it.method() === "POST" && sent.add(it.postDataBuffer()!.toString("hex")));
+  await alice.page.route("**/v1/transactions", (route) =>
+    route
+      .fetch()
+      .then(() => route.abort())
+      .catch(() => {}),
+  );
+  await alice.prepare(node.operator.wallet, "700");
+  await alice.press("Pay with passkey");
+  await alice.expectOutcome(/not known yet/);
+  await alice.inspect("unknown");
+  await alice.page.reload();
+  await alice.press("Unlock");
+  await alice.open("/pay");
+  await alice.expectOutcome(/Sending|not known yet/);
+
+  await node.stop("SIGKILL");
+  await alice.see(/Reconnecting/);
+  await alice.page.unroute("**/v1/transactions");
+  await node.start();
+  await alice.expectOutcome("Paid");
+  expect([sent.size, await yen(node, alice.wallet)]).toEqual([1, "9300"]);
+});
+
+test("a tampered balance, passbook or outcome is flagged and not shown", async ({ node, newPhone }) => {
+  const alice = await (await newPhone()).signUp();
+  const failed = alice.page.locator("[data-proof=failed]");
+  await alice.pay(node.operator.wallet, "1");
+  await alice.prepare(node.operator.wallet, "20000");
+  await tamper(alice.page, /proofs\/transactions/, ({ proof }) => (proof.receipt.receipt.result = "ok"));
+  await alice.press("Pay with passkey");
+  await alice.expectOutcome(/The node's answer is false/);
+
+  await tamper(alice.page, /statement/, ({ proof }) => proof.versions.shift());
+  await alice.open("/passbook/2");
+  await expect(failed).toBeVisible();
+  await expect(alice.page.locator(".row")).toHaveCount(0);
+
+  await alice.page.unrouteAll({ behavior: "ignoreErrors" });
+  await tamper(alice.page, /proofs\/wallets\/\w+$/, ({ proof }) => (proof.states[1].record.balance = "999999"));
+  await alice.open("");
+  await expect(alice.page.locator(".balance")).toHaveCount(0);
+  await expect(failed).toBeVisible();
+  await alice.see(/It may have been tampered with/);
+  await alice.inspect("tampered");
+});
+
+test("the wallet is installable, starts offline, and caches no answer of the API", async ({ node, newPhone }) => {
+  const { page } = await (await newPhone({ serviceWorkers: "allow" })).signUp();
+  await page.evaluate(() => navigator.serviceWorker.ready.then(() => {}));
+  await page.reload();
+  await page.getByRole("button", { name: "Unlock" }).click();
+  await expect(page.locator("[data-proof=verified]")).toBeVisible();
+  const devtools = await page.context().newCDPSession(page);
+  const { installabilityErrors } = await devtools.send("Page.getInstallabilityErrors");
+  expect(installabilityErrors.filter(({ errorId }) => errorId !== "in-incognito")).toEqual([]);
+  const cached = await page.evaluate(async () => {
+    const requests = await Promise.all((await caches.keys()).map(async (name) => (await caches.open(name)).keys()));
+    return requests.flat().map(({ url }) => new URL(url).pathname);
+  });
+  expect(cached).toContain("/index.html");
+  expect(cached.filter((path) => path.startsWith("/v1"))).toEqual([]);
+  await node.stop();
+  await page.reload();
+  await expect(page.getByText("The node cannot be reached")).toBeVisible();
+  await node.start();
+  await expect(page.getByRole("button", { name: "Unlock" })).toBeVisible();
+});
