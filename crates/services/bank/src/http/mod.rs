@@ -154,13 +154,11 @@ mod tests {
     use std::collections::BTreeSet;
 
     fn documents() -> [(String, String, Routes); 2] {
-        let path = |name| {
-            format!("{}/../../../spec/{}-{name}.json", env!("CARGO_MANIFEST_DIR"), "openapi")
-        };
+        let path = |file| format!("{}/../../../{file}", env!("CARGO_MANIFEST_DIR"));
         let core = (crate::reference::http::document(), crate::reference::http::ROUTES);
         [
-            (path("bank"), document().to_json(), ROUTES),
-            (path("core-bank"), core.0.to_json(), core.1),
+            (path("spec/openapi-bank.json"), document().to_json(), ROUTES),
+            (path("spec/openapi-core-bank.json"), core.0.to_json(), core.1),
         ]
     }
 
