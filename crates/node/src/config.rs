@@ -7,6 +7,7 @@ use kanjo_types::signature::SecretKey;
 use kanjo_types::{Amount, TokenId};
 use parking_lot::RwLock;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -66,6 +67,8 @@ pub struct Config {
     /// The retention policy applied while the node runs. If `None`, all blocks stay in the data
     /// directory.
     pub archiving: Option<RetentionPolicy>,
+    /// How a cluster member builds and uses snapshots.
+    pub snapshots: SnapshotPolicy,
     /// The longest downtime across a reboot that the wall clock may claim without a confirmation,
     /// in milliseconds. The default is below the smallest error of a time zone.
     pub downtime_max_ms: u64,
@@ -90,8 +93,26 @@ pub struct Sponsor {
 pub struct RetentionPolicy {
     /// The minimum age of a block, in milliseconds.
     pub older_than_ms: u64,
-    /// The absolute path of the archive directory. If `None`, the blocks are deleted.
+    /// The absolute path of the archive directory. If `None`, the blocks are deleted; on a cluster
+    /// member, only those that a snapshot replaces.
     pub to: Option<PathBuf>,
+}
+
+/// How a cluster member builds and uses snapshots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SnapshotPolicy {
+    /// The minimum number of transactions and blocks between two snapshots. It grows with the
+    /// number of rows. Give all members the same value.
+    pub interval_transactions: NonZeroU64,
+    /// Whether a new member executes all blocks, unless the leader has pruned them, instead of
+    /// starting from a snapshot.
+    pub full_history: bool,
+}
+
+impl Default for SnapshotPolicy {
+    fn default() -> Self {
+        Self { interval_transactions: NonZeroU64::MIN.saturating_add(99_999), full_history: false }
+    }
 }
 
 impl Config {
@@ -115,6 +136,7 @@ impl Config {
             web: WebApp::default(),
             sponsor: None,
             archiving: None,
+            snapshots: SnapshotPolicy::default(),
             downtime_max_ms: 30 * 60_000,
             confirmed_time_ms: None,
         }

@@ -20,7 +20,7 @@
 //! | `binary_hash`, `parallel`, `priority` | small helpers | |
 //! | `config`, `clock`, `activity`, `metrics` | settings, time, counters | `NodeClock`, `Metrics` |
 //! | `health` | failure, rollback and the stop signal | `HealthMonitor` |
-//! | `persist` | data directory, recovery, indexer, checkpointer | `BlockStore`, `Pacing` |
+//! | `persist` | data directory, recovery, index, checkpoints, snapshots | `BlockStore`, `Pacing` |
 //! | `audit` | offline re-execution of a stopped node's log | |
 //! | `query` | rows, history and proofs | `Reader` |
 //! | `pipeline` | admission, sequencer, sealer, writer, publisher | `PipelineHandle` |
@@ -58,7 +58,7 @@ mod priority;
 mod query;
 
 pub use cluster::{LeaveError, MemberOptions, SignError};
-pub use config::{Config, PlannerAddress, RetentionPolicy, Sponsor};
+pub use config::{Config, PlannerAddress, RetentionPolicy, SnapshotPolicy, Sponsor};
 pub use kanjo_consensus::raft::RaftConfig;
 pub use kanjo_limits::Limits;
 pub use node::{RunningNode, StartError, StopError, StopReason, start, start_with};

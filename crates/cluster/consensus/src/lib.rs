@@ -21,8 +21,8 @@
 //! - A restarted leader can only lead again in a new term.
 //! - Two conflicting certificates cannot form at a height as long as each sentinel signs only one
 //!   header per height (`aggregator.rs`).
-//! - Raft snapshots are never needed: logs are never purged, and a new node catches up by copying
-//!   blocks.
+//! - Raft transfers no state. A follower behind a purged log fetches a certified snapshot by
+//!   itself, and the leader only asks whether it has arrived (`network.rs`).
 //! - Production and simulation share this code: it is generic over the async runtime, which is its
 //!   only source of time and randomness.
 #![forbid(unsafe_code)]

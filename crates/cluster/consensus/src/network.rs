@@ -15,16 +15,18 @@ use crate::traits::{ProposalCheck, ProposalError, ProposalSigner};
 use crate::types::{LeaderVote, Types};
 use crate::wire::{self, ElectKind};
 use bytes::Bytes;
+use futures_util::Stream;
 use kanjo_transport::bus::{Bus, BusError, Topic};
 use kanjo_types::invariant::guaranteed;
 use openraft::alias::SnapshotOf;
+use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
-use openraft::network::RPCOption;
+use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::TypeConfigExt as _;
 use openraft::vote::RaftLeaderId;
@@ -49,6 +51,7 @@ const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct Network<R> {
     pub(crate) id: u16,
     pub(crate) bus: Arc<dyn Bus>,
+    pub(crate) log: LogReader,
     /// Timeout for a small append, including the follower's fsync. openraft's default is the
     /// heartbeat timeout, which is too short for a large block.
     pub(crate) append_timeout: Duration,
@@ -62,6 +65,9 @@ pub(crate) struct Peer<R> {
     bus: Arc<dyn Bus>,
     append_timeout: Duration,
     heartbeats: bool,
+    log: LogReader,
+    /// Requests in the current stream. A probe for the matching entry is a stream of one.
+    streamed: u64,
     runtime: PhantomData<fn() -> R>,
 }
 
@@ -73,6 +79,8 @@ impl<R> Network<R> {
             bus: self.bus.clone(),
             append_timeout: self.append_timeout,
             heartbeats,
+            log: self.log.clone(),
+            streamed: 0,
             runtime: PhantomData,
         }
     }
@@ -109,12 +117,26 @@ impl<R: AsyncRuntime> Peer<R> {
     }
 }
 
+type AppendResults<'s, R> = BoxStream<'s, Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>>>;
+
 fn malformed<R: AsyncRuntime>(error: crate::DecodeError) -> RPCError<Types<R>> {
     RPCError::Network(NetworkError::new(&error))
 }
 
 impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
     type SnapshotData = ();
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<AppendResults<'s, R>, RPCError<Types<R>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types<R>>> + OptionalSend + Unpin + 'static,
+    {
+        self.streamed = 0;
+        stream_append_sequential(self, input, option)
+    }
 
     async fn append_entries(
         &mut self,
@@ -135,7 +157,18 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
         let answer = self.call(Topic::Append, action, body, ttl).await?;
         let response = wire::decode_append_response(answer).map_err(malformed)?;
         let last = entries.last().map(Entry::id);
+        self.streamed = self.streamed.saturating_add(1);
         match response {
+            // The follower has installed a snapshot. Skip what that covers, or all history would be
+            // sent after all. openraft allows that in a stream, but not in a probe.
+            AppendEntriesResponse::PartialSuccess(Some(to))
+                if last.is_some_and(|last| last.index < to.index) =>
+            {
+                let skips = self.streamed > 1
+                    && self.log.id_at(to.index).is_ok_and(|ours| ours == Some(to));
+                tracing::debug!(follower = self.to, %to, skips, "the follower has a snapshot");
+                Ok(AppendEntriesResponse::PartialSuccess(if skips { Some(to) } else { last }))
+            }
             AppendEntriesResponse::Success if count < request.entries.len() => {
                 Ok(AppendEntriesResponse::PartialSuccess(last))
             }
@@ -170,14 +203,34 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
         wire::decode_vote_response(answer).map_err(malformed)
     }
 
+    // The follower fetches a certified snapshot by itself. An append without entries asks whether
+    // its log has reached the start of this one, and openraft retries until it has.
     async fn full_snapshot(
         &mut self,
-        _vote: LeaderVote,
-        _snapshot: SnapshotOf<Types<R>, ()>,
+        vote: LeaderVote,
+        snapshot: SnapshotOf<Types<R>, ()>,
         _cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types<R>>, StreamingError<Types<R>>> {
-        Err(StreamingError::Unreachable(Unreachable::new(&no_snapshots())))
+        let prev_log_id = snapshot.meta.last_log_id;
+        let request = AppendEntriesRequest::<Types<R>> {
+            vote,
+            prev_log_id,
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        let body = wire::encode_append(None, &request, &[]);
+        let answer = self.bus.call(self.to, Topic::Append, body, self.append_timeout).await;
+        match answer.ok().and_then(|answer| wire::decode_append_response::<R>(answer).ok()) {
+            Some(AppendEntriesResponse::Success) => Ok(SnapshotResponse::new(vote)),
+            Some(AppendEntriesResponse::HigherVote(higher)) if higher > vote => {
+                Ok(SnapshotResponse::new(higher))
+            }
+            _ => {
+                let waiting = io::Error::other("the follower has not installed a snapshot yet");
+                Err(StreamingError::Unreachable(Unreachable::new(&waiting)))
+            }
+        }
     }
 
     async fn transfer_leader(
@@ -192,9 +245,9 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
     }
 }
 
-/// Returns the error for snapshot requests. Such a request means that a log is damaged.
+/// Returns the error for a snapshot that is handed to Raft.
 pub(crate) fn no_snapshots() -> io::Error {
-    let text = "Raft snapshots are not supported: logs are never purged, and new nodes copy blocks";
+    let text = "Raft does not transfer snapshots: a node fetches and verifies them by itself";
     io::Error::new(io::ErrorKind::Unsupported, text)
 }
 
@@ -293,8 +346,10 @@ impl<R: AsyncRuntime> Server<R> {
             request.entries.truncate(at);
             accepted = Some(request.entries.last().ok_or(why)?.id());
         }
+        let installed =
+            request.entries.last().and_then(|last| self.log.installed_after(last.index()));
         let response = self.raft.append_entries(request).await.map_err(stopped)?;
-        Ok(wire::encode_append_response(&match (response, accepted) {
+        Ok(wire::encode_append_response(&match (response, installed.or(accepted)) {
             (AppendEntriesResponse::Success, Some(to)) => {
                 AppendEntriesResponse::PartialSuccess(Some(to))
             }

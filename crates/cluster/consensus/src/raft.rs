@@ -44,7 +44,7 @@ use tokio::sync::oneshot;
 /// Capacity of Raft's input queue, shared by proposals and incoming RPCs.
 const REQUEST_QUEUE_MAX: u64 = 256;
 
-/// Required by openraft, although snapshots are never sent.
+/// Required by openraft, although Raft transfers no state.
 const SNAPSHOT_TIMEOUT_MS: u64 = 10_000;
 
 /// Raft settings. Times are in milliseconds.
@@ -108,7 +108,7 @@ impl RaftConfig {
             max_append_entries: Some(self.entries_per_append),
             // Backpressure: further proposals wait.
             api_channel_size: Some(REQUEST_QUEUE_MAX),
-            // Logs are never purged, so snapshots are never needed.
+            // The node decides when to purge; see `RaftNode::purge`.
             snapshot_policy: SnapshotPolicy::Never,
             replication_lag_threshold: u64::MAX,
             max_in_snapshot_log_to_keep: u64::MAX,
@@ -278,7 +278,8 @@ impl<R: AsyncRuntime> RaftNode<R> {
             StateMachine::new(&reader, history, applied, sink).map_err(start_error)?;
         let machine_dropped = Mutex::new(Some(machine_dropped));
         let append_timeout = Duration::from_millis(config.append_timeout_ms);
-        let network = Network { id, bus, append_timeout, runtime: PhantomData };
+        let network =
+            Network { id, bus, log: reader.clone(), append_timeout, runtime: PhantomData };
         let raft = Raft::new(u64::from(id), Arc::new(to_openraft), network, log, machine);
         let raft = raft.await.map_err(start_error)?;
         let (log, hold_max) = (reader.clone(), append_timeout / 2);
@@ -329,6 +330,18 @@ impl<R: AsyncRuntime> RaftNode<R> {
         let last_log_id = Some(entry_id(u64::MAX, 0));
         let request = VoteRequest { vote, last_log_id, leadership_transfer: true };
         self.inner.raft.vote(request).await.map(drop).map_err(start_error)
+    }
+
+    /// Asks Raft to stop reading the entries below height `below`, which a snapshot of the node
+    /// covers. Raft waits for replication that uses them, so repeat the call until
+    /// [`LogReader::purged_below`] has reached it.
+    ///
+    /// # Errors
+    /// Returns [`ConsensusError::Stopped`] if Raft has stopped or the log cannot be read.
+    pub async fn purge(&self, below: u64) -> Result<(), ConsensusError> {
+        self.inner.reader.request_purge(below).map_err(start_error)?;
+        self.inner.raft.trigger().snapshot().await.map_err(start_error)?;
+        self.inner.raft.trigger().purge_log(below).await.map_err(start_error)
     }
 
     /// Returns whether appends are blocked by a full disk. They resume when space is available.

@@ -7,7 +7,7 @@ use crate::traits::{CommittedEntry, Sink};
 use crate::types::{EntryId, StoredVoters, Types};
 use futures_util::{Stream, StreamExt};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
-use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot, SnapshotMeta};
 use openraft::{AsyncRuntime, OptionalSend, RaftSnapshotBuilder};
 use std::io;
 use std::marker::PhantomData;
@@ -48,11 +48,15 @@ impl<R: AsyncRuntime> StateMachine<R> {
         let (reader, runtime) = (reader.clone(), PhantomData);
         Ok((Self { applied: id, voters, history, reader, sink, _alive, runtime }, dropped))
     }
+
+    fn purge_point(&self) -> PurgePoint {
+        PurgePoint { id: self.reader.purge_target(), voters: self.voters.clone() }
+    }
 }
 
 impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachine<R> {
     type SnapshotData = ();
-    type SnapshotBuilder = NoSnapshots;
+    type SnapshotBuilder = PurgePoint;
 
     async fn applied_state(&mut self) -> io::Result<(Option<EntryId>, StoredVoters)> {
         Ok((self.applied, self.voters.clone()))
@@ -87,9 +91,8 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachine<R> {
         Ok(())
     }
 
-    // openraft may ask for a builder at any time; this one never produces a snapshot.
-    async fn get_snapshot_builder(&mut self) -> NoSnapshots {
-        NoSnapshots
+    async fn get_snapshot_builder(&mut self) -> PurgePoint {
+        self.purge_point()
     }
 
     async fn install_snapshot(
@@ -101,17 +104,29 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachine<R> {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<Types<R>, ()>>> {
-        Ok(None)
+        let point = self.purge_point();
+        Ok(point.id.is_some().then(|| point.snapshot::<R>()))
     }
 }
 
-/// A snapshot builder that always fails.
-pub(crate) struct NoSnapshots;
+/// What Raft knows of the node's snapshot: only the entry up to which the log may be purged.
+pub(crate) struct PurgePoint {
+    id: Option<EntryId>,
+    /// Required by openraft, but never installed anywhere.
+    voters: StoredVoters,
+}
 
-impl<R: AsyncRuntime> RaftSnapshotBuilder<Types<R>> for NoSnapshots {
+impl PurgePoint {
+    fn snapshot<R: AsyncRuntime>(&self) -> SnapshotOf<Types<R>, ()> {
+        let meta = SnapshotMeta { last_log_id: self.id, last_membership: self.voters.clone() };
+        Snapshot { meta, snapshot: () }
+    }
+}
+
+impl<R: AsyncRuntime> RaftSnapshotBuilder<Types<R>> for PurgePoint {
     type SnapshotData = ();
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types<R>, ()>> {
-        Err(no_snapshots())
+        Ok(self.snapshot::<R>())
     }
 }

@@ -11,12 +11,14 @@
 //!   them independently: it executes one transaction at a time, verifies each signature with the
 //!   reference library and hashes with `sha2`.
 
-mod member;
+pub(crate) mod member;
+mod snapshot;
 
 use crate::parallel::read_ahead;
 use crate::persist::blocks::MemberLogs;
 use crate::persist::data::{self, DataError};
 use crate::persist::recovery::check_nothing_lost;
+use crate::persist::snapshot::SnapshotFiles;
 use kanjo_ledger::block::{genesis_block, is_empty, roots_of};
 use kanjo_ledger::ops::governance::membership::notice_of;
 use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare, verify_one};
@@ -85,6 +87,18 @@ pub struct Report {
     /// The hash of the last verified header. Compare it with one obtained earlier or from another
     /// source.
     pub header_hash: Option<Hash>,
+    /// The snapshot from which execution started, if the log lacks the oldest blocks. The blocks up
+    /// to its height were not executed, and are not counted.
+    pub snapshot: Option<SnapshotReport>,
+}
+
+/// A snapshot whose rows match a header that is certified from the genesis.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct SnapshotReport {
+    /// The height of that header.
+    pub height: u64,
+    /// Number of rows verified.
+    pub rows: u64,
 }
 
 /// The audit could not run.
@@ -149,6 +163,7 @@ fn audit(
         first_error: None,
         chain,
         header_hash: None,
+        snapshot: None,
     };
     let options = LogOptions { first_height: 0, ..LogOptions::default() };
     let log_dir = data::log_path(dir);
@@ -178,7 +193,9 @@ fn audit(
             }
             Err(error) => return Err(AuditError::Log(error)),
         };
-        logs.check_blocks(&mut auditor, &mut report, progress);
+        let (data, segment_bytes) = (dir.to_owned(), options.segment_bytes);
+        let files = SnapshotFiles { disk: disk.clone(), data, chain, segment_bytes };
+        logs.check_blocks((&files, &genesis), &mut auditor, &mut report, progress);
         logs.next_height()
     } else {
         check_blocks(&reader, &mut auditor, &mut report, progress);
@@ -264,19 +281,20 @@ fn check_blocks(
         compare("header hash in the log's sidecar", &stored, &vec![hash.0])?;
         Ok(transactions)
     };
-    check_all(total, &read, check, report, progress);
+    check_all(0..total, &read, check, report, progress);
 }
 
-/// Checks all heights below `total` in order, while other threads read ahead.
+/// Checks `heights` in order, while other threads read ahead.
 pub(crate) fn check_all<T: Send>(
-    total: u64,
+    heights: std::ops::Range<u64>,
     read: &(impl Fn(u64) -> Result<T, Finding> + Sync),
     mut check: impl FnMut(u64, &T) -> Result<u32, Finding>,
     report: &mut Report,
     progress: &mut dyn FnMut(Progress),
 ) {
     let read = |height| fast_path::disabled(|| read(height));
-    let checked = read_ahead(0..total, &read, |height, read| {
+    let total = heights.end.saturating_sub(heights.start);
+    let checked = read_ahead(heights, &read, |height, read| {
         let transactions = read.and_then(|read| check(height, &read));
         report.transactions += u64::from(transactions.map_err(|finding| (height, finding))?);
         report.blocks += 1;

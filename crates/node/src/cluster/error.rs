@@ -1,6 +1,7 @@
 //! Errors of a member's requests to its sentinel and of its peers' requests and messages.
 
 use crate::persist::blocks::HistoryError;
+use crate::persist::snapshot::SnapshotError;
 use kanjo_replica::failover::Objection;
 use kanjo_sentinel::client::SignerError;
 use kanjo_transport::bus::Topic;
@@ -55,6 +56,12 @@ pub(crate) enum RequestError {
     NonceLength,
     #[error("too many attestation requests; retry later")]
     RateLimited,
+    #[error("this node is fetching a snapshot; retry later")]
+    FetchingSnapshot,
+    #[error("this node has no snapshot of block {0}")]
+    NoSnapshot(u64),
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
     #[error(transparent)]
     Objection(#[from] Objection),
     #[error(transparent)]

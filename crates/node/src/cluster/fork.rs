@@ -136,7 +136,12 @@ impl ForkDetector {
         if epoch == 0 {
             return Some(self.genesis.clone());
         }
-        let (mut before, mut within) = (0, ours.height);
+        let base = self.store.snapshots.base();
+        let mut proofs = base.iter().flat_map(|base| &base.manifest.memberships);
+        if let Some(proof) = proofs.find(|proof| proof.membership.epoch == epoch) {
+            return Some(Arc::new(proof.membership.clone()));
+        }
+        let (mut before, mut within) = (base.as_ref().map_or(0, |it| it.height()), ours.height);
         while before + 1 < within {
             let middle = before.midpoint(within);
             if self.own(middle)?.certificate.epoch < epoch {

@@ -9,6 +9,7 @@ use crate::cluster::control::manager::ToManager;
 use crate::cluster::control::recovery;
 use crate::cluster::control::{attestation, watchdog};
 use crate::cluster::error::RequestError;
+use crate::cluster::snapshot;
 use crate::persist::store::BlockStore;
 use crate::query::reader::Reader;
 use bytes::Bytes;
@@ -137,7 +138,17 @@ impl Handler for Router {
             routes.cluster.record_raft_message(from);
         }
         match topic {
-            Topic::Append | Topic::Elect | Topic::Transfer | Topic::Snapshot => {
+            Topic::Append if routes.cluster.snapshot.pauses_replication() => {
+                respond(async { Err(RequestError::FetchingSnapshot) })
+            }
+            Topic::Snapshot => {
+                let store = routes.store.clone();
+                respond(routes.read(move || match store.upgrade() {
+                    Some(store) => snapshot::server::answer(&store, &body),
+                    None => Err(RequestError::Starting),
+                }))
+            }
+            Topic::Append | Topic::Elect | Topic::Transfer => {
                 Box::pin(routes.raft.handle(from, topic, body).map_err(Rejection::new))
             }
             Topic::Fetch => {

@@ -18,6 +18,7 @@ pub(crate) mod fork;
 pub(crate) mod handler;
 mod options;
 pub(crate) mod raft;
+pub(crate) mod snapshot;
 pub(crate) mod state;
 pub(crate) mod status;
 #[cfg(test)]

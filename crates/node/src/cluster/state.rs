@@ -6,6 +6,7 @@ use crate::cluster::control::manager::ToManager;
 use crate::cluster::control::recovery::RecoveryState;
 use crate::cluster::control::telemetry::Telemetry;
 use crate::cluster::error::LeaveError;
+use crate::cluster::snapshot::TransferState;
 use crate::persist::blocks::UnpersistedCertificates;
 use kanjo_consensus::raft::RaftNode;
 use kanjo_consensus::vote::{SignedVote, encode_votes};
@@ -147,6 +148,7 @@ pub(crate) struct ClusterState {
     local: OnceLock<LocalInfo>,
     pub telemetry: Telemetry,
     pub recovery: RecoveryState,
+    pub snapshot: TransferState,
     /// The evidence for this member's readiness.
     pub watchdog: Mutex<Watchdog>,
     /// Attestation results of the other members.
@@ -192,6 +194,7 @@ impl ClusterState {
             local: OnceLock::new(),
             telemetry: Telemetry::default(),
             recovery: RecoveryState::default(),
+            snapshot: TransferState::default(),
             watchdog: Mutex::default(),
             attestations: Attestations::default(),
             announcements: Announcements::default(),

@@ -149,7 +149,7 @@ fn member_status(reader: &Reader, cluster: &ClusterState) -> ClusterStatus {
             .filter(|_| !is_blocked)
             .map_or(RaftRole::Stopped, |raft| role(raft.role)),
         stopped,
-        recovery: cluster.recovery.view(&membership),
+        recovery: cluster.snapshot.view().or_else(|| cluster.recovery.view(&membership)),
         not_ready: None,
         clock: reader.clock_status(),
         term: raft.as_ref().map_or(0, |raft| raft.term),

@@ -186,6 +186,17 @@ pub(super) async fn wait_indexed(api: &Api) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Refuses to say that `what` does not exist if this member lacks the oldest blocks.
+pub(super) fn require_full_history(api: &Api, what: &str) -> Result<(), ApiError> {
+    let first = api.reader.store.snapshots.first_held();
+    let message = format!(
+        "No block from {first} on holds {what}. Earlier blocks are not held here; ask a node that \
+        has the full history."
+    );
+    let not_held = || ApiError::new(axum::http::StatusCode::GONE, "dropped", message);
+    (first == 0).then_some(()).ok_or_else(not_held)
+}
+
 pub(super) fn index_error(error: &IndexError) -> ApiError {
     let status = axum::http::StatusCode::INTERNAL_SERVER_ERROR;
     ApiError::new(status, "index_error", error.to_string())
@@ -329,12 +340,13 @@ pub(super) async fn history_page(
         Some(cursor) => parse_cursor(cursor)?,
         None => newest,
     };
-    if at > newest {
+    // A cursor into history that is not held names only the block.
+    if at > newest && (at.height > newest.height || at.position != u32::MAX) {
         return Err(unknown_cursor());
     }
     let scan = VersionScan { at, before: query.before, limit, blocks_max: PAGE_BLOCKS_MAX };
     blocking(move || {
-        let found = history::versions(&api.reader.store.log, table, key, scan);
+        let found = history::versions(&api.reader, table, key, scan);
         let (versions, next) = match found {
             Err(HistoryError::NoSuchVersion { .. }) if query.cursor.is_some() => {
                 return Err(unknown_cursor());
@@ -389,7 +401,7 @@ pub(super) async fn find_version(
     blocking(move || {
         let before = version.map(|version| version.saturating_add(1));
         let scan = VersionScan { at, before, limit: 1, blocks_max: VERSION_BLOCKS_MAX };
-        let (found, next) = history::versions(&api.reader.store.log, Table::WalletStates, key, scan)?;
+        let (found, next) = history::versions(&api.reader, Table::WalletStates, key, scan)?;
         let wanted = |view: &RecordView| {
             version.is_none_or(|version| view.record.version() == version)
         };
@@ -535,6 +547,9 @@ pub(super) async fn blocks(
     let page = blocking(move || {
         let end = (api.reader.tip().height + 1).min(query.before.unwrap_or(u64::MAX));
         let start = end.saturating_sub(limit as u64);
+        // A page ends where the held blocks do. The next one then says so.
+        let first_held = api.reader.store.snapshots.first_held();
+        let start = if first_held < end { start.max(first_held) } else { start };
         let mut blocks = Vec::with_capacity(limit);
         for height in (start..end).rev() {
             let at = api.reader.store.log.signed_header(height)?;

@@ -45,6 +45,9 @@ pub(super) async fn references(
     blocking(move || {
         let found = find_references(&api.reader.store.index, &query.reference, limit + 1, after);
         let found = found.map_err(|error| index_error(&error))?;
+        if found.is_empty() {
+            super::lookup::require_full_history(&api, "a further posting with this reference")?;
+        }
         let (mut blocks, mut page) = (api.reader.cursor(), Vec::new());
         let on_page = found.get(..limit).unwrap_or(&found);
         let mut last = None;
@@ -67,7 +70,9 @@ pub(super) async fn references(
             page.extend(all.into_iter().rev().filter(is_match).map(without_label));
             last = Some(at);
         }
-        let next = last.filter(|last| Some(*last) != found.last());
+        // Without the full history, the last page is the one that says so.
+        let is_complete = api.reader.store.snapshots.first_held() == 0;
+        let next = last.filter(|last| Some(*last) != found.last() || !is_complete);
         let next_cursor = next.map(|at| format!("{}.{}.{}", at.height, at.position, at.row));
         Ok(Json(JournalPage { entries: page, next_cursor }))
     })

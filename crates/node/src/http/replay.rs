@@ -63,7 +63,10 @@ pub(super) async fn resolve(api: &Api, raws: Vec<Bytes>, outcomes: &mut [SubmitO
             SubmitOutcome::Refused { refusal: Refusal::AlreadyUsed, .. } => {}
             SubmitOutcome::Refused { refusal: Refusal::Expired, .. } => {
                 let unknown = refused(Refusal::Overloaded, "index");
-                expired.insert(position, std::mem::replace(outcome, unknown));
+                let refusal = std::mem::replace(outcome, unknown);
+                if is_history_held(&api.reader, &raw) {
+                    expired.insert(position, refusal);
+                }
             }
             _ => continue,
         }
@@ -74,6 +77,17 @@ pub(super) async fn resolve(api: &Api, raws: Vec<Bytes>, outcomes: &mut [SubmitO
     }
     // The outcomes are true at every step, so after an error or a timeout they stand as they are.
     let _ = tokio::time::timeout(LOOKUP_TIME_MAX, look_up(api, resent, expired, outcomes)).await;
+}
+
+/// Returns whether this node holds every block in which a transaction may have been recorded.
+/// Otherwise `expired`, which tells the client that nothing was paid, could be false.
+fn is_history_held(reader: &Reader, raw: &[u8]) -> bool {
+    reader.store.snapshots.base().is_none_or(|base| {
+        let recordable_from_ms = decode_signed(raw).map_or(0, |(signed, _)| {
+            signed.body.valid_until_ms.saturating_sub(reader.genesis.rules.replay_window_ms)
+        });
+        recordable_from_ms > base.manifest.at.header.time_ms
+    })
 }
 
 async fn look_up(

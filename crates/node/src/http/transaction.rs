@@ -50,7 +50,11 @@ pub(super) async fn find_location(
     api: &Api,
     id: TransactionId,
 ) -> Result<Option<Location>, ApiError> {
-    Ok(locations(api, vec![id]).await?.pop().flatten())
+    let found = locations(api, vec![id]).await?.pop().flatten();
+    if found.is_none() {
+        super::lookup::require_full_history(api, "this transaction")?;
+    }
+    Ok(found)
 }
 
 pub(super) fn unknown_transaction() -> ApiError {
@@ -132,9 +136,9 @@ pub(super) struct OutcomesQuery {
 }
 
 /// Returns the outcomes of up to 100 transactions, given as comma-separated ids, in ledger order.
-/// Transactions that are not in a final block, or that the client may not know of, are omitted. Use
-/// it after a large request has timed out: it is much cheaper than single lookups, because
-/// transactions of one request share blocks.
+/// Transactions that are not in a final block that this node holds, or that the client may not know
+/// of, are omitted. Use it after a large request has timed out: it is much cheaper than single
+/// lookups, because transactions of one request share blocks.
 #[utoipa::path(get, path = "/v1/transactions", tag = "transactions", operation_id = "list_outcomes",
     params(("ids" = String, Query, pattern = "^[0-9a-fA-F]{64}(,[0-9a-fA-F]{64}){0,99}$", description = "Transaction ids.")),
     responses((status = 200, body = BatchSubmitResponse, description = "The outcomes.")))]

@@ -3,7 +3,7 @@
 use crate::clock::{Clock, NodeClock};
 use crate::cluster::ClusterState;
 use crate::cluster::catch_up::CatchUpDetector;
-use crate::config::Config;
+use crate::config::{Config, RetentionPolicy};
 use crate::health::HealthMonitor;
 use crate::http::{self, Api};
 use crate::metrics::{Metrics, Stage};
@@ -75,7 +75,7 @@ pub(super) struct NodeBuilder {
     pub pending_headers: PendingHeaders,
     pub threads: Threads,
     cluster: Option<Arc<ClusterState>>,
-    checkpoints: Arc<CheckpointStore>,
+    pub checkpoints: Arc<CheckpointStore>,
     bases: Arc<CheckpointBases>,
     retained_trees: Receiver<StateTree>,
     cleanup: StartupGuard,
@@ -247,7 +247,10 @@ impl NodeBuilder {
         };
         let work = move || checkpointer.run(&checkpoint_queue);
         self.threads.spawn(Group::Background, "checkpoints", work)?;
-        if let Some(policy) = self.config.archiving.clone() {
+        // A member's blocks are deleted by its compactor, which knows what a snapshot replaces.
+        let is_applicable =
+            |policy: &RetentionPolicy| policy.to.is_some() || self.cluster.is_none();
+        if let Some(policy) = self.config.archiving.clone().filter(is_applicable) {
             let archiver = Archiver {
                 policy,
                 log: log.preparer(),

@@ -19,6 +19,7 @@ use crate::cluster::state::{LocalInfo, peers, reachable};
 use crate::cluster::{ClusterState, LeaveError, MemberOptions};
 use crate::config::Config;
 use crate::node::builder::NodeBuilder;
+use crate::node::snapshots::SnapshotStartup;
 use crate::node::threads::{Group, Threads};
 use crate::node::{Carryover, RunningNode, StartError, bind};
 use crate::persist::blocks::UnpersistedCertificates;
@@ -86,7 +87,7 @@ pub(crate) fn start_member(
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     void: BTreeSet<(u64, Hash)>,
-    carryover: Carryover,
+    mut carryover: Carryover,
 ) -> Result<RunningNode, StartError> {
     let evidence = fork::evidence_path(&config.data);
     if evidence.exists() {
@@ -95,7 +96,8 @@ pub(crate) fn start_member(
     let signed = signer.status().map_err(StartError::Sentinel)?;
     let proposed_term = signed.highest_proposal.map_or(0, |(term, _)| term);
     let marks = SentinelMarks { voted: signed.highest_vote, proposed_term };
-    let listener = carryover.listener.map_or_else(|| bind(&config), Ok)?;
+    let listener = carryover.listener.take().map_or_else(|| bind(&config), Ok)?;
+    let snapshots = SnapshotStartup::open(&config, &disk, &mut carryover)?;
     let (unpersisted, vote_key) = (UnpersistedCertificates::default(), signer.vote_key());
     let is_witness = |genesis: &Genesis| {
         let provided = options.membership.clone();
@@ -108,6 +110,7 @@ pub(crate) fn start_member(
         unpersisted.clone(),
         is_witness,
         carryover.state,
+        snapshots.newest.as_ref(),
     )?;
     let gate = super::open_gate(&config, &listener)?;
     let watermark = WatermarkFile::open(&config.data).map_err(StartError::Watermark)?;
@@ -126,6 +129,7 @@ pub(crate) fn start_member(
     let next = Box::new(move |batch| to_finality.send(Event::Sealed(Box::new(batch))).is_ok());
     let mut builder =
         NodeBuilder::new(config, clock, opened, Some(cluster.clone()), certify_mode, next)?;
+    snapshots.start(&mut builder, &cluster, &log, transport.runtime.handle())?;
     let queues = builder.start_write_behind(&log)?;
     let write_behind =
         commit.start_certificate_writer(&mut builder, &cluster, certificates, queues)?;

@@ -4,6 +4,7 @@
 mod builder;
 mod member;
 mod running;
+mod snapshots;
 mod threads;
 
 pub(crate) use member::start_member;

@@ -42,10 +42,10 @@ pub enum ArchiveLedgerError {
     /// A block's timestamp could not be read.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// A cluster member must not delete blocks: Raft reads the first entries at every start, and
-    /// peers may request any entry.
+    /// A stopped cluster member must not delete blocks: only a running one builds the snapshot that
+    /// replaces them.
     #[error(
-        "a member of a cluster needs its whole log: move old blocks to an archive instead of dropping them"
+        "a member of a cluster deletes old blocks only while it runs, once a snapshot replaces them"
     )]
     MemberNeedsAll,
 }
@@ -83,7 +83,7 @@ pub fn archive(
 }
 
 /// Returns the height below which blocks are older than `before_ms` and not needed for recovery.
-fn archivable_below(
+pub(crate) fn archivable_below(
     blocks: &BlockReader,
     checkpoints: &CheckpointStore,
     indexed: Option<u64>,

@@ -63,6 +63,15 @@ pub(crate) struct BlockReader {
     chain: ChainId,
     log: LogReader,
     cluster: Option<ClusterLogs>,
+    prefix: Option<Arc<LogPrefix>>,
+}
+
+/// What a member that joined from a snapshot knows of the heights below its first certificate.
+pub(crate) struct LogPrefix {
+    /// The header hashes from height 0 on.
+    pub header_hashes: Vec<HeaderHash>,
+    /// The header and certificate of block 0.
+    pub genesis: SignedHeader,
 }
 
 /// The logs that a cluster member keeps in addition to the Raft log.
@@ -85,7 +94,12 @@ const ENTRY_WAIT: Duration = Duration::from_secs(2);
 
 impl BlockReader {
     pub(crate) fn new(chain: ChainId, log: LogReader, cluster: Option<ClusterLogs>) -> Self {
-        Self { chain, log, cluster }
+        Self { chain, log, cluster, prefix: None }
+    }
+
+    /// Returns a reader that also knows the heights below the first certificate.
+    pub(crate) fn with_prefix(self, prefix: LogPrefix) -> Self {
+        Self { prefix: Some(Arc::new(prefix)), ..self }
     }
 
     pub(crate) fn chain(&self) -> ChainId {
@@ -97,7 +111,7 @@ impl BlockReader {
         let Some(cluster) = &self.cluster else {
             return self.decode(height, &bytes(&self.log, height)?);
         };
-        let SignedHeader { header, certificate } = read_signed(cluster, height)?;
+        let SignedHeader { header, certificate } = self.signed_header(height)?;
         if height == 0 {
             let block = self.decode(0, &bytes(&cluster.genesis, 0)?)?;
             return Ok(Block { certificate, ..block });
@@ -118,8 +132,10 @@ impl BlockReader {
     /// Reads the encoding of a block with its certificate. Unlike [`Self::read`], it does not hash
     /// the block's records.
     pub(crate) fn read_encoded(&self, height: u64) -> Result<Vec<u8>, HistoryError> {
-        let Some(cluster) = &self.cluster else { return bytes(&self.log, height) };
-        let SignedHeader { header, certificate } = read_signed(cluster, height)?;
+        if self.cluster.is_none() {
+            return bytes(&self.log, height);
+        }
+        let SignedHeader { header, certificate } = self.signed_header(height)?;
         if height > 0 && header.transactions > 0 {
             // The Raft log holds the block as it was proposed, without votes.
             let (mut proposed_head, mut block) = (Vec::new(), Vec::new());
@@ -137,6 +153,9 @@ impl BlockReader {
 
     /// Reads only the header and certificate of a block.
     pub(crate) fn signed_header(&self, height: u64) -> Result<SignedHeader, HistoryError> {
+        if let Some(prefix) = self.prefix.as_ref().filter(|_| height == 0) {
+            return Ok(prefix.genesis.clone());
+        }
         if let Some(cluster) = &self.cluster {
             return read_signed(cluster, height);
         }
@@ -156,7 +175,11 @@ impl BlockReader {
             unpersisted.range(range.clone()).map(|(_, signed)| signed.header.hash().0).collect()
         };
         let on_disk = range.end.saturating_sub(unpersisted.len() as u64).max(range.start);
-        let mut hashes = cluster.certificates.header_hashes(range.start..on_disk)?;
+        let prefix = self.prefix.as_ref().map_or(&[][..], |prefix| &prefix.header_hashes);
+        let within = |height: u64| height.min(prefix.len() as u64) as usize;
+        let mut hashes =
+            prefix.get(within(range.start)..within(range.end)).unwrap_or_default().to_vec();
+        hashes.extend(cluster.certificates.header_hashes(range.start..on_disk)?);
         hashes.extend(unpersisted);
         Ok(hashes)
     }
@@ -228,6 +251,12 @@ impl MemberLogs {
         Ok(Self { blocks, _held: [certificates, genesis] })
     }
 
+    /// Returns the heights from which the blocks, and the certificates, are held.
+    pub(crate) fn first_heights(&self) -> (u64, u64) {
+        let [certificates, _] = &self._held;
+        (kanjo_consensus::log::first_held(&self.blocks.log), certificates.first_height())
+    }
+
     /// Returns the reader of certified blocks.
     pub(crate) fn blocks(&self) -> &BlockReader {
         &self.blocks
@@ -240,6 +269,9 @@ impl MemberLogs {
 }
 
 fn bytes(log: &LogReader, height: u64) -> Result<Vec<u8>, HistoryError> {
+    if height < log.first_height() {
+        return Err(ReadError::Dropped { height }.into());
+    }
     log.read(height)?.ok_or(HistoryError::Missing(height))
 }
 

@@ -284,6 +284,26 @@ pub(crate) fn index_items(
     row: u32,
     index_items: &mut Vec<IndexEntry>,
 ) {
+    version_items(record, false, position, row, index_items);
+}
+
+/// Appends the index entries of a row whose earlier versions this node has never indexed.
+pub(crate) fn first_seen_items(
+    record: &Record,
+    position: u32,
+    row: u32,
+    index_items: &mut Vec<IndexEntry>,
+) {
+    version_items(record, true, position, row, index_items);
+}
+
+fn version_items(
+    record: &Record,
+    is_first_seen: bool,
+    position: u32,
+    row: u32,
+    index_items: &mut Vec<IndexEntry>,
+) {
     let mut join = |group: Group<'_>, member| {
         index_items.push(IndexEntry::GroupMember { group: group.id(), member });
     };
@@ -308,7 +328,7 @@ pub(crate) fn index_items(
     let Some((table, key)) = record.table_and_key() else { return };
     // Holders, custodians and labellers can change; other subjects are fixed by the first version.
     let may_repeat = matches!(table, Table::Authorities | Table::Attributes | Table::Labels);
-    if record.version() > 1 && !may_repeat {
+    if record.version() > 1 && !may_repeat && !is_first_seen {
         return;
     }
     let mut subjects = record_subjects(record);

@@ -9,6 +9,8 @@ use crate::metrics::{CpuMeter, Metrics, Stage};
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys;
 use crate::persist::pacing::Pacing;
+use crate::persist::snapshot::SnapshotError;
+use crate::persist::snapshot::load::seed_index;
 use crate::persist::store::BlockStore;
 use crate::priority::lower_priority;
 use borsh::BorshDeserialize;
@@ -116,6 +118,8 @@ enum IndexingError {
     Read(#[from] HistoryError),
     #[error(transparent)]
     Write(#[from] IndexError),
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
 }
 
 /// The indexer thread.
@@ -166,6 +170,10 @@ impl Indexer {
     }
 
     fn index_all(&self, blocks: &Receiver<IndexJob>, cpu: &CpuMeter) -> Result<(), IndexingError> {
+        match seed_index(&self.store, self.is_witness, &|| self.health.stopping()) {
+            Err(SnapshotError::Stopping) => return Ok(()),
+            seeded => seeded?,
+        }
         let mut next = self.store.index.next_height().unwrap_or(0);
         loop {
             let (received, ready) =

@@ -1,6 +1,7 @@
 //! The data directory: block log, checkpoints, index, archive and crash recovery.
 //!
-//! The block log is the source of truth; everything else can be rebuilt from it.
+//! The block log is the source of truth; everything else can be rebuilt from it and, if it does not
+//! start at the genesis, from the snapshot that stands in for its first blocks.
 
 pub mod archive;
 pub(crate) mod blocks;
@@ -11,9 +12,11 @@ pub(crate) mod indexer;
 pub(crate) mod operator;
 pub(crate) mod pacing;
 pub(crate) mod recovery;
+pub(crate) mod snapshot;
 pub(crate) mod spill;
 pub(crate) mod store;
 pub(crate) mod watermark;
 pub(crate) mod witness;
 
 pub use blocks::HistoryError;
+pub use snapshot::{InvalidSnapshot, SnapshotError};

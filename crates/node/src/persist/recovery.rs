@@ -7,6 +7,7 @@ use crate::parallel::{map_unordered, read_ahead};
 use crate::persist::blocks::{BlockReader, ClusterLogs, HistoryError, UnpersistedCertificates};
 use crate::persist::checkpointer::CheckpointBases;
 use crate::persist::data::{self, DataError, Voter};
+use crate::persist::snapshot::{Snapshot, SnapshotError};
 use crate::persist::spill::SpillFile;
 use crate::persist::store::Tip;
 use crate::persist::witness::{self, WitnessState};
@@ -65,6 +66,9 @@ pub enum OpenLedgerError {
     /// The index could not be opened or rebuilt.
     #[error("index: {0}")]
     Index(#[from] IndexError),
+    /// A snapshot could not be installed or loaded.
+    #[error("snapshot: {0}")]
+    Snapshot(#[from] SnapshotError),
     /// The state recovered from the log does not match the last header.
     #[error(
         "the state root after block {height} is {found}, but its header has {expected}; \
@@ -216,6 +220,7 @@ pub(crate) fn open_member(
     unpersisted: UnpersistedCertificates,
     is_witness: impl FnOnce(&Genesis) -> bool,
     retained: Option<RetainedState>,
+    snapshot: Option<&Snapshot>,
 ) -> Result<(RecoveredLedger, MemberWriteLogs), OpenLedgerError> {
     let dir = &config.data;
     let genesis = data::load_genesis(dir)?;
@@ -244,9 +249,16 @@ pub(crate) fn open_member(
         unpersisted,
         genesis: genesis_log.reader(),
     };
-    let blocks = BlockReader::new(chain, log.reader(), Some(logs));
+    let mut blocks = BlockReader::new(chain, log.reader(), Some(logs));
+    let is_witness = is_witness(&genesis);
+    let first = (kanjo_consensus::log::first_held(&log.reader()), certificates.first_height());
+    if first != (0, 0) {
+        let base;
+        (base, blocks) = Snapshot::complete_log(snapshot, &genesis, blocks, first)?;
+        base.seed_checkpoints(&checkpoints, &genesis, first.0, is_witness)?;
+    }
     let write_logs = MemberWriteLogs { log, certificates };
-    if !is_witness(&genesis) {
+    if !is_witness {
         let recovered = match retained.and_then(|retained| roll_back_retained(retained, &blocks)) {
             Some(restored) => opened(genesis, restored, blocks, index, checkpoints),
             None => restored(genesis, blocks, index, checkpoints, spill.as_ref()),

@@ -6,6 +6,7 @@
 
 use crate::clock::NodeClock;
 use crate::persist::blocks::BlockReader;
+use crate::persist::snapshot::Snapshots;
 use kanjo_store::index::Index;
 use kanjo_types::{Hash, Header};
 use std::sync::Arc;
@@ -25,12 +26,13 @@ pub(crate) struct Tip {
 pub(crate) struct BlockStore {
     pub log: BlockReader,
     pub index: Arc<Index>,
+    pub snapshots: Snapshots,
     tip: watch::Sender<Tip>,
 }
 
 impl BlockStore {
     pub(crate) fn new(log: BlockReader, index: Arc<Index>, tip: Tip) -> Self {
-        Self { log, index, tip: watch::Sender::new(tip) }
+        Self { log, index, snapshots: Snapshots::default(), tip: watch::Sender::new(tip) }
     }
 
     pub(crate) fn tip(&self) -> Tip {

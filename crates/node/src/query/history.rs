@@ -1,8 +1,12 @@
 //! History reads: blocks from the log, record versions from blocks, and a row's earlier versions by
-//! following its back-pointers.
+//! following its back-pointers. Below the start of a member's log, only the versions in its
+//! snapshot are held.
 
 use crate::persist::blocks::{BlockReader, HistoryError};
+use crate::query::reader::Reader;
+use crate::query::rows::slot_of;
 use kanjo_api::RecordView;
+use kanjo_store::log::ReadError;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Block, Location, Row};
 use kanjo_types::{Hash, Table, TransactionId};
@@ -19,11 +23,17 @@ pub(crate) fn rows_at(block: &Block, position: u32) -> &[Row] {
 pub(crate) struct BlockCursor<'a> {
     log: &'a BlockReader,
     block: Option<Block>,
+    /// The source of versions whose blocks are not held.
+    snapshot: Option<&'a Reader>,
 }
 
 impl<'a> BlockCursor<'a> {
     pub(crate) fn new(log: &'a BlockReader) -> Self {
-        Self { log, block: None }
+        Self { log, block: None, snapshot: None }
+    }
+
+    pub(crate) fn with_snapshot(reader: &'a Reader) -> Self {
+        Self { snapshot: Some(reader), ..Self::new(&reader.store.log) }
     }
 
     pub(crate) fn block(&mut self, height: u64) -> Result<&Block, HistoryError> {
@@ -43,11 +53,44 @@ pub(crate) fn version_at(
     key: RowKey,
     at: Location,
 ) -> Result<(RecordView, Location), HistoryError> {
-    let block = cursor.block(at.height)?;
+    let snapshot = cursor.snapshot;
+    let block = match cursor.block(at.height) {
+        Err(dropped @ HistoryError::Read(ReadError::Dropped { .. })) => {
+            let view = snapshot.and_then(|reader| snapshot_version(reader, table, key, at));
+            // The previous version is not held either, so any other place in this block will do.
+            return Ok((view.ok_or(dropped)?, Location { position: u32::MAX, ..at }));
+        }
+        block => block?,
+    };
     let rows = rows_at(block, at.position).iter();
     let row = rows.clone().find(|row| row.record.table_and_key() == Some((table, key)));
     let row = row.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
     Ok((view(block, row, at), row.previous_at))
+}
+
+/// Returns the version of a row that was written at `at`, if the snapshot holds that one.
+fn snapshot_version(
+    reader: &Reader,
+    table: Table,
+    key: RowKey,
+    at: Location,
+) -> Option<RecordView> {
+    let base = reader.store.snapshots.base()?;
+    let slot = slot_of(&reader.ledger.read_recursive(), table, key)?;
+    let version = base.version(table, slot.partition, slot.slot);
+    let version = version.inspect_err(|error| tracing::error!(%error, "cannot read the snapshot"));
+    let version = version.ok()?.filter(|version| {
+        version.location() == at && version.record.table_and_key() == Some((table, key))
+    })?;
+    let by = version.transaction?;
+    Some(RecordView {
+        hash: version.record.hash(),
+        record: version.record,
+        height: at.height,
+        position: at.position,
+        time_ms: by.time_ms,
+        transaction_id: by.id,
+    })
 }
 
 /// Converts a row version to its API form.
@@ -79,18 +122,24 @@ pub(crate) struct VersionScan {
 /// Returns a row's versions, newest first, and the location at which to resume unless the first
 /// version was reached.
 pub(crate) fn versions(
-    log: &BlockReader,
+    reader: &Reader,
     table: Table,
     key: RowKey,
     scan: VersionScan,
 ) -> Result<(Vec<RecordView>, Option<Location>), HistoryError> {
     let mut found = Vec::new();
     let mut expected: Option<Hash> = None;
-    let mut cursor = BlockCursor::new(log);
+    let mut cursor = reader.cursor();
     let mut at = scan.at;
     let mut blocks = 1;
     loop {
-        let (view, previous_at) = version_at(&mut cursor, table, key, at)?;
+        let (view, previous_at) = match version_at(&mut cursor, table, key, at) {
+            // Return what is held. The next page then says that the rest is not.
+            Err(HistoryError::Read(ReadError::Dropped { .. })) if !found.is_empty() => {
+                return Ok((found, Some(at)));
+            }
+            version => version?,
+        };
         if expected.is_some_and(|expected| expected != view.hash) {
             return Err(HistoryError::NoSuchVersion { height: at.height });
         }

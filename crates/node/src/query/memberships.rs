@@ -3,7 +3,7 @@
 //! them.
 //!
 //! A membership is proven against the block that created it, so its proof can be built from the log
-//! at any later time.
+//! at any later time. A snapshot holds the proofs of the blocks that it replaces.
 
 use crate::persist::blocks::HistoryError;
 use crate::persist::store::BlockStore;
@@ -27,6 +27,10 @@ impl MembershipProofCache {
     ) -> Result<Vec<MembershipProof>, HistoryError> {
         let tip = store.tip().height;
         let mut cached = self.0.lock();
+        if let Some(base) = store.snapshots.base() {
+            let known = cached.len();
+            cached.extend(base.manifest.memberships.iter().skip(known).cloned());
+        }
         for epoch in cached.len() as u64 + 1..=up_to {
             let height = {
                 let ledger = ledger.read();

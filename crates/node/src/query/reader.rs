@@ -51,7 +51,7 @@ impl Reader {
     }
 
     pub(crate) fn cursor(&self) -> BlockCursor<'_> {
-        BlockCursor::new(&self.store.log)
+        BlockCursor::with_snapshot(self)
     }
 
     /// Returns the proofs of the final memberships from epoch 1 to `up_to`.

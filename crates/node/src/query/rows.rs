@@ -2,7 +2,7 @@
 
 use kanjo_auth::policy::Rows;
 use kanjo_ledger::Ledger;
-use kanjo_ledger::state::table::Row as _;
+use kanjo_ledger::state::table::{Row as _, Slot};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
 use kanjo_types::{ClientId, Hash, Record, RelationId, TokenId, UserId, WalletId};
@@ -72,6 +72,18 @@ pub(crate) fn newest_location(ledger: &Ledger, table: Table, key: RowKey) -> Opt
     }?;
     // The key may have extra bytes after the id.
     (found == key).then_some(at)
+}
+
+/// Returns the slot of a row, which all its versions share.
+pub(crate) fn slot_of(ledger: &Ledger, table: Table, key: RowKey) -> Option<Slot> {
+    let (id, token) = split_key(key);
+    match table {
+        Table::Users => ledger.users().find(&UserId(id)),
+        Table::Wallets => ledger.wallets().find(&WalletId(id)),
+        Table::Tokens => ledger.tokens().find(&token_of(key)),
+        Table::WalletStates => ledger.states().find(&(WalletId(id), token)),
+        _ => ledger.auxiliary(table).find(&key),
+    }
 }
 
 /// Returns a table's name as used in URL paths and records.

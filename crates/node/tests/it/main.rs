@@ -18,6 +18,7 @@ mod cluster_faults;
 mod cluster_quarantine;
 mod cluster_quorum;
 mod cluster_readiness;
+mod cluster_snapshots;
 mod common;
 mod conventions;
 mod events;

@@ -14,6 +14,7 @@ mod cluster;
 mod cluster_report;
 mod energy;
 pub mod growth;
+mod join;
 pub mod members;
 pub mod metrics;
 mod netting;
@@ -61,6 +62,12 @@ pub enum BenchCommand {
         continues until it holds the requested numbers of payments. The node is restarted\n\
         after each measurement.")]
     Growth(growth::GrowthArgs),
+    /// Measure how long a wiped member takes to join, as history grows and the accounts do not.
+    #[command(after_help = "Example:\n  kanjo bench join\n  \
+        kanjo bench join --accounts 1000 --payments 100000,1000000 --json\n\n\
+        Starts three members. For each number of payments, it wipes a follower, pays, waits until\n\
+        the payments have left the idempotency window, and times the follower's return.")]
+    Join(join::JoinArgs),
     /// Compare decentralised netting (ring, masked ring, hidden round) with a central solver.
     #[command(after_help = "Example:\n  kanjo bench netting\n  \
         kanjo bench netting --banks 32 --obligations 40000 --dropouts 3 --json\n\n\
@@ -148,6 +155,7 @@ pub fn run(ctx: &Context, command: &BenchCommand) -> CliResult {
         BenchCommand::Emoney(args) => emoney(ctx, args),
         BenchCommand::Apps(args) => apps::run(ctx, args),
         BenchCommand::Growth(args) => growth::run(ctx, args),
+        BenchCommand::Join(args) => join::run(ctx, args),
         BenchCommand::Netting(args) => netting::run(ctx, args),
         BenchCommand::Sql(args) => sql::run(ctx, args),
         BenchCommand::Zones(args) => zones::run(ctx, args),

@@ -54,7 +54,7 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
     match &report.first_error {
         None if report.ok => {
             if !ctx.json {
-                say!("{} {}", green("✓"), bold("Verified from genesis: no errors."));
+                show_scope(&report);
                 say!("  {}", dim(&counts));
                 say!("  chain   {}", report.chain);
                 if let Some(header) = report.header_hash {
@@ -75,6 +75,23 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
             Err(verification_error(finding.as_ref(), ctx.json))
         }
     }
+}
+
+/// Prints what a successful audit covered.
+fn show_scope(report: &Report) {
+    let Some(snapshot) = report.snapshot else {
+        say!("{} {}", green("✓"), bold("Verified from genesis: no errors."));
+        return;
+    };
+    let (height, rows) = (grouped(snapshot.height), grouped(snapshot.rows));
+    let title = format!("Verified from the snapshot of block {height}: no errors.");
+    say!("{} {}", green("✓"), bold(&title));
+    say!("  Its {rows} rows match a header that is certified from the genesis.");
+    say!("  The blocks after it were executed again.");
+    say!(
+        "  Not checked: blocks 1 to {height}, and whether later blocks repeat their transactions."
+    );
+    say!("  To check those, verify a node that has the full history.");
 }
 
 /// Returns the error for a failed verification. With `silent` (JSON output) the report has already
@@ -113,6 +130,7 @@ fn report_json(report: &Report) -> Value {
         "first_error": first_error,
         "chain": report.chain,
         "header_hash": report.header_hash,
+        "snapshot": report.snapshot,
     })
 }
 

@@ -6,9 +6,10 @@ use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, green, grouped, parse_duration};
 use crate::say;
 use clap::Args;
-use kanjo_node::RetentionPolicy;
 use kanjo_node::persist::archive::ArchiveLedgerError;
+use kanjo_node::{RetentionPolicy, SnapshotPolicy};
 use serde_json::json;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -39,19 +40,38 @@ pub struct ArchiveArgs {
 /// Block retention options of a running node.
 #[derive(Debug, Args)]
 pub struct RetentionArgs {
-    /// How long to keep blocks in the data directory before archiving them, such as 90d.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "archive")]
+    /// How long to keep blocks in the data directory before archiving or pruning them, such as 90d.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "old_blocks")]
     keep: Option<Duration>,
     /// Archive directory for older blocks.
-    #[arg(long, value_name = "DIR", requires = "keep")]
+    #[arg(long, value_name = "DIR", requires = "keep", group = "old_blocks")]
     archive: Option<PathBuf>,
+    /// Delete older blocks; on a cluster member, only those that a snapshot replaces.
+    #[arg(long, requires = "keep", group = "old_blocks")]
+    prune: bool,
+    /// Minimum number of transactions between a cluster member's snapshots.
+    #[arg(long, value_name = "N",
+        default_value_t = SnapshotPolicy::default().interval_transactions)]
+    snapshot_interval: NonZeroU64,
+    /// As a new member, execute all blocks instead of starting from a snapshot.
+    #[arg(long, conflicts_with = "prune")]
+    full_history: bool,
 }
 
 impl RetentionArgs {
     /// Returns the node's archiving settings, or `None` if archiving is off.
     pub fn archiving(&self) -> CliResult<Option<RetentionPolicy>> {
-        let (Some(keep), Some(to)) = (self.keep, &self.archive) else { return Ok(None) };
-        Ok(Some(RetentionPolicy { older_than_ms: millis(keep), to: Some(absolute_path(to)?) }))
+        let Some(keep) = self.keep.filter(|_| self.prune || self.archive.is_some()) else {
+            return Ok(None);
+        };
+        let to = self.archive.as_deref().map(absolute_path).transpose()?;
+        Ok(Some(RetentionPolicy { older_than_ms: millis(keep), to }))
+    }
+
+    /// Returns a cluster member's snapshot settings.
+    pub fn snapshots(&self) -> SnapshotPolicy {
+        let (interval_transactions, full_history) = (self.snapshot_interval, self.full_history);
+        SnapshotPolicy { interval_transactions, full_history }
     }
 }
 
@@ -70,7 +90,9 @@ pub fn archive(ctx: &Context, args: &ArchiveArgs) -> CliResult {
                 ArchiveLedgerError::Log(_) => {
                     "stop the node first, or let it archive automatically: kanjo node --keep"
                 }
-                ArchiveLedgerError::MemberNeedsAll => "use --to DIR",
+                ArchiveLedgerError::MemberNeedsAll => {
+                    "use --to DIR, or run the member with --keep DURATION --prune"
+                }
                 _ => "no blocks were lost; fix the cause and run the command again",
             };
             CliError::new("archive", error).hint(next)

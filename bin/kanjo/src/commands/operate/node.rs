@@ -220,6 +220,7 @@ impl NodeArgs {
         config.sponsor = self.sign_up.sponsor(ctx)?;
         config.limits = self.limits.limits()?;
         config.archiving = self.keep.archiving()?;
+        config.snapshots = self.keep.snapshots();
         self.apply_overrides(&mut config);
         Ok(config)
     }

@@ -14,12 +14,15 @@
 //! - Entries queued for writing total at most [`UNFLUSHED_BYTES_MAX`]; beyond that, appends block.
 
 mod cache;
+mod purge;
 #[cfg(test)]
 mod tests;
 mod voters;
 mod writer;
 
+pub use purge::first_held;
 pub(crate) use voters::VoterHistory;
+pub use voters::reset_voters;
 pub use writer::WriteMode;
 
 use crate::entry::{ENTRY_BYTES_MAX, Entry};
@@ -58,7 +61,8 @@ const _: () =
 
 /// Raft's persistent storage.
 pub struct LogParts {
-    /// The entries, starting at height 0. Its readers see all durable entries, committed or not.
+    /// The entries, from height 0 or from a snapshot's height. Its readers see all durable entries,
+    /// committed or not.
     pub log: BlockLog,
     /// The directory of `leader.slot` (the election vote) and `voters.slot` (recent membership
     /// changes).
@@ -85,6 +89,10 @@ struct State {
     committed: Option<EntryId>,
     /// The index after the last entry that the node has applied.
     applied_to: u64,
+    /// The entry up to which the node has asked to purge. A snapshot of the node covers it.
+    purge_target: Option<EntryId>,
+    /// The entry up to which Raft no longer reads the log.
+    purged: Option<EntryId>,
 }
 
 /// A cheaply cloneable reader of the log, including entries that are not yet durable.
@@ -286,12 +294,15 @@ impl<R: AsyncRuntime> Log<R> {
             vote: stored.transpose()?,
             committed: None,
             applied_to: 0,
+            purge_target: None,
+            purged: None,
         };
         let is_disk_full = AtomicBool::new(false);
         let shared = Arc::new(Shared { disk, state: Mutex::new(state), is_disk_full, write_mode });
         let mut backend = Backend { log, vote, shared: shared.clone() };
         let reader = LogReader { shared };
-        if let Some(genesis) = genesis {
+        let is_purged = reader.restore_purged()?;
+        if let Some(genesis) = genesis.filter(|_| !is_purged) {
             ensure_genesis(&mut backend, &reader, genesis)?;
         }
         let end = reader.next_index();
@@ -355,8 +366,8 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
     type LogReader = LogReader;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types<R>>> {
-        let last_log_id = self.reader.shared.state.lock().last;
-        Ok(LogState { last_purged_log_id: None, last_log_id })
+        let state = self.reader.shared.state.lock();
+        Ok(LogState { last_purged_log_id: state.purged, last_log_id: state.last })
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
@@ -426,7 +437,13 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
         self.writer.truncate(last.map(|id| id.index)).await
     }
 
+    // The node deletes the segments, once it sees that Raft has let go of them.
     async fn purge(&mut self, id: EntryId) -> io::Result<()> {
-        Err(io::Error::other(format!("cannot purge entries up to {id}: the log is never purged")))
+        let mut state = self.reader.shared.state.lock();
+        if Some(id) > state.purge_target {
+            return Err(io::Error::other(format!("no snapshot covers the entries up to {id}")));
+        }
+        state.purged = Some(id);
+        Ok(())
     }
 }

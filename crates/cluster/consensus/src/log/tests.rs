@@ -1,7 +1,7 @@
 //! Runs openraft's storage conformance suite against this log, both simulated and with a writer
 //! thread.
 //!
-//! The cases for purging and snapshots are omitted, because this log deliberately supports neither:
+//! The cases for purging and snapshots are omitted, because only the node may start either:
 //! `purge_*`, `append_to_log`, `try_get_log_entry`, `snapshot_meta`, `transfer_snapshot`, and those
 //! that purge during setup or put the state machine ahead of the log. The suite starts its logs at
 //! arbitrary indexes, so the log is recreated at the first append.

@@ -6,13 +6,15 @@
 //! ```
 
 use super::LogReader;
-use crate::entry::{Content, decode_voters, encode_voters};
+use crate::entry::{Content, Entry, decode_voters, encode_voters};
 use crate::types::{StoredVoters, entry_id};
 use kanjo_store::cursor::{Cursor, DecodeError};
+use kanjo_store::disk::Disk;
 use kanjo_store::slots::{PAYLOAD_BYTES_MAX, SlotFile};
 use kanjo_types::invariant::narrow;
 use parking_lot::Mutex;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 /// Maximum number of changes retained.
@@ -75,6 +77,20 @@ impl VoterHistory {
         }
         Ok(StoredVoters::default())
     }
+}
+
+/// Replaces the history in Raft's directory `dir` by the change in `entry`, for a log that begins
+/// with a snapshot. Raft must be stopped.
+///
+/// # Errors
+/// Fails on an I/O error, or if `entry` holds no configuration.
+pub fn reset_voters(disk: Arc<dyn Disk>, dir: &Path, entry: &Entry) -> io::Result<()> {
+    let Content::Voters(voters) = entry.content() else {
+        return Err(io::Error::other(format!("{entry} is not a change of voters")));
+    };
+    let (mut slot, _) = SlotFile::open(disk, &dir.join("voters.slot")).map_err(io::Error::other)?;
+    let change = StoredVoters::new(Some(entry.id()), voters.clone());
+    slot.write(&encode(&[change])).map_err(io::Error::other)
 }
 
 fn index(voters: &StoredVoters) -> u64 {

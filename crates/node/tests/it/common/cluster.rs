@@ -169,8 +169,27 @@ fn open_signer(dir: &Path, vote_seed: [u8; 32], genesis: &Genesis, n: usize) -> 
     LocalSigner::open(parts, genesis.chain_id(), &certificate, Hash([3; 32])).expect("a signer")
 }
 
+/// The system's clocks, ahead by a number of milliseconds.
+#[derive(Default)]
+pub struct ShiftedClock(pub AtomicU64);
+
+impl Clock for ShiftedClock {
+    fn read(&self) -> Reading {
+        let (now, shift_ms) = (SystemClock.read(), self.0.load(Ordering::Relaxed));
+        Reading { wall_ms: now.wall_ms + shift_ms, monotonic_ms: now.monotonic_ms + shift_ms }
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        SystemClock.boot_id()
+    }
+}
+
 /// A cluster under test.
 pub struct Cluster {
+    /// The clock of all members.
+    pub clock: Arc<ShiftedClock>,
+    /// Changes the configuration of each member that starts.
+    pub configure: fn(&mut Config),
     pub temp_dir: tempfile::TempDir,
     pub genesis: Genesis,
     pub members: Vec<Member>,
@@ -245,6 +264,8 @@ impl Cluster {
             wallets: (0..accounts).filter_map(|n| genesis.wallet_id(&name(n), 0)).collect(),
             temp_dir,
             sponsor: None,
+            clock: Arc::default(),
+            configure: |_| {},
             genesis,
             members,
             options: MemberOptions { eject_after: Duration::from_secs(2), ..Default::default() },
@@ -278,12 +299,13 @@ impl Cluster {
         config.checkpoint_interval_s = 1;
         config.verify_threads = 1;
         config.sponsor = self.sponsor.clone();
+        (self.configure)(&mut config);
         let disk =
             SmallDisk { segment_delay: member.segment_delay, is_full: member.is_full.clone() };
         let environment = Environment {
             signer: Box::new(signer),
             disk: Arc::new(disk),
-            clock: Arc::new(SystemClock),
+            clock: self.clock.clone(),
             contact: None,
         };
         let supervisor = Supervisor::new(config, self.options.clone(), environment);
@@ -342,8 +364,16 @@ impl Cluster {
         self.client(n).cluster().is_ok_and(|status| status.leader == Some(status.member))
     }
 
+    pub fn now_ms(&self) -> u64 {
+        self.clock.read().wall_ms
+    }
+
+    pub fn draft(&self, author: usize) -> TransactionBuilder {
+        TransactionBuilder::new(self.genesis.chain_id(), self.users[author]).at(self.now_ms())
+    }
+
     pub fn transaction(&self, from: usize, to: usize, amount: u128) -> SignedTransaction {
-        let draft = TransactionBuilder::new(self.genesis.chain_id(), self.users[from]);
+        let draft = self.draft(from);
         let operation = transfer(self.wallets[from], self.wallets[to], amount);
         draft.operations(vec![operation]).sign(&key(from as u64)).expect("a transaction")
     }

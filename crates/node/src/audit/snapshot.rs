@@ -1,0 +1,43 @@
+//! Offline audit of the snapshot that stands in for a member's oldest blocks.
+
+use crate::audit::{Auditor, Progress, SnapshotReport};
+use crate::persist::snapshot::{InvalidSnapshot, Snapshot, SnapshotError};
+use kanjo_ledger::block::build_trees;
+use kanjo_ledger::{Ledger, PartitionSnapshot};
+use kanjo_types::record::PARTITIONS;
+use kanjo_types::{Genesis, Hash, codec};
+
+impl Auditor {
+    /// Verifies every chunk of `snapshot` from the genesis, and continues from its state.
+    pub(super) fn start_from(
+        &mut self,
+        snapshot: &Snapshot,
+        genesis: &Genesis,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<SnapshotReport, SnapshotError> {
+        let (manifest, total) = (&snapshot.manifest, snapshot.manifest.chunks());
+        let (light_client, mut chunks) = manifest.verify(genesis)?;
+        for done in 0..total {
+            chunks.verify(done, &snapshot.chunk(done)?)?;
+            let phase = "snapshot";
+            progress(Progress { blocks_done: done, blocks_total: total, transactions: 0, phase });
+        }
+        let mut ledger = Ledger::new(genesis);
+        for partition in (0u16..).take(PARTITIONS) {
+            let rows =
+                codec::from_bytes::<PartitionSnapshot>(&snapshot.encode_partition(partition)?);
+            ledger.load(partition, rows.map_err(InvalidSnapshot::from)?);
+        }
+        let (header, trees) = (&manifest.at.header, build_trees(&ledger));
+        if trees.root() != header.state_root {
+            return Err(InvalidSnapshot::Manifest("its rows give another state root").into());
+        }
+        let earlier = snapshot.header_hashes()?.into_iter().map(Hash);
+        self.headers = earlier.chain([header.hash()]).collect();
+        self.history = self.headers.iter().copied().collect();
+        self.last = Some((header.hash(), header.clone()));
+        (self.light_client, self.genesis_block) = (light_client, None);
+        (self.ledger, self.trees) = (ledger, trees);
+        Ok(SnapshotReport { height: header.height, rows: manifest.rows() })
+    }
+}

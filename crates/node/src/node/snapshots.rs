@@ -1,0 +1,87 @@
+//! Startup of a member's snapshots: installs a fetched one, opens the newest, and starts the
+//! threads that fetch and build them.
+
+use crate::cluster::ClusterState;
+use crate::cluster::snapshot::client::{SnapshotClient, prefers_snapshot};
+use crate::cluster::snapshot::compactor::Compactor;
+use crate::config::Config;
+use crate::node::builder::NodeBuilder;
+use crate::node::threads::Group;
+use crate::node::{Carryover, StartError};
+use crate::persist::data;
+use crate::persist::recovery::OpenLedgerError;
+use crate::persist::snapshot::{Snapshot, SnapshotFiles};
+use kanjo_consensus::log::first_held;
+use kanjo_store::disk::Disk;
+use kanjo_store::log::{BlockLog, LogReader, Preparer};
+use std::sync::Arc;
+use tokio::runtime::Handle;
+
+/// A starting member's snapshots.
+pub(super) struct SnapshotStartup {
+    files: SnapshotFiles,
+    pub newest: Option<Snapshot>,
+}
+
+impl SnapshotStartup {
+    /// Installs a complete transfer, which makes the state in `carryover` obsolete, and opens the
+    /// newest snapshot.
+    pub(super) fn open(
+        config: &Config,
+        disk: &Arc<dyn Disk>,
+        carryover: &mut Carryover,
+    ) -> Result<Self, OpenLedgerError> {
+        let chain = data::load_genesis(&config.data)?.chain_id();
+        let files = SnapshotFiles::new(config, disk.clone(), chain);
+        if files.has_complete_transfer() {
+            carryover.state = None;
+            files.install()?;
+        }
+        // Recovery refuses to start if the log needs it.
+        let newest = files.newest().unwrap_or_else(|error| {
+            tracing::warn!(%error, "the newest snapshot cannot be opened");
+            None
+        });
+        Ok(Self { files, newest })
+    }
+
+    /// Makes the snapshot available to readers, and starts the threads.
+    pub(super) fn start(
+        self,
+        builder: &mut NodeBuilder,
+        cluster: &Arc<ClusterState>,
+        log: &BlockLog,
+        runtime: &Handle,
+    ) -> Result<(), StartError> {
+        let Self { files, newest } = self;
+        let (config, reader) = (&builder.config, &builder.reader);
+        let log: (LogReader, Preparer) = (log.reader(), log.preparer());
+        let height = newest.map(|newest| reader.store.snapshots.push(newest));
+        reader.store.snapshots.raise_first_held(first_held(&log.0));
+        files.retain(|kept| Some(kept) == height).map_err(OpenLedgerError::from)?;
+        let pruning = config.archiving.as_ref().filter(|policy| policy.to.is_none());
+        let client = SnapshotClient {
+            reader: reader.clone(),
+            cluster: cluster.clone(),
+            health: builder.health.clone(),
+            files: files.clone(),
+            runtime: runtime.clone(),
+            prefers_snapshot: prefers_snapshot(config, &files, reader.tip().height),
+            prunes: pruning.is_some(),
+        };
+        cluster.snapshot.pause_replication(client.prefers_snapshot);
+        let compactor = Compactor {
+            reader: reader.clone(),
+            cluster: cluster.clone(),
+            health: builder.health.clone(),
+            files,
+            checkpoints: builder.checkpoints.clone(),
+            log,
+            runtime: runtime.clone(),
+            interval_transactions: config.snapshots.interval_transactions.get(),
+            prune_after_ms: pruning.map(|policy| policy.older_than_ms),
+        };
+        builder.threads.spawn(Group::Background, "snapshot", move || client.run())?;
+        builder.threads.spawn(Group::Background, "compactor", move || compactor.run())
+    }
+}

@@ -1,0 +1,339 @@
+//! Snapshots: the certified state at one height, which replaces the blocks below it.
+//!
+//! ```text
+//!   0                        S                           tip
+//!   ├─ folded into snapshot ─┼─ tail: at least a window ─┤
+//! DIR/snapshots/S/manifest   what the chunks must hash to, with the header that certifies it
+//! DIR/snapshots/S/chunks/    the chunks, stored as the blocks of a block log
+//! ```
+//! The state root covers the rows, and the timers, indexes and totals follow from those. It does
+//! not cover the remembered transaction ids and idempotency keys. A snapshot therefore holds none,
+//! and is only ever used with a tail so long that all of them have expired: crash recovery then
+//! fills both windows from the tail's certified blocks.
+//!
+//! # Invariants
+//! - The durable certified tip is more than [`window_ms`] younger than every snapshot.
+//! - The log holds every block from the newest snapshot's height on, including that one.
+//! - A snapshot's directory is complete once it has its name, and never changes.
+
+pub(crate) mod build;
+pub(crate) mod format;
+pub(crate) mod load;
+pub(crate) mod staging;
+
+pub use format::InvalidSnapshot;
+
+use crate::config::Config;
+use crate::persist::blocks::{BlockReader, HistoryError, LogPrefix};
+use format::{ChunkRange, Manifest, StateChunk, Version};
+use kanjo_store::checkpoint::CheckpointError;
+use kanjo_store::disk::{Disk, create_dir_durably};
+use kanjo_store::index::IndexError;
+use kanjo_store::log::{AppendError, BlockLog, LogOptions, LogReader, OpenError, ReadError};
+use kanjo_store::{BlockRef, HeaderHash};
+use kanjo_types::{ChainId, Genesis, Table, codec};
+use parking_lot::RwLock;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::{fs, io};
+
+/// Maximum size of a segment of chunks. Opening a snapshot reads the last one.
+const SEGMENT_BYTES_MAX: u64 = 8 << 20;
+/// Snapshots kept by a running node. The older one lets a transfer finish.
+const KEPT_MAX: usize = 2;
+
+/// A snapshot could not be built, read or installed.
+#[derive(Debug, thiserror::Error)]
+pub enum SnapshotError {
+    /// A file could not be read or written.
+    #[error("{path}: {source}")]
+    Io {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// Its content is wrong.
+    #[error(transparent)]
+    Invalid(#[from] InvalidSnapshot),
+    /// The log does not start at the genesis, and no snapshot replaces the missing blocks.
+    #[error(
+        "the log starts at block {0}, but no snapshot covers the blocks below it. Move 'log', \
+        'certificates', 'snapshots', 'checkpoints', 'index' and 'engine' out of the data \
+        directory; the member then recovers from the others"
+    )]
+    Missing(u64),
+    /// One of its logs could not be opened.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// One of its logs could not be written.
+    #[error(transparent)]
+    Append(#[from] AppendError),
+    /// A chunk could not be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// A block could not be read.
+    #[error(transparent)]
+    History(#[from] HistoryError),
+    /// Its rows could not be written to a checkpoint.
+    #[error(transparent)]
+    Checkpoint(#[from] CheckpointError),
+    /// Its rows could not be indexed.
+    #[error(transparent)]
+    Index(#[from] IndexError),
+    /// The node is stopping.
+    #[error("the node is stopping")]
+    Stopping,
+}
+
+pub(crate) fn io_error(path: &Path) -> impl FnOnce(io::Error) -> SnapshotError + '_ {
+    move |source| SnapshotError::Io { path: path.to_owned(), source }
+}
+
+/// Returns for how long after a transaction its id or its idempotency key can matter, in
+/// milliseconds.
+pub(crate) fn window_ms(genesis: &Genesis) -> u64 {
+    genesis.rules.replay_window_ms + genesis.rules.idempotency_window_ms
+}
+
+/// The place of a member's snapshots.
+#[derive(Clone)]
+pub(crate) struct SnapshotFiles {
+    pub disk: Arc<dyn Disk>,
+    /// The data directory.
+    pub data: PathBuf,
+    pub chain: ChainId,
+    /// The segment size of the member's logs.
+    pub segment_bytes: u64,
+}
+
+impl SnapshotFiles {
+    pub(crate) fn new(config: &Config, disk: Arc<dyn Disk>, chain: ChainId) -> Self {
+        Self { disk, data: config.data.clone(), chain, segment_bytes: config.segment_bytes }
+    }
+
+    fn root(&self) -> PathBuf {
+        self.data.join("snapshots")
+    }
+
+    fn path(&self, height: u64) -> PathBuf {
+        self.root().join(format!("{height:020}"))
+    }
+
+    /// Returns the heights of the complete snapshots, in ascending order.
+    fn heights(&self) -> Result<Vec<u64>, SnapshotError> {
+        let root = self.root();
+        if !root.exists() {
+            return Ok(Vec::new());
+        }
+        let entries = fs::read_dir(&root).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+        let height = |entry: &fs::DirEntry| entry.file_name().to_str()?.parse().ok();
+        let mut heights: Vec<u64> =
+            entries.map_err(io_error(&root))?.iter().filter_map(height).collect();
+        heights.sort_unstable();
+        Ok(heights)
+    }
+
+    /// Opens the newest snapshot, if there is one.
+    pub(crate) fn newest(&self) -> Result<Option<Snapshot>, SnapshotError> {
+        self.heights()?.last().map(|height| self.open(*height)).transpose()
+    }
+
+    fn open(&self, height: u64) -> Result<Snapshot, SnapshotError> {
+        let dir = self.path(height);
+        let (manifest, chunks) = (read_manifest(&dir)?, self.open_chunks(&dir)?.reader());
+        Ok(Snapshot { manifest, chunks })
+    }
+
+    /// Deletes all snapshots but those whose height passes `is_kept`.
+    pub(crate) fn retain(&self, is_kept: impl Fn(u64) -> bool) -> Result<(), SnapshotError> {
+        let old = self.heights()?.into_iter().filter(|height| !is_kept(*height));
+        old.map(|old| self.path(old)).try_for_each(|path| remove_dir(&path))
+    }
+
+    fn open_log(&self, dir: &Path, options: LogOptions) -> Result<BlockLog, SnapshotError> {
+        Ok(BlockLog::open(self.disk.clone(), dir, self.chain.0.0, options)?.0)
+    }
+
+    fn open_chunks(&self, dir: &Path) -> Result<BlockLog, SnapshotError> {
+        let segment_bytes = self.segment_bytes.min(SEGMENT_BYTES_MAX);
+        self.open_log(&dir.join("chunks"), LogOptions { segment_bytes, first_height: 0 })
+    }
+
+    /// Durably replaces the file at `path`.
+    fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), SnapshotError> {
+        let temporary = path.with_extension("tmp");
+        let write = || {
+            let file = self.disk.create(&temporary)?;
+            file.write_all_at(bytes, 0)?;
+            file.sync_data()
+        };
+        write().map_err(io_error(&temporary))?;
+        self.rename(&temporary, path)
+    }
+
+    /// Durably renames a file or a directory, and creates the target's parent if needed.
+    fn rename(&self, from: &Path, to: &Path) -> Result<(), SnapshotError> {
+        let rename = || {
+            to.parent().map_or(Ok(()), |parent| create_dir_durably(&*self.disk, parent))?;
+            self.disk.rename(from, to)?;
+            let mut parents = [to, from].into_iter().filter_map(Path::parent);
+            parents.try_for_each(|parent| self.disk.sync_dir(parent))
+        };
+        rename().map_err(io_error(to))
+    }
+}
+
+fn read_manifest(dir: &Path) -> Result<Manifest, SnapshotError> {
+    let path = dir.join("manifest");
+    Ok(Manifest::decode(&fs::read(&path).map_err(io_error(&path))?)?)
+}
+
+fn remove_dir(path: &Path) -> Result<(), SnapshotError> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_error(path)(error)),
+        _ => Ok(()),
+    }
+}
+
+/// Durably appends chunks to a snapshot's log. Frames stay small, so that looking up one row reads
+/// little.
+fn append_chunks(log: &mut BlockLog, chunks: &[Vec<u8>]) -> Result<(), SnapshotError> {
+    const FRAME_BYTES_TARGET: usize = 512 << 10;
+    let (mut frame, mut bytes) = (Vec::new(), 0);
+    for (height, chunk) in (log.next_height()..).zip(chunks) {
+        frame.push(BlockRef { height, header_hash: [0; 32], bytes: chunk });
+        bytes += chunk.len();
+        if bytes >= FRAME_BYTES_TARGET {
+            log.append(&std::mem::take(&mut frame))?;
+            bytes = 0;
+        }
+    }
+    log.append(&frame)?;
+    Ok(())
+}
+
+/// A complete snapshot on this node's disk.
+pub(crate) struct Snapshot {
+    pub manifest: Manifest,
+    chunks: LogReader,
+}
+
+impl Snapshot {
+    pub(crate) fn height(&self) -> u64 {
+        self.manifest.height()
+    }
+
+    /// Returns the bytes of a chunk.
+    pub(crate) fn chunk(&self, number: u64) -> Result<Vec<u8>, SnapshotError> {
+        let missing = InvalidSnapshot::Chunk { number, why: "it is missing" };
+        Ok(self.chunks.read(number)?.ok_or(missing)?)
+    }
+
+    /// Returns the rows of a state chunk, in slot order.
+    pub(crate) fn versions(&self, number: u64) -> Result<Vec<Version>, SnapshotError> {
+        let chunk = codec::from_bytes::<StateChunk>(&self.chunk(number)?).ok();
+        let versions = chunk.and_then(|chunk| chunk.into_versions(self.manifest.at.header.chain));
+        Ok(versions.ok_or(InvalidSnapshot::Chunk { number, why: "it does not decode" })?)
+    }
+
+    /// Returns the rows of one partition by table, in slot order.
+    fn partition(&self, partition: u16) -> Result<build::Tables, SnapshotError> {
+        let mut tables = build::Tables::new();
+        let ranges = self.manifest.numbered_ranges();
+        for (number, range) in ranges.filter(|(_, range)| range.partition == partition) {
+            tables.entry(range.table).or_default().extend(self.versions(number)?);
+        }
+        Ok(tables)
+    }
+
+    /// Returns the row in `slot`, unless it was created after the snapshot.
+    pub(crate) fn version(
+        &self,
+        table: Table,
+        partition: u16,
+        slot: u32,
+    ) -> Result<Option<Version>, SnapshotError> {
+        let Some((number, ChunkRange { first, .. })) =
+            self.manifest.chunk_of(table, partition, slot)
+        else {
+            return Ok(None);
+        };
+        let versions = self.versions(number)?;
+        Ok(slot.checked_sub(1.max(*first)).and_then(|at| versions.into_iter().nth(at as usize)))
+    }
+
+    /// Returns the hashes of the headers below the snapshot's height.
+    pub(crate) fn header_hashes(&self) -> Result<Vec<HeaderHash>, SnapshotError> {
+        let mut hashes = Vec::new();
+        for number in 0..self.manifest.history.len() as u64 {
+            hashes.extend_from_slice(self.chunk(number)?.as_chunks::<32>().0);
+        }
+        Ok(hashes)
+    }
+
+    /// Completes `blocks`, whose log starts at height `first_held` and whose certificates start at
+    /// `first_certified`, with `snapshot`, which it returns too.
+    pub(crate) fn complete_log<'a>(
+        snapshot: Option<&'a Self>,
+        genesis: &Genesis,
+        blocks: BlockReader,
+        (first_held, first_certified): (u64, u64),
+    ) -> Result<(&'a Self, BlockReader), SnapshotError> {
+        let tip = blocks.signed_header(blocks.next_height().saturating_sub(1))?.header;
+        let is_usable = |it: &&Self| {
+            it.height() >= first_held.max(first_certified)
+                && it.manifest.at.header.time_ms.saturating_add(window_ms(genesis)) < tip.time_ms
+        };
+        let snapshot = snapshot.filter(is_usable).ok_or(SnapshotError::Missing(first_held))?;
+        if first_certified == 0 {
+            return Ok((snapshot, blocks));
+        }
+        let mut header_hashes = snapshot.header_hashes()?;
+        header_hashes.truncate(usize::try_from(first_certified).unwrap_or(usize::MAX));
+        let genesis = snapshot.manifest.genesis.clone();
+        Ok((snapshot, blocks.with_prefix(LogPrefix { header_hashes, genesis })))
+    }
+}
+
+/// The snapshots of a running node, and the start of its log.
+#[derive(Default)]
+pub(crate) struct Snapshots {
+    /// In ascending order of height.
+    kept: RwLock<Vec<Arc<Snapshot>>>,
+    first_held: AtomicU64,
+}
+
+impl Snapshots {
+    pub(crate) fn newest(&self) -> Option<Arc<Snapshot>> {
+        self.kept.read().last().cloned()
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Snapshot>> {
+        self.kept.read().clone()
+    }
+
+    /// Adds the newest snapshot, and returns the height of the oldest that is still kept.
+    pub(crate) fn push(&self, snapshot: Snapshot) -> u64 {
+        let mut kept = self.kept.write();
+        kept.push(Arc::new(snapshot));
+        let surplus = kept.len().saturating_sub(KEPT_MAX);
+        kept.drain(..surplus);
+        kept.first().map_or(0, |oldest| oldest.height())
+    }
+
+    /// Returns the height from which a member holds every block; 0 if it has all of them.
+    pub(crate) fn first_held(&self) -> u64 {
+        self.first_held.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn raise_first_held(&self, height: u64) {
+        self.first_held.fetch_max(height, Ordering::AcqRel);
+    }
+
+    /// Returns the snapshot that replaces missing blocks, or `None` if none are missing.
+    pub(crate) fn base(&self) -> Option<Arc<Snapshot>> {
+        self.newest().filter(|_| self.first_held() > 0)
+    }
+}

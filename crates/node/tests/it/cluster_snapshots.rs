@@ -1,0 +1,340 @@
+//! Tests of snapshot transfer and pruning on in-process clusters. The members' clocks jump ahead,
+//! so that old blocks leave the idempotency window.
+
+use crate::common::cluster::Cluster;
+use crate::common::{GENESIS_BALANCE, JPY, VSM, as_replayed, get, key, transfer};
+use kanjo_api::SubmitOutcome;
+use kanjo_client::Page;
+use kanjo_node::{Config, RetentionPolicy, audit};
+use kanjo_proof::ProofFile;
+use kanjo_store::disk::RealDisk;
+use kanjo_store::log::{BlockLog, LogOptions};
+use kanjo_types::genesis::GenesisToken;
+use kanjo_types::quorum::Quorum;
+use kanjo_types::{Amount, Genesis, Operation, ResultCode, SignedTransaction};
+use std::num::NonZeroU64;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+const DAY_MS: u64 = 86_400_000;
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+fn frequent_snapshots(config: &mut Config) {
+    config.segment_bytes = 16 << 10;
+    config.snapshots.interval_transactions = NonZeroU64::new(80).unwrap();
+}
+
+fn pruning(config: &mut Config) {
+    frequent_snapshots(config);
+    config.archiving = Some(RetentionPolicy { older_than_ms: 0, to: None });
+}
+
+/// Runs `step` until it returns `true`, and restarts the members that ask for it.
+fn wait(cluster: &mut Cluster, what: &str, mut step: impl FnMut(&mut Cluster) -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !step(cluster) {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        cluster.supervise();
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Submits a transaction until it is recorded, which must be with success.
+fn submit(cluster: &mut Cluster, at: usize, signed: &SignedTransaction) -> SubmitOutcome {
+    let mut outcome = None;
+    wait(cluster, "a transaction is recorded", |cluster| {
+        outcome = cluster.client(at).submit(signed).ok();
+        matches!(outcome, Some(SubmitOutcome::Recorded { .. }))
+    });
+    assert!(matches!(outcome, Some(SubmitOutcome::Recorded { result: ResultCode::Ok, .. })));
+    outcome.unwrap()
+}
+
+fn pay(cluster: &mut Cluster, at: usize, count: usize) {
+    for round in 0..count {
+        let signed = cluster.transaction(round % 4, (round + 1) % 4, 5);
+        submit(cluster, at, &signed);
+    }
+}
+
+fn skip_days(cluster: &mut Cluster, at: usize, days: u64) {
+    cluster.clock.0.fetch_add(days * DAY_MS, Ordering::Relaxed);
+    pay(cluster, at, 1);
+}
+
+/// Returns the height and the directory of a member's newest snapshot.
+fn newest_snapshot(cluster: &Cluster, n: usize) -> Option<(u64, PathBuf)> {
+    let entries = std::fs::read_dir(cluster.members[n].dir.join("snapshots")).ok()?.flatten();
+    entries.filter_map(|it| Some((it.file_name().to_str()?.parse().ok()?, it.path()))).max()
+}
+
+fn status_of(cluster: &Cluster, n: usize, path: &str) -> (u16, String) {
+    let response = get(cluster.members[n].api, path);
+    (response.status, if response.status == 200 { String::new() } else { response.code() })
+}
+
+fn lacks_block(cluster: &Cluster, n: usize, height: u64) -> bool {
+    status_of(cluster, n, &format!("/v1/blocks/{height}")) == (410, "dropped".to_owned())
+}
+
+/// Stops a member and deletes everything but its keys and its sentinel's state.
+fn wipe(cluster: &mut Cluster, n: usize) {
+    cluster.stop(n);
+    for entry in std::fs::read_dir(&cluster.members[n].dir).unwrap().flatten() {
+        if entry.path().is_dir() && entry.file_name() != "sentinel" {
+            std::fs::remove_dir_all(entry.path()).unwrap();
+        }
+    }
+}
+
+/// Waits until member `n` has caught up and is intact, and asserts that it executed no history.
+fn assert_joins(cluster: &mut Cluster, n: usize) {
+    cluster.assert_agree(TIMEOUT);
+    wait(cluster, "it has recovered", |it| it.client(n).cluster().unwrap().recovery.is_none());
+    assert!(lacks_block(cluster, n, 1));
+}
+
+fn assert_proves(cluster: &Cluster, proof: &str) {
+    ProofFile::from_json(proof).unwrap().check(&cluster.genesis).expect("the proof holds");
+}
+
+/// Gives wallet 5 so many balances that its tree, and that of the tokens, take several chunks.
+fn add_tokens(genesis: &mut Genesis) {
+    for number in 0..600 {
+        let symbol = format!("T{number}");
+        genesis.wallets[5].balances.insert(symbol.clone(), Amount(1));
+        genesis.tokens.push(GenesisToken { symbol, ..genesis.tokens[0].clone() });
+    }
+}
+
+/// Checks what member `n`, which joined after `old` paid wallet 4, says about that payment.
+fn assert_answers_truthfully(cluster: &Cluster, n: usize, old: &SignedTransaction) {
+    let (client, wallet) = (cluster.client(n), cluster.wallets[4]);
+    assert_proves(cluster, &client.proof_of_state(wallet, VSM, None).unwrap());
+    assert_proves(cluster, &client.proof_of_state(wallet, JPY, None).unwrap());
+    assert_proves(cluster, &client.proof_of_extension(0, cluster.tip(n).0).unwrap());
+    assert_eq!(client.user(cluster.users[4]).unwrap().wallets, [wallet]);
+    let holds = get(cluster.members[n].api, &format!("/v1/records/pending_payments?of={wallet}"));
+    assert_eq!(holds.json()["records"].as_array().map(Vec::len), Some(1), "{}", holds.text());
+
+    let blocks = client.blocks(Page::default()).unwrap();
+    let earlier = format!("/v1/blocks?before={}", blocks.next_before.expect("earlier blocks"));
+    let history = client.history(wallet, VSM, Page::default()).unwrap();
+    let ids: Vec<_> = history.versions.iter().map(|version| version.transaction_id).collect();
+    assert_eq!(ids, [old.body.id()]);
+    let cursor = history.next_cursor.expect("there are earlier versions");
+    for path in [
+        format!("/v1/wallets/{wallet}/history?token=1&cursor={cursor}"),
+        format!("/v1/transactions/{}", old.body.id()),
+        format!("/v1/proofs/transactions/{}", old.body.id()),
+        "/v1/journal?reference=rent".to_owned(),
+        earlier,
+    ] {
+        assert_eq!(status_of(cluster, n, &path), (410, "dropped".to_owned()), "{path}");
+    }
+}
+
+#[test]
+fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
+    let mut cluster = Cluster::with(2, 1, 6, add_tokens);
+    cluster.configure = frequent_snapshots;
+    cluster.start_all();
+    let leader = cluster.wait_leader();
+    let (joiner, witness) = (1 - leader, 2);
+    cluster.set_floor(leader, Some(Quorum { signers: 2, executors: 1 }));
+    let hold = Operation::Reserve {
+        token: VSM,
+        from: cluster.wallets[5],
+        to: cluster.wallets[4],
+        amount: Amount(70),
+        expires_ms: cluster.now_ms() + 5 * DAY_MS,
+        agent: None,
+        linked: false,
+        reference: "rent".to_owned(),
+    };
+    let hold = cluster.draft(5).operation(hold).sign(&key(5)).unwrap();
+    submit(&mut cluster, leader, &hold);
+    let old = cluster.transaction(0, 4, 9);
+    submit(&mut cluster, leader, &old);
+    pay(&mut cluster, leader, 60);
+    skip_days(&mut cluster, leader, 3);
+    let payment = transfer(cluster.wallets[1], cluster.wallets[2], 3);
+    let keyed = cluster.draft(1).operation(payment.clone()).idempotency_key("order-1");
+    let first_keyed = submit(&mut cluster, leader, &keyed.sign(&key(1)).unwrap());
+    let recent = cluster.draft(1).operation(payment.clone()).valid_for(Duration::from_secs(3_600));
+    let recent = recent.sign(&key(1)).unwrap();
+    let first_recent = submit(&mut cluster, leader, &recent);
+    wait(&mut cluster, "all have a snapshot", |it| {
+        (0..3).all(|n| newest_snapshot(it, n).is_some())
+    });
+
+    for n in [joiner, witness] {
+        wipe(&mut cluster, n);
+        cluster.start(n);
+        assert_joins(&mut cluster, n);
+        cluster.wait_voters(3);
+    }
+    assert_answers_truthfully(&cluster, joiner, &old);
+    // It rewrites a row from the snapshot, and must point at the same previous version.
+    let signed = cluster.transaction(4, 0, 1);
+    submit(&mut cluster, leader, &signed);
+    cluster.assert_agree(TIMEOUT);
+
+    cluster.stop(leader);
+    assert_eq!(cluster.wait_leader(), joiner);
+    let repeat = cluster.draft(1).operation(payment).idempotency_key("order-1");
+    let repeat = repeat.sign(&key(1)).unwrap();
+    assert_eq!(submit(&mut cluster, joiner, &repeat), as_replayed(&first_keyed));
+    assert_eq!(submit(&mut cluster, joiner, &recent), as_replayed(&first_recent));
+    let resent = format!("{:?}", cluster.client(joiner).submit(&old));
+    assert!(!resent.contains("Expired"), "it was paid, so it did not expire: {resent}");
+    assert_eq!(cluster.balances(joiner)[5], GENESIS_BALANCE - 70);
+    cluster.start(leader);
+    cluster.assert_agree(TIMEOUT);
+    skip_days(&mut cluster, joiner, 3);
+    assert_eq!(cluster.balances(joiner)[5], GENESIS_BALANCE, "the hold's timer fired");
+    cluster.wait_voters(3);
+    cluster.assert_agree(TIMEOUT);
+    cluster.stop_all();
+    for n in 0..3 {
+        let report = audit::verify(&cluster.members[n].dir, &mut |_| {}).unwrap();
+        assert!(report.ok, "member {n}: {:?}", report.first_error);
+        assert_eq!(report.snapshot.is_some(), n != leader);
+    }
+}
+
+/// Returns a cluster whose member 2 is stopped, and behind the first block of the other two.
+fn pruned_past_member_2() -> Cluster {
+    let mut cluster = Cluster::new(3, 0, 4);
+    cluster.configure = pruning;
+    // The leader then needs several requests for what a snapshot covers, and skips them.
+    cluster.options.raft.entries_per_append = 2;
+    cluster.start_all();
+    let leader = cluster.wait_leader();
+    pay(&mut cluster, leader, 2);
+    cluster.assert_agree(TIMEOUT);
+    let behind = cluster.tip(2).0;
+    cluster.stop(2);
+    let leader = cluster.wait_leader();
+    pay(&mut cluster, leader, 60);
+    skip_days(&mut cluster, leader, 3);
+    wait(&mut cluster, "both have pruned", |cluster| {
+        pay(cluster, leader, 1);
+        (0..2).all(|n| lacks_block(cluster, n, behind + 5))
+    });
+    cluster
+}
+
+#[test]
+fn a_pruned_leader_brings_up_a_follower_that_is_behind_its_first_block() {
+    let mut cluster = pruned_past_member_2();
+    cluster.configure = frequent_snapshots;
+    cluster.start(2);
+    assert_joins(&mut cluster, 2);
+    let (height, _) = newest_snapshot(&cluster, 2).unwrap();
+    let old_log = cluster.members[2].dir.join(format!("before-snapshot-{height}/log"));
+    assert!(old_log.exists(), "a member that does not prune keeps the history that it had");
+    pay(&mut cluster, 2, 3);
+    cluster.assert_agree(TIMEOUT);
+    let balances = cluster.balances(0);
+    cluster.stop_all();
+    // The snapshot stands in for whatever can be rebuilt from a complete log.
+    for derived in ["checkpoints", "index"] {
+        std::fs::remove_dir_all(cluster.members[0].dir.join(derived)).unwrap();
+    }
+    cluster.start_all();
+    assert_eq!(cluster.balances(0), balances);
+    let leader = cluster.wait_leader();
+    pay(&mut cluster, leader, 3);
+    cluster.wait_voters(3);
+    cluster.assert_agree(TIMEOUT);
+    assert_eq!(cluster.client(0).user(cluster.users[1]).unwrap().wallets, [cluster.wallets[1]]);
+    cluster.stop_all();
+    cluster.assert_audits_clean();
+}
+
+/// Rewrites a stopped member's log with valid checksums, as a hostile operator could.
+fn forge(cluster: &Cluster, dir: &Path, mut change: impl FnMut(u64, &mut Vec<u8>)) {
+    let open = |first_height| {
+        let options = LogOptions { segment_bytes: 1 << 20, first_height };
+        BlockLog::open(Arc::new(RealDisk), dir, cluster.genesis.chain_id().0.0, options).unwrap().0
+    };
+    let reader = open(0).reader();
+    let blocks = reader.iter_from(reader.first_local_height());
+    let mut blocks: Vec<_> = blocks.map(Result::unwrap).collect();
+    blocks.iter_mut().for_each(|block| change(block.height, &mut block.bytes));
+    std::fs::remove_dir_all(dir).unwrap();
+    let forged: Vec<_> = blocks.iter().map(kanjo_store::Block::as_ref).collect();
+    open(blocks[0].height).append(&forged).unwrap();
+}
+
+/// Changes the first byte of the chain id in a manifest's header.
+fn toggle_chain(snapshot: &Path) {
+    let mut manifest = std::fs::read(snapshot.join("manifest")).unwrap();
+    manifest[2] ^= 1;
+    std::fs::write(snapshot.join("manifest"), manifest).unwrap();
+}
+
+/// Starts all members, and stops them once member 2 has refused each peer for the given reason.
+fn assert_refused(cluster: &mut Cluster, reasons: [&str; 2]) {
+    (0..3).for_each(|n| cluster.start(n));
+    wait(cluster, &format!("it reports {reasons:?}"), |cluster| {
+        let status = cluster.client(2).cluster().unwrap();
+        let reports = |(peer, reason): (u16, &str)| {
+            status.suspicions.iter().any(|it| it.member == peer && it.reason.contains(reason))
+        };
+        (0..).zip(reasons).all(reports) && status.recovery.is_some()
+    });
+    cluster.stop_all();
+    assert!(newest_snapshot(cluster, 2).is_none());
+}
+
+#[test]
+fn forged_chunks_and_blocks_and_a_foreign_snapshot_are_refused_and_the_transfer_resumes() {
+    let mut cluster = pruned_past_member_2();
+    cluster.stop_all();
+    let [(height, first), (_, second)] = [0, 1].map(|n| newest_snapshot(&cluster, n).unwrap());
+    // Member 0 raises a balance in one chunk, and member 1 serves another ledger's header.
+    let (balance, mut forged) = (GENESIS_BALANCE.to_le_bytes(), None);
+    forge(&cluster, &first.join("chunks"), |number, chunk| {
+        let found = chunk.windows(16).position(|bytes| bytes == balance);
+        if let Some(at) = found.filter(|_| forged.is_none()) {
+            chunk[at] += 1;
+            forged = Some(number);
+        }
+    });
+    let forged = forged.expect("a chunk holds a balance");
+    assert!(forged > 0);
+    toggle_chain(&second);
+    let wrong_rows = format!("chunk {forged} is wrong: its rows do not match the certified state");
+    assert_refused(&mut cluster, [&wrong_rows, "not certified by this ledger's voters"]);
+    let report = audit::verify(&cluster.members[0].dir, &mut |_| {}).unwrap();
+    assert!(report.first_error.is_some_and(|it| it.problem.contains(&wrong_rows)));
+
+    // Member 1 can no longer serve the chunks that member 0 got right, so only a transfer that
+    // resumes reaches the block that it has changed.
+    toggle_chain(&second);
+    forge(&cluster, &second.join("chunks"), |number, chunk| {
+        chunk.truncate(if (1..forged).contains(&number) { 1 } else { usize::MAX });
+    });
+    toggle_chain(&first);
+    let mut changed = None;
+    forge(&cluster, &cluster.members[1].dir.join("log"), |at, entry| {
+        if let Some(signature) = entry.len().checked_sub(100).filter(|_| at == height + 1) {
+            entry[signature] ^= 1;
+            changed = Some(at);
+        }
+    });
+    let wrong_block = format!("block {} is wrong", changed.expect("the block has a payment"));
+    assert_refused(&mut cluster, ["not certified", &wrong_block]);
+
+    // Member 0 still has the forged chunk, but only its blocks are needed now.
+    toggle_chain(&first);
+    (0..3).for_each(|n| cluster.start(n));
+    assert_joins(&mut cluster, 2);
+    assert_eq!(cluster.balances(2), cluster.balances(0));
+    cluster.stop_all();
+    assert!(audit::verify(&cluster.members[2].dir, &mut |_| {}).unwrap().ok);
+}
