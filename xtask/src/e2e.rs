@@ -14,7 +14,7 @@ use clap::ValueEnum;
 pub enum Suite {
     /// Kill a node 200 times under load and check that nothing acknowledged is lost.
     Crash,
-    /// Clusters of real processes: catch-up, growth, rolling upgrade.
+    /// Clusters of real processes: catch-up, growth, rolling upgrade, several machines.
     Cluster,
     /// Kills, partitions and full disks on a cluster under load.
     Chaos,
@@ -73,6 +73,11 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
     for suite in only.as_ref().map_or(Suite::value_variants(), std::slice::from_ref) {
         if matches!(suite, Suite::Sql) {
             tools::install_sql_suite_tools()?;
+        }
+        if matches!(suite, Suite::Cluster | Suite::Drills) {
+            [("ip", "iproute2"), ("pgrep", "procps")]
+                .into_iter()
+                .try_for_each(tools::install_package)?;
         }
         if matches!(suite, Suite::Apps) {
             tools::install_test_tools()?;

@@ -9,7 +9,6 @@ use kanjo_sentinel::attestor::{AttestorKind, tpm2};
 use kanjo_sentinel::directory::{AttestorSettings, Settings};
 use kanjo_sentinel::tpm::Address;
 use kanjo_sentinel::tpm::quote::parse_registers;
-use std::path::Path;
 
 /// Default TPM address: the Linux kernel's resource manager device.
 const DEVICE: &str = "device:/dev/tpmrm0";
@@ -45,12 +44,10 @@ impl AttestorChoice {
     /// The software attestor, which keeps its files in the sentinel's directory.
     pub const SOFTWARE: Self = Self { tpm: None };
 
-    /// Returns the settings for a sentinel whose directory is `dir`.
-    pub fn settings(&self, dir: &Path) -> Settings {
+    /// Returns the sentinel's settings. They hold no absolute path, so its directory can move.
+    pub fn settings(&self) -> Settings {
         let (attestor, kind) = match &self.tpm {
-            None => {
-                (AttestorSettings::Software { dir: dir.join("attestor") }, AttestorKind::Software)
-            }
+            None => (AttestorSettings::Software { dir: "attestor".into() }, AttestorKind::Software),
             Some((tpm, counter_index, registers)) => {
                 let (tpm, counter_index, registers) = (tpm.clone(), *counter_index, *registers);
                 (AttestorSettings::Tpm2 { tpm, counter_index, registers }, AttestorKind::Tpm2)

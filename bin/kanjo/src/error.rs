@@ -332,7 +332,7 @@ impl From<MemberError> for CliError {
                 StartError::Forked(_) => new("forked").hint(FORK_HINT),
                 StartError::Open(_) | StartError::Watermark(_) => new("start"),
                 _ => new("start")
-                    .hint("check whether another node is using the addresses in member.json"),
+                    .hint("check whether another node is using the addresses in kanjo.toml"),
             },
             MemberError::Removed { .. } => new("removed").hint(
                 "its member number and keys cannot be reused; join as a new node: kanjo node \

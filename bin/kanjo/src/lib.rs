@@ -16,6 +16,7 @@ mod attestor;
 mod attributes;
 pub mod cli;
 mod commands;
+mod config;
 pub mod connect;
 pub mod context;
 pub mod demo;
@@ -54,7 +55,14 @@ pub fn main() -> ExitCode {
         report(&error, false);
         return ExitCode::from(error.exit);
     }
-    let matches = help::command().get_matches();
+    let args = match config::expand(std::env::args_os().collect(), &std::env::vars_os().collect()) {
+        Ok(args) => args,
+        Err(error) => {
+            report(&error, std::env::args_os().any(|arg| arg == "--json"));
+            return ExitCode::from(error.exit);
+        }
+    };
+    let matches = help::command().get_matches_from(args);
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     run_command(cli.global, |ctx| run(ctx, cli.command))
 }

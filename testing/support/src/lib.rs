@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod binaries;
+pub mod netns;
 pub mod postgres;
 pub mod softhsm;
 mod swtpm;

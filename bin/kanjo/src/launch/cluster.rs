@@ -63,7 +63,7 @@ impl fmt::Display for Component {
 pub struct Member {
     /// The member's directory.
     pub dir: PathBuf,
-    /// The member's configuration.
+    /// The member's identity.
     pub file: MemberFile,
     /// The binaries to run.
     pub binaries: Binaries,
@@ -149,6 +149,7 @@ impl Member {
         let (name, command) = match component {
             Component::Node => {
                 let mut command = node_command(self.command(&self.binaries.kanjo), &self.dir);
+                command.arg("--sentinel-socket").arg(self.dir.join(&self.file.sentinel.socket));
                 command.args(&self.node_args).envs(self.node_env.iter().cloned());
                 (self.name().to_owned(), command)
             }

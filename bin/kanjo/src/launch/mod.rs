@@ -20,6 +20,7 @@ mod zone_setup;
 mod zones;
 
 pub use cluster::{Binaries, Cluster, Component, Member};
+pub(crate) use process::sentinel_command;
 pub use process::{Process, gateway_command, node_command};
 pub use zone_load::Customer;
 pub use zone_setup::{ACCOUNTS, DEPOSIT_TOKEN, GOODS_TOKEN, ISSUER, MIRROR_TOKEN};

@@ -32,7 +32,7 @@ pub fn gateway_command(kanjo: Command, apis: &[String], listen: SocketAddr) -> C
 }
 
 /// Turns `sentinel`, a command for that binary, into one that serves the member in `dir`.
-pub(super) fn sentinel_command(sentinel: Command, dir: &Path, file: &MemberFile) -> Command {
+pub(crate) fn sentinel_command(sentinel: Command, dir: &Path, file: &MemberFile) -> Command {
     let mut command = server_command(sentinel, "run");
     command.arg("--dir").arg(dir.join(&file.sentinel.dir));
     command.arg("--socket").arg(dir.join(&file.sentinel.socket));

@@ -119,7 +119,7 @@ impl Bank {
     }
 
     fn get(&self, at: usize, path: &str) -> String {
-        let address = self.members[at].file.listen;
+        let address = self.members[at].file.listen().unwrap();
         let mut stream = std::net::TcpStream::connect(address).unwrap();
         write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")
             .unwrap();
@@ -364,13 +364,10 @@ fn a_fork_is_reported_first_and_stops_every_node_that_sees_it() {
     bank.pay(0);
 
     // Cut off from its peers, b keeps running with the other history.
-    let file = bank.members[1].dir.join("member.json");
-    let original = std::fs::read_to_string(&file).unwrap();
-    let mut isolated: Value = serde_json::from_str(&original).unwrap();
-    isolated["peer_listen"] = "127.0.0.1:0".into();
-    std::fs::write(&file, isolated.to_string()).unwrap();
     bank.members[1].node_args =
-        ["--peer-via=a=127.0.0.1:1", "--peer-via=c=127.0.0.1:1"].map(String::from).into();
+        ["--peer-listen=127.0.0.1:0", "--peer-via=a=127.0.0.1:1", "--peer-via=c=127.0.0.1:1"]
+            .map(String::from)
+            .into();
     bank.start(&[1]);
     let (done, compared) = bank.harness.try_cli(0, &["cluster", "compare"]);
     assert!(
@@ -384,7 +381,6 @@ fn a_fork_is_reported_first_and_stops_every_node_that_sees_it() {
     assert!(text.starts_with("✗ the history has forked"), "{text}");
 
     bank.kill(&[1]);
-    std::fs::write(&file, original).unwrap();
     bank.members[1].node_args.clear();
     bank.start(&[1]);
     for at in 0..3 {

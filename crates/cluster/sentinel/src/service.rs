@@ -117,7 +117,7 @@ pub struct Handle(Arc<Shared>);
 
 struct Shared {
     stopping: AtomicBool,
-    socket: PathBuf,
+    listener: UnixListener,
     session: Mutex<Option<UnixStream>>,
     status: Mutex<ServiceStatus>,
 }
@@ -134,8 +134,9 @@ impl Handle {
             // Shut down only reads, so that the in-flight response is still sent.
             let _ = session.shutdown(Shutdown::Read);
         }
-        // Wake the service if it is blocked in `accept`.
-        drop(UnixStream::connect(&self.0.socket));
+        // Wake the service if it is blocked in `accept`. Connecting to it would not do, because the
+        // socket's path may have been removed.
+        let _ = rustix::net::shutdown(&self.0.listener, rustix::net::Shutdown::Read);
     }
 
     /// Returns the current status.
@@ -188,12 +189,12 @@ impl Service {
         mut signing: GuardedKey,
         channel_key: TransportKey,
     ) -> Result<Self, ServiceError> {
-        let listener = bind(&options.socket)
-            .map_err(|why| ServiceError::Socket { path: options.socket.clone(), why })?;
+        let unbound = |why| ServiceError::Socket { path: options.socket.clone(), why };
+        let listener = bind(&options.socket).map_err(unbound)?;
         let status = ServiceStatus { sentinel: signing.status(), node: None };
         let handle = Handle(Arc::new(Shared {
             stopping: AtomicBool::new(false),
-            socket: options.socket.clone(),
+            listener: listener.try_clone().map_err(|error| unbound(error.into()))?,
             session: Mutex::new(None),
             status: Mutex::new(status),
         }));
@@ -225,6 +226,7 @@ impl Service {
                     self.publish(None);
                 }
                 Ok(_) => {}
+                Err(_) if self.handle.is_stopping() => {}
                 Err(error) => {
                     warn!("failed to accept a connection: {error}");
                     std::thread::sleep(ACCEPT_RETRY_DELAY);
@@ -234,6 +236,8 @@ impl Service {
                 result = Err(GuardError::Stopped(why.to_owned()).into());
             }
         }
+        // Handles outlive the service, and must not keep its socket accepting connections.
+        self.handle.stop();
         // Best effort: the next start also removes a stale socket.
         let _ = fs::remove_file(&self.options.socket);
         result.and_then(|()| Ok(self.signing.close()?))

@@ -3,7 +3,7 @@
 //! ```text
 //! DIR/genesis.json      the ledger's genesis
 //! DIR/transport.key     secret transport key, for connections to other nodes
-//! DIR/member.json       the node's certificate, addresses and sentinel
+//! DIR/member.json       the node's identity: its certificate and its sentinel's key
 //! DIR/memberships.json  membership proofs, for a node that joined after the genesis
 //! DIR/watermark/        how far the member had come, to detect a lost or restored disk
 //! DIR/fork.json         two conflicting certificates, if the node has seen any
@@ -12,11 +12,9 @@
 //! The sentinel is a separate process whose directory can be anywhere. By default it is inside the
 //! node's data directory.
 
-use crate::cluster::MemberOptions;
 use crate::member::MemberError;
 use crate::member::discovery::{fetch_proofs, verify_proofs};
 use crate::persist::data;
-use kanjo_api::cluster::NodeRole;
 use kanjo_auth::files::private_dir;
 use kanjo_auth::{AuthDir, ClientAuth};
 use kanjo_client::{Client, Limits};
@@ -30,7 +28,7 @@ use kanjo_types::membership::{MemberKind, Membership, NodeCertificate};
 use kanjo_types::{ChainId, Genesis};
 use serde::{Deserialize, Serialize};
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -40,35 +38,38 @@ pub(super) const SOCKET_PATH_MAX: usize = 107;
 /// How long a starting node waits for its sentinel.
 const SENTINEL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The contents of `member.json`. Paths are relative to its directory.
+/// The contents of `member.json`, which operators do not edit. Paths are relative to its directory.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MemberFile {
     /// The node's identity in the cluster.
     pub certificate: NodeCertificate,
-    /// Listen address of the API.
-    pub listen: SocketAddr,
-    /// Listen address for peer connections, if it differs from the certificate's address.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub peer_listen: Option<SocketAddr>,
     /// The sentinel that signs for the node.
     pub sentinel: SentinelLocation,
-    /// Roles that the node accepts. `None` accepts every role assigned to it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub roles: Option<Vec<NodeRole>>,
-    /// Milliseconds after which an unreachable voter is ejected.
-    #[serde(default = "eject_after_ms")]
-    pub eject_after_ms: u64,
-    /// Whether to transfer leadership to a voter with more than twice the leader's measured power.
-    #[serde(default)]
-    pub prefer_capacity: bool,
     /// API of a node from which to fetch memberships until one of them includes this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contact: Option<String>,
 }
 
-fn eject_after_ms() -> u64 {
-    u64::try_from(MemberOptions::default().eject_after.as_millis()).unwrap_or(u64::MAX)
+/// Returns the address on which a server that is reached at `host:port` listens, or `None` if that
+/// is not a valid address. For a DNS name it is all IPv4 interfaces, because the name may resolve
+/// to another address later, or not yet at all.
+#[must_use]
+pub fn listen_address(reached_at: &str) -> Option<SocketAddr> {
+    if let Ok(address) = reached_at.parse::<SocketAddr>() {
+        // Other members and clients must be able to connect to it.
+        return Some(address).filter(|address| !address.ip().is_unspecified());
+    }
+    let (host, port) = reached_at.split_once(':')?;
+    kanjo_auth::pki::check_hosts(&[host.to_owned()]).ok()?;
+    let ip = if host == "localhost" { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+    Some(SocketAddr::from((ip, port.parse().ok()?)))
+}
+
+/// Works like [`listen_address`], for the URL of an API.
+#[must_use]
+pub fn api_listen_address(url: &str) -> Option<SocketAddr> {
+    listen_address(url.split_once("://")?.1.trim_end_matches('/'))
 }
 
 /// The location and identity of a node's sentinel.
@@ -128,7 +129,7 @@ pub fn is_member(dir: &Path) -> bool {
 }
 
 /// Generates a new member's keys: the sentinel's, which are written to `dir/sentinel`, and the
-/// transport key. `sentinel_settings` is given the absolute path of the sentinel's directory.
+/// transport key.
 ///
 /// # Errors
 /// Returns [`MemberError`] if the directory or the keys cannot be created.
@@ -137,7 +138,7 @@ pub fn new(
     name: &str,
     kind: MemberKind,
     endpoints: &Endpoints,
-    sentinel_settings: impl FnOnce(&Path) -> Settings,
+    sentinel_settings: &Settings,
 ) -> Result<NewMember, MemberError> {
     private_dir(dir)?;
     let sentinel_dir = PathBuf::from("sentinel");
@@ -148,7 +149,7 @@ pub fn new(
         return Err(MemberError::SocketPathTooLong { dir: dir.to_owned(), length });
     }
     let made = absolute_dir.join(&sentinel_dir);
-    let made = directory::init(&made, &sentinel_settings(&made))?;
+    let made = directory::init(&made, sentinel_settings)?;
     let link = TransportKey::generate()?;
     let certificate = NodeCertificate {
         name: name.to_owned(),
@@ -160,16 +161,7 @@ pub fn new(
         attestor: Some(made.pinned),
     };
     let sentinel = SentinelLocation { dir: sentinel_dir, socket, key: made.channel_key };
-    let file = MemberFile {
-        certificate,
-        listen: endpoints.listen,
-        peer_listen: endpoints.peer_listen,
-        sentinel,
-        roles: None,
-        eject_after_ms: eject_after_ms(),
-        prefer_capacity: false,
-        contact: None,
-    };
+    let file = MemberFile { certificate, sentinel, contact: None };
     Ok(NewMember { file, link })
 }
 
@@ -247,17 +239,16 @@ impl MemberFile {
         )
     }
 
-    /// Returns the node's cluster options.
+    /// Returns the default listen address of the API, if the certificate's URL implies one.
     #[must_use]
-    pub fn options(&self, membership: Option<Arc<Membership>>) -> MemberOptions {
-        MemberOptions {
-            peer_listen: self.peer_listen,
-            eject_after: Duration::from_millis(self.eject_after_ms),
-            roles: self.roles.clone(),
-            prefer_capacity: self.prefer_capacity,
-            membership,
-            ..MemberOptions::default()
-        }
+    pub fn listen(&self) -> Option<SocketAddr> {
+        api_listen_address(&self.certificate.api)
+    }
+
+    /// Returns the default listen address for peers, if the certificate's address implies one.
+    #[must_use]
+    pub fn peer_listen(&self) -> Option<SocketAddr> {
+        listen_address(&self.certificate.address)
     }
 
     /// Returns the latest proven membership for a node that joined after the genesis, and `None`

@@ -7,8 +7,8 @@
 //! use kanjo_node::{Config, member};
 //!
 //! let dir = std::path::Path::new("bank-1");
-//! let config = Config { listen: member::read(dir)?.listen, ..Config::new(dir) };
-//! let mut supervisor = member::Supervisor::open(config)?;
+//! let config = Config { listen: "127.0.0.1:8480".parse()?, ..Config::new(dir) };
+//! let mut supervisor = member::Supervisor::open(config, member::read(dir)?)?;
 //! let node = supervisor.start()?;
 //! let node = supervisor.supervise(node, shutdown_requested)?;
 //! node.prepare_stop()?;
@@ -24,7 +24,8 @@ mod supervisor;
 
 pub use crate::persist::operator::{OperatorError, request};
 pub use directory::{
-    Endpoints, MemberFile, NewMember, SentinelLocation, is_member, new, read, store_proofs,
+    Endpoints, MemberFile, NewMember, SentinelLocation, api_listen_address, is_member,
+    listen_address, new, read, store_proofs,
 };
 pub use discovery::fetch_proofs;
 pub use error::MemberError;

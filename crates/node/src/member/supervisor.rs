@@ -13,7 +13,7 @@ use crate::clock::{Clock, SystemClock};
 use crate::cluster::{MemberOptions, fork};
 use crate::config::Config;
 use crate::member::discovery::MembershipDiscovery;
-use crate::member::{MemberError, directory};
+use crate::member::{MemberError, MemberFile, directory};
 use crate::node::{Carryover, RunningNode, StopReason, start_member};
 use crate::persist::data;
 use kanjo_auth::{AuthDir, ClientAuth};
@@ -63,15 +63,16 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// Creates the supervisor of the member in `config.data`, with the settings and the sentinel
-    /// that its `member.json` names.
+    /// Creates the supervisor of the member in `config.data`, with default options and the
+    /// sentinel that `file` names.
     ///
     /// # Errors
     /// Returns [`MemberError`] if the directory is unusable or the node has not been admitted.
-    pub fn open(config: Config) -> Result<Self, MemberError> {
+    pub fn open(config: Config, file: MemberFile) -> Result<Self, MemberError> {
         let dir = config.data.clone();
-        let (file, genesis) = (directory::read(&dir)?, data::load_genesis(&dir)?);
-        let options = file.options(file.membership(&dir, &genesis)?);
+        let genesis = data::load_genesis(&dir)?;
+        let membership = file.membership(&dir, &genesis)?;
+        let options = MemberOptions { membership, ..MemberOptions::default() };
         let (chain, contact) = (genesis.chain_id(), file.contact.clone());
         let environment = Environment {
             signer: Box::new(move || file.signer(&dir, chain)),

@@ -474,6 +474,11 @@ impl MemberThreads {
         left.blocking_recv().map_err(|_| LeaveError::ManagerStopped)?
     }
 
+    /// Bounds the time for which a shutdown waits for blocks that do not become final.
+    pub(super) fn drain(&self) {
+        self.commit.limiter.drain(Duration::from_secs(5));
+    }
+
     /// Abandons the in-flight blocks: they will not become final in this run.
     pub(super) fn abort(&self) {
         self.commit.limiter.close();

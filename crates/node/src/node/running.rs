@@ -229,10 +229,10 @@ impl RunningNode {
         drop(self.listener.take());
         let was_running = self.health.begin_shutdown();
         self.pipeline.admission.close();
-        if let Some(member) = &self.member
-            && !was_running
-        {
-            member.abort();
+        match &self.member {
+            Some(member) if was_running => member.drain(),
+            Some(member) => member.abort(),
+            None => {}
         }
         let workers = self.threads.join(Group::Admission);
         if was_running && !self.cluster.as_ref().is_some_and(|cluster| cluster.is_witness) {

@@ -1,6 +1,7 @@
 //! Backpressure: limits the locally produced blocks that are not final yet.
 
 use parking_lot::{Condvar, Mutex};
+use std::time::Duration;
 
 /// Maximum number of blocks in flight. A higher limit would only make the blocks smaller.
 const BLOCKS_MAX: usize = 8;
@@ -19,6 +20,8 @@ struct State {
     blocks: usize,
     bytes: usize,
     is_closed: bool,
+    /// Set during a shutdown: the longest wait for a block to become final.
+    drain_timeout: Option<Duration>,
 }
 
 impl InFlightLimiter {
@@ -30,7 +33,13 @@ impl InFlightLimiter {
             && (state.blocks >= BLOCKS_MAX
                 || (state.blocks > 0 && state.bytes.saturating_add(bytes) > BYTES_MAX))
         {
-            self.changed.wait(&mut state);
+            match state.drain_timeout {
+                Some(timeout) => {
+                    let has_timed_out = self.changed.wait_for(&mut state, timeout).timed_out();
+                    state.is_closed |= has_timed_out;
+                }
+                None => self.changed.wait(&mut state),
+            }
         }
         state.blocks += 1;
         state.bytes = state.bytes.saturating_add(bytes);
@@ -45,9 +54,32 @@ impl InFlightLimiter {
         self.changed.notify_all();
     }
 
+    /// Makes the limiter close itself once `acquire` has waited for `timeout`. Without a quorum no
+    /// block becomes final, and a shutdown would wait for the sealer for ever.
+    pub(crate) fn drain(&self, timeout: Duration) {
+        self.state.lock().drain_timeout = Some(timeout);
+        self.changed.notify_all();
+    }
+
     /// Wakes all waiters and makes `acquire` return `false` from now on.
     pub(crate) fn close(&self) {
         self.state.lock().is_closed = true;
         self.changed.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shutdown_does_not_wait_for_blocks_that_never_become_final() {
+        let limiter = InFlightLimiter::default();
+        assert!((0..BLOCKS_MAX).all(|_| limiter.acquire(1)));
+        std::thread::scope(|scope| {
+            let sealer = scope.spawn(|| limiter.acquire(1));
+            limiter.drain(Duration::from_millis(10));
+            assert!(!sealer.join().expect("no panic"));
+        });
     }
 }

@@ -3,11 +3,11 @@
 use super::archive::RetentionArgs;
 use super::clock::{self, ConfirmClockArgs};
 use super::crypto::CryptoArgs;
-use super::node_member::{self, JoinArgs, LeaveArgs};
+use super::node_member::{self, JoinArgs, LeaveArgs, MemberArgs};
 use super::sign_up::SignUpArgs;
 use super::tls::AccessArgs;
 use super::web::WebArgs;
-use crate::args::{ArgError, millis};
+use crate::args::millis;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim, parse_duration, parse_time};
@@ -18,7 +18,6 @@ use kanjo_auth::Gate;
 use kanjo_node::{Config, Limits, OpenLedgerError, RunningNode, StartError, StopReason};
 use kanjo_store::log::OpenError;
 use serde_json::json;
-use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -33,6 +32,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 #[command(after_help = "Example:\n  kanjo node --data ./bank\n\n\
+    An option such as --peer-listen is also the key peer-listen in DIR/kanjo.toml and the variable\n\
+    KANJO_NODE_PEER_LISTEN. Options override variables, which override the file.\n\n\
     Ctrl-C or SIGTERM stops the node cleanly. A cluster member leaves the quorum first; a second\n\
     Ctrl-C skips that step. KANJO_LOG sets the log level (error, warn, info, debug).")]
 pub struct NodeArgs {
@@ -41,6 +42,9 @@ pub struct NodeArgs {
     /// Data directory created by 'kanjo init', 'kanjo cluster init' or 'kanjo node join'.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
+    /// Configuration file (TOML) [default: kanjo.toml in the data directory, if it exists].
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     #[command(flatten)]
     listen: ListenArgs,
     #[command(flatten)]
@@ -63,10 +67,8 @@ pub struct NodeArgs {
     /// Merkle trees of a large block.
     #[arg(long, value_name = "N")]
     verify_threads: Option<usize>,
-    /// Connect to a member at a different address than its certificate gives, for example through a
-    /// tunnel or NAT. Can be repeated.
-    #[arg(long = "peer-via", value_name = "NAME=HOST:PORT", value_parser = parse_peer_override)]
-    peer_via: Vec<(String, String)>,
+    #[command(flatten)]
+    pub(super) member: MemberArgs,
     /// Keep most user and wallet rows on disk once there are about two million. Saves memory, but
     /// payments then wait for disk reads.
     #[arg(long)]
@@ -167,8 +169,9 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
     if kanjo_node::member::is_member(data) {
         return node_member::run(ctx, data, args);
     }
+    args.member.refuse_for_single_node()?;
     let mut sql = args.sql.listen(ctx, data)?;
-    let mut config = args.config(ctx, data, args.listen.listen)?;
+    let mut config = args.config(ctx, data)?;
     config.sql_planner = sql.planner();
     let node = start(config, &mut sql)?;
     // Install the signal handlers before announcing readiness, so that an immediate signal still
@@ -182,21 +185,7 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
     Ok(())
 }
 
-fn parse_peer_override(text: &str) -> Result<(String, String), ArgError> {
-    let (name, address) = text.split_once('=').ok_or(ArgError::PeerAddress)?;
-    let port = address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
-    if name.is_empty() || !matches!(port, Some(Ok(_))) {
-        return Err(ArgError::PeerAddress);
-    }
-    Ok((name.to_owned(), address.to_owned()))
-}
-
 impl NodeArgs {
-    /// Returns the peer address overrides, by member name.
-    pub fn peer_via(&self) -> BTreeMap<String, String> {
-        self.peer_via.iter().cloned().collect()
-    }
-
     /// Returns whether the node should stop when standard input closes.
     pub fn stops_with_stdin(&self) -> bool {
         self.stop_with_stdin
@@ -207,16 +196,9 @@ impl NodeArgs {
         self.sql.listen(ctx, data)
     }
 
-    /// Returns a member's API listen address: `listen` from its member file, unless `--listen`
-    /// overrides it.
-    pub fn member_listen(&self, listen: SocketAddr) -> SocketAddr {
-        let is_default = LISTEN_DEFAULT.parse() == Ok(self.listen.listen);
-        if is_default { listen } else { self.listen.listen }
-    }
-
     /// Builds the node's configuration.
-    pub fn config(&self, ctx: &Context, data: &Path, listen: SocketAddr) -> CliResult<Config> {
-        let mut config = self.listen.config(data, listen)?;
+    pub fn config(&self, ctx: &Context, data: &Path) -> CliResult<Config> {
+        let mut config = self.listen.config(data, self.listen.listen)?;
         config.sponsor = self.sign_up.sponsor(ctx)?;
         config.limits = self.limits.limits()?;
         config.archiving = self.keep.archiving()?;

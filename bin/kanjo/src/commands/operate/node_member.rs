@@ -1,55 +1,158 @@
 //! The commands of a cluster member: running, joining and leaving. The life cycle itself is in
 //! [`kanjo_node::member`].
 //!
-//! The SQL server, if enabled, keeps its sessions across a rollback and stops before the node.
+//! The SQL server, if enabled, keeps its sessions across a rollback and stops before the node. A
+//! sentinel that the node has started stops after it, and also if the node is killed.
 
-use super::node::{NodeArgs, ShutdownSignal, announce, wait, with_sql};
+use super::node::{NodeArgs, ShutdownSignal, announce, with_sql};
+use crate::args::ArgError;
 use crate::attestor::{AttestorArgs, AttestorChoice};
-use crate::context::Context;
+use crate::context::{Context, shell_quote};
 use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim, note};
+use crate::external::Binary;
+use crate::launch::{Process, sentinel_command};
+use crate::output::text::{bold, dim, note, parse_duration};
 use crate::say;
 use clap::Args;
+use kanjo_api::cluster::NodeRole;
 use kanjo_auth::{AuthDir, ClientAuth};
 use kanjo_client::{Client, Limits};
 use kanjo_node::RunningNode;
-use kanjo_node::member::{self, Endpoints, Supervisor};
+use kanjo_node::member::{self, Endpoints, MemberFile, Supervisor};
 use kanjo_proof::LightClient;
 use kanjo_types::membership::MemberKind;
 use serde_json::json;
 use std::net::SocketAddr;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 /// Timeout for leaving the quorum.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(12);
+/// Timeout for the node's own sentinel to start or to stop.
+const SENTINEL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval at which the node and its sentinel are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The options of `kanjo node` that only a cluster member has.
+#[derive(Debug, Default, PartialEq, Args)]
+pub struct MemberArgs {
+    /// Listen address for other members [default: the address in the member's certificate, or all
+    /// interfaces if that is a DNS name].
+    #[arg(long, value_name = "ADDR")]
+    peer_listen: Option<SocketAddr>,
+    /// Connect to a member at a different address than its certificate gives, for example through a
+    /// tunnel or NAT. Can be repeated.
+    #[arg(long, value_name = "NAME=HOST:PORT", value_parser = parse_peer_override)]
+    peer_via: Vec<(String, String)>,
+    /// Use the sentinel that runs separately and listens on this socket, instead of starting one.
+    #[arg(long, value_name = "FILE")]
+    sentinel_socket: Option<PathBuf>,
+    /// Accept only this role: client, coordination, messaging, worker, persistence or backup. Can
+    /// be repeated [default: all].
+    #[arg(long, value_name = "ROLE", value_parser = parse_role)]
+    role: Vec<NodeRole>,
+    /// Time after which an unreachable voter is ejected, if the quorum floor allows it [default:
+    /// 5s].
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    eject_after: Option<Duration>,
+    /// Hand leadership over to a voter that has had more than twice this node's capacity for 10 s.
+    #[arg(long)]
+    prefer_capacity: bool,
+}
+
+impl MemberArgs {
+    /// Fails if any of these options is set.
+    pub fn refuse_for_single_node(&self) -> CliResult {
+        if *self == Self::default() {
+            return Ok(());
+        }
+        Err(CliError::usage("the data directory is not that of a cluster member").hint(
+            "remove peer-listen, peer-via, sentinel-socket, role, eject-after and prefer-capacity",
+        ))
+    }
+}
+
+fn parse_peer_override(text: &str) -> Result<(String, String), ArgError> {
+    let (name, address) = text.split_once('=').ok_or(ArgError::PeerAddress)?;
+    let port = address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
+    if name.is_empty() || !matches!(port, Some(Ok(_))) {
+        return Err(ArgError::PeerAddress);
+    }
+    Ok((name.to_owned(), address.to_owned()))
+}
+
+fn parse_role(text: &str) -> Result<NodeRole, serde_json::Error> {
+    serde_json::from_value(text.into())
+}
+
+/// Starts the member's sentinel and waits until it listens. Returns `None` if it runs already.
+fn start_sentinel(data: &Path, file: &MemberFile) -> CliResult<Option<Process>> {
+    let listens = || UnixStream::connect(data.join(&file.sentinel.socket)).is_ok();
+    if listens() {
+        note("using the sentinel that is already running");
+        return Ok(None);
+    }
+    let command = sentinel_command(Command::new(Binary::Sentinel.path()?), data, file);
+    let mut sentinel = Process::spawn("the sentinel", command, None)?;
+    let deadline = Instant::now() + SENTINEL_TIMEOUT;
+    while !listens() {
+        if sentinel.wait(POLL_INTERVAL).is_some() || Instant::now() > deadline {
+            return Err(CliError::new("sentinel", "the sentinel did not start")
+                .hint("see its error above; if it runs separately, set sentinel-socket"));
+        }
+    }
+    Ok(Some(sentinel))
+}
 
 /// Runs the member whose directory is `data`.
 pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
-    let file = member::read(data)?;
+    let mut file = member::read(data)?;
     let mut sql = args.sql(ctx, data)?;
     if sql.is_wanted() && file.certificate.kind == MemberKind::Witness {
         return Err(CliError::usage("a witness stores no state, so it cannot serve SQL")
             .hint("serve SQL from an executor node, and run this one without --sql"));
     }
-    let mut config = args.config(ctx, data, args.member_listen(file.listen))?;
+    let mut config = args.config(ctx, data)?;
     config.sql_planner = sql.planner();
-    let mut supervisor = Supervisor::open(config)?;
-    supervisor.options.peer_via = args.peer_via();
-    let shutdown = ShutdownSignal::listen(args.stops_with_stdin())?;
-    let mut node = with_sql(supervisor.start()?, &mut sql)?;
-    announce(ctx, &node, data, &sql);
-    while wait(&node, &shutdown).is_some() {
-        node = supervisor.recover(node)?;
+    let settings = &args.member;
+    if let Some(socket) = &settings.sentinel_socket {
+        file.sentinel.socket =
+            std::path::absolute(socket).map_err(|error| CliError::file(socket, error))?;
     }
+    let mut supervisor = Supervisor::open(config, file.clone())?;
+    let options = &mut supervisor.options;
+    options.peer_listen = settings.peer_listen;
+    options.peer_via = settings.peer_via.iter().cloned().collect();
+    options.roles = Some(settings.role.clone()).filter(|roles| !roles.is_empty());
+    options.eject_after = settings.eject_after.unwrap_or(options.eject_after);
+    options.prefer_capacity = settings.prefer_capacity;
+    let shutdown = ShutdownSignal::listen(args.stops_with_stdin())?;
+    let mut sentinel = match settings.sentinel_socket {
+        Some(_) => None,
+        None => start_sentinel(data, &file)?,
+    };
+    let node = with_sql(supervisor.start()?, &mut sql)?;
+    announce(ctx, &node, data, &sql);
+    let mut sentinel_exit = None;
+    let node = supervisor.supervise(node, || {
+        sentinel_exit = sentinel.as_mut().and_then(Process::exit_status);
+        shutdown.is_requested() || sentinel_exit.is_some()
+    })?;
     drop(sql);
     // Standard input is closed to stop a whole cluster at once, so no quorum remains to leave.
-    if !shutdown.stdin_ended() {
+    if !shutdown.stdin_ended() && sentinel_exit.is_none() {
         prepare_stop(&node, &shutdown);
     }
     node.stop().map_err(|error| CliError::new("stop", error))?;
     kanjo_node::wait_for_cleanup();
+    if let Some(status) = sentinel_exit.filter(|_| !shutdown.is_requested()) {
+        return Err(CliError::new("sentinel", format!("the sentinel ended with {status}"))
+            .hint("no acknowledged data was lost; see its log above, then restart the node"));
+    }
+    sentinel.iter_mut().try_for_each(|sentinel| sentinel.stop(SENTINEL_TIMEOUT))?;
     if !ctx.json {
         say!("Stopped. Everything acknowledged is on disk.");
     }
@@ -92,8 +195,8 @@ fn prepare_stop(node: &RunningNode, shutdown: &ShutdownSignal) {
     --name node-4 \\\n    --address 10.0.0.4:8490 --api https://10.0.0.4:8480\n\n\
     If the cluster has credentials, 'kanjo cluster enroll' must have prepared the directory.\n\
     Creates the directory, the sentinel's keys and DIR/certificate.json. After a governor\n\
-    admits the node with 'kanjo cluster add', start its sentinel and run\n\
-    'kanjo node --data DIR'. The node catches up and then starts voting."
+    admits the node with 'kanjo cluster add', run 'kanjo node --data DIR'.\n\
+    The node catches up and then starts voting."
 )]
 pub struct JoinArgs {
     /// API address of any node in the cluster.
@@ -163,22 +266,13 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     let mut light_client =
         LightClient::new(&genesis).map_err(|error| CliError::new("genesis", error))?;
     let memberships = member::fetch_proofs(&client, &mut light_client, Vec::new())?;
-    let listen = match args.listen {
-        Some(listen) => listen,
-        None => args
-            .api
-            .rsplit("://")
-            .next()
-            .unwrap_or_default()
-            .trim_end_matches('/')
-            .parse()
-            .map_err(|_| {
-                CliError::usage(format!(
-                    "cannot derive a listen address from {}; pass --listen as well",
-                    args.api
-                ))
-            })?,
-    };
+    let listen = args.listen.or(member::api_listen_address(&args.api)).ok_or_else(|| {
+        let api = &args.api;
+        CliError::usage(format!("cannot derive a listen address from {api}; pass --listen as well"))
+    })?;
+    if member::listen_address(&args.address).is_none() {
+        return Err(CliError::usage(format!("--address {}: expected HOST:PORT", args.address)));
+    }
     let endpoints = Endpoints {
         address: args.address.clone(),
         api: args.api.clone(),
@@ -188,7 +282,7 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     let kind = if args.witness { MemberKind::Witness } else { MemberKind::Executor };
     let attestor = args.attestors.choices(&[&args.name])?.pop();
     let attestor = attestor.unwrap_or(AttestorChoice::SOFTWARE);
-    let mut new = member::new(dir, &args.name, kind, &endpoints, |dir| attestor.settings(dir))?;
+    let mut new = member::new(dir, &args.name, kind, &endpoints, &attestor.settings())?;
     new.file.contact = Some(args.contact.clone());
     let certificate = &new.file.certificate;
     certificate.check().map_err(|(refusal, field)| CliError {
@@ -199,6 +293,7 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     let text = serde_json::to_string_pretty(certificate).map_err(|e| CliError::file(&file, e))?;
     std::fs::write(&file, format!("{text}\n")).map_err(|error| CliError::file(&file, error))?;
     member::store_proofs(dir, &memberships)?;
+    crate::config::create(dir, &endpoints)?;
     new.create(dir, &genesis)?;
     let json = json!({
         "chain": chain, "epoch": light_client.epoch(), "certificate": certificate, "file": file,
@@ -213,11 +308,12 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
             say!("{}", dim("Check the chain id against one from a source you trust."));
         }
         say!();
-        say!("{}", dim("Next, have a governor run:"));
-        say!("  {}--node {} cluster add {}", ctx.program_with_home(), args.contact, file.display());
-        say!("{}", dim("Then start the sentinel and the node on this machine:"));
-        say!("  {}", new.file.sentinel_command(dir));
-        say!("  {} node --data {}", ctx.program(), dir.display());
+        let quoted = |path: &Path| shell_quote(&path.to_string_lossy());
+        let contact = shell_quote(&args.contact);
+        say!("{}", dim("Next, give the certificate to a governor, who runs:"));
+        say!("  {}--node {contact} cluster add {}", ctx.program_with_home(), quoted(&file));
+        say!("{}", dim("Then start the node, with its sentinel, on this machine:"));
+        say!("  {} node --data {}", ctx.program(), quoted(dir));
     })
 }
 

@@ -189,8 +189,9 @@ impl Fixture {
         let mut nodes = Vec::new();
         for (number, dir) in (0u16..).zip(members.dirs()) {
             let file = member::read(&dir)?;
+            let api = file.listen().ok_or_else(|| CliError::new("address", "no API address"))?;
             let (link, transport_key) = (file.certificate.address, file.certificate.transport_key);
-            nodes.push(Node { number, api: file.listen, peer_address: link, transport_key });
+            nodes.push(Node { number, api, peer_address: link, transport_key });
         }
         let scene = Self {
             chain,

@@ -7,7 +7,7 @@ use crate::commands::operate::init::{
     GenesisPlan, OPERATOR, VSM_DECIMALS, operators, save_genesis_names, vsm_and_jpy,
     wallet_with_vsm,
 };
-use crate::context::Context;
+use crate::context::{Context, shell_quote};
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim};
 use crate::say;
@@ -129,7 +129,8 @@ impl ClusterPlan {
         for node in &self.nodes {
             let node_dir = dir.join(&node.name);
             let NodePlan { name, kind, endpoints, attestor } = node;
-            let new = member::new(&node_dir, name, *kind, endpoints, |dir| attestor.settings(dir))?;
+            let new = member::new(&node_dir, name, *kind, endpoints, &attestor.settings())?;
+            crate::config::create(&node_dir, endpoints)?;
             created.push((node_dir, new));
         }
         genesis.voters = created.iter().map(|(_, new)| voter(new)).collect();
@@ -166,7 +167,7 @@ fn voter(new: &NewMember) -> Voter {
 /// Options of `kanjo cluster init`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
-    kanjo cluster init ./bank --executor a=10.0.0.1:8490,10.0.0.1:8480 \\\n    \
+    kanjo cluster init ./bank --executor a=a.example:8490,a.example:8480 \\\n    \
     --executor b=10.0.0.2:8490,10.0.0.2:8480 --executor c=10.0.0.3:8490,10.0.0.3:8480\n  \
     kanjo cluster init ./trial --executor a --executor b --executor c --witness w\n\n\
     PEER is the address for other nodes and API the address for clients; both default to free\n\
@@ -285,24 +286,27 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
             );
         }
         say!();
-        say!(
-            "{}",
-            dim("Move each directory to its machine, then start the sentinel and the node there:")
-        );
-        for (dir, file) in &files {
-            say!("  {}", file.sentinel_command(dir));
-            say!("  {} node --data {}", ctx.program(), dir.display());
+        let quoted = |path: &Path| shell_quote(&path.to_string_lossy());
+        say!("{}", dim("Move each directory to its machine, under any path, and start its node:"));
+        for (dir, _) in &files {
+            say!("  {} node --data {}", ctx.program(), quoted(dir));
         }
         if let Some((dir, _)) = files.first() {
             say!(
                 "{}",
                 dim("Once all of them run, found the cluster, on one machine and only once:")
             );
-            say!("  {} cluster found --data {}", ctx.program(), dir.display());
+            say!("  {} cluster found --data {}", ctx.program(), quoted(dir));
+        }
+        let executors = plan.nodes.iter().filter(|node| node.kind == MemberKind::Executor);
+        let apis: Vec<&str> = executors.map(|node| node.endpoints.api.as_str()).collect();
+        say!("{}", dim("For the operator's commands on this machine:"));
+        say!("  export KANJO_NODE={}", shell_quote(&apis.join(",")));
+        if ctx.home_given {
+            say!("  export KANJO_HOME={}", quoted(ctx.home.directory()));
         }
         if client.is_some() {
-            say!("{}", dim("The API needs TLS and a credential. For the operator's commands:"));
-            say!("  export KANJO_TLS_CA={} KANJO_API_KEY_FILE={}", ca.display(), key.display());
+            say!("  export KANJO_TLS_CA={} KANJO_API_KEY_FILE={}", quoted(&ca), quoted(&key));
         }
     })
 }
@@ -314,7 +318,8 @@ fn parse_node(text: &str, kind: MemberKind, free: Endpoints) -> CliResult<NodePl
         return Ok(NodePlan { name, kind, endpoints: free, attestor });
     };
     let (address, api) = addresses.split_once(',').ok_or_else(usage)?;
-    let listen = listen_address(api).ok_or_else(usage)?;
+    member::listen_address(address).ok_or_else(usage)?;
+    let listen = member::listen_address(api).ok_or_else(usage)?;
     let endpoints = Endpoints {
         address: address.to_owned(),
         api: format!("http://{api}"),
@@ -322,18 +327,6 @@ fn parse_node(text: &str, kind: MemberKind, free: Endpoints) -> CliResult<NodePl
         peer_listen: None,
     };
     Ok(NodePlan { name: validate_name(name)?, kind, endpoints, attestor: AttestorChoice::SOFTWARE })
-}
-
-/// Returns the address on which an API at `host:port` listens: all interfaces for a DNS name.
-fn listen_address(api: &str) -> Option<SocketAddr> {
-    if let Ok(address) = api.parse::<SocketAddr>() {
-        // Other members and clients must be able to connect to it.
-        return Some(address).filter(|address| !address.ip().is_unspecified());
-    }
-    let (host, port) = api.split_once(':')?;
-    kanjo_auth::pki::check_hosts(&[host.to_owned()]).ok()?;
-    let ip = if host == "localhost" { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
-    Some(SocketAddr::from((ip, port.parse().ok()?)))
 }
 
 /// Validates a node name, which is also used as a directory name.
@@ -366,7 +359,7 @@ mod tests {
         assert_eq!((plan.name.as_str(), plan.endpoints.address.as_str()), ("a", "h:1"));
         assert_eq!(plan.endpoints.api, "http://127.0.0.1:2");
         assert!(parse_node("a", MemberKind::Executor, free()).is_ok());
-        for bad in ["", "a=b", "../a", "a/b", "a=h:1,api", "a b"] {
+        for bad in ["", "a=b", "../a", "a/b", "a=h:1,api", "a=h,h:2", "a=0.0.0.0:1,h:2", "a b"] {
             assert!(parse_node(bad, MemberKind::Executor, free()).is_err(), "{bad}");
         }
     }
