@@ -18,7 +18,7 @@ pub enum Suite {
     Cluster,
     /// Kills, partitions and full disks on a cluster under load.
     Chaos,
-    /// The e-money, tamper and attack drills.
+    /// The e-money, regions, tamper and attack drills.
     Drills,
     /// SQL: 100,000 generated statements beside PostgreSQL, a million rows, and the larger tools.
     Sql,

@@ -4,6 +4,7 @@ mod attack;
 mod common;
 mod plot;
 mod recorder;
+mod regions;
 mod report;
 mod sakura;
 mod schedule;
@@ -27,6 +28,9 @@ pub enum DrillCommand {
         total received must equal 1 + 2 + … + N, all nodes must have the same state, and the\n\
         whole ledger is verified. At full size this takes 90 minutes on two cores and 67 GiB.")]
     Sakura(sakura::SakuraArgs),
+    /// Cut off each of two regions and a witness site in turn, under load and with network delay.
+    #[command(after_help = regions::HELP)]
+    Regions(regions::RegionsArgs),
     /// Test tamper detection by modifying every kind of byte in a stopped node's data and in
     /// proofs.
     #[command(after_help = tamper::HELP)]
@@ -41,6 +45,7 @@ pub enum DrillCommand {
 pub fn run(ctx: &Context, command: &DrillCommand) -> CliResult {
     match command {
         DrillCommand::Sakura(args) => sakura::run(ctx, args),
+        DrillCommand::Regions(args) => regions::run(ctx, args),
         DrillCommand::Tamper(args) => tamper::run(ctx, args),
         DrillCommand::Attack(args) => attack::run(ctx, args),
     }

@@ -4,6 +4,7 @@
 
 mod bench;
 mod drill_attack;
+mod drill_regions;
 mod drill_sakura;
 mod drill_tamper;
 

@@ -1,0 +1,315 @@
+//! Region failover: two regions and a witness site, each cut off in turn under load.
+//!
+//! ```text
+//!  Tokyo: 2 executors, clients ────── delay ────── Hokkaido: 2 executors, clients
+//!                └──── delay ──── witness ──── delay ────┘
+//! ```
+//! # Invariants
+//! - The drill runs in a network namespace of its own, and never changes the machine's network.
+//! - Clients keep paying in the isolated region, so a false acknowledgement there would show.
+
+mod load;
+mod network;
+mod report;
+
+use super::common::{finish, retrying_limits, verify};
+use crate::bench::accounts;
+use clap::Args;
+use kanjo::context::Context;
+use kanjo::error::{CliError, CliResult};
+use kanjo::launch::{Binaries, Cluster, Member};
+use kanjo::output::text::{note, parse_duration};
+use kanjo::{ClusterPlan, GenesisPlan, ShutdownSignal, vsm_and_jpy};
+use kanjo_client::{ApiKey, Client, ClientAuth};
+use kanjo_node::member::Endpoints;
+use kanjo_testing::netns::UNPRIVILEGED;
+use kanjo_types::genesis::GenesisWallet;
+use kanjo_types::signature::SecretKey;
+use kanjo_types::{Access, Amount, Genesis};
+use load::{Findings, Load, OPERATOR};
+use network::{Network, address};
+use report::{Cut, Latency, Report, ms};
+use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+/// The end of `--help`.
+pub const HELP: &str = "Example:\n  kanjo drill regions\n  \
+    kanjo drill regions --delay 50ms --duration 30s --report regions.md\n\n\
+    Runs two executors in Tokyo, two in Hokkaido and a witness in a third site, in network\n\
+    namespaces. Clients pay in both regions while each site in turn is silently cut off. Every\n\
+    acknowledgement is then checked against every executor. Needs unshare, nsenter, ip, user\n\
+    namespaces and /dev/net/tun; the machine's own network is not changed.";
+
+/// The sites with executors and clients, and the site of the witness.
+const REGIONS: [u8; 2] = [0, 1];
+const WITNESS_SITE: u8 = 2;
+/// The name, site and host of each member, by member number.
+const MEMBERS: [(&str, u8, u8); 5] = [
+    ("tokyo-1", 0, 1),
+    ("tokyo-2", 0, 2),
+    ("hokkaido-1", 1, 1),
+    ("hokkaido-2", 1, 2),
+    ("witness", WITNESS_SITE, 1),
+];
+/// Clients per executor, each with one payment in flight.
+const CLIENTS: usize = 8;
+/// Set once the drill has executed itself in a new network namespace.
+const ISOLATED: &str = "KANJO_DRILL_ISOLATED";
+/// Timeout for one attempt at a payment.
+const SUBMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for the cluster to recover, and for a member to stop.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+fn site_name(site: u8) -> &'static str {
+    match site {
+        0 => "Tokyo",
+        1 => "Hokkaido",
+        _ => "the witness",
+    }
+}
+
+/// Options of `kanjo drill regions`.
+#[derive(Debug, Args)]
+pub struct RegionsArgs {
+    /// One-way delay between any two sites.
+    #[arg(long, value_name = "DURATION", default_value = "20ms", value_parser = parse_duration)]
+    delay: Duration,
+    /// Time for which latency is measured, before the first cut and during each.
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration)]
+    duration: Duration,
+    /// Most payments per second in each region. Each of its 16 clients waits for its response.
+    #[arg(long, value_name = "N", default_value_t = 50,
+        value_parser = clap::value_parser!(u64).range(1..=1_000))]
+    rate: u64,
+    /// Write the report to FILE (Markdown).
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+}
+
+/// Runs `kanjo drill regions`.
+pub fn run(ctx: &Context, args: &RegionsArgs) -> CliResult {
+    let unsupported = |error| {
+        CliError::new("network", error).hint("see what the drill needs: kanjo drill regions --help")
+    };
+    if std::env::var_os(ISOLATED).is_none() {
+        let mut unshare = Command::new("unshare");
+        unshare.args(UNPRIVILEGED).arg(std::env::current_exe().map_err(unsupported)?);
+        return Err(unsupported(
+            unshare.args(std::env::args_os().skip(1)).env(ISOLATED, "1").exec(),
+        ));
+    }
+    let shutdown = ShutdownSignal::listen(false)?;
+    // Dropped in reverse order, also after an error: the members stop before their data goes.
+    let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
+    let network = Network::start(args.delay).map_err(unsupported)?;
+    let (key, dir) = (accounts::operator()?, temporary.path());
+    note("Starting five members in three sites");
+    let (mut cluster, genesis) = start_cluster(&key, dir, &network)?;
+    let members = cluster.members.iter().map(Member::client).collect::<CliResult<_>>()?;
+    let drill = Drill { args, network: &network, members, load: Load::default(), shutdown };
+    let mut report = std::thread::scope(|scope| {
+        let loads = REGIONS.map(|site| {
+            let (load, signer, cluster) = (&drill.load, (&genesis, &key), cluster.apis());
+            scope.spawn(move || load.run(signer, site, clients(dir, &cluster, site)?, args.rate))
+        });
+        let report = drill.cut_each_site();
+        network.cut(None);
+        drill.load.stop.store(true, Ordering::Release);
+        for load in loads {
+            load.join().map_err(|_| CliError::new("load", "a client panicked"))??;
+        }
+        report
+    })?;
+    note("Checking every response against every executor");
+    drill.check(&mut report)?;
+    if let Some(error) = cluster.stop(|waited| waited > TIMEOUT).into_iter().next() {
+        return Err(error);
+    }
+    let dirs: Vec<PathBuf> = cluster.executors().map(|member| member.dir.clone()).collect();
+    report.verified = verify(ctx, &dirs)?;
+    finish(ctx, &report, args.report.as_deref(), "the drill failed: see above")
+}
+
+fn start_cluster(key: &SecretKey, dir: &Path, network: &Network) -> CliResult<(Cluster, Genesis)> {
+    let operator = (OPERATOR.to_owned(), Access::Single(key.public()));
+    let mut ledger = GenesisPlan::new("Kanjo regions drill", vec![operator])?;
+    ledger.tokens = vsm_and_jpy(OPERATOR);
+    let balances = [("VSM".to_owned(), Amount(1_000_000_000_000))];
+    let wallet = |number| GenesisWallet {
+        owner: OPERATOR.to_owned(),
+        number,
+        balances: balances.clone().into(),
+    };
+    ledger.wallets = vec![wallet(0), wallet(1)];
+    let binaries = Binaries::find(None, None)?;
+    let mut plan = ClusterPlan::local(ledger, MEMBERS.len() - 1, 1, &binaries.kanjo)?;
+    for (node, (name, site, host)) in plan.nodes.iter_mut().zip(MEMBERS) {
+        let listen = SocketAddr::from((address(site, host), 8480));
+        let (address, api) = (format!("{}:8490", listen.ip()), format!("https://{listen}"));
+        node.name = name.to_owned();
+        node.endpoints = Endpoints { address, api, listen, peer_listen: None };
+    }
+    let (mut cluster, genesis) = Cluster::create(&plan, dir, &binaries)?;
+    for (member, (_, site, _)) in cluster.members.iter_mut().zip(MEMBERS) {
+        member
+            .wrapper
+            .extend(network.sites.iter().skip(site.into()).take(1).flat_map(|it| it.wrapper()));
+    }
+    cluster.start()?;
+    Ok((cluster, genesis))
+}
+
+/// Returns the clients of the executors in `site`, given the `apis` of all members.
+fn clients(dir: &Path, apis: &[String], site: u8) -> CliResult<Vec<Client>> {
+    let api_key = Some(ApiKey::read(&dir.join("auth/operator.key"))?);
+    let auth = ClientAuth { api_key, ca: Some(dir.join("auth/ca.crt")), ..ClientAuth::default() };
+    let local = apis.iter().zip(MEMBERS).filter(|(_, (_, at, _))| *at == site);
+    let urls = local.flat_map(|(api, _)| [api; CLIENTS]);
+    urls.map(|url| Ok(Client::with_auth(url, retrying_limits(SUBMIT_TIMEOUT), &auth)?)).collect()
+}
+
+struct Drill<'a> {
+    args: &'a RegionsArgs,
+    network: &'a Network,
+    /// A client of each member, by member number.
+    members: Vec<Client>,
+    load: Load,
+    shutdown: ShutdownSignal,
+}
+
+impl Drill<'_> {
+    /// Polls until `probe` returns a value. Fails after `timeout`, or if the drill is interrupted.
+    fn wait<T>(
+        &self,
+        what: &str,
+        timeout: Duration,
+        probe: impl Fn() -> Option<T>,
+    ) -> CliResult<T> {
+        let start = Instant::now();
+        while !self.shutdown.is_requested() {
+            if let Some(value) = probe() {
+                return Ok(value);
+            }
+            if start.elapsed() > timeout {
+                return Err(CliError::new("drill", format!("timed out waiting until {what}")));
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        Err(CliError::new("interrupted", "the drill was interrupted"))
+    }
+
+    /// Lets the load run for the configured time.
+    fn measure(&self) -> CliResult {
+        let start = Instant::now();
+        self.wait("the phase ends", Duration::MAX, || {
+            (start.elapsed() >= self.args.duration).then_some(())
+        })
+    }
+
+    /// Returns the time by which each of `regions` had acknowledged a payment sent after `since`.
+    fn wait_for_payments(&self, regions: &[u8], since: Instant) -> CliResult<Instant> {
+        self.wait("payments are acknowledged", TIMEOUT, || {
+            let payments = self.load.payments();
+            regions.iter().try_fold(since, |latest, site| {
+                let mut fresh = payments.iter().filter(|it| it.site == *site && it.sent_at > since);
+                Some(latest.max(fresh.find(|it| it.is_acknowledged())?.answered_at))
+            })
+        })
+    }
+
+    /// Waits until every member has all blocks that are final now, and returns their height.
+    fn wait_for_members(&self) -> CliResult<u64> {
+        let heights = || -> Option<Vec<u64>> {
+            self.members.iter().map(|it| Some(it.cluster().ok()?.heights.certified)).collect()
+        };
+        let target = self.wait("all members answer", TIMEOUT, || heights()?.into_iter().max())?;
+        self.wait("all members have caught up", TIMEOUT, || {
+            heights()?.iter().all(|height| *height >= target).then_some(target)
+        })
+    }
+
+    /// Returns the region of the leader.
+    fn leader(&self) -> CliResult<u8> {
+        self.wait("an executor leads", TIMEOUT, || {
+            let leader = self.members.first()?.cluster().ok()?.leader?;
+            MEMBERS.get(usize::from(leader)).map(|it| it.1).filter(|site| REGIONS.contains(site))
+        })
+    }
+
+    fn cut_each_site(&self) -> CliResult<Report> {
+        let start = self.wait_for_payments(&REGIONS, Instant::now())?;
+        note("Measuring with all sites connected");
+        self.measure()?;
+        let finality = REGIONS.map(|site| {
+            let payments = self.load.payments();
+            let own = payments.iter().filter(|it| it.site == site && it.sent_at > start);
+            (site_name(site), Latency::of(own))
+        });
+        // The leader's region goes first, so that the other one has the leader when its turn comes.
+        let leader = self.leader()?;
+        let cuts = [leader, 1 - leader, WITNESS_SITE].into_iter().map(|site| self.cut(site));
+        Ok(Report {
+            delay: self.args.delay,
+            leader: site_name(leader),
+            finality: finality.into(),
+            cuts: cuts.collect::<CliResult<_>>()?,
+            acknowledged: 0,
+            findings: Findings::default(),
+            identical: false,
+            verified: false,
+        })
+    }
+
+    fn cut(&self, site: u8) -> CliResult<Cut> {
+        let had_leader = self.leader()? == site;
+        let others: Vec<u8> = REGIONS.into_iter().filter(|other| *other != site).collect();
+        note(&format!("Cutting off {}", site_name(site)));
+        self.network.cut(Some(site));
+        let cut_at = Instant::now();
+        let recovered_at = self.wait_for_payments(&others, cut_at)?;
+        self.measure()?;
+        let reconnected_at = Instant::now();
+        self.network.cut(None);
+        self.wait_for_members()?;
+        self.wait_for_payments(&REGIONS, reconnected_at)?;
+        let payments = self.load.payments();
+        let during =
+            payments.iter().filter(|it| it.sent_at > cut_at && it.sent_at < reconnected_at);
+        let isolated =
+            during.clone().filter(|it| it.site == site && it.answered_at < reconnected_at);
+        Ok(Cut {
+            site: site_name(site),
+            had_leader,
+            recovery_ms: ms(recovered_at - cut_at),
+            finality: Latency::of(during.filter(|it| it.site != site && it.sent_at > recovered_at)),
+            acknowledged_in_isolation: Latency::of(isolated).payments,
+            rejoin_ms: ms(reconnected_at.elapsed()),
+            packets_dropped: self.network.take_dropped(),
+        })
+    }
+
+    /// Reads all blocks from every executor, and compares them with the clients' responses.
+    fn check(&self, report: &mut Report) -> CliResult {
+        let (last, payments) = (self.wait_for_members()?, self.load.payments());
+        let mut ledgers = Vec::new();
+        for (executor, _) in self.members.iter().zip(MEMBERS).filter(|(_, it)| it.1 != WITNESS_SITE)
+        {
+            let mut ledger = Vec::new();
+            for height in 1..=last {
+                let what = format!("block {height} can be read");
+                let block = self.wait(&what, TIMEOUT, || executor.block(height).ok())?;
+                ledger.extend(block.transactions.into_iter().map(|id| (id, height)));
+            }
+            report.findings.check(&payments, &ledger);
+            ledgers.push(ledger);
+        }
+        report.acknowledged = payments.iter().filter(|it| it.is_acknowledged()).count();
+        report.identical = ledgers.iter().all(|ledger| Some(ledger) == ledgers.first());
+        Ok(())
+    }
+}
