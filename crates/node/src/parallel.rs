@@ -1,6 +1,7 @@
 //! Parallel map and read-ahead, each with a single consumer.
 
 use crossbeam_channel::bounded;
+use kanjo_replica::storage::restore::Workers;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{available_parallelism, scope};
@@ -77,6 +78,29 @@ pub(crate) fn read_ahead<O: Send, E>(
         }
         Ok(())
     })
+}
+
+/// Recovery on all cores.
+pub(crate) struct AllCores;
+
+impl Workers for AllCores {
+    fn map_unordered<T: Copy + Sync + Send, O: Send, E>(
+        &self,
+        items: &[T],
+        work: &(impl Fn(T) -> O + Sync),
+        consume: impl FnMut(T, O) -> Result<(), E>,
+    ) -> Result<(), E> {
+        map_unordered(items, work, consume)
+    }
+
+    fn read_ahead<O: Send, E>(
+        &self,
+        heights: Range<u64>,
+        read: &(impl Fn(u64) -> O + Sync),
+        consume: impl FnMut(u64, O) -> Result<(), E>,
+    ) -> Result<(), E> {
+        read_ahead(heights, read, consume)
+    }
 }
 
 #[cfg(test)]

@@ -243,15 +243,14 @@ impl InvariantChecker {
             return;
         }
         let height = next - 1;
-        let replica = member.replica.lock();
-        let sealed = member.sealed.lock();
-        if replica.is_open || replica.height != height || sealed.last.height != height {
+        let (ledger, sealer) = (member.ledger.read(), member.sealer.lock());
+        if *member.executed_height.lock() != Some(height) || sealer.last.header.height != height {
             return;
         }
-        if let Err(error) = replica.ledger.audit_supply() {
+        if let Err(error) = ledger.audit_supply() {
             self.report_violation(format!("n{} at height {height}: {error}", member.me));
         }
-        let circulating = replica.ledger.circulating(TOKEN);
+        let circulating = ledger.circulating(TOKEN);
         if circulating != INITIAL_BALANCE * u128::from(accounts) {
             self.report_violation(format!(
                 "n{} at height {height}: wrong total balance {circulating}",
@@ -262,7 +261,7 @@ impl InvariantChecker {
         let mut state = self.state.lock();
         let proven = proofs::check_wallet(
             (&self.genesis, &state.policy),
-            (&replica.ledger, &sealed.trees),
+            (&ledger, &sealer.trees),
             &signed,
             &state.memberships,
             &state.records,

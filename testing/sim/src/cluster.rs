@@ -11,6 +11,7 @@ use crate::member::{self, ExitReason, ManagerMessage, Member};
 use crate::plan::{Fault, Plan};
 use crate::rng::SimRng;
 use crate::time::{clock_ms, ms, since_start, sleep, spawn, timeout};
+use kanjo_replica::storage::restore::RetainedState;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{MemberKind, MemberStatus, MembershipChange};
@@ -31,6 +32,8 @@ struct Node {
     member: Option<Arc<Member>>,
     /// Blocks whose re-execution on this node differed from the leader's result.
     void: BTreeSet<(u64, Hash)>,
+    /// The in-memory state, between the stop for a rollback and the next start.
+    retained: Option<RetainedState>,
     /// When to restart a stopped node.
     start_at: Option<Duration>,
     /// When the node loses power, if its disk is set to fail mid-write.
@@ -73,6 +76,7 @@ impl Cluster {
             disk: FaultyDisk::new(self.rng.next_u64()),
             member: None,
             void: BTreeSet::new(),
+            retained: None,
             start_at: Some(since_start()),
             dies_at: None,
             leave_result: None,
@@ -131,6 +135,13 @@ impl Cluster {
         let is_dying = node.dies_at.is_some();
         match end {
             ExitReason::Rollback { void, .. } => {
+                let Some(member) = &node.member else { return };
+                // A node writes its certificates before it restarts. Giving up on that at times
+                // covers the recovery from disk that follows if it could not.
+                if !member.has_persisted_all() && self.rng.below(32) > 0 {
+                    return;
+                }
+                node.retained = Some(member.retain_state());
                 node.void.extend(void);
                 node.kill(&self.sim);
                 node.start_at = Some(since_start() + ms(self.rng.between(5, 60)));
@@ -163,6 +174,7 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(index) else { return };
         self.sim.trace.record(format!("n{} loses power", node.number));
         node.dies_at = None;
+        node.retained = None;
         node.leave_result = None;
         node.take_down(&self.sim);
         node.disk = node.disk.crash(seed);
@@ -492,7 +504,9 @@ impl Node {
     async fn start(&mut self, sim: &Arc<SimContext>, rng: &SimRng) {
         self.start_at = None;
         let (settings, void) = (self.settings, self.void.clone());
-        match member::start(sim, self.number, &self.disk, settings, void).await {
+        match member::start(sim, self.number, &self.disk, settings, void, self.retained.take())
+            .await
+        {
             Ok(member) => {
                 self.member = Some(member);
                 self.failed_starts = 0;

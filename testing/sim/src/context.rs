@@ -4,6 +4,7 @@
 use crate::byzantine::{Adversary, ByzantineBehaviour};
 use crate::checker::InvariantChecker;
 use crate::clocks::Clocks;
+use crate::member::StorageCounts;
 use crate::net::Net;
 use crate::rng::SimRng;
 use crate::time::since_start;
@@ -33,11 +34,13 @@ pub enum InjectedBug {
     TrustWallClock,
     /// A leader never steps down by itself.
     NoStepDown,
+    /// A checkpoint is written before the certificate of its height.
+    CheckpointEarly,
 }
 
 impl InjectedBug {
     /// All bugs, with their command-line names.
-    pub const ALL: [(Self, &str); 7] = [
+    pub const ALL: [(Self, &str); 8] = [
         (Self::GuardOff, "guard-off"),
         (Self::QuorumOfOne, "quorum-of-one"),
         (Self::AcknowledgeEarly, "acknowledge-early"),
@@ -45,6 +48,7 @@ impl InjectedBug {
         (Self::NoRecovery, "no-recovery"),
         (Self::TrustWallClock, "trust-wall-clock"),
         (Self::NoStepDown, "no-step-down"),
+        (Self::CheckpointEarly, "checkpoint-early"),
     ];
 }
 
@@ -81,6 +85,8 @@ pub struct SimContext {
     pub adversary: Adversary,
     /// The machines' clocks.
     pub clocks: Clocks,
+    /// The use of checkpoints and rollbacks so far.
+    pub storage: Mutex<StorageCounts>,
     /// Maximum write latency of each slow disk, in microseconds.
     slow_disks: Mutex<BTreeMap<u16, u64>>,
     /// The end of the outage of each unavailable sentinel.
@@ -107,6 +113,7 @@ impl SimContext {
             checker,
             adversary: Adversary::default(),
             clocks: Clocks::default(),
+            storage: Mutex::default(),
             slow_disks: Mutex::default(),
             sentinel_outages: Mutex::default(),
             is_adversary_active: AtomicBool::new(true),

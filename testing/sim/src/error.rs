@@ -10,12 +10,12 @@ pub type Cause = Box<dyn std::error::Error + Send + Sync>;
 /// The reason a member cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// One of the member's logs cannot be opened or read.
-    #[error("cannot read the log: {0}")]
+    /// The member's logs or checkpoints cannot be read, or do not lead to its last header.
+    #[error("cannot recover from the disk: {0}")]
     Log(Cause),
-    /// A stored entry, block or certificate does not decode.
-    #[error("the log is corrupt: {0}")]
-    Corrupt(Cause),
+    /// The block at this height is not the one that was certified.
+    #[error("the log holds a different block at height {0}")]
+    DifferentBlock(u64),
     /// There are certificates for blocks that the log lacks.
     #[error("the log ends below height {entries}, but certificates go up to {certificates}")]
     LogTooShort {
@@ -24,9 +24,14 @@ pub enum StartError {
         /// Number of certificates.
         certificates: u64,
     },
-    /// The block at this height is not the one that was certified.
-    #[error("the log holds a different block at height {0}")]
-    DifferentBlock(u64),
+    /// Data on disk covers a height whose certificate is not there.
+    #[error("{evidence} of height {height} is ahead of the certificates")]
+    AheadOfCertificates {
+        /// The kind of data.
+        evidence: &'static str,
+        /// Its height.
+        height: u64,
+    },
     /// The sentinel cannot load its key or state.
     #[error("cannot open the sentinel: {0}")]
     Sentinel(Cause),

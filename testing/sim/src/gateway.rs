@@ -143,7 +143,7 @@ async fn request_member(
     if member.is_witness {
         return Some(Outcome::Refused(Refusal::NoLeader));
     }
-    let answer = member.submit(raw).await.ok()?;
+    let answer = member.submit(raw).await?;
     // Clients do not trust a Byzantine member's response: they wait for a proof.
     while member.byzantine.is_some() && !Clients::is_proven(sim, id, answer) {
         sleep(ms(10)).await;

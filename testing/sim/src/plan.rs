@@ -152,6 +152,7 @@ impl Plan {
                 faults.extend((rng.below(2) == 0).then_some(Fault::ClockReboot));
             }
             Some(InjectedBug::NoStepDown) => faults = vec![Fault::IsolateLeader],
+            Some(InjectedBug::CheckpointEarly) => faults = vec![Fault::Crash, Fault::TornCrash],
             _ => {}
         }
         let reboots = faults.iter().any(|fault| !fault.spares_clocks());

@@ -5,6 +5,7 @@ use crate::checker::InvariantChecker;
 use crate::clients::Clients;
 use crate::cluster::Cluster;
 use crate::context::{InjectedBug, SimContext};
+use crate::member::StorageCounts;
 use crate::panics;
 use crate::plan::Plan;
 use crate::rng::SimRng;
@@ -67,6 +68,8 @@ pub struct Report {
     pub proofs: u64,
     /// Number of disks that were wiped or restored.
     pub disks_lost: u64,
+    /// The use of checkpoints and rollbacks.
+    pub storage: StorageCounts,
     /// The final membership epoch.
     pub epoch: u64,
     /// Total simulated time.
@@ -94,6 +97,7 @@ impl Report {
             acknowledged: 0,
             proofs: 0,
             disks_lost: 0,
+            storage: StorageCounts::default(),
             epoch: 0,
             simulated: Duration::ZERO,
             recovery: None,
@@ -136,6 +140,7 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
     sim.checker.finish();
     let simulated = since_start();
     cluster.stop().await;
+    let storage = *sim.storage.lock();
     let (acknowledged, proofs) = sim.checker.counts();
     Report {
         seed,
@@ -146,6 +151,7 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
         acknowledged,
         proofs,
         disks_lost: cluster.disks_lost(),
+        storage,
         epoch: sim.checker.membership().map_or(0, |membership| membership.epoch),
         simulated,
         recovery,

@@ -2,7 +2,8 @@
 
 use openraft::AsyncRuntime;
 use openraft_rt_sim::{SimInstant, SimRuntime};
-use std::time::Duration;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
 /// The deterministic async runtime.
 pub type Rt = SimRuntime;
@@ -14,6 +15,14 @@ pub const START_MS: u64 = 1_700_000_000_000;
 #[must_use]
 pub fn since_start() -> Duration {
     SimInstant::try_now().map_or(Duration::ZERO, SimInstant::elapsed_since_start)
+}
+
+/// Returns the simulated monotonic time. Its origin is arbitrary, so only differences are
+/// deterministic.
+#[must_use]
+pub fn monotonic() -> Instant {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    *ORIGIN + since_start()
 }
 
 /// Returns the time since the run began, for display.

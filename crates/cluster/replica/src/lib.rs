@@ -7,6 +7,8 @@
 //! | `clock` | the time of a block, and which jumps of the wall clock to follow |
 //! | `watchdog` | when a leader steps down, and whether a member is ready |
 //! | `production` | whether this replica produces blocks |
+//! | `pipeline` | how transactions become blocks, and how committed blocks are checked |
+//! | `storage` | checkpoints, rollback and crash recovery, on a disk that the driver provides |
 //! | `finality` | how a committed Raft entry becomes a final block |
 //! | `effective_membership` | which members are in the log but not yet in the ledger |
 //! | `recovery` | when a member that may have lost state takes part again; founding |
@@ -27,7 +29,9 @@ pub mod effective_membership;
 pub mod failover;
 pub mod finality;
 pub mod fork;
+pub mod pipeline;
 pub mod production;
 pub mod recovery;
+pub mod storage;
 pub mod watchdog;
 pub mod witness;

@@ -5,7 +5,7 @@ use super::error::ApiError;
 use super::extract::{JsonBody, Path, Query};
 use super::{Api, ApiResult};
 use crate::cluster::{LeaveError, status};
-use crate::pipeline::sequencer::ToSequencer;
+use crate::pipeline::sequencer::{StateQuery, ToSequencer};
 use crate::query::tables::TableQuery;
 use axum::Json;
 use axum::extract::State;
@@ -64,7 +64,8 @@ pub(super) async fn tables(
     }
     let height = query.height.unwrap_or_else(|| api.reader.tip().height);
     let (reply, answer) = oneshot::channel();
-    match api.pipeline.sequencer.try_send(ToSequencer::Tables(TableQuery { height, reply })) {
+    let query = StateQuery::Tables(TableQuery { height, reply });
+    match api.pipeline.sequencer.try_send(ToSequencer::Query(query)) {
         Ok(()) => {}
         Err(TrySendError::Full(_)) => {
             return Err(RefusalError::new(Refusal::Overloaded, "node").into());

@@ -119,7 +119,7 @@ pub(super) async fn alerts(State(api): State<Arc<Api>>) -> Json<Vec<Alert>> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::pipeline::submission::tests::callers;
+    use crate::pipeline::tests::callers;
 
     /// Runs `work` as part of a request.
     pub(in crate::http) fn as_caller<F: Future>(work: F) -> impl Future<Output = F::Output> {

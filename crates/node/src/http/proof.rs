@@ -12,7 +12,7 @@ use super::record::{parse_key, parse_table};
 use super::transaction::{locate, unknown_transaction};
 use super::{Api, ApiResult};
 use crate::persist::blocks::HistoryError;
-use crate::pipeline::sequencer::ToSequencer;
+use crate::pipeline::sequencer::{StateQuery, ToSequencer};
 use crate::query::history::{self, BlockCursor, rows_at};
 use crate::query::proofs::{LeafWithPath, ProofAnswer, ProofQuery, ProofTarget};
 use crate::query::reader::Reader;
@@ -78,7 +78,8 @@ pub(super) async fn query_state(api: &Api, target: ProofTarget) -> Result<ProofA
     };
     let permit = queries.acquire(&caller()).await;
     let (reply, answer) = oneshot::channel();
-    match api.pipeline.sequencer.try_send(ToSequencer::Proof(ProofQuery { target, reply })) {
+    let query = StateQuery::Proof(ProofQuery { target, reply });
+    match api.pipeline.sequencer.try_send(ToSequencer::Query(query)) {
         Ok(()) => {}
         Err(TrySendError::Full(_)) => {
             return Err(RefusalError::new(Refusal::Overloaded, "node").into());

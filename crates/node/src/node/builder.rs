@@ -21,8 +21,8 @@ use crate::persist::store::BlockStore;
 use crate::pipeline::PipelineHandle;
 use crate::pipeline::admission::{Admission, AdmissionContext, Lane};
 use crate::pipeline::publish::{BlockStreams, Publisher, WriteBehind, WriteBehindQueues};
-use crate::pipeline::sealer::{CertifyMode, NextStage, Sealer};
-use crate::pipeline::sequencer::{Batch, BlockLimits, Sequencer, SequencerHandles, ToSequencer};
+use crate::pipeline::sealer::{CertifyMode, NextStage, SealerThread};
+use crate::pipeline::sequencer::{self, Batch, SequencerHandles, ToSequencer};
 use crate::priority::lower_priority;
 use crate::query::memberships::MembershipProofCache;
 use crate::query::reader::Reader;
@@ -31,6 +31,9 @@ use crate::query::tables::TableQueryQueue;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use kanjo_auth::Gate;
 use kanjo_proof::state::StateTree;
+use kanjo_replica::pipeline::STAGE_QUEUE;
+use kanjo_replica::pipeline::sealer::Sealer;
+use kanjo_replica::pipeline::sequencer::{BlockLimits, Sequencer};
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::log::{BlockLog, Preparer};
 use parking_lot::RwLock;
@@ -39,8 +42,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-/// Number of blocks queued between two stages.
-pub(super) const STAGE_QUEUE: usize = 2;
 /// Number of blocks queued for the indexer. The index entries of a block full of new accounts take
 /// a few megabytes.
 const INDEX_QUEUE: usize = 64;
@@ -134,20 +135,17 @@ impl NodeBuilder {
         };
         builder.start_admission()?;
         builder.start_sequencer(messages, to_sealer)?;
-        let sealer = Sealer {
-            chain: builder.reader.chain(),
-            history: builder.reader.history.clone(),
+        let (me, history) = (certify_mode.me(), builder.reader.history.clone());
+        let sealer = Sealer { me, history, trees, epoch, last: opened.last };
+        let thread = SealerThread {
             metrics: builder.metrics.clone(),
             batches,
             next,
-            trees,
             cores: builder.config.verify_threads(),
             certify_mode,
-            epoch,
-            last: opened.last,
             table_queries: TableQueryQueue::default(),
         };
-        builder.start_sealer(sealer, retain_trees)?;
+        builder.start_sealer(thread, sealer, retain_trees)?;
         Ok(builder)
     }
 
@@ -186,10 +184,10 @@ impl NodeBuilder {
         let (store, health) = (&self.reader.store, &self.health);
         let pending = self.pending_headers.clone();
         let handles = SequencerHandles {
-            ledger: self.reader.ledger.clone(),
+            messages,
+            sealer,
             store: store.clone(),
             headers: HeaderSource { pending, store: store.clone(), health: health.clone() },
-            bases: self.cluster.is_some().then(|| self.bases.clone()),
             clock: self.reader.clock.clone(),
             health: health.clone(),
             metrics: self.metrics.clone(),
@@ -200,19 +198,22 @@ impl NodeBuilder {
             transactions_max: self.config.block_transactions_max,
             bytes_max: self.config.block_bytes_max,
         };
-        let sequencer = Sequencer::new(handles, limits, messages, sealer, self.cluster.is_none());
-        self.threads.spawn(Group::Producer, "sequencer", move || sequencer.run())
+        let bases = self.cluster.is_some().then(|| self.bases.clone());
+        let machine =
+            Sequencer::new(handles, self.reader.ledger.clone(), store.tip(), limits, bases);
+        self.threads.spawn(Group::Producer, "sequencer", move || sequencer::run(machine))
     }
 
     /// Starts the sealer. If it ends because of a rollback, its state trees go to `retain`.
     fn start_sealer(
         &mut self,
+        thread: SealerThread,
         sealer: Sealer,
         retain: Sender<StateTree>,
     ) -> Result<(), StartError> {
         let health = self.health.clone();
         self.threads.spawn(Group::Producer, "sealer", move || {
-            let trees = sealer.run();
+            let trees = thread.run(sealer);
             if health.is_rolling_back() {
                 // The receiver is gone if the startup has failed.
                 let _ = retain.send(trees);

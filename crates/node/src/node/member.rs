@@ -35,6 +35,7 @@ use kanjo_consensus::raft::{RaftNode, RaftParts};
 use kanjo_proof::merkle::Frontier;
 use kanjo_replica::departure::Departure;
 use kanjo_replica::finality::{Finality, InitialState};
+use kanjo_replica::pipeline::verifier::Verifier;
 use kanjo_replica::recovery::{Identity, SentinelMarks};
 use kanjo_sentinel::client::Signer;
 use kanjo_store::disk::{Disk, create_dir_durably};
@@ -292,9 +293,11 @@ impl CommitPath {
     ) -> Result<mpsc::UnboundedReceiver<Proposal>, StartError> {
         let (to_verifier, heights) = unbounded();
         let verifier = BlockVerifier {
-            chain: builder.reader.chain(),
-            ledger: builder.reader.ledger.clone(),
-            threads: builder.config.verify_threads(),
+            verifier: Verifier {
+                chain: builder.reader.chain(),
+                ledger: builder.reader.ledger.clone(),
+                threads: builder.config.verify_threads(),
+            },
             pacing: builder.pacing.clone(),
             health: builder.health.clone(),
             metrics: builder.metrics.clone(),

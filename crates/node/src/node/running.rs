@@ -15,6 +15,7 @@ use crossbeam_channel::Receiver;
 use kanjo_ledger::Ledger;
 use kanjo_proof::state::StateTree;
 use kanjo_replica::departure::Departure;
+use kanjo_replica::storage::restore;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::PARTITIONS;
 use kanjo_types::{ChainId, Genesis, Hash};
@@ -197,7 +198,8 @@ impl RunningNode {
         let state = trees.try_recv().ok().map(|trees| {
             let empty = Ledger::new(&reader.genesis);
             let ledger = std::mem::replace(&mut *reader.ledger.write(), empty);
-            RetainedState { ledger, trees, tip: reader.tip(), index: reader.store.index.clone() }
+            let state = restore::RetainedState { ledger, trees, tip: reader.tip() };
+            RetainedState { state, index: reader.store.index.clone() }
         });
         Ok(Carryover { state, listener })
     }

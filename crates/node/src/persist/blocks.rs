@@ -8,6 +8,7 @@
 use crate::persist::data;
 use kanjo_consensus::entry::{Content, Entry};
 use kanjo_proof::light_client::SignedHeader;
+use kanjo_replica::storage::blocks::{FinalBlocks, certified_block};
 use kanjo_store::HeaderHash;
 use kanjo_store::disk::Disk;
 use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError, ReadError};
@@ -116,17 +117,9 @@ impl BlockReader {
             let block = self.decode(0, &bytes(&cluster.genesis, 0)?)?;
             return Ok(Block { certificate, ..block });
         }
-        let entry = self.entry(height)?;
-        if let Content::Block(content) = entry.content()
-            && header.transactions > 0
-        {
-            let block = self.decode(height, content)?;
-            if block.header == header {
-                return Ok(Block { certificate, ..block });
-            }
-            return Err(HistoryError::NotCertified(height));
-        }
-        Ok(Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() })
+        certified_block(&self.entry(height)?, SignedHeader { header, certificate })
+            .map_err(|source| HistoryError::Decode { height, source })?
+            .ok_or(HistoryError::NotCertified(height))
     }
 
     /// Reads the encoding of a block with its certificate. Unlike [`Self::read`], it does not hash
@@ -219,6 +212,26 @@ impl BlockReader {
 
     fn decode(&self, height: u64, bytes: &[u8]) -> Result<Block, HistoryError> {
         decode_block(bytes, self.chain).map_err(|source| HistoryError::Decode { height, source })
+    }
+}
+
+impl FinalBlocks for BlockReader {
+    type Error = HistoryError;
+
+    fn next_height(&self) -> u64 {
+        Self::next_height(self)
+    }
+
+    fn read(&self, height: u64) -> Result<Block, HistoryError> {
+        Self::read(self, height)
+    }
+
+    fn signed_header(&self, height: u64) -> Result<SignedHeader, HistoryError> {
+        Self::signed_header(self, height)
+    }
+
+    fn header_hashes(&self, range: Range<u64>) -> Result<Vec<HeaderHash>, HistoryError> {
+        Ok(Self::header_hashes(self, range)?)
     }
 }
 

@@ -23,6 +23,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+pub(crate) use kanjo_replica::storage::layout::{certificates_path, checkpoints_path, log_path};
+
 /// Maximum size of a genesis file.
 const GENESIS_BYTES_MAX: u64 = 64 << 20;
 
@@ -85,15 +87,6 @@ pub(crate) fn vote_key_path(dir: &Path) -> PathBuf {
     dir.join("vote.key")
 }
 
-pub(crate) fn log_path(dir: &Path) -> PathBuf {
-    dir.join("log")
-}
-
-/// Returns the path of a cluster member's certificate log.
-pub(crate) fn certificates_path(dir: &Path) -> PathBuf {
-    dir.join("certificates")
-}
-
 /// Returns whether the logs in `dir` have the layout of a cluster member.
 pub(crate) fn has_certificate_log(dir: &Path) -> bool {
     certificates_path(dir).exists()
@@ -112,10 +105,6 @@ pub(crate) fn raft_path(dir: &Path) -> PathBuf {
 /// Returns the path of a cluster member's transport key.
 pub(crate) fn transport_key_path(dir: &Path) -> PathBuf {
     dir.join("transport.key")
-}
-
-pub(crate) fn checkpoints_path(dir: &Path) -> PathBuf {
-    dir.join("checkpoints")
 }
 
 pub(crate) fn index_path(dir: &Path) -> PathBuf {

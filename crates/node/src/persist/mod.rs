@@ -16,7 +16,6 @@ pub(crate) mod snapshot;
 pub(crate) mod spill;
 pub(crate) mod store;
 pub(crate) mod watermark;
-pub(crate) mod witness;
 
 pub use blocks::HistoryError;
 pub use snapshot::{InvalidSnapshot, SnapshotError};

@@ -12,15 +12,7 @@ use kanjo_types::{Hash, Header};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The newest final block.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Tip {
-    pub height: u64,
-    pub header_hash: Hash,
-    pub time_ms: u64,
-    /// Transactions in all final blocks.
-    pub transactions: u64,
-}
+pub(crate) use kanjo_replica::storage::Tip;
 
 /// The final blocks of a running node.
 pub(crate) struct BlockStore {
@@ -45,14 +37,7 @@ impl BlockStore {
 
     /// Makes the block with this header and header hash the newest final one.
     pub(crate) fn advance_tip(&self, header: &Header, header_hash: Hash) {
-        self.tip.send_modify(|tip| {
-            *tip = Tip {
-                height: header.height,
-                header_hash,
-                time_ms: header.time_ms,
-                transactions: tip.transactions + u64::from(header.transactions),
-            };
-        });
+        self.tip.send_modify(|tip| tip.advance(header, header_hash));
     }
 
     /// Returns the ledger's time: that of the next block or, while the clock is not trusted, that

@@ -14,16 +14,15 @@
 use crate::health::{Health, HealthMonitor};
 use crate::metrics::{Metrics, Stage};
 use crate::pipeline::job_queue::{BATCH_MIN, Job, JobQueue, SLOW_JOB_COST, Task};
-use crate::pipeline::schedule::estimate_us;
 use crate::pipeline::sequencer::ToSequencer;
 use crate::pipeline::submission::Submission;
 use crate::query::reader::Reader;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use kanjo_ledger::admission::{AuthorKeys, VerificationBatch, verify_lists};
-use kanjo_ledger::{
-    DecodedTransaction, Ledger, PreparedTransaction, VerifiedTransaction, decode_all, verify_one,
-};
+use kanjo_ledger::{DecodedTransaction, Ledger, PreparedTransaction, decode_all};
+use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck};
+use kanjo_replica::pipeline::schedule::estimate_us;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::{RefusalError, TRANSACTION_BYTES_MAX};
 use kanjo_types::{ChainId, Hash};
@@ -38,85 +37,6 @@ const KEYS_PER_COST: usize = 15;
 const BYTES_PER_COST: usize = 16 << 10;
 /// The cost of a proof about a hidden amount, in Ed25519 verifications.
 const PROOF_COST: usize = 25;
-
-/// A job after signature verification.
-pub(crate) struct CheckedJob {
-    pub submission: Arc<Submission>,
-    /// The position in the submission of the first of `items`.
-    pub first: usize,
-    /// The position after the job's last transaction.
-    pub end: usize,
-    /// The transactions that have no outcome yet.
-    pub items: std::vec::IntoIter<Item>,
-    /// The [estimated](estimate_us) execution time of the most expensive one.
-    pub estimate_us: u64,
-}
-
-/// A transaction after signature verification.
-pub(crate) enum Item {
-    /// Valid for the author's keys at the time of verification.
-    Verified(VerifiedTransaction),
-    /// Refused definitively.
-    Refused(RefusalError),
-    /// Invalid for the author's keys at the time of verification. An earlier transaction may still
-    /// create the author or change its keys, in which case the sequencer verifies it again.
-    NeedsRecheck(Box<NeedsRecheck>),
-}
-
-/// See [`Item::NeedsRecheck`].
-pub(crate) struct NeedsRecheck {
-    refused: RefusalError,
-    prepared: PreparedTransaction,
-    /// The hash of the author's record at the time of verification.
-    record: Option<Hash>,
-}
-
-impl Item {
-    pub(crate) fn verified(&self) -> Option<&VerifiedTransaction> {
-        match self {
-            Self::Verified(verified) => Some(verified),
-            _ => None,
-        }
-    }
-
-    /// Returns the cost, in Ed25519 verifications, of verifying the signatures again because the
-    /// signers' keys have changed.
-    pub(crate) fn recheck_cost(&self, ledger: &Ledger) -> usize {
-        match self {
-            Self::Verified(verified) => ledger.reverification_cost(verified),
-            Self::NeedsRecheck(unverified) => {
-                unverified.new_keys(ledger).flatten().map_or(0, |keys| keys.cost())
-            }
-            Self::Refused(_) => 0,
-        }
-    }
-}
-
-impl NeedsRecheck {
-    /// Returns the keys that must sign, if they have changed.
-    fn new_keys(&self, ledger: &Ledger) -> Option<Option<AuthorKeys>> {
-        let keys = ledger.author_keys(self.prepared.transaction());
-        (keys.as_ref().map(AuthorKeys::record) != self.record).then_some(keys)
-    }
-
-    /// Verifies the signatures again if the author's keys have changed.
-    ///
-    /// # Errors
-    /// Returns the first refusal that applies at `time_ms`. A transaction that has expired or is
-    /// already recorded is refused for that reason, whatever has become of its keys.
-    pub(crate) fn recheck(
-        self,
-        ledger: &Ledger,
-        time_ms: u64,
-    ) -> Result<VerifiedTransaction, RefusalError> {
-        let invalid = ledger.check_validity(&self.prepared, time_ms).err();
-        let verified = match self.new_keys(ledger) {
-            None => Err(self.refused),
-            Some(keys) => verify_one(self.prepared, keys),
-        };
-        verified.map_err(|refused| invalid.unwrap_or(refused))
-    }
-}
 
 /// The entry point of the pipeline.
 #[derive(Default)]
@@ -209,31 +129,6 @@ pub(crate) struct AdmissionContext {
     pub ledger: Arc<RwLock<Ledger>>,
     pub health: HealthMonitor,
     pub metrics: Arc<Metrics>,
-}
-
-/// Refuses expired and duplicate transactions, and those of suspended users, before their
-/// signatures are verified. That is cheaper, and yields the refusal that comes first in the
-/// documented order. The block's time will be `now_ms` or slightly later; a node that cannot date a
-/// block cannot judge validity either.
-///
-/// A transaction that may repeat another by its idempotency key is let through: the sequencer
-/// answers it with the first outcome, but only if it is signed.
-fn precheck(
-    ledger: &Ledger,
-    now_ms: Option<u64>,
-    item: &PreparedTransaction,
-) -> Result<(), RefusalError> {
-    let now_ms = now_ms.ok_or_else(|| RefusalError::new(Refusal::NoLeader, "node"))?;
-    let check = || ledger.check_validity(item, now_ms).and_then(|()| ledger.precheck_proofs(item));
-    if item.transaction().body.idempotency_key.is_none() {
-        return check();
-    }
-    match ledger.first_outcome(item, now_ms) {
-        Some(first) if first.id == item.id() => Err(RefusalError::new(Refusal::AlreadyUsed, "id")),
-        // Proofs are too expensive to verify on the chance that the first one is still queued.
-        None if item.proofs() > 0 => check(),
-        _ => Ok(()),
-    }
 }
 
 /// The jobs whose keys are looked up together; one part of a signature batch.
@@ -359,17 +254,7 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
         records.extend(group.records);
     }
     let verified = verify_lists(lists).zip(records);
-    let mut verified = verified.map(|(outcome, record)| match outcome {
-        Ok(verified) => Item::Verified(verified),
-        Err(mismatch) => {
-            let kanjo_ledger::SignatureMismatch { refused, prepared } = *mismatch;
-            // No recheck: verifying proofs on the sequencer's thread would delay everyone else.
-            if prepared.proofs() > 0 {
-                return Item::Refused(refused);
-            }
-            Item::NeedsRecheck(Box::new(NeedsRecheck { refused, prepared, record }))
-        }
-    });
+    let mut verified = verified.map(|(checked, record)| Item::new(checked, record));
     let complete = |(job, early_refusals): (Job, Result<Vec<EarlyRefusal>, TooExpensive>)| {
         let early_refusals = match early_refusals {
             Ok(early_refusals) => early_refusals,

@@ -1,10 +1,9 @@
 //! Backpressure: limits the locally produced blocks that are not final yet.
 
+use kanjo_replica::pipeline::IN_FLIGHT_BLOCKS_MAX;
 use parking_lot::{Condvar, Mutex};
 use std::time::Duration;
 
-/// Maximum number of blocks in flight. A higher limit would only make the blocks smaller.
-const BLOCKS_MAX: usize = 8;
 /// Maximum total size of the blocks in flight.
 const BYTES_MAX: usize = 64 << 20;
 
@@ -30,7 +29,7 @@ impl InFlightLimiter {
     pub(crate) fn acquire(&self, bytes: usize) -> bool {
         let mut state = self.state.lock();
         while !state.is_closed
-            && (state.blocks >= BLOCKS_MAX
+            && (state.blocks >= IN_FLIGHT_BLOCKS_MAX
                 || (state.blocks > 0 && state.bytes.saturating_add(bytes) > BYTES_MAX))
         {
             match state.drain_timeout {
@@ -75,7 +74,7 @@ mod tests {
     #[test]
     fn a_shutdown_does_not_wait_for_blocks_that_never_become_final() {
         let limiter = InFlightLimiter::default();
-        assert!((0..BLOCKS_MAX).all(|_| limiter.acquire(1)));
+        assert!((0..IN_FLIGHT_BLOCKS_MAX).all(|_| limiter.acquire(1)));
         std::thread::scope(|scope| {
             let sealer = scope.spawn(|| limiter.acquire(1));
             limiter.drain(Duration::from_millis(10));

@@ -184,7 +184,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pipeline::submission::tests::{callers, submission};
+    use crate::pipeline::tests::{callers, submission};
     use kanjo_limits::Caller;
 
     fn push(queue: &JobQueue, caller: &Caller, count: usize, slow_cost: Option<usize>) {

@@ -1,21 +1,20 @@
 //! The transaction pipeline: admission, sequencer, sealer, writer and publisher.
 //!
-//! Stages are threads connected by bounded channels, so a slow stage applies backpressure.
+//! Stages are threads connected by bounded channels, so a slow stage applies backpressure. The
+//! rules of the sequencer and the sealer are in [`kanjo_replica::pipeline`].
 
 pub(crate) mod admission;
-pub(crate) mod block_summary;
-pub(crate) mod entry_pool;
 pub(crate) mod in_flight;
 pub(crate) mod job_queue;
 pub(crate) mod publish;
-pub(crate) mod schedule;
 pub(crate) mod sealer;
 pub(crate) mod sequencer;
-pub(crate) mod submission;
 pub(crate) mod writer;
 
 use crossbeam_channel::Sender;
 use std::sync::Arc;
+
+pub(crate) use kanjo_replica::pipeline::submission;
 
 /// The pipeline as seen from outside: where transactions and queries enter, and final blocks leave.
 #[derive(Clone)]
@@ -23,4 +22,22 @@ pub(crate) struct PipelineHandle {
     pub admission: Arc<admission::Admission>,
     pub sequencer: Sender<sequencer::ToSequencer>,
     pub streams: publish::BlockStreams,
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::submission::Submission;
+    use bytes::Bytes;
+    use kanjo_limits::{Caller, ClientId, Limiter, Limits};
+    use std::sync::Arc;
+
+    /// Returns connections 0 and 1 of one anonymous client.
+    pub(crate) fn callers() -> [Caller; 2] {
+        let limiter = Limiter::new(Limits::default());
+        [0, 1].map(|number| limiter.caller(ClientId::of_address([127, 0, 0, 1].into()), number))
+    }
+
+    pub(crate) fn submission(caller: &Caller, raws: &[Bytes]) -> Arc<Submission> {
+        Submission::new(caller.clone(), raws, Vec::new()).0
+    }
 }

@@ -6,15 +6,14 @@ use crate::metrics::Metrics;
 use crate::persist::checkpointer::PartitionCheckpoint;
 use crate::persist::indexer::IndexJob;
 use crate::persist::store::BlockStore;
-use crate::persist::witness;
-use crate::pipeline::block_summary::SealedSummary;
-use crate::pipeline::sealer::{SealedBatch, SealedBlock};
+use crate::pipeline::sealer::{SealedBatch, SealedBlock, SealedSummary};
 use crate::pipeline::submission::Reply;
 use crate::query::proofs::PendingProof;
 use crate::query::tables::PendingTables;
 use crossbeam_channel::Sender;
 use kanjo_api::SubmitOutcome;
 use kanjo_proof::light_client::SignedHeader;
+use kanjo_replica::storage::witness;
 use kanjo_types::Header;
 use kanjo_types::membership::Membership;
 use std::sync::Arc;
@@ -54,8 +53,8 @@ impl Publisher {
     /// Publishes a batch whose block, and every earlier one, is final.
     pub(crate) fn publish_batch(&self, mut sealed: SealedBatch, signed: Option<SignedHeader>) {
         let index = sealed.block.take().map(|block| self.publish_block(block));
-        sealed.proofs.into_iter().for_each(PendingProof::send);
-        sealed.tables.into_iter().for_each(PendingTables::send);
+        sealed.answers.proofs.into_iter().for_each(PendingProof::send);
+        sealed.answers.tables.into_iter().for_each(PendingTables::send);
         let refused = sealed.replies.iter().flat_map(|reply| &reply.outcomes);
         let refused =
             refused.filter(|(_, outcome)| matches!(outcome, SubmitOutcome::Refused { .. })).count();

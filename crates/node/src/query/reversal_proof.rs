@@ -5,7 +5,6 @@ use crate::health::{Health, HealthMonitor};
 use crate::persist::blocks::{BlockReader, HistoryError};
 use crate::persist::store::BlockStore;
 use crate::query::history::{BlockCursor, rows_at};
-use kanjo_ledger::VerifiedTransaction;
 use kanjo_ledger::block::{receipt_hash, rows_root};
 use kanjo_ledger::ops::money::reversal::inclusion::needs_before;
 use kanjo_proof::merkle;
@@ -36,56 +35,24 @@ pub(crate) struct HeaderSource {
 }
 
 impl HeaderSource {
-    /// Attaches to a transaction the hashes of the headers below height `below` that its reversal
-    /// proofs refer to. Waits for those that are not final yet, so that every replica and every
-    /// audit uses the same hashes.
+    /// Returns the hash of a committed header, or `None` if it cannot be read.
+    pub(crate) fn hash(&self, height: u64) -> Option<Hash> {
+        if let Some(hash) = self.pending.read().get(&height) {
+            return Some(*hash);
+        }
+        let hashes = self.store.log.header_hashes(height..height + 1);
+        let hashes = hashes.inspect_err(|error| {
+            tracing::error!(%error, height, "cannot read a header hash");
+        });
+        hashes.ok()?.first().copied().map(Hash)
+    }
+
+    /// Waits until a height is final.
     ///
     /// # Errors
-    /// Returns a temporary refusal if the blocks do not become final in time, so that nothing is
-    /// recorded that others would execute differently.
-    pub(crate) fn set_headers(
-        &self,
-        verified: &mut VerifiedTransaction,
-        below: u64,
-    ) -> Result<(), RefusalError> {
-        let mut wanted = verified.required_header_heights();
-        wanted.retain(|height| *height < below);
-        if let Some(last) = wanted.last() {
-            self.wait_final(*last)?;
-        }
-        let mut headers = Vec::with_capacity(wanted.len());
-        for height in wanted {
-            let hashes = self.store.log.header_hashes(height..height + 1).map_err(|error| {
-                tracing::error!(%error, height, "cannot read a header hash");
-                RefusalError::new(Refusal::Stopping, "node")
-            })?;
-            headers.extend(hashes.into_iter().map(|hash| (height, Hash(hash))));
-        }
-        verified.set_headers(headers);
-        Ok(())
-    }
-
-    /// Returns the hashes of the headers below height `below` that a committed transaction's
-    /// reversal proofs refer to. Those headers are committed, so they are known locally even if
-    /// they are not final.
-    pub(crate) fn headers_below(
-        &self,
-        verified: &VerifiedTransaction,
-        below: u64,
-    ) -> Vec<(u64, Hash)> {
-        let wanted =
-            verified.required_header_heights().into_iter().filter(|height| *height < below);
-        let hash_of = |height: u64| {
-            if let Some(hash) = self.pending.read().get(&height) {
-                return Some((height, *hash));
-            }
-            let hashes = self.store.log.header_hashes(height..height + 1).ok()?;
-            hashes.first().map(|hash| (height, Hash(*hash)))
-        };
-        wanted.filter_map(hash_of).collect()
-    }
-
-    fn wait_final(&self, height: u64) -> Result<(), RefusalError> {
+    /// Returns a temporary refusal if that does not happen in time, so that nothing is recorded
+    /// that others would execute differently.
+    pub(crate) fn wait_final(&self, height: u64) -> Result<(), RefusalError> {
         let deadline = Instant::now() + HEADERS_WAIT;
         while self.store.tip().height < height {
             let refusal = match self.health.current() {

@@ -3,7 +3,7 @@
 
 use super::block_verifier::VerifierMessage;
 use super::sealer::SealedBatch;
-use super::sequencer::{Reply, SequencerMessage};
+use super::sequencer::SequencerMessage;
 use super::signer::SignRequest;
 use super::start::has_bug;
 use super::{ExitReason, Member};
@@ -14,16 +14,17 @@ use kanjo_consensus::entry::Content;
 use kanjo_consensus::traits::CommittedEntry;
 use kanjo_consensus::vote::SignedVote;
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_replica::finality::{
-    Action, Batch, ExecutedBlock, Failure, Finality, Input, StepContext, VOTES_AHEAD,
-};
+use kanjo_replica::finality::{Action, Failure, Finality, Input, StepContext, VOTES_AHEAD};
+use kanjo_replica::pipeline::submission::Reply;
+use kanjo_replica::storage::checkpoint::PartitionCheckpoint;
+use kanjo_replica::storage::witness;
 use kanjo_types::{Certificate, Hash};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 const _: () = assert!((VOTES_AHEAD as usize) < kanjo_sentinel::rules::VOTES_REMEMBERED);
 
@@ -61,26 +62,6 @@ pub(crate) struct Proposal {
     pub bytes: Bytes,
 }
 
-impl Batch for SealedBatch {
-    type Barrier = oneshot::Sender<()>;
-
-    fn block(&self) -> Option<ExecutedBlock> {
-        let block = self.block.as_ref()?;
-        Some(ExecutedBlock {
-            height: block.header.height,
-            hash: block.hash,
-            bytes: block.bytes.clone(),
-            is_local: block.is_local,
-            membership: block.membership.clone(),
-            difference: block.difference.clone(),
-        })
-    }
-
-    fn take_barriers(&mut self) -> Vec<Self::Barrier> {
-        std::mem::take(&mut self.barriers)
-    }
-}
-
 /// The data that the invariant checker receives when a height becomes final.
 #[derive(Default)]
 struct CheckerData {
@@ -94,6 +75,7 @@ struct CheckerData {
 pub(crate) struct FinalityTask {
     member: Arc<Member>,
     proposals: UnboundedSender<Proposal>,
+    checkpoints: UnboundedSender<PartitionCheckpoint>,
     rules: Finality<SealedBatch, OwnedSemaphorePermit>,
     /// Checker data for the heights that are not final yet.
     checker_data: BTreeMap<u64, CheckerData>,
@@ -103,9 +85,10 @@ impl FinalityTask {
     pub(crate) fn new(
         member: Arc<Member>,
         proposals: UnboundedSender<Proposal>,
+        checkpoints: UnboundedSender<PartitionCheckpoint>,
         rules: Finality<SealedBatch, OwnedSemaphorePermit>,
     ) -> Self {
-        Self { member, proposals, rules, checker_data: BTreeMap::new() }
+        Self { member, proposals, checkpoints, rules, checker_data: BTreeMap::new() }
     }
 
     pub(crate) async fn run(mut self, mut events: UnboundedReceiver<Event>) {
@@ -115,7 +98,7 @@ impl FinalityTask {
             }
             let input = match event {
                 Event::Sealed(sealed) => self.sealed(sealed),
-                Event::Committed(entry, permit) => self.committed(entry, permit),
+                Event::Committed(entry, permit) => Input::Committed(entry, permit),
                 Event::Signed(votes) => self.signed(votes),
                 Event::PeerVotes(votes) => Input::Votes(votes),
                 Event::Fetched(signed) => Input::Fetched(signed),
@@ -154,28 +137,14 @@ impl FinalityTask {
     // ---- Inputs ----
 
     fn sealed(&mut self, mut sealed: Box<SealedBatch>) -> Input<SealedBatch, OwnedSemaphorePermit> {
-        if let Some(block) = &mut sealed.block {
-            if has_bug(&self.member, InjectedBug::NoRollback) {
-                block.difference = None;
-            }
+        if let Some(block) = &sealed.block {
             let checker_data = self.checker_data.entry(block.header.height).or_default();
-            checker_data.computed = checker_data.computed.or(Some(block.computed));
+            checker_data.computed = checker_data.computed.or(Some(sealed.answers));
             if block.is_local && has_bug(&self.member, InjectedBug::AcknowledgeEarly) {
                 sealed.replies.drain(..).for_each(Reply::send);
             }
         }
         Input::Sealed(sealed)
-    }
-
-    fn committed(
-        &mut self,
-        entry: Box<CommittedEntry>,
-        permit: OwnedSemaphorePermit,
-    ) -> Input<SealedBatch, OwnedSemaphorePermit> {
-        if has_bug(&self.member, InjectedBug::NoRollback) {
-            self.rules.discard_superseded_blocks(&entry);
-        }
-        Input::Committed(entry, permit)
     }
 
     fn signed(&mut self, votes: Vec<SignedVote>) -> Input<SealedBatch, OwnedSemaphorePermit> {
@@ -233,10 +202,13 @@ impl FinalityTask {
                 self.member.queue_notice(notice);
             }
             Action::Final { signed } => self.on_final(signed),
-            Action::Release { batch, .. } => self.release_replies(*batch),
-            // Nothing to do: the simulated member persists the certificate of every height, and a
-            // witness persists nothing else.
-            Action::AdvanceTip { .. } => {}
+            Action::Release { batch, .. } => self.release(*batch),
+            Action::AdvanceTip { checkpoint: None } => {}
+            Action::AdvanceTip { checkpoint: Some(membership) } => {
+                let tip = self.member.tip();
+                let checkpoint = witness::new_checkpoint(tip.height, tip.transactions, membership);
+                let _ = self.checkpoints.send(checkpoint);
+            }
             Action::UpdateCertificate { height, certificate } => {
                 self.member.strengthen(height, certificate);
             }
@@ -254,6 +226,7 @@ impl FinalityTask {
             (Content::Voters(_), _) => "voters".to_owned(),
         };
         self.member.log(format!("committed {height} of n{proposer} in term {term}: {kind} {hash}"));
+        self.member.pending_headers.lock().insert(height, hash);
         if let (Content::Block(bytes), None) = (content, void) {
             self.checker_data.entry(height).or_default().block = Some(bytes);
         }
@@ -262,17 +235,20 @@ impl FinalityTask {
     fn on_final(&mut self, signed: SignedHeader) {
         let height = signed.header.height;
         self.member.recent.lock().insert(height, signed.clone());
+        self.member.pending_headers.lock().remove(&height);
+        self.member.tip.lock().advance(&signed.header, signed.header.hash());
         self.member.next_release.store(height + 1, Ordering::Release);
         let CheckerData { block, computed } = self.checker_data.remove(&height).unwrap_or_default();
         self.member.sim.checker.check_final_height(&self.member, &signed, block.as_ref(), computed);
         let _ = self.member.inboxes.certificate_writer.send(Some(signed));
     }
 
-    fn release_replies(&self, sealed: SealedBatch) {
+    fn release(&self, sealed: SealedBatch) {
         if sealed.block.as_ref().is_some_and(|block| block.is_local) {
             self.member.in_flight.add_permits(1);
         }
         sealed.replies.into_iter().for_each(Reply::send);
+        sealed.checkpoints.into_iter().for_each(|it| drop(self.checkpoints.send(it)));
     }
 
     fn fail(&self, failure: &Failure) {

@@ -8,10 +8,8 @@
 //!                      signer ◀──┘  │ └── votes of other members
 //!                                └──┘ certified: responses, certificate writer
 //! ```
-//! The tasks model the threads of `kanjo-node` (`sequencer.rs`, `sealer.rs`, `cluster/`), with the
-//! same rules in the same order. They share its pure components: the replica state machines, block
-//! re-execution, [`Ledger`], the sentinel's double-sign guard and Raft. Any rule outside those
-//! components is duplicated, and must be changed here whenever it changes in the node.
+//! Each task drives the state machine of `kanjo-replica` that a thread of `kanjo-node` drives, and
+//! adds the simulated latency. See `docs/internals/simulation.md` for what is shared.
 
 mod block_verifier;
 mod certificate_writer;
@@ -22,6 +20,7 @@ mod sealer;
 mod sequencer;
 mod signer;
 mod start;
+mod storage;
 mod watchdog;
 
 pub(crate) use finality::Event;
@@ -29,6 +28,7 @@ pub(crate) use manager::ManagerMessage;
 pub(crate) use recovery::COPY_MARK;
 pub(crate) use sequencer::{Outcome, SequencerMessage};
 pub use start::start;
+pub use storage::StorageCounts;
 
 use crate::byzantine::ByzantineBehaviour;
 use crate::context::SimContext;
@@ -41,15 +41,17 @@ use bytes::Bytes;
 use kanjo_consensus::raft::{RaftNode, Role};
 use kanjo_consensus::vote::{SignedVote, decode_votes, encode_votes};
 use kanjo_ledger::Ledger;
+use kanjo_limits::Caller;
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_proof::state::StateTree;
+use kanjo_replica::pipeline::sealer::Sealer;
 use kanjo_replica::recovery::{Recovery, SentinelMarks};
+use kanjo_replica::storage::Tip;
 use kanjo_replica::watchdog::Watchdog;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_transport::bus::{BoxFuture, Topic};
 use kanjo_types::membership::{Membership, Notice};
 use kanjo_types::{Certificate, Hash, codec};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use signer::SignRequest;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -91,21 +93,6 @@ pub(crate) struct Inboxes {
     pub certificate_writer: UnboundedSender<Option<SignedHeader>>,
 }
 
-/// The in-memory ledger and its position.
-pub(crate) struct Replica {
-    pub ledger: Ledger,
-    /// The last executed height.
-    pub height: u64,
-    /// Whether a block above that height is being built.
-    pub is_open: bool,
-}
-
-/// The state trees and the header that commits to them.
-pub(crate) struct SealedState {
-    pub trees: StateTree,
-    pub last: kanjo_types::Header,
-}
-
 /// One incarnation of a simulated member. See the [module](self).
 pub struct Member {
     /// Member number.
@@ -123,8 +110,16 @@ pub struct Member {
     /// The member's disk.
     pub disk: FaultyDisk,
     pub(crate) inboxes: Inboxes,
-    pub(crate) replica: Mutex<Replica>,
-    pub(crate) sealed: Mutex<SealedState>,
+    pub(crate) ledger: Arc<RwLock<Ledger>>,
+    /// The height that the ledger is at; `None` while it holds part of a block.
+    pub(crate) executed_height: Mutex<Option<u64>>,
+    /// The sealer, whose state trees the checker reads.
+    pub(crate) sealer: Mutex<Sealer>,
+    tip: Mutex<Tip>,
+    /// Hashes of the headers that are committed but not final.
+    pending_headers: Mutex<BTreeMap<u64, Hash>>,
+    /// The connection that all submissions count as coming from.
+    caller: Caller,
     pub(crate) leading_term: AtomicU64,
     /// The height after the last released one.
     pub(crate) next_release: AtomicU64,
@@ -203,7 +198,7 @@ impl Member {
         self.in_flight.close();
         let _ = self.inboxes.finality.send(Event::Stop);
         let _ = self.inboxes.sequencer.send(SequencerMessage::Stop);
-        let _ = self.inboxes.verifier.send(VerifierMessage::Stop);
+        let _ = self.inboxes.verifier.send(VerifierMessage::Forward(SequencerMessage::Stop));
         let _ = self.inboxes.signer.send(SignRequest::Stop);
         let _ = self.inboxes.manager.send(ManagerMessage::Stop);
         let _ = self.inboxes.certificate_writer.send(None);
@@ -448,13 +443,6 @@ impl Member {
             Ok(_) => self.log(format!("member {from} sent other members' votes")),
             Err(error) => self.log(format!("member {from}: {error}")),
         }
-    }
-
-    /// Submits a client's transaction.
-    pub(crate) fn submit(&self, raw: Bytes) -> oneshot::Receiver<Outcome> {
-        let (reply, answer) = oneshot::channel();
-        let _ = self.inboxes.sequencer.send(SequencerMessage::Submit { raw, reply });
-        answer
     }
 }
 

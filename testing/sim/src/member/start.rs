@@ -1,128 +1,47 @@
-//! Recovers a member's state from its disk and starts its tasks. Models the node's crash recovery
-//! and `node/member.rs`.
+//! Recovers a member's state and starts its tasks, as the node's `node/member.rs` starts threads.
 
-use super::block_verifier::BlockVerifier;
 use super::certificate_writer::CertificateWriter;
 use super::finality::{FinalityTask, Proposal};
 use super::manager::Manager;
 use super::recovery::RecoveryTask;
-use super::sealer::Sealer;
-use super::sequencer::Sequencer;
 use super::signer::{Sentinel, SigningTask};
-use super::{Event, ExitReason, Inboxes, Member, Replica, SealedState};
-use crate::byzantine::{ByzantineBehaviour, MemberBus};
+use super::storage::{self, Storage};
+use super::{Event, ExitReason, Inboxes, Member, block_verifier, sealer, sequencer};
+use crate::byzantine::MemberBus;
 use crate::context::{InjectedBug, NodeSettings, SimContext};
 use crate::error::StartError;
 use crate::fixtures;
 use crate::time::{Rt, spawn};
-use bytes::Bytes;
-use kanjo_consensus::entry::{Content, Entry, EntryHead};
+use kanjo_consensus::entry::EntryHead;
 use kanjo_consensus::log::{LogParts, WriteMode};
 use kanjo_consensus::raft::{RaftConfig, RaftNode, RaftParts, Role};
 use kanjo_consensus::traits::ProposalError;
 use kanjo_consensus::traits::{CommittedEntry, ProposalCheck, Sink};
-use kanjo_ledger::Ledger;
-use kanjo_ledger::block::{build_trees, genesis_block};
-use kanjo_proof::light_client::SignedHeader;
-use kanjo_proof::merkle::Frontier;
+use kanjo_limits::{ClientId, Limiter, Limits};
 use kanjo_replica::finality::{Finality, InitialState};
-use kanjo_store::disk::Disk;
+use kanjo_replica::pipeline::sealer::Sealer;
+use kanjo_replica::pipeline::{IN_FLIGHT_BLOCKS_MAX, STAGE_QUEUE};
+use kanjo_replica::storage::restore::{RecoveredState, RetainedState};
 use kanjo_store::faults::FaultyDisk;
-use kanjo_store::log::{BlockLog, LogOptions};
 use kanjo_transport::bus::BoxFuture;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::MemberKind;
 use kanjo_types::signature::verify;
-use kanjo_types::stored::{Block, decode_block};
-use kanjo_types::{Hash, PublicKey, codec};
+use kanjo_types::{Hash, PublicKey};
 use openraft::async_runtime::watch::WatchReceiver as _;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Semaphore;
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::{UnboundedReceiver, channel, unbounded_channel};
 
 /// Maximum number of committed entries in flight to finality.
 const COMMITTED_MAX: usize = 256;
-/// Maximum number of locally proposed blocks in flight.
-pub(super) const IN_FLIGHT_BLOCKS_MAX: usize = 8;
-const SEGMENT_BYTES: u64 = 1 << 18;
-
-/// The state recovered from a member's disk.
-struct RecoveredState {
-    log: BlockLog,
-    certificates: BlockLog,
-    ledger: Ledger,
-    last: SignedHeader,
-    /// Hashes of all headers.
-    history: Vec<Hash>,
-}
-
-fn open_log(disk: &FaultyDisk, sim: &SimContext, name: &str) -> Result<BlockLog, StartError> {
-    let options = LogOptions { segment_bytes: SEGMENT_BYTES, first_height: 0 };
-    let path = Path::new("/node").join(name);
-    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    let opened = BlockLog::open(disk, &path, sim.chain.0.0, options);
-    opened.map(|(log, _)| log).map_err(|error| StartError::Log(error.into()))
-}
-
-/// Recovers the state up to the last certificate on disk.
-fn open(disk: &FaultyDisk, sim: &SimContext) -> Result<RecoveredState, StartError> {
-    let log = open_log(disk, sim, "log")?;
-    let certificates = open_log(disk, sim, "certificates")?;
-    let (entries, end) = (log.next_height(), certificates.next_height());
-    if entries < end {
-        return Err(StartError::LogTooShort { entries, certificates: end });
-    }
-    let (genesis, mut ledger, _) = genesis_block(&sim.genesis);
-    let certificate = kanjo_types::Certificate::no_votes();
-    let mut last = SignedHeader { header: genesis.header, certificate };
-    let mut history = vec![last.header.hash()];
-    for height in 0..end {
-        let bytes = certificates
-            .read(height)
-            .map_err(|error| StartError::Log(error.into()))?
-            .unwrap_or_default();
-        let signed: SignedHeader =
-            codec::from_bytes(&bytes).map_err(|error| StartError::Corrupt(error.into()))?;
-        if height > 0 {
-            history.push(signed.header.hash());
-            ledger.redo(&stored_block(&log, sim, &signed)?, |_| true);
-        }
-        last = signed;
-    }
-    Ok(RecoveredState { log, certificates, ledger, last, history })
-}
-
-/// Reads a final block from the Raft log.
-fn stored_block(
-    log: &BlockLog,
-    sim: &SimContext,
-    signed: &SignedHeader,
-) -> Result<Block, StartError> {
-    let SignedHeader { header, certificate } = signed.clone();
-    let height = header.height;
-    let bytes =
-        log.read(height).map_err(|error| StartError::Log(error.into()))?.unwrap_or_default();
-    let entry = Entry::decode(height, Bytes::from(bytes))
-        .map_err(|error| StartError::Corrupt(error.into()))?;
-    if let Content::Block(content) = entry.content()
-        && header.transactions > 0
-    {
-        let block =
-            decode_block(content, sim.chain).map_err(|error| StartError::Corrupt(error.into()))?;
-        if block.header == header {
-            return Ok(Block { certificate, ..block });
-        }
-        return Err(StartError::DifferentBlock(height));
-    }
-    Ok(Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() })
-}
 
 /// Starts the member whose data is on `disk`. `void` lists the blocks, from before a rollback,
-/// whose re-execution differed from the leader's result.
+/// whose re-execution differed from the leader's result, and `retained` is the state to roll back.
 ///
 /// # Errors
 /// Fails if the disk cannot be read or its contents are inconsistent.
@@ -133,19 +52,13 @@ pub async fn start(
     disk: &FaultyDisk,
     settings: NodeSettings,
     void: BTreeSet<(u64, Hash)>,
+    retained: Option<RetainedState>,
 ) -> Result<Arc<Member>, StartError> {
-    let RecoveredState { log, certificates, ledger, last, history } = open(disk, sim)?;
-    let membership = ledger.membership().clone();
     let is_witness = settings.kind == MemberKind::Witness;
-    let trees = build_trees(&ledger);
-    // Recovery must reproduce the certified state root.
-    if trees.root() != last.header.state_root {
-        let (height, found) = (last.header.height, trees.root());
-        sim.checker.report_violation(format!(
-            "n{me} recovered height {height} with state root {found}, but its header has {}",
-            last.header.state_root
-        ));
-    }
+    let Storage { log, certificates, checkpoints, state, history: (history, frontier) } =
+        storage::open(sim, me, disk, is_witness, retained)?;
+    let (tip, history) = (state.tip(), Arc::new(RwLock::new(history)));
+    let RecoveredState { ledger, trees, membership, last, bases, .. } = state;
     let mut sentinel = Sentinel::open(sim, me, disk, settings)?;
     let (finality_in, finality_out) = unbounded_channel();
     let (sequencer_in, sequencer_out) = unbounded_channel();
@@ -153,14 +66,12 @@ pub async fn start(
     let (signer_in, signer_out) = unbounded_channel();
     let (manager_in, manager_out) = unbounded_channel();
     let (writer_in, writer_out) = unbounded_channel();
-    let (batches_in, batches_out) = unbounded_channel();
+    let (batches_in, batches_out) = channel(STAGE_QUEUE);
+    let (checkpoints_in, checkpoints_out) = unbounded_channel();
     let (proposals_in, proposals_out) = unbounded_channel();
     let is_certified = !last.certificate.votes.is_empty();
     let released = is_certified.then(|| last.clone());
     let next_height = released.as_ref().map_or(0, |signed| signed.header.height + 1);
-    let mut frontier = Frontier::default();
-    history.iter().for_each(|hash| frontier.push(*hash));
-    let (height, next_due) = (last.header.height, ledger.next_due_ms());
     let member = Arc::new(Member {
         me,
         sim: sim.clone(),
@@ -177,8 +88,19 @@ pub async fn start(
             manager: manager_in,
             certificate_writer: writer_in,
         },
-        replica: Mutex::new(Replica { ledger, height, is_open: false }),
-        sealed: Mutex::new(SealedState { trees, last: last.header.clone() }),
+        ledger: Arc::new(RwLock::new(ledger)),
+        executed_height: Mutex::new(Some(tip.height)),
+        sealer: Mutex::new(Sealer {
+            me,
+            history,
+            trees,
+            epoch: membership.epoch,
+            last: last.clone(),
+        }),
+        tip: Mutex::new(tip),
+        pending_headers: Mutex::default(),
+        caller: Limiter::new(Limits::default())
+            .caller(ClientId::of_address([127, 0, 0, 1].into()), 0),
         leading_term: AtomicU64::new(0),
         next_release: AtomicU64::new(next_height),
         persisted_to: AtomicU64::new(certificates.next_height()),
@@ -201,23 +123,25 @@ pub async fn start(
     });
     member.log(format!("starts above height {:?}", next_height.checked_sub(1)));
     member.with_clock(|clock| clock.set_voters(membership.voters().count()));
-    let (next_block, time_ms) = (height + 1, last.header.time_ms);
     let rules = Finality::new(InitialState {
         me,
         is_witness,
         binary_hash: fixtures::BINARY_HASH,
         last,
-        history: frontier.clone(),
+        history: frontier,
         membership,
         void,
     });
-    let finality = FinalityTask::new(member.clone(), proposals_in, rules);
-    let sequencer = Sequencer::new(member.clone(), batches_in, next_block, time_ms, next_due);
-    let sealer = Sealer { member: member.clone(), history: frontier };
+    let finality = FinalityTask::new(member.clone(), proposals_in, checkpoints_in, rules);
+    let bases = Arc::new(bases);
     spawn(finality.run(finality_out));
-    spawn(sequencer.run(sequencer_out));
-    spawn(sealer.run(batches_out));
-    spawn(BlockVerifier { member: member.clone() }.run(verifier_out));
+    spawn(sequencer::run(member.clone(), sequencer_out, batches_in, bases.clone()));
+    spawn(sealer::run(member.clone(), batches_out));
+    spawn(block_verifier::run(member.clone(), verifier_out));
+    spawn(storage::write_checkpoints(member.clone(), checkpoints, bases, checkpoints_out));
+    if !is_witness {
+        spawn(storage::schedule_checkpoints(member.clone()));
+    }
     spawn(SigningTask { member: member.clone(), sentinel }.run(signer_out));
     spawn(CertificateWriter { member: member.clone(), log: certificates }.run(writer_out));
     let genesis_voters: u16 = narrow(sim.genesis.voters.len(), "a simulated cluster is small");
@@ -372,9 +296,4 @@ async fn watch_role(member: Arc<Member>, raft: RaftNode<Rt>) {
 /// Returns whether the given bug is injected in this run.
 pub(super) fn has_bug(member: &Member, bug: InjectedBug) -> bool {
     member.sim.injected_bug == Some(bug)
-}
-
-/// Returns whether this member currently reports wrong state roots.
-pub(super) fn lies(member: &Member) -> bool {
-    member.behaves_as(ByzantineBehaviour::Liar)
 }

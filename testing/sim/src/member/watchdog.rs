@@ -93,7 +93,7 @@ fn tick(member: &Member, node: &RaftNode<Rt>, quorum_timeout: Duration, resigned
         quorum_timeout,
         membership: &membership,
         next_final: member.next_final(),
-        last_block_ms: member.sealed.lock().last.time_ms,
+        last_block_ms: member.tip().time_ms,
         has_uncommitted: member.proposal_age().is_some(),
         can_sign: !member.sim.is_sentinel_unavailable(member.me),
     };

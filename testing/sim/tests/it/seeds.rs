@@ -20,15 +20,19 @@ fn show(report: &Report) -> String {
 #[test]
 fn invariants_hold_for_all_seeds() {
     let options = Options { faults_ms: Some(2_000), ..Options::default() };
-    let mut acknowledged = 0;
+    let (mut acknowledged, mut rollbacks, mut recoveries) = (0, 0, 0);
     let seeds = seeds();
     for seed in 0..seeds {
         let report = simulate(seed, options);
         assert!(report.violations.is_empty(), "{}", show(&report));
         assert!(report.proofs > 0, "seed {seed}: no proof was checked");
         acknowledged += report.acknowledged;
+        rollbacks += report.storage.rollbacks;
+        recoveries += report.storage.checkpoint_recoveries;
     }
     assert!(acknowledged > seeds * 20, "{acknowledged}");
+    assert!(rollbacks >= seeds / 18, "only {rollbacks} rollbacks in memory");
+    assert!(recoveries >= seeds / 18, "only {recoveries} recoveries from checkpoints");
 }
 
 #[test]
@@ -86,6 +90,11 @@ fn acknowledging_before_the_certificate_is_detected() {
 #[test]
 fn a_missing_rollback_is_detected() {
     assert_detected(InjectedBug::NoRollback, 20, "state differs from the header it released");
+}
+
+#[test]
+fn a_checkpoint_ahead_of_the_certificates_is_detected() {
+    assert_detected(InjectedBug::CheckpointEarly, 8, "is ahead of the certificates");
 }
 
 #[test]

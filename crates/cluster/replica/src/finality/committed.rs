@@ -91,21 +91,6 @@ impl<B: Batch, P> Finality<B, P> {
             Err(error) => self.emit(Action::MembershipRejected(error)),
         }
     }
-
-    /// Discards the uncommitted local blocks if `entry`, the next committed one, supersedes them.
-    ///
-    /// For fault injection only: a real member rolls back instead. The simulator calls this before
-    /// it commits the entry, to test what happens to a member that carries on.
-    pub fn discard_superseded_blocks(&mut self, entry: &CommittedEntry) {
-        let height = entry.index;
-        if self.uncommitted.is_empty() || height != self.chain.height() + 1 {
-            return;
-        }
-        let assigned = assign_header(&mut self.chain.clone(), &self.void, entry);
-        if self.uncommitted.get(&height) != Some(&assigned.hash) {
-            self.uncommitted.clear();
-        }
-    }
 }
 
 /// Appends an entry to the chain and returns the header that its height gets.

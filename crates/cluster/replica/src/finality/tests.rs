@@ -386,23 +386,9 @@ fn a_member_stops_when_another_header_is_certified() {
     assert!(matches!(&committed[..], [Action::Fail(found)] if *found == failure));
 }
 
-/// Covers the fault-injection hooks with which the simulator checks that it detects a broken rule.
+/// Covers the fault-injection hook with which the simulator checks that it detects a broken rule.
 #[test]
-fn fault_injection_hooks_bypass_the_safety_rules() {
-    let mut fixture = Fixture::new(0, &EXECUTORS);
-    let fork = fixture.chain.clone();
-    let own = fixture.next_block(0);
-    fixture.execute(&own, true);
-    let commit = |made: &TestBlock| entry(1, made.proposer, Content::Block(made.bytes.clone()));
-    fixture.finality.discard_superseded_blocks(&commit(&own));
-    fixture.chain = fork;
-    let others = fixture.next_block(1);
-    assert!(matches!(fixture.step(Input::Tick)[..], []), "its own block is not superseded");
-    fixture.finality.discard_superseded_blocks(&commit(&others));
-    let committed = fixture.commit(&others);
-    assert!(committed.iter().any(|action| matches!(action, Action::Execute { .. })));
-    assert_eq!(rollback(&committed), None);
-
+fn the_fault_injection_hook_bypasses_the_quorum() {
     let mut fixture = Fixture::new(0, &EXECUTORS);
     let own = fixture.next_block(0);
     fixture.execute(&own, true);

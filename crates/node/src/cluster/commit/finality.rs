@@ -25,16 +25,14 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError};
 use kanjo_consensus::traits::CommittedEntry;
 use kanjo_consensus::vote::SignedVote;
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_replica::finality::{
-    Action, Batch, ExecutedBlock, Failure, Finality, Input, StepContext, VOTES_AHEAD,
-};
+use kanjo_replica::finality::{Action, Failure, Finality, Input, StepContext, VOTES_AHEAD};
 use kanjo_replica::fork::CertifiedHash;
 use kanjo_types::{Certificate, Hash};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::OwnedSemaphorePermit;
 
 const _: () = assert!((VOTES_AHEAD as usize) < kanjo_sentinel::rules::VOTES_REMEMBERED);
 
@@ -76,26 +74,6 @@ pub(crate) struct Proposal {
     pub height: u64,
     pub header: Hash,
     pub bytes: Bytes,
-}
-
-impl Batch for SealedBatch {
-    type Barrier = oneshot::Sender<()>;
-
-    fn block(&self) -> Option<ExecutedBlock> {
-        let block = self.block.as_ref()?;
-        Some(ExecutedBlock {
-            height: block.header.height,
-            hash: block.hash,
-            bytes: block.bytes.clone(),
-            is_local: block.is_local,
-            membership: block.membership.clone(),
-            difference: block.difference.as_ref().map(ToString::to_string),
-        })
-    }
-
-    fn take_barriers(&mut self) -> Vec<Self::Barrier> {
-        std::mem::take(&mut self.barriers)
-    }
 }
 
 type FinalityAction = Action<SealedBatch, OwnedSemaphorePermit>;
@@ -267,7 +245,7 @@ impl FinalityThread {
             self.limiter.release(block.bytes.len());
         }
         if let Some(newest) = &self.newest {
-            sealed.proofs.iter_mut().for_each(|proof| proof.certify(newest));
+            sealed.answers.proofs.iter_mut().for_each(|proof| proof.certify(newest));
         }
         let signed = self.newest.as_ref().filter(|_| is_newest);
         self.publisher.publish_batch(sealed, signed.cloned());

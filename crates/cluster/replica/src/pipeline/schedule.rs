@@ -9,7 +9,7 @@
 //! - The transactions of a request are executed in order. Different requests have no order.
 //! - Neither queue starves the other.
 
-use crate::pipeline::admission::CheckedJob;
+use crate::pipeline::job::CheckedJob;
 use crate::pipeline::submission::Submission;
 use kanjo_limits::FairQueue;
 use kanjo_types::{Operation, SignedTransaction};
@@ -27,7 +27,7 @@ const CONTENTION: Duration = Duration::from_secs(1);
 
 /// Estimates the execution time of a transaction, in microseconds. It is pessimistic where the cost
 /// depends on the state. What a connection's transactions really cost corrects it upwards.
-pub(crate) fn estimate_us(transaction: &SignedTransaction) -> u64 {
+pub fn estimate_us(transaction: &SignedTransaction) -> u64 {
     let of = |operation: &Operation| match operation {
         Operation::Transfer { .. } => 3,
         Operation::Write { changes, .. } => 50 + 3 * changes.len() as u64,
@@ -134,7 +134,7 @@ impl Schedule {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pipeline::admission::Item;
+    use crate::pipeline::job::Item;
     use crate::pipeline::submission::tests::{callers, submission};
     use bytes::Bytes;
     use kanjo_limits::Caller;

@@ -28,7 +28,7 @@ impl Default for EntryPool {
 
 /// A vector of entries. A pooled one returns to its pool when dropped.
 #[derive(Default)]
-pub(crate) struct Entries {
+pub struct Entries {
     list: Vec<Entry>,
     pool: Option<EntryPool>,
 }

@@ -15,10 +15,10 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use tokio::sync::oneshot;
 
 /// The outcomes of a request, and its shares of the limits.
-pub(crate) type Completion = (Vec<SubmitOutcome>, Vec<Permit>);
+pub type Completion = (Vec<SubmitOutcome>, Vec<Permit>);
 
 /// An in-flight submit request, which collects an outcome for each of its transactions.
-pub(crate) struct Submission {
+pub struct Submission {
     /// A number that is unique in this process.
     pub id: u64,
     /// The number of transactions.
@@ -40,7 +40,8 @@ pub(crate) struct Submission {
 const RETAINED_RATIO_MAX: usize = 4;
 
 impl Submission {
-    pub(crate) fn new(
+    /// Creates the submission of the transactions `raws`, and the receiver of its response.
+    pub fn new(
         caller: Caller,
         raws: &[Bytes],
         permits: Vec<Permit>,
@@ -78,13 +79,13 @@ impl Submission {
 
     /// Refuses the transactions at `positions` at once. The reason must not depend on earlier
     /// transactions.
-    pub(crate) fn refuse(&self, positions: Range<usize>, refusal: Refusal, field: &str) {
+    pub fn refuse(&self, positions: Range<usize>, refusal: Refusal, field: &str) {
         let outcome = || SubmitOutcome::Refused { refusal, field: field.to_owned() };
         self.complete(positions.map(|position| (position, outcome())));
     }
 
     /// Sets outcomes, and responds to the request once all are set.
-    pub(crate) fn complete(&self, outcomes: impl IntoIterator<Item = (usize, SubmitOutcome)>) {
+    pub fn complete(&self, outcomes: impl IntoIterator<Item = (usize, SubmitOutcome)>) {
         let mut completed = 0usize;
         {
             let mut slots = self.outcomes.lock();
@@ -107,19 +108,22 @@ impl Submission {
 }
 
 /// Outcomes of one submission that are waiting for a block to become final.
-pub(crate) struct Reply {
+pub struct Reply {
+    /// The request.
     pub submission: Arc<Submission>,
+    /// The outcomes, each with its position in the request.
     pub outcomes: Vec<(usize, SubmitOutcome)>,
 }
 
 impl Reply {
-    pub(crate) fn send(self) {
+    /// Sets the outcomes.
+    pub fn send(self) {
         self.submission.complete(self.outcomes);
     }
 }
 
 /// Returns the outcome of a recorded transaction.
-pub(crate) fn recorded(entry: &Entry) -> SubmitOutcome {
+pub fn recorded(entry: &Entry) -> SubmitOutcome {
     SubmitOutcome::Recorded {
         id: TransactionId(entry.record.id.0),
         height: entry.record.height,
@@ -131,7 +135,7 @@ pub(crate) fn recorded(entry: &Entry) -> SubmitOutcome {
 }
 
 /// Returns the outcome of a transaction that repeats `first`.
-pub(crate) fn replayed(first: FirstOutcome) -> SubmitOutcome {
+pub fn replayed(first: FirstOutcome) -> SubmitOutcome {
     let FirstOutcome { id, at, result, failed_operation } = first;
     let (height, position) = (at.height, at.position);
     SubmitOutcome::Recorded { id, height, position, result, failed_operation, replayed: true }

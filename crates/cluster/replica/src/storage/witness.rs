@@ -1,12 +1,12 @@
 //! Checkpointing and recovery on a witness, whose state is only the membership and a transaction
 //! count.
 
-use crate::persist::blocks::BlockReader;
-use crate::persist::checkpointer::{CheckpointContent, InFlightToken, PartitionCheckpoint};
-use crate::persist::recovery::OpenLedgerError;
+use crate::storage::blocks::FinalBlocks;
+use crate::storage::checkpoint::{CheckpointContent, InFlightToken, PartitionCheckpoint};
+use crate::storage::restore::RestoreError;
+use crate::witness::membership_created_by;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_replica::witness::membership_created_by;
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_types::membership::Membership;
 use kanjo_types::{Genesis, codec};
@@ -17,7 +17,7 @@ const PARTITION: u16 = 0;
 
 /// The payload of a witness's checkpoint.
 #[derive(BorshSerialize, BorshDeserialize)]
-pub(crate) struct WitnessCheckpoint {
+pub struct WitnessCheckpoint {
     /// Transactions in all blocks up to the checkpoint's height.
     pub transactions: u64,
     /// The membership whose votes count above the checkpoint's height.
@@ -25,7 +25,8 @@ pub(crate) struct WitnessCheckpoint {
 }
 
 /// Returns the checkpoint to write once `height` is final.
-pub(crate) fn new_checkpoint(
+#[must_use]
+pub fn new_checkpoint(
     height: u64,
     transactions: u64,
     membership: Arc<Membership>,
@@ -45,11 +46,11 @@ pub(crate) struct WitnessState {
 
 /// Restores the state from the newest checkpoint and the blocks above it. Returns `None` if not
 /// even the genesis is certified.
-pub(crate) fn restore(
+pub(crate) fn restore<B: FinalBlocks>(
     genesis: &Genesis,
-    blocks: &BlockReader,
+    blocks: &B,
     checkpoints: &CheckpointStore,
-) -> Result<Option<WitnessState>, OpenLedgerError> {
+) -> Result<Option<WitnessState>, RestoreError<B::Error>> {
     let Some(tip) = blocks.next_height().checked_sub(1) else { return Ok(None) };
     let loaded = checkpoints.load_at_most(PARTITION, tip)?;
     let decoded = loaded.checkpoint.and_then(|checkpoint| {
@@ -66,13 +67,13 @@ pub(crate) fn restore(
     };
     let mut newest = Arc::new(state.membership);
     for height in from..=tip {
-        let block = blocks.read(height)?;
+        let block = blocks.read(height).map_err(RestoreError::Block)?;
         state.transactions += u64::from(block.header.transactions);
         let created = membership_created_by(&block)?;
         if let Some(created) = created {
             newest = created;
         }
     }
-    let last = blocks.signed_header(tip)?;
+    let last = blocks.signed_header(tip).map_err(RestoreError::Block)?;
     Ok(Some(WitnessState { membership: newest, transactions: state.transactions, last }))
 }

@@ -1,0 +1,775 @@
+//! The sequencer: executes verified transactions in [fair turns](super::schedule) and closes
+//! blocks. A block starts with the system transactions that are due at its time; on an idle ledger
+//! they get a block of their own.
+//!
+//! A block closes when it is full or its interval has passed. A small one closes as soon as nothing
+//! waits to join it and all earlier blocks are final (group commit), because waiting would only add
+//! latency.
+//!
+//! The driver performs the [actions](Sequencer::next_action) in a loop. It answers each
+//! [`Action::Receive`] with [`Sequencer::on_message`] or [`Sequencer::on_timeout`].
+//!
+//! # Invariants
+//! - Only the sequencer modifies the ledger, and batches leave it in height order.
+//! - A reply is in the batch of its block or in a later one, never in an earlier one.
+//! - After [`Action::Rollback`], nothing more is executed.
+
+use crate::pipeline::entry_pool::{Entries, EntryPool};
+use crate::pipeline::job::{CheckedJob, Item};
+use crate::pipeline::schedule::{Schedule, Turn};
+use crate::pipeline::submission::{Reply, recorded, replayed};
+use crate::production::{Mode, ProductionState};
+use crate::storage::Tip;
+use crate::storage::checkpoint::{self, CheckpointBases, InFlightToken, PartitionCheckpoint};
+use bytes::Bytes;
+use kanjo_api::SubmitOutcome;
+use kanjo_ledger::block::chain::CommittedHeader;
+use kanjo_ledger::block::estimated_bytes;
+use kanjo_ledger::block::validate::{BlockMismatch, CheckedBlock, Reexecution};
+use kanjo_ledger::{BlockContext, BlockEffects, FirstOutcome, Ledger, VerifiedTransaction};
+use kanjo_types::Hash;
+use kanjo_types::invariant::narrow;
+use kanjo_types::membership::{Membership, Notice, NoticeSignature};
+use kanjo_types::outcome::Refusal;
+use kanjo_types::stored::Entry;
+use kanjo_types::transaction::RefusalError;
+use parking_lot::{RwLock, RwLockWriteGuard};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
+
+/// Interval at which the clock is checked while a timer is pending.
+const TIMER_POLL: Duration = Duration::from_millis(50);
+
+/// Maximum number of transactions in a block that closes early. More mean that the node is under
+/// load, where fewer and larger blocks leave more processor time for verification.
+const EARLY_CLOSE_TRANSACTIONS_MAX: usize = 64;
+/// Interval at which a block that may close early checks whether the earlier ones are final.
+const FINALITY_POLL: Duration = Duration::from_micros(200);
+/// Interval at which a block that is due to close checks whether the sealer can take it.
+const SEALER_POLL: Duration = Duration::from_millis(1);
+
+/// Number of transactions after which the ledger lock is yielded to readers. Otherwise an admission
+/// worker's key lookup would wait for a whole job and leave its core idle.
+const YIELD_INTERVAL: usize = 32;
+/// Budget for verifying one job's signatures again on this thread, in Ed25519 verifications. It
+/// covers a full job with one signature each, but not hundreds of transactions with sixteen P-256
+/// signatures each. The excess is refused as `overloaded`; a retry is verified against the new keys
+/// on all cores.
+const RECHECK_BUDGET: usize = 1_024;
+/// Hard limit on a block's size, enforced even in the middle of a request. Some transactions write
+/// far more than their own size, and a cluster must replicate what they write.
+const BLOCK_BYTES_HARD_MAX: usize = 20 << 20;
+/// The length of a job's time slice, about 2 ms, in units of ledger work and in signatures that are
+/// verified again. It is not measured by the clock, so a busy machine does not split small
+/// requests.
+const SLICE_WORK: u64 = 200_000;
+const SLICE_RECHECKS: usize = 40;
+/// A block may spend this many times as long on cheap transactions as on expensive ones. That is
+/// enough for a full block of payments.
+const CHEAP_DISCOUNT: u32 = 8;
+/// Time for which a shutdown executes the jobs that are waiting. The rest are refused.
+const STOP_GRACE: Duration = Duration::from_secs(10);
+
+/// A message to the sequencer. `Q` is the type of [queries](Environment::Query).
+pub enum Message<Q> {
+    /// A job from admission.
+    Checked(CheckedJob),
+    /// A membership notice; only a leader records it.
+    Notice(Notice, Vec<NoticeSignature>),
+    /// A height that the cluster has committed.
+    Committed(Box<CommittedBlock>),
+    /// Notify the sender once all blocks produced so far are committed.
+    Barrier(oneshot::Sender<()>),
+    /// Close the open block and produce no more until resumed.
+    Pause,
+    /// Resume after a pause.
+    Resume,
+    /// This node leads and has executed everything committed before its term.
+    Lead,
+    /// This node no longer leads.
+    Follow,
+    /// A query to resolve at the next block boundary.
+    Query(Q),
+    /// Checkpoint a partition at the next block boundary.
+    Checkpoint(u16, InFlightToken),
+    /// Execute the jobs that are waiting, close the open block and stop.
+    Stop,
+}
+
+/// The sealer's input: a block, if any, and the items that must wait until all earlier blocks are
+/// final.
+pub struct Batch<R> {
+    /// The block, if there is one.
+    pub block: Option<UnsealedBlock>,
+    /// The outcomes of the block's transactions, and the refusals.
+    pub replies: Vec<Reply>,
+    /// The queries that were resolved after the block.
+    pub queries: Vec<R>,
+    /// The partitions that were captured after the block.
+    pub checkpoints: Vec<PartitionCheckpoint>,
+    /// Barriers to notify once all blocks produced before them are committed.
+    pub barriers: Vec<oneshot::Sender<()>>,
+}
+
+/// An executed block that is not sealed yet.
+pub struct UnsealedBlock {
+    /// The height and time.
+    pub context: BlockContext,
+    /// The transactions with their results.
+    pub entries: Entries,
+    /// The changed leaves, fees and supplies.
+    pub effects: BlockEffects,
+    /// The origin.
+    pub origin: Origin,
+    /// The ledger work that producing the block took; 0 for another leader's.
+    pub work: u64,
+    /// The membership after the block.
+    pub membership: Arc<Membership>,
+}
+
+/// The origin of a block.
+pub enum Origin {
+    /// Produced locally.
+    Local,
+    /// Produced by another leader and committed by the cluster, with its encoding.
+    Remote(Box<CommittedHeader>, Bytes),
+    /// A height without a block.
+    Empty(Box<CommittedHeader>),
+}
+
+/// A committed height to execute.
+pub struct CommittedBlock {
+    /// The header at that height.
+    pub assigned: CommittedHeader,
+    /// The verified transactions and the encoded block; `None` for an empty height.
+    pub block: Option<(CheckedBlock, Bytes)>,
+    /// Whether this node leads afterwards.
+    pub leads_after: bool,
+}
+
+/// The limits at which the open block is closed.
+pub struct BlockLimits {
+    /// Time since the block's first transaction.
+    pub interval: Duration,
+    /// Whether a small block is closed as soon as the pipeline is idle.
+    pub closes_early: bool,
+    /// Number of transactions.
+    pub transactions_max: usize,
+    /// Approximate size, in bytes.
+    pub bytes_max: usize,
+}
+
+/// An action for the driver. `R` is the type of [resolved queries](Environment::Resolved).
+pub enum Action<R> {
+    /// Pass a batch to the sealer, waiting for it if it is busy.
+    Seal(Batch<R>),
+    /// Wait for a message, at most until the given time. One that is queued comes before a timeout.
+    Receive(Option<Instant>),
+    /// The ledger has diverged from the cluster's: roll back to the last final block.
+    Rollback(Divergence),
+    /// The sequencer has stopped.
+    Stop,
+}
+
+/// The reason for a rollback.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Divergence {
+    /// A description.
+    pub reason: String,
+    /// Height and header hash of a block whose local execution gave a different result.
+    pub void: Option<(u64, Hash)>,
+}
+
+/// What the sequencer reads from its driver.
+pub trait Environment {
+    /// A query that must see the rows between two blocks, such as one for a proof.
+    type Query;
+    /// A query with the rows that it needs.
+    type Resolved;
+
+    /// Reads the rows that a query needs.
+    fn resolve(query: Self::Query, ledger: &Ledger) -> Self::Resolved;
+    /// Returns the monotonic time.
+    fn now(&self) -> Instant;
+    /// Returns the processor time that the sequencer has used.
+    fn cpu_time(&mut self) -> Duration;
+    /// Returns the time of a block after one dated `last_ms`; `None` if the clock is not trusted.
+    fn block_time_ms(&self, last_ms: u64) -> Option<u64>;
+    /// Returns the height of the newest final block.
+    fn final_height(&self) -> u64;
+    /// Returns the hash of a committed header, or `None` if it cannot be read.
+    fn header_hash(&self, height: u64) -> Option<Hash>;
+    /// Checks that a height is final. The driver may wait for that.
+    ///
+    /// # Errors
+    /// Returns a temporary refusal if it is not.
+    fn require_final(&self, height: u64) -> Result<(), RefusalError>;
+    /// Returns whether a message is queued for the sequencer.
+    fn has_messages(&self) -> bool;
+    /// Returns whether the sealer's queue is full.
+    fn is_sealer_busy(&self) -> bool;
+}
+
+/// The sequencer state machine; see the [module](self).
+pub struct Sequencer<E: Environment> {
+    /// The driver's side.
+    pub env: E,
+    /// The ledger, which others read between transactions.
+    ledger: Arc<RwLock<Ledger>>,
+    /// The bases for incremental checkpoints; `None` on a single-node ledger.
+    bases: Option<Arc<CheckpointBases>>,
+    limits: BlockLimits,
+    next_height: u64,
+    /// Transactions in all blocks below `next_height`.
+    transactions: u64,
+    last_time_ms: u64,
+    /// The time of the earliest timer, as of the last block.
+    due_ms: Option<u64>,
+    schedule: Schedule,
+    open: OpenBlock<E::Query>,
+    /// The end of the open block's interval; `None` between blocks.
+    close_at: Option<Instant>,
+    entry_pool: EntryPool,
+    production: ProductionState,
+    /// The end of the [`STOP_GRACE`], once the sequencer is stopping.
+    stop_by: Option<Instant>,
+    /// Whether the sequencer must stop: the ledger has diverged, or a shutdown is complete.
+    must_stop: bool,
+    actions: VecDeque<Action<E::Resolved>>,
+}
+
+/// The block under construction.
+struct OpenBlock<Q> {
+    context: Option<BlockContext>,
+    entries: Entries,
+    bytes: usize,
+    /// Whether the block has used its work budget.
+    is_out_of_work: bool,
+    /// The time spent on expensive transactions, and a fraction of that spent on cheap ones.
+    expensive_time: Duration,
+    replies: Vec<Reply>,
+    queries: Vec<Q>,
+    snapshots: Vec<(u16, InFlightToken)>,
+    barriers: Vec<oneshot::Sender<()>>,
+}
+
+impl<Q> OpenBlock<Q> {
+    fn new() -> Self {
+        Self {
+            context: None,
+            entries: Entries::default(),
+            bytes: 0,
+            is_out_of_work: false,
+            expensive_time: Duration::ZERO,
+            replies: Vec::new(),
+            queries: Vec::new(),
+            snapshots: Vec::new(),
+            barriers: Vec::new(),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+            && self.replies.is_empty()
+            && self.queries.is_empty()
+            && self.snapshots.is_empty()
+            && self.barriers.is_empty()
+    }
+
+    /// Adds an execution result to the block and returns the outcome for the client. `first` looks
+    /// up the transaction that this one repeats by its idempotency key.
+    fn record(
+        &mut self,
+        entry: Result<Entry, RefusalError>,
+        first: impl FnOnce() -> Option<FirstOutcome>,
+    ) -> SubmitOutcome {
+        match entry {
+            Ok(entry) => {
+                let outcome = recorded(&entry);
+                self.bytes += estimated_bytes(&entry);
+                self.entries.push(entry);
+                outcome
+            }
+            Err(RefusalError { refusal, field }) => {
+                let first = (refusal == Refusal::AlreadyUsed).then(first).flatten();
+                first.map_or(SubmitOutcome::Refused { refusal, field }, replayed)
+            }
+        }
+    }
+}
+
+/// Refuses the rest of a job immediately.
+fn refuse(job: &mut CheckedJob, refusal: Refusal) {
+    job.submission.refuse(job.first..job.end, refusal, "node");
+    job.items = Vec::new().into_iter();
+}
+
+impl<E: Environment> Sequencer<E> {
+    /// Creates a sequencer for `ledger`, which is at `tip`. A cluster member passes its checkpoint
+    /// `bases` and starts as a follower; a single node passes none and produces blocks at once.
+    pub fn new(
+        env: E,
+        ledger: Arc<RwLock<Ledger>>,
+        tip: Tip,
+        limits: BlockLimits,
+        bases: Option<Arc<CheckpointBases>>,
+    ) -> Self {
+        let production = ProductionState { leads: bases.is_none(), paused: false };
+        let due_ms = ledger.read().next_due_ms();
+        Self {
+            env,
+            ledger,
+            bases,
+            limits,
+            next_height: tip.height + 1,
+            transactions: tip.transactions,
+            last_time_ms: tip.time_ms,
+            due_ms,
+            schedule: Schedule::default(),
+            open: OpenBlock::new(),
+            close_at: None,
+            entry_pool: EntryPool::default(),
+            production,
+            stop_by: None,
+            must_stop: false,
+            actions: VecDeque::new(),
+        }
+    }
+
+    /// Gives jobs their turns until the driver has something to do, and returns that. Messages come
+    /// before turns, so that the schedule knows of every job.
+    pub fn next_action(&mut self) -> Action<E::Resolved> {
+        loop {
+            if let Some(action) = self.actions.pop_front() {
+                return action;
+            }
+            if self.must_stop {
+                return Action::Stop;
+            }
+            let takes_turns = self.production.mode() != Mode::Paused;
+            if takes_turns
+                && !self.env.has_messages()
+                && let Some(turn) = self.schedule.next(self.env.now())
+            {
+                self.take_turn(turn);
+                self.review_block(false);
+                continue;
+            }
+            let resume = self.schedule.resumes_at().filter(|_| takes_turns);
+            return Action::Receive(self.deadline().into_iter().chain(resume).min());
+        }
+    }
+
+    /// Handles the message that ended an [`Action::Receive`].
+    pub fn on_message(&mut self, message: Message<E::Query>) {
+        self.handle(message);
+        self.review_block(false);
+    }
+
+    /// Handles the timeout of an [`Action::Receive`].
+    pub fn on_timeout(&mut self) {
+        self.review_block(true);
+    }
+
+    /// Returns the height that the ledger is at, or `None` if it may hold part of a block.
+    pub fn executed_height(&self) -> Option<u64> {
+        (self.open.entries.is_empty() && !self.must_stop).then(|| self.next_height - 1)
+    }
+
+    /// Opens a block for the timers that are due, and closes the open block if it is complete. It
+    /// follows each message or turn, so that a backlog of timers keeps nothing waiting. The
+    /// interval ends a block only `after_timeout`, when no work is ready to join it.
+    fn review_block(&mut self, after_timeout: bool) {
+        if self.close_at.is_none() && !self.must_stop && self.is_due() {
+            self.context();
+        }
+        let now = self.env.now();
+        let close_at = *self.close_at.get_or_insert(now + self.limits.interval);
+        // While the sealer is busy, a larger block is better than a queue of small ones.
+        let is_late = after_timeout && now >= close_at && !self.env.is_sealer_busy();
+        if is_late || self.is_full() || self.open.is_empty() || (self.is_small() && self.is_idle())
+        {
+            self.flush();
+            self.must_stop |= self.stop_by.is_some() && self.is_drained();
+        }
+    }
+
+    /// Returns the time at which the open block or the timers must be looked at again.
+    fn deadline(&self) -> Option<Instant> {
+        let Some(close_at) = self.close_at else { return self.next_timer_check() };
+        let now = self.env.now();
+        Some(if now >= close_at && self.env.is_sealer_busy() {
+            now + SEALER_POLL
+        } else if self.is_small() {
+            close_at.min(now + FINALITY_POLL)
+        } else {
+            close_at
+        })
+    }
+
+    /// Returns whether the open block may close early.
+    fn is_small(&self) -> bool {
+        self.limits.closes_early && self.open.entries.len() <= EARLY_CLOSE_TRANSACTIONS_MAX
+    }
+
+    /// Returns whether nothing waits for the sequencer, and all closed blocks are final.
+    fn is_idle(&self) -> bool {
+        !self.env.has_messages()
+            && self.schedule.is_empty()
+            && self.env.final_height() + 1 >= self.next_height
+    }
+
+    /// Returns whether nothing is left that a shutdown waits for.
+    fn is_drained(&self) -> bool {
+        !self.env.has_messages()
+            && (self.schedule.is_empty() || self.production.mode() == Mode::Paused)
+    }
+
+    /// Returns the time of the earliest timer that this sequencer runs. During shutdown, pending
+    /// timers are left for the next start.
+    fn next_timer_ms(&self) -> Option<u64> {
+        self.due_ms.filter(|_| self.stop_by.is_none() && self.production.mode() == Mode::Leading)
+    }
+
+    /// Returns the time at which to check the timers again, if there are any to run.
+    fn next_timer_check(&self) -> Option<Instant> {
+        let due_ms = self.next_timer_ms()?;
+        let ahead_ms = self.now_ms().map_or(u64::MAX, |now_ms| due_ms.saturating_sub(now_ms));
+        Some(self.env.now() + TIMER_POLL.min(Duration::from_millis(ahead_ms)))
+    }
+
+    /// Returns the timestamp for a block opened now, or `None` while the clock is not trusted.
+    fn now_ms(&self) -> Option<u64> {
+        self.env.block_time_ms(self.last_time_ms)
+    }
+
+    fn is_due(&self) -> bool {
+        self.next_timer_ms().is_some_and(|due_ms| Some(due_ms) <= self.now_ms())
+    }
+
+    fn is_full(&self) -> bool {
+        if self.must_stop {
+            return true;
+        }
+        self.open.entries.len() >= self.limits.transactions_max
+            || self.open.bytes >= self.limits.bytes_max
+            || self.open.is_out_of_work
+            // Checkpoint one partition at a time: together they are as large as the state.
+            || !self.open.snapshots.is_empty()
+            // Payments must not wait for a block to fill up with expensive transactions.
+            || (self.open.expensive_time > self.limits.interval
+                && self.schedule.is_contended(self.env.now()))
+            || self.stop_by.is_some()
+    }
+
+    fn handle(&mut self, message: Message<E::Query>) {
+        match message {
+            Message::Checked(checked) => self.schedule.add(checked),
+            Message::Notice(notice, statements) => self.record_notice(notice, statements),
+            Message::Query(query) => self.open.queries.push(query),
+            Message::Checkpoint(partition, in_flight) => {
+                self.open.snapshots.push((partition, in_flight));
+            }
+            Message::Committed(block) => self.execute_committed(*block),
+            Message::Barrier(barrier) => self.open.barriers.push(barrier),
+            Message::Pause => {
+                self.set_production(ProductionState { paused: true, ..self.production })
+            }
+            Message::Resume => {
+                self.set_production(ProductionState { paused: false, ..self.production })
+            }
+            Message::Lead => {
+                self.set_production(ProductionState { leads: true, ..self.production })
+            }
+            Message::Follow => {
+                self.set_production(ProductionState { leads: false, ..self.production })
+            }
+            Message::Stop => self.stop_by = Some(self.env.now() + STOP_GRACE),
+        }
+    }
+
+    /// Executes a job for one time slice, or refuses it, and charges the time to its connection.
+    fn take_turn(&mut self, mut turn: Turn) {
+        let mut took = Duration::ZERO;
+        if self.stop_by.is_some_and(|stop_by| stop_by < self.env.now()) {
+            refuse(&mut turn.job, Refusal::Stopping);
+        } else if self.production.mode() == Mode::Leading
+            && let Some(context) = self.context()
+        {
+            // The timers that a new block has just run are not this job's work.
+            let (first, before) = (turn.job.first, self.env.cpu_time());
+            self.execute(context, &mut turn.job);
+            took = self.env.cpu_time().saturating_sub(before);
+            let executed: u32 = narrow(turn.job.first - first, "requests are bounded");
+            turn.job.submission.caller.note_execution(took / executed.max(1));
+        } else {
+            refuse(&mut turn.job, Refusal::NoLeader);
+        }
+        self.open.expensive_time += if turn.is_expensive { took } else { took / CHEAP_DISCOUNT };
+        self.schedule.finish(turn, took, self.env.now());
+    }
+
+    /// Returns whether anything but the job that is being executed waits for the sequencer.
+    fn has_other_work(&self) -> bool {
+        self.env.has_messages() || !self.schedule.is_empty() || !self.open.replies.is_empty()
+    }
+
+    /// Closes the open block and passes it to the sealer.
+    fn flush(&mut self) {
+        self.close_at = None;
+        let batch = self.close_block();
+        self.actions.extend(batch.map(Action::Seal));
+    }
+
+    fn diverge(&mut self, reason: String, void: Option<(u64, Hash)>) {
+        self.must_stop = true;
+        self.actions.push_back(Action::Rollback(Divergence { reason, void }));
+    }
+
+    fn set_production(&mut self, production: ProductionState) {
+        let (from, to) = (self.production.mode(), production.mode());
+        if from == to {
+            self.production = production;
+            return;
+        }
+        self.flush();
+        self.production = production;
+        tracing::debug!(?from, ?to, next_height = self.next_height, "sequencer");
+    }
+
+    /// Records a membership notice. A notice is valid for one epoch only, so a stale one is
+    /// ignored.
+    fn record_notice(&mut self, notice: Notice, statements: Vec<NoticeSignature>) {
+        if self.production.mode() != Mode::Leading {
+            return;
+        }
+        let Some(context) = self.context() else { return };
+        let position = narrow(self.open.entries.len(), "blocks are bounded");
+        let mut ledger = self.ledger.write();
+        match ledger.apply_notice(context, position, notice, statements) {
+            Ok(entry) => {
+                self.open.bytes += estimated_bytes(&entry);
+                self.open.entries.push(entry);
+            }
+            Err(error) => tracing::info!(%error, "ignoring a membership notice"),
+        }
+    }
+
+    /// Executes a height that the cluster has committed.
+    fn execute_committed(&mut self, committed: CommittedBlock) {
+        let CommittedBlock { assigned, block, leads_after } = committed;
+        let height = assigned.header.height;
+        if self.production.mode() == Mode::Leading && self.open.entries.is_empty() {
+            self.production.leads = false;
+        }
+        if self.production.mode() == Mode::Leading || height != self.next_height {
+            // This node executed a block at this height that the cluster did not commit.
+            return self.diverge("another leader's block was committed".to_owned(), None);
+        }
+        self.flush();
+        let context = BlockContext { height, time_ms: assigned.header.time_ms };
+        let (assigned, mut entries) = (Box::new(assigned), Entries::default());
+        let (effects, origin) = match block {
+            None => (BlockEffects::default(), Origin::Empty(assigned)),
+            Some((checked, content)) => match self.reexecute(context, checked, &mut entries) {
+                Ok(effects) => (effects, Origin::Remote(assigned, content)),
+                Err(difference) => {
+                    return self.diverge(difference.to_string(), Some((height, assigned.hash)));
+                }
+            },
+        };
+        self.next_height = height + 1;
+        self.transactions += entries.len() as u64;
+        self.last_time_ms = context.time_ms;
+        let membership = self.ledger.read().membership().clone();
+        let block = Some(UnsealedBlock { context, entries, effects, origin, work: 0, membership });
+        let (replies, queries, checkpoints, barriers) = Default::default();
+        let batch = Batch { block, replies, queries, checkpoints, barriers };
+        self.actions.push_back(Action::Seal(batch));
+        self.production.leads |= leads_after;
+    }
+
+    /// Executes another leader's transactions, and collects the results in `entries`.
+    fn reexecute(
+        &mut self,
+        context: BlockContext,
+        transactions: CheckedBlock,
+        entries: &mut Entries,
+    ) -> Result<BlockEffects, BlockMismatch> {
+        let final_height = self.env.final_height();
+        let mut ledger = self.ledger.write();
+        ledger.prune_undo(final_height);
+        // These headers are committed, so they are known locally even if they are not final.
+        let mut headers = |verified: &VerifiedTransaction| {
+            let heights = header_heights(verified, context.height).into_iter();
+            heights.filter_map(|height| Some((height, self.env.header_hash(height)?))).collect()
+        };
+        entries.reserve_pooled(transactions.count(), &self.entry_pool);
+        let mut work = Reexecution::begin(&mut ledger, context, transactions, entries)?;
+        while work.step(&mut ledger, YIELD_INTERVAL, &mut headers)? {
+            RwLockWriteGuard::bump(&mut ledger);
+        }
+        let effects = ledger.end_block();
+        self.due_ms = ledger.next_due_ms();
+        Ok(effects)
+    }
+
+    /// Attaches to a transaction the hashes of the headers below height `below` that its reversal
+    /// proofs refer to. They must be final, so that every replica and every audit uses the same.
+    fn set_headers(
+        &self,
+        verified: &mut VerifiedTransaction,
+        below: u64,
+    ) -> Result<(), RefusalError> {
+        let heights = header_heights(verified, below);
+        heights.last().map_or(Ok(()), |last| self.env.require_final(*last))?;
+        let hash_of = |height| Some((height, self.env.header_hash(height)?));
+        let headers = heights.into_iter().map(hash_of).collect::<Option<_>>();
+        verified.set_headers(headers.ok_or_else(|| RefusalError::new(Refusal::Stopping, "node"))?);
+        Ok(())
+    }
+
+    /// Returns the context of the open block. If none is open, opens one and runs the system
+    /// transactions that are due. Returns `None` if no block can be dated.
+    fn context(&mut self) -> Option<BlockContext> {
+        if self.open.context.is_some() {
+            return self.open.context;
+        }
+        let context = BlockContext { height: self.next_height, time_ms: self.now_ms()? };
+        self.open.context = Some(context);
+        if self.due_ms.is_some_and(|due_ms| due_ms <= context.time_ms) {
+            let due = self.ledger.write().run_timers(context);
+            #[allow(clippy::expect_used)]
+            // A failure means that the ledger is corrupt, and nothing more may be built on it.
+            let entries = due.expect("system transactions can always be recorded");
+            assert!(!entries.is_empty(), "a due timer yields a transaction");
+            self.open.bytes += entries.iter().map(estimated_bytes).sum::<usize>();
+            self.open.entries.extend(entries);
+        }
+        Some(context)
+    }
+
+    /// Executes a job's transactions until none is left, the block is out of work, or the job's
+    /// time slice is over and others wait.
+    fn execute(&mut self, context: BlockContext, job: &mut CheckedJob) {
+        let items = &mut job.items;
+        let mut outcomes = Vec::with_capacity(items.len());
+        let before = self.open.entries.len();
+        self.open.entries.reserve_pooled(items.len(), &self.entry_pool);
+        let mut ledger = self.ledger.write();
+        let (mut recheck_spent, mut since_yield) = (0, 0);
+        let slice_end = ledger.block_work() + SLICE_WORK;
+        let first_outcome = |ledger: &Ledger, repeat: &VerifiedTransaction| {
+            ledger.first_outcome(repeat.prepared(), context.time_ms)
+        };
+        while !items.as_slice().is_empty() && !ledger.is_block_full() {
+            let is_over = ledger.block_work() >= slice_end || recheck_spent >= SLICE_RECHECKS;
+            if is_over && self.has_other_work() {
+                break;
+            }
+            if since_yield >= YIELD_INTERVAL {
+                since_yield = 0;
+                RwLockWriteGuard::bump(&mut ledger);
+            }
+            let position = narrow(self.open.entries.len(), "blocks are bounded");
+            let is_full = self.open.bytes > BLOCK_BYTES_HARD_MAX;
+            let next = items.as_slice().iter().map_while(Item::verified).take_while(|_| !is_full);
+            let together = ledger.execute_batch(context, position, next);
+            if !together.is_empty() {
+                let count = together.len();
+                outcomes.extend(together.into_iter().zip(items.as_slice()).map(|(entry, item)| {
+                    self.open.record(entry, || first_outcome(&ledger, item.verified()?))
+                }));
+                since_yield += count;
+                // Skip the items in place, because they are large.
+                items.nth(count - 1);
+                continue;
+            }
+            since_yield += 1;
+            let Some(item) = items.next() else { break };
+            let recheck_cost = item.recheck_cost(&ledger);
+            recheck_spent += recheck_cost;
+            let mut verified = match item {
+                _ if recheck_cost > 0 && recheck_spent > RECHECK_BUDGET => {
+                    Err(RefusalError::new(Refusal::Overloaded, "signatures"))
+                }
+                _ if is_full => Err(RefusalError::new(Refusal::Overloaded, "block")),
+                Item::Verified(verified) => Ok(verified),
+                Item::Refused(refused) => Err(refused),
+                Item::NeedsRecheck(unverified) => unverified.recheck(&ledger, context.time_ms),
+            };
+            let entry = verified.as_mut().map_err(|refused| refused.clone()).and_then(|verified| {
+                if !verified.required_header_heights().is_empty() {
+                    // This may block, so let readers in. Nobody else modifies the ledger.
+                    let set = || self.set_headers(verified, context.height);
+                    RwLockWriteGuard::unlocked(&mut ledger, set)?;
+                }
+                ledger.execute(context, position, verified)
+            });
+            let first = || first_outcome(&ledger, verified.as_ref().ok()?);
+            outcomes.push(self.open.record(entry, first));
+        }
+        self.open.is_out_of_work = ledger.is_block_full();
+        drop(ledger);
+        let outcomes: Vec<_> = (job.first..).zip(outcomes).collect();
+        job.first += outcomes.len();
+        job.submission.detach(self.open.entries.get_mut(before..).unwrap_or_default());
+        // Refusals and replayed outcomes also wait until everything before them is final, because
+        // they may depend on a block that is later rolled back.
+        self.open.replies.push(Reply { submission: job.submission.clone(), outcomes });
+    }
+
+    /// Closes the open block.
+    fn close_block(&mut self) -> Option<Batch<E::Resolved>> {
+        if self.open.is_empty() {
+            // A rejected notice leaves a context behind, whose time the next block must not get.
+            self.open.context = None;
+            return None;
+        }
+        let open = std::mem::replace(&mut self.open, OpenBlock::new());
+        let block = match open.context {
+            Some(context) if !open.entries.is_empty() => {
+                let final_height = self.env.final_height();
+                let mut ledger = self.ledger.write();
+                ledger.prune_undo(final_height);
+                let work = ledger.block_work();
+                // Call this only for a block that is really produced. Ids expired at a time that no
+                // block records could be accepted twice if the clock is set back.
+                ledger.begin_block(context);
+                let effects = ledger.end_block();
+                self.due_ms = ledger.next_due_ms();
+                let membership = ledger.membership().clone();
+                drop(ledger);
+                self.next_height += 1;
+                self.transactions += open.entries.len() as u64;
+                self.last_time_ms = context.time_ms;
+                let (entries, origin) = (open.entries, Origin::Local);
+                Some(UnsealedBlock { context, entries, effects, origin, work, membership })
+            }
+            _ => None,
+        };
+        let ledger = self.ledger.read();
+        let height = self.next_height - 1;
+        let checkpoints =
+            open.snapshots.into_iter().map(|(partition, in_flight)| PartitionCheckpoint {
+                partition,
+                height,
+                transactions: self.transactions,
+                content: checkpoint::capture(self.bases.as_deref(), &ledger, partition, height),
+                base_levels: Vec::new(),
+                in_flight,
+            });
+        let checkpoints = checkpoints.collect();
+        let queries = open.queries.into_iter().map(|query| E::resolve(query, &ledger)).collect();
+        Some(Batch { block, replies: open.replies, queries, checkpoints, barriers: open.barriers })
+    }
+}
+
+/// Returns the heights below `below` of the headers that a transaction's proofs refer to.
+fn header_heights(verified: &VerifiedTransaction, below: u64) -> Vec<u64> {
+    let mut heights = verified.required_header_heights();
+    heights.retain(|height| *height < below);
+    heights
+}

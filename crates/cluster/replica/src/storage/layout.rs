@@ -1,0 +1,21 @@
+//! The paths of the logs and checkpoints in a data directory.
+
+use std::path::{Path, PathBuf};
+
+/// Returns the path of the block log, which in a cluster is the Raft log.
+#[must_use]
+pub fn log_path(dir: &Path) -> PathBuf {
+    dir.join("log")
+}
+
+/// Returns the path of a cluster member's certificate log.
+#[must_use]
+pub fn certificates_path(dir: &Path) -> PathBuf {
+    dir.join("certificates")
+}
+
+/// Returns the path of the directory of checkpoints.
+#[must_use]
+pub fn checkpoints_path(dir: &Path) -> PathBuf {
+    dir.join("checkpoints")
+}
