@@ -153,9 +153,7 @@ impl Bus for MemberBus {
     }
 
     fn send(&self, to: u16, topic: Topic, body: Bytes) {
-        if self.member.is_alive() {
-            self.member.sim.net.send(self.member.me, to, topic, body);
-        }
+        self.member.send(to, topic, body);
     }
 
     fn publish(&self, topic: Topic, body: Bytes) {
@@ -224,5 +222,5 @@ async fn replay(member: &Member) {
         }
         None => {}
     }
-    member.resend_votes(0);
+    member.resend_votes(member, 0);
 }

@@ -84,7 +84,7 @@ pub(crate) async fn check_isolated(sim: Arc<SimContext>, member: Arc<Member>) {
     while since_start() < deadline {
         // Raft does not even step down while it waits for the sentinel or the disk.
         if !member.is_alive()
-            || !member.reachable().is_empty()
+            || !sim.net.is_cut_off(member.me)
             || sim.is_sentinel_unavailable(member.me)
             || member.is_sole_voter()
             || member.raft().is_none_or(|raft| raft.is_disk_full())

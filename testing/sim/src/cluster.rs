@@ -5,12 +5,15 @@ mod disk_loss;
 use crate::clients::Clients;
 use crate::clocks;
 use crate::context::{NodeSettings, SimContext};
-use crate::error::RequestError;
 use crate::fixtures;
-use crate::member::{self, ExitReason, ManagerMessage, Member};
+use crate::member::{self, ExitReason, Member};
+use crate::net::Cut;
 use crate::plan::{Fault, Plan};
 use crate::rng::SimRng;
 use crate::time::{clock_ms, ms, since_start, sleep, spawn, timeout};
+use kanjo_replica::control::LeaveError;
+use kanjo_replica::control::manager::ToManager;
+use kanjo_replica::departure::Departure;
 use kanjo_replica::storage::restore::RetainedState;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_types::invariant::narrow;
@@ -39,7 +42,7 @@ struct Node {
     /// When the node loses power, if its disk is set to fail mid-write.
     dies_at: Option<Duration>,
     /// Signals completion while the node is leaving the quorum.
-    leave_result: Option<oneshot::Receiver<Result<(), RequestError>>>,
+    leave_result: Option<oneshot::Receiver<Result<(), LeaveError>>>,
     /// Whether the node hit a fatal error and must not be restarted.
     failed: bool,
     failed_starts: u32,
@@ -237,16 +240,24 @@ impl Cluster {
         self.sim
             .trace
             .record(format!("leader n{me} is cut off: sends {sends}, receives {receives}"));
+        let cut = self.cut();
         for other in self.sim.net.others(me) {
             if !sends {
-                self.sim.net.block(me, other);
+                self.sim.net.block(me, other, cut);
             }
             if !receives {
-                self.sim.net.block(other, me);
+                self.sim.net.block(other, me, cut);
             }
         }
         self.heals_at = Some(since_start() + ms(self.rng.between(2_400, 3_000)));
         spawn(clocks::check_isolated(self.sim.clone(), leader));
+    }
+
+    /// Chooses how a partition shows.
+    fn cut(&self) -> Cut {
+        let cut = if self.rng.below(2) == 0 { Cut::Reset } else { Cut::Silent };
+        self.sim.trace.record(format!("connections: {cut:?}"));
+        cut
     }
 
     fn up(&self) -> Vec<usize> {
@@ -271,10 +282,11 @@ impl Cluster {
         let count = self.nodes.len() as u64;
         let side: Vec<bool> = (0..count).map(|_| self.rng.below(2) == 0).collect();
         self.sim.trace.record(format!("partition {side:?}"));
+        let cut = self.cut();
         for (a, left) in (0u16..).zip(&side) {
             for (b, right) in (0u16..).zip(&side) {
                 if left != right {
-                    self.sim.net.block(a, b);
+                    self.sim.net.block(a, b, cut);
                 }
             }
         }
@@ -288,9 +300,10 @@ impl Cluster {
             "n{me} {}",
             if can_receive { "cannot send" } else { "cannot receive" }
         ));
+        let cut = self.cut();
         for other in (0u16..).take(self.nodes.len()).filter(|other| *other != me) {
             let (from, to) = if can_receive { (me, other) } else { (other, me) };
-            self.sim.net.block(from, to);
+            self.sim.net.block(from, to, cut);
         }
         self.heals_at = Some(since_start() + ms(self.rng.between(150, 1_500)));
     }
@@ -309,9 +322,7 @@ impl Cluster {
             return;
         }
         self.sim.trace.record(format!("n{} is asked to leave", node.number));
-        let (reply, left) = oneshot::channel();
-        let _ = member.inboxes.manager.send(ManagerMessage::Leave(reply));
-        node.leave_result = Some(left);
+        node.leave_result = Some(member.depart(Departure::Stop));
     }
 
     fn suspend_sentinel(&mut self, index: usize) {
@@ -330,7 +341,7 @@ impl Cluster {
         let Some(to) = byzantine_node.or_else(|| self.rng.pick(&others)) else { return };
         self.sim.trace.record(format!("n{} is asked to transfer leadership to n{to}", leader.me));
         if self.rng.below(2) == 0 {
-            let _ = leader.inboxes.manager.send(ManagerMessage::TransferLeadership(to));
+            leader.tell_manager(ToManager::TransferLeadership(to));
             return;
         }
         // Transfer leadership directly, without draining the pipeline first.

@@ -134,7 +134,7 @@ impl Collusion {
     }
 }
 
-async fn run_for(cluster: &mut Cluster, time: Duration) {
+pub(crate) async fn run_for(cluster: &mut Cluster, time: Duration) {
     let end = since_start() + time;
     while since_start() < end {
         cluster.supervise().await;

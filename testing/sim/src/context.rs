@@ -7,8 +7,11 @@ use crate::clocks::Clocks;
 use crate::member::StorageCounts;
 use crate::net::Net;
 use crate::rng::SimRng;
-use crate::time::since_start;
+use crate::time::{ms, since_start};
 use crate::trace::Trace;
+use kanjo_consensus::log::WriteMode;
+use kanjo_consensus::raft::RaftConfig;
+use kanjo_replica::control::Timeouts;
 use kanjo_types::membership::MemberKind;
 use kanjo_types::{ChainId, Genesis};
 use parking_lot::Mutex;
@@ -52,6 +55,45 @@ impl InjectedBug {
     ];
 }
 
+/// The timeouts of Raft and of the control plane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timing {
+    /// About a third of the defaults, so that a short run sees many elections and ejections.
+    Short,
+    /// The defaults of a real node.
+    Production,
+}
+
+impl Timing {
+    pub(crate) fn raft(self, is_witness: bool) -> RaftConfig {
+        let config = RaftConfig { write_mode: WriteMode::Inline, ..RaftConfig::default() };
+        let config = match self {
+            Self::Production => config,
+            Self::Short => RaftConfig {
+                heartbeat_ms: 40,
+                election_min_ms: 150,
+                election_max_ms: 300,
+                entries_per_append: 64,
+                ..config
+            },
+        };
+        if is_witness { config.for_witness() } else { config }
+    }
+
+    pub(crate) fn timeouts(self) -> Timeouts {
+        match self {
+            Self::Production => Timeouts::default(),
+            Self::Short => Timeouts {
+                request: ms(500),
+                survey: ms(300),
+                pause: ms(3_000),
+                commit: ms(4_000),
+                eject_after: ms(1_500),
+            },
+        }
+    }
+}
+
 /// A node's settings, which persist across restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeSettings {
@@ -63,6 +105,8 @@ pub struct NodeSettings {
     pub byzantine: Option<ByzantineBehaviour>,
     /// Whether the node signs with the raw vote key, bypassing its sentinel.
     pub has_stolen_key: bool,
+    /// Its timeouts.
+    pub timing: Timing,
 }
 
 /// The shared state of a run.

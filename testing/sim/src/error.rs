@@ -1,7 +1,6 @@
 //! Errors of a simulated member. They end up in the trace or in a violation.
 
-use kanjo_replica::failover::Objection;
-use kanjo_sentinel::client::SignerError;
+use kanjo_replica::control::manager::ManagerError;
 use kanjo_transport::bus::Topic;
 
 /// The underlying error, where one step can fail in several libraries.
@@ -40,7 +39,7 @@ pub enum StartError {
     Raft(Cause),
 }
 
-/// The reason a member does not fulfil a request from a peer or an operator.
+/// The reason a member does not fulfil a request from a peer.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
     /// The member has not started Raft yet.
@@ -49,9 +48,6 @@ pub enum RequestError {
     /// The member is shutting down.
     #[error("this node is stopping")]
     Stopping,
-    /// Only the leader handles the request.
-    #[error("this node is not the leader")]
-    NotLeader,
     /// A Byzantine member withholds the answer.
     #[error("the answer is withheld")]
     Withheld,
@@ -64,18 +60,9 @@ pub enum RequestError {
     /// Raft rejects the request.
     #[error("{0}")]
     Raft(Cause),
-    /// The member does not support the membership change.
+    /// The manager refuses the request.
     #[error(transparent)]
-    Objection(#[from] Objection),
-    /// The sentinel is suspended.
-    #[error("the sentinel is unavailable")]
-    SentinelUnavailable,
-    /// The sentinel refuses to sign.
-    #[error(transparent)]
-    Sentinel(#[from] SignerError),
-    /// The member is still in the quorum at the deadline.
-    #[error("the cluster did not record the leave notice in time")]
-    LeaveTimeout,
+    Manager(#[from] ManagerError),
 }
 
 /// The reason a wallet cannot be proved.

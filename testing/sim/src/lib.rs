@@ -29,6 +29,7 @@ pub mod collusion;
 pub mod context;
 mod equivocator;
 pub mod error;
+pub mod failover;
 pub mod fixtures;
 mod gateway;
 pub mod member;

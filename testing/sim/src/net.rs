@@ -10,13 +10,25 @@
 
 use crate::member::Member;
 use crate::rng::SimRng;
-use crate::time::{sleep, spawn, timeout};
+use crate::time::{ms, since_start, sleep, spawn, timeout};
 use bytes::Bytes;
 use kanjo_transport::bus::{BusError, Topic};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Time after which the transport closes a connection that carries nothing.
+const IDLE_TIMEOUT: Duration = ms(5_000);
+
+/// The way in which a partition shows at the ends of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cut {
+    /// The connection breaks at once.
+    Reset,
+    /// Messages vanish, and the connection seems to be up until it times out.
+    Silent,
+}
 
 /// Loss, duplication and delay rates of the network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,8 +46,8 @@ pub struct NetworkConditions {
 #[derive(Default)]
 struct State {
     members: BTreeMap<u16, Arc<Member>>,
-    /// Blocked directions, as (sender, receiver).
-    blocked: BTreeSet<(u16, u16)>,
+    /// Blocked directions, as (sender, receiver), and when their connection breaks.
+    blocked: BTreeMap<(u16, u16), Duration>,
     conditions: NetworkConditions,
     delivered: u64,
     lost: u64,
@@ -91,8 +103,17 @@ impl Net {
     }
 
     /// Blocks all traffic from `from` to `to`.
-    pub fn block(&self, from: u16, to: u16) {
-        self.state.lock().blocked.insert((from, to));
+    pub fn block(&self, from: u16, to: u16, cut: Cut) {
+        let delay = if cut == Cut::Silent { IDLE_TIMEOUT } else { Duration::ZERO };
+        self.state.lock().blocked.entry((from, to)).or_insert(since_start() + delay);
+    }
+
+    /// Returns whether `me` can exchange messages with no other member, whatever it believes.
+    #[must_use]
+    pub fn is_cut_off(&self, me: u16) -> bool {
+        let state = self.state.lock();
+        let is_blocked = |from, to| state.blocked.contains_key(&(from, to));
+        state.members.keys().all(|it| *it == me || is_blocked(me, *it) || is_blocked(*it, me))
     }
 
     /// Removes all partitions.
@@ -108,14 +129,15 @@ impl Net {
     }
 
     /// Returns the members that `me` is connected to. A partition in either direction breaks a
-    /// connection.
+    /// connection, sooner or [later](Cut::Silent).
     #[must_use]
     pub fn reachable(&self, me: u16) -> BTreeSet<u16> {
         let state = self.state.lock();
         let others = state.members.keys().copied().filter(|other| *other != me);
+        let is_broken = |link| state.blocked.get(&link).is_some_and(|at| *at <= since_start());
         let is_connected = |other: &u16| {
-            !state.blocked.contains(&(me, *other))
-                && !state.blocked.contains(&(*other, me))
+            !is_broken((me, *other))
+                && !is_broken((*other, me))
                 && state.know_each_other(me, *other)
         };
         others.filter(is_connected).collect()
@@ -126,7 +148,7 @@ impl Net {
         let mut state = self.state.lock();
         let conditions = state.conditions;
         if !state.know_each_other(from, to)
-            || state.blocked.contains(&(from, to))
+            || state.blocked.contains_key(&(from, to))
             || self.rng.chance_ppm(conditions.loss_ppm)
         {
             state.lost += 1;

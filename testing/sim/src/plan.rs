@@ -1,7 +1,7 @@
 //! The scenario of a run (cluster size, faults and Byzantine behaviour), generated from its seed.
 
 use crate::byzantine::ByzantineBehaviour;
-use crate::context::{InjectedBug, NodeSettings};
+use crate::context::{InjectedBug, NodeSettings, Timing};
 use crate::net::NetworkConditions;
 use crate::rng::SimRng;
 use kanjo_types::Genesis;
@@ -117,6 +117,8 @@ pub struct Plan {
     pub skew_ms: u64,
     /// The node whose wall clock may be wrong. If `None`, all may be, and none reboots.
     pub wrong_clock: Option<u16>,
+    /// The timeouts of all nodes.
+    pub timing: Timing,
 }
 
 impl Plan {
@@ -187,6 +189,7 @@ impl Plan {
             pause_ms: rng.between(100, 800),
             faults_ms: faults_ms.unwrap_or_else(|| rng.between(2_000, 6_000)),
             skew_ms: rng.pick(&[0, 5, 200]).unwrap_or(0),
+            timing: Timing::Short,
         };
         if bug == Some(InjectedBug::NoRecovery) {
             // A stale and a damaged node are a majority only of three voters.
@@ -223,6 +226,6 @@ impl Plan {
             .map(|(_, byzantine)| byzantine);
         let ahead: i64 = rng.below_as(self.skew_ms * 2 + 1);
         let skew_ms = ahead - narrow::<i64, _>(self.skew_ms, "the skew is small");
-        NodeSettings { kind, skew_ms, byzantine, has_stolen_key }
+        NodeSettings { kind, skew_ms, byzantine, has_stolen_key, timing: self.timing }
     }
 }

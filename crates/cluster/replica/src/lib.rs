@@ -1,7 +1,8 @@
-//! Replica logic: the deterministic rules of a cluster member, without clock, disk or network I/O.
+//! Replica logic: the deterministic logic of a cluster member. Clock, disk and network are injected.
 //!
 //! | module | decides |
 //! |---|---|
+//! | `control` | when to sign, persist certificates, and apply the rules below |
 //! | `failover` | failover, leadership transfer, rejoining and ejection |
 //! | `departure` | whether a member that stops leaves the quorum, and how |
 //! | `clock` | the time of a block, and which jumps of the wall clock to follow |
@@ -24,6 +25,7 @@
 #![forbid(unsafe_code)]
 
 pub mod clock;
+pub mod control;
 pub mod departure;
 pub mod effective_membership;
 pub mod failover;

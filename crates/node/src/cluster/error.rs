@@ -2,42 +2,11 @@
 
 use crate::persist::blocks::HistoryError;
 use crate::persist::snapshot::SnapshotError;
-use kanjo_replica::failover::Objection;
-use kanjo_sentinel::client::SignerError;
+pub use kanjo_replica::control::LeaveError;
+use kanjo_replica::control::manager::ManagerError;
+pub use kanjo_replica::control::signing::SignError;
 use kanjo_transport::bus::Topic;
 use kanjo_types::codec::DecodeError;
-use kanjo_types::quorum::Quorum;
-
-/// The sentinel did not sign.
-#[derive(Debug, thiserror::Error)]
-pub enum SignError {
-    /// The signing thread has ended.
-    #[error("this node is stopping")]
-    Stopping,
-    /// The sentinel is unreachable or refuses.
-    #[error(transparent)]
-    Sentinel(#[from] SignerError),
-}
-
-/// The node did not leave the quorum. Stopping it is still safe.
-#[derive(Debug, thiserror::Error)]
-pub enum LeaveError {
-    /// The node has failed or is stopping.
-    #[error("the cluster manager has stopped")]
-    ManagerStopped,
-    /// The leave notice could not be signed.
-    #[error(transparent)]
-    Sign(#[from] SignError),
-    /// The quorum floor needs this node.
-    #[error(
-        "without this node the voters could not meet the quorum floor of {0}; it can be stopped \
-            without leaving, or governors can lower the floor"
-    )]
-    Floor(Quorum),
-    /// The cluster has no leader, or cannot continue without this node.
-    #[error("the cluster did not accept the leave notice in time; stopping anyway")]
-    TimedOut,
-}
 
 /// The reason why a peer's request is refused. The transport carries it as text.
 #[derive(Debug, thiserror::Error)]
@@ -46,10 +15,6 @@ pub(crate) enum RequestError {
     Starting,
     #[error("this node is stopping")]
     Stopping,
-    #[error("this node is overloaded; retry later")]
-    Overloaded,
-    #[error("this node is not the leader")]
-    NotLeader,
     #[error("topic {0} does not accept requests")]
     WrongTopic(Topic),
     #[error("the nonce must have 8 to 64 bytes")]
@@ -63,7 +28,7 @@ pub(crate) enum RequestError {
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
-    Objection(#[from] Objection),
+    Manager(#[from] ManagerError),
     #[error(transparent)]
     Decode(#[from] DecodeError),
     #[error(transparent)]

@@ -117,7 +117,7 @@ impl ForkDetector {
 
     async fn fetch(&self, peer: u16, height: u64) -> Option<CertifiedHash> {
         let signed =
-            fetch::request(&self.cluster, peer, height, 1, REQUEST_TIMEOUT).await?.pop()?;
+            fetch::request(&*self.cluster.bus, peer, height, 1, REQUEST_TIMEOUT).await?.pop()?;
         (signed.header.height == height).then(|| signed.into())
     }
 

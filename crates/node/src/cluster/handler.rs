@@ -5,9 +5,7 @@ use crate::cluster::ClusterState;
 use crate::cluster::commit::fetch;
 use crate::cluster::commit::finality::Event;
 use crate::cluster::commit::signing::ToSign;
-use crate::cluster::control::manager::ToManager;
-use crate::cluster::control::recovery;
-use crate::cluster::control::{attestation, watchdog};
+use crate::cluster::control::{attestation, recovery};
 use crate::cluster::error::RequestError;
 use crate::cluster::snapshot;
 use crate::persist::store::BlockStore;
@@ -21,7 +19,7 @@ use kanjo_transport::bus::{BoxFuture, Handler, Rejection, Topic};
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::RwLock;
 use std::sync::{Arc, Weak};
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::Semaphore;
 
 /// Maximum number of requests served from disk concurrently.
 const READERS_MAX: usize = 2;
@@ -40,7 +38,6 @@ pub(crate) struct Routes {
     pub cluster: Arc<ClusterState>,
     pub raft: RaftNode<TokioRuntime>,
     pub finality: Sender<Event>,
-    pub manager: mpsc::UnboundedSender<ToManager>,
     pub signer: Sender<ToSign>,
     clock: Arc<NodeClock>,
     readers: Arc<Semaphore>,
@@ -52,21 +49,11 @@ impl Routes {
         cluster: Arc<ClusterState>,
         raft: RaftNode<TokioRuntime>,
         finality: Sender<Event>,
-        manager: mpsc::UnboundedSender<ToManager>,
         signer: Sender<ToSign>,
     ) -> Self {
         let (store, readers) =
             (Arc::downgrade(&reader.store), Arc::new(Semaphore::new(READERS_MAX)));
-        Self {
-            store,
-            cluster,
-            raft,
-            finality,
-            manager,
-            signer,
-            clock: reader.clock.clone(),
-            readers,
-        }
+        Self { store, cluster, raft, finality, signer, clock: reader.clock.clone(), readers }
     }
 
     /// Runs a disk read on a blocking thread, within the concurrency limit.
@@ -132,11 +119,7 @@ impl Handler for Router {
         let Some(routes) = parts.as_ref() else {
             return respond(async { Err(RequestError::Starting) });
         };
-        // Counts as a sign of life. Candidates are recorded too, but only the member that Raft
-        // names as leader is ever looked up.
-        if matches!(topic, Topic::Append | Topic::Elect) {
-            routes.cluster.record_raft_message(from);
-        }
+        routes.cluster.record_request(from, topic);
         match topic {
             Topic::Append if routes.cluster.snapshot.pauses_replication() => {
                 respond(async { Err(RequestError::FetchingSnapshot) })
@@ -167,16 +150,13 @@ impl Handler for Router {
             }
             Topic::Ping => {
                 let store = routes.store.upgrade().ok_or(RequestError::Stopping);
-                let report = store.map(|it| watchdog::answer(&routes.cluster, &routes.clock, &it));
+                let tip = store.map(|it| it.tip().height);
+                let report = tip.map(|tip| routes.cluster.answer_ping(&routes.clock.now(), tip));
                 respond(async { report })
             }
             Topic::Notices => {
-                let (reply, answer) = oneshot::channel();
-                let sent = routes.manager.send(ToManager::Request { from, body, reply });
-                respond(async move {
-                    sent.map_err(|_| RequestError::Stopping)?;
-                    answer.await.map_err(|_| RequestError::Stopping)?
-                })
+                let cluster = routes.cluster.clone();
+                respond(async move { Ok(cluster.serve_notice(from, body).await?) })
             }
             Topic::Attestation => {
                 let (cluster, signer) = (routes.cluster.clone(), routes.signer.clone());
@@ -204,7 +184,9 @@ impl Handler for Router {
                 Err(error) => routes.cluster.record_suspicion(from, error.to_string()),
             },
             Topic::Telemetry => {
-                let _ = routes.manager.send(ToManager::Telemetry { from, body });
+                if let Err(why) = routes.cluster.telemetry.receive(from, &body) {
+                    routes.cluster.record_suspicion(from, why.to_string());
+                }
             }
             Topic::Final => routes.on_announcement(from, &body),
             _ => {}

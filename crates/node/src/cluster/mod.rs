@@ -25,5 +25,6 @@ pub(crate) mod status;
 mod testing;
 
 pub use error::{LeaveError, SignError};
+pub(crate) use kanjo_replica::control::SentinelState;
 pub use options::MemberOptions;
-pub(crate) use state::{ClusterState, SentinelState};
+pub(crate) use state::ClusterState;

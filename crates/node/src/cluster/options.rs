@@ -2,6 +2,7 @@
 
 use kanjo_api::cluster::NodeRole;
 use kanjo_consensus::raft::RaftConfig;
+use kanjo_replica::control::Timeouts;
 use kanjo_types::membership::Membership;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -32,7 +33,7 @@ pub struct MemberOptions {
 
 impl Default for MemberOptions {
     fn default() -> Self {
-        let eject_after = Duration::from_secs(5);
+        let eject_after = Timeouts::default().eject_after;
         Self {
             peer_listen: None,
             eject_after,

@@ -2,55 +2,33 @@
 
 use crate::cluster::commit::finality_gossip::Announcements;
 use crate::cluster::control::attestation::Attestations;
-use crate::cluster::control::manager::ToManager;
-use crate::cluster::control::recovery::RecoveryState;
 use crate::cluster::control::telemetry::Telemetry;
 use crate::cluster::error::LeaveError;
 use crate::cluster::snapshot::TransferState;
 use crate::persist::blocks::UnpersistedCertificates;
 use kanjo_consensus::raft::RaftNode;
-use kanjo_consensus::vote::{SignedVote, encode_votes};
 use kanjo_proof::light_client::SignedHeader;
+use kanjo_replica::control::ControlState;
+use kanjo_replica::control::manager::ToManager;
 use kanjo_replica::departure::Departure;
-use kanjo_replica::watchdog::Watchdog;
-use kanjo_transport::bus::{Bus, Topic};
+use kanjo_replica::fork::CertifiedHash;
+use kanjo_transport::bus::Bus;
 use kanjo_transport::mesh::{Mesh, Peer};
-use kanjo_types::membership::{Member, MemberStatus, Membership, Notice};
+use kanjo_types::membership::{Member, MemberStatus, Membership};
 use kanjo_types::{Certificate, Hash};
 use openraft_rt_tokio::TokioRuntime;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::ops::Deref;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::mpsc;
 
-/// Number of this node's recent votes kept for retransmission.
-const VOTES_KEPT: usize = 64;
 /// Time for which connections to a removed member stay open, so that it learns of its removal.
 const DISCONNECT_GRACE: Duration = Duration::from_secs(3);
-/// Silence after which a leader is no longer reported as the leader; many times Raft's own timeout.
-const LEADER_SILENT_MAX: Duration = Duration::from_secs(2);
-/// Silence after which a leader counts as unreachable. Heartbeats come every 50 ms, so the leader
-/// hangs or is exiting: the kernel closes the sockets of a process only after it has reclaimed its
-/// gigabytes of memory. The next candidate waits slightly longer, as it does after a disconnect.
-const SILENT_AFTER: Duration = Duration::from_millis(300);
 /// Maximum number of suspicions kept for the status page.
 const SUSPICIONS_MAX: usize = 64;
-
-/// The last observed state of the sentinel.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum SentinelState {
-    /// No request has been made yet.
-    #[default]
-    Unknown,
-    /// The sentinel signs.
-    Available,
-    /// The sentinel is unreachable, with the reason.
-    Unreachable(String),
-    /// The sentinel refuses to vote, with the reason.
-    Refusing(String),
-}
 
 /// Properties of this node that are fixed for the run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -107,54 +85,34 @@ pub(crate) fn reachable(mesh: &Mesh) -> BTreeSet<u16> {
     up.map(|peer| peer.peer.number).collect()
 }
 
-/// The cluster state shared between a member's threads.
+/// The cluster state shared between a member's threads. It extends the [`ControlState`], to which
+/// it dereferences, by the parts that are not simulated.
 pub(crate) struct ClusterState {
-    /// This member's number.
-    pub me: u16,
-    pub is_witness: bool,
+    pub control: ControlState<TokioRuntime>,
     pub unpersisted: UnpersistedCertificates,
     pub bus: Arc<dyn Bus>,
-    /// The height after the last certificate on disk.
-    pub persisted_to: AtomicU64,
-    /// Whether certificate writes are blocked by a full disk.
-    pub certificates_blocked: AtomicBool,
-    /// The lowest uncommitted local block, and since when it has been the lowest.
-    lowest_uncommitted: Mutex<Option<(u64, Instant)>>,
-    /// The term in which this node leads; 0 if it does not lead.
-    pub leading_term: AtomicU64,
-    /// The commit index reported by the leader. This node may not have that entry yet.
-    pub committed: AtomicU64,
-    membership: RwLock<Arc<Membership>>,
-    /// The membership extended by members that are in the log but not yet in the ledger.
-    effective: RwLock<Option<Arc<Membership>>>,
-    changed: Notify,
-    /// The newest epoch proven to this node by another source.
-    proven_epoch: AtomicU64,
-    /// The time of the last Raft message from each member.
-    last_raft_message: Mutex<BTreeMap<u16, Instant>>,
     /// When to disconnect removed members.
     disconnect_at: Mutex<Option<Instant>>,
-    sentinel: Mutex<SentinelState>,
-    /// Whether Raft is blocked on an unavailable sentinel.
-    signing_blocked: watch::Sender<bool>,
-    /// When the signing thread last got back from the sentinel.
-    pub signing_seen_at: Mutex<Instant>,
     suspicions: Mutex<BTreeMap<u16, (Instant, String)>>,
-    votes: Mutex<VecDeque<SignedVote>>,
-    notices: mpsc::UnboundedSender<Notice>,
     transport: OnceLock<Arc<Mesh>>,
     raft: OnceLock<RaftNode<TokioRuntime>>,
-    manager: OnceLock<mpsc::UnboundedSender<ToManager>>,
     local: OnceLock<LocalInfo>,
     pub telemetry: Telemetry,
-    pub recovery: RecoveryState,
     pub snapshot: TransferState,
-    /// The evidence for this member's readiness.
-    pub watchdog: Mutex<Watchdog>,
+    /// The conflicting certificates that each peer has handed over, until they are examined.
+    pub conflicts: Mutex<BTreeMap<u16, VecDeque<CertifiedHash>>>,
     /// Attestation results of the other members.
     pub attestations: Attestations,
     /// The final heights that other members have announced.
     pub announcements: Announcements,
+}
+
+impl Deref for ClusterState {
+    type Target = ControlState<TokioRuntime>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.control
+    }
 }
 
 impl ClusterState {
@@ -163,53 +121,23 @@ impl ClusterState {
         membership: Arc<Membership>,
         unpersisted: UnpersistedCertificates,
         bus: Arc<dyn Bus>,
-        notices: mpsc::UnboundedSender<Notice>,
+        manager: mpsc::UnboundedSender<ToManager>,
     ) -> Self {
-        let is_witness = membership.member(me).is_some_and(|me| !me.executes());
         Self {
-            me,
-            is_witness,
+            control: ControlState::new(me, membership, manager),
             unpersisted,
             bus,
-            persisted_to: AtomicU64::new(0),
-            certificates_blocked: AtomicBool::new(false),
-            lowest_uncommitted: Mutex::default(),
-            leading_term: AtomicU64::new(0),
-            committed: AtomicU64::new(0),
-            membership: RwLock::new(membership),
-            effective: RwLock::default(),
-            changed: Notify::new(),
-            proven_epoch: AtomicU64::new(0),
-            last_raft_message: Mutex::default(),
             disconnect_at: Mutex::default(),
-            sentinel: Mutex::default(),
-            signing_blocked: watch::Sender::new(false),
-            signing_seen_at: Mutex::new(Instant::now()),
             suspicions: Mutex::default(),
-            votes: Mutex::default(),
-            notices,
             transport: OnceLock::new(),
             raft: OnceLock::new(),
-            manager: OnceLock::new(),
             local: OnceLock::new(),
             telemetry: Telemetry::default(),
-            recovery: RecoveryState::default(),
             snapshot: TransferState::default(),
-            watchdog: Mutex::default(),
+            conflicts: Mutex::default(),
             attestations: Attestations::default(),
             announcements: Announcements::default(),
         }
-    }
-
-    /// Returns the newest membership that this node has executed or has had proven to it.
-    pub(crate) fn membership(&self) -> Arc<Membership> {
-        self.membership.read().clone()
-    }
-
-    /// Returns the members to connect to and accept proposals from, including those that appear
-    /// only in the log so far.
-    pub(crate) fn effective_membership(&self) -> Arc<Membership> {
-        self.effective.read().clone().unwrap_or_else(|| self.membership())
     }
 
     /// Adopts members found in the log, until the next membership is executed.
@@ -217,20 +145,13 @@ impl ClusterState {
         if let Some(transport) = self.transport() {
             transport.set_peers(peers(&effective, self.me, &[], self.peer_via()));
         }
-        *self.effective.write() = Some(effective);
+        self.replace_effective_membership(effective);
     }
 
     /// Installs a membership and updates the connections. An older epoch is ignored; that happens
     /// during catch-up on a node that was given the newest one.
     pub(crate) fn set_membership(&self, membership: Arc<Membership>) {
-        let before = {
-            let mut newest = self.membership.write();
-            if membership.epoch < newest.epoch {
-                return;
-            }
-            std::mem::replace(&mut *newest, membership.clone())
-        };
-        *self.effective.write() = None;
+        let Some(before) = self.replace_membership(membership.clone()) else { return };
         tracing::info!(epoch = membership.epoch, "membership");
         let was_present =
             |number: &u16| before.member(*number).is_some_and(|member| !is_removed(member));
@@ -243,18 +164,12 @@ impl ClusterState {
         if !departing.is_empty() {
             *self.disconnect_at.lock() = Some(Instant::now() + DISCONNECT_GRACE);
         }
-        self.changed.notify_one();
     }
 
     /// Adopts a membership that was proven to this node, which may not have executed it yet.
     pub(crate) fn learn(&self, membership: Arc<Membership>) {
-        self.proven_epoch.fetch_max(membership.epoch, Ordering::AcqRel);
+        self.record_proven_epoch(membership.epoch);
         self.set_membership(membership);
-    }
-
-    /// Returns whether `epoch` or a later one was proven to this node by another source.
-    pub(crate) fn knows_epoch(&self, epoch: u64) -> bool {
-        self.proven_epoch.load(Ordering::Acquire) >= epoch
     }
 
     fn peer_via(&self) -> Option<&BTreeMap<String, String>> {
@@ -272,21 +187,12 @@ impl ClusterState {
         }
     }
 
-    /// Waits for the next membership change. Supports a single waiter.
-    pub(crate) async fn membership_changed(&self) {
-        self.changed.notified().await;
-    }
-
     pub(crate) fn set_transport(&self, transport: Arc<Mesh>) {
         let _ = self.transport.set(transport);
     }
 
     pub(crate) fn set_raft(&self, raft: RaftNode<TokioRuntime>) {
         let _ = self.raft.set(raft);
-    }
-
-    pub(crate) fn set_manager(&self, manager: mpsc::UnboundedSender<ToManager>) {
-        let _ = self.manager.set(manager);
     }
 
     pub(crate) fn set_local(&self, local: LocalInfo) {
@@ -308,46 +214,18 @@ impl ClusterState {
 
     /// Leaves the quorum, if the other members can continue without this node.
     pub(crate) async fn leave(&self) -> Result<(), LeaveError> {
-        let (reply, left) = oneshot::channel();
-        let manager = self.manager.get().ok_or(LeaveError::ManagerStopped)?;
-        manager
-            .send(ToManager::Leave(Departure::Leave, reply))
-            .map_err(|_| LeaveError::ManagerStopped)?;
-        left.await.map_err(|_| LeaveError::ManagerStopped)?
+        self.depart(Departure::Leave).await.map_err(|_| LeaveError::ManagerStopped)?
     }
 
-    /// Records that a Raft message arrived from `member`.
-    pub(crate) fn record_raft_message(&self, member: u16) {
-        self.last_raft_message.lock().insert(member, Instant::now());
-    }
-
-    /// Returns the leader if it is this node or was heard from recently. Raft itself keeps naming a
-    /// dead leader until a new one is elected.
+    /// Returns the leader if it is this node or was heard from recently.
     pub(crate) fn live_leader(&self) -> Option<u16> {
-        let leader = self.raft()?.status().leader.filter(|_| !self.recovery.is_suspended())?;
-        let is_heard = |at: &Instant| at.elapsed() < LEADER_SILENT_MAX;
-        let leads = leader == self.me
-            && self.leading_term.load(Ordering::Acquire) != 0
-            && !self.signing_blocked();
-        (leads || self.last_raft_message.lock().get(&leader).is_some_and(is_heard))
-            .then_some(leader)
-    }
-
-    /// Returns whether `leader` is another node and has gone silent.
-    pub(crate) fn is_silent(&self, leader: u16) -> bool {
-        self.is_silent_for(leader, SILENT_AFTER)
-    }
-
-    /// Returns whether `leader` is another node whose last message is at least `time` old.
-    pub(crate) fn is_silent_for(&self, leader: u16, time: Duration) -> bool {
-        let heard = self.last_raft_message.lock().get(&leader).copied();
-        leader != self.me && heard.is_some_and(|at| at.elapsed() >= time)
+        self.leader_if_live(&self.raft()?.status())
     }
 
     /// Returns the leader's commit index while this member is not a voter, and 0 otherwise. That
     /// height is unproven, so it must not be able to put a voter into catch-up mode.
     pub(crate) fn catch_up_target(&self) -> u64 {
-        let status = self.membership.read().member(self.me).map(|me| me.status);
+        let status = self.membership().member(self.me).map(|me| me.status);
         if status == Some(MemberStatus::Voting) {
             0
         } else {
@@ -384,20 +262,7 @@ impl ClusterState {
         Some(Arc::from(api.trim_end_matches('/')))
     }
 
-    /// Records the lowest local block that is not committed.
-    pub(crate) fn set_lowest_uncommitted(&self, lowest: Option<u64>) {
-        let mut lowest_uncommitted = self.lowest_uncommitted.lock();
-        if lowest_uncommitted.map(|(height, _)| height) != lowest {
-            *lowest_uncommitted = lowest.map(|height| (height, Instant::now()));
-        }
-    }
-
-    /// Returns how long the lowest uncommitted local block has been waiting.
-    pub(crate) fn uncommitted_for(&self) -> Option<Duration> {
-        self.lowest_uncommitted.lock().map(|(_, since)| since.elapsed())
-    }
-
-    // ---- Certificates and votes ----
+    // ---- Certificates ----
 
     /// Makes a certificate readable before it is on disk.
     pub(crate) fn insert_unpersisted(&self, signed: &SignedHeader) {
@@ -408,32 +273,6 @@ impl ClusterState {
     pub(crate) fn update_certificate(&self, height: u64, certificate: Certificate) {
         if let Some(signed) = self.unpersisted.write().get_mut(&height) {
             signed.certificate = certificate;
-        }
-    }
-
-    pub(crate) fn publish_votes(&self, votes: &[SignedVote]) {
-        if votes.is_empty() {
-            return;
-        }
-        self.recovery.record_votes(votes);
-        self.bus.publish(Topic::Votes, encode_votes(votes));
-        let mut history = self.votes.lock();
-        history.extend(votes.iter().copied());
-        let surplus = history.len().saturating_sub(VOTES_KEPT);
-        history.drain(..surplus);
-    }
-
-    /// Returns whether this node has voted for `height`. Only recent heights are remembered.
-    pub(crate) fn has_voted(&self, height: u64) -> bool {
-        self.votes.lock().iter().any(|vote| vote.height == height)
-    }
-
-    /// Resends this node's votes from height `from_height` on, in case a message was lost.
-    pub(crate) fn resend_votes(&self, from_height: u64) {
-        let votes: Vec<SignedVote> =
-            self.votes.lock().iter().filter(|vote| vote.height >= from_height).copied().collect();
-        if !votes.is_empty() {
-            self.bus.publish(Topic::Votes, encode_votes(&votes));
         }
     }
 
@@ -452,43 +291,6 @@ impl ClusterState {
         let noted = noted.map(|(member, (at, why))| (member, at, why));
         let all = noted.chain(self.attestations.refused());
         all.map(|(member, at, why)| (member, age_ms(at), why)).collect()
-    }
-
-    /// Queues a notice for submission to the ledger.
-    pub(crate) fn queue_notice(&self, notice: Notice) {
-        let _ = self.notices.send(notice);
-    }
-
-    pub(crate) fn sentinel(&self) -> SentinelState {
-        self.sentinel.lock().clone()
-    }
-
-    pub(crate) fn mark_sentinel_available(&self) {
-        *self.sentinel.lock() = SentinelState::Available;
-    }
-
-    /// Marks the sentinel as unreachable. Returns `true` if it was not marked before.
-    pub(crate) fn mark_sentinel_unreachable(&self, why: String) -> bool {
-        let mut sentinel = self.sentinel.lock();
-        let changed_state = !matches!(*sentinel, SentinelState::Unreachable(_));
-        *sentinel = SentinelState::Unreachable(why);
-        changed_state
-    }
-
-    pub(crate) fn set_signing_blocked(&self, blocked: bool) {
-        self.signing_blocked.send_if_modified(|now| std::mem::replace(now, blocked) != blocked);
-    }
-
-    pub(crate) fn signing_blocked(&self) -> bool {
-        *self.signing_blocked.borrow()
-    }
-
-    pub(crate) fn watch_signing(&self) -> watch::Receiver<bool> {
-        self.signing_blocked.subscribe()
-    }
-
-    pub(crate) fn mark_sentinel_refusing(&self, why: String) {
-        *self.sentinel.lock() = SentinelState::Refusing(why);
     }
 }
 

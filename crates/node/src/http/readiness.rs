@@ -15,7 +15,6 @@
 use super::error::ApiError;
 use super::extract::JsonBody;
 use super::{Api, ApiResult};
-use crate::cluster::control::watchdog;
 use crate::health::Health;
 use axum::Json;
 use axum::body::Body;
@@ -41,7 +40,7 @@ const OUTAGE_GRACE: Duration = Duration::from_secs(3);
 
 /// Returns why this member's data may be stale, if that has been so for `grace`.
 pub(super) fn staleness(api: &Api, grace: Duration) -> Option<NotReady> {
-    let (reason, lasted) = watchdog::not_ready(api.cluster.as_ref()?, &api.reader.clock)?;
+    let (reason, lasted) = api.cluster.as_ref()?.not_ready(&api.reader.clock.now())?;
     (lasted >= grace).then_some(reason)
 }
 

@@ -6,15 +6,15 @@ use crate::cluster::commit::block_verifier::BlockVerifier;
 use crate::cluster::commit::certificate_writer::CertificateWriter;
 use crate::cluster::commit::finality::{Event, FinalityThread, Proposal};
 use crate::cluster::commit::finality_gossip::{self, CertificateFetcher};
-use crate::cluster::commit::signing::{SentinelProposalSigner, SigningThread, ToSign};
+use crate::cluster::commit::signing::{SigningThread, ToSign};
 use crate::cluster::control::attestation::Appraiser;
-use crate::cluster::control::manager::{Manager, ManagerState, ToManager};
-use crate::cluster::control::recovery::RecoveryTask;
+use crate::cluster::control::capacity;
+use crate::cluster::control::host::NodeHost;
+use crate::cluster::control::recovery::RecoveryFiles;
 use crate::cluster::control::telemetry::{self, LocalResources};
-use crate::cluster::control::watchdog::WatchdogTask;
 use crate::cluster::fork::{self, ForkDetector};
 use crate::cluster::handler::{Router, Routes};
-use crate::cluster::raft::{FinalitySink, SentinelSignatureCheck, propose, watch_role};
+use crate::cluster::raft::{FinalitySink, propose};
 use crate::cluster::state::{LocalInfo, peers, reachable};
 use crate::cluster::{ClusterState, LeaveError, MemberOptions};
 use crate::config::Config;
@@ -33,6 +33,12 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 use kanjo_consensus::log::LogParts;
 use kanjo_consensus::raft::{RaftNode, RaftParts};
 use kanjo_proof::merkle::Frontier;
+use kanjo_replica::control::Timeouts;
+use kanjo_replica::control::leadership::{SentinelSignatureCheck, watch_role};
+use kanjo_replica::control::manager::{Manager, ToManager};
+use kanjo_replica::control::recovery::RecoveryTask;
+use kanjo_replica::control::signing::SentinelProposalSigner;
+use kanjo_replica::control::watchdog::WatchdogTask;
 use kanjo_replica::departure::Departure;
 use kanjo_replica::finality::{Finality, InitialState};
 use kanjo_replica::pipeline::verifier::Verifier;
@@ -43,7 +49,7 @@ use kanjo_store::log::BlockLog;
 use kanjo_transport::keys::TransportKey;
 use kanjo_transport::mesh::{Limits as MeshLimits, Mesh, MeshConfig};
 use kanjo_types::invariant::narrow;
-use kanjo_types::membership::{Member, Membership, Notice};
+use kanjo_types::membership::{Member, Membership};
 use kanjo_types::{Genesis, Hash};
 use openraft_rt_tokio::TokioRuntime;
 use std::collections::BTreeSet;
@@ -51,7 +57,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 /// The connections to the other members.
 struct Transport {
@@ -73,7 +79,7 @@ pub(super) struct MemberThreads {
     raft_runtime: Runtime,
     transport: Transport,
     commit: CommitPath,
-    manager: mpsc::UnboundedSender<ToManager>,
+    host: Arc<NodeHost>,
 }
 
 /// Starts the member whose data is in `config.data`. After a rollback, `void` lists the blocks
@@ -94,9 +100,7 @@ pub(crate) fn start_member(
     if evidence.exists() {
         return Err(StartError::Forked(evidence));
     }
-    let signed = signer.status().map_err(StartError::Sentinel)?;
-    let proposed_term = signed.highest_proposal.map_or(0, |(term, _)| term);
-    let marks = SentinelMarks { voted: signed.highest_vote, proposed_term };
+    let marks = SentinelMarks::from(signer.status().map_err(StartError::Sentinel)?);
     let listener = carryover.listener.take().map_or_else(|| bind(&config), Ok)?;
     let snapshots = SnapshotStartup::open(&config, &disk, &mut carryover)?;
     let (unpersisted, vote_key) = (UnpersistedCertificates::default(), signer.vote_key());
@@ -115,9 +119,9 @@ pub(crate) fn start_member(
     )?;
     let gate = super::open_gate(&config, &listener)?;
     let watermark = WatermarkFile::open(&config.data).map_err(StartError::Watermark)?;
-    let (to_notices, notices) = mpsc::unbounded_channel();
+    let (manager, inbox) = mpsc::unbounded_channel();
     let (transport, cluster) =
-        start_transport(&config, options, &mut *signer, &opened, unpersisted, to_notices)?;
+        start_transport(&config, options, &mut *signer, &opened, unpersisted, manager)?;
 
     let (finality, events) = unbounded();
     let (to_signer, requests) = unbounded();
@@ -140,7 +144,8 @@ pub(crate) fn start_member(
     let dir = data::raft_path(&builder.config.data);
     create_dir_durably(&*disk, &dir)
         .map_err(|source| StartError::RaftDirectory { path: dir.clone(), source })?;
-    let parts = commit.raft_parts(&builder, &cluster, applied, LogParts { log, dir, disk });
+    let host = commit.host(&builder, &cluster);
+    let parts = commit.raft_parts(&builder, &host, applied, LogParts { log, dir, disk });
     let raft_config = options.raft.clone();
     let raft_config = if cluster.is_witness { raft_config.for_witness() } else { raft_config };
     let raft_runtime = runtime("kanjo-raft", 1)?;
@@ -148,11 +153,10 @@ pub(crate) fn start_member(
         .block_on(RaftNode::<TokioRuntime>::start(raft_config, parts))
         .map_err(StartError::Raft)?;
 
-    let (manager, inbox) = mpsc::unbounded_channel();
-    let member = MemberThreads { raft, raft_runtime, transport, commit, manager };
+    let member = MemberThreads { raft, raft_runtime, transport, commit, host };
     member.start_recovery(&builder, &cluster, watermark, vote_key, marks)?;
     member.connect_raft(&builder, &cluster, proposals);
-    member.start_control_plane(&builder, cluster, options, inbox, notices);
+    member.start_control_plane(&builder, cluster, options, inbox);
     builder.finish(listener, gate, Some(member))
 }
 
@@ -176,7 +180,7 @@ fn start_transport(
     signer: &mut dyn Signer,
     opened: &RecoveredLedger,
     unpersisted: UnpersistedCertificates,
-    notices: mpsc::UnboundedSender<Notice>,
+    manager: mpsc::UnboundedSender<ToManager>,
 ) -> Result<(Transport, Arc<ClusterState>), StartError> {
     // Used for connections and proposal signatures only; the ledger alone decides which votes
     // count.
@@ -202,7 +206,7 @@ fn start_transport(
     let (runtime, router) = (runtime("kanjo-transport", 2)?, Arc::new(Router::default()));
     let mesh = runtime.block_on(Mesh::start(mesh_config, router.clone()));
     let mesh = mesh.map_err(StartError::Transport)?;
-    let cluster = Arc::new(ClusterState::new(me, newest, unpersisted, mesh.clone(), notices));
+    let cluster = Arc::new(ClusterState::new(me, newest, unpersisted, mesh.clone(), manager));
     cluster.set_transport(mesh.clone());
     cluster.set_local(LocalInfo {
         binary_hash: signer.measurement(),
@@ -328,16 +332,29 @@ impl CommitPath {
         Ok(to_propose)
     }
 
+    /// Returns what the control plane acts on.
+    fn host(&self, builder: &NodeBuilder, cluster: &Arc<ClusterState>) -> Arc<NodeHost> {
+        Arc::new(NodeHost {
+            cluster: cluster.clone(),
+            store: builder.reader.store.clone(),
+            clock: builder.reader.clock.clone(),
+            health: builder.health.clone(),
+            finality: self.finality.clone(),
+            sequencer: builder.pipeline.sequencer.clone(),
+            signer: self.signer.clone(),
+        })
+    }
+
     /// Returns Raft's dependencies. `applied` is the last certified height. Raft is owned by the
-    /// cluster state, so they hold that weakly.
+    /// cluster state, so they hold the host weakly.
     fn raft_parts(
         &self,
         builder: &NodeBuilder,
-        cluster: &Arc<ClusterState>,
+        host: &Arc<NodeHost>,
         applied: Option<u64>,
         log: LogParts,
     ) -> RaftParts {
-        let chain = builder.reader.chain();
+        let cluster = &host.cluster;
         RaftParts {
             id: cluster.me,
             genesis_voters: narrow(
@@ -347,16 +364,8 @@ impl CommitPath {
             applied,
             log,
             bus: cluster.bus.clone(),
-            signer: Arc::new(SentinelProposalSigner {
-                requests: self.signer.clone(),
-                health: builder.health.clone(),
-                cluster: Arc::downgrade(cluster),
-            }),
-            check: Arc::new(SentinelSignatureCheck {
-                chain,
-                cluster: Arc::downgrade(cluster),
-                clock: builder.reader.clock.clone(),
-            }),
+            signer: Arc::new(SentinelProposalSigner(Arc::downgrade(host))),
+            check: Arc::new(SentinelSignatureCheck(Arc::downgrade(host))),
             sink: Arc::new(FinalitySink::new(self.finality.clone())),
         }
     }
@@ -376,7 +385,6 @@ impl MemberThreads {
             cluster.clone(),
             raft.clone(),
             finality.clone(),
-            self.manager.clone(),
             self.commit.signer.clone(),
         ));
         self.raft_runtime.spawn(propose(
@@ -385,9 +393,8 @@ impl MemberThreads {
             proposals,
             finality.clone(),
         ));
-        self.raft_runtime.spawn(watch_role(raft.clone(), cluster.clone(), finality.clone()));
+        self.raft_runtime.spawn(watch_role(self.host.clone(), raft.clone()));
         cluster.set_raft(raft.clone());
-        cluster.set_manager(self.manager.clone());
     }
 
     /// Starts the task that decides how far Raft, which is still suspended, takes part.
@@ -409,25 +416,27 @@ impl MemberThreads {
         let key = TransportKey::read(&data::transport_key_path(&builder.config.data));
         let secret = Hash(key.map_err(StartError::TransportKey)?.derive("kanjo 2026 recovery v1"));
         let identity = Identity { number: cluster.me, vote_key, secret };
-        let task = RecoveryTask::new(forks, self.raft.clone(), watermark, identity, marks);
-        self.transport.runtime.spawn(task.map_err(StartError::Watermark)?.run());
+        let (host, raft) = (self.host.clone(), self.raft.clone());
+        let task = RecoveryFiles::new(watermark, forks)
+            .and_then(|files| RecoveryTask::new(host, raft, files, identity, marks))
+            .map_err(StartError::Watermark)?;
+        self.transport.runtime.spawn(task.run(Timeouts::default().survey));
         Ok(())
     }
 
-    /// Starts attestation, finality gossip, the watchdog and the manager.
+    /// Starts attestation, finality gossip, telemetry, the watchdog and the manager.
     fn start_control_plane(
         &self,
         builder: &NodeBuilder,
         cluster: Arc<ClusterState>,
         options: &MemberOptions,
         inbox: mpsc::UnboundedReceiver<ToManager>,
-        notices: mpsc::UnboundedReceiver<Notice>,
     ) {
         let (runtime, store) = (&self.transport.runtime, &builder.reader.store);
         let (mesh, chain) = (self.transport.mesh.clone(), builder.reader.chain());
         let reachable: Arc<dyn Fn() -> BTreeSet<u16> + Send + Sync> =
             Arc::new(move || reachable(&mesh));
-        let appraiser = Appraiser { chain, cluster: cluster.clone(), reachable: reachable.clone() };
+        let appraiser = Appraiser { chain, cluster: cluster.clone(), reachable };
         runtime.spawn(appraiser.run());
         runtime.spawn(finality_gossip::announce(store.clone(), cluster.clone()));
         let (log, raft) = (store.log.clone(), self.raft.clone());
@@ -438,42 +447,23 @@ impl MemberThreads {
             finality: self.commit.finality.clone(),
         };
         runtime.spawn(fetcher.run());
-        let watchdog = WatchdogTask {
-            cluster: cluster.clone(),
-            clock: builder.reader.clock.clone(),
-            store: store.clone(),
-            raft: self.raft.clone(),
-            quorum_timeout: options.raft.quorum_timeout(),
+        let resources = LocalResources {
+            verify_threads: builder.config.verify_threads(),
+            data: builder.config.data.clone(),
         };
-        runtime.spawn(watchdog.run());
-        let manager = Manager {
-            store: store.clone(),
-            health: builder.health.clone(),
-            resources: LocalResources {
-                verify_threads: builder.config.verify_threads(),
-                data: builder.config.data.clone(),
-            },
-            cluster,
-            raft: self.raft.clone(),
-            finality: self.commit.finality.clone(),
-            sequencer: builder.pipeline.sequencer.clone(),
-            signer: self.commit.signer.clone(),
-            inbox,
-            notices,
-            reachable,
-            eject_after: options.eject_after,
-            prefer_capacity: options.prefer_capacity,
-            state: ManagerState::default(),
-        };
-        runtime.spawn(manager.run());
+        runtime.spawn(capacity::run(cluster, store.clone(), resources, options.prefer_capacity));
+        let (host, raft) = (&self.host, &self.raft);
+        runtime.spawn(host.clone().check_connections());
+        let quorum_timeout = options.raft.quorum_timeout();
+        runtime
+            .spawn(WatchdogTask { host: host.clone(), raft: raft.clone(), quorum_timeout }.run());
+        let timeouts = Timeouts { eject_after: options.eject_after, ..Timeouts::default() };
+        runtime.spawn(Manager::new(host.clone(), raft.clone(), timeouts).run(inbox));
     }
 
     /// Prepares a planned shutdown.
     pub(super) fn leave(&self, departure: Departure) -> Result<(), LeaveError> {
-        let (reply, left) = oneshot::channel();
-        self.manager
-            .send(ToManager::Leave(departure, reply))
-            .map_err(|_| LeaveError::ManagerStopped)?;
+        let left = self.host.cluster.depart(departure);
         left.blocking_recv().map_err(|_| LeaveError::ManagerStopped)?
     }
 

@@ -1,13 +1,11 @@
-//! Write-behind persistence of certificates. Models the node's certificate writer.
+//! The task that drives the production [`certificate_writer`], with the disk's latency.
 
 use super::{Event, ExitReason, Member};
-use crate::time::{ms, sleep};
+use crate::time::sleep;
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_store::BlockRef;
-use kanjo_store::log::{AppendError, BlockLog};
-use kanjo_types::codec;
+use kanjo_replica::control::certificate_writer::{self, GROUP_COMMIT_DELAY, GROUP_MAX, Step};
+use kanjo_store::log::BlockLog;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// State of the certificate writer task.
@@ -18,45 +16,28 @@ pub(crate) struct CertificateWriter {
 
 impl CertificateWriter {
     pub(crate) async fn run(mut self, mut inbox: UnboundedReceiver<Option<SignedHeader>>) {
+        let member = &self.member;
         while let Some(Some(first)) = inbox.recv().await {
-            let wait = ms(25) + self.member.sim.disk_latency(self.member.me);
-            sleep(wait).await;
+            sleep(GROUP_COMMIT_DELAY + member.sim.disk_latency(member.me)).await;
             let mut group = vec![first];
-            while let Ok(Some(next)) = inbox.try_recv() {
-                group.push(next);
-            }
-            if !self.member.is_alive() || !self.append(&group).await {
-                return;
-            }
-            self.member.persisted_to.store(self.log.next_height(), Ordering::Release);
-            let _ = self.member.inboxes.finality.send(Event::CertificatesPersisted);
-            let mut recent = self.member.recent.lock();
-            for signed in &group {
-                recent.remove(&signed.header.height);
-            }
-        }
-    }
-
-    async fn append(&mut self, group: &[SignedHeader]) -> bool {
-        let encoded: Vec<Vec<u8>> = group.iter().map(codec::to_bytes).collect();
-        loop {
-            let refs = group.iter().zip(&encoded).map(|(signed, bytes)| BlockRef {
-                height: signed.header.height,
-                header_hash: signed.header.hash().0,
-                bytes,
-            });
-            match self.log.append(&refs.collect::<Vec<_>>()) {
-                Ok(_) => return true,
-                Err(AppendError::DiskFull { .. }) => {
-                    sleep(ms(200)).await;
-                    if !self.member.is_alive() {
-                        return false;
+            group.extend(std::iter::from_fn(|| inbox.try_recv().ok()?).take(GROUP_MAX - 1));
+            let signed: Vec<&SignedHeader> = group.iter().collect();
+            loop {
+                if !member.is_alive() {
+                    return;
+                }
+                match certificate_writer::write(&member.control, &mut self.log, &signed) {
+                    Step::Persisted => break,
+                    Step::Retry(delay, _) => sleep(delay).await,
+                    Step::Fail(error) => {
+                        return member.end(ExitReason::Crashed(format!("certificates: {error}")));
                     }
                 }
-                Err(error) => {
-                    self.member.end(ExitReason::Crashed(format!("certificates: {error}")));
-                    return false;
-                }
+            }
+            let _ = member.inboxes.finality.send(Event::CertificatesPersisted);
+            let mut recent = member.recent.lock();
+            for signed in &group {
+                recent.remove(&signed.header.height);
             }
         }
     }

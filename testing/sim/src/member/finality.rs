@@ -4,7 +4,6 @@
 use super::block_verifier::VerifierMessage;
 use super::sealer::SealedBatch;
 use super::sequencer::SequencerMessage;
-use super::signer::SignRequest;
 use super::start::has_bug;
 use super::{ExitReason, Member};
 use crate::context::InjectedBug;
@@ -14,6 +13,7 @@ use kanjo_consensus::entry::Content;
 use kanjo_consensus::traits::CommittedEntry;
 use kanjo_consensus::vote::SignedVote;
 use kanjo_proof::light_client::SignedHeader;
+use kanjo_replica::control::signing::ToSign;
 use kanjo_replica::finality::{Action, Failure, Finality, Input, StepContext, VOTES_AHEAD};
 use kanjo_replica::pipeline::submission::Reply;
 use kanjo_replica::storage::checkpoint::PartitionCheckpoint;
@@ -179,17 +179,17 @@ impl FinalityTask {
             Action::Follow => {
                 let _ = self.member.inboxes.sequencer.send(SequencerMessage::Follow);
             }
-            Action::LowestUncommitted { lowest } => self.member.set_oldest_proposal(lowest),
+            Action::LowestUncommitted { lowest } => self.member.set_lowest_uncommitted(lowest),
             Action::Drained(barriers) => barriers.into_iter().for_each(|barrier| {
                 let _ = barrier.send(());
             }),
-            Action::SignVote { height, .. } if self.member.skips_vote(height) => {}
+            Action::SignVote { height, .. } if self.member.recovery.skips_vote(height) => {}
             Action::SignVote { epoch, height, header, challenge } => {
-                let vote = SignRequest::Vote { epoch, height, header, challenge };
+                let vote = ToSign::Vote { epoch, height, header, challenge };
                 let _ = self.member.inboxes.signer.send(vote);
             }
             Action::EnterEpoch(epoch) => {
-                let _ = self.member.inboxes.signer.send(SignRequest::EnterEpoch(epoch));
+                let _ = self.member.inboxes.signer.send(ToSign::EnterEpoch { epoch, reply: None });
             }
             Action::SetMembership(membership) => self.member.set_membership(membership),
             Action::MembershipRejected(error) => self.member.log(error.to_string()),

@@ -14,58 +14,48 @@
 mod block_verifier;
 mod certificate_writer;
 pub(crate) mod finality;
-mod manager;
+mod host;
 mod recovery;
 mod sealer;
 mod sequencer;
 mod signer;
 mod start;
 mod storage;
-mod watchdog;
 
 pub(crate) use finality::Event;
-pub(crate) use manager::ManagerMessage;
 pub(crate) use recovery::COPY_MARK;
 pub(crate) use sequencer::{Outcome, SequencerMessage};
 pub use start::start;
 pub use storage::StorageCounts;
 
 use crate::byzantine::ByzantineBehaviour;
-use crate::context::SimContext;
-use crate::equivocator;
+use crate::context::{SimContext, Timing};
 use crate::error::RequestError;
 use crate::rng::SimRng;
 use crate::time::{self, Rt};
 use block_verifier::VerifierMessage;
 use bytes::Bytes;
 use kanjo_consensus::raft::{RaftNode, Role};
-use kanjo_consensus::vote::{SignedVote, decode_votes, encode_votes};
+use kanjo_consensus::vote::decode_votes;
 use kanjo_ledger::Ledger;
 use kanjo_limits::Caller;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_replica::pipeline::sealer::Sealer;
-use kanjo_replica::recovery::{Recovery, SentinelMarks};
 use kanjo_replica::storage::Tip;
-use kanjo_replica::watchdog::Watchdog;
+use kanjo_replica::control::signing::ToSign;
+use kanjo_replica::control::{ControlState, fetch};
 use kanjo_store::faults::FaultyDisk;
 use kanjo_transport::bus::{BoxFuture, Topic};
-use kanjo_types::membership::{Membership, Notice};
+use kanjo_types::membership::Membership;
 use kanjo_types::{Certificate, Hash, codec};
 use parking_lot::{Mutex, RwLock};
-use signer::SignRequest;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
-
-/// Number of own votes retained for retransmission.
-const VOTES_RETAINED: usize = 64;
-/// A leader that is silent for this long is considered unreachable.
-const RAFT_SILENCE_MAX: Duration = time::ms(500);
-/// Maximum number of certificates in a response.
-pub(crate) const CERTIFICATES_MAX: u64 = 512;
 
 /// The reason a member's process ended on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,23 +78,20 @@ pub(crate) struct Inboxes {
     pub finality: UnboundedSender<Event>,
     pub sequencer: UnboundedSender<SequencerMessage>,
     pub verifier: UnboundedSender<VerifierMessage>,
-    pub signer: UnboundedSender<SignRequest>,
-    pub manager: UnboundedSender<ManagerMessage>,
+    pub signer: UnboundedSender<ToSign>,
     pub certificate_writer: UnboundedSender<Option<SignedHeader>>,
 }
 
 /// One incarnation of a simulated member. See the [module](self).
 pub struct Member {
-    /// Member number.
-    pub me: u16,
+    pub(crate) control: ControlState<Rt>,
+    timing: Timing,
     /// The simulation's shared state.
     pub sim: Arc<SimContext>,
     /// The member's own random stream.
     pub rng: SimRng,
     /// The member's Byzantine behaviour, if any.
     pub byzantine: Option<ByzantineBehaviour>,
-    /// Whether the member is a witness, which executes nothing.
-    pub is_witness: bool,
     /// Clock skew in milliseconds.
     pub skew_ms: i64,
     /// The member's disk.
@@ -120,34 +107,23 @@ pub struct Member {
     pending_headers: Mutex<BTreeMap<u64, Hash>>,
     /// The connection that all submissions count as coming from.
     caller: Caller,
-    pub(crate) leading_term: AtomicU64,
     /// The height after the last released one.
     pub(crate) next_release: AtomicU64,
-    /// The height after the last certificate on disk.
-    pub(crate) persisted_to: AtomicU64,
-    /// The lowest locally proposed height that is not committed, and since when.
-    oldest_proposal: Mutex<Option<(u64, Duration)>>,
-    /// Whether the sentinel failed to respond to the last request.
-    pub(crate) is_sentinel_unavailable: AtomicBool,
-    /// Whether Raft is blocked waiting for an unavailable sentinel.
-    pub(crate) is_signing_blocked: AtomicBool,
     pub(crate) certificates: kanjo_store::log::LogReader,
     pub(crate) recent: Mutex<BTreeMap<u64, SignedHeader>>,
-    membership: Mutex<Arc<Membership>>,
-    /// The effective membership, which includes members that are in the log but not yet in the
-    /// ledger.
-    effective_membership: Mutex<Option<Arc<Membership>>>,
-    /// When each member last sent a Raft message.
-    last_heard: Mutex<BTreeMap<u16, Duration>>,
-    votes: Mutex<VecDeque<SignedVote>>,
     raft: Mutex<Option<RaftNode<Rt>>>,
-    recovery: Mutex<Option<Recovery>>,
-    sentinel_marks: Mutex<SentinelMarks>,
-    watchdog: Mutex<Watchdog>,
     /// Backpressure: permits for locally proposed blocks that are not final yet.
     pub(crate) in_flight: Arc<tokio::sync::Semaphore>,
     alive: AtomicBool,
     ended: Mutex<Option<ExitReason>>,
+}
+
+impl Deref for Member {
+    type Target = ControlState<Rt>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.control
+    }
 }
 
 impl Member {
@@ -199,8 +175,7 @@ impl Member {
         let _ = self.inboxes.finality.send(Event::Stop);
         let _ = self.inboxes.sequencer.send(SequencerMessage::Stop);
         let _ = self.inboxes.verifier.send(VerifierMessage::Forward(SequencerMessage::Stop));
-        let _ = self.inboxes.signer.send(SignRequest::Stop);
-        let _ = self.inboxes.manager.send(ManagerMessage::Stop);
+        let _ = self.inboxes.signer.send(ToSign::Stop);
         let _ = self.inboxes.certificate_writer.send(None);
     }
 
@@ -214,62 +189,18 @@ impl Member {
         self.raft.lock().take()
     }
 
-    /// Returns the latest membership that this node has executed.
-    #[must_use]
-    pub fn membership(&self) -> Arc<Membership> {
-        self.membership.lock().clone()
-    }
-
     pub(crate) fn set_membership(&self, membership: Arc<Membership>) {
-        if membership.epoch < self.membership().epoch {
-            return;
+        let epoch = membership.epoch;
+        if self.replace_membership(membership).is_some() {
+            self.log(format!("membership of epoch {epoch}"));
         }
-        self.log(format!("membership of epoch {}", membership.epoch));
-        *self.membership.lock() = membership;
-        *self.effective_membership.lock() = None;
-        let _ = self.inboxes.manager.send(ManagerMessage::MembershipChanged);
-    }
-
-    /// Returns the members to connect to and accept proposals from: the executed membership plus
-    /// those that the log adds.
-    pub(crate) fn known_members(&self) -> Arc<Membership> {
-        self.effective_membership.lock().clone().unwrap_or_else(|| self.membership())
-    }
-
-    /// Sets the effective membership from the log. It applies until the next membership is
-    /// executed.
-    pub(crate) fn set_effective_membership(&self, effective_membership: Arc<Membership>) {
-        self.log(format!(
-            "effective membership has {} members",
-            effective_membership.members.len()
-        ));
-        *self.effective_membership.lock() = Some(effective_membership);
     }
 
     /// Returns whether this member accepts connections from `number`. A newly admitted node that is
     /// not yet in its own membership accepts all.
     pub(crate) fn knows(&self, number: u16) -> bool {
-        let known_members = self.known_members();
+        let known_members = self.effective_membership();
         known_members.member(self.me).is_none() || known_members.member(number).is_some()
-    }
-
-    /// Returns whether `number` is this member or recently sent it a Raft message.
-    pub(crate) fn heard_recently(&self, number: u16) -> bool {
-        let is_late = |at: &Duration| time::since_start().saturating_sub(*at) > RAFT_SILENCE_MAX;
-        number == self.me || self.last_heard.lock().get(&number).is_some_and(|at| !is_late(at))
-    }
-
-    /// Records the lowest locally proposed height that is not committed.
-    pub(crate) fn set_oldest_proposal(&self, lowest: Option<u64>) {
-        let mut oldest_proposal = self.oldest_proposal.lock();
-        if oldest_proposal.map(|(height, _)| height) != lowest {
-            *oldest_proposal = lowest.map(|height| (height, time::since_start()));
-        }
-    }
-
-    /// Returns how long the oldest locally proposed block has been waiting to commit.
-    pub(crate) fn proposal_age(&self) -> Option<Duration> {
-        self.oldest_proposal.lock().map(|(_, since)| time::since_start().saturating_sub(since))
     }
 
     /// Returns whether this node is the leader in `term`.
@@ -287,12 +218,6 @@ impl Member {
     #[must_use]
     pub fn next_final(&self) -> u64 {
         self.next_release.load(Ordering::Acquire)
-    }
-
-    /// Returns the members that it is connected to.
-    #[must_use]
-    pub fn reachable(&self) -> BTreeSet<u16> {
-        self.sim.net.reachable(self.me)
     }
 
     // ---- Outgoing messages ----
@@ -320,51 +245,10 @@ impl Member {
         }
     }
 
-    pub(crate) fn publish_votes(&self, votes: &[SignedVote]) {
-        if votes.is_empty() {
-            return;
-        }
-        self.sim.checker.record_votes(votes);
-        let highest =
-            votes.iter().map(|vote| vote.height).max().max(self.sentinel_marks.lock().voted);
-        self.sentinel_marks.lock().voted = highest;
-        self.send_votes(votes);
-        let mut kept = self.votes.lock();
-        kept.extend(votes.iter().copied());
-        let surplus = kept.len().saturating_sub(VOTES_RETAINED);
-        kept.drain(..surplus);
-    }
-
-    /// Returns this member's retained votes from `height` on.
-    pub(crate) fn votes_from(&self, height: u64) -> Vec<SignedVote> {
-        self.votes.lock().iter().filter(|vote| vote.height >= height).copied().collect()
-    }
-
-    /// Retransmits this member's votes from a height on, in case a message was lost.
-    pub(crate) fn resend_votes(&self, from: u64) {
-        let votes = self.votes_from(from);
-        if !votes.is_empty() {
-            self.send_votes(&votes);
-        }
-    }
-
-    fn send_votes(&self, votes: &[SignedVote]) {
-        if self.behaves_as(ByzantineBehaviour::Equivocator) && self.is_alive() {
-            equivocator::publish_votes(self, votes);
-        } else {
-            self.publish(Topic::Votes, &encode_votes(votes));
-        }
-    }
-
     pub(crate) fn strengthen(&self, height: u64, certificate: Certificate) {
         if let Some(signed) = self.recent.lock().get_mut(&height) {
             signed.certificate = certificate;
         }
-    }
-
-    /// Queues a notice for submission to the ledger.
-    pub(crate) fn queue_notice(&self, notice: Notice) {
-        let _ = self.inboxes.manager.send(ManagerMessage::SubmitNotice(notice));
     }
 
     /// Returns a final header from memory or disk.
@@ -392,7 +276,7 @@ impl Member {
         match topic {
             Topic::Append | Topic::Elect | Topic::Transfer | Topic::Snapshot => {
                 self.sim.adversary.intercept(self.me, topic, &body);
-                self.last_heard.lock().insert(from, time::since_start());
+                self.record_request(from, topic);
                 Box::pin(async move {
                     let Some(raft) = self.raft() else { return Err(RequestError::Starting) };
                     if topic == Topic::Append {
@@ -404,15 +288,13 @@ impl Member {
                         .map_err(|error| RequestError::Raft(error.into()))
                 })
             }
-            Topic::Ping => Box::pin(async move { Ok(self.answer_ping()) }),
+            Topic::Ping => Box::pin(async move {
+                let tip = self.tip.lock().height;
+                Ok(self.with_clock(|clock| self.answer_ping(clock, tip)))
+            }),
             Topic::Fetch => Box::pin(async move { self.certificates_from(&body) }),
             Topic::Recovery => Box::pin(async move { self.report() }),
-            Topic::Notices => Box::pin(async move {
-                let (reply, answer) = oneshot::channel();
-                let asked = ManagerMessage::Request { from, body, reply };
-                self.inboxes.manager.send(asked).map_err(|_| RequestError::Stopping)?;
-                answer.await.map_err(|_| RequestError::Stopping)?
-            }),
+            Topic::Notices => Box::pin(async move { Ok(self.serve_notice(from, body).await?) }),
             other => Box::pin(async move { Err(RequestError::OneWayTopic(other)) }),
         }
     }
@@ -421,11 +303,10 @@ impl Member {
         if self.behaves_as(ByzantineBehaviour::Withholder) {
             return Err(RequestError::Withheld);
         }
-        let from: u64 =
-            codec::from_bytes(body).map_err(|error| RequestError::Malformed(error.into()))?;
-        let to = self.next_final().min(from.saturating_add(CERTIFICATES_MAX));
+        let heights = fetch::requested_heights(body, self.next_final())
+            .map_err(|error| RequestError::Malformed(error.into()))?;
         let signed: Vec<SignedHeader> =
-            (from..to).map_while(|height| self.final_header(height)).collect();
+            heights.map_while(|height| self.final_header(height)).collect();
         Ok(Bytes::from(codec::to_bytes(&signed)))
     }
 
@@ -454,7 +335,7 @@ impl Member {
         request: kanjo_consensus::traits::ProposalRequest,
     ) -> Option<[u8; 64]> {
         let (reply, answer) = oneshot::channel();
-        let asked = SignRequest::Proposals { requests: vec![request], reply };
+        let asked = ToSign::Proposals { requests: vec![request], reply };
         self.inboxes.signer.send(asked).ok()?;
         answer.await.ok()?.ok()?.first().copied()
     }
@@ -462,6 +343,6 @@ impl Member {
     /// Requests a vote signature, bypassing the finality task.
     pub(crate) fn request_vote_signature(&self, height: u64, header: Hash, challenge: Hash) {
         let epoch = self.membership().epoch;
-        let _ = self.inboxes.signer.send(SignRequest::Vote { epoch, height, header, challenge });
+        let _ = self.inboxes.signer.send(ToSign::Vote { epoch, height, header, challenge });
     }
 }

@@ -2,22 +2,25 @@
 
 use super::certificate_writer::CertificateWriter;
 use super::finality::{FinalityTask, Proposal};
-use super::manager::Manager;
-use super::recovery::RecoveryTask;
-use super::signer::{Sentinel, SigningTask};
+use super::signer::Sentinel;
 use super::storage::{self, Storage};
-use super::{Event, ExitReason, Inboxes, Member, block_verifier, sealer, sequencer};
+use super::{Event, Inboxes, Member, block_verifier, sealer, sequencer};
 use crate::byzantine::MemberBus;
 use crate::context::{InjectedBug, NodeSettings, SimContext};
 use crate::error::StartError;
 use crate::fixtures;
 use crate::time::{Rt, spawn};
 use kanjo_consensus::entry::EntryHead;
-use kanjo_consensus::log::{LogParts, WriteMode};
-use kanjo_consensus::raft::{RaftConfig, RaftNode, RaftParts, Role};
+use kanjo_consensus::log::LogParts;
+use kanjo_consensus::raft::{RaftNode, RaftParts};
 use kanjo_consensus::traits::ProposalError;
 use kanjo_consensus::traits::{CommittedEntry, ProposalCheck, Sink};
 use kanjo_limits::{ClientId, Limiter, Limits};
+use kanjo_replica::control::ControlState;
+use kanjo_replica::control::leadership::{SentinelSignatureCheck, watch_role};
+use kanjo_replica::control::manager::Manager;
+use kanjo_replica::control::signing::SentinelProposalSigner;
+use kanjo_replica::control::watchdog::WatchdogTask;
 use kanjo_replica::finality::{Finality, InitialState};
 use kanjo_replica::pipeline::sealer::Sealer;
 use kanjo_replica::pipeline::{IN_FLIGHT_BLOCKS_MAX, STAGE_QUEUE};
@@ -26,14 +29,13 @@ use kanjo_store::faults::FaultyDisk;
 use kanjo_transport::bus::BoxFuture;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::MemberKind;
-use kanjo_types::signature::verify;
-use kanjo_types::{Hash, PublicKey};
-use openraft::async_runtime::watch::WatchReceiver as _;
+use kanjo_types::Hash;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, channel, unbounded_channel};
 
@@ -60,6 +62,7 @@ pub async fn start(
     let (tip, history) = (state.tip(), Arc::new(RwLock::new(history)));
     let RecoveredState { ledger, trees, membership, last, bases, .. } = state;
     let mut sentinel = Sentinel::open(sim, me, disk, settings)?;
+    let marks = sentinel.stored_status()?.into();
     let (finality_in, finality_out) = unbounded_channel();
     let (sequencer_in, sequencer_out) = unbounded_channel();
     let (verifier_in, verifier_out) = unbounded_channel();
@@ -73,11 +76,11 @@ pub async fn start(
     let released = is_certified.then(|| last.clone());
     let next_height = released.as_ref().map_or(0, |signed| signed.header.height + 1);
     let member = Arc::new(Member {
-        me,
+        control: ControlState::new(me, membership.clone(), manager_in),
+        timing: settings.timing,
         sim: sim.clone(),
         rng: sim.rng.fork(),
         byzantine: settings.byzantine,
-        is_witness,
         skew_ms: settings.skew_ms,
         disk: disk.clone(),
         inboxes: Inboxes {
@@ -85,7 +88,6 @@ pub async fn start(
             sequencer: sequencer_in,
             verifier: verifier_in,
             signer: signer_in,
-            manager: manager_in,
             certificate_writer: writer_in,
         },
         ledger: Arc::new(RwLock::new(ledger)),
@@ -101,26 +103,15 @@ pub async fn start(
         pending_headers: Mutex::default(),
         caller: Limiter::new(Limits::default())
             .caller(ClientId::of_address([127, 0, 0, 1].into()), 0),
-        leading_term: AtomicU64::new(0),
         next_release: AtomicU64::new(next_height),
-        persisted_to: AtomicU64::new(certificates.next_height()),
-        oldest_proposal: Mutex::default(),
-        is_sentinel_unavailable: AtomicBool::new(false),
-        is_signing_blocked: AtomicBool::new(false),
         certificates: certificates.reader(),
         recent: Mutex::default(),
-        membership: Mutex::new(membership.clone()),
-        effective_membership: Mutex::default(),
-        last_heard: Mutex::default(),
-        votes: Mutex::default(),
         raft: Mutex::default(),
-        recovery: Mutex::default(),
-        sentinel_marks: Mutex::new(sentinel.marks()?),
-        watchdog: Mutex::default(),
         in_flight: Arc::new(tokio::sync::Semaphore::new(IN_FLIGHT_BLOCKS_MAX)),
         alive: AtomicBool::new(true),
         ended: Mutex::default(),
     });
+    member.persisted_to.store(certificates.next_height(), Ordering::Release);
     member.log(format!("starts above height {:?}", next_height.checked_sub(1)));
     member.with_clock(|clock| clock.set_voters(membership.voters().count()));
     let rules = Finality::new(InitialState {
@@ -142,7 +133,7 @@ pub async fn start(
     if !is_witness {
         spawn(storage::schedule_checkpoints(member.clone()));
     }
-    spawn(SigningTask { member: member.clone(), sentinel }.run(signer_out));
+    spawn(super::signer::run(member.clone(), sentinel, signer_out));
     spawn(CertificateWriter { member: member.clone(), log: certificates }.run(writer_out));
     let genesis_voters: u16 = narrow(sim.genesis.voters.len(), "a simulated cluster is small");
     let parts = RaftParts {
@@ -155,43 +146,37 @@ pub async fn start(
             disk: Arc::new(disk.clone()),
         },
         bus: Arc::new(MemberBus { member: member.clone() }),
-        signer: Arc::new(super::signer::SentinelProposalSigner { member: member.clone() }),
+        signer: Arc::new(SentinelProposalSigner(Arc::downgrade(&member))),
         check: Arc::new(ProposalSignatureCheck { member: member.clone() }),
         sink: Arc::new(FinalitySink {
             member: member.clone(),
             permits: Arc::new(Semaphore::new(COMMITTED_MAX)),
         }),
     };
-    let raft = RaftNode::<Rt>::start(raft_config(is_witness), parts).await.map_err(|error| {
+    let config = settings.timing.raft(is_witness);
+    let raft = RaftNode::<Rt>::start(config.clone(), parts).await.map_err(|error| {
         member.kill();
         StartError::Raft(error.into())
     })?;
     let vote_key = fixtures::certificate(me, settings.kind).vote_key;
-    spawn(RecoveryTask::open(&member, &raft, vote_key).inspect_err(|_| member.kill())?.run());
+    super::recovery::start(&member, &raft, vote_key, marks).map_err(|error| {
+        member.kill();
+        StartError::Log(error)
+    })?;
     *member.raft.lock() = Some(raft.clone());
     spawn(propose(member.clone(), raft.clone(), proposals_out));
     spawn(watch_role(member.clone(), raft.clone()));
-    let quorum_timeout = raft_config(is_witness).quorum_timeout();
-    spawn(super::watchdog::run(member.clone(), raft.clone(), quorum_timeout));
-    spawn(Manager::new(member.clone(), raft).run(manager_out));
+    let never_steps_down = has_bug(&member, InjectedBug::NoStepDown);
+    let quorum_timeout =
+        if never_steps_down { Duration::from_secs(3_600) } else { config.quorum_timeout() };
+    spawn(WatchdogTask { host: member.clone(), raft: raft.clone(), quorum_timeout }.run());
+    spawn(Manager::new(member.clone(), raft, settings.timing.timeouts()).run(manager_out));
+    spawn(super::host::discover_membership(member.clone()));
     sim.net.join(member.clone());
     if let Some(crime) = settings.byzantine {
         spawn(crate::byzantine::run(member.clone(), crime));
     }
     Ok(member)
-}
-
-/// Returns the Raft timing configuration for simulations.
-fn raft_config(is_witness: bool) -> RaftConfig {
-    let config = RaftConfig {
-        heartbeat_ms: 40,
-        election_min_ms: 150,
-        election_max_ms: 300,
-        append_timeout_ms: 500,
-        entries_per_append: 64,
-        write_mode: WriteMode::Inline,
-    };
-    if is_witness { config.for_witness() } else { config }
 }
 
 /// Passes committed entries to the finality task, with backpressure from execution.
@@ -214,6 +199,7 @@ impl Sink for FinalitySink {
     }
 }
 
+/// The production check, with a count of its refusals and the `trust-wall-clock` bug.
 struct ProposalSignatureCheck {
     member: Arc<Member>,
 }
@@ -221,24 +207,17 @@ struct ProposalSignatureCheck {
 impl ProposalCheck for ProposalSignatureCheck {
     fn accepts_time(&self, time_ms: u64, is_committed: bool) -> bool {
         has_bug(&self.member, InjectedBug::TrustWallClock)
-            || self.member.with_clock(|clock| clock.accepts(time_ms, is_committed))
+            || SentinelSignatureCheck(Arc::downgrade(&self.member))
+                .accepts_time(time_ms, is_committed)
     }
 
-    fn check(&self, _from: u16, entry: &EntryHead) -> Result<(), ProposalError> {
-        if entry.index == 0 {
-            return Ok(());
+    fn check(&self, from: u16, entry: &EntryHead) -> Result<(), ProposalError> {
+        let checked = SentinelSignatureCheck(Arc::downgrade(&self.member)).check(from, entry);
+        if let Err(error @ ProposalError::BadSignature { .. }) = &checked {
+            self.member.log(format!("rejects an entry: {error}"));
+            self.member.sim.adversary.count_refused_entry();
         }
-        let known = self.member.known_members();
-        let proposer =
-            known.member(entry.proposer).ok_or(ProposalError::UnknownProposer(entry.proposer))?;
-        let key = PublicKey::Ed25519(proposer.certificate.vote_key);
-        if verify(&key, &entry.proposal(self.member.sim.chain), &entry.signature) {
-            return Ok(());
-        }
-        let (index, by) = (entry.index, entry.proposer);
-        self.member.log(format!("rejects entry {index}: not signed by the sentinel of n{by}"));
-        self.member.sim.adversary.count_refused_entry();
-        Err(ProposalError::BadSignature { index, proposer: by })
+        checked
     }
 }
 
@@ -258,37 +237,6 @@ async fn propose(
         if let Err(error) = raft.propose(term, height, proposal).await {
             member.log(format!("height {height} was not proposed: {error}"));
             let _ = member.inboxes.finality.send(Event::Role { term: None });
-        }
-    }
-}
-
-/// Tracks the term in which this node leads, and notifies the finality task of changes.
-async fn watch_role(member: Arc<Member>, raft: RaftNode<Rt>) {
-    let mut state = raft.subscribe();
-    loop {
-        let (leads, term, stopped) = {
-            let state = state.borrow_and_update();
-            (state.role == Role::Leader, state.term, state.stopped.clone())
-        };
-        if !member.is_alive() {
-            return;
-        }
-        if let Some(reason) = stopped {
-            return member.end(ExitReason::Crashed(format!("Raft stopped: {reason}")));
-        }
-        let leading = if leads { term } else { 0 };
-        let before = member.leading_term.swap(leading, Ordering::AcqRel);
-        if before != leading {
-            member.log(if leads { format!("leads term {term}") } else { "follows".to_owned() });
-            if before != 0 {
-                let _ = member.inboxes.finality.send(Event::Role { term: None });
-            }
-            if leads {
-                let _ = member.inboxes.finality.send(Event::Role { term: Some(term) });
-            }
-        }
-        if state.changed().await.is_err() {
-            return;
         }
     }
 }

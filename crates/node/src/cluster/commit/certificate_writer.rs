@@ -1,8 +1,5 @@
-//! Certificate writer: persists certificates asynchronously after finality, then passes their
-//! blocks on to the indexer and the checkpointer.
-//!
-//! Payments do not wait for this write. A certificate lost in a power failure can be rebuilt,
-//! because the entry is in the Raft log and a sentinel will sign the same header again.
+//! The certificate writer thread: drives [`certificate_writer`], and then passes the blocks on to
+//! the indexer and the checkpointer.
 
 use crate::cluster::ClusterState;
 use crate::cluster::commit::finality::Event;
@@ -10,19 +7,9 @@ use crate::health::{Health, HealthMonitor};
 use crate::metrics::{Metrics, Stage};
 use crate::pipeline::publish::{PersistJob, WriteBehindQueues};
 use crossbeam_channel::{Receiver, Sender};
-use kanjo_store::BlockRef;
-use kanjo_store::log::{AppendError, BlockLog};
-use kanjo_types::codec;
+use kanjo_replica::control::certificate_writer::{self, GROUP_COMMIT_DELAY, GROUP_MAX, Step};
+use kanjo_store::log::BlockLog;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-
-/// Time for which certificates are collected into one write.
-const GROUP_COMMIT_DELAY: Duration = Duration::from_millis(25);
-/// Maximum number of jobs in one write.
-const GROUP_MAX: usize = 1_024;
-/// Retry interval while the disk is full.
-const DISK_FULL_RETRY: Duration = Duration::from_millis(200);
 
 /// The certificate writer thread.
 pub(crate) struct CertificateWriter {
@@ -45,10 +32,16 @@ impl CertificateWriter {
             }
             let mut group = vec![first];
             group.extend(self.jobs.try_iter().take(GROUP_MAX - 1));
-            if let Err(error) = self.append(&group) {
-                return self.health.fail(format!("certificates: {error}"));
+            let signed: Vec<_> = group.iter().filter_map(|job| job.signed.as_ref()).collect();
+            loop {
+                match certificate_writer::write(&self.cluster.control, &mut self.log, &signed) {
+                    Step::Persisted => break,
+                    Step::Retry(delay, _) if !self.health.stopping() => std::thread::sleep(delay),
+                    Step::Retry(_, error) | Step::Fail(error) => {
+                        return self.health.fail(format!("certificates: {error}"));
+                    }
+                }
             }
-            self.cluster.persisted_to.store(self.log.next_height(), Ordering::Release);
             let _ = self.finality.send(Event::CertificatesPersisted);
             for job in group {
                 if let Some(signed) = &job.signed {
@@ -57,32 +50,6 @@ impl CertificateWriter {
                 self.write_behind.dispatch(job);
             }
             cpu.lap();
-        }
-    }
-
-    fn append(&mut self, group: &[PersistJob]) -> Result<(), AppendError> {
-        let signed: Vec<_> = group.iter().filter_map(|job| job.signed.as_ref()).collect();
-        let bytes: Vec<Vec<u8>> = signed.iter().map(|signed| codec::to_bytes(*signed)).collect();
-        let blocks: Vec<BlockRef<'_>> = signed
-            .iter()
-            .zip(&bytes)
-            .map(|(signed, bytes)| BlockRef {
-                height: signed.header.height,
-                header_hash: signed.header.hash().0,
-                bytes,
-            })
-            .collect();
-        loop {
-            let appended = self.log.append(&blocks);
-            let is_full = matches!(appended, Err(AppendError::DiskFull { .. }));
-            self.cluster.certificates_blocked.store(is_full, Ordering::Release);
-            match appended {
-                Ok(_) => return Ok(()),
-                Err(AppendError::DiskFull { .. }) if !self.health.stopping() => {
-                    std::thread::sleep(DISK_FULL_RETRY);
-                }
-                Err(error) => return Err(error),
-            }
         }
     }
 }

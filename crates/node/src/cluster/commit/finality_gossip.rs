@@ -172,7 +172,8 @@ impl CertificateFetcher {
     /// Fetches certificates from `member`. Returns `true` if any arrived.
     async fn fetch(&self, from_height: u64, member: u16) -> bool {
         let Some(signed) =
-            fetch::request(&self.cluster, member, from_height, FETCH_COUNT, REQUEST_TIMEOUT).await
+            fetch::request(&*self.cluster.bus, member, from_height, FETCH_COUNT, REQUEST_TIMEOUT)
+                .await
         else {
             return false;
         };
@@ -288,7 +289,10 @@ mod tests {
         cluster.announcements.receive(2, &encoded(5)).expect("taken");
         assert_eq!(fetcher.missing(), None, "it has not voted yet");
         let vote = Vote { voter: 0, answer: Hash::ZERO, signature: [0; 64] };
-        cluster.publish_votes(&[SignedVote { epoch: 0, height: 5, header: Hash::ZERO, vote }]);
+        cluster.publish_votes(
+            &*cluster.bus,
+            &[SignedVote { epoch: 0, height: 5, header: Hash::ZERO, vote }],
+        );
         assert_eq!(fetcher.missing(), Some((5, 2)));
         let running = tokio::spawn(fetcher.run());
         let fetched = tokio::task::spawn_blocking(move || {

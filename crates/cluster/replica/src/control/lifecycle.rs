@@ -5,35 +5,54 @@
 //! |---|---|---|
 //! | standby, left, ejected | caught up, binary allowed | sign `Rejoin`, send it to the leader |
 //! | voting | binary not allowed, others continue | sign `Leave` |
-//! | voting | shutting down | see [`kanjo_replica::departure`] |
+//! | voting | shutting down | see [`crate::departure`] |
 //! | removed | | end the epoch at the sentinel, report it and stop |
 
-use crate::cluster::commit::finality::Event;
-use crate::cluster::commit::signing::ToSign;
-use crate::cluster::control::manager::{Manager, PAUSE_MAX, REQUEST_TIMEOUT, TICK};
-use crate::cluster::error::LeaveError;
+use super::manager::{Manager, TICK};
+use super::signing::{SignError, ToSign};
+use super::{Effect, Host, sleep, timeout};
+use crate::departure::{self, Departure, LeaveStep};
+use crate::failover;
 use kanjo_consensus::raft::RaftStatus;
-use kanjo_replica::departure::{self, Departure, LeaveStep};
-use kanjo_replica::failover;
 use kanjo_types::membership::{MemberStatus, Membership, Notice};
-use std::time::Instant;
+use kanjo_types::quorum::Quorum;
 use tokio::sync::oneshot;
 
-impl Manager {
-    pub(crate) async fn check_own_status(&mut self, raft: &RaftStatus) {
-        let membership = self.cluster.membership();
-        let Some(me) = membership.member(self.cluster.me) else { return };
+/// The node did not leave the quorum. Stopping it is still safe.
+#[derive(Debug, thiserror::Error)]
+pub enum LeaveError {
+    /// The node has failed or is stopping.
+    #[error("the cluster manager has stopped")]
+    ManagerStopped,
+    /// The leave notice could not be signed.
+    #[error(transparent)]
+    Sign(#[from] SignError),
+    /// The quorum floor needs this node.
+    #[error(
+        "without this node the voters could not meet the quorum floor of {0}; it can be stopped \
+            without leaving, or governors can lower the floor"
+    )]
+    Floor(Quorum),
+    /// The cluster has no leader, or cannot continue without this node.
+    #[error("the cluster did not accept the leave notice in time; stopping anyway")]
+    TimedOut,
+}
+
+impl<H: Host> Manager<H> {
+    pub(super) async fn check_own_status(&mut self, raft: &RaftStatus) {
+        let membership = self.state().membership();
+        let Some(me) = membership.member(self.state().me) else { return };
         if me.status == MemberStatus::Removed {
             return self.stop_if_removal_is_final(&membership, &me.reason).await;
         }
-        if !membership.allows(&self.cluster.binary_hash()) {
+        if !membership.allows(&self.host.binary_hash()) {
             return self.handle_disallowed_binary(raft, &membership).await;
         }
-        if std::mem::take(&mut self.state.logged_disallowed_binary) {
+        if std::mem::take(&mut self.logged_disallowed_binary) {
             tracing::warn!("the cluster now allows this node's binary");
         }
-        let next = self.store.log.next_height();
-        if !self.state.leaving && failover::may_rejoin(me.status, raft.committed, next) {
+        let next = self.host.next_final();
+        if !self.leaving && failover::may_rejoin(me.status, raft.committed, next) {
             self.rejoin(&membership).await;
         }
     }
@@ -41,16 +60,15 @@ impl Manager {
     /// Returns whether the block that created `membership` is final locally or has been proven by
     /// another source.
     fn is_final(&self, membership: &Membership) -> bool {
-        self.store.log.next_height() > membership.height
-            || self.cluster.knows_epoch(membership.epoch)
+        self.host.next_final() > membership.height || self.state().knows_epoch(membership.epoch)
     }
 
     /// Waits until the sentinel refuses the epochs below `epoch`. A node that is about to stop gets
     /// no later chance to tell it.
     async fn enter_epoch(&self, epoch: u64) {
         let (reply, entered) = oneshot::channel();
-        let _ = self.signer.send(ToSign::EnterEpoch { epoch, reply: Some(reply) });
-        if !matches!(tokio::time::timeout(REQUEST_TIMEOUT, entered).await, Ok(Ok(()))) {
+        self.host.perform(Effect::Sign(ToSign::EnterEpoch { epoch, reply: Some(reply) }));
+        if !matches!(timeout::<H, _>(self.timeouts.request, entered).await, Some(Ok(()))) {
             tracing::warn!(
                 epoch,
                 "the sentinel has not confirmed that this node's epoch has ended"
@@ -63,9 +81,9 @@ impl Manager {
         if self.is_final(membership) {
             self.enter_epoch(membership.epoch).await;
             let Membership { epoch, height, .. } = membership;
-            self.health.fail(format!(
+            self.host.perform(Effect::Fail(format!(
                 "governors removed this node from the cluster (epoch {epoch}, block {height}): {reason}"
-            ));
+            )));
         }
     }
 
@@ -73,21 +91,21 @@ impl Manager {
     /// A voter leaves the quorum once the others have shown that they can finalize blocks without
     /// it; leaving earlier would not help.
     async fn handle_disallowed_binary(&mut self, raft: &RaftStatus, membership: &Membership) {
-        if !self.state.logged_disallowed_binary {
-            self.state.logged_disallowed_binary = true;
-            let program = self.cluster.binary_hash();
+        if !self.logged_disallowed_binary {
+            self.logged_disallowed_binary = true;
+            let program = self.host.binary_hash();
             tracing::error!(
                 "this node has no vote: the cluster does not allow its binary {program}. \
                     Have a governor allow it (kanjo cluster allow {program}), or restart the \
                     node with an allowed binary"
             );
         }
-        let is_voter = membership.member(self.cluster.me).is_some_and(|me| me.votes());
-        let others_progress = self.store.log.next_height() > membership.height.saturating_add(1);
-        if !is_voter || !others_progress || Instant::now() < self.state.next_attempt {
+        let is_voter = membership.member(self.state().me).is_some_and(|me| me.votes());
+        let others_progress = self.host.next_final() > membership.height.saturating_add(1);
+        if !is_voter || !others_progress || self.now() < self.next_attempt {
             return;
         }
-        self.state.next_attempt = Instant::now() + REQUEST_TIMEOUT;
+        self.next_attempt = self.now() + self.timeouts.request;
         match self.take_leave_step(Departure::Leave, raft, membership).await {
             Ok(_) | Err(LeaveError::Floor(_)) => {}
             Err(error) => tracing::warn!(%error, "the sentinel did not sign the leave notice"),
@@ -95,11 +113,13 @@ impl Manager {
     }
 
     async fn rejoin(&mut self, membership: &Membership) {
-        if self.cluster.live_leader().is_none() || Instant::now() < self.state.next_attempt {
+        if self.state().leader_if_live(&self.raft.status()).is_none()
+            || self.now() < self.next_attempt
+        {
             return;
         }
-        self.state.next_attempt = Instant::now() + REQUEST_TIMEOUT;
-        let notice = Notice::Rejoin { member: self.cluster.me };
+        self.next_attempt = self.now() + self.timeouts.request;
+        let notice = Notice::Rejoin { member: self.state().me };
         match self.sign(membership.epoch, &notice).await {
             Ok(statement) => self.submit_notice(notice, vec![statement]).await,
             Err(error) => tracing::warn!(%error, "the sentinel did not sign the return notice"),
@@ -114,8 +134,8 @@ impl Manager {
         raft: &RaftStatus,
         membership: &Membership,
     ) -> Result<bool, LeaveError> {
-        let me = self.cluster.me;
-        match departure::next_step(departure, membership, me, &(self.reachable)(), raft) {
+        let me = self.state().me;
+        match departure::next_step(departure, membership, me, &self.host.reachable(), raft) {
             LeaveStep::Done => return Ok(true),
             LeaveStep::Refused => return Err(LeaveError::Floor(membership.rules.floor)),
             LeaveStep::Left if self.is_final(membership) => {
@@ -126,9 +146,9 @@ impl Manager {
             LeaveStep::TransferLeadership => {
                 if self.pause().await {
                     self.transfer_leadership(&failover::other_executors(membership, me)).await;
-                    if !self.state.leaving {
+                    if !self.leaving {
                         // Resumes production if the transfer failed.
-                        let _ = self.finality.send(Event::Resume);
+                        self.host.perform(Effect::Resume);
                     }
                 }
             }
@@ -143,30 +163,33 @@ impl Manager {
 
     /// Prepares a planned shutdown: transfers leadership and, if the node leaves the quorum, signs
     /// the notice and waits until it is final.
-    pub(crate) async fn leave(&mut self, departure: Departure) -> Result<(), LeaveError> {
-        let was_leaving = std::mem::replace(&mut self.state.leaving, true);
+    pub(super) async fn leave(&mut self, departure: Departure) -> Result<(), LeaveError> {
+        let was_leaving = std::mem::replace(&mut self.leaving, true);
         let left = self.drive_leave(departure).await;
         if matches!(left, Err(LeaveError::Floor(_))) {
             // The node stays a full member, and so may be elected.
-            self.state.leaving = was_leaving;
+            self.leaving = was_leaving;
         }
-        if self.cluster.membership().member(self.cluster.me).is_some_and(|me| me.votes()) {
+        if self.state().membership().member(self.state().me).is_some_and(|me| me.votes()) {
             // The node is still a voter and may lead until it stops, so it must be able to produce
             // blocks.
-            let _ = self.finality.send(Event::Resume);
+            self.host.perform(Effect::Resume);
         }
         left
     }
 
     async fn drive_leave(&mut self, departure: Departure) -> Result<(), LeaveError> {
-        let deadline = Instant::now() + PAUSE_MAX;
-        while Instant::now() < deadline {
-            let membership = self.cluster.membership();
+        let deadline = self.now() + self.timeouts.pause;
+        while self.now() < deadline {
+            if self.host.is_stopping() {
+                return Err(LeaveError::ManagerStopped);
+            }
+            let membership = self.state().membership();
             if self.take_leave_step(departure, &self.raft.status(), &membership).await? {
                 return Ok(());
             }
             for _ in 0..5 {
-                tokio::time::sleep(TICK).await;
+                sleep::<H>(TICK).await;
                 self.check_raft(&self.raft.status());
             }
         }

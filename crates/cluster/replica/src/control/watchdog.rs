@@ -1,0 +1,123 @@
+//! The watchdog task: pings the peers and drives the [rules](crate::watchdog) for stepping down,
+//! campaigning and readiness. It is separate from the manager, which can block for seconds.
+
+use super::{ControlState, Effect, Host, sleep};
+use crate::clock::{LedgerClock, ROUND_TRIP_MAX_MS};
+use crate::watchdog::{self, NotReady, Observation, PING_INTERVAL};
+use bytes::Bytes;
+use kanjo_consensus::raft::{RaftNode, RaftStatus};
+use kanjo_transport::bus::Topic;
+use kanjo_types::codec;
+use openraft::AsyncRuntime;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Number of evaluations per round of pings.
+const TICKS_PER_PING: u32 = 4;
+/// Time after which a sentinel that hangs counts as unavailable. An idle one is probed each second.
+const SENTINEL_SILENCE_MAX: Duration = Duration::from_secs(4);
+
+impl<R: AsyncRuntime> ControlState<R> {
+    /// Returns the response to a peer's ping. `tip` is the newest height that readers see.
+    pub fn answer_ping(&self, clock: &LedgerClock, tip: u64) -> Bytes {
+        Bytes::from(codec::to_bytes(&self.watchdog.lock().report(clock, tip + 1)))
+    }
+
+    /// Returns why the member cannot serve current data, and for how long that has been so.
+    pub fn not_ready(&self, clock: &LedgerClock) -> Option<(NotReady, Duration)> {
+        self.watchdog.lock().not_ready(clock.reading().monotonic_ms)
+    }
+}
+
+/// The watchdog task. Locks are taken in the order clock, watchdog.
+pub struct WatchdogTask<H: Host> {
+    /// The member.
+    pub host: Arc<H>,
+    /// Its Raft node.
+    pub raft: RaftNode<H::Runtime>,
+    /// The silence of its quorum after which a leader steps down.
+    pub quorum_timeout: Duration,
+}
+
+impl<H: Host> WatchdogTask<H> {
+    /// Runs until the member stops.
+    pub async fn run(self) {
+        let (mut resigned_term, mut logged) = (0, None);
+        let state = self.host.state();
+        while !self.host.is_stopping() {
+            watchdog::peers(&state.effective_membership(), state.me)
+                .for_each(|peer| drop(H::Runtime::spawn(ping(self.host.clone(), peer))));
+            for _ in 0..TICKS_PER_PING {
+                if self.host.is_stopping() {
+                    return;
+                }
+                self.tick(&mut resigned_term);
+                sleep::<H>(PING_INTERVAL / TICKS_PER_PING).await;
+            }
+            // An election, or the start of a member, is not worth a warning.
+            let lasting = (self.host.with_clock(|clock| state.not_ready(clock)))
+                .filter(|(_, lasted)| logged.is_some() || *lasted > self.quorum_timeout * 2)
+                .map(|(reason, _)| reason);
+            match (std::mem::replace(&mut logged, lasting) == lasting, lasting) {
+                (true, _) => {}
+                (false, Some(reason)) => tracing::warn!("not ready: {reason}"),
+                (false, None) => tracing::warn!("ready"),
+            }
+        }
+    }
+
+    fn tick(&self, resigned_term: &mut u64) {
+        let (host, state) = (&self.host, self.host.state());
+        let (raft, membership) = (self.raft.status(), state.membership());
+        self.examine_log(&raft);
+        let (tip, last_block_ms) = host.tip();
+        let signing_seen_at = *state.signing_seen_at.lock();
+        let seen = Observation {
+            me: state.me,
+            raft: &raft,
+            quorum_silence: self.raft.quorum_silence(),
+            quorum_timeout: self.quorum_timeout,
+            membership: &membership,
+            next_final: tip + 1,
+            last_block_ms,
+            has_uncommitted: state.uncommitted_for().is_some(),
+            can_sign: membership.allows(&host.binary_hash())
+                && !state.is_sentinel_unreachable()
+                && state.since(signing_seen_at) < SENTINEL_SILENCE_MAX,
+        };
+        let decision = host.with_clock(|clock| state.watchdog.lock().tick(clock, &seen));
+        self.raft.allow_campaigns(decision.may_campaign);
+        if let Some(reason) = decision.step_down.filter(|_| *resigned_term < raft.term) {
+            tracing::warn!(term = raft.term, "stepping down as leader: {reason}");
+            *resigned_term = raft.term;
+            let (node, term) = (self.raft.clone(), raft.term);
+            // Raft may be blocked on the sentinel or the disk. If it has stopped, the manager
+            // reports that.
+            drop(H::Runtime::spawn(async move { node.step_down(term).await }));
+        }
+    }
+
+    fn examine_log(&self, raft: &RaftStatus) {
+        if !self.host.state().watchdog.lock().should_examine_log(raft) {
+            return;
+        }
+        let (host, node) = (self.host.clone(), self.raft.clone());
+        let work = move || match node.last_uncommitted_block() {
+            Ok(block) => host.state().watchdog.lock().set_uncommitted(block),
+            Err(error) => tracing::warn!(%error, "cannot read the end of the log"),
+        };
+        drop(H::Runtime::spawn(H::run_blocking(work)));
+    }
+}
+
+async fn ping<H: Host>(host: Arc<H>, peer: u16) {
+    let sent_ms = host.with_clock(|clock| clock.reading().monotonic_ms);
+    let ttl = Duration::from_millis(ROUND_TRIP_MAX_MS);
+    let call = host.bus().call(peer, Topic::Ping, Bytes::new(), ttl);
+    let Some(body) = call.await.ok().filter(|_| !host.is_stopping()) else { return };
+    match codec::from_bytes(&body) {
+        Ok(report) => host
+            .with_clock(|clock| host.state().watchdog.lock().receive(clock, peer, sent_ms, report)),
+        Err(error) => host.perform(Effect::Suspect(peer, format!("response to a ping: {error}"))),
+    }
+}

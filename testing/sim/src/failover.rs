@@ -1,0 +1,96 @@
+//! Failover time: cuts off the leader of a healthy cluster, with the timeouts of a real node and
+//! without breaking a connection, and measures how long finality stalls.
+
+use crate::checker::InvariantChecker;
+use crate::clients::Clients;
+use crate::cluster::Cluster;
+use crate::collusion::run_for;
+use crate::context::{SimContext, Timing};
+use crate::net::Cut;
+use crate::plan::Plan;
+use crate::rng::SimRng;
+use crate::time::{Rt, ms, since_start};
+use crate::trace::Trace;
+use openraft::AsyncRuntime;
+use std::sync::Arc;
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = ms(5);
+/// Time after which the cluster counts as not having started, or not having failed over.
+const DEADLINE: Duration = ms(20_000);
+/// Number of recent events in a failure.
+const LINES_RETAINED: usize = 60;
+
+/// The direction in which the leader is cut off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    /// The others hear it, but it hears nothing.
+    Deaf,
+    /// It hears the others, but they hear nothing.
+    Mute,
+}
+
+/// A run violated an invariant, or never finalised a block under a new leader.
+#[derive(Debug, thiserror::Error)]
+#[error("no failover; violations: {violations:?}; last events: {tail:#?}")]
+pub struct FailoverError {
+    violations: Vec<String>,
+    tail: Vec<String>,
+}
+
+/// Returns the simulated time from the cut until a block of another leader is final.
+///
+/// # Errors
+/// Fails if that does not happen, or if an invariant is violated.
+pub fn measure(seed: u64, isolation: Isolation) -> Result<Duration, FailoverError> {
+    Rt::with_seed(seed).block_on(async move {
+        let rng = SimRng::new(seed);
+        let plan = Plan::generate(&rng, None, None);
+        let plan = Plan { byzantine_node: None, timing: Timing::Production, ..plan };
+        let trace = Arc::new(Trace::new(LINES_RETAINED, false));
+        let checker = InvariantChecker::new(plan.genesis(), trace);
+        let sim = Arc::new(SimContext::new(plan.genesis(), checker, &rng, None));
+        let mut cluster = Cluster::new(sim.clone(), plan.clone());
+        let clients = Clients::start(&sim, plan.accounts, plan.accounts);
+        let stall = cut_off_leader(&sim, &mut cluster, isolation).await;
+        clients.stop();
+        sim.checker.finish();
+        let (violations, tail) = (sim.checker.violations(), sim.trace.tail());
+        cluster.stop().await;
+        stall.filter(|_| violations.is_empty()).ok_or(FailoverError { violations, tail })
+    })
+}
+
+async fn cut_off_leader(
+    sim: &SimContext,
+    cluster: &mut Cluster,
+    isolation: Isolation,
+) -> Option<Duration> {
+    wait(cluster, |it| it.recovery_blocker().is_none() && sim.checker.counts().0 > 0).await?;
+    let leader = cluster.running().find(|member| member.is_leader())?.me;
+    for other in sim.net.others(leader) {
+        match isolation {
+            Isolation::Deaf => sim.net.block(other, leader, Cut::Silent),
+            Isolation::Mute => sim.net.block(leader, other, Cut::Silent),
+        }
+    }
+    wait(cluster, |cluster| {
+        cluster.running().any(|member| {
+            let newest = member.final_header(member.next_final().saturating_sub(1));
+            newest.is_some_and(|it| it.header.producer != leader && it.header.transactions > 0)
+        })
+    })
+    .await
+}
+
+/// Runs the cluster until `is_done`, and returns how long that took.
+async fn wait(cluster: &mut Cluster, is_done: impl Fn(&Cluster) -> bool) -> Option<Duration> {
+    let began = since_start();
+    while !is_done(cluster) {
+        if since_start() - began > DEADLINE {
+            return None;
+        }
+        run_for(cluster, POLL_INTERVAL).await;
+    }
+    Some(since_start() - began)
+}
