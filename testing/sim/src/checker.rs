@@ -8,11 +8,11 @@
 //! - Every acknowledged transaction is, and stays, in a certified block at the reported position
 //!   and with the reported result.
 //! - Replicas are identical: each member's own state root equals that of the certified header.
-//! - Balances add up to the amount issued.
+//! - Balances add up to the supply, and payments among the accounts preserve their total.
 //! - A wallet proof verifies from the genesis alone.
 //! - The invariants about [time](crate::clocks).
 
-use crate::fixtures::{INITIAL_BALANCE, TOKEN};
+use crate::fixtures::{self, INITIAL_BALANCE, TOKEN};
 use crate::member::Member;
 use crate::proofs;
 use crate::trace::Trace;
@@ -38,6 +38,8 @@ struct State {
     light_client: Option<LightClient>,
     /// Header hashes of all final heights.
     final_hashes: Vec<Hash>,
+    /// The blocks of all final heights, which the workload follows.
+    blocks: Vec<Block>,
     recorded: BTreeMap<TransactionId, Inclusion>,
     /// Every row version by hash, for building proofs.
     records: BTreeMap<Hash, Record>,
@@ -69,6 +71,7 @@ impl InvariantChecker {
         let mut state = State {
             light_client,
             final_hashes: Vec::new(),
+            blocks: Vec::new(),
             recorded: BTreeMap::new(),
             records: BTreeMap::new(),
             memberships: Vec::new(),
@@ -110,6 +113,11 @@ impl InvariantChecker {
     #[must_use]
     pub fn next_final(&self) -> u64 {
         self.state.lock().final_hashes.len() as u64
+    }
+
+    /// Returns the final blocks from `height` on.
+    pub(crate) fn blocks_from(&self, height: usize) -> Vec<Block> {
+        self.state.lock().blocks.iter().skip(height).cloned().collect()
     }
 
     /// Returns the numbers of acknowledged transactions and of verified proofs.
@@ -197,10 +205,17 @@ impl InvariantChecker {
                 state.final_hashes.push(hash);
                 let block =
                     block.and_then(|bytes| decode_block(bytes, self.genesis.chain_id()).ok());
-                if let Some(block) = block {
-                    let certificate = signed.certificate.clone();
-                    state.record_block(&self.trace, &Block { certificate, ..block });
+                let SignedHeader { header, certificate } = signed.clone();
+                let block = match block {
+                    Some(block) => Block { certificate, ..block },
+                    None => {
+                        Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() }
+                    }
+                };
+                if !block.entries.is_empty() {
+                    state.record_block(&self.trace, &block);
                 }
+                state.blocks.push(block);
             }
             None => {
                 let text = format!("n{me} released height {height} but skipped earlier heights");
@@ -250,7 +265,11 @@ impl InvariantChecker {
         if let Err(error) = ledger.audit_supply() {
             self.report_violation(format!("n{} at height {height}: {error}", member.me));
         }
-        let circulating = ledger.circulating(TOKEN);
+        let balance = |account| {
+            let wallet = fixtures::wallet(&self.genesis, account)?;
+            Some(ledger.states().get(&(wallet, TOKEN))?.balance.0)
+        };
+        let circulating: u128 = (0..accounts).filter_map(balance).sum();
         if circulating != INITIAL_BALANCE * u128::from(accounts) {
             self.report_violation(format!(
                 "n{} at height {height}: wrong total balance {circulating}",

@@ -56,7 +56,7 @@ impl Clients {
         (self.sent.load(Ordering::Relaxed), self.done.load(Ordering::Relaxed))
     }
 
-    fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.stopped.load(Ordering::Acquire)
     }
 

@@ -12,6 +12,7 @@ use crate::time::{START_MS, clock_ms, ms, since_start, sleep};
 use kanjo_replica::clock::{LedgerClock, Prior, Reading, STEP_MAX_MS, TOLERANCE_MS};
 use kanjo_replica::watchdog::STALENESS_MAX_MS;
 use kanjo_types::Record;
+use kanjo_types::record::auxiliary::ScheduleRecord;
 use kanjo_types::stored::Block;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -72,7 +73,8 @@ pub(crate) fn violation(block: &Block) -> Option<String> {
         found.push(format!("is dated {ahead_ms} ms in the future"));
     }
     let mut rows = block.entries.iter().flat_map(|entry| &entry.rows);
-    if rows.any(|row| matches!(&row.record, Record::Schedule(schedule) if schedule.paid > 0)) {
+    let is_early = |it: &ScheduleRecord| it.first_ms == SCHEDULE_DUE_MS && it.paid > 0;
+    if rows.any(|row| matches!(&row.record, Record::Schedule(schedule) if is_early(schedule))) {
         found.push("pays a schedule early".to_owned());
     }
     (!found.is_empty()).then(|| format!("block {height} {}", found.join(" and ")))

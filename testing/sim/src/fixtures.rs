@@ -1,15 +1,16 @@
 //! Fixtures for the simulated ledger: members and their keys, accounts, and the genesis.
 
+use crate::economy::HOLDERS;
+use crate::random::Run;
 use crate::time::START_MS;
-use kanjo_types::genesis::{
-    Cluster, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter, VoterEndpoint,
-};
+use kanjo_types::genesis::{Cluster, GenesisUser, GenesisWallet, Rules, Voter, VoterEndpoint};
 use kanjo_types::membership::{Measurement, MemberKind, NodeCertificate};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{
-    Access, Amount, Genesis, Hash, Operation, Policy, PublicKey, SignedTransaction, TokenId,
+    Access, Amount, Genesis, Hash, Operation, PublicKey, SignedTransaction, TokenId,
     TransactionBody, UserId, WalletId,
 };
+use kanjo_zone_sim::fixtures::{GOVERNOR, RELAYER, key};
 use std::collections::BTreeMap;
 
 /// The token that is transferred.
@@ -18,7 +19,6 @@ pub const TOKEN: TokenId = TokenId(1);
 pub const INITIAL_BALANCE: u128 = 10_000;
 /// Hash of the binary that every node claims to run.
 pub const BINARY_HASH: Hash = Hash([0x55; 32]);
-const GOVERNOR: &str = "bank";
 
 /// Returns the seed of a node's vote key.
 #[must_use]
@@ -66,36 +66,32 @@ fn voter(number: u16, kind: MemberKind) -> Voter {
     Voter { kind, endpoint: Some(link), ..Voter::standalone(&node.name, node.vote_key) }
 }
 
-fn user_key(name: &str) -> Option<SecretKey> {
-    let mut seed = [0x30; 32];
-    seed.iter_mut().zip(name.bytes()).for_each(|(to, from)| *to = from);
-    SecretKey::from_seed(KeyKind::Ed25519, seed).ok()
-}
-
 /// Returns the name of an account.
 #[must_use]
 pub fn account(number: u64) -> String {
     format!("account-{number}")
 }
 
-/// Returns the genesis of a cluster with the given numbers of executors, witnesses and accounts.
+/// Returns the genesis of a cluster with the given numbers of executors, witnesses and accounts,
+/// and with the users of the mixed workload.
 #[must_use]
 pub fn genesis(executors: u16, witnesses: u16, accounts: u64) -> Genesis {
-    let names: Vec<String> =
-        std::iter::once(GOVERNOR.to_owned()).chain((0..accounts).map(account)).collect();
-    let user = |name: &String| {
-        let access = user_key(name).map(|key| Access::Single(key.public()))?;
-        Some(GenesisUser { name: name.clone(), access })
+    let holders: Vec<String> =
+        (0..accounts).map(account).chain(HOLDERS.map(String::from)).collect();
+    let names = [GOVERNOR, RELAYER].into_iter().chain(holders.iter().map(String::as_str));
+    let user = |name: &str| GenesisUser {
+        name: name.to_owned(),
+        access: Access::Single(key(name).public()),
     };
-    let wallet = |number: u64| GenesisWallet {
-        owner: account(number),
+    let wallet = |owner: &String| GenesisWallet {
+        owner: owner.clone(),
         number: 0,
         balances: BTreeMap::from([("JPY".to_owned(), Amount(INITIAL_BALANCE))]),
     };
     let kind = |number: u16| {
         if number < executors { MemberKind::Executor } else { MemberKind::Witness }
     };
-    Genesis {
+    let mut genesis = Genesis {
         version: 1,
         name: "simulated".to_owned(),
         time_ms: START_MS,
@@ -117,16 +113,12 @@ pub fn genesis(executors: u16, witnesses: u16, accounts: u64) -> Genesis {
             }],
             ..Cluster::default()
         },
-        users: names.iter().filter_map(user).collect(),
-        tokens: vec![GenesisToken {
-            symbol: "JPY".to_owned(),
-            name: "yen".to_owned(),
-            decimals: 0,
-            issuer: GOVERNOR.to_owned(),
-            policy: Policy::default(),
-        }],
-        wallets: (0..accounts).map(wallet).collect(),
-    }
+        users: names.map(user).collect(),
+        tokens: Vec::new(),
+        wallets: holders.iter().map(wallet).collect(),
+    };
+    Run::populate(&mut genesis);
+    genesis
 }
 
 /// Signs a transaction as a genesis user. Returns `None` if the user is unknown.
@@ -149,7 +141,7 @@ pub fn signed(
         operations,
         idempotency_key: None,
     };
-    Some(body.sign(&user_key(name)?))
+    Some(body.sign(&key(name)))
 }
 
 /// Signs a transaction as the governor.

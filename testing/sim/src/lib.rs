@@ -41,6 +41,18 @@ pub mod rng;
 pub mod run;
 pub mod time;
 pub mod trace;
+mod workload;
+
+// The workload's generators are those of the ledger's property tests and of the zones' tests.
+#[path = "../../../crates/core/ledger/tests/it/common/mod.rs"]
+mod common;
+#[path = "../../zones/tests/it/economy.rs"]
+#[allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "test code")]
+#[allow(clippy::indexing_slicing, reason = "test code")]
+mod economy;
+#[path = "../../../crates/core/ledger/tests/it/random/mod.rs"]
+#[allow(dead_code, unused_imports, reason = "the simulator uses only the generators")]
+mod random;
 
 pub use context::InjectedBug;
 pub use run::{Options, Report, simulate};

@@ -11,8 +11,10 @@ use crate::plan::Plan;
 use crate::rng::SimRng;
 use crate::time::{Rt, ms, since_start, sleep};
 use crate::trace::Trace;
+use crate::workload;
 use kanjo_types::Hash;
 use openraft::AsyncRuntime;
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,6 +66,8 @@ pub struct Report {
     pub heights: u64,
     /// Number of acknowledged transactions.
     pub acknowledged: u64,
+    /// For each kind of operation, how often it was part of a successful, final transaction.
+    pub operations: BTreeMap<String, u64>,
     /// Number of wallet proofs verified.
     pub proofs: u64,
     /// Number of disks that were wiped or restored.
@@ -95,6 +99,7 @@ impl Report {
             hash: Hash::ZERO,
             heights: 0,
             acknowledged: 0,
+            operations: BTreeMap::new(),
             proofs: 0,
             disks_lost: 0,
             storage: StorageCounts::default(),
@@ -133,6 +138,10 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
     let mut cluster = Cluster::new(sim.clone(), plan.clone());
     let clients = Clients::start(&sim, plan.accounts, plan.accounts);
     cluster.set_clients(clients.clone());
+    // The workload follows the final blocks, of which an injected bug may break any promise.
+    if options.injected_bug.is_none() {
+        workload::start(&sim, &clients);
+    }
     run_fault_phase(&sim, &plan, &mut cluster).await;
     cluster.end_faults();
     let recovery = recover(&sim, &plan, &mut cluster, &clients).await;
@@ -149,6 +158,7 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
         hash: sim.trace.hash(),
         heights: sim.checker.next_final(),
         acknowledged,
+        operations: workload::count_successes(&sim.checker.blocks_from(0)),
         proofs,
         disks_lost: cluster.disks_lost(),
         storage,

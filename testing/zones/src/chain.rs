@@ -241,18 +241,23 @@ impl Chain {
         }
     }
 
+    /// Appends blocks that were executed and certified elsewhere.
+    pub fn follow<'a>(&mut self, blocks: impl IntoIterator<Item = &'a Block>) {
+        for block in blocks {
+            self.ledger.redo(block, |_| true);
+            self.history.push(block.header.hash());
+            self.steps.extend(membership_proof(block));
+            self.blocks.push(block.clone());
+            self.time_ms = block.header.time_ms;
+        }
+        self.trees = kanjo_ledger::block::build_trees(&self.ledger);
+    }
+
     /// Returns the same ledger as it was after the block at `height`, to continue it differently.
     #[must_use]
     pub fn fork(&self, height: u64) -> Self {
         let mut fork = Self::new(self.genesis.clone());
-        for block in self.blocks.iter().skip(1).take_while(|it| it.header.height <= height) {
-            fork.ledger.redo(block, |_| true);
-            fork.history.push(block.header.hash());
-            fork.steps.extend(membership_proof(block));
-            fork.blocks.push(block.clone());
-            fork.time_ms = block.header.time_ms;
-        }
-        fork.trees = kanjo_ledger::block::build_trees(&fork.ledger);
+        fork.follow(self.blocks.iter().skip(1).take_while(|it| it.header.height <= height));
         fork.salt = self.salt + (1 << 32);
         fork
     }

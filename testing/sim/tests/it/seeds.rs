@@ -2,10 +2,21 @@
 //! replay deterministically.
 
 use kanjo_sim::{InjectedBug, Options, Report, simulate};
+use std::collections::BTreeMap;
 
 /// Default number of seeds, starting at 0. `KANJO_SIM_SEEDS` overrides it, as in `cargo xtask
 /// test`.
 const SEEDS: u64 = 36;
+
+/// The kinds of operation that must succeed in the default seeds.
+const OPERATIONS: &str = "CreateUser CreateWallet CreateToken Issue Redeem Transfer RotateKeys \
+    Parties Require Reserve Post Void ExpirePending ProposeBundle AgreeBundle DeclineBundle \
+    Schedule RunSchedule CancelSchedule CancelSchedules NetPayments LimitNetting SetAttribute \
+    EraseAttribute SetGuardians ApproveAction RejectAction FinishAction SettleClaim PayInterest \
+    SetQuota SuspendUser ResumeUser Label CloseWallet Refund Action/Issue Action/Redeem \
+    Action/Freeze Action/Unfreeze Action/SetTerms Action/SetPolicy Action/SetRole Action/Reverse \
+    Action/Recover Action/Audit ChangeMembership ApplyNotice Define Write RegisterZone \
+    RelayPackets RelayPackets/Order Zone/Allow Zone/Bind Zone/Charge Zone/Recall Zone/Sync";
 
 fn seeds() -> u64 {
     let configured = std::env::var("KANJO_SIM_SEEDS").ok();
@@ -21,16 +32,24 @@ fn show(report: &Report) -> String {
 fn invariants_hold_for_all_seeds() {
     let options = Options { faults_ms: Some(2_000), ..Options::default() };
     let (mut acknowledged, mut rollbacks, mut recoveries) = (0, 0, 0);
+    let mut operations = BTreeMap::<String, u64>::new();
     let seeds = seeds();
     for seed in 0..seeds {
         let report = simulate(seed, options);
         assert!(report.violations.is_empty(), "{}", show(&report));
         assert!(report.proofs > 0, "seed {seed}: no proof was checked");
         acknowledged += report.acknowledged;
+        for (kind, count) in &report.operations {
+            *operations.entry(kind.clone()).or_default() += count;
+        }
         rollbacks += report.storage.rollbacks;
         recoveries += report.storage.checkpoint_recoveries;
     }
     assert!(acknowledged > seeds * 20, "{acknowledged}");
+    println!("{operations:?}");
+    let missing: Vec<&str> =
+        OPERATIONS.split_whitespace().filter(|kind| !operations.contains_key(*kind)).collect();
+    assert!(missing.is_empty() || seeds < SEEDS, "never succeeded: {missing:?}");
     assert!(rollbacks >= seeds / 18, "only {rollbacks} rollbacks in memory");
     assert!(recoveries >= seeds / 18, "only {recoveries} recoveries from checkpoints");
 }

@@ -4,13 +4,15 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use crate::common;
+use crate::random::tables;
+pub use crate::random::tables::*;
 
 use common::checkpoints::Checkpoints;
 use common::{Chain, KeySet, START_MS, body, empty_genesis, genesis_user};
 use kanjo_ledger::BlockContext;
 use kanjo_types::record::RowKey;
 use kanjo_types::relation::*;
-use kanjo_types::row::{RowChange, Value, row_key};
+use kanjo_types::row::{RowChange, Value};
 use kanjo_types::stored::Entry;
 use kanjo_types::{
     Genesis, Hash, Operation, Record, RelationId, ResultCode, SignedTransaction, Table, UserId,
@@ -19,50 +21,10 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub const TABLE: RelationId = RelationId(1);
-
 pub struct Fixture {
     pub chain: Chain,
     keys: KeySet,
     salt: u64,
-}
-
-pub fn unique(name: &str, columns: Vec<u16>) -> Constraint {
-    Constraint::new(name, Rule::Unique(UniqueKey::new(UniqueKind::Constraint, columns)))
-}
-
-pub fn foreign(name: &str, column: u16, relation: RelationId) -> Constraint {
-    let (target, action) =
-        (ForeignKeyTarget::Rows { relation, columns: vec![0] }, ReferentialAction::NoAction);
-    Constraint::new(
-        name,
-        Rule::Foreign(ForeignKey {
-            columns: vec![column],
-            target,
-            on_delete: action,
-            on_update: action,
-        }),
-    )
-}
-
-/// Returns a table with the primary key `id`, a unique `code`, and a self-referencing `parent`.
-pub fn definition() -> Definition {
-    let names = ["id", "code", "parent"];
-    Definition {
-        columns: names.map(|name| Column::new(name, ColumnType::Bigint)).to_vec(),
-        key: vec![0],
-        constraints: vec![unique("code_key", vec![1]), foreign("parent_fkey", 2, RelationId(0))],
-        indexes: Vec::new(),
-    }
-}
-
-pub fn create(name: &str, definition: Definition) -> Operation {
-    let change = RelationChange::Create {
-        schema: "public".to_owned(),
-        name: name.to_owned(),
-        kind: RelationKind::Table(definition),
-    };
-    Operation::Define { relation: None, expected: Hash::ZERO, change: Box::new(change) }
 }
 
 impl Fixture {
@@ -97,15 +59,11 @@ impl Fixture {
     }
 
     pub fn live(&self, key: RowKey) -> Hash {
-        match self.chain.ledger.auxiliary(Table::Rows).get(&key).map(|row| &row.record) {
-            Some(Record::Row(row)) if row.values.is_some() => self.hash(Table::Rows, key),
-            _ => Hash::ZERO,
-        }
+        tables::live(&self.chain.ledger, key)
     }
 
     pub fn write(&self, changes: Vec<RowChange>) -> Operation {
-        let definition = self.hash(Table::Relations, RowKey::relation(TABLE));
-        Operation::Write { relation: TABLE, definition, changes }
+        tables::write(&self.chain.ledger, changes)
     }
 
     /// Returns the operation that edits the table's definition.
@@ -119,30 +77,6 @@ impl Fixture {
         let expected = self.hash(Table::Relations, RowKey::relation(TABLE));
         Operation::Define { relation: Some(TABLE), expected, change: Box::new(change) }
     }
-}
-
-#[derive(Debug, Clone)]
-pub enum Change {
-    Insert(i64, Option<i64>, Option<i64>),
-    Update(i64, Option<i64>, Option<i64>),
-    Delete(i64),
-}
-
-pub fn change() -> impl Strategy<Value = Change> {
-    let (id, other) = (|| 1i64..6, || proptest::option::weighted(0.7, 1i64..6));
-    prop_oneof![
-        3 => (id(), other(), other()).prop_map(|(a, b, c)| Change::Insert(a, b, c)),
-        2 => (id(), other(), other()).prop_map(|(a, b, c)| Change::Update(a, b, c)),
-        1 => id().prop_map(Change::Delete),
-    ]
-}
-
-pub fn values(id: i64, code: Option<i64>, parent: Option<i64>) -> Vec<Value> {
-    [Some(id), code, parent].map(|value| value.map_or(Value::Null, Value::Integer)).to_vec()
-}
-
-pub fn key(id: i64) -> RowKey {
-    row_key(TABLE, [&Value::Integer(id)]).expect("a key")
 }
 
 pub type Model = BTreeMap<i64, (Option<i64>, Option<i64>)>;
@@ -190,17 +124,7 @@ pub fn apply_to_model(model: &Model, changes: &[Change]) -> Result<Model, Result
 
 impl Fixture {
     pub fn planned(&self, changes: &[Change]) -> Vec<RowChange> {
-        let planned = |change: &Change| match *change {
-            Change::Insert(id, code, parent) => {
-                RowChange::Insert { values: values(id, code, parent) }
-            }
-            Change::Update(id, code, parent) => {
-                let (key, values) = (key(id), values(id, code, parent));
-                RowChange::Update { key, expected: self.live(key), values }
-            }
-            Change::Delete(id) => RowChange::Delete { key: key(id), expected: self.live(key(id)) },
-        };
-        changes.iter().map(planned).collect()
+        tables::planned(&self.chain.ledger, changes)
     }
 
     pub fn record(&self, relation: RelationId) -> &RelationRecord {

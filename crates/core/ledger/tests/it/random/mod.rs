@@ -3,12 +3,15 @@
 //! A plan describes an operation only roughly. The details are filled in at execution time
 //! ([`operations`]) from the current state: which pending payments are open, who holds a role, and
 //! which transactions can be reversed.
+//!
+//! The cluster simulator (`testing/sim`) includes this module and `common` as its workload.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod actions;
 mod loss;
 mod operations;
 mod run;
+pub mod tables;
 
 pub use run::{Run, run};
 
@@ -140,7 +143,7 @@ fn plans() -> impl Strategy<Value = Plan> {
     )
 }
 
-fn transaction_plans() -> impl Strategy<Value = TransactionPlan> {
+pub fn transaction_plans() -> impl Strategy<Value = TransactionPlan> {
     let plans = prop_oneof![
         8 => prop::collection::vec(plans(), 1..2),
         2 => prop::collection::vec(plans(), 2..6),

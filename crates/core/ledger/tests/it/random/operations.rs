@@ -125,6 +125,9 @@ impl Run {
     fn refund(&self, plan: &Plan) -> OperationWithSigners {
         let lines = self.chain.blocks.iter().rev().flat_map(|block| block_lines(block).unwrap());
         let payments = lines.filter_map(|line| Some((line.payment()?, line.posting)));
+        // In the simulator, most payments are between other users.
+        let is_own = |wallet: WalletId| self.users.contains(&self.owner(wallet));
+        let payments = payments.filter(|(_, paid)| paid.to.wallet().is_none_or(is_own));
         let (payment, paid) = one_of(&payments.take(8).collect::<Vec<_>>(), plan.pick)?;
         let (from, to) = (paid.to.wallet()?, paid.from.wallet()?);
         let evidence = codec::to_bytes(&payment_evidence(&self.chain, payment).expect("a payment"));

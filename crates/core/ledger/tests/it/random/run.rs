@@ -14,6 +14,7 @@ use kanjo_types::{
 use std::collections::{BTreeMap, BTreeSet};
 
 const KEY_SETS: u8 = 3;
+const VALID_MS: u64 = 30_000;
 
 /// One executed block: its inputs and their results, and its timer transactions.
 pub struct ExecutedBlock {
@@ -86,29 +87,28 @@ fn key_set(user: u8, version: u8) -> KeySet {
     KeySet::single(&format!("user {user} keys {version}"))
 }
 
-fn genesis() -> Genesis {
-    let mut genesis = common::empty_genesis();
-    genesis.rules.replay_window_ms = 600_000;
-    genesis.rules.operators = vec!["0".to_owned()];
-    for user in 0..USERS {
-        let name = user.to_string();
-        genesis.users.push(common::genesis_user(&name, &key_set(user, 0)));
-        let held: &[(&str, u128)] = if user == 5 { &[] } else { &[("JPY", 100)] };
-        genesis.wallets.push(common::genesis_wallet(&name, 0, held));
-    }
-    genesis.tokens.push(common::genesis_token("JPY", "0"));
-    genesis
-}
-
-fn ordered(action: AdminAction) -> Operation {
+fn ordered(action: AdminAction, expires_ms: u64) -> Operation {
     let reason = Reason { code: "START".to_owned(), reference: String::new() };
-    let request = Box::new(ActionRequest { action, reason, expires_ms: START_MS });
+    let request = Box::new(ActionRequest { action, reason, expires_ms });
     Operation::Action { request, evidence: Vec::new() }
 }
 
 impl Run {
-    fn new() -> Self {
-        let mut chain = Chain::new(genesis());
+    /// Adds the generator's users, and the one token of the genesis, to `genesis`.
+    pub fn populate(genesis: &mut Genesis) {
+        genesis.rules.operators.push("0".to_owned());
+        for user in 0..USERS {
+            let name = user.to_string();
+            genesis.users.push(common::genesis_user(&name, &key_set(user, 0)));
+            let held: &[(&str, u128)] = if user == 5 { &[] } else { &[("JPY", 100)] };
+            genesis.wallets.push(common::genesis_wallet(&name, 0, held));
+        }
+        genesis.tokens.push(common::genesis_token("JPY", "0"));
+    }
+
+    /// Starts from a [populated](Self::populate) genesis.
+    pub fn new(genesis: Genesis) -> Self {
+        let mut chain = Chain::new(genesis);
         chain.compared_every = 16;
         let key_sets: Vec<Vec<KeySet>> = (0..USERS)
             .map(|user| (0..KEY_SETS).map(|keys| key_set(user, keys)).collect())
@@ -116,9 +116,7 @@ impl Run {
         let id = |sets: &Vec<KeySet>| UserId::derive(chain.chain(), &sets[0].access, 0);
         let users = key_sets.iter().map(id).collect();
         let (executed, checkpoints, done) = (Vec::new(), Checkpoints::none(), BTreeMap::new());
-        let mut run = Self { chain, executed, checkpoints, done, users, key_sets, salt: 0 };
-        run.make_tokens();
-        run
+        Self { chain, executed, checkpoints, done, users, key_sets, salt: 0 }
     }
 
     pub fn user(&self, number: u8) -> UserId {
@@ -135,9 +133,9 @@ impl Run {
         self.executed.last().map_or(START_MS, |executed| executed.context.time_ms)
     }
 
-    /// Executes the first block, which creates the tokens with rules, approves and funds wallets,
-    /// and grants some credit.
-    fn make_tokens(&mut self) {
+    /// Returns the first transaction, which creates the tokens with rules, approves and funds
+    /// wallets, and grants some credit.
+    pub fn setup(&mut self, time_ms: u64) -> SignedTransaction {
         let mut operations = Vec::new();
         for token in 2..=TOKENS {
             operations.push(Operation::CreateToken {
@@ -157,7 +155,7 @@ impl Run {
                     credit: Amount(if user == 1 && token != 4 { 40 } else { 0 }),
                     floor: Amount::ZERO,
                 };
-                operations.push(ordered(action));
+                operations.push(ordered(action, time_ms + VALID_MS));
                 if user < 5 {
                     operations.push(Operation::Issue {
                         token: TokenId(u32::from(token)),
@@ -176,9 +174,15 @@ impl Run {
             let mut holders = vec![self.user(0), self.user(other)];
             holders.sort_unstable();
             let grant = Grant { role, holders, threshold: 2 };
-            operations.push(ordered(AdminAction::SetRole { token: TokenId(token), grant }));
+            let action = AdminAction::SetRole { token: TokenId(token), grant };
+            operations.push(ordered(action, time_ms + VALID_MS));
         }
-        let first = self.signed(&[self.user(0)], operations, START_MS);
+        self.signed(&[self.user(0)], operations, time_ms)
+    }
+
+    /// Executes the first block.
+    fn make_tokens(&mut self) {
+        let first = self.setup(START_MS);
         let first = self.chain.admit(&first).expect("well formed");
         self.block(START_MS, vec![first]);
         let done = &self.executed[0].items[0].1;
@@ -193,7 +197,7 @@ impl Run {
     }
 
     /// Builds a transaction signed by all `signers`, the first of whom is the author.
-    fn signed(
+    pub fn signed(
         &mut self,
         signers: &[UserId],
         mut operations: Vec<Operation>,
@@ -207,7 +211,7 @@ impl Run {
             operations.insert(0, Operation::Parties { users: others.iter().copied().collect() });
         }
         let chain = self.chain.chain();
-        let body = common::body(chain, author, time_ms + 30_000, self.salt, operations);
+        let body = common::body(chain, author, time_ms + VALID_MS, self.salt, operations);
         let mut signed = self.keys_of(author).sign(body);
         for (offset, other) in (1u8..).zip(others) {
             let more = self.keys_of(other).sign(signed.body.clone()).signatures;
@@ -235,13 +239,13 @@ impl Run {
         });
     }
 
-    /// Builds, signs and admits a planned transaction.
-    fn admit(
+    /// Builds and signs a planned transaction, if the state allows it.
+    pub fn transaction(
         &mut self,
         planned: &TransactionPlan,
         focus: u8,
         time_ms: u64,
-    ) -> Option<VerifiedTransaction> {
+    ) -> Option<SignedTransaction> {
         let mut operations = Vec::new();
         let mut signers: Vec<UserId> = Vec::new();
         for plan in &planned.plans {
@@ -261,9 +265,8 @@ impl Run {
         if let Some(stranger) = planned.stranger {
             signers = vec![self.user(stranger)];
         }
-        let signed = self.signed(&signers, operations, time_ms);
-        // Validation refuses zero amounts and a few other invalid operations here.
-        self.chain.admit(&signed).ok()
+        let has_keys = signers.iter().all(|signer| self.users.contains(signer));
+        has_keys.then(|| self.signed(&signers, operations, time_ms))
     }
 
     fn count(&mut self, planned_transactions: &[&TransactionPlan]) {
@@ -280,13 +283,19 @@ impl Run {
 
 /// Runs a history. [`Chain`] checks the invariants after every block.
 pub fn run(history: &History) -> Run {
-    let mut run = Run::new();
+    let mut genesis = common::empty_genesis();
+    genesis.rules.replay_window_ms = 600_000;
+    Run::populate(&mut genesis);
+    let mut run = Run::new(genesis);
+    run.make_tokens();
     for (number, (gap, planned_transactions)) in history.blocks.iter().enumerate() {
         let time_ms = run.time_ms() + gap;
         let mut admitted = Vec::new();
         let mut admitted_plans = Vec::new();
         for planned in planned_transactions {
-            if let Some(verified) = run.admit(planned, history.focus, time_ms) {
+            let signed = run.transaction(planned, history.focus, time_ms);
+            // Validation refuses zero amounts and a few other invalid operations here.
+            if let Some(verified) = signed.and_then(|signed| run.chain.admit(&signed).ok()) {
                 admitted.push(verified);
                 admitted_plans.push(planned);
             }
