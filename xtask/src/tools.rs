@@ -31,6 +31,8 @@ const TEST_TOOLS: &[(&str, &str)] = &[
     ("npm", "npm"),
     ("python3", "python3"),
     ("pip3", "python3-pip"),
+    // The reference parser of the OpenMetrics format.
+    ("/usr/lib/python3/dist-packages/prometheus_client/parser.py", "python3-prometheus-client"),
 ];
 
 fn is_installed(binary: &str) -> bool {

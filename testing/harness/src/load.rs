@@ -13,7 +13,7 @@ use serde_json::Value;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Number of payments per request.
+/// Default number of payments per request.
 const PAYMENTS_PER_REQUEST: usize = 500;
 /// Number of requests in flight.
 const CONNECTIONS: usize = 4;
@@ -43,6 +43,8 @@ pub struct Load {
     from: WalletId,
     to: WalletId,
     salt: AtomicU64,
+    /// Number of payments per request.
+    batch: usize,
     /// Number of acknowledged payments.
     pub paid: AtomicU64,
 }
@@ -68,13 +70,20 @@ impl Load {
             from: genesis.wallet_id("operator", 0).expect("a wallet"),
             to,
             salt: AtomicU64::new(0),
+            batch: PAYMENTS_PER_REQUEST,
             paid: AtomicU64::new(0),
         }
     }
 
+    /// Sets the number of payments per request. A small one makes many blocks with little work.
+    #[must_use]
+    pub fn with_batch(self, batch: usize) -> Self {
+        Self { batch, ..self }
+    }
+
     fn frame(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        for _ in 0..PAYMENTS_PER_REQUEST {
+        for _ in 0..self.batch {
             let transfer = Operation::Transfer {
                 token: TokenId(1),
                 from: self.from,
@@ -108,8 +117,8 @@ impl<F: Fn() -> bool + Sync> Source for Until<'_, F> {
         let Self(load, should_stop) = self;
         Ok((!should_stop()).then(|| Request {
             bytes: load.frame().into(),
-            transactions: PAYMENTS_PER_REQUEST,
-            payments: PAYMENTS_PER_REQUEST as u64,
+            transactions: load.batch,
+            payments: load.batch as u64,
         }))
     }
 }

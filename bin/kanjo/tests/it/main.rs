@@ -18,6 +18,7 @@ mod crash;
 mod first_steps;
 mod lying_node;
 mod money;
+mod monitoring;
 mod security;
 mod web;
 mod zone_bank;

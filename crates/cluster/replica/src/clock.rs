@@ -307,6 +307,15 @@ impl LedgerClock {
         !self.is_future(time_ms) || (is_committed && !self.is_corroborated())
     }
 
+    /// Returns how far the wall clock of each recently sampled peer is ahead of this node's.
+    pub fn peer_skews_ms(&self) -> impl Iterator<Item = (u16, i64)> {
+        let is_recent = |it: &Sample| it.at_ms.abs_diff(self.now.monotonic_ms) <= SAMPLE_AGE_MAX_MS;
+        self.peers.iter().filter(move |(_, sample)| is_recent(sample)).map(|(peer, sample)| {
+            let skew = sample.wall - self.wall();
+            (*peer, i64::try_from(skew).unwrap_or(if skew < 0 { i64::MIN } else { i64::MAX }))
+        })
+    }
+
     /// Returns the report for a peer.
     #[must_use]
     pub fn report(&self) -> ClockReport {

@@ -17,7 +17,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{info, warn};
-use tracing_subscriber::EnvFilter;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -25,6 +24,8 @@ Examples:
   kanjo-sentinel init --dir S --attestor tpm2 --tpm device:/dev/tpmrm0 --pcrs 0,2,4,7
   kanjo-sentinel run --dir S --socket /run/kanjo/sentinel.sock --node-key 8520f0…4e6a
   kanjo-sentinel status --dir S --json
+
+KANJO_LOG sets the log level of `run`, and KANJO_LOG_FORMAT its format: text or json.
 
 Exit codes: 0 success, 1 refused or failed, 2 usage error.";
 
@@ -186,8 +187,7 @@ fn init(args: &Init) -> CliResult {
 }
 
 fn run(args: Run) -> CliResult {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
+    kanjo_logging::init("info", kanjo_logging::Format::Text)?;
     // Block ptrace and core dumps by other processes of this user: we hold the vote key.
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     let opened = directory::open(&args.dir, args.tpm.as_deref())?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// Lag, in heights, above which a member is in catch-up. It exceeds the number of heights in flight
 /// at any network latency.
-const CATCH_UP_LAG: u64 = 128;
+pub(super) const CATCH_UP_LAG: u64 = 128;
 
 /// The pacing of a cluster member.
 pub(crate) struct CatchUpDetector {

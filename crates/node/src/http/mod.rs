@@ -39,7 +39,7 @@ mod zones;
 use crate::cluster::ClusterState;
 use crate::config::{Config, PlannerAddress};
 use crate::health::{Health, HealthMonitor};
-use crate::metrics::{Gauges, Metrics};
+use crate::metrics::{Gauges, MemberGauges, Metrics};
 use crate::pipeline::PipelineHandle;
 use crate::query::events::BlockCache;
 use crate::query::reader::Reader;
@@ -58,7 +58,7 @@ use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// The path of the submit endpoint.
@@ -99,6 +99,8 @@ pub(crate) struct Api {
     event_blocks: BlockCache,
     phones: passkey::Phones,
     web: WebApp,
+    /// The data directory.
+    data: std::path::PathBuf,
 }
 
 impl Api {
@@ -126,6 +128,7 @@ impl Api {
             event_blocks: BlockCache::default(),
             phones: passkey::Phones::new(config.sponsor.clone()),
             web: config.web.clone(),
+            data: config.data.clone(),
             gate,
         })
     }
@@ -290,7 +293,14 @@ async fn serve_request(
     next: Next,
 ) -> Response {
     let is_urgent = limits::is_urgent(&request);
-    limits::isolate(&queries, caller, is_urgent, check_and_run(api, request, next)).await
+    let is_read = request.method() == Method::GET && request.uri().path().starts_with("/v1/");
+    let timer = is_read.then(|| (api.metrics.clone(), Instant::now()));
+    let response =
+        limits::isolate(&queries, caller, is_urgent, check_and_run(api, request, next)).await;
+    if let Some((metrics, arrival)) = timer {
+        metrics.read_latency.observe(arrival.elapsed());
+    }
+    response
 }
 
 async fn check_and_run(api: Arc<Api>, mut request: Request, next: Next) -> Response {
@@ -355,6 +365,15 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
         ready: readiness::not_ready(&api).is_none(),
         clock: api.reader.clock_status(),
         zones: zones::sample(&api),
+        disk_free: crate::persist::data::disk_free(&api.data),
+        is_disk_full: api.health.current() == Health::StorageFull,
+        member: api.cluster.as_deref().map(|cluster| {
+            let status = crate::cluster::status::status(&api.reader, Some(cluster));
+            MemberGauges {
+                status,
+                clock_skews_ms: api.reader.clock.now().peer_skews_ms().collect(),
+            }
+        }),
     };
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     ([(header::CONTENT_TYPE, kind)], api.metrics.render(&gauges, &api.limiter)).into_response()

@@ -72,6 +72,7 @@ pub(super) async fn submit(
     let is_new = |it: &SubmitOutcome| matches!(it, SubmitOutcome::Recorded { replayed: false, .. });
     if reply.as_ref().is_ok_and(|outcomes| outcomes.iter().any(is_new)) {
         api.metrics.activity.record_submission(arrival.elapsed());
+        api.metrics.submit_latency.observe(arrival.elapsed());
     }
     Ok(format.respond(&caller, reply).await)
 }

@@ -14,6 +14,7 @@ use crate::cluster::control::recovery::RecoveryFiles;
 use crate::cluster::control::telemetry::{self, LocalResources};
 use crate::cluster::fork::{self, ForkDetector};
 use crate::cluster::handler::{Router, Routes};
+use crate::cluster::monitor::Monitor;
 use crate::cluster::raft::{FinalitySink, propose};
 use crate::cluster::state::{LocalInfo, peers, reachable};
 use crate::cluster::{ClusterState, LeaveError, MemberOptions};
@@ -156,6 +157,7 @@ pub(crate) fn start_member(
     let member = MemberThreads { raft, raft_runtime, transport, commit, host };
     member.start_recovery(&builder, &cluster, watermark, vote_key, marks)?;
     member.connect_raft(&builder, &cluster, proposals);
+    member.start_monitor(&builder, cluster.clone());
     member.start_control_plane(&builder, cluster, options, inbox);
     builder.finish(listener, gate, Some(member))
 }
@@ -459,6 +461,14 @@ impl MemberThreads {
             .spawn(WatchdogTask { host: host.clone(), raft: raft.clone(), quorum_timeout }.run());
         let timeouts = Timeouts { eject_after: options.eject_after, ..Timeouts::default() };
         runtime.spawn(Manager::new(host.clone(), raft.clone(), timeouts).run(inbox));
+    }
+
+    /// Starts logging and counting the cluster's events, and timing the appends to the Raft log.
+    fn start_monitor(&self, builder: &NodeBuilder, cluster: Arc<ClusterState>) {
+        let metrics = builder.metrics.clone();
+        self.raft.log().observe_appends(move |bytes, took| metrics.record_append(bytes, took));
+        let (store, metrics) = (builder.reader.store.clone(), builder.metrics.clone());
+        self.transport.runtime.spawn(Monitor { cluster, store, metrics }.run());
     }
 
     /// Prepares a planned shutdown.

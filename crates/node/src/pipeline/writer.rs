@@ -9,8 +9,7 @@ use crossbeam_channel::Receiver;
 use kanjo_store::BlockRef;
 use kanjo_store::log::{AppendError, BlockLog};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Size at which a group is closed.
 const GROUP_BYTES_MAX: usize = 16 << 20;
@@ -63,6 +62,7 @@ impl Writer {
         if blocks.is_empty() {
             return Ok(());
         }
+        let started_at = Instant::now();
         loop {
             match self.log.append(&blocks) {
                 Ok(_) => break,
@@ -75,8 +75,7 @@ impl Writer {
             tracing::info!("disk space is available again");
         }
         let bytes: usize = blocks.iter().map(|block| block.bytes.len()).sum();
-        self.metrics.log_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-        self.metrics.groups.fetch_add(1, Ordering::Relaxed);
+        self.metrics.record_append(bytes, started_at.elapsed());
         Ok(())
     }
 

@@ -112,12 +112,5 @@ pub(crate) fn init_logging(ctx: &Context) {
     if !ctx.json {
         return super::node::log_to_stderr();
     }
-    let filter = tracing_subscriber::EnvFilter::try_from_env("KANJO_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info"));
-    // Ignore the error if a subscriber is already installed, as in tests.
-    let _ = tracing_subscriber::fmt()
-        .json()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        .try_init();
+    super::node::init_logging_or_exit("info", kanjo_logging::Format::Json);
 }

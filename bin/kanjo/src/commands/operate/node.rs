@@ -18,7 +18,7 @@ use kanjo_auth::Gate;
 use kanjo_node::{Config, Limits, OpenLedgerError, RunningNode, StartError, StopReason};
 use kanjo_store::log::OpenError;
 use serde_json::json;
-use std::io::{IsTerminal as _, Read};
+use std::io::Read;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,7 +35,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
     An option such as --peer-listen is also the key peer-listen in DIR/kanjo.toml and the variable\n\
     KANJO_NODE_PEER_LISTEN. Options override variables, which override the file.\n\n\
     Ctrl-C or SIGTERM stops the node cleanly. A cluster member leaves the quorum first; a second\n\
-    Ctrl-C skips that step. KANJO_LOG sets the log level (error, warn, info, debug).")]
+    Ctrl-C skips that step. KANJO_LOG sets the log level (error, warn, info, debug), and\n\
+    KANJO_LOG_FORMAT the format (text, json).")]
 pub struct NodeArgs {
     #[command(subcommand)]
     command: Option<NodeCommand>,
@@ -287,21 +288,21 @@ pub fn with_sql(node: RunningNode, sql: &mut Sql) -> CliResult<RunningNode> {
     }
 }
 
-/// Log filter used when `KANJO_LOG` is not set. openraft warns twenty times a second about an
-/// unreachable member, whereas the node logs the consequence once.
-const DEFAULT_LOG_FILTER: &str = "warn,openraft=error";
+/// Log filter used when `KANJO_LOG` is not set: warnings, and the events of a cluster.
+const DEFAULT_LOG_FILTER: &str = "warn,kanjo_node::cluster::monitor=info";
 
-/// Sets up logging to standard error.
+/// Sets up logging to standard error. Exits with a usage error if its settings are invalid.
 pub fn log_to_stderr() {
-    let filter = tracing_subscriber::EnvFilter::try_from_env("KANJO_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(DEFAULT_LOG_FILTER));
-    // Ignore the error if a subscriber is already installed, as in tests.
-    let _ = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none())
-        .with_target(false)
-        .try_init();
+    init_logging_or_exit(DEFAULT_LOG_FILTER, kanjo_logging::Format::Text);
+}
+
+/// Sets up logging with the given defaults. Like an invalid argument, an invalid setting ends the
+/// process before the service starts.
+pub(super) fn init_logging_or_exit(filter: &str, format: kanjo_logging::Format) {
+    if let Err(error) = kanjo_logging::init(filter, format) {
+        eprintln!("error: {error}");
+        std::process::exit(crate::error::EXIT_USAGE.into());
+    }
 }
 
 /// Runs the node until shutdown is requested or the node fails. Stops SQL before the node.

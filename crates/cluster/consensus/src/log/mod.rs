@@ -78,7 +78,11 @@ struct Shared {
     /// Whether appends are blocked by a full disk.
     is_disk_full: AtomicBool,
     write_mode: WriteMode,
+    append_observer: std::sync::OnceLock<AppendObserver>,
 }
+
+/// Receives the size in bytes and the duration of a group commit.
+type AppendObserver = Box<dyn Fn(usize, std::time::Duration) + Send + Sync>;
 
 struct State {
     cache: Cache,
@@ -126,6 +130,15 @@ impl LogReader {
     #[must_use]
     pub fn is_disk_full(&self) -> bool {
         self.shared.is_disk_full.load(Ordering::Acquire)
+    }
+
+    /// Has the writer thread call `observer` with the size in bytes and the duration of each group
+    /// commit, including its fsync. Only the first observer is kept.
+    pub fn observe_appends(
+        &self,
+        observer: impl Fn(usize, std::time::Duration) + Send + Sync + 'static,
+    ) {
+        let _ = self.shared.append_observer.set(Box::new(observer));
     }
 
     /// Returns the index after the last entry, durable or not.
@@ -298,7 +311,13 @@ impl<R: AsyncRuntime> Log<R> {
             purged: None,
         };
         let is_disk_full = AtomicBool::new(false);
-        let shared = Arc::new(Shared { disk, state: Mutex::new(state), is_disk_full, write_mode });
+        let shared = Arc::new(Shared {
+            disk,
+            state: Mutex::new(state),
+            is_disk_full,
+            write_mode,
+            append_observer: std::sync::OnceLock::new(),
+        });
         let mut backend = Backend { log, vote, shared: shared.clone() };
         let reader = LogReader { shared };
         let is_purged = reader.restore_purged()?;

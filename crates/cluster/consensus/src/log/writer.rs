@@ -14,7 +14,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 /// Size at which a group commit stops collecting further appends.
@@ -195,6 +195,7 @@ fn append_groups<R: AsyncRuntime>(
         }
     }
     let entries: Vec<&Entry> = groups.iter().flat_map(|group| &group.entries).collect();
+    let started_at = Instant::now();
     let result = loop {
         match backend.append(&entries) {
             // Nothing was written. Payments stall until disk space is available.
@@ -202,6 +203,9 @@ fn append_groups<R: AsyncRuntime>(
             other => break other.map_err(|error| error.to_string()),
         }
     };
+    if let Some(observer) = backend.shared.append_observer.get().filter(|_| result.is_ok()) {
+        observer(bytes, started_at.elapsed());
+    }
     for group in groups {
         drop(group.permit);
         group.callback.io_completed(result.clone().map_err(io::Error::other));

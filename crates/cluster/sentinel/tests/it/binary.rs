@@ -18,7 +18,7 @@ struct Fixture {
 
 fn sentinel_command(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kanjo-sentinel"));
-    command.args(arguments).stdin(Stdio::null()).env("RUST_LOG", "info");
+    command.args(arguments).stdin(Stdio::null()).env("KANJO_LOG", "info");
     command
 }
 

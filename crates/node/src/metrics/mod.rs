@@ -1,4 +1,10 @@
-//! Prometheus metrics: counters, and CPU time by pipeline stage.
+//! Prometheus metrics: counters, gauges, latency histograms, and CPU time by pipeline stage.
+//!
+//! `docs/reference/metrics.md` lists them, and a test keeps it equal to what a node exports.
+
+mod cluster;
+
+pub(crate) use cluster::MemberGauges;
 
 use crate::activity::ActivitySeries;
 use kanjo_limits::Limiter;
@@ -7,11 +13,13 @@ use kanjo_types::zone::client::{ClientRecord, ClientStatus};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
+use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 /// A pipeline stage. CPU time outside all stages is reported as `network`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,14 +54,47 @@ pub(crate) struct Metrics {
     pub transactions: AtomicU64,
     pub blocks: AtomicU64,
     pub refused: AtomicU64,
-    pub log_bytes: AtomicU64,
-    pub groups: AtomicU64,
+    log_bytes: AtomicU64,
+    groups: AtomicU64,
     pub requests: AtomicU64,
     /// The work of the blocks that this node produced, in units.
     pub work: AtomicU64,
     /// The height up to which checkpoints cover every partition.
     pub checkpointed: AtomicU64,
     pub activity: ActivitySeries,
+    pub submit_latency: LatencyHistogram,
+    pub read_latency: LatencyHistogram,
+    append_latency: LatencyHistogram,
+    pub cluster: cluster::EventCounters,
+}
+
+/// Upper bounds of the latency buckets, in seconds: from a fast fsync to a slow failover.
+const LATENCY_BUCKETS_S: [f64; 15] =
+    [0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+
+/// A histogram of durations.
+pub(crate) struct LatencyHistogram(Histogram);
+
+impl Default for LatencyHistogram {
+    fn default() -> Self {
+        Self(Histogram::new(LATENCY_BUCKETS_S))
+    }
+}
+
+impl LatencyHistogram {
+    pub(crate) fn observe(&self, duration: Duration) {
+        self.0.observe(duration.as_secs_f64());
+    }
+}
+
+fn register_counter(registry: &mut Registry, name: &str, help: &str, value: u64) {
+    let counter = Counter::<u64>::default();
+    counter.inc_by(value);
+    registry.register(name, help, counter);
+}
+
+fn register_gauge(registry: &mut Registry, name: &str, help: &str, value: u64) {
+    registry.register(name, help, ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX)));
 }
 
 /// A meter that adds one thread's CPU time to a stage.
@@ -69,8 +110,8 @@ fn cpu_ns(clock: ClockId) -> u64 {
 }
 
 /// Returns the CPU time that the calling thread has used.
-pub(crate) fn thread_cpu_time() -> std::time::Duration {
-    std::time::Duration::from_nanos(cpu_ns(ClockId::ThreadCPUTime))
+pub(crate) fn thread_cpu_time() -> Duration {
+    Duration::from_nanos(cpu_ns(ClockId::ThreadCPUTime))
 }
 
 impl CpuMeter {
@@ -101,6 +142,11 @@ pub(crate) struct Gauges {
     pub ready: bool,
     pub clock: kanjo_api::health::ClockStatus,
     pub zones: Vec<ClientRecord>,
+    /// In bytes; `None` if the file system does not report it.
+    pub disk_free: Option<u64>,
+    pub is_disk_full: bool,
+    /// `None` on a single-node ledger.
+    pub member: Option<MemberGauges>,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, prometheus_client::encoding::EncodeLabelSet)]
@@ -134,6 +180,24 @@ fn register_zones(registry: &mut Registry, zones: &[ClientRecord], time_ms: u64)
     registry.register("zone_packets_received", "Packets received from the zone", received);
 }
 
+/// Registers the gauges of the machine's clock and disk.
+fn register_machine(registry: &mut Registry, gauges: &Gauges) {
+    let (clock, alert) = (&gauges.clock, "1 while the node does not trust its system clock");
+    register_gauge(registry, "clock_alert", alert, u64::from(clock.alert.is_some()));
+    let error = Duration::from_millis(clock.time_ms.abs_diff(clock.system_time_ms));
+    let help = "System clock's distance from the ledger clock";
+    registry.register("clock_error_seconds", help, ConstGauge::new(error.as_secs_f64()));
+    if let Some(bytes) = gauges.disk_free {
+        register_gauge(registry, "disk_free_bytes", "Space available to the data directory", bytes);
+    }
+    register_gauge(
+        registry,
+        "disk_full",
+        "1 while writes wait for space",
+        gauges.is_disk_full.into(),
+    );
+}
+
 impl Metrics {
     /// Returns a meter that attributes the calling thread's CPU time to `stage`.
     pub(crate) fn thread(&self, stage: Stage) -> CpuMeter {
@@ -143,14 +207,17 @@ impl Metrics {
         CpuMeter { total: total.map(|(total, _)| total.clone()).unwrap_or_default(), last }
     }
 
+    /// Records one group commit of the block log.
+    pub(crate) fn record_append(&self, bytes: usize, duration: Duration) {
+        self.log_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.groups.fetch_add(1, Ordering::Relaxed);
+        self.append_latency.observe(duration);
+    }
+
     /// Renders the metrics in the Prometheus text format.
     pub(crate) fn render(&self, gauges: &Gauges, limiter: &Limiter) -> String {
         let mut registry = Registry::with_prefix("kanjo");
-        let count = |registry: &mut Registry, name: &str, help: &str, value: u64| {
-            let counter = Counter::<u64>::default();
-            counter.inc_by(value);
-            registry.register(name, help, counter);
-        };
+        let (count, set) = (register_counter, register_gauge);
         let load = |value: &AtomicU64| value.load(Ordering::Relaxed);
         let help = "Transactions in final blocks";
         count(&mut registry, "transactions", help, load(&self.transactions));
@@ -168,13 +235,9 @@ impl Metrics {
         let help = "Requests refused by access control";
         count(&mut registry, "access_denied", help, gauges.access_denied);
         self.render_cpu(&mut registry);
+        self.render_latencies(&mut registry);
         register_zones(&mut registry, &gauges.zones, gauges.clock.time_ms);
         kanjo_gateway::register_limit_metrics(&mut registry, limiter);
-        let set = |registry: &mut Registry, name: &str, help: &str, value: u64| {
-            let gauge: Gauge = Gauge::default();
-            gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
-            registry.register(name, help, gauge);
-        };
         set(&mut registry, "height", "Newest final block", gauges.height);
         set(&mut registry, "in_flight", "Transactions not final yet", gauges.in_flight);
         set(
@@ -210,10 +273,10 @@ impl Metrics {
         );
         let ready = "1 while the node serves current data and transactions can become final";
         set(&mut registry, "ready", ready, u64::from(gauges.ready));
-        let (clock, alert) = (&gauges.clock, "1 while the node does not trust its system clock");
-        set(&mut registry, "clock_alert", alert, u64::from(clock.alert.is_some()));
-        let error_ms = clock.time_ms.abs_diff(clock.system_time_ms);
-        set(&mut registry, "clock_error_ms", "System clock's distance from ledger clock", error_ms);
+        register_machine(&mut registry, gauges);
+        if let Some(member) = &gauges.member {
+            cluster::register(&mut registry, member, &self.cluster);
+        }
         let mut process = Registry::with_prefix("process");
         set(&mut process, "resident_memory_bytes", "Resident memory", resident_bytes());
         let mut text = String::new();
@@ -223,6 +286,16 @@ impl Metrics {
         let _ = encode(&mut text, &process);
         text.truncate(text.len() - "# EOF\n".len().min(text.len()));
         text + &own
+    }
+
+    fn render_latencies(&self, registry: &mut Registry) {
+        for (name, help, histogram) in [
+            ("submit", "Time from a received submission to its finality", &self.submit_latency),
+            ("read", "Time from a GET request to its response headers", &self.read_latency),
+            ("log_append", "Time of a group commit, including its fsync", &self.append_latency),
+        ] {
+            registry.register(format!("{name}_duration_seconds"), help, histogram.0.clone());
+        }
     }
 
     fn render_cpu(&self, registry: &mut Registry) {
