@@ -239,8 +239,14 @@ fn phones_sign_up_pay_and_recover_through_the_gateway_of_a_secured_cluster() {
     assert_ok(&alice.send(&recovered, "GET", &recoveries, b""));
     runtime.block_on(gateway.stop());
     wait_until("all agree", || (1..3).all(|n| height(&cluster, n) == height(&cluster, 0)));
+    // An election during the shutdown adds a height, so compare the headers before it.
+    let common = (0..3).map(|n| height(&cluster, n)).min().unwrap();
+    let header = |member: &crate::common::cluster::Member| {
+        crate::common::admin(&member.dir).block(common).unwrap().hash
+    };
+    let headers: Vec<_> = cluster.members.iter().map(header).collect();
+    assert_eq!(headers, [headers[0]; 3], "at height {common}");
     cluster.stop_all();
-    // An election during the shutdown adds a height, so the members' last headers may differ.
     for member in &cluster.members {
         let report = kanjo_node::audit::verify(&member.dir, &mut |_| {}).unwrap();
         assert!(report.ok && report.transactions > 0, "{:?}", report.first_error);

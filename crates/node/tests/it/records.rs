@@ -195,8 +195,8 @@ fn rows_of_every_table_can_be_read_traced_listed_and_proven() {
     let sample_keys = sample_keys(&ledger, &rows);
     // The remaining tables are tested elsewhere: memberships in `cluster_api`, user tables and
     // netting limits in the ledger's tests, nettings in the terminal's, quotas and suspensions in
-    // `quotas`, and the next four in `accounts` and `idempotency`. The zone tables are tested only
-    // through their own endpoints, in `zones`.
+    // `quotas`, and the next four in `accounts` and `idempotency`. The zone tables are read, traced
+    // and proven in `zones`.
     let mut tables: Vec<_> = sample_keys.iter().map(|(table, _, _)| *table).collect();
     tables.extend([Table::Memberships, Table::Relations, Table::Rows]);
     tables.extend([Table::Nettings, Table::NettingAccounts, Table::NettingLimits]);

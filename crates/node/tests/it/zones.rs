@@ -7,7 +7,7 @@ use kanjo_api::events::EventId;
 use kanjo_api::zones::{Order, OrderStatus, OrderUpdate, ZoneTokenRole};
 use kanjo_auth::{ApiKey, Credential, Scope, Scopes};
 use kanjo_client::zones::{FollowError, OrderRequest, OrderWatch, ZonePair, register};
-use kanjo_client::{Client, EventQuery, TransactionBuilder};
+use kanjo_client::{Client, EventQuery, Page, TransactionBuilder};
 use kanjo_proof::evidence::{PacketEvidence, Succession};
 use kanjo_proof::{Fact, Proof, ProofFile, TrustPolicy};
 use kanjo_types::outcome::ResultCode;
@@ -210,6 +210,56 @@ fn both_sides_list_their_zone_and_page_through_its_bindings() {
             Some("bad_request")
         );
     }
+    zones.stop();
+}
+
+#[test]
+fn rows_of_every_zone_table_can_be_read_traced_and_proven() {
+    let zones = Zones::start(1);
+    zones.order(300);
+    zones.finish_orders();
+    let (financial, business, pair) = (&zones.financial, &zones.business, zones.pair);
+    let (retail, bank) = (pair.business_client(), pair.financial_client());
+    let owner = financial.ledger.users[1];
+    for (side, table, key) in [
+        (financial, Table::ZoneClients, RowKey::item(retail.0)),
+        (business, Table::ZonePackets, RowKey::slot(bank, 0)),
+        (financial, Table::ZoneReceipts, RowKey::slot(retail, 0)),
+        (financial, Table::ZonePermits, RowKey::zone_permit(retail, JPY)),
+        (financial, Table::Bindings, RowKey::binding(retail, owner, JPY)),
+        (business, Table::MirrorTokens, RowKey::token(MIRROR)),
+        (business, Table::Mirrors, RowKey::user(pair.mirror_user(owner))),
+    ] {
+        let view = side.admin.record(table, key).unwrap();
+        assert_eq!(view.record.table_and_key(), Some((table, key)));
+        assert_eq!(view.hash, view.record.hash());
+        let history = side.admin.record_history(table, key, Page::default()).unwrap();
+        let versions: Vec<_> = history.versions.iter().map(|it| it.record.version()).collect();
+        assert_eq!(versions, Vec::from_iter((1..=view.record.version()).rev()), "{table:?}");
+        let fact = |key| {
+            let file = ProofFile::from_json(&side.admin.proof_of_record(table, key).unwrap());
+            file.unwrap().check(&side.ledger.genesis).unwrap().fact
+        };
+        assert_eq!(fact(key), Fact::State { record: view.record });
+        let mut absent = key;
+        absent.0.0[0] ^= 1;
+        assert!(side.admin.record(table, absent).is_err(), "{table:?}");
+        assert_eq!(fact(absent), Fact::Absence { table, key: absent });
+    }
+    zones.stop();
+}
+
+#[test]
+fn the_zone_metrics_are_those_of_the_reference() {
+    let names = |text: &str, prefix: &str| -> std::collections::BTreeSet<String> {
+        let series = text.lines().filter_map(|line| line.strip_prefix(prefix)?.split_once('{'));
+        series.map(|(name, _)| name.to_owned()).collect()
+    };
+    let zones = Zones::start(1);
+    let exported = names(&zones.business.admin.metrics().unwrap(), "kanjo_zone_");
+    let reference = include_str!("../../../../docs/reference/metrics.md");
+    assert!(!exported.is_empty());
+    assert_eq!(exported, names(reference, "| `kanjo_zone_"));
     zones.stop();
 }
 

@@ -23,7 +23,7 @@ const SHOWN_MAX: usize = 20;
     kanjo zone check --node financial --genesis financial/genesis.json \\\n    \
     --peer retail --peer-genesis retail/genesis.json\n\n\
     Trusts only the two genesis files, and works while both ledgers are busy. Exits with 0 if each\n\
-    mirror equals its zone wallet, or syncs and orders under way explain the difference exactly.")]
+    mirror equals its zone wallet, or syncs and orders in flight explain the difference exactly.")]
 #[command(mut_arg("trusted_header", |arg| arg.hide(true)))]
 pub struct CheckArgs {
     /// Genesis file of the ledger at --node, from a source that you trust.

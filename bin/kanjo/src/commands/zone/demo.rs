@@ -304,7 +304,7 @@ impl<'a> Demo<'a> {
         let now @ [alice, shop] = self.holdings()?;
         let result = progress.latest().and_then(|view| view.order.result);
         let text = format!(
-            "The bank freezes her wallet, and her next order comes back whole: {}",
+            "The bank freezes her wallet, and her next order is returned in full: {}",
             result.map_or("unknown", ResultCode::code)
         );
         notes.push(format!(

@@ -200,7 +200,7 @@ fn print_suggestions(ctx: &Context, network: &ZoneNetwork, args: &DevArgs) {
             &["zone show retail", "--node retail wallet show alice"],
         ),
         (
-            "see the bank refuse a payment, which comes back whole",
+            "see the bank refuse a payment, which is returned in full",
             true,
             &[
                 "freeze alice --token JPY --reason FRAUD",

@@ -130,7 +130,7 @@ pub enum Discrepancy {
     Unbound,
 }
 
-/// A binding whose mirror differs from its zone wallet, or has something under way.
+/// A binding whose mirror differs from its zone wallet, or has something in flight.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Difference {
     /// The owner, by its id in the financial zone.

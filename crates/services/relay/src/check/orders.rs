@@ -1,4 +1,4 @@
-//! The orders that were under way during a part of a check.
+//! The orders that were in flight during a part of a check.
 //!
 //! The counters of the business zone's client give their number, so the list is provably complete
 //! without reading every slot. A slot that has been reused is followed back through its hash links.
