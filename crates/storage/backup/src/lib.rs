@@ -1,0 +1,33 @@
+//! Backup repository: encrypted, incremental and append-only, in a directory or an S3 bucket.
+//! `spec/format-backup.md` defines the objects. This crate knows heights, hashes and bytes; the
+//! node gives them their meaning.
+//!
+//! ```text
+//! ledger                        the genesis                       backup key
+//! blocks/HEIGHT                 consecutive final blocks          backup key
+//! nodes/ID/manifests/SEQUENCE   the list of one node's files      that node's key
+//! nodes/ID/chunks/HASH          their content                     that node's key
+//! ```
+//! # Invariants
+//! - An object is created atomically and only if its name is free, and is never changed or deleted.
+//!   An interrupted writer therefore leaves a valid backup, and of two writers exactly one extends
+//!   it at each height.
+//! - A manifest is written after everything that it refers to.
+//! - A write counts only once it has been read back.
+//! - A node cannot decrypt another node's files. Only the [`RestoreKey`] can.
+#![forbid(unsafe_code)]
+
+mod error;
+mod format;
+mod key;
+mod reader;
+mod s3;
+mod target;
+mod writer;
+
+pub use error::{BackupError, Damage};
+pub use format::{Ledger, Record, Tip};
+pub use key::{BackupKey, Key, RestoreKey};
+pub use reader::{Backup, NodeBackup, NodeFiles};
+pub use target::Target;
+pub use writer::{Source, Writer};

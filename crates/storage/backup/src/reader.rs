@@ -1,0 +1,210 @@
+//! Reading a backup. Nothing is returned before its object has been authenticated.
+
+use crate::format::{
+    BLOCKS, Cipher, FileEntry, LEDGER, Manifest, NODES, chunk_name, manifests_dir, numbered,
+};
+use crate::target::Store;
+use crate::{BackupError, BackupKey, Damage, Ledger, Record, RestoreKey, Target, Tip};
+use kanjo_types::{ChainId, Hash};
+use std::path::{Component, Path};
+use zeroize::Zeroizing;
+
+/// An open backup.
+pub struct Backup {
+    pub(crate) store: Store,
+    pub(crate) cipher: Cipher,
+    ledger: Ledger,
+}
+
+/// The newest manifest of one node.
+pub struct NodeBackup {
+    /// The node's directory in the backup, which follows from its keys.
+    pub id: String,
+    object: String,
+    manifest: Manifest,
+}
+
+impl NodeBackup {
+    /// Returns the node's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.manifest.name
+    }
+
+    /// Returns when the manifest was written, in milliseconds since 1970-01-01 UTC.
+    #[must_use]
+    pub fn time_ms(&self) -> u64 {
+        self.manifest.time_ms
+    }
+
+    /// Returns the height below which the backup held all blocks then.
+    #[must_use]
+    pub fn next_height(&self) -> u64 {
+        self.manifest.next_height
+    }
+
+    pub(crate) fn entries(&self, cipher: &Cipher) -> Result<Vec<FileEntry>, BackupError> {
+        cipher.open(&self.object, &self.manifest.files)
+    }
+}
+
+/// The files of one node.
+pub struct NodeFiles<'a> {
+    store: &'a Store,
+    cipher: Cipher,
+    entries: Vec<FileEntry>,
+}
+
+/// The content of one file, in chunks.
+type Chunks<'a> = Box<dyn Iterator<Item = Result<Zeroizing<Vec<u8>>, BackupError>> + 'a>;
+
+impl NodeFiles<'_> {
+    /// Returns each file's path, which stays inside the data directory, and its content.
+    pub fn iter(&self) -> impl Iterator<Item = (&Path, Chunks<'_>)> {
+        self.entries.iter().map(move |entry| {
+            let chunks = entry.chunks.iter().map(move |chunk| {
+                let name = chunk_name(&self.cipher.id(), chunk);
+                Ok(Zeroizing::new(self.cipher.open(&name, &self.store.get(&name)?)?))
+            });
+            (Path::new(&entry.path), Box::new(chunks) as Chunks<'_>)
+        })
+    }
+}
+
+impl Backup {
+    /// Opens a backup, which must be of the ledger `expected` if that is given.
+    ///
+    /// # Errors
+    /// Fails if there is no backup, or it has another key or ledger.
+    pub fn open(
+        target: &Target,
+        key: &BackupKey,
+        expected: Option<ChainId>,
+    ) -> Result<Self, BackupError> {
+        let store = Store::open(target, false)?;
+        match store.get(LEDGER) {
+            Err(BackupError::Damaged { damage: Damage::Missing, .. })
+                if store.numbers(BLOCKS, 0)?.is_empty() =>
+            {
+                Err(BackupError::NoBackup(target.to_string()))
+            }
+            object => Self::from_object(store, &object?, key, expected),
+        }
+    }
+
+    pub(crate) fn from_object(
+        store: Store,
+        object: &[u8],
+        key: &BackupKey,
+        expected: Option<ChainId>,
+    ) -> Result<Self, BackupError> {
+        let ledger: Ledger = match Cipher::new(&key.shared, Hash::ZERO).open(LEDGER, object) {
+            Err(BackupError::Damaged { damage: Damage::OtherKey, .. }) => {
+                return Err(BackupError::WrongKey);
+            }
+            opened => opened?,
+        };
+        if let Some(expected) = expected.filter(|expected| *expected != ledger.chain) {
+            return Err(BackupError::WrongLedger { found: ledger.chain, expected });
+        }
+        Ok(Self { store, cipher: Cipher::new(&key.shared, ledger.chain.0), ledger })
+    }
+
+    /// Returns the ledger.
+    #[must_use]
+    pub fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    fn segment(&self, first: u64) -> Result<Vec<Record>, BackupError> {
+        let name = numbered(BLOCKS, first);
+        let records: Vec<Record> = self.cipher.open(&name, &self.store.get(&name)?)?;
+        let mut heights = records.iter().zip(first..=u64::MAX);
+        if records.is_empty() || heights.any(|(record, height)| record.tip.height != height) {
+            return Err(Damage::Malformed.of(&name));
+        }
+        Ok(records)
+    }
+
+    /// Returns the first height and the tip of the last segment that starts at `from` or later.
+    pub(crate) fn last_segment(&self, from: u64) -> Result<Option<(u64, Tip)>, BackupError> {
+        let Some(first) = self.store.numbers(BLOCKS, from)?.pop() else { return Ok(None) };
+        Ok(self.segment(first)?.last().map(|record| (first, record.tip)))
+    }
+
+    /// Returns the newest block, without checking the earlier ones.
+    ///
+    /// # Errors
+    /// Fails if the last segment is unreadable.
+    pub fn tip(&self) -> Result<Option<Tip>, BackupError> {
+        Ok(self.last_segment(0)?.map(|(_, tip)| tip))
+    }
+
+    /// Passes the blocks to `visit` in order, from height 0 until it returns `false`.
+    ///
+    /// # Errors
+    /// Fails if `visit` does, or at the first block that is damaged, missing or from another
+    /// history. Blocks that a node's manifest shows to have existed count as missing.
+    pub fn read_blocks<E: From<BackupError>>(
+        &self,
+        mut visit: impl FnMut(Record) -> Result<bool, E>,
+    ) -> Result<(), E> {
+        // Read the manifests first: a concurrent writer adds blocks before it mentions them.
+        let nodes = self.nodes()?.into_iter().flatten();
+        let expected = nodes.map(|node| node.next_height()).max().unwrap_or(0).max(1);
+        let (mut next, mut parent) = (0, Hash::ZERO);
+        for first in self.store.numbers(BLOCKS, 0)? {
+            if first > next {
+                return Err(BackupError::MissingBlocks(next).into());
+            }
+            for record in self.segment(first)? {
+                if (record.tip.height, record.parent) != (next, parent) {
+                    let damage = Damage::OtherHistory(record.tip.height);
+                    return Err(damage.of(&numbered(BLOCKS, first)).into());
+                }
+                (next, parent) = (next + 1, record.tip.header_hash);
+                if !visit(record)? {
+                    return Ok(());
+                }
+            }
+        }
+        if next < expected { Err(BackupError::MissingBlocks(next).into()) } else { Ok(()) }
+    }
+
+    /// Returns the newest manifest of each node, or the reason why it is unreadable.
+    ///
+    /// # Errors
+    /// Fails if the target cannot be listed.
+    pub fn nodes(&self) -> Result<Vec<Result<NodeBackup, BackupError>>, BackupError> {
+        let mut nodes = Vec::new();
+        for id in self.store.directories(NODES)? {
+            if let Some(sequence) = self.store.numbers(&manifests_dir(&id), 0)?.pop() {
+                nodes.push(self.node(id, sequence));
+            }
+        }
+        Ok(nodes)
+    }
+
+    pub(crate) fn node(&self, id: String, sequence: u64) -> Result<NodeBackup, BackupError> {
+        let object = numbered(&manifests_dir(&id), sequence);
+        let manifest = self.cipher.open(&object, &self.store.get(&object)?)?;
+        Ok(NodeBackup { id, object, manifest })
+    }
+
+    /// Decrypts the list of a node's files.
+    ///
+    /// # Errors
+    /// Fails if another node wrote the manifest, or a path leaves the data directory.
+    pub fn files(&self, node: &NodeBackup, key: &RestoreKey) -> Result<NodeFiles<'_>, BackupError> {
+        let node_key = key.unwrap_node_key(&node.manifest.wrapped_key);
+        let cipher = node_key.map(|node_key| Cipher::new(&node_key, self.ledger.chain.0));
+        let cipher = cipher.filter(|cipher| cipher.id() == node.id);
+        let cipher = cipher.ok_or_else(|| Damage::OtherKey.of(&node.object))?;
+        let entries = node.entries(&cipher)?;
+        let mut parts = entries.iter().flat_map(|entry| Path::new(&entry.path).components());
+        if !parts.all(|part| matches!(part, Component::Normal(_))) {
+            return Err(Damage::Malformed.of(&node.object));
+        }
+        Ok(NodeFiles { store: &self.store, cipher, entries })
+    }
+}

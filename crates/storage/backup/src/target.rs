@@ -1,0 +1,144 @@
+//! Object storage, in a directory or an S3 bucket, behind a blocking interface.
+
+use crate::{BackupError, Damage, s3};
+use futures_util::TryStreamExt as _;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectStore, PutMode};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+use tokio::runtime::Runtime;
+
+/// Maximum size of an object. A segment is much smaller unless a single block is this large.
+const OBJECT_BYTES_MAX: u64 = 512 << 20;
+/// Timeout of one operation, including its retries.
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The location of a backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Target {
+    /// A directory.
+    Directory(PathBuf),
+    /// `s3://BUCKET/PREFIX`. The `AWS_*` environment variables give the server and credentials.
+    S3 {
+        /// The bucket, which must exist.
+        bucket: String,
+        /// The common prefix of the objects; may be empty.
+        prefix: String,
+    },
+}
+
+impl FromStr for Target {
+    type Err = BackupError;
+
+    fn from_str(text: &str) -> Result<Self, BackupError> {
+        match text.split_once("://") {
+            None if !text.is_empty() => Ok(Self::Directory(text.into())),
+            Some(("s3", rest)) if !rest.is_empty() && !rest.starts_with('/') => {
+                let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+                Ok(Self::S3 { bucket: bucket.into(), prefix: prefix.trim_matches('/').into() })
+            }
+            _ => Err(BackupError::InvalidTarget(text.to_owned())),
+        }
+    }
+}
+
+impl std::fmt::Display for Target {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Directory(dir) => write!(f, "{}", dir.display()),
+            Self::S3 { bucket, prefix } => write!(f, "s3://{bucket}/{prefix}"),
+        }
+    }
+}
+
+/// An open target.
+pub(crate) struct Store {
+    objects: Box<dyn ObjectStore>,
+    prefix: String,
+    runtime: Runtime,
+}
+
+impl Store {
+    pub(crate) fn open(target: &Target, creates: bool) -> Result<Self, BackupError> {
+        let (objects, prefix): (Box<dyn ObjectStore>, _) = match target {
+            Target::S3 { bucket, prefix } => (Box::new(s3::bucket(bucket)?), prefix.clone()),
+            Target::Directory(dir) => {
+                if creates {
+                    let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+                    created.map_err(BackupError::io(dir))?;
+                } else if !dir.is_dir() {
+                    return Err(BackupError::NoBackup(target.to_string()));
+                }
+                (Box::new(LocalFileSystem::new_with_prefix(dir)?.with_fsync(true)), String::new())
+            }
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(BackupError::io("the I/O runtime".as_ref()))?;
+        Ok(Self { objects, prefix, runtime })
+    }
+
+    fn path(&self, name: &str) -> Path {
+        Path::from(format!("{}/{name}", self.prefix))
+    }
+
+    fn run<T>(
+        &self,
+        operation: impl Future<Output = object_store::Result<T>>,
+    ) -> object_store::Result<T> {
+        let timed = self.runtime.block_on(async { tokio::time::timeout(TIMEOUT, operation).await });
+        timed.map_err(|late| object_store::Error::Generic { store: "backup", source: late.into() })?
+    }
+
+    /// Reads an object that must exist.
+    pub(crate) fn get(&self, name: &str) -> Result<Vec<u8>, BackupError> {
+        match self.run(self.objects.get_opts(&self.path(name), GetOptions::default())) {
+            Ok(found) if found.meta.size > OBJECT_BYTES_MAX => Err(Damage::TooLarge.of(name)),
+            Ok(found) => Ok(self.run(found.bytes())?.into()),
+            Err(object_store::Error::NotFound { .. }) => Err(Damage::Missing.of(name)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Creates an object, reads it back and returns `true`, or returns `false` if it exists.
+    pub(crate) fn create(&self, name: &str, bytes: &[u8]) -> Result<bool, BackupError> {
+        if bytes.len() as u64 > OBJECT_BYTES_MAX {
+            return Err(Damage::TooLarge.of(name));
+        }
+        let (path, payload) = (self.path(name), bytes.to_vec().into());
+        match self.run(self.objects.put_opts(&path, payload, PutMode::Create.into())) {
+            Ok(_) if self.get(name)? == bytes => Ok(true),
+            Ok(_) => Err(Damage::Modified.of(name)),
+            Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns the numbers of the objects in `dir`, from `first` on, in ascending order.
+    pub(crate) fn numbers(&self, dir: &str, first: u64) -> Result<Vec<u64>, BackupError> {
+        let prefix = self.path(dir);
+        let listing = match first.checked_sub(1) {
+            Some(before) => {
+                let offset = self.path(&crate::format::numbered(dir, before));
+                self.objects.list_with_offset(Some(&prefix), &offset)
+            }
+            None => self.objects.list(Some(&prefix)),
+        };
+        let numbers = listing.try_filter_map(|object| {
+            let name = object.location.filename().filter(|name| name.len() == 20);
+            std::future::ready(Ok(name.and_then(|name| name.parse::<u64>().ok())))
+        });
+        let mut numbers: Vec<u64> = self.run(numbers.try_collect())?;
+        numbers.sort_unstable();
+        Ok(numbers)
+    }
+
+    /// Returns the names of the directories in `dir`.
+    pub(crate) fn directories(&self, dir: &str) -> Result<Vec<String>, BackupError> {
+        let listing = self.run(self.objects.list_with_delimiter(Some(&self.path(dir))))?;
+        let names = listing.common_prefixes.iter().filter_map(|path| path.filename());
+        Ok(names.map(str::to_owned).collect())
+    }
+}

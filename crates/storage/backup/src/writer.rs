@@ -1,0 +1,257 @@
+//! Extending a backup with a node's blocks and files.
+
+use crate::format::{
+    BLOCKS, Cipher, FileEntry, LEDGER, Manifest, chunk_name, manifests_dir, numbered,
+};
+use crate::target::Store;
+use crate::{Backup, BackupError, BackupKey, Ledger, Record, Target, Tip};
+use kanjo_types::Hash;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use zeroize::Zeroizing;
+
+/// A segment is closed when its blocks reach this size.
+const SEGMENT_BYTES: usize = 8 << 20;
+/// Size of a file's chunks.
+const CHUNK_BYTES: usize = 1 << 20;
+/// Size of the chunks of a file's remainder, so that an append to a log uploads little.
+const TAIL_CHUNK_BYTES: usize = 32 << 10;
+
+/// A node's final blocks.
+pub trait Source {
+    /// Returns the height after the last block.
+    fn next_height(&self) -> u64;
+
+    /// Reads one height.
+    ///
+    /// # Errors
+    /// Returns [`BackupError::Pruned`] or [`BackupError::Source`].
+    fn record(&self, height: u64) -> Result<Record, BackupError>;
+}
+
+/// A file's inode, size and change time.
+type FileVersion = (u64, u64, i64, i64);
+
+/// One node's connection to a backup. After an error, open a new one.
+pub struct Writer {
+    backup: Backup,
+    name: String,
+    node: Cipher,
+    wrapped_key: Vec<u8>,
+    /// The first height and the tip of the last segment.
+    last_segment: Option<(u64, Tip)>,
+    /// The sequence number of this node's newest known manifest.
+    sequence: u64,
+    chunks: BTreeSet<Hash>,
+    /// The chunks of the files that have been read, so that old audit logs are read only once.
+    cache: BTreeMap<String, (FileVersion, Vec<Hash>)>,
+    /// Bytes of the objects that this writer has created.
+    pub bytes_written: u64,
+}
+
+impl Writer {
+    /// Opens or creates the backup of `ledger`. Only the node `name` knows `node_secret`.
+    ///
+    /// # Errors
+    /// Fails if the target is unusable, or holds a backup of another ledger or with another key.
+    pub fn open(
+        target: &Target,
+        key: &BackupKey,
+        ledger: &Ledger,
+        name: &str,
+        node_secret: &[u8],
+    ) -> Result<Self, BackupError> {
+        let store = Store::open(target, true)?;
+        let object = match store.get(LEDGER) {
+            Err(BackupError::Damaged { damage: crate::Damage::Missing, .. })
+                if store.numbers(BLOCKS, 0)?.is_empty() || store.get(LEDGER).is_ok() =>
+            {
+                store.create(LEDGER, &Cipher::new(&key.shared, Hash::ZERO).seal(LEDGER, ledger)?)?;
+                store.get(LEDGER)?
+            }
+            found => found?,
+        };
+        let backup = Backup::from_object(store, &object, key, Some(ledger.chain))?;
+        // Writing the same bytes again is harmless even on a server that fails this probe.
+        if backup.store.create(LEDGER, &object)? {
+            return Err(BackupError::NoConditionalWrites);
+        }
+        let node_key = key.node_key(node_secret);
+        Ok(Self {
+            backup,
+            name: name.to_owned(),
+            node: Cipher::new(&node_key, ledger.chain.0),
+            wrapped_key: key.wrap(&node_key)?,
+            last_segment: None,
+            sequence: 0,
+            chunks: BTreeSet::new(),
+            cache: BTreeMap::new(),
+            bytes_written: 0,
+        })
+    }
+
+    /// Returns the newest block that the backup is known to hold.
+    #[must_use]
+    pub fn tip(&self) -> Option<Tip> {
+        self.last_segment.map(|(_, tip)| tip)
+    }
+
+    /// Returns the height after [`Self::tip`].
+    #[must_use]
+    pub fn next_height(&self) -> u64 {
+        self.tip().map_or(0, |tip| tip.height.saturating_add(1))
+    }
+
+    /// Finds the blocks that other writers have added.
+    ///
+    /// # Errors
+    /// Fails if the last segment is unreadable or has disappeared.
+    pub fn refresh(&mut self) -> Result<(), BackupError> {
+        let known = self.last_segment.map(|(first, _)| first);
+        self.last_segment = self.backup.last_segment(known.unwrap_or(0))?;
+        match (known, self.last_segment) {
+            (Some(first), None) => Err(BackupError::MissingBlocks(first)),
+            _ => Ok(()),
+        }
+    }
+
+    fn create(&mut self, name: &str, object: &[u8]) -> Result<bool, BackupError> {
+        let is_new = self.backup.store.create(name, object)?;
+        self.bytes_written += if is_new { object.len() as u64 } else { 0 };
+        Ok(is_new)
+    }
+
+    /// Adds the blocks that the backup lacks. Calls `progress` with each new end of the backup.
+    ///
+    /// # Errors
+    /// Fails if `source` holds another history or lacks a block. Earlier segments stay valid.
+    pub fn write_blocks(
+        &mut self,
+        source: &dyn Source,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<(), BackupError> {
+        while self.next_height() < source.next_height() {
+            let first = self.next_height();
+            let (mut records, mut bytes, mut tip) = (Vec::new(), 0, self.tip());
+            for height in first..source.next_height() {
+                let record = source.record(height)?;
+                if record.parent != tip.map_or(Hash::ZERO, |tip| tip.header_hash) {
+                    return Err(BackupError::Diverged(height.saturating_sub(1)));
+                }
+                bytes += record.entry.len() + record.certificate.as_ref().map_or(0, Vec::len);
+                tip = Some(record.tip);
+                records.push(record);
+                if bytes >= SEGMENT_BYTES {
+                    break;
+                }
+            }
+            let name = numbered(BLOCKS, first);
+            if self.create(&name, &self.backup.cipher.seal(&name, &records)?)? {
+                self.last_segment = tip.map(|tip| (first, tip));
+            } else {
+                // Another writer was faster.
+                self.refresh()?;
+                if self.next_height() <= first {
+                    return Err(BackupError::MissingBlocks(first));
+                }
+            }
+            progress(self.next_height());
+        }
+        let Some(tip) = self.tip().filter(|tip| tip.height < source.next_height()) else {
+            return Ok(());
+        };
+        match source.record(tip.height) {
+            Ok(record) if record.tip != tip => Err(BackupError::Diverged(tip.height)),
+            Ok(_) | Err(BackupError::Pruned(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Stores the files that `list` names, relative to `dir`, as this node's current ones. Writes
+    /// nothing if neither they nor the end of the backup have changed.
+    ///
+    /// # Errors
+    /// Fails if a file or the target does; the previous manifest stays current.
+    pub fn write_files(
+        &mut self,
+        dir: &Path,
+        list: &dyn Fn() -> Result<Vec<String>, BackupError>,
+        now_ms: u64,
+    ) -> Result<(), BackupError> {
+        let manifests = manifests_dir(&self.node.id());
+        // Read the files after the newest manifest, so that older content never supersedes newer.
+        let newest = self.backup.store.numbers(&manifests, self.sequence)?.pop();
+        let mut previous = None;
+        if let Some(sequence) = newest {
+            let node = self.backup.node(self.node.id(), sequence)?;
+            let entries = node.entries(&self.node)?;
+            self.chunks = entries.iter().flat_map(|entry| &entry.chunks).copied().collect();
+            previous = Some((entries, node.next_height()));
+            self.sequence = sequence;
+        }
+        let mut entries = Vec::new();
+        for path in list()? {
+            if let Some(chunks) = self.write_file(dir, &path)? {
+                entries.push(FileEntry { path, chunks });
+            }
+        }
+        // A manifest never forgets blocks, or it would hide their deletion.
+        let next_height = self.next_height().max(previous.as_ref().map_or(0, |it| it.1));
+        if previous.is_some_and(|it| it.0 == entries && it.1 == next_height) {
+            return Ok(());
+        }
+        let name = numbered(&manifests, newest.map_or(0, |newest| newest.saturating_add(1)));
+        let manifest = Manifest {
+            name: self.name.clone(),
+            time_ms: now_ms,
+            next_height,
+            wrapped_key: self.wrapped_key.clone(),
+            files: self.node.seal(&name, &entries)?,
+        };
+        if self.create(&name, &self.backup.cipher.seal(&name, &manifest)?)? {
+            return Ok(());
+        }
+        // Another writer of this node was faster, but may have read the files earlier.
+        if self.backup.store.numbers(&manifests, self.sequence)?.pop() <= newest {
+            return Err(crate::Damage::Missing.of(&name));
+        }
+        self.write_files(dir, list, now_ms)
+    }
+
+    /// Uploads the new chunks of a file. Returns `None` if it has been removed.
+    fn write_file(&mut self, dir: &Path, name: &str) -> Result<Option<Vec<Hash>>, BackupError> {
+        let path = dir.join(name);
+        let file = match File::open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened.map_err(BackupError::io(&path))?,
+        };
+        let about = file.metadata().map_err(BackupError::io(&path))?;
+        let version = (about.ino(), about.size(), about.ctime(), about.ctime_nsec());
+        if let Some((_, chunks)) = self.cache.get(name).filter(|(known, _)| *known == version) {
+            return Ok(Some(chunks.clone()));
+        }
+        let (mut rest, mut chunks) = (file.take(about.size()), Vec::new());
+        while rest.limit() > 0 {
+            let size = if rest.limit() < CHUNK_BYTES as u64 { TAIL_CHUNK_BYTES } else { CHUNK_BYTES };
+            let mut content = Zeroizing::new(Vec::with_capacity(size));
+            let read = rest.by_ref().take(size as u64).read_to_end(&mut content);
+            if read.map_err(BackupError::io(&path))? == 0 {
+                break;
+            }
+            let id = self.node.chunk_id(&content);
+            if !self.chunks.contains(&id) {
+                let object = chunk_name(&self.node.id(), &id);
+                if !self.create(&object, &self.node.seal(&object, &*content)?)? {
+                    self.node.open::<Vec<u8>>(&object, &self.backup.store.get(&object)?)?;
+                }
+                self.chunks.insert(id);
+            }
+            chunks.push(id);
+        }
+        self.cache.insert(name.to_owned(), (version, chunks.clone()));
+        Ok(Some(chunks))
+    }
+}

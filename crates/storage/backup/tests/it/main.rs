@@ -1,0 +1,209 @@
+//! Integration tests of `kanjo-backup`, on a real directory.
+#![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
+
+use kanjo_backup::{Backup, BackupError, Ledger, Record, RestoreKey, Source, Target, Tip, Writer};
+use kanjo_types::{ChainId, Hash};
+use std::fs;
+use std::path::PathBuf;
+
+/// `.0` blocks, of which those from height `.1` on differ from other histories.
+struct History(u64, u64);
+
+impl Source for History {
+    fn next_height(&self) -> u64 {
+        self.0
+    }
+
+    fn record(&self, height: u64) -> Result<Record, BackupError> {
+        let hash = |at: u64| Hash([at as u8 + if at < self.1 { 1 } else { 101 }; 32]);
+        Ok(Record {
+            tip: Tip { height, header_hash: hash(height), time_ms: height },
+            parent: height.checked_sub(1).map_or(Hash::ZERO, hash),
+            entry: b"a confidential payment".to_vec(),
+            certificate: None,
+        })
+    }
+}
+
+struct Fixture {
+    dir: tempfile::TempDir,
+    key: RestoreKey,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("log"), "a confidential login").unwrap();
+        Self { dir, key: RestoreKey::generate().unwrap() }
+    }
+
+    fn target(&self, name: &str) -> Target {
+        Target::Directory(self.dir.path().join(name))
+    }
+
+    fn writer(&self, target: &str, chain: u8, node: &str) -> Result<Writer, BackupError> {
+        let ledger = Ledger { chain: ChainId(Hash([chain; 32])), genesis: Vec::new() };
+        Writer::open(&self.target(target), &self.key.backup_key(), &ledger, node, node.as_bytes())
+    }
+
+    /// Backs up each history in turn, and returns the bytes written.
+    fn write(&self, target: &str, chain: u8, steps: &[History]) -> Result<u64, BackupError> {
+        let mut writer = self.writer(target, chain, "a")?;
+        for history in steps {
+            writer.refresh()?;
+            writer.write_blocks(history, &mut |_| {})?;
+            writer.write_files(self.dir.path(), &|| Ok(vec!["log".to_owned()]), 0)?;
+        }
+        Ok(writer.bytes_written)
+    }
+
+    /// Reads the whole backup `b`, and returns its number of blocks and the nodes' files.
+    fn read(&self) -> Result<(u64, Vec<u8>), BackupError> {
+        let backup = Backup::open(&self.target("b"), &self.key.backup_key(), None)?;
+        let (mut count, mut content) = (0, Vec::new());
+        backup.read_blocks(|_| {
+            count += 1;
+            Ok::<_, BackupError>(true)
+        })?;
+        for node in backup.nodes()? {
+            for (_, chunks) in backup.files(&node?, &self.key)?.iter() {
+                for chunk in chunks {
+                    content.extend_from_slice(&chunk?);
+                }
+            }
+        }
+        Ok((count, content))
+    }
+
+    fn segment(&self, target: &str, height: u64) -> PathBuf {
+        self.dir.path().join(format!("{target}/blocks/{height:020}"))
+    }
+
+    fn node_objects(&self, kind: &str) -> Vec<PathBuf> {
+        let list = |dir: PathBuf| fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+        let nodes = list(self.dir.path().join("b/nodes"));
+        let mut objects: Vec<_> = nodes.flat_map(|node| list(node.join(kind))).collect();
+        objects.sort();
+        objects
+    }
+
+    fn assert_refused(&self, reason: &str) {
+        let error = self.read().unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+const STEPS: [History; 3] = [History(2, 99), History(4, 99), History(6, 99)];
+
+#[test]
+fn a_later_backup_writes_only_what_is_new() {
+    let fixture = Fixture::new();
+    let mut log: Vec<u8> = (0..300_000u32).flat_map(u32::to_le_bytes).collect();
+    fs::write(fixture.dir.path().join("log"), &log).unwrap();
+    assert!(fixture.write("b", 1, &STEPS).unwrap() > log.len() as u64);
+    assert_eq!(fixture.write("b", 1, &STEPS).unwrap(), 0);
+    log.extend_from_slice(b"another line");
+    fs::write(fixture.dir.path().join("log"), &log).unwrap();
+    assert!(fixture.write("b", 1, &[History(7, 99)]).unwrap() < 40_000);
+    assert!(fixture.read().unwrap() == (7, log));
+}
+
+#[test]
+fn no_object_shows_its_content_and_no_changed_or_truncated_one_is_accepted() {
+    let fixture = Fixture::new();
+    fixture.write("b", 1, &STEPS[..1]).unwrap();
+    let mut objects = vec![fixture.dir.path().join("b/ledger"), fixture.segment("b", 0)];
+    objects.extend(["manifests", "chunks"].into_iter().flat_map(|it| fixture.node_objects(it)));
+    for object in objects {
+        let good = fs::read(&object).unwrap();
+        assert!(!String::from_utf8_lossy(&good).contains("confidential"));
+        for at in (0..good.len()).step_by(7) {
+            let mut bad = good.clone();
+            bad[at] ^= 1;
+            fs::write(&object, bad).unwrap();
+            assert!(fixture.read().is_err(), "byte {at} of {object:?}");
+        }
+        fs::write(&object, &good[..good.len() - 1]).unwrap();
+        fixture.assert_refused("is truncated");
+        fs::write(&object, good).unwrap();
+    }
+    fs::remove_file(&fixture.node_objects("chunks")[0]).unwrap();
+    fixture.assert_refused("is missing");
+}
+
+#[test]
+fn missing_reordered_and_foreign_segments_are_refused_with_the_reason() {
+    let fixture = Fixture::new();
+    fixture.write("b", 1, &STEPS).unwrap();
+    fixture.write("foreign", 2, &STEPS).unwrap();
+    fixture.write("fork", 1, &[History(2, 1), History(4, 1)]).unwrap();
+    let good = fs::read(fixture.segment("b", 2)).unwrap();
+    for (target, height, reason) in [
+        ("b", 4, "is out of place"),
+        ("foreign", 2, "another ledger"),
+        ("fork", 2, "another history"),
+    ] {
+        fs::copy(fixture.segment(target, height), fixture.segment("b", 2)).unwrap();
+        fixture.assert_refused(reason);
+    }
+    fs::remove_file(fixture.segment("b", 2)).unwrap();
+    fixture.assert_refused("lacks the blocks from height 2");
+    fs::write(fixture.segment("b", 2), good).unwrap();
+    fs::remove_file(fixture.segment("b", 4)).unwrap();
+    fixture.assert_refused("lacks the blocks from height 4");
+}
+
+#[test]
+fn a_writer_with_another_key_ledger_or_history_changes_nothing() {
+    let mut fixture = Fixture::new();
+    fixture.write("b", 1, &STEPS).unwrap();
+    assert!(matches!(fixture.write("b", 2, &STEPS), Err(BackupError::WrongLedger { .. })));
+    for fork in [History(6, 3), History(9, 3)] {
+        assert!(matches!(fixture.write("b", 1, &[fork]), Err(BackupError::Diverged(5))));
+    }
+    let key = std::mem::replace(&mut fixture.key, RestoreKey::generate().unwrap());
+    assert!(matches!(fixture.write("b", 1, &STEPS), Err(BackupError::WrongKey)));
+    fixture.assert_refused("another key");
+    fixture.key = key;
+    assert_eq!(fixture.read().unwrap().0, 6);
+}
+
+#[test]
+fn concurrent_writers_build_one_history() {
+    let fixture = Fixture::new();
+    std::thread::scope(|scope| {
+        for step in 1..=3 {
+            let steps: Vec<_> = (1..=30 / step).map(|n| History(n * step, 99)).collect();
+            let fixture = &fixture;
+            scope.spawn(move || fixture.write("b", 1, &steps).unwrap());
+        }
+    });
+    assert_eq!(fixture.read().unwrap(), (30, b"a confidential login".to_vec()));
+    // A writer that has not seen the others' segments loses the race for their names.
+    fixture.writer("b", 1, "c").unwrap().write_blocks(&History(31, 99), &mut |_| {}).unwrap();
+    assert_eq!(fixture.read().unwrap().0, 31);
+}
+
+#[test]
+fn an_interrupted_backup_leaves_the_previous_files_current() {
+    let fixture = Fixture::new();
+    fixture.write("b", 1, &STEPS).unwrap();
+    fs::write(fixture.dir.path().join("log"), "newer").unwrap();
+    // A process that dies while it writes leaves a staged file.
+    fs::write(format!("{}#1", fixture.segment("b", 6).display()), "half").unwrap();
+    let unreadable = || Ok(vec!["log".to_owned(), "b".to_owned()]);
+    let mut writer = fixture.writer("b", 1, "a").unwrap();
+    writer.write_files(fixture.dir.path(), &unreadable, 0).unwrap_err();
+    assert_eq!(fixture.read().unwrap(), (6, b"a confidential login".to_vec()));
+    fixture.write("b", 1, &[History(7, 99)]).unwrap();
+    assert_eq!(fixture.read().unwrap(), (7, b"newer".to_vec()));
+}
+
+#[test]
+fn a_manifest_cannot_name_a_file_outside_the_data_directory() {
+    let fixture = Fixture::new();
+    fixture.write("b", 1, &STEPS).unwrap();
+    let mut writer = fixture.writer("b", 1, "a").unwrap();
+    writer.write_files(fixture.dir.path(), &|| Ok(vec!["b/../log".to_owned()]), 0).unwrap();
+    fixture.assert_refused("not in the backup format");
+}
