@@ -16,6 +16,8 @@ pub enum Suite {
     Crash,
     /// Clusters of real processes: catch-up, growth, rolling upgrade, several machines.
     Cluster,
+    /// Backups to a real S3 server, and a whole site rebuilt from its backup.
+    Recovery,
     /// Kills, partitions and full disks on a cluster under load.
     Chaos,
     /// The e-money, regions, tamper and attack drills.
@@ -59,6 +61,7 @@ impl Suite {
         match self {
             Self::Crash => Some("crash::"),
             Self::Cluster => Some("cluster_"),
+            Self::Recovery => Some("recovery::"),
             Self::Chaos => Some("chaos::"),
             Self::Drills => Some("drill_"),
             Self::Sql | Self::Apps => Some(""),
@@ -83,6 +86,9 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
             tools::install_test_tools()?;
             crate::sdks::install_javascript_runtimes()?;
             run(&mut cargo(&["build", "--release", "-p", "kanjo", "-p", "kanjo-sentinel"]))?;
+        }
+        if matches!(suite, Suite::Recovery) {
+            tools::install_seaweedfs()?;
         }
         if matches!(suite, Suite::Zones) {
             tools::install_go_modules("testing/ibc-go")?;

@@ -95,6 +95,19 @@ pub fn install_sql_suite_tools() -> Result<()> {
     fetch("spring-boot", "mvn", &MAVEN_DOWNLOAD)
 }
 
+/// Installs SeaweedFS, an S3 server, unless it is on the `PATH`. Debian has no package of it.
+pub fn install_seaweedfs() -> Result<()> {
+    install_package(("curl", "curl"))?;
+    if is_installed("weed") || Path::new("target/seaweedfs/bin/weed").is_file() {
+        return Ok(());
+    }
+    eprintln!("\nweed is missing; installing SeaweedFS with micromamba");
+    let mut create = Command::new("micromamba");
+    create.args(["create", "--yes", "--channel", "conda-forge", "seaweedfs", "--prefix"]);
+    run(create.arg(std::path::absolute("target/seaweedfs")?))
+        .context("tests need SeaweedFS: put 'weed' or 'micromamba' on the PATH and try again")
+}
+
 /// Installs Go and downloads the dependencies of a module.
 pub fn install_go_modules(module: &str) -> Result<()> {
     install_package(("go", "golang-go"))?;

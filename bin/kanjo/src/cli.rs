@@ -178,8 +178,12 @@ pub enum Command {
     /// Manage SQL access to a node: roles and passwords, TLS certificate, audit log.
     #[command(after_help = "Example:\n  kanjo access --help\n  kanjo access list --data ./bank")]
     Access(ExternalArgs),
-    /// Re-execute and verify a whole ledger from its genesis, offline.
+    /// Re-execute and verify a node's ledger or a backup from the genesis.
     Verify(VerifyArgs),
+    /// Back up a node to a directory or S3: online, incremental and encrypted.
+    Backup(crate::commands::BackupArgs),
+    /// Restore a node or a whole site from a backup, to a height or a time.
+    Restore(crate::commands::RestoreArgs),
     /// Move old blocks of a stopped node to an archive.
     Archive(ArchiveArgs),
     /// Measure payments, netting and SQL on this machine.

@@ -30,6 +30,8 @@ const TOPICS: &[(&str, &[&str])] = &[
             "wallets-manager",
             "api-key",
             "tls",
+            "backup",
+            "restore",
             "archive",
         ],
     ),

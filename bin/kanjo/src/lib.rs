@@ -130,6 +130,8 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Netting(command) => commands::netting(ctx, &command),
         Command::Terminal(command) => commands::terminal(ctx, &command),
         Command::Verify(args) => commands::verify(ctx, &args),
+        Command::Backup(args) => commands::backup(ctx, &args),
+        Command::Restore(args) => commands::restore(ctx, &args),
         Command::Archive(args) => commands::archive(ctx, &args),
         Command::Sql(_) | Command::Access(_) => external::Binary::Sql.exec(),
         Command::Bench(_) | Command::Drill(_) => external::Binary::Lab.exec(),

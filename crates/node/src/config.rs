@@ -62,6 +62,8 @@ pub struct Config {
     pub limits: Limits,
     /// The web application that is served at `/`.
     pub web: WebApp,
+    /// The metrics of the continuous backup, if there is one.
+    pub backup: Option<crate::backup_status::BackupStatus>,
     /// The user who registers strangers' passkeys, if the node offers sign-up.
     pub sponsor: Option<Sponsor>,
     /// The retention policy applied while the node runs. If `None`, all blocks stay in the data
@@ -134,6 +136,7 @@ impl Config {
             sql_planner: None,
             limits: Limits::default(),
             web: WebApp::default(),
+            backup: None,
             sponsor: None,
             archiving: None,
             snapshots: SnapshotPolicy::default(),

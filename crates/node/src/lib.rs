@@ -18,16 +18,18 @@
 //! | module | contents | handle |
 //! |---|---|---|
 //! | `binary_hash`, `parallel`, `priority` | small helpers | |
+//! | `backup_status` | metrics of the continuous backup | [`BackupStatus`] |
 //! | `config`, `clock`, `activity`, `metrics` | settings, time, counters | `NodeClock`, `Metrics` |
 //! | `health` | failure, rollback and the stop signal | `HealthMonitor` |
 //! | `persist` | data directory, recovery, index, checkpoints, snapshots | `BlockStore`, `Pacing` |
-//! | `audit` | offline re-execution of a stopped node's log | |
+//! | `audit` | re-execution of a node's log | |
 //! | `query` | rows, history and proofs | `Reader` |
 //! | `pipeline` | admission, sequencer, sealer, writer, publisher | `PipelineHandle` |
 //! | `cluster` | Raft adapters, votes, failover, membership changes | `ClusterState` |
 //! | `http` | the API | |
 //! | `node` | wiring, startup and shutdown | [`RunningNode`] |
 //! | `member` | a member's directory, discovery, restart after a rollback | `Supervisor` |
+//! | `backup` | backup, restore, continuous backup | `ContinuousBackup` |
 //!
 //! # Invariants
 //! - Nothing is acknowledged, returned or streamed before its block is certified and on disk.
@@ -42,6 +44,8 @@
 
 mod activity;
 pub mod audit;
+pub mod backup;
+mod backup_status;
 mod binary_hash;
 pub mod clock;
 mod cluster;
@@ -57,6 +61,7 @@ mod pipeline;
 mod priority;
 mod query;
 
+pub use backup_status::BackupStatus;
 pub use cluster::{LeaveError, MemberOptions, SignError};
 pub use config::{Config, PlannerAddress, RetentionPolicy, SnapshotPolicy, Sponsor};
 pub use kanjo_consensus::raft::RaftConfig;

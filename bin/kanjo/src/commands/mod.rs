@@ -38,6 +38,7 @@ pub use netting::terminal::{TerminalCommand, terminal};
 pub use netting::{NettingCommand, netting};
 pub use operate::api_key::{ApiKeyCommand, api_key};
 pub use operate::archive::{ArchiveArgs, archive};
+pub use operate::backup::{BackupArgs, RestoreArgs, backup, restore};
 pub use operate::cluster::{ClusterCommand, ClusterPlan, cluster, measure, wait_ready};
 pub use operate::dev::{DevArgs, dev};
 pub use operate::events::{EventsArgs, events};

@@ -401,22 +401,3 @@ fn a_fork_is_reported_first_and_stops_every_node_that_sees_it() {
     bank.paid -= 3;
     bank.assert_recovered();
 }
-
-#[test]
-fn a_standalone_node_warns_when_it_starts_from_a_backup() {
-    let temporary = tempfile::tempdir().unwrap();
-    let harness = Harness::new(temporary.path());
-    let (original, backup) = (temporary.path().join("original"), temporary.path().join("backup"));
-    harness.run(&["init", original.to_str().unwrap(), "--no-passphrase"]);
-    let warns = |dir: &std::path::Path| {
-        let mut node =
-            harness.command(&["node", "--listen", "127.0.0.1:0", "--stop-with-stdin", "--data"]);
-        let output = node.arg(dir).stdin(std::process::Stdio::null()).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8_lossy(&output.stderr).contains("restored from a backup")
-    };
-    assert!(!warns(&original) && !warns(&original));
-    assert!(Command::new("cp").arg("-a").args([&original, &backup]).status().unwrap().success());
-    assert!(warns(&backup));
-    assert!(!warns(&backup), "it is the original now");
-}

@@ -19,6 +19,7 @@ mod first_steps;
 mod lying_node;
 mod money;
 mod monitoring;
+mod recovery;
 mod security;
 mod web;
 mod zone_bank;

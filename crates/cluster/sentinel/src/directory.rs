@@ -17,7 +17,7 @@
 //!
 //! # Invariants
 //! - A vote key is never overwritten, and a fresh guard record is never created for an existing
-//!   key.
+//!   key, except by [`restore_guard`].
 
 use crate::appraisal::pinned;
 use crate::attestor::software::{SoftwareAttestor, UnsyncedCounter};
@@ -240,6 +240,48 @@ pub fn offline_status(dir: &Path) -> Result<OfflineStatus, DirectoryError> {
         count: state.count,
         highest_vote: state.highest_vote().map(|signed| signed.height),
     })
+}
+
+/// Returns the files from which [`restore_guard`] can rebuild the sentinel in `dir`. There are none
+/// unless its attestor is in its default place: any other is meant to detect a restore.
+///
+/// # Errors
+/// Fails if the settings are malformed.
+pub fn portable_files(dir: &Path) -> Result<&'static [&'static str], DirectoryError> {
+    // The sentinel may belong to another user, or be elsewhere.
+    if fs::File::open(dir.join("vote.key")).is_err() {
+        return Ok(&[]);
+    }
+    let default = fs::canonicalize(dir).map_err(file_error(dir))?.join("attestor");
+    Ok(match read_settings(dir)?.attestor {
+        AttestorSettings::Software { dir: attestor }
+            if fs::canonicalize(dir.join(&attestor)).is_ok_and(|found| found == default) =>
+        {
+            &["vote.key", "channel.key", "settings.json", "attestor/attestor.key"]
+        }
+        _ => &[],
+    })
+}
+
+/// Gives the restored [`portable_files`] in `dir` a blank guard. The caller must hold the member
+/// back as recovering, because the sentinel has forgotten what it signed.
+///
+/// # Errors
+/// Fails if there is a guard already, or on a file error.
+pub fn restore_guard(dir: &Path) -> Result<(), DirectoryError> {
+    let (mut guard, record) = SlotFile::open(disk(), &dir.join("guard"))?;
+    if record.is_some() {
+        return Err(DirectoryError::Exists(dir.to_owned()));
+    }
+    let attestor = AttestorSettings::Software { dir: "attestor".into() };
+    let (settings, path) =
+        (Settings { attestor, ..read_settings(dir)? }, dir.join("settings.json"));
+    let text = serde_json::to_vec_pretty(&settings).map_err(|it| file_error(&path)(it.into()))?;
+    write_file(&path, &text, false)?;
+    let key = VerificationKeyBytes::from(&SigningKey::from(*read_vote_seed(dir)?)).into();
+    let mut attestor = open_attestor(dir, &settings.attestor, false)?.attestor;
+    Guard::create(key, &mut guard, attestor.as_mut())?;
+    Ok(())
 }
 
 struct OpenAttestor {

@@ -18,11 +18,12 @@ impl MemberLogs {
     pub(crate) fn check_blocks(
         &self,
         (files, genesis): (&SnapshotFiles, &Genesis),
+        end: u64,
         auditor: &mut Auditor,
         report: &mut Report,
         progress: &mut dyn FnMut(Progress),
     ) {
-        let total = self.next_height();
+        let total = self.next_height().min(end);
         if total == 0 {
             report.fail(None, finding_for("certificates", "are missing, even for the genesis"));
         }

@@ -17,6 +17,7 @@ mod snapshot;
 use crate::parallel::read_ahead;
 use crate::persist::blocks::MemberLogs;
 use crate::persist::data::{self, DataError};
+use crate::persist::read_only::{FinalLogs, OPEN_ATTEMPTS, ReadOnlyDisk, is_cluster, is_running};
 use crate::persist::recovery::check_nothing_lost;
 use crate::persist::snapshot::SnapshotFiles;
 use kanjo_ledger::block::{genesis_block, is_empty, roots_of};
@@ -26,7 +27,7 @@ use kanjo_proof::light_client::{LightClient, SignedHeader};
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
 use kanjo_store::checkpoint::CheckpointStore;
-use kanjo_store::disk::{Disk, RealDisk};
+use kanjo_store::disk::Disk;
 use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError};
 use kanjo_types::block::{HEADER_VERSION, Header};
 use kanjo_types::membership::Membership;
@@ -80,6 +81,8 @@ pub struct Report {
     pub transactions: u64,
     /// Whether the audit found no error.
     pub ok: bool,
+    /// Whether the error is that data is missing rather than wrong, as in a copy of a running node.
+    pub is_incomplete: bool,
     /// The first error, if any.
     pub first_error: Option<Finding>,
     /// The chain id according to the genesis file. Compare it with the chain id that you expect.
@@ -127,17 +130,29 @@ pub(crate) fn compare<T: PartialEq + std::fmt::Debug>(
     Err(finding_for(record, format!("is {found:?}, recomputed {expected:?}")))
 }
 
-/// Audits the ledger in `dir`, on which no node may be running. As at startup, a torn write at the
-/// end of the log is truncated; nothing else is modified.
+/// Audits the ledger in `dir` without modifying it. If a node is running there, the audit covers
+/// the blocks that are final when it starts.
 ///
 /// # Errors
 /// Returns [`AuditError`] if the ledger cannot be opened. Damaged data is reported as a
 /// [`Finding`], not as an error.
 pub fn verify(dir: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Report, AuditError> {
-    verify_on(dir, Arc::new(RealDisk), progress)
+    if !is_running(dir) {
+        return verify_on(dir, Arc::new(ReadOnlyDisk), progress);
+    }
+    let logs = FinalLogs::open(dir, &data::load_genesis(dir)?, true).map_err(AuditError::Log)?;
+    let end = Some(logs.next_height);
+    let mut attempt = || fast_path::disabled(|| audit(dir, Arc::new(ReadOnlyDisk), end, progress));
+    let mut outcome = attempt();
+    for _ in 1..OPEN_ATTEMPTS {
+        if !outcome.as_ref().is_ok_and(|report| report.blocks > 0) {
+            outcome = attempt();
+        }
+    }
+    outcome
 }
 
-/// Runs [`verify`] on the given disk.
+/// Runs [`verify`] on the given disk, for a stopped node. A torn write is truncated.
 ///
 /// # Errors
 /// See [`verify`].
@@ -146,12 +161,14 @@ pub fn verify_on(
     disk: Arc<dyn Disk>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
-    fast_path::disabled(|| audit(dir, disk, progress))
+    fast_path::disabled(|| audit(dir, disk, None, progress))
 }
 
+/// `live_end` is the height at which to stop, if the node is running.
 fn audit(
     dir: &Path,
     disk: Arc<dyn Disk>,
+    live_end: Option<u64>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
     let genesis = data::load_genesis(dir)?;
@@ -160,6 +177,7 @@ fn audit(
         blocks: 0,
         transactions: 0,
         ok: true,
+        is_incomplete: false,
         first_error: None,
         chain,
         header_hash: None,
@@ -170,7 +188,7 @@ fn audit(
     let log = match BlockLog::open(disk.clone(), &log_dir, chain.0.0, options) {
         Ok((log, _)) => log,
         Err(error @ OpenError::Corrupt { .. }) => {
-            report.fail(None, finding_for("block log", error.to_string()));
+            report.fail_to_open("block log", &error);
             return Ok(report);
         }
         Err(error) => return Err(AuditError::Log(error)),
@@ -184,31 +202,54 @@ fn audit(
         }
     };
     let mut auditor = Auditor::new(&genesis, light_client);
+    let (log_end, end) = (reader.next_height(), live_end.unwrap_or(u64::MAX));
+    if is_cluster(&genesis) && !report.has_member_logs(dir, &*disk) {
+        return Ok(report);
+    }
     let next_height = if data::has_certificate_log(dir) {
         let logs = match MemberLogs::open(dir, &disk, chain, reader) {
             Ok(logs) => logs,
             Err(error @ OpenError::Corrupt { .. }) => {
-                report.fail(None, finding_for("certificates", error.to_string()));
+                report.fail_to_open("certificates", &error);
                 return Ok(report);
             }
             Err(error) => return Err(AuditError::Log(error)),
         };
         let (data, segment_bytes) = (dir.to_owned(), options.segment_bytes);
         let files = SnapshotFiles { disk: disk.clone(), data, chain, segment_bytes };
-        logs.check_blocks((&files, &genesis), &mut auditor, &mut report, progress);
+        logs.check_blocks((&files, &genesis), end, &mut auditor, &mut report, progress);
+        report.is_incomplete =
+            report.first_error.as_ref().and_then(|it| it.height) >= Some(log_end);
         logs.next_height()
     } else {
-        check_blocks(&reader, &mut auditor, &mut report, progress);
+        check_blocks(&reader, end, &mut auditor, &mut report, progress);
         reader.next_height()
     };
     report.header_hash = auditor.last.as_ref().map(|(hash, _)| *hash);
     if report.ok {
-        check_end(dir, disk, next_height, &auditor, &mut report);
+        check_end((dir, live_end.is_some()), disk, next_height.min(end), &auditor, &mut report);
     }
     Ok(report)
 }
 
 impl Report {
+    fn fail_to_open(&mut self, log: &str, error: &OpenError) {
+        // A blank frame before a written one: the copy read the file while it was appended to.
+        self.is_incomplete = error.to_string().contains("a later frame was begun");
+        self.fail(None, finding_for(log, error.to_string()));
+    }
+
+    /// Fails unless `dir` has the logs that a cluster member keeps beside its Raft log.
+    fn has_member_logs(&mut self, dir: &Path, disk: &dyn Disk) -> bool {
+        let logs = [data::certificates_path(dir), data::genesis_log_path(dir)];
+        let is_missing = |log: &&std::path::PathBuf| disk.list(log).is_ok_and(|it| it.is_empty());
+        let Some(missing) = logs.iter().find(is_missing) else { return true };
+        let problem = "is missing, but a cluster member's log cannot be verified without it";
+        self.fail(None, finding_for(missing.display().to_string(), problem));
+        self.is_incomplete = true;
+        false
+    }
+
     pub(crate) fn fail(&mut self, height: Option<u64>, finding: Finding) {
         self.ok = false;
         self.first_error = Some(Finding { height, ..finding });
@@ -252,11 +293,12 @@ fn check_signatures_parallel(
 
 fn check_blocks(
     reader: &LogReader,
+    end: u64,
     auditor: &mut Auditor,
     report: &mut Report,
     progress: &mut dyn FnMut(Progress),
 ) {
-    let total = reader.next_height();
+    let total = reader.next_height().min(end);
     if total == 0 {
         report.fail(None, finding_for("block log", "holds no block, not even the genesis"));
     }
@@ -309,7 +351,7 @@ pub(crate) fn check_all<T: Send>(
 
 /// Checks the token supplies, and that the log has not lost its tail.
 fn check_end(
-    dir: &Path,
+    (dir, is_running): (&Path, bool),
     disk: Arc<dyn Disk>,
     next_height: u64,
     auditor: &Auditor,
@@ -323,9 +365,11 @@ fn check_end(
     let store = CheckpointStore::open(disk, &checkpoints, report.chain.0.0);
     // Unreadable checkpoints prove nothing either way.
     if let Ok(store) = store
+        && !is_running
         && let Err(lost) = check_nothing_lost(next_height, &store, None)
     {
         report.fail(Some(next_height), finding_for("block log", lost.to_string()));
+        report.is_incomplete = true;
     }
 }
 

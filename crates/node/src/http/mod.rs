@@ -101,6 +101,7 @@ pub(crate) struct Api {
     web: WebApp,
     /// The data directory.
     data: std::path::PathBuf,
+    backup: Option<crate::backup_status::BackupStatus>,
 }
 
 impl Api {
@@ -129,6 +130,7 @@ impl Api {
             phones: passkey::Phones::new(config.sponsor.clone()),
             web: config.web.clone(),
             data: config.data.clone(),
+            backup: config.backup.clone(),
             gate,
         })
     }
@@ -376,7 +378,9 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
         }),
     };
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    ([(header::CONTENT_TYPE, kind)], api.metrics.render(&gauges, &api.limiter)).into_response()
+    let backup = api.backup.as_ref().map(|backup| backup.render()).unwrap_or_default();
+    let text = backup + &api.metrics.render(&gauges, &api.limiter);
+    ([(header::CONTENT_TYPE, kind)], text).into_response()
 }
 
 /// A JSON response or an API error.

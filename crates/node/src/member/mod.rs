@@ -10,7 +10,7 @@
 //! let config = Config { listen: "127.0.0.1:8480".parse()?, ..Config::new(dir) };
 //! let mut supervisor = member::Supervisor::open(config, member::read(dir)?)?;
 //! let node = supervisor.start()?;
-//! let node = supervisor.supervise(node, shutdown_requested)?;
+//! let node = supervisor.supervise(node, |_restarted| {}, shutdown_requested)?;
 //! node.prepare_stop()?;
 //! node.stop()?;
 //! # Ok(())

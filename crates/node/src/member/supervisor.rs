@@ -99,16 +99,21 @@ impl Supervisor {
     }
 
     /// Keeps the node running until `should_stop` returns `true`, then returns it still running.
+    /// `on_restart` receives each node that replaces it after a rollback.
     ///
     /// # Errors
     /// See [`Self::recover`].
     pub fn supervise(
         &mut self,
         mut node: RunningNode,
+        mut on_restart: impl FnMut(&RunningNode),
         mut should_stop: impl FnMut() -> bool,
     ) -> Result<RunningNode, MemberError> {
         while !should_stop() {
-            node = self.recover(node)?;
+            if node.stop_reason().is_some() {
+                node = self.recover(node)?;
+                on_restart(&node);
+            }
             std::thread::sleep(POLL_INTERVAL);
         }
         Ok(node)

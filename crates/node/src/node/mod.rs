@@ -83,6 +83,15 @@ pub enum StartError {
     /// The member has seen two certificates for one height, which are in this file.
     #[error("this node has seen the history fork; the two certificates are in {0}")]
     Forked(PathBuf),
+    /// The standalone node's directory is a copy, and no operator has confirmed it.
+    #[error(
+        "this directory is a copy, or has been restored from a backup. It ends with block \
+        {height}: if the original went further or still runs, it would sign a second history"
+    )]
+    UnconfirmedCopy {
+        /// The newest block.
+        height: u64,
+    },
     /// Raft could not start.
     #[error(transparent)]
     Raft(ConsensusError),
@@ -133,8 +142,10 @@ pub fn start_with(
 ) -> Result<RunningNode, StartError> {
     let listener = bind(&config)?;
     let (opened, log, voter) = recovery::open(&config, disk)?;
+    if watermark::is_unconfirmed_copy(&config.data) {
+        return Err(StartError::UnconfirmedCopy { height: opened.tip.height });
+    }
     let gate = open_gate(&config, &listener)?;
-    watermark::warn_if_copied(&config.data, opened.tip.height);
     let certify_mode = CertifyMode::SingleNode { voter, measurement: measurement() };
     let (to_writer, sealed) = bounded(STAGE_QUEUE);
     let next = Box::new(move |batch| to_writer.send(batch).is_ok());

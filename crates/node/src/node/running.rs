@@ -166,6 +166,10 @@ impl RunningNode {
         self.cluster.as_ref()
     }
 
+    pub(crate) fn watch_tip(&self) -> tokio::sync::watch::Receiver<crate::persist::store::Tip> {
+        self.reader.store.watch_tip()
+    }
+
     pub(crate) fn genesis(&self) -> &Genesis {
         &self.reader.genesis
     }

@@ -11,6 +11,7 @@ pub(crate) mod index_keys;
 pub(crate) mod indexer;
 pub(crate) mod operator;
 pub(crate) mod pacing;
+pub(crate) mod read_only;
 pub(crate) mod recovery;
 pub(crate) mod snapshot;
 pub(crate) mod spill;

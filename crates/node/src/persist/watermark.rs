@@ -13,7 +13,7 @@
 //! - The stamp that the record names is durable before the record, so a crash is not a copy.
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_replica::recovery::Watermark;
+use kanjo_replica::recovery::{Loss, Watermark};
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_store::slots::SlotFile;
 use kanjo_types::codec;
@@ -87,22 +87,34 @@ impl WatermarkFile {
     }
 }
 
-/// Warns if a standalone node starts from a copy. It has nobody to ask whether the copy is current,
-/// and restoring a backup is legitimate, so it starts anyway.
-pub(crate) fn warn_if_copied(data: &Path, height: u64) {
-    let checked = WatermarkFile::open(data).and_then(|mut file| {
-        if file.is_copy {
-            tracing::warn!(
-                "this directory is a copy, or has been restored from a backup. It continues after \
-                block {height}: if the original went further, those payments are lost and this \
-                node now signs a second history. Never run both"
-            );
+/// Returns whether a standalone node must not start because its directory is a copy: it has nobody
+/// to ask whether the copy is current. Otherwise stamps the directory as the original.
+pub(crate) fn is_unconfirmed_copy(data: &Path) -> bool {
+    let mut file = match WatermarkFile::open(data) {
+        Ok(file) => file,
+        Err(error) => {
+            tracing::warn!(%error, "cannot tell whether this directory is a copy");
+            return false;
         }
-        file.write(&Watermark::default())
-    });
-    if let Err(error) = checked {
-        tracing::warn!(%error, "cannot tell whether this directory is a copy");
+    };
+    if file.is_copy || file.stored.as_ref().is_some_and(|stored| stored.loss.is_some()) {
+        return true;
     }
+    if let Err(error) = file.write(&Watermark::default()) {
+        tracing::warn!(%error, "cannot stamp this directory as the original");
+    }
+    false
+}
+
+/// Marks a directory as restored, which keeps its node from signing.
+pub(crate) fn mark_restored(data: &Path) -> io::Result<()> {
+    let watermark = Watermark { loss: Some(Loss::Copied), ..Watermark::default() };
+    WatermarkFile::open(data)?.write(&watermark)
+}
+
+/// Makes a standalone node's directory the original.
+pub(crate) fn mark_original(data: &Path) -> io::Result<()> {
+    WatermarkFile::open(data)?.write(&Watermark::default())
 }
 
 #[cfg(test)]

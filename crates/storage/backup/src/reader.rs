@@ -64,7 +64,7 @@ impl NodeFiles<'_> {
         self.entries.iter().map(move |entry| {
             let chunks = entry.chunks.iter().map(move |chunk| {
                 let name = chunk_name(&self.cipher.id(), chunk);
-                Ok(Zeroizing::new(self.cipher.open(&name, &self.store.get(&name)?)?))
+                self.cipher.open::<Vec<u8>>(&name, &self.store.get(&name)?).map(Zeroizing::new)
             });
             (Path::new(&entry.path), Box::new(chunks) as Chunks<'_>)
         })

@@ -67,7 +67,8 @@ impl Store {
             Target::S3 { bucket, prefix } => (Box::new(s3::bucket(bucket)?), prefix.clone()),
             Target::Directory(dir) => {
                 if creates {
-                    let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+                    let created =
+                        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
                     created.map_err(BackupError::io(dir))?;
                 } else if !dir.is_dir() {
                     return Err(BackupError::NoBackup(target.to_string()));
@@ -89,7 +90,8 @@ impl Store {
         operation: impl Future<Output = object_store::Result<T>>,
     ) -> object_store::Result<T> {
         let timed = self.runtime.block_on(async { tokio::time::timeout(TIMEOUT, operation).await });
-        timed.map_err(|late| object_store::Error::Generic { store: "backup", source: late.into() })?
+        timed
+            .map_err(|late| object_store::Error::Generic { store: "backup", source: late.into() })?
     }
 
     /// Reads an object that must exist.

@@ -69,7 +69,8 @@ impl Writer {
             Err(BackupError::Damaged { damage: crate::Damage::Missing, .. })
                 if store.numbers(BLOCKS, 0)?.is_empty() || store.get(LEDGER).is_ok() =>
             {
-                store.create(LEDGER, &Cipher::new(&key.shared, Hash::ZERO).seal(LEDGER, ledger)?)?;
+                store
+                    .create(LEDGER, &Cipher::new(&key.shared, Hash::ZERO).seal(LEDGER, ledger)?)?;
                 store.get(LEDGER)?
             }
             found => found?,
@@ -235,7 +236,8 @@ impl Writer {
         }
         let (mut rest, mut chunks) = (file.take(about.size()), Vec::new());
         while rest.limit() > 0 {
-            let size = if rest.limit() < CHUNK_BYTES as u64 { TAIL_CHUNK_BYTES } else { CHUNK_BYTES };
+            let size =
+                if rest.limit() < CHUNK_BYTES as u64 { TAIL_CHUNK_BYTES } else { CHUNK_BYTES };
             let mut content = Zeroizing::new(Vec::with_capacity(size));
             let read = rest.by_ref().take(size as u64).read_to_end(&mut content);
             if read.map_err(BackupError::io(&path))? == 0 {

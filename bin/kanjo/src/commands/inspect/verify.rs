@@ -1,5 +1,6 @@
-//! `kanjo verify`: re-executes and verifies a whole ledger from its genesis, offline.
+//! `kanjo verify`: re-executes and verifies a whole ledger from its genesis.
 
+use crate::commands::operate::backup::{self, read_key};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::format;
@@ -7,41 +8,65 @@ use crate::output::text::{bold, dim, green, grouped, red};
 use crate::say;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use kanjo_node::audit::{self, AuditError, Finding, Report};
+use kanjo_backup::{Backup, Target};
+use kanjo_node::audit::{self, AuditError, Finding, Progress, Report};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Instant;
 
 /// Options of `kanjo verify`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  kanjo verify --data ./kanjo-dev\n\n\
+#[command(after_help = "Example:\n  kanjo verify --data ./kanjo-dev\n  \
+    kanjo verify --backup s3://backups/bank --key restore.key\n\n\
     Recomputes every hash, link, signature, execution result, tree and token supply from the\n\
-    genesis, and reports the first invalid record. As at node start-up, a torn write at the end\n\
-    of the log is truncated; nothing else is modified. Exits with 0 if the ledger is valid, and\n\
-    with 1 if it is not.")]
+    genesis, and reports the first invalid record. Nothing is modified, and the node may be\n\
+    running. Exits with 0 if the ledger is valid and complete, and with 1 if it is not.")]
 pub struct VerifyArgs {
     /// Data directory of the node.
-    #[arg(long, value_name = "DIR")]
-    data: PathBuf,
+    #[arg(long, value_name = "DIR", required_unless_present = "backup")]
+    data: Option<PathBuf>,
+    /// Verify this backup instead: a directory or s3://BUCKET/PREFIX.
+    #[arg(long, value_name = "TARGET", conflicts_with = "data", requires = "key")]
+    backup: Option<Target>,
+    /// The backup key or, to check the nodes' files as well, the restore key.
+    #[arg(long, value_name = "FILE", requires = "backup")]
+    key: Option<PathBuf>,
+    /// Directory with space for a temporary copy of the backup's blocks [default: $TMPDIR].
+    #[arg(long, value_name = "DIR", requires = "backup")]
+    scratch: Option<PathBuf>,
+}
+
+fn audit(args: &VerifyArgs, progress: &mut dyn FnMut(Progress)) -> CliResult<Report> {
+    if let Some((target, key)) = args.backup.as_ref().zip(args.key.as_ref()) {
+        let key = read_key(key)?;
+        let backup = Backup::open(target, &key.backup_key(), None)?;
+        let parent = args.scratch.clone().unwrap_or_else(std::env::temp_dir);
+        let scratch = tempfile::tempdir_in(&parent).map_err(|it| CliError::file(&parent, it))?;
+        kanjo_auth::files::private_dir(scratch.path())?;
+        crate::interrupt::remove_on_interrupt(scratch.path().to_owned());
+        return Ok(kanjo_node::backup::verify(&backup, &key, scratch.path(), progress)?);
+    }
+    audit::verify(backup::required(args.data.as_ref(), "--data")?, progress).map_err(|error| {
+        let hint = match error {
+            AuditError::Data(_) => "pass a node's data directory: kanjo verify --data DIR",
+            AuditError::Log(_) => "check that the directory is complete and readable",
+        };
+        CliError::new("verify", error).hint(hint)
+    })
 }
 
 /// Runs `kanjo verify`.
 pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
     let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
     let start = Instant::now();
-    let report = audit::verify(&args.data, &mut |progress| {
+    let report = audit(args, &mut |progress| {
         bar.set_length(progress.blocks_total);
         bar.set_position(progress.blocks_done);
         let transactions = grouped(progress.transactions);
         bar.set_message(format!("{}, {transactions} transactions", progress.phase));
     });
     bar.finish_and_clear();
-    let report = report.map_err(|error| match error {
-        AuditError::Data(error) => CliError::new("verify", error)
-            .hint("pass a node's data directory: kanjo verify --data DIR"),
-        AuditError::Log(error) => CliError::new("verify", error)
-            .hint("stop the node that is using this directory, then verify again"),
-    })?;
+    let report = report?;
     if ctx.json {
         crate::context::print_json(&report_json(&report));
     }
@@ -67,12 +92,16 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
             }
             Ok(())
         }
-        finding => {
+        _ => {
             if !ctx.json {
-                say!("{} {}", red("✗"), bold("Verification failed."));
+                let title = match report.is_incomplete {
+                    true => "Incomplete: data is missing, but no checked block is wrong.",
+                    false => "Verification failed.",
+                };
+                say!("{} {}", red("✗"), bold(title));
                 say!("  checked  {counts}");
             }
-            Err(verification_error(finding.as_ref(), ctx.json))
+            Err(verification_error(&report, ctx.json))
         }
     }
 }
@@ -96,13 +125,20 @@ fn show_scope(report: &Report) {
 
 /// Returns the error for a failed verification. With `silent` (JSON output) the report has already
 /// been printed, so the error only sets the exit code.
-fn verification_error(finding: Option<&Finding>, silent: bool) -> CliError {
-    let text = finding.map_or_else(|| "verification failed".to_owned(), location);
-    let fail = CliError::new(
-        if silent { crate::error::ALREADY_REPORTED } else { "verification_failed" },
-        text,
-    );
-    fail.hint("do not run a node on this data; restore a backup and verify that")
+pub(crate) fn verification_error(report: &Report, silent: bool) -> CliError {
+    let text = report.first_error.as_ref().map_or_else(|| "verification failed".into(), location);
+    let (code, hint) = match report.is_incomplete {
+        true => (
+            "incomplete",
+            "do not run a node on this data. A plain copy of a running node can lack data: verify \
+            the node's own directory, and copy it with 'kanjo backup'",
+        ),
+        false => (
+            "verification_failed",
+            "do not run a node on this data; restore a backup and verify that",
+        ),
+    };
+    CliError::new(if silent { crate::error::ALREADY_REPORTED } else { code }, text).hint(hint)
 }
 
 fn location(finding: &Finding) -> String {
@@ -127,6 +163,7 @@ fn report_json(report: &Report) -> Value {
         "blocks": report.blocks,
         "transactions": report.transactions,
         "ok": report.ok,
+        "incomplete": report.is_incomplete,
         "first_error": first_error,
         "chain": report.chain,
         "header_hash": report.header_hash,
@@ -134,7 +171,8 @@ fn report_json(report: &Report) -> Value {
     })
 }
 
-fn bar() -> ProgressBar {
+/// Returns a progress bar that counts blocks.
+pub(crate) fn bar() -> ProgressBar {
     let style = ProgressStyle::with_template("  {bar:32} {pos}/{len} blocks  {msg}")
         .unwrap_or_else(|_| ProgressStyle::default_bar());
     ProgressBar::new(0).with_style(style.progress_chars("█▉▊▋▌▍▎▏ "))

@@ -2,6 +2,7 @@
 
 pub(crate) mod api_key;
 pub(crate) mod archive;
+pub(crate) mod backup;
 pub(crate) mod clock;
 pub(crate) mod cluster;
 mod crypto;

@@ -1,6 +1,7 @@
 //! `kanjo node`: runs a node until shutdown is requested.
 
 use super::archive::RetentionArgs;
+use super::backup::ContinuousArgs;
 use super::clock::{self, ConfirmClockArgs};
 use super::crypto::CryptoArgs;
 use super::node_member::{self, JoinArgs, LeaveArgs, MemberArgs};
@@ -52,6 +53,8 @@ pub struct NodeArgs {
     sql: ServeArgs,
     #[command(flatten)]
     keep: RetentionArgs,
+    #[command(flatten)]
+    pub(super) backup: ContinuousArgs,
     #[command(flatten)]
     crypto: CryptoArgs,
     #[command(flatten)]
@@ -174,12 +177,15 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
     let mut sql = args.sql.listen(ctx, data)?;
     let mut config = args.config(ctx, data)?;
     config.sql_planner = sql.planner();
+    let backup = args.backup.start(&mut config)?;
     let node = start(config, &mut sql)?;
+    backup.iter().for_each(|backup| backup.follow(&node));
     // Install the signal handlers before announcing readiness, so that an immediate signal still
     // causes a clean shutdown.
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     announce(ctx, &node, data, &sql);
     run_until_shutdown(node, sql, &shutdown)?;
+    backup.into_iter().for_each(kanjo_node::backup::ContinuousBackup::finish);
     if !ctx.json {
         say!("Stopped. Everything acknowledged is on disk.");
     }
@@ -266,6 +272,10 @@ pub fn start(config: Config, sql: &mut Sql) -> CliResult<RunningNode> {
     let node = kanjo_node::start(config).map_err(|error| {
         let next = match error {
             StartError::Access(error) => return error.into(),
+            StartError::UnconfirmedCopy { .. } => format!(
+                "stop the original for good, then: kanjo restore confirm --data {data} \
+                --original-height HEIGHT"
+            ),
             StartError::Listen { .. } => "choose another address: --listen 127.0.0.1:0".to_owned(),
             StartError::Open(OpenLedgerError::Log(OpenError::Locked { .. })) => {
                 format!("stop the node that uses {data}, or choose another directory with --data")

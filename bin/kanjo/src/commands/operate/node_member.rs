@@ -117,6 +117,7 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     }
     let mut config = args.config(ctx, data)?;
     config.sql_planner = sql.planner();
+    let backup = args.backup.start(&mut config)?;
     let settings = &args.member;
     if let Some(socket) = &settings.sentinel_socket {
         file.sentinel.socket =
@@ -137,7 +138,9 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     let node = with_sql(supervisor.start()?, &mut sql)?;
     announce(ctx, &node, data, &sql);
     let mut sentinel_exit = None;
-    let node = supervisor.supervise(node, || {
+    let follow = |node: &RunningNode| backup.iter().for_each(|backup| backup.follow(node));
+    follow(&node);
+    let node = supervisor.supervise(node, follow, || {
         sentinel_exit = sentinel.as_mut().and_then(Process::exit_status);
         shutdown.is_requested() || sentinel_exit.is_some()
     })?;
@@ -148,6 +151,7 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     }
     node.stop().map_err(|error| CliError::new("stop", error))?;
     kanjo_node::wait_for_cleanup();
+    backup.into_iter().for_each(kanjo_node::backup::ContinuousBackup::finish);
     if let Some(status) = sentinel_exit.filter(|_| !shutdown.is_requested()) {
         return Err(CliError::new("sentinel", format!("the sentinel ended with {status}"))
             .hint("no acknowledged data was lost; see its log above, then restart the node"));

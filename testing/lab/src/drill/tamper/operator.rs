@@ -100,6 +100,8 @@ fn strip_dir(dir: &Path, text: &str) -> String {
 
 /// Starts a node on `dir`, runs `queries` and stops it cleanly.
 pub fn run_node(dir: &Path, queries: &[Query]) -> CliResult<NodeRun> {
+    // The drill's directories are copies, which a node would refuse before it sees any tampering.
+    let _ = std::fs::remove_dir_all(dir.join("watermark"));
     let log = dir.with_extension("log");
     // Only this run's messages count.
     File::create(&log).map_err(|error| CliError::file(&log, error))?;

@@ -1,0 +1,354 @@
+//! `kanjo backup` and `kanjo restore`, and the backup options of `kanjo node`.
+
+use crate::commands::inspect::verify::{bar, verification_error};
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use crate::output::format;
+use crate::output::text::{dim, green, grouped, note, parse_duration, parse_time, utc};
+use crate::say;
+use clap::{ArgGroup, Args, Subcommand};
+use indicatif::ProgressBar;
+use kanjo_auth::files::{private_dir, read_private, write_private};
+use kanjo_backup::{Backup, BackupError, Key, RestoreKey, Target, Tip};
+use kanjo_node::Config;
+use kanjo_node::backup::{
+    self, ContinuousBackup, Destination, Error, RestoreOptions, RestorePoint, RestoreReport,
+};
+use kanjo_types::ChainId;
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const INTERVAL_DEFAULT: Duration = Duration::from_secs(60);
+const NO_VOTE_KEY: &str = "the vote key is not in the backup, because its sentinel is separate \
+    from the node or uses a TPM or an attestor elsewhere";
+
+/// Options of `kanjo backup`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+#[command(after_help = "Example:\n  kanjo backup keygen ./keys\n  \
+    kanjo backup --data ./bank --to s3://backups/bank --key ./keys/backup.key\n\n\
+    Stores the new blocks and the node's keys, credentials and audit logs. The node may be\n\
+    running. In a cluster, back up every member to the same target. To back up continuously:\n\
+    kanjo node --backup-to TARGET --backup-key FILE. S3 is configured by AWS_ACCESS_KEY_ID,\n\
+    AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT.")]
+pub struct BackupArgs {
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
+    /// Data directory of the node.
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// A directory or s3://BUCKET/PREFIX.
+    #[arg(long, value_name = "TARGET")]
+    to: Option<Target>,
+    /// The backup key.
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+}
+
+#[derive(Debug, Subcommand)]
+enum BackupCommand {
+    /// Generate the backup key, for the nodes, and the restore key, to keep offline.
+    #[command(after_help = "Example:\n  kanjo backup keygen ./keys")]
+    Keygen {
+        /// Directory for backup.key and restore.key.
+        dir: PathBuf,
+    },
+    /// Show a backup's ledger, newest block and nodes.
+    #[command(after_help = "Example:\n  kanjo backup show --from ./backup --key backup.key")]
+    Show {
+        /// A directory or s3://BUCKET/PREFIX.
+        #[arg(long, value_name = "TARGET")]
+        from: Target,
+        /// The backup key or the restore key.
+        #[arg(long, value_name = "FILE")]
+        key: PathBuf,
+    },
+}
+
+/// Options of `kanjo restore`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+#[command(after_help = "Example:\n  \
+    kanjo restore --from ./backup --key restore.key --data ./bank --height 1200\n  \
+    kanjo restore --from s3://backups/bank --key restore.key --site ./site\n\n\
+    The directory appears only once it is complete and audited. A restored node signs nothing by\n\
+    itself: a standalone node needs 'kanjo restore confirm', and a member recovers from intact\n\
+    members or by 'kanjo cluster recover'.")]
+pub struct RestoreArgs {
+    #[command(subcommand)]
+    command: Option<RestoreCommand>,
+    /// A directory or s3://BUCKET/PREFIX.
+    #[arg(long, value_name = "TARGET")]
+    from: Option<Target>,
+    /// The restore key.
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// New data directory for one node.
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Name or id of the member to restore, if the backup has several.
+    #[arg(long, value_name = "NAME", requires = "data")]
+    member: Option<String>,
+    /// Restore every member instead, into DIR/NAME.
+    #[arg(long, value_name = "DIR", conflicts_with = "data")]
+    site: Option<PathBuf>,
+    /// Stop at this block.
+    #[arg(long, value_name = "N")]
+    height: Option<u64>,
+    /// Stop at the last block that is not after this time, such as 2026-03-31T15:00:00Z.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "height")]
+    time: Option<u64>,
+    /// Refuse a backup of any other ledger.
+    #[arg(long, value_name = "CHAIN_ID")]
+    expect_chain: Option<ChainId>,
+    /// Do not re-execute the blocks. Every object is still authenticated.
+    #[arg(long)]
+    skip_audit: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum RestoreCommand {
+    /// Let a restored or copied standalone node sign again. Stop the original for good first.
+    #[command(
+        after_help = "Example:\n  kanjo restore confirm --data ./bank --original-height 1200"
+    )]
+    #[command(group(ArgGroup::new("evidence").required(true)))]
+    Confirm {
+        /// Data directory of the node.
+        #[arg(long, value_name = "DIR")]
+        data: PathBuf,
+        /// The newest block that the original acknowledged, from a source other than the backup.
+        #[arg(long, value_name = "N", group = "evidence")]
+        original_height: Option<u64>,
+        /// Accept that acknowledged payments may be lost and that the history may fork.
+        #[arg(long, group = "evidence")]
+        accept_data_loss: bool,
+    },
+}
+
+/// Continuous backup options of a running node.
+#[derive(Debug, Args)]
+pub struct ContinuousArgs {
+    /// Back up continuously to a directory or s3://BUCKET/PREFIX. Give all members the same.
+    #[arg(long, value_name = "TARGET", requires = "backup_key")]
+    backup_to: Option<Target>,
+    /// The backup key from 'kanjo backup keygen'.
+    #[arg(long, value_name = "FILE", requires = "backup_to")]
+    backup_key: Option<PathBuf>,
+    /// Time between two backups (default: 1m).
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "backup_to")]
+    backup_interval: Option<Duration>,
+}
+
+impl ContinuousArgs {
+    /// Starts the continuous backup, if one is configured, and adds its metrics to `config`.
+    pub fn start(&self, config: &mut Config) -> CliResult<Option<ContinuousBackup>> {
+        let Some((to, key)) = self.backup_to.clone().zip(self.backup_key.as_ref()) else {
+            return Ok(None);
+        };
+        let Key::Backup(key) = read_key(key)? else {
+            return Err(CliError::usage("--backup-key is the restore key, which no node may hold")
+                .hint("pass backup.key, and keep restore.key offline"));
+        };
+        let interval = self.backup_interval.unwrap_or(INTERVAL_DEFAULT);
+        if interval < Duration::from_secs(1) {
+            return Err(CliError::usage("--backup-interval must be at least 1s"));
+        }
+        let backup = ContinuousBackup::start(&config.data, to, key, interval)?;
+        config.backup = Some(backup.status());
+        Ok(Some(backup))
+    }
+}
+
+impl From<BackupError> for CliError {
+    fn from(error: BackupError) -> Self {
+        let code = match error {
+            BackupError::WrongKey | BackupError::InvalidKey => "wrong_key",
+            BackupError::WrongLedger { .. } => "wrong_chain",
+            BackupError::Damaged { .. } | BackupError::MissingBlocks(_) => "backup_damaged",
+            BackupError::Diverged(_) => "diverged",
+            _ => "backup",
+        };
+        Self::new(code, error)
+    }
+}
+
+impl From<Error> for CliError {
+    fn from(error: Error) -> Self {
+        match &error {
+            Error::Invalid(report) => verification_error(report, false)
+                .hint("restore to a --height below that block, or use another backup"),
+            Error::AfterEnd(tip) => Self::new("after_end", &error)
+                .hint(format!("it is from {}; omit --height and --time", utc(tip.time_ms))),
+            Error::ChooseNode(_) => Self::usage(error).hint("pass --data DIR --member NAME"),
+            Error::Behind(_) => Self::new("diverged", error),
+            Error::LacksBlocks { .. } => Self::new("lacks_blocks", error)
+                .hint("restore a newer backup; if there is none, pass --accept-data-loss instead"),
+            _ => match error {
+                Error::Repository(error) => error.into(),
+                error => Self::new("backup", error),
+            },
+        }
+    }
+}
+
+/// Returns the value of an option that only a subcommand makes unnecessary.
+pub(crate) fn required<'a, T>(value: Option<&'a T>, option: &str) -> CliResult<&'a T> {
+    value.ok_or_else(|| CliError::usage(format!("{option} is required; see --help")))
+}
+
+/// Reads a backup key or a restore key.
+pub(crate) fn read_key(path: &Path) -> CliResult<Key> {
+    let bytes = read_private(path)?;
+    let key = std::str::from_utf8(&bytes).unwrap_or_default().parse::<Key>();
+    key.map_err(|error| CliError::file(path, error))
+}
+
+fn tip_json(tip: Option<Tip>) -> Value {
+    let Some(Tip { height, header_hash, time_ms }) = tip else { return Value::Null };
+    json!({ "height": height, "header_hash": header_hash, "time_ms": time_ms })
+}
+
+fn show_tip(chain: ChainId, tip: Option<Tip>) {
+    say!("  chain   {chain}");
+    if let Some(tip) = tip {
+        say!("  height  {}", grouped(tip.height));
+        say!("  header  {}", tip.header_hash);
+        say!("  time    {}", utc(tip.time_ms));
+    }
+}
+
+/// Runs `kanjo backup`.
+pub fn backup(ctx: &Context, args: &BackupArgs) -> CliResult {
+    match &args.command {
+        Some(BackupCommand::Keygen { dir }) => return keygen(ctx, dir),
+        Some(BackupCommand::Show { from, key }) => return show(ctx, from, key),
+        None => {}
+    }
+    let (data, to) = (required(args.data.as_ref(), "--data")?, required(args.to.as_ref(), "--to")?);
+    let key = read_key(required(args.key.as_ref(), "--key")?)?.backup_key();
+    let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
+    let report = backup::create(data, to, &key, &mut |done, total| {
+        bar.set_length(total);
+        bar.set_position(done);
+    });
+    bar.finish_and_clear();
+    let report = report?;
+    if !report.has_vote_key {
+        note(&format!("warning: {NO_VOTE_KEY}"));
+    }
+    let json = json!({
+        "chain": report.chain, "node": report.node, "tip": tip_json(report.tip),
+        "bytes_written": report.bytes_written, "vote_key": report.has_vote_key,
+    });
+    ctx.output(&json, || {
+        let bytes = format::bytes(report.bytes_written);
+        say!("{} Backed up {} to {to}: {bytes} written and read back.", green("✓"), report.node);
+        show_tip(report.chain, report.tip);
+    })
+}
+
+fn keygen(ctx: &Context, dir: &Path) -> CliResult {
+    let (backup, restore) = (dir.join("backup.key"), dir.join("restore.key"));
+    if let Some(existing) = [&backup, &restore].into_iter().find(|path| path.exists()) {
+        let message = format!("{} exists, and a key is never overwritten", existing.display());
+        return Err(CliError::new("already_exists", message).hint("choose another directory"));
+    }
+    if !dir.exists() {
+        private_dir(dir)?;
+    }
+    let key = RestoreKey::generate()?;
+    write_private(&restore, key.encode().as_bytes())?;
+    write_private(&backup, key.backup_key().encode().as_bytes())?;
+    ctx.output(&json!({ "backup_key": backup, "restore_key": restore }), || {
+        say!("Generated two keys.");
+        say!("  {}  for every node", backup.display());
+        say!("  {}  keep it offline: nothing can be restored without it", restore.display());
+    })
+}
+
+fn show(ctx: &Context, from: &Target, key: &Path) -> CliResult {
+    let backup = Backup::open(from, &read_key(key)?.backup_key(), None)?;
+    let (chain, tip) = (backup.ledger().chain, backup.tip()?);
+    let nodes = backup.nodes()?.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let list =
+        nodes.iter().map(|it| json!({ "name": it.name(), "id": it.id, "time_ms": it.time_ms() }));
+    let json = json!({ "chain": chain, "tip": tip_json(tip), "nodes": list.collect::<Vec<_>>() });
+    ctx.output(&json, || {
+        say!("Backup in {from}.");
+        show_tip(chain, tip);
+        for node in &nodes {
+            say!("  node    {} ({}), as of {}", node.name(), node.id, utc(node.time_ms()));
+        }
+    })
+}
+
+/// Runs `kanjo restore`.
+pub fn restore(ctx: &Context, args: &RestoreArgs) -> CliResult {
+    if let Some(RestoreCommand::Confirm { data, original_height, accept_data_loss }) = &args.command
+    {
+        let height = backup::confirm(data, original_height.filter(|_| !accept_data_loss))?;
+        return ctx.output(&json!({ "height": height }), || {
+            say!("Confirmed. The node continues after block {}.", grouped(height));
+        });
+    }
+    let destination = match &args.site {
+        Some(site) => Destination::Site(site),
+        None => {
+            let data = required(args.data.as_ref(), "--data or --site")?;
+            Destination::Node(args.member.as_deref(), data)
+        }
+    };
+    let from = required(args.from.as_ref(), "--from")?;
+    let Key::Restore(key) = read_key(required(args.key.as_ref(), "--key")?)? else {
+        return Err(CliError::new("wrong_key", "the backup key cannot decrypt the nodes' files")
+            .hint("pass the restore key"));
+    };
+    let point = args.height.map(RestorePoint::Height).or(args.time.map(RestorePoint::Time));
+    let point = point.unwrap_or(RestorePoint::Latest);
+    let backup = Backup::open(from, &key.backup_key(), args.expect_chain)?;
+    let options = RestoreOptions { destination, point, audits: !args.skip_audit };
+    let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
+    let report = backup::restore(&backup, &key, &options, &mut |progress| {
+        bar.set_length(progress.blocks_total);
+        bar.set_position(progress.blocks_done);
+        bar.set_message(progress.phase);
+    });
+    bar.finish_and_clear();
+    show_restored(ctx, backup.ledger().chain, &report?)
+}
+
+fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliResult {
+    let mut nodes = Vec::new();
+    for node in &report.nodes {
+        if !node.has_vote_key {
+            note(&format!("warning: {}: {NO_VOTE_KEY}", node.name));
+        }
+        nodes.push(json!({ "name": node.name, "data": node.dir, "vote_key": node.has_vote_key }));
+    }
+    ctx.output(
+        &json!({ "chain": chain, "tip": tip_json(Some(report.tip)), "nodes": nodes }),
+        || {
+            for node in &report.nodes {
+                say!("{} Restored {} in {}.", green("✓"), node.name, node.dir.display());
+            }
+            show_tip(chain, Some(report.tip));
+            let Some(first) = report.nodes.first() else { return };
+            let (program, dir) = (ctx.program(), first.dir.display());
+            if report.is_cluster {
+                say!(
+                    "{}",
+                    dim("Stop the originals for good, and start the members. If none is intact:")
+                );
+                say!("  {program} cluster recover --data {dir} --accept-data-loss");
+            } else {
+                say!(
+                    "{}",
+                    dim("Stop the original for good, and give the last height that it reached:")
+                );
+                say!("  {program} restore confirm --data {dir} --original-height HEIGHT");
+            }
+        },
+    )
+}

@@ -1,0 +1,279 @@
+//! Backup, restore and the audit of live directories, on real processes.
+
+use kanjo::launch::{Component, Member};
+use kanjo_harness::{Harness, RunningProcess, binaries, wait};
+use kanjo_testing::free_port;
+use serde_json::Value;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+const REGISTER: &str = "user create alice --key alice --with-wallet --sponsor operator";
+
+/// A working directory with backup keys in `keys/`.
+struct Site {
+    dir: tempfile::TempDir,
+    harness: Harness,
+    env: Vec<(&'static str, String)>,
+}
+
+impl Site {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let site = Self { harness: Harness::new(dir.path()), dir, env: Vec::new() };
+        site.ok("backup keygen keys");
+        site.ok("key new alice --no-passphrase");
+        site
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = self.harness.command(&line.split(' ').collect::<Vec<_>>());
+        command.current_dir(&self.dir).envs(self.env.iter().cloned());
+        command.envs(self.harness.apis.first().map(|api| ("KANJO_NODE", api)));
+        command
+    }
+
+    fn run(&self, line: &str, succeeds: bool) -> Value {
+        let output = self.command(line).stdin(Stdio::null()).output().unwrap();
+        assert_eq!(output.status.success(), succeeds, "{line}: {output:?}");
+        serde_json::from_slice(&output.stdout).unwrap()
+    }
+
+    fn ok(&self, line: &str) -> Value {
+        self.run(line, true)
+    }
+
+    fn fails(&self, line: &str, reason: &str) {
+        let output = self.run(line, false).to_string();
+        assert!(output.contains(reason), "{line}: {output}");
+    }
+
+    fn shell(&self, script: &str) {
+        let status = Command::new("sh").args(["-ec", script]).current_dir(&self.dir).status();
+        assert!(status.unwrap().success(), "{script}");
+    }
+
+    fn start(&mut self, options: &str) -> RunningProcess {
+        let node = RunningProcess::start(self.command(&node_line(options)));
+        self.harness.apis = vec![node.announcement["api"].as_str().unwrap().to_owned()];
+        node
+    }
+
+    fn height(&self) -> u64 {
+        self.ok("status")["height"].as_u64().unwrap()
+    }
+
+    fn wait_backed_up(&self, target: &str, height: u64, nodes: usize) {
+        wait("the backup is current", || {
+            let show = format!("backup show --from {target} --key keys/backup.key");
+            let output = self.command(&show).output().unwrap();
+            let shown: Value = serde_json::from_slice(&output.stdout).unwrap();
+            shown["tip"]["height"].as_u64() >= Some(height)
+                && shown["nodes"].as_array().unwrap().len() == nodes
+        });
+    }
+}
+
+fn node_line(options: &str) -> String {
+    format!("node --listen 127.0.0.1:0 --stop-with-stdin --segment-bytes 16384 {options}")
+}
+
+#[test]
+fn a_standalone_node_is_restored_whole_and_signs_only_once_confirmed() {
+    let mut site = Site::new();
+    site.ok("init bank --no-passphrase");
+    let node = site.start("--data bank --checkpoint-interval-s 1");
+    site.ok(REGISTER);
+    let (backup, is_done) = ("backup --to b --key keys/backup.key --data", AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let audits = scope.spawn(|| {
+            for _ in 0..3 {
+                site.ok("verify --data bank");
+                site.ok(&format!("{backup} bank"));
+            }
+        });
+        while !is_done.load(Ordering::Relaxed) {
+            site.harness.pay(0, "1");
+            is_done.store(audits.is_finished(), Ordering::Relaxed);
+        }
+    });
+    let (earlier, balance) =
+        (site.ok(&format!("{backup} bank"))["tip"].clone(), site.harness.balance(0));
+    site.shell("mkdir partial; cp -r bank/genesis.json bank/log partial");
+    site.harness.pay(0, "1");
+    let height = site.height();
+    let shop = site.ok("api-key create shop --data bank --scope submit,read-all,monitor");
+    site.shell("mkdir -p bank/access/audit; echo {} > bank/access/audit/000001.jsonl");
+    node.stop();
+    site.ok(&format!("{backup} bank"));
+
+    // A plain copy of a running node can have checkpoints that are newer than its log.
+    site.shell("cp -r bank/checkpoints partial");
+    site.fails("verify --data partial", r#""incomplete":true"#);
+    site.shell("cp -a bank copy");
+    site.fails(&node_line("--data copy"), "restore confirm");
+
+    let restore = "restore --from b --key keys/restore.key --data";
+    site.fails("restore --from b --key keys/backup.key --data new", "wrong_key");
+    site.fails(&format!("{restore} new --height 9999"), "after_end");
+    site.fails(&format!("{restore} bank"), "is not empty");
+    site.shell("test ! -e new; mkdir .new.kanjo-restore; touch .new.kanjo-restore/vote.key");
+    assert_eq!(site.ok(&format!("{restore} new"))["tip"]["height"], height);
+    site.shell("diff -r -x access.log bank/auth new/auth; diff -r bank/access new/access");
+    site.fails(&node_line("--data new"), "second history");
+    site.ok(&format!("restore confirm --data new --original-height {height}"));
+    let node = site.start("--data new");
+    site.fails("wallet show alice", "unauthenticated");
+    node.stop();
+
+    let time = kanjo::output::text::utc(earlier["time_ms"].as_u64().unwrap());
+    let restored = site.ok(&format!("{restore} old --skip-audit --time {time}"));
+    assert_eq!(restored["tip"], earlier);
+    site.fails(&format!("restore confirm --data old --original-height {height}"), "lacks_blocks");
+    site.fails(&format!("{backup} old"), "diverged");
+    site.ok("restore confirm --data old --accept-data-loss");
+    site.env.push(("KANJO_API_KEY", shop["key"].as_str().unwrap().to_owned()));
+    let node = site.start("--data old");
+    assert_eq!(kanjo_harness::balance(&site.ok("wallet show alice")), balance);
+    site.ok("pay operator alice 2 --token VSM");
+    site.fails(&format!("{backup} old"), "differs from the backup's");
+    node.stop();
+}
+
+#[test]
+#[ignore = "slow: cargo xtask e2e recovery"]
+fn a_whole_site_is_rebuilt_from_its_continuous_backup() {
+    let mut site = Site::new();
+    site.ok("cluster init c --no-passphrase --executor a --executor b --witness w");
+    let root = site.dir.path().to_owned();
+    let options = format!(
+        "--backup-to {0}/b --backup-key {0}/keys/backup.key --backup-interval 1s --segment-bytes 65536",
+        root.display()
+    );
+    let start = |parent: &str| {
+        ["a", "b", "w"].map(|name| {
+            let mut member = Member::open(&root.join(parent).join(name), &binaries()).unwrap();
+            member.node_args = options.split(' ').map(str::to_owned).collect();
+            member.start(Component::Sentinel).unwrap();
+            member.start(Component::Node).unwrap();
+            member.wait_ready().unwrap();
+            member
+        })
+    };
+    let wait_ready = |site: &Site| {
+        for at in 0..2 {
+            wait("it is ready", || site.harness.status(at)["not_ready"].is_null());
+        }
+    };
+    let mut members = start("c");
+    site.harness.apis = members.iter().map(|member| member.api().to_owned()).collect();
+    site.ok("cluster found --data c/a");
+    wait_ready(&site);
+    site.ok(REGISTER);
+    site.shell("mkdir early; cp -r c/a/genesis.json c/a/log early");
+    (0..3).for_each(|_| site.harness.pay(0, "1"));
+    let height = site.height();
+    site.wait_backed_up("b", height, 3);
+    site.ok("verify --data c/b");
+    for member in &mut members {
+        member.kill(Component::Node);
+        member.kill(Component::Sentinel);
+    }
+    // A member's log without its certificates, and with certificates that are ahead of it.
+    site.fails("verify --data early", "cannot be verified without it");
+    site.shell("cp -r c/a/certificates c/a/genesis-log early; rm -r c");
+    site.fails("verify --data early", r#""incomplete":true"#);
+
+    site.fails("restore --from b --key keys/restore.key --data one", "choose one node");
+    site.ok("restore --from b --key keys/restore.key --site new");
+    let mut members = start("new");
+    for at in 0..3 {
+        wait("it is held back", || site.harness.status(at)["recovery"]["state"] == "recovering");
+    }
+    site.ok("cluster recover --data new/a --accept-data-loss");
+    site.ok("cluster recover --data new/b --accept-data-loss");
+    wait_ready(&site);
+    site.harness.pay(0, "1");
+    assert_eq!(site.harness.balance(0), "4000000");
+
+    // One member is restored beside intact ones, and needs no operator.
+    wait("w votes", || site.harness.status(2)["recovery"].is_null());
+    members[1].kill(Component::Node);
+    members[1].kill(Component::Sentinel);
+    site.shell("rm -r new/b");
+    site.ok(&format!(
+        "restore --from b --key keys/restore.key --data new/b --member b --height {height}"
+    ));
+    members[1].start(Component::Sentinel).unwrap();
+    members[1].start(Component::Node).unwrap();
+    members[1].wait_ready().unwrap();
+    wait_ready(&site);
+    site.harness.pay(1, "1");
+    assert_eq!(site.harness.balance(1), "5000000");
+    site.wait_backed_up("b", site.height(), 3);
+    site.ok("verify --backup b --key keys/restore.key");
+}
+
+#[test]
+#[ignore = "slow: cargo xtask e2e recovery"]
+fn a_node_backs_up_continuously_to_a_real_s3_server() {
+    let mut site = Site::new();
+    site.shell(
+        r#"mkdir weed; echo '{"identities": [{"name": "k", "actions": ["Admin", "Read", "Write", "List"],
+            "credentials": [{"accessKey": "kanjo", "secretKey": "secret"}]}]}' > s3.json"#,
+    );
+    let installed =
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/seaweedfs/bin/weed");
+    let mut weed = Command::new(if installed.exists() { installed } else { "weed".into() });
+    weed.current_dir(&site.dir).args([
+        "server",
+        "-dir=weed",
+        "-ip=127.0.0.1",
+        "-ip.bind=127.0.0.1",
+    ]);
+    weed.args(["-s3", "-s3.config=s3.json", "-s3.port.iceberg=0", "-master.volumeSizeLimitMB=16"]);
+    let port = free_port();
+    weed.args([format!("-s3.port={port}"), format!("-s3.port.grpc={}", free_port())]);
+    for part in ["master", "volume", "filer"] {
+        weed.args(["port", "port.grpc"].map(|kind| format!("-{part}.{kind}={}", free_port())));
+    }
+    let log = site.dir.path().join("weed.log");
+    let mut weed = kanjo::launch::Process::spawn("SeaweedFS", weed, Some(&log)).unwrap();
+    let endpoint = format!("http://127.0.0.1:{port}");
+    wait("the bucket is created", || {
+        let mut curl = Command::new("curl");
+        curl.args(["-sf", "--noproxy", "*", "-XPUT", "-u", "kanjo:secret"]);
+        curl.args(["--aws-sigv4", "aws:amz:us-east-1:s3", &format!("{endpoint}/backups")]);
+        curl.output().unwrap().status.success()
+    });
+    site.env = vec![
+        ("AWS_ENDPOINT", endpoint),
+        ("AWS_ALLOW_HTTP", "true".to_owned()),
+        ("AWS_ACCESS_KEY_ID", "kanjo".to_owned()),
+        ("AWS_SECRET_ACCESS_KEY", "secret".to_owned()),
+    ];
+    let target = "s3://backups/bank";
+    site.ok("init bank --no-passphrase");
+    let options = format!("--backup-to {target} --backup-key keys/backup.key --backup-interval 1s");
+    let node = site.start(&format!("--data bank {options}"));
+    site.ok(REGISTER);
+    site.wait_backed_up(target, site.height(), 1);
+    let (api, height) = (&site.harness.apis[0], site.height());
+    let metric = format!("curl -s {api}/metrics | grep -qx 'kanjo_backup_height {height}'");
+    wait("the metric follows", || {
+        Command::new("sh").args(["-c", &metric]).status().unwrap().success()
+    });
+    for _ in 0..3 {
+        site.harness.pay(0, "1");
+        // A second writer.
+        site.ok(&format!("backup --data bank --to {target} --key keys/backup.key"));
+    }
+    site.harness.pay(0, "1");
+    let height = site.height();
+    node.stop();
+    site.ok(&format!("verify --backup {target} --key keys/restore.key"));
+    let restored = site.ok(&format!("restore --from {target} --key keys/restore.key --data new"));
+    assert_eq!(restored["tip"]["height"], height, "a stopping node backs up its last blocks");
+    site.env.push(("AWS_SECRET_ACCESS_KEY", "wrong".to_owned()));
+    site.fails(&format!("backup show --from {target} --key keys/backup.key"), "403");
+    weed.kill();
+}

@@ -1,0 +1,180 @@
+//! Continuous backup: a thread beside the node that extends the backup at an interval.
+//!
+//! Every node stores its own files. The member with the backup role also stores the blocks, and any
+//! other does so when the backup has fallen two rounds behind, because the holder of the role may
+//! have no target or may not reach it. The thread only reads the data directory, so a slow target
+//! never delays the node or its restart after a rollback.
+
+use crate::backup::Error;
+use crate::backup::source::Session;
+use crate::backup_status::BackupStatus;
+use crate::clock::{Clock as _, SystemClock};
+use crate::cluster::ClusterState;
+use crate::node::RunningNode;
+use crate::persist::store::Tip;
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
+use kanjo_api::cluster::NodeRole;
+use kanjo_backup::{BackupError, BackupKey, Target};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// How long a stopping node waits for its last round.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What the thread knows of the running node. It keeps none of the node's state alive.
+struct NodeView {
+    tip: watch::Receiver<Tip>,
+    cluster: Option<Weak<ClusterState>>,
+}
+
+impl NodeView {
+    fn has_backup_role(&self) -> bool {
+        let Some(cluster) = &self.cluster else { return true };
+        cluster.upgrade().is_some_and(|cluster| {
+            let roles = cluster.telemetry.roles(&cluster);
+            roles.iter().any(|it| it.role == NodeRole::Backup && it.node == cluster.me)
+        })
+    }
+}
+
+enum Message {
+    Started(NodeView),
+    /// The node has stopped cleanly. The sender is dropped after the last round.
+    Stopped(Sender<()>),
+}
+
+/// The handle of a continuous backup. Dropping it ends the thread.
+pub struct ContinuousBackup {
+    messages: Sender<Message>,
+    status: BackupStatus,
+}
+
+impl ContinuousBackup {
+    /// Starts the thread, which waits for [`Self::follow`]. An unreachable target is retried, and
+    /// shows in the log and the metrics.
+    ///
+    /// # Errors
+    /// Fails if the thread cannot be started.
+    pub fn start(
+        dir: &Path,
+        target: Target,
+        key: BackupKey,
+        interval: Duration,
+    ) -> Result<Self, Error> {
+        let ((messages, inbox), status) = (unbounded(), BackupStatus::default());
+        let task = Task {
+            dir: dir.to_owned(),
+            target,
+            key,
+            status: status.clone(),
+            session: None,
+            earlier_heights: [None; 2],
+            failure: None,
+        };
+        let thread = std::thread::Builder::new().name("kanjo-backup".to_owned());
+        thread.spawn(move || task.run(&inbox, interval)).map_err(BackupError::io(dir))?;
+        Ok(Self { messages, status })
+    }
+
+    /// Returns the metrics, for [`Config::backup`](crate::Config::backup).
+    #[must_use]
+    pub fn status(&self) -> BackupStatus {
+        self.status.clone()
+    }
+
+    /// Backs up `node` from now on. Call it after every start.
+    pub fn follow(&self, node: &RunningNode) {
+        let view = NodeView { tip: node.watch_tip(), cluster: node.cluster().map(Arc::downgrade) };
+        let _ = self.messages.send(Message::Started(view));
+    }
+
+    /// Runs a last round after the node has stopped.
+    pub fn finish(self) {
+        let (done, ended) = bounded(0);
+        let _ = self.messages.send(Message::Stopped(done));
+        if ended.recv_timeout(FINISH_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+            tracing::error!("the last backup timed out; run 'kanjo backup' to complete it");
+        }
+    }
+}
+
+struct Task {
+    dir: PathBuf,
+    target: Target,
+    key: BackupKey,
+    status: BackupStatus,
+    session: Option<Session>,
+    /// The node's height in the last two rounds, oldest first.
+    earlier_heights: [Option<u64>; 2],
+    /// The failure that was logged last.
+    failure: Option<String>,
+}
+
+impl Task {
+    fn run(mut self, inbox: &Receiver<Message>, interval: Duration) {
+        let mut node = None;
+        loop {
+            match inbox.recv_timeout(interval) {
+                Ok(Message::Started(view)) => node = Some(view),
+                Ok(Message::Stopped(_done)) => {
+                    self.failure = None;
+                    let outcome = self.round(None);
+                    return self.record(outcome);
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            if node.is_some() {
+                let outcome = self.round(node.as_ref());
+                self.record(outcome);
+            }
+        }
+    }
+
+    /// Extends the backup. `node` is `None` once it has stopped.
+    fn round(&mut self, node: Option<&NodeView>) -> Result<(), Error> {
+        let is_new = self.session.is_none();
+        let mut session = match self.session.take() {
+            Some(session) => session,
+            None => Session::open(&self.dir, &self.target, &self.key)?,
+        };
+        if is_new && self.failure.is_none() && !session.has_vote_key() {
+            tracing::warn!("the sentinel's vote key cannot be backed up with this member");
+        }
+        session.writer.refresh()?;
+        let next_height = session.writer.next_height();
+        let writes_blocks = node.is_none_or(|node| {
+            let height = node.tip.borrow().height;
+            let [oldest, last] = self.earlier_heights;
+            self.earlier_heights = [last, Some(height)];
+            // A new session always compares the two histories.
+            is_new
+                || oldest >= Some(next_height)
+                || (height.saturating_add(1) != next_height && node.has_backup_role())
+        });
+        session.write(writes_blocks.then_some(node.is_some()), &mut |_, _| {})?;
+        let height = session.writer.next_height().saturating_sub(1);
+        self.status.height.set(i64::try_from(height).unwrap_or(i64::MAX));
+        self.session = Some(session);
+        Ok(())
+    }
+
+    fn record(&mut self, outcome: Result<(), Error>) {
+        let failure = outcome.err().map(|error| error.to_string());
+        if let Some(error) = &failure {
+            self.status.failures.inc();
+            if failure != self.failure {
+                tracing::error!(to = %self.target, "the backup failed: {error}");
+            }
+        } else {
+            let now_s = SystemClock.read().wall_ms / 1_000;
+            self.status.succeeded_at_s.set(i64::try_from(now_s).unwrap_or(i64::MAX));
+            if self.failure.is_some() {
+                tracing::warn!(to = %self.target, "the backup works again");
+            }
+        }
+        self.failure = failure;
+    }
+}

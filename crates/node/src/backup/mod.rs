@@ -1,0 +1,96 @@
+//! Backup and restore of a data directory, on the repository of [`kanjo_backup`].
+//!
+//! A backup holds the ledger's final blocks once, and each node's keys, credentials and audit logs.
+//! It leaves out what can be rebuilt (checkpoints, the index) and what would be dangerous if it
+//! were stale (the Raft vote, the sentinel's guard, the watermark).
+//!
+//! # Invariants
+//! - A restored directory appears whole or not at all.
+//! - A restored node signs nothing by itself. A standalone node does not start before [`confirm`],
+//!   and a member is recovering until intact peers or an operator release it.
+
+mod continuous;
+mod restore;
+mod source;
+
+pub use continuous::ContinuousBackup;
+pub use restore::{Destination, RestoreOptions, RestorePoint, RestoreReport, RestoredNode};
+pub use restore::{confirm, restore, verify};
+pub use source::{BackupReport, create};
+
+use crate::audit::{AuditError, Report};
+use crate::member::MemberError;
+use crate::persist::data::DataError;
+use kanjo_backup::{BackupError, Tip};
+use kanjo_sentinel::directory::DirectoryError;
+use kanjo_store::log::{AppendError, OpenError};
+use std::path::PathBuf;
+
+/// A backup or a restore failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The repository refused or failed.
+    #[error(transparent)]
+    Repository(#[from] BackupError),
+    /// The data directory is unusable.
+    #[error(transparent)]
+    Data(#[from] DataError),
+    /// The member's file is unusable.
+    #[error(transparent)]
+    Member(#[from] MemberError),
+    /// The sentinel's directory is unusable.
+    #[error(transparent)]
+    Sentinel(#[from] DirectoryError),
+    /// A log cannot be opened.
+    #[error("block log: {0}")]
+    Log(#[from] OpenError),
+    /// A log cannot be written.
+    #[error("block log: {0}")]
+    Append(#[from] AppendError),
+    /// The audit could not run.
+    #[error(transparent)]
+    Audit(#[from] AuditError),
+    /// The backup is authentic, but its blocks fail the audit.
+    #[error("the backup's blocks fail the audit")]
+    Invalid(Box<Report>),
+    /// The standalone node has fewer blocks than its backup.
+    #[error(
+        "the backup reaches block {0}, which this node lacks, so it is an old copy. If it was \
+        restored to an earlier point on purpose, back it up to a new target"
+    )]
+    Behind(u64),
+    /// The requested point is after the end of the backup.
+    #[error("the backup ends earlier, with block {}", .0.height)]
+    AfterEnd(Tip),
+    /// The requested time is before the genesis.
+    #[error("the ledger did not exist at that time")]
+    BeforeGenesis,
+    /// No backup has been completed.
+    #[error("the backup has no node's keys and credentials; its first run was interrupted")]
+    NoNodes,
+    /// The selection does not name exactly one node. Holds the names and ids of all.
+    #[error("choose one node by its name or id; the backup has {}", .0.join(", "))]
+    ChooseNode(Vec<String>),
+    /// The destination has content or is a mount point.
+    #[error("{0} is not empty or is a mount point; restore into a new directory")]
+    DestinationInUse(PathBuf),
+    /// Another process uses the directory.
+    #[error("another node or restore is using {0}")]
+    Busy(PathBuf),
+    /// Only a standalone node is confirmed.
+    #[error(
+        "{0} is a cluster member, which recovers from the others or by 'kanjo cluster recover'"
+    )]
+    NotStandalone(PathBuf),
+    /// The original had acknowledged blocks that the directory lacks.
+    #[error(
+        "this directory ends with block {found}, but the original reached block {expected}: \
+        starting it would lose acknowledged payments and sign a second history"
+    )]
+    LacksBlocks {
+        /// The directory's newest block.
+        found: u64,
+        /// The original's newest block.
+        expected: u64,
+    },
+}

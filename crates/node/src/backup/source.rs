@@ -1,0 +1,190 @@
+//! Backing up a data directory, whether or not its node is running.
+
+use crate::backup::Error;
+use crate::clock::{Clock as _, SystemClock};
+use crate::member;
+use crate::persist::data;
+use crate::persist::read_only::{FinalLogs, holds_block, is_cluster, is_running};
+use kanjo_backup::{BackupError, BackupKey, Ledger, Record, Source, Target, Tip, Writer};
+use kanjo_proof::light_client::SignedHeader;
+use kanjo_store::log::{LogReader, ReadError};
+use kanjo_types::stored::decode_head;
+use kanjo_types::{ChainId, Genesis, codec};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// The directories that are backed up with all their content.
+const DIRECTORIES: [&str; 2] = ["auth", "access"];
+/// The extensions of the files that are backed up from the top of the data directory.
+const EXTENSIONS: [&str; 3] = [".json", ".key", ".toml"];
+/// Maximum depth of a directory, which ends a cycle of symbolic links.
+const DEPTH_MAX: usize = 8;
+
+/// The result of a backup.
+#[derive(Debug, Clone)]
+pub struct BackupReport {
+    /// The ledger.
+    pub chain: ChainId,
+    /// The node whose files were stored.
+    pub node: String,
+    /// The newest block in the backup.
+    pub tip: Option<Tip>,
+    /// Bytes added to the backup.
+    pub bytes_written: u64,
+    /// Whether the node's vote key is in the backup.
+    pub has_vote_key: bool,
+}
+
+/// Adds what is new in the data directory `dir` to the backup at `target`. `progress` is given the
+/// number of blocks in the backup and on the node.
+///
+/// # Errors
+/// Returns [`Error`]; the backup stays valid.
+pub fn create(
+    dir: &Path,
+    target: &Target,
+    key: &BackupKey,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<BackupReport, Error> {
+    let mut session = Session::open(dir, target, key)?;
+    session.writer.refresh()?;
+    session.write(Some(is_running(dir)), progress)?;
+    Ok(BackupReport {
+        chain: session.genesis.chain_id(),
+        tip: session.writer.tip(),
+        bytes_written: session.writer.bytes_written,
+        has_vote_key: session.has_vote_key(),
+        node: session.name,
+    })
+}
+
+/// A data directory and its open backup.
+pub(super) struct Session {
+    dir: PathBuf,
+    genesis: Genesis,
+    name: String,
+    sentinel_files: Vec<String>,
+    pub writer: Writer,
+}
+
+impl Session {
+    pub(super) fn open(dir: &Path, target: &Target, key: &BackupKey) -> Result<Self, Error> {
+        let genesis = data::load_genesis(dir)?;
+        let read = |path: PathBuf| fs::read(&path).map_err(BackupError::io(&path));
+        let (name, secret, sentinel_files) = if is_cluster(&genesis) {
+            let file = member::read(dir)?;
+            // A sentinel that was placed elsewhere is meant to be out of the node's reach.
+            let is_inside = file.sentinel.dir == Path::new("sentinel");
+            let files = kanjo_sentinel::directory::portable_files(&dir.join("sentinel"))?;
+            let files = files.iter().filter(|_| is_inside).map(|name| format!("sentinel/{name}"));
+            (file.certificate.name, read(data::transport_key_path(dir))?, files.collect())
+        } else {
+            let name = genesis.voters.first().map(|voter| voter.name.clone()).unwrap_or_default();
+            (name, read(data::vote_key_path(dir))?, Vec::new())
+        };
+        let ledger = Ledger { chain: genesis.chain_id(), genesis: read(data::genesis_path(dir))? };
+        let writer = Writer::open(target, key, &ledger, &name, secret.trim_ascii())?;
+        Ok(Self { dir: dir.to_owned(), genesis, name, sentinel_files, writer })
+    }
+
+    pub(super) fn has_vote_key(&self) -> bool {
+        !is_cluster(&self.genesis) || !self.sentinel_files.is_empty()
+    }
+
+    /// Stores the node's files. With `blocks`, which tells whether the node is running, stores the
+    /// blocks first. Refresh the writer before, so that the logs are read after the backup's end.
+    pub(super) fn write(
+        &mut self,
+        blocks: Option<bool>,
+        progress: &mut dyn FnMut(u64, u64),
+    ) -> Result<(), Error> {
+        let mut written = Ok(());
+        if let Some(is_running) = blocks {
+            let logs = FinalLogs::open(&self.dir, &self.genesis, is_running)?;
+            if logs.certificates.is_none() && logs.next_height < self.writer.next_height() {
+                return Err(Error::Behind(self.writer.next_height() - 1));
+            }
+            written = self.writer.write_blocks(&logs, &mut |done| progress(done, logs.next_height));
+        }
+        // A node that has pruned blocks still has keys to store. One on another history must not.
+        if matches!(written, Ok(()) | Err(BackupError::Pruned(_))) {
+            let list = || {
+                let mut files = self.sentinel_files.clone();
+                list_files(&self.dir, "", &mut files)?;
+                files.sort();
+                Ok(files)
+            };
+            self.writer.write_files(&self.dir, &list, SystemClock.read().wall_ms)?;
+        }
+        Ok(written?)
+    }
+}
+
+/// Collects the files to back up below `prefix`, which is empty or ends with a slash.
+fn list_files(root: &Path, prefix: &str, files: &mut Vec<String>) -> Result<(), BackupError> {
+    let dir = root.join(prefix);
+    let refuse = |why: &str| BackupError::io(&dir)(io::Error::other(why.to_owned()));
+    if prefix.matches('/').count() > DEPTH_MAX {
+        return Err(refuse("is nested too deeply"));
+    }
+    for entry in fs::read_dir(&dir).map_err(BackupError::io(&dir))? {
+        let entry = entry.map_err(BackupError::io(&dir))?;
+        let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
+        let is_wanted = match prefix {
+            "" if name == "genesis.json" => false,
+            "" => DIRECTORIES.contains(&&*name) || EXTENSIONS.iter().any(|it| name.ends_with(it)),
+            _ => !name.ends_with(".tmp") && !name.starts_with("auth/access.log"),
+        };
+        if !is_wanted {
+            continue;
+        } else if entry.file_name().to_str().is_none() {
+            return Err(refuse("holds a file whose name is not UTF-8"));
+        }
+        match fs::metadata(entry.path()) {
+            Ok(about) if about.is_dir() => list_files(root, &format!("{name}/"), files)?,
+            Ok(about) => files.extend(about.is_file().then_some(name)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(BackupError::io(&entry.path())(error)),
+        }
+    }
+    Ok(())
+}
+
+fn unreadable(
+    height: u64,
+    source: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+) -> BackupError {
+    BackupError::Source { height, source: source.into() }
+}
+
+fn read(log: &LogReader, height: u64) -> Result<Vec<u8>, BackupError> {
+    match log.read(height) {
+        Ok(Some(bytes)) => Ok(bytes),
+        Ok(None) | Err(ReadError::Dropped { .. }) => Err(BackupError::Pruned(height)),
+        Err(error) => Err(unreadable(height, error)),
+    }
+}
+
+impl Source for FinalLogs {
+    fn next_height(&self) -> u64 {
+        self.next_height
+    }
+
+    fn record(&self, height: u64) -> Result<Record, BackupError> {
+        let entry = read(&self.log, height)?;
+        let certificate = self.certificates.as_ref().map(|log| read(log, height)).transpose()?;
+        let header = if let Some(bytes) = &certificate {
+            let signed: SignedHeader =
+                codec::from_bytes(bytes).map_err(|error| unreadable(height, error))?;
+            if height > 0 && signed.header.transactions > 0 && !holds_block(&entry, &signed) {
+                return Err(unreadable(height, "it is not the block that was certified"));
+            }
+            signed.header
+        } else {
+            decode_head(&entry).map_err(|error| unreadable(height, error))?.0
+        };
+        let parent = header.parents.first().copied().filter(|_| height > 0).unwrap_or_default();
+        let tip = Tip { height, header_hash: header.hash(), time_ms: header.time_ms };
+        Ok(Record { tip, parent, entry, certificate })
+    }
+}
