@@ -1,4 +1,4 @@
-//! Replica logic: the deterministic logic of a cluster member. Clock, disk and network are injected.
+//! Replica logic: the deterministic rules of a member. Clock, disk and network are injected.
 //!
 //! | module | decides |
 //! |---|---|

@@ -200,7 +200,10 @@ fn phones_sign_up_pay_and_recover_through_the_gateway_of_a_secured_cluster() {
     let gateway = runtime.block_on(kanjo_gateway::start(config)).unwrap();
     let (chain, address) = (cluster.genesis.chain_id(), gateway.address());
     let get = |server, path| request(server, "GET", path, &[], b"");
-    wait_until("the gateway is ready", || get(address, "/health/ready").status == 200);
+    // The gateway is ready as soon as one member is, but it sends requests to all of them.
+    for server in cluster.members.iter().map(|member| member.api).chain([address]) {
+        wait_until("it is ready", || get(server, "/health/ready").status == 200);
+    }
 
     // Only the server that has opted in admits phones.
     assert_eq!(get(address, "/v1/sign-in").json()["offers_sign_up"], true);
