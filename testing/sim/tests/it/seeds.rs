@@ -78,8 +78,13 @@ fn assert_detected(bug: InjectedBug, seeds: u64, wanted: &str) {
 
 #[test]
 fn a_fork_is_detected_when_an_equivocating_leader_has_no_guard() {
-    assert_detected(InjectedBug::GuardOff, 4, "two final headers at height");
-    assert_detected(InjectedBug::GuardOff, 4, "votes for two certificates at height");
+    let options = Options { injected_bug: Some(InjectedBug::GuardOff), ..Options::default() };
+    let is_detected = (0..4).map(|seed| simulate(seed, options)).any(|report| {
+        ["two final headers at height", "votes for two certificates at height"]
+            .iter()
+            .all(|wanted| report.violations.iter().any(|violation| violation.contains(wanted)))
+    });
+    assert!(is_detected, "no fork was detected within 4 seeds");
 }
 
 #[test]
