@@ -39,7 +39,7 @@ fn violations(order: &[&str], path: &Path, source: &str) -> Vec<String> {
     let (mut violations, mut depth) = (Vec::new(), modules.len());
     for (number, line) in (1..).zip(source.lines()) {
         // The inline test module is the last item of its file.
-        depth += usize::from(line == "mod tests {");
+        depth += usize::from(line.ends_with("mod tests {"));
         for target in imports(line, depth) {
             let problem = match order.iter().position(|known| *known == target) {
                 Some(other) if other <= position => continue,
