@@ -19,7 +19,7 @@ struct Arguments {
     #[arg(long)]
     faults_ms: Option<u64>,
     /// Inject a deliberate bug: guard-off, quorum-of-one, acknowledge-early, no-rollback,
-    /// no-recovery, trust-wall-clock or no-step-down.
+    /// no-recovery, checkpoint-early, trust-wall-clock or no-step-down.
     #[arg(long)]
     inject_bug: Option<String>,
     /// Run the scenario for --inject-bug without the bug, as a control.
@@ -49,6 +49,7 @@ fn show(report: &Report, arguments: &Arguments, millis: u128) {
             "hash": report.hash.to_string(),
             "heights": report.heights,
             "acknowledged": report.acknowledged,
+            "operations": report.operations,
             "proofs": report.proofs,
             "checkpoints": report.storage.checkpoints,
             "checkpoint_recoveries": report.storage.checkpoint_recoveries,

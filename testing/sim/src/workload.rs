@@ -31,6 +31,8 @@ use std::sync::Arc;
 const BATCH: usize = 4;
 /// Number of batches from one relay between the zones to the next.
 const BATCHES_PER_RELAY: u64 = 10;
+/// Short enough for holds to expire and for scheduled payments to queue within a run.
+const DELAY_UNIT_MS: u64 = 40;
 /// The tables that a relayer proves.
 const PACKETS: [Table; 2] = [Table::ZonePackets, Table::ZoneReceipts];
 
@@ -77,10 +79,12 @@ impl Workload {
         for (token, symbol) in [(economy::YEN, "YEN"), (PLAIN, "PLAIN")] {
             zones.ok(Business, &[GOVERNOR], zones.mirror_token(token, symbol, 0, 100));
         }
+        let mut money = Run::new(sim.genesis.clone());
+        money.delay_unit_ms = DELAY_UNIT_MS;
         Self {
             sim: sim.clone(),
             plans: TestRunner::new_with_rng(Config::default(), source),
-            money: Run::new(sim.genesis.clone()),
+            money,
             focus: 1 + rng.below_as::<u8>(TOKENS.into()),
             zones,
             rng,

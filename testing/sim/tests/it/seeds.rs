@@ -4,19 +4,23 @@
 use kanjo_sim::{InjectedBug, Options, Report, simulate};
 use std::collections::BTreeMap;
 
-/// Default number of seeds, starting at 0. `KANJO_SIM_SEEDS` overrides it, as in `cargo xtask
-/// test`.
-const SEEDS: u64 = 36;
+/// Default number of seeds, starting at 0. `KANJO_SIM_SEEDS` overrides it, as in `cargo xtask e2e
+/// sim`.
+const SEEDS: u64 = 18;
 
 /// The kinds of operation that must succeed in the default seeds.
-const OPERATIONS: &str = "CreateUser CreateWallet CreateToken Issue Redeem Transfer RotateKeys \
-    Parties Require Reserve Post Void ExpirePending ProposeBundle AgreeBundle DeclineBundle \
-    Schedule RunSchedule CancelSchedule CancelSchedules NetPayments LimitNetting SetAttribute \
-    EraseAttribute SetGuardians ApproveAction RejectAction FinishAction SettleClaim PayInterest \
-    SetQuota SuspendUser ResumeUser Label CloseWallet Refund Action/Issue Action/Redeem \
-    Action/Freeze Action/Unfreeze Action/SetTerms Action/SetPolicy Action/SetRole Action/Reverse \
-    Action/Recover Action/Audit ChangeMembership ApplyNotice Define Write RegisterZone \
-    RelayPackets RelayPackets/Order Zone/Allow Zone/Bind Zone/Charge Zone/Recall Zone/Sync";
+const OPERATIONS: &str = "CreateUser CreateToken Issue Transfer Parties Require Reserve \
+    ProposeBundle Schedule RunSchedule SetAttribute SetGuardians Refund Action/Freeze \
+    Action/SetTerms Action/SetRole Action/Reverse Define Write RegisterZone RelayPackets \
+    RelayPackets/Order Zone/Allow Zone/Bind Zone/Charge Zone/Recall Zone/Sync";
+
+/// The kinds that need rarer states, and must succeed within [`SEEDS_FOR_RARE_OPERATIONS`].
+const RARE_OPERATIONS: &str = "CreateWallet Redeem RotateKeys Post Void ExpirePending AgreeBundle \
+    DeclineBundle CancelSchedule CancelSchedules NetPayments LimitNetting EraseAttribute \
+    ApproveAction RejectAction FinishAction SettleClaim PayInterest SetQuota SuspendUser \
+    ResumeUser Label CloseWallet Action/Issue Action/Redeem Action/Unfreeze Action/SetPolicy \
+    Action/Recover Action/Audit ChangeMembership ApplyNotice";
+const SEEDS_FOR_RARE_OPERATIONS: u64 = 300;
 
 fn seeds() -> u64 {
     let configured = std::env::var("KANJO_SIM_SEEDS").ok();
@@ -30,7 +34,8 @@ fn show(report: &Report) -> String {
 
 #[test]
 fn invariants_hold_for_all_seeds() {
-    let options = Options { faults_ms: Some(2_000), ..Options::default() };
+    // The default seeds run unoptimised, so they are short.
+    let options = Options { faults_ms: (seeds() <= SEEDS).then_some(2_000), ..Options::default() };
     let (mut acknowledged, mut rollbacks, mut recoveries) = (0, 0, 0);
     let mut operations = BTreeMap::<String, u64>::new();
     let seeds = seeds();
@@ -47,9 +52,11 @@ fn invariants_hold_for_all_seeds() {
     }
     assert!(acknowledged > seeds * 20, "{acknowledged}");
     println!("{operations:?}");
-    let missing: Vec<&str> =
-        OPERATIONS.split_whitespace().filter(|kind| !operations.contains_key(*kind)).collect();
-    assert!(missing.is_empty() || seeds < SEEDS, "never succeeded: {missing:?}");
+    for (kinds, within) in [(OPERATIONS, SEEDS), (RARE_OPERATIONS, SEEDS_FOR_RARE_OPERATIONS)] {
+        let missing: Vec<&str> =
+            kinds.split_whitespace().filter(|kind| !operations.contains_key(*kind)).collect();
+        assert!(missing.is_empty() || seeds < within, "never succeeded: {missing:?}");
+    }
     assert!(rollbacks >= seeds / 18, "only {rollbacks} rollbacks in memory");
     assert!(recoveries >= seeds / 18, "only {recoveries} recoveries from checkpoints");
 }

@@ -146,7 +146,7 @@ impl Run {
             from: payer,
             to: receiver,
             amount,
-            expires_ms: time_ms + u64::from(pick % 8) * 5 * SECOND_MS,
+            expires_ms: time_ms + u64::from(pick % 8) * 5 * self.delay_unit_ms,
             agent: (pick % 5 == 0).then(|| self.user(pick % USERS)),
             linked: flag && pick % 4 == 0,
             reference: String::new(),
@@ -179,7 +179,7 @@ impl Run {
             from: payer,
             to: receiver,
             amount,
-            first_ms: time_ms + u64::from(pick % 16) * SECOND_MS + 1,
+            first_ms: time_ms + u64::from(pick % 16) * self.delay_unit_ms + 1,
             every: every.clone(),
             times: every.as_ref().filter(|_| flag).map(|_| u32::from(pick % 3) + 1),
             on_insufficient_funds: match pick % 3 {

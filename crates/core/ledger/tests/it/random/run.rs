@@ -34,6 +34,8 @@ pub struct Run {
     pub done: BTreeMap<Kind, u32>,
     pub users: Vec<UserId>,
     pub key_sets: Vec<Vec<KeySet>>,
+    /// The unit of expiry times and schedule delays, in milliseconds. Short runs shorten it.
+    pub delay_unit_ms: u64,
     salt: u64,
 }
 
@@ -116,7 +118,16 @@ impl Run {
         let id = |sets: &Vec<KeySet>| UserId::derive(chain.chain(), &sets[0].access, 0);
         let users = key_sets.iter().map(id).collect();
         let (executed, checkpoints, done) = (Vec::new(), Checkpoints::none(), BTreeMap::new());
-        Self { chain, executed, checkpoints, done, users, key_sets, salt: 0 }
+        Self {
+            chain,
+            executed,
+            checkpoints,
+            done,
+            users,
+            key_sets,
+            delay_unit_ms: super::SECOND_MS,
+            salt: 0,
+        }
     }
 
     pub fn user(&self, number: u8) -> UserId {
