@@ -1,9 +1,11 @@
-//! Metrics of the continuous backup, which outlives the restarts of its node.
+//! Status and metrics of the continuous backup, which outlives the restarts of its node.
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use std::sync::Arc;
 
 /// The state of a [continuous backup](crate::backup::ContinuousBackup). Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -11,9 +13,44 @@ pub struct BackupStatus {
     pub(crate) height: Gauge,
     pub(crate) succeeded_at_s: Gauge,
     pub(crate) failures: Counter,
+    pub(crate) details: Arc<Mutex<Details>>,
+}
+
+/// The part of the state that is not a metric.
+#[derive(Debug, Default)]
+pub(crate) struct Details {
+    pub has_blocks: bool,
+    pub error: Option<String>,
+}
+
+/// The state of a node's continuous backup.
+#[derive(Debug, Default, serde::Serialize, utoipa::ToSchema)]
+pub(crate) struct BackupView {
+    /// Whether the node runs with `--backup-to`.
+    enabled: bool,
+    /// The newest block in the backup, as of the last successful round.
+    height: Option<u64>,
+    /// The time of the last successful round, in milliseconds since 1970-01-01 UTC.
+    succeeded_ms: Option<u64>,
+    /// The number of rounds that have failed since the process started.
+    failures: u64,
+    /// The reason why the last round failed, if it did.
+    error: Option<String>,
 }
 
 impl BackupStatus {
+    pub(crate) fn view(&self) -> BackupView {
+        let details = self.details.lock();
+        let succeeded_s = u64::try_from(self.succeeded_at_s.get()).ok().filter(|time| *time > 0);
+        BackupView {
+            enabled: true,
+            height: u64::try_from(self.height.get()).ok().filter(|_| details.has_blocks),
+            succeeded_ms: succeeded_s.map(|time| time.saturating_mul(1_000)),
+            failures: self.failures.get(),
+            error: details.error.clone(),
+        }
+    }
+
     /// Returns the metrics in the Prometheus text format, without its end marker.
     pub(crate) fn render(&self) -> String {
         let mut registry = Registry::with_prefix("kanjo_backup");

@@ -129,6 +129,9 @@ fn a_standalone_node_is_restored_whole_and_signs_only_once_confirmed() {
     let restored = site.ok(&format!("{restore} old --skip-audit --time {time}"));
     assert_eq!(restored["tip"], earlier);
     site.fails(&format!("restore confirm --data old --original-height {height}"), "lacks_blocks");
+    // The backup itself shows that the original went further.
+    let claimed = &earlier["height"];
+    site.fails(&format!("restore confirm --data old --original-height {claimed}"), "lacks_blocks");
     site.fails(&format!("{backup} old"), "diverged");
     site.ok("restore confirm --data old --accept-data-loss");
     site.env.push(("KANJO_API_KEY", shop["key"].as_str().unwrap().to_owned()));
@@ -136,6 +139,60 @@ fn a_standalone_node_is_restored_whole_and_signs_only_once_confirmed() {
     assert_eq!(kanjo_harness::balance(&site.ok("wallet show alice")), balance);
     site.ok("pay operator alice 2 --token VSM");
     site.fails(&format!("{backup} old"), "differs from the backup's");
+    node.stop();
+}
+
+#[test]
+fn a_standalone_node_does_not_start_from_a_partial_copy_or_an_older_log() {
+    let mut site = Site::new();
+    site.ok("init bank --no-passphrase");
+    site.fails("backup --to b --key keys/backup.key --data bank", "has no blocks");
+    site.shell("sleep 0.05; cp -a bank unstarted");
+    let node = site.start("--data bank");
+    site.ok(REGISTER);
+    site.shell("cp -a bank/log old-log");
+    site.harness.pay(0, "1");
+    let height = site.height();
+    node.stop();
+    site.shell(
+        "cp -a bank bare; rm -r bare/watermark
+        cp -a bank damaged; head -c 16384 /dev/urandom > damaged/watermark/record
+        mkdir -m 700 keys-only; cp -p bank/genesis.json bank/vote.key keys-only
+        rm -r bank/log bank/checkpoints bank/index; mv old-log bank/log",
+    );
+    for dir in ["unstarted", "bare", "damaged", "keys-only", "bank"] {
+        site.fails(&node_line(&format!("--data {dir}")), "restore confirm");
+    }
+    site.fails("restore confirm --data bank --original-height 1", "lacks_blocks");
+    for dir in ["bare", "damaged"] {
+        site.ok(&format!("restore confirm --data {dir} --original-height {height}"));
+        site.start(&format!("--data {dir}")).stop();
+    }
+}
+
+#[test]
+fn a_node_reports_a_failing_backup_and_its_recovery() {
+    let mut site = Site::new();
+    site.ok("init bank --no-passphrase");
+    site.shell("touch b");
+    let node =
+        site.start("--data bank --backup-to b --backup-key keys/backup.key --backup-interval 1s");
+    let key = std::fs::read_to_string(site.dir.path().join("bank/auth/admin.key")).unwrap();
+    let status = || {
+        let mut curl = Command::new("curl");
+        curl.args(["-sf", "--noproxy", "*", "--oauth2-bearer", key.trim()]);
+        curl.arg(format!("{}/v1/admin/backup", site.harness.apis[0]));
+        serde_json::from_slice::<Value>(&curl.output().unwrap().stdout).unwrap()
+    };
+    wait("it fails", || status()["error"].is_string());
+    let failed = status();
+    assert!(failed["height"].is_null() && failed["succeeded_ms"].is_null(), "{failed}");
+    site.ok(REGISTER);
+    site.shell("rm b");
+    let height = site.height();
+    wait("it recovers", || status()["height"] == height && status()["error"].is_null());
+    let working = status();
+    assert!(working["succeeded_ms"].is_u64() && working["failures"].as_u64() > Some(0));
     node.stop();
 }
 
@@ -185,6 +242,8 @@ fn a_whole_site_is_rebuilt_from_its_continuous_backup() {
 
     site.fails("restore --from b --key keys/restore.key --data one", "choose one node");
     site.ok("restore --from b --key keys/restore.key --site new");
+    // Without its mark, a restored member is still held back although its sentinel is blank.
+    site.shell("rm -r new/b/watermark");
     let mut members = start("new");
     for at in 0..3 {
         wait("it is held back", || site.harness.status(at)["recovery"]["state"] == "recovering");

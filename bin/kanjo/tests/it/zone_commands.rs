@@ -340,7 +340,7 @@ fn a_forked_zone_is_reported_frozen_and_revived() {
     );
     network.restart("retail").unwrap();
     // Hide that the twin is a copy.
-    std::fs::remove_dir_all(dir.path().join("twin/watermark")).unwrap();
+    kanjo_node::persist::data::mark_original(&dir.path().join("twin")).unwrap();
     let (_twin, twin) = start_node(&dir.path().join("twin"));
     for (node, file, amount) in [("retail", "a", 1), (&*twin, "b", 2)] {
         let height = &shell.ok(node, &format!("token issue TICKET bob {amount}"))["sent"]["height"];

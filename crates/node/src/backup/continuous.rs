@@ -150,13 +150,12 @@ impl Task {
             let [oldest, last] = self.earlier_heights;
             self.earlier_heights = [last, Some(height)];
             // A new session always compares the two histories.
-            is_new
-                || oldest >= Some(next_height)
-                || (height.saturating_add(1) != next_height && node.has_backup_role())
+            is_new || stores_blocks(node.has_backup_role(), height, oldest, next_height)
         });
         session.write(writes_blocks.then_some(node.is_some()), &mut |_, _| {})?;
         let height = session.writer.next_height().saturating_sub(1);
         self.status.height.set(i64::try_from(height).unwrap_or(i64::MAX));
+        self.status.details.lock().has_blocks = session.writer.tip().is_some();
         self.session = Some(session);
         Ok(())
     }
@@ -175,6 +174,26 @@ impl Task {
                 tracing::warn!(to = %self.target, "the backup works again");
             }
         }
+        self.status.details.lock().error.clone_from(&failure);
         self.failure = failure;
+    }
+}
+
+/// Returns whether a node at `height`, which was at `oldest` two rounds ago, stores blocks in a
+/// backup that ends below `next_height`.
+fn stores_blocks(has_role: bool, height: u64, oldest: Option<u64>, next_height: u64) -> bool {
+    oldest >= Some(next_height) || (has_role && height.saturating_add(1) != next_height)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::stores_blocks;
+
+    #[test]
+    fn the_backup_role_stores_new_blocks_and_others_only_when_it_falls_behind() {
+        assert!(stores_blocks(true, 10, Some(9), 10));
+        assert!(!stores_blocks(false, 10, Some(9), 10));
+        assert!(stores_blocks(false, 10, Some(10), 10));
+        assert!(!stores_blocks(true, 9, Some(9), 10));
     }
 }

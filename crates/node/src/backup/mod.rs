@@ -59,6 +59,12 @@ pub enum Error {
         restored to an earlier point on purpose, back it up to a new target"
     )]
     Behind(u64),
+    /// Neither the node nor the backup has a block.
+    #[error(
+        "the node's keys are stored, but nothing can be restored yet because the node has no \
+        blocks; start it, found its cluster if it has one, and back up again"
+    )]
+    NoBlocks,
     /// The requested point is after the end of the backup.
     #[error("the backup ends earlier, with block {}", .0.height)]
     AfterEnd(Tip),

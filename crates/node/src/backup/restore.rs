@@ -99,7 +99,7 @@ pub fn restore(
     for (node, dir) in nodes.iter().zip(&dirs) {
         create_dir(dir)?;
         // First, so that not even the remains of an interrupted restore can sign.
-        watermark::mark_restored(dir).map_err(BackupError::io(dir))?;
+        watermark::mark_restored(dir, 0).map_err(BackupError::io(dir))?;
         for (path, chunks) in backup.files(node, key)?.iter() {
             write_file(&dir.join(path), chunks)?;
         }
@@ -112,6 +112,15 @@ pub fn restore(
         restored.push(RestoredNode { name, dir, has_vote_key });
     }
     let (genesis, tip) = write_ledger(backup, &dirs, options.point, progress)?;
+    if !is_cluster(&genesis) {
+        // What the backup shows to have existed must not be confirmed away by a wrong height.
+        let mentioned = nodes.iter().map(|node| node.next_height().saturating_sub(1));
+        let newest = backup.tip().ok().flatten().map(|tip| tip.height);
+        let known = mentioned.chain(newest).fold(tip.height, u64::max);
+        for dir in &dirs {
+            watermark::mark_restored(dir, known).map_err(BackupError::io(dir))?;
+        }
+    }
     if let Some(dir) = dirs.first().filter(|_| options.audits) {
         let report = audit::verify(dir, progress)?;
         if !report.ok {
@@ -147,7 +156,8 @@ pub fn verify(
 /// `original_height` is the newest block that the original acknowledged; `None` accepts any loss.
 ///
 /// # Errors
-/// Fails if the directory lacks that block, is in use, or is a cluster member's.
+/// Fails if the directory lacks that block or one that its backup or watermark mentions, is in use,
+/// or is a cluster member's.
 pub fn confirm(dir: &Path, original_height: Option<u64>) -> Result<u64, Error> {
     let genesis = data::load_genesis(dir)?;
     if is_cluster(&genesis) {
@@ -156,10 +166,11 @@ pub fn confirm(dir: &Path, original_height: Option<u64>) -> Result<u64, Error> {
         return Err(Error::Busy(dir.to_owned()));
     }
     let found = FinalLogs::open(dir, &genesis, false)?.next_height.saturating_sub(1);
-    if let Some(expected) = original_height.filter(|expected| *expected > found) {
+    let expected = original_height.map(|it| it.max(watermark::known_height(dir).unwrap_or(0)));
+    if let Some(expected) = expected.filter(|expected| *expected > found) {
         return Err(Error::LacksBlocks { found, expected });
     }
-    watermark::mark_original(dir).map_err(BackupError::io(dir))?;
+    data::mark_original(dir)?;
     Ok(found)
 }
 

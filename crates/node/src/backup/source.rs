@@ -49,6 +49,9 @@ pub fn create(
     let mut session = Session::open(dir, target, key)?;
     session.writer.refresh()?;
     session.write(Some(is_running(dir)), progress)?;
+    if session.writer.tip().is_none() {
+        return Err(Error::NoBlocks);
+    }
     Ok(BackupReport {
         chain: session.genesis.chain_id(),
         tip: session.writer.tip(),

@@ -262,7 +262,8 @@ fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
         .route("/stream/events", get(events::stream_all))
         .route("/stream/wallets/{id}", get(events::stream_wallet))
         .route("/events", get(events::poll))
-        .route("/admin/clock", post(readiness::confirm_clock));
+        .route("/admin/clock", post(readiness::confirm_clock))
+        .route("/admin/backup", get(readiness::backup));
     Router::new()
         .nest("/v1", v1.merge(zone_routes()))
         .merge(CONTRACT.routes.clone())

@@ -100,6 +100,7 @@ use utoipa::OpenApi;
         super::live,
         super::readiness::ready,
         super::readiness::confirm_clock,
+        super::readiness::backup,
         super::metrics,
     )
 )]

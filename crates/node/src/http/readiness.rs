@@ -15,6 +15,7 @@
 use super::error::ApiError;
 use super::extract::JsonBody;
 use super::{Api, ApiResult};
+use crate::backup_status::{BackupStatus, BackupView};
 use crate::health::Health;
 use axum::Json;
 use axum::body::Body;
@@ -110,6 +111,13 @@ pub(super) async fn confirm_clock(
     })?;
     tracing::warn!(time_ms, "an operator confirmed the system clock");
     Ok(Json(api.reader.clock_status()))
+}
+
+/// Returns the state of this node's continuous backup: its height, last success and last error.
+#[utoipa::path(get, path = "/v1/admin/backup", tag = "operation", operation_id = "get_backup",
+    responses((status = 200, body = BackupView, description = "The state of the backup.")))]
+pub(super) async fn backup(State(api): State<Arc<Api>>) -> Json<BackupView> {
+    Json(api.backup.as_ref().map(BackupStatus::view).unwrap_or_default())
 }
 
 /// How a request depends on the node's readiness; see the [module](self).

@@ -18,6 +18,7 @@ use crate::persist::indexer::Indexer;
 use crate::persist::pacing::{Pacing, Unpaced};
 use crate::persist::recovery::RecoveredLedger;
 use crate::persist::store::BlockStore;
+use crate::persist::watermark::WatermarkFile;
 use crate::pipeline::PipelineHandle;
 use crate::pipeline::admission::{Admission, AdmissionContext, Lane};
 use crate::pipeline::publish::{BlockStreams, Publisher, WriteBehind, WriteBehindQueues};
@@ -40,7 +41,7 @@ use parking_lot::RwLock;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Number of blocks queued for the indexer. The index entries of a block full of new accounts take
 /// a few megabytes.
@@ -51,6 +52,8 @@ const CHECKPOINT_QUEUE: usize = 2;
 const SEQUENCER_QUEUE: usize = 1_024;
 /// Number of final blocks by which a slow stream may lag.
 const STREAM_QUEUE: usize = 64;
+/// Time by which a standalone node's watermark may trail its log.
+const WATERMARK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A guard that stops the threads of a startup that failed halfway. Threads blocked on a channel
 /// end when the builder is dropped.
@@ -284,6 +287,23 @@ impl NodeBuilder {
         let dir = self.config.data.clone();
         self.threads.spawn(Group::Background, "clock", move || {
             reader.clock.monitor(&dir, || (!health.stopping()).then(|| reader.tip().time_ms));
+        })
+    }
+
+    /// Starts a thread that keeps a standalone node's watermark current. A log that is later
+    /// replaced by an older one is then behind it.
+    pub(super) fn start_watermark(&mut self, mut file: WatermarkFile) -> Result<(), StartError> {
+        let (store, health) = (self.reader.store.clone(), self.health.clone());
+        self.threads.spawn(Group::Background, "watermark", move || {
+            let mut due = Instant::now();
+            while !health.stopping() {
+                if Instant::now() >= due {
+                    file.advance(store.tip().height);
+                    due = Instant::now() + WATERMARK_INTERVAL;
+                }
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            file.advance(store.tip().height);
         })
     }
 

@@ -77,16 +77,17 @@ pub enum StartError {
     /// The sentinel did not report what it has signed.
     #[error(transparent)]
     Sentinel(SignerError),
-    /// The member's watermark cannot be read or written.
-    #[error("cannot check whether this member's state is current: {0}")]
+    /// The node's watermark cannot be read or written.
+    #[error("cannot check whether this node's state is current: {0}")]
     Watermark(io::Error),
     /// The member has seen two certificates for one height, which are in this file.
     #[error("this node has seen the history fork; the two certificates are in {0}")]
     Forked(PathBuf),
     /// The standalone node's directory is a copy, and no operator has confirmed it.
     #[error(
-        "this directory is a copy, or has been restored from a backup. It ends with block \
-        {height}: if the original went further or still runs, it would sign a second history"
+        "this directory is a copy, or has been restored from a backup, or has lost files. It ends \
+        with block {height}: if the original went further or still runs, it would sign a second \
+        history"
     )]
     UnconfirmedCopy {
         /// The newest block.
@@ -142,15 +143,17 @@ pub fn start_with(
 ) -> Result<RunningNode, StartError> {
     let listener = bind(&config)?;
     let (opened, log, voter) = recovery::open(&config, disk)?;
-    if watermark::is_unconfirmed_copy(&config.data) {
-        return Err(StartError::UnconfirmedCopy { height: opened.tip.height });
-    }
+    let height = opened.tip.height;
+    let watermark = watermark::open_original(&config.data, height);
+    let watermark =
+        watermark.map_err(StartError::Watermark)?.ok_or(StartError::UnconfirmedCopy { height })?;
     let gate = open_gate(&config, &listener)?;
     let certify_mode = CertifyMode::SingleNode { voter, measurement: measurement() };
     let (to_writer, sealed) = bounded(STAGE_QUEUE);
     let next = Box::new(move |batch| to_writer.send(batch).is_ok());
     let mut builder = NodeBuilder::new(config, clock, opened, None, certify_mode, next)?;
     let queues = builder.start_write_behind(&log)?;
+    builder.start_watermark(watermark)?;
     let writer = Writer {
         log,
         sealed,

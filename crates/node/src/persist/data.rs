@@ -4,6 +4,7 @@
 //! DIR/genesis.json   the genesis (public)
 //! DIR/vote.key       the node's vote key, 64 hexadecimal digits, mode 0600
 //! DIR/log/           the block log: the source of truth
+//! DIR/watermark/     shows that the directory is not a copy or rolled back; see `watermark`
 //! DIR/clock          the time at which the node last ran; see `clock`
 //! DIR/checkpoints/   state by partition, for fast recovery
 //! DIR/index/         secondary index, rebuilt from the log when damaged
@@ -131,10 +132,20 @@ pub fn create(dir: &Path, genesis: &Genesis, vote_secret: [u8; 32]) -> Result<()
         reason: error.to_string(),
     })?;
     write_durably(&vote_key_path(dir), hex::encode(vote_secret).as_bytes(), 0o600)?;
+    mark_original(dir)?;
     // Write the genesis last: without it, the directory does not count as a ledger.
     write_durably(&path, json.as_bytes(), 0o644)?;
     let handle = fs::File::open(dir).map_err(io_error(dir))?;
     handle.sync_all().map_err(io_error(dir))
+}
+
+/// Lets a standalone node sign from `dir`, whether or not it is a copy. Operators use
+/// [`confirm`](crate::backup::confirm), which checks the directory first.
+///
+/// # Errors
+/// Returns [`DataError`] if the watermark cannot be written.
+pub fn mark_original(dir: &Path) -> Result<(), DataError> {
+    super::watermark::mark_original(dir).map_err(io_error(dir))
 }
 
 /// Creates the data directory of a cluster member, with the genesis and its transport key. The vote

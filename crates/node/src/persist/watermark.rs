@@ -87,33 +87,46 @@ impl WatermarkFile {
     }
 }
 
-/// Returns whether a standalone node must not start because its directory is a copy: it has nobody
-/// to ask whether the copy is current. Otherwise stamps the directory as the original.
-pub(crate) fn is_unconfirmed_copy(data: &Path) -> bool {
-    let mut file = match WatermarkFile::open(data) {
-        Ok(file) => file,
-        Err(error) => {
-            tracing::warn!(%error, "cannot tell whether this directory is a copy");
-            return false;
-        }
-    };
-    if file.is_copy || file.stored.as_ref().is_some_and(|stored| stored.loss.is_some()) {
-        return true;
-    }
-    if let Err(error) = file.write(&Watermark::default()) {
-        tracing::warn!(%error, "cannot stamp this directory as the original");
-    }
-    false
+/// Opens the watermark of a standalone node whose log ends with block `height`. Returns `None` if
+/// the node must not start: it has nobody to ask whether it is current, so only an intact watermark
+/// that the log reaches shows that this directory is the original.
+pub(crate) fn open_original(data: &Path, height: u64) -> io::Result<Option<WatermarkFile>> {
+    let file = WatermarkFile::open(data)?;
+    let is_current = |stored: &Watermark| stored.loss.is_none() && stored.height <= height;
+    let is_original = !file.is_copy && file.stored.as_ref().is_some_and(is_current);
+    Ok(is_original.then_some(file))
 }
 
-/// Marks a directory as restored, which keeps its node from signing.
-pub(crate) fn mark_restored(data: &Path) -> io::Result<()> {
-    let watermark = Watermark { loss: Some(Loss::Copied), ..Watermark::default() };
+impl WatermarkFile {
+    /// Records that a standalone node has acknowledged block `height`. A failure, such as a full
+    /// disk, leaves the previous watermark valid.
+    pub(crate) fn advance(&mut self, height: u64) {
+        if self.stored.as_ref().is_none_or(|stored| stored.height < height)
+            && let Err(error) = self.write(&Watermark { height, ..Watermark::default() })
+        {
+            tracing::warn!(%error, "cannot write the watermark");
+        }
+    }
+}
+
+/// Returns the newest block that a standalone directory's original is known to have reached.
+pub(crate) fn known_height(data: &Path) -> Option<u64> {
+    Some(WatermarkFile::open(data).ok()?.stored?.height)
+}
+
+/// Marks a directory as restored, which keeps its node from signing. The original is known to have
+/// reached block `height`.
+pub(crate) fn mark_restored(data: &Path, height: u64) -> io::Result<()> {
+    let watermark = Watermark { loss: Some(Loss::Copied), height, ..Watermark::default() };
     WatermarkFile::open(data)?.write(&watermark)
 }
 
-/// Makes a standalone node's directory the original.
+/// Makes a standalone node's directory the original, even if its watermark is damaged.
 pub(crate) fn mark_original(data: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(data.join("watermark")) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
     WatermarkFile::open(data)?.write(&Watermark::default())
 }
 

@@ -132,6 +132,14 @@ impl Backup {
         Ok(self.segment(first)?.last().map(|record| (first, record.tip)))
     }
 
+    /// Returns the block at `height`. Only the segments from `from` on are listed.
+    pub(crate) fn block(&self, height: u64, from: u64) -> Result<Tip, BackupError> {
+        let first = self.store.numbers(BLOCKS, from)?.into_iter().rfind(|first| *first <= height);
+        let records = first.map(|first| self.segment(first)).transpose()?.unwrap_or_default();
+        let tip = records.iter().map(|record| record.tip).find(|tip| tip.height == height);
+        tip.ok_or(BackupError::MissingBlocks(height))
+    }
+
     /// Returns the newest block, without checking the earlier ones.
     ///
     /// # Errors

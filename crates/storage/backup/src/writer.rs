@@ -43,6 +43,8 @@ pub struct Writer {
     wrapped_key: Vec<u8>,
     /// The first height and the tip of the last segment.
     last_segment: Option<(u64, Tip)>,
+    /// The last earlier block that was found in the backup, so that it is not fetched again.
+    compared: Option<Tip>,
     /// The sequence number of this node's newest known manifest.
     sequence: u64,
     chunks: BTreeSet<Hash>,
@@ -87,6 +89,7 @@ impl Writer {
             node: Cipher::new(&node_key, ledger.chain.0),
             wrapped_key: key.wrap(&node_key)?,
             last_segment: None,
+            compared: None,
             sequence: 0,
             chunks: BTreeSet::new(),
             cache: BTreeMap::new(),
@@ -161,14 +164,27 @@ impl Writer {
             }
             progress(self.next_height());
         }
-        let Some(tip) = self.tip().filter(|tip| tip.height < source.next_height()) else {
-            return Ok(());
+        self.compare(source)
+    }
+
+    /// Compares the newest block that both sides have. A node on another history may stay behind
+    /// the backup for long, and none of its blocks are stored meanwhile.
+    fn compare(&mut self, source: &dyn Source) -> Result<(), BackupError> {
+        let newest = source.next_height().checked_sub(1);
+        let Some(((first, tip), newest)) = self.last_segment.zip(newest) else { return Ok(()) };
+        let height = newest.min(tip.height);
+        let own = match source.record(height) {
+            Err(BackupError::Pruned(_)) => return Ok(()),
+            record => record?.tip,
         };
-        match source.record(tip.height) {
-            Ok(record) if record.tip != tip => Err(BackupError::Diverged(tip.height)),
-            Ok(_) | Err(BackupError::Pruned(_)) => Ok(()),
-            Err(error) => Err(error),
+        if own != tip && self.compared != Some(own) {
+            let from = if first <= height { first } else { 0 };
+            if self.backup.block(height, from)? != own {
+                return Err(BackupError::Diverged(height));
+            }
+            self.compared = Some(own);
         }
+        Ok(())
     }
 
     /// Stores the files that `list` names, relative to `dir`, as this node's current ones. Writes

@@ -272,7 +272,7 @@ pub fn start(config: Config, sql: &mut Sql) -> CliResult<RunningNode> {
     let node = kanjo_node::start(config).map_err(|error| {
         let next = match error {
             StartError::Access(error) => return error.into(),
-            StartError::UnconfirmedCopy { .. } => format!(
+            StartError::UnconfirmedCopy { .. } | StartError::Watermark(_) => format!(
                 "stop the original for good, then: kanjo restore confirm --data {data} \
                 --original-height HEIGHT"
             ),

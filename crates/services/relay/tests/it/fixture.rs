@@ -164,7 +164,9 @@ impl Zones {
         let (original, copy) = (self.dir.path().join("retail"), self.dir.path().join("fork"));
         assert!(Command::new("cp").arg("-a").args([&original, &copy]).status().unwrap().success());
         // Hide that it is a copy.
-        std::fs::remove_dir_all(copy.join("watermark")).unwrap();
+        let mut confirm = Command::new(kanjo_harness::program());
+        confirm.args(["restore", "confirm", "--accept-data-loss", "--data"]).arg(&copy);
+        assert!(confirm.output().unwrap().status.success());
         self.network.restart("retail").unwrap();
         let mut command = node_command(Command::new(kanjo_harness::program()), &copy);
         command.args(["--listen", "127.0.0.1:0"]).env("KANJO_LOG", "error");

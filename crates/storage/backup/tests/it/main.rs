@@ -161,6 +161,12 @@ fn a_writer_with_another_key_ledger_or_history_changes_nothing() {
     for fork in [History(6, 3), History(9, 3)] {
         assert!(matches!(fixture.write("b", 1, &[fork]), Err(BackupError::Diverged(5))));
     }
+    // A node that is behind the backup is accepted only on the same history.
+    for height in [2, 3, 4] {
+        let fork = fixture.write("b", 1, &[History(height + 1, 2)]);
+        assert!(matches!(fork, Err(BackupError::Diverged(at)) if at == height), "{fork:?}");
+        assert_eq!(fixture.write("b", 1, &[History(height + 1, 99)]).unwrap(), 0);
+    }
     let key = std::mem::replace(&mut fixture.key, RestoreKey::generate().unwrap());
     assert!(matches!(fixture.write("b", 1, &STEPS), Err(BackupError::WrongKey)));
     fixture.assert_refused("another key");

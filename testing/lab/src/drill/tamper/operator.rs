@@ -9,6 +9,7 @@ use kanjo::external::Binary;
 use kanjo::launch::{Process, node_command};
 use kanjo_client::{Client, ClientError, Limits, Page, Subject};
 use kanjo_node::audit::{self, Finding};
+use kanjo_node::persist::data;
 use kanjo_types::{Table, TokenId, TransactionId, UserId, WalletId};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -101,7 +102,7 @@ fn strip_dir(dir: &Path, text: &str) -> String {
 /// Starts a node on `dir`, runs `queries` and stops it cleanly.
 pub fn run_node(dir: &Path, queries: &[Query]) -> CliResult<NodeRun> {
     // The drill's directories are copies, which a node would refuse before it sees any tampering.
-    let _ = std::fs::remove_dir_all(dir.join("watermark"));
+    data::mark_original(dir).map_err(|error| CliError::file(dir, error))?;
     let log = dir.with_extension("log");
     // Only this run's messages count.
     File::create(&log).map_err(|error| CliError::file(&log, error))?;
