@@ -338,6 +338,10 @@ impl From<MemberError> for CliError {
                 "its member number and keys cannot be reused; join as a new node: kanjo node \
                 join --help",
             ),
+            MemberError::Fenced(_) => new("fenced")
+                .hint("never start it again; join as a new node: kanjo node join --help"),
+            MemberError::Rotation(_) => new("rotation")
+                .hint("to replace the whole node instead, see 'kanjo cluster replace --help'"),
             MemberError::Failed(_) => new("node_stopped")
                 .hint("no acknowledged data was lost; check the disk, then restart the node"),
             MemberError::Forked(_) => new("forked").hint(FORK_HINT),

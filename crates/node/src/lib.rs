@@ -29,6 +29,7 @@
 //! | `http` | the API | |
 //! | `node` | wiring, startup and shutdown | [`RunningNode`] |
 //! | `member` | a member's directory, discovery, restart after a rollback | `Supervisor` |
+//! | `disaster` | recovery from one survivor, signed by the governors | `RecoveryPlan` |
 //! | `backup` | backup, restore, continuous backup | `ContinuousBackup` |
 //!
 //! # Invariants
@@ -50,6 +51,7 @@ mod binary_hash;
 pub mod clock;
 mod cluster;
 mod config;
+pub mod disaster;
 mod health;
 mod http;
 pub mod member;

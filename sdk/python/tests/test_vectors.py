@@ -144,6 +144,7 @@ def test_proofs_get_the_specified_verdict(vector: Any) -> None:
         **asdict(trust),
         "weakest_link": link(trust.weakest_link),
         "fewest_executors": link(trust.fewest_executors),
+        "recovery": trust.recovery and link(trust.recovery),
         "lowered_floor": lowered and {"epoch": lowered[0], "floor": asdict(lowered[1])},
     }
 

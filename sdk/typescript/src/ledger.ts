@@ -967,12 +967,14 @@ export type Notice =
   | { type: "leave"; member: number }
   | { type: "rejoin"; member: number }
   | { type: "eject"; members: number[] }
-  | { type: "quarantine"; height: number; voted: Hash; vote: Vote; certified: Hash; certificate: Certificate };
+  | { type: "quarantine"; height: number; voted: Hash; vote: Vote; certified: Hash; certificate: Certificate }
+  | { type: "recover"; keep: number[]; admit: NodeCertificate[]; floor?: Quorum | null; reason: string };
 export const Notice: c.Codec<Notice> = c.tagged("type",
   ["leave", c.strict({ member: c.u16 })],
   ["rejoin", c.strict({ member: c.u16 })],
   ["eject", c.strict({ members: c.list(c.u16) })],
-  ["quarantine", c.strict({ height: c.u64, voted: Hash, vote: Vote, certified: Hash, certificate: Certificate })]);
+  ["quarantine", c.strict({ height: c.u64, voted: Hash, vote: Vote, certified: Hash, certificate: Certificate })],
+  ["recover", c.strict({ keep: c.list(c.u16), admit: c.list(NodeCertificate), floor: c.option(Quorum), reason: c.string })]);
 
 /** A member's signature on a notice. */
 export type NoticeSignature = { member: number; signature: string };

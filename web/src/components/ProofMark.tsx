@@ -24,7 +24,7 @@ export type AnyProof = Pick<Verified, keyof Verified>;
 export const isForged = (error: unknown) => error instanceof ProofError;
 
 /** What a verified proof rests on. */
-export function ProofDetails({ proof: { at, file } }: { proof: AnyProof }) {
+export function ProofDetails({ proof: { at, file, trust } }: { proof: AnyProof }) {
   const [t, { pin }] = [useCommon(), useSession()];
   return (
     <Facts
@@ -33,6 +33,7 @@ export function ProofDetails({ proof: { at, file } }: { proof: AnyProof }) {
         [t("proof.time"), <Time ms={at.time_ms} style="full" />],
         [t("proof.header"), <Id value={at.header} />],
         [t("proof.signers"), <SafeText>{`${at.signed_by.join(", ")} (${at.signed_by.length}/${at.voters})`}</SafeText>],
+        trust.recovery !== null && [t("proof.recovery"), <Height value={trust.recovery.height} />],
         [t("pin.fingerprint"), <Id value={file.chain} />],
         pin?.chain === file.chain && [t("proof.trust"), t(`pin.${pin.source}`)],
       ]}

@@ -574,6 +574,10 @@ fn notice_text(notice: &Notice) -> String {
                 vote.voter
             )
         }
+        Notice::Recover { keep, admit, reason, .. } => {
+            let new: Vec<&str> = admit.iter().map(|it| it.name.as_str()).collect();
+            format!("disaster recovery from members {keep:?}, with new voters {new:?}: {reason:?}")
+        }
     }
 }
 

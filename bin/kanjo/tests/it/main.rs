@@ -13,6 +13,7 @@ mod cluster_disk_loss;
 mod cluster_growth;
 mod cluster_machines;
 mod cluster_quorum;
+mod cluster_runbooks;
 mod cluster_upgrade;
 mod crash;
 mod first_steps;

@@ -25,7 +25,7 @@
 //!
 //! # Invariants
 //! - [`Event::Certified`] is emitted once per height, in height order, and its certificate passes
-//!   [`Membership::check`].
+//!   [`Membership::check`] or is a [recovery certificate](VoteAggregator::add_recovery).
 //! - Nothing is certified after [`Event::Diverged`]: either this replica or a majority is wrong, so
 //!   the node must stop.
 //! - Memory is bounded. Early votes are buffered only within [`EARLY_VOTE_HEIGHTS`], at most two
@@ -142,6 +142,8 @@ struct HeightVotes {
     votes: BTreeMap<Hash, BTreeMap<u16, Vote>>,
     /// The first header to reach a quorum, whether or not `Certified` has been emitted yet.
     chosen: Option<Hash>,
+    /// The header that the governors certified, which makes votes irrelevant.
+    recovery: Option<(Hash, Certificate)>,
     /// Whether an equivocation has been reported.
     equivocated: bool,
     /// The time at which the witness started waiting for executors, in milliseconds.
@@ -312,6 +314,21 @@ impl VoteAggregator {
             .collect()
     }
 
+    /// Processes a recovery certificate, which the caller has verified against the governors' keys.
+    pub fn add_recovery(
+        &mut self,
+        height: u64,
+        header: Hash,
+        certificate: Certificate,
+    ) -> Vec<Event> {
+        let mut events = Vec::new();
+        if height.checked_sub(self.next).is_some_and(|ahead| ahead < EARLY_VOTE_HEIGHTS) {
+            self.heights.entry(height).or_default().recovery = Some((header, certificate));
+            self.advance(&mut events);
+        }
+        events
+    }
+
     /// Advances the clock (milliseconds from any fixed origin). Only witnesses need to call this.
     pub fn tick(&mut self, now_ms: u64) -> Vec<Event> {
         let mut events = Vec::new();
@@ -358,7 +375,7 @@ impl VoteAggregator {
     /// Verifies and counts a vote for an expected height.
     fn count_vote(&mut self, vote: &SignedVote, events: &mut Vec<Event>) {
         let Some(entry) = self.heights.get_mut(&vote.height) else { return };
-        let Some(expected) = &entry.expected else { return };
+        let (Some(expected), None) = (&entry.expected, &entry.recovery) else { return };
         let (height, header, voter) = (vote.height, vote.header, vote.vote.voter);
         // Ignore duplicates. The first vote stays, even if the signature bytes differ.
         if entry.votes.get(&header).is_some_and(|votes| votes.contains_key(&voter)) {
@@ -417,8 +434,11 @@ impl VoteAggregator {
         while !self.stopped {
             let height = self.next;
             let Some(entry) = self.heights.get(&height) else { break };
-            let (Some(expected), Some(header)) = (&entry.expected, entry.chosen) else { break };
-            let certificate = entry.certificate(expected.membership.epoch, &header);
+            let Some(expected) = &entry.expected else { break };
+            let epoch = expected.membership.epoch;
+            let recovery = entry.recovery.clone().filter(|(_, it)| it.epoch == epoch);
+            let voted = || entry.chosen.map(|header| (header, entry.certificate(epoch, &header)));
+            let Some((header, certificate)) = recovery.or_else(voted) else { break };
             if let Some(ours) = expected.header.filter(|ours| *ours != header) {
                 self.stopped = true;
                 events.push(Event::Diverged { height, certified: header, certificate, ours });

@@ -167,6 +167,12 @@ impl Entry {
         entry
     }
 
+    /// Returns an unsigned entry, for a disaster recovery, which appends while Raft is stopped.
+    #[must_use]
+    pub fn proposed(term: u64, index: u64, content: Content) -> Self {
+        Self::unsigned(entry_id(term, index), content)
+    }
+
     fn unsigned(id: EntryId, content: Content) -> Self {
         let digest = OnceLock::new();
         Self { id, proposer: 0, signature: None, digest, content, stored: Bytes::new() }

@@ -37,19 +37,27 @@ pub enum MembershipRequest {
     },
 }
 
-/// Returns the Raft voters and learners that `membership` requires. Every non-voter that is not
-/// removed is a learner, so that a quarantined member's state can be compared again.
+/// Returns the Raft voters and learners that a leader needs for `membership`. Every non-voter that
+/// is not removed is a learner, so that a quarantined member's state can be compared again.
+///
+/// A learner is promoted only once its log has that membership. A disaster recovery makes empty
+/// members vote, which as Raft voters would wait for each other as if they had lost their disks.
 #[must_use]
-pub fn raft_members(membership: &Membership) -> (BTreeSet<u16>, BTreeSet<u16>) {
-    let follows = |status| !matches!(status, MemberStatus::Voting | MemberStatus::Removed);
-    let learners = membership.numbered().filter(|(_, member)| follows(member.status));
-    (numbers(membership.voters()), numbers(learners))
+pub fn raft_members(raft: &RaftStatus, membership: &Membership) -> (BTreeSet<u16>, BTreeSet<u16>) {
+    let is_ready = |number: &u16| {
+        raft.voters.iter().any(|voters| voters.contains(number))
+            || raft.progress.get(number).copied().flatten() >= Some(membership.height)
+    };
+    let voters = numbers(membership.voters().filter(|(number, _)| is_ready(number)));
+    let present = membership.numbered().filter(|(_, it)| it.status != MemberStatus::Removed);
+    let learners = numbers(present.filter(|(number, _)| !voters.contains(number)));
+    (voters, learners)
 }
 
-/// Returns whether Raft's voters and learners match `membership`.
+/// Returns whether Raft's voters and learners are those of [`raft_members`].
 #[must_use]
 pub fn is_aligned(raft: &RaftStatus, membership: &Membership) -> bool {
-    let (voters, learners) = raft_members(membership);
+    let (voters, learners) = raft_members(raft, membership);
     raft.voters.as_slice() == [voters] && raft.learners == learners
 }
 
@@ -146,6 +154,9 @@ pub enum Objection {
     /// A member that is to be ejected is up.
     #[error("member {0} is reachable from this node")]
     Reachable(u16),
+    /// The notice is a disaster recovery, whose block would be void.
+    #[error("only governors can certify a recovery")]
+    Recovery,
 }
 
 /// Checks whether the leader may accept another member's notice. A member that leaves while others
@@ -159,7 +170,11 @@ pub fn check_notice(
     me: u16,
     reachable: &BTreeSet<u16>,
 ) -> Result<(), Objection> {
-    let Notice::Leave { member } = notice else { return Ok(()) };
+    let member = match notice {
+        Notice::Leave { member } => member,
+        Notice::Recover { .. } => return Err(Objection::Recovery),
+        Notice::Rejoin { .. } | Notice::Eject { .. } | Notice::Quarantine { .. } => return Ok(()),
+    };
     if membership.has_quorum_without(*member, |number| number == me || reachable.contains(&number))
     {
         return Ok(());

@@ -166,6 +166,7 @@ impl GuardedKey {
             Notice::Quarantine { .. } => {
                 return Err(refused("quarantine notices carry a proof and are not signed").into());
             }
+            Notice::Recover { .. } => return Err(refused("governors sign a recovery").into()),
             Notice::Leave { .. } | Notice::Rejoin { .. } | Notice::Eject { .. } => {}
         }
         Ok(NoticeSignature { member, signature: self.sign(&notice_digest(chain, epoch, notice)) })

@@ -348,6 +348,10 @@ impl ProofError {
                 "not_enough_executors"
             }
             Self::Certificate(CertificateError::BadVote(_)) => "bad_vote",
+            Self::Certificate(CertificateError::UnknownGovernor(_)) => "unknown_governor",
+            Self::Certificate(CertificateError::NotEnoughGovernors { .. }) => {
+                "not_enough_governors"
+            }
             Self::WrongRecord { .. } => "wrong_record",
             Self::WrongPartition { .. } => "wrong_partition",
             Self::StatePath { .. } => "state_path",

@@ -8,6 +8,9 @@
 //! Each step is a [`MembershipProof`]. A certificate is valid only for the heights of its own
 //! epoch, so former voters cannot sign new blocks and new voters cannot sign old ones.
 //!
+//! After a disaster, the [governors](kanjo_types::governors) of the genesis certify headers in place
+//! of the voters.
+//!
 //! The light client applies the ledger's own rules and so follows a floor that governors lowered,
 //! as nodes must. It records who signed each step, for a [trust policy](crate::trust) to judge.
 
@@ -16,6 +19,7 @@ use crate::proof::MembershipProof;
 use crate::trust::Link;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::block::HEADER_VERSION;
+use kanjo_types::governors::Governors;
 use kanjo_types::membership::{CertificateSigners, Membership};
 use kanjo_types::quorum::{Quorum, QuorumRules};
 use kanjo_types::{Certificate, ChainId, Genesis, Hash, Header};
@@ -57,6 +61,8 @@ pub struct LightClient {
     /// Memberships of consecutive epochs; never empty.
     memberships: Vec<Arc<Membership>>,
     genesis_rules: QuorumRules,
+    /// Nobody, unless the client started from the genesis.
+    governors: Governors,
     /// The certificates that led from one epoch to the next, in order.
     links: Vec<Link>,
 }
@@ -69,13 +75,15 @@ impl LightClient {
     /// same key would count twice.
     pub fn new(genesis: &Genesis) -> Result<Self, ProofError> {
         genesis.check()?;
-        Ok(Self::from_membership(genesis.chain_id(), Arc::new(Membership::from_genesis(genesis))))
+        let (chain, first) = (genesis.chain_id(), Arc::new(Membership::from_genesis(genesis)));
+        Ok(Self { governors: Governors::of(genesis), ..Self::from_membership(chain, first) })
     }
 
     /// Creates a light client that trusts `first` as if it were the genesis membership of `chain`.
     pub(crate) fn from_membership(chain: ChainId, first: Arc<Membership>) -> Self {
         let (first_epoch, genesis_rules) = (first.epoch, first.rules);
-        Self { chain, first_epoch, memberships: vec![first], genesis_rules, links: Vec::new() }
+        let (memberships, governors) = (vec![first], Governors::default());
+        Self { chain, first_epoch, memberships, genesis_rules, governors, links: Vec::new() }
     }
 
     /// Returns the chain id.
@@ -115,6 +123,10 @@ impl LightClient {
         let (epoch, height) = (signed.certificate.epoch, signed.header.height);
         let membership = self.membership_at(epoch, height)?;
         let votes = signed.certificate.votes.iter();
+        if signed.certificate.is_recovery() {
+            let signers = self.governors.signers(|key| votes.clone().any(|it| it.voter == key));
+            return Ok(Link { epoch, height, signed: signers.count(), voters: signers.voters });
+        }
         let signed = Quorum::of(votes.filter_map(|vote| membership.member(vote.voter)));
         Ok(Link { epoch, height, signed, voters: membership.voters().count() })
     }
@@ -178,13 +190,12 @@ impl LightClient {
         }
         let membership = self.membership_at(certificate.epoch, header.height)?;
         let hash = header.hash();
-        Ok(VerifiedHeader {
-            height: header.height,
-            time_ms: header.time_ms,
-            header: hash,
-            epoch: certificate.epoch,
-            signers: membership.check(header.height, &hash, certificate)?,
-        })
+        let signers = match certificate.is_recovery() {
+            true => self.governors.check(header.height, &hash, certificate)?,
+            false => membership.check(header.height, &hash, certificate)?,
+        };
+        let (height, time_ms, epoch) = (header.height, header.time_ms, certificate.epoch);
+        Ok(VerifiedHeader { height, time_ms, header: hash, epoch, signers })
     }
 
     /// Returns the membership of `epoch` if `height` belongs to that epoch.

@@ -241,6 +241,9 @@ impl fmt::Display for SignersLine<'_> {
         if let rest @ 1.. = votes.saturating_sub(ROWS_SHOWN_MAX) {
             write!(f, " and {rest} more")?;
         }
+        if *executors == 0 {
+            return write!(f, " ({votes} of {voters} governors, in a disaster recovery)");
+        }
         let word = if *voters == 1 { "voter" } else { "voters" };
         write!(f, " ({votes} of {voters} {word}; {executors} of them executed it)")
     }

@@ -9,6 +9,9 @@
 //! can invent everything after it, including a record that says that the governors lowered the
 //! floor. The minimum therefore comes from the genesis or from the verifier, never from the proof.
 //!
+//! The governors' links of a [disaster recovery](kanjo_types::governors) must meet the governors'
+//! threshold in the genesis instead, and a minimum of signers only if the verifier sets one.
+//!
 //! # Invariants
 //! - Every [`Statement`](crate::Statement) has passed a policy and names its weakest link.
 //! - With a trusted header, a header at or below it is accepted by its hash alone. A header above
@@ -100,6 +103,15 @@ pub struct Link {
     pub voters: usize,
 }
 
+impl Link {
+    /// Returns whether governors signed, in a disaster recovery. Every quorum of voters has an
+    /// executor.
+    #[must_use]
+    pub fn is_recovery(&self) -> bool {
+        self.signed.executors == 0
+    }
+}
+
 impl From<&VerifiedHeader> for Link {
     fn from(at: &VerifiedHeader) -> Self {
         let (signed, voters) = (at.signers.count(), at.signers.voters);
@@ -129,6 +141,9 @@ pub struct TrustReport {
     pub fewest_executors: Link,
     /// The lowest floor that the chain says governors lowered it to, even if it was restored later.
     pub lowered_floor: Option<LoweredFloor>,
+    /// The highest link that governors signed in a disaster recovery. Blocks that were final before
+    /// it may be missing from this history.
+    pub recovery: Option<Link>,
     /// Height of the trusted header. The minimum was not demanded of links up to this height.
     pub trusted_height: Option<u64>,
 }
@@ -158,18 +173,25 @@ impl TrustPolicy {
         let trusted_height = pinned.transpose()?;
         let required = self.required(rules.floor);
         let needed = || links.iter().filter(|link| Some(link.height) > trusted_height);
-        if let Some(link) = needed().find(|link| !link.signed.meets(required)) {
+        let is_weak = |link: &&Link| match link.is_recovery() {
+            true => Some(link.signed.signers) < self.min_signers,
+            false => !link.signed.meets(required),
+        };
+        if let Some(link) = needed().find(is_weak) {
             let least = needed().fold(link.signed, |least, link| least.at_most(link.signed));
+            let least = least.at_least(Quorum::ONE);
             return Err(ProofError::WeakLink { link: *link, required, least });
         }
         let weakest = links.iter().min_by_key(|link| (link.signed.signers, link.signed.executors));
         let fewest_executors = links.iter().min_by_key(|link| link.signed.executors);
+        let recovery = links.iter().filter(|link| link.is_recovery()).max_by_key(|it| it.height);
         Ok(TrustReport {
             finality: rules.finality,
             required,
             weakest_link: weakest.copied().unwrap_or(own),
             fewest_executors: fewest_executors.copied().unwrap_or(own),
             lowered_floor: lowered_floor(light_client, proof.epoch()),
+            recovery: recovery.copied(),
             trusted_height,
         })
     }
@@ -261,8 +283,12 @@ fn check_ancestry(
 
 impl fmt::Display for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { epoch, height, signed, .. } = self;
-        write!(f, "{signed} in epoch {epoch}, at height {height}")
+        let Self { epoch, height, signed, voters } = self;
+        match self.is_recovery() {
+            true => write!(f, "{} of {voters} governors", signed.signers)?,
+            false => write!(f, "{signed}")?,
+        }
+        write!(f, " in epoch {epoch}, at height {height}")
     }
 }
 
@@ -278,6 +304,9 @@ impl fmt::Display for TrustReport {
             write!(f, " above the trusted header at height {height}")?;
         }
         write!(f, ": {}", self.required)?;
+        if let Some(link) = self.recovery {
+            write!(f, "\n  disaster recovery: signed by {link}; earlier payments may be lost")?;
+        }
         match self.lowered_floor {
             Some(LoweredFloor { epoch, floor }) => {
                 write!(f, "\n  floor   lowered to {floor} in epoch {epoch}")

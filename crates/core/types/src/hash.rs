@@ -96,6 +96,8 @@ pub const TAG_INTEGRITY: Tag = Tag(b"kanjo/integrit/1");
 pub const TAG_MEMBER: Tag = Tag(b"kanjo/member/1\0\0");
 /// A membership notice that members sign.
 pub const TAG_NOTICE: Tag = Tag(b"kanjo/notice/1\0\0");
+/// The digest that governors sign for a header in a disaster recovery.
+pub const TAG_RECOVERY: Tag = Tag(b"kanjo/recovery/1");
 /// A receipt.
 pub const TAG_RECEIPT: Tag = Tag(b"kanjo/receipt/1\0");
 /// A genesis, whose digest is the chain id.

@@ -34,6 +34,7 @@ pub mod erased_serde;
 pub mod expression;
 pub mod fast_path;
 pub mod genesis;
+pub mod governors;
 pub mod hash;
 pub mod id;
 pub mod idempotency;

@@ -328,6 +328,17 @@ pub enum CertificateError {
     /// A vote's signature is invalid.
     #[error("the signature of voter {0} is wrong")]
     BadVote(u16),
+    /// A vote of a recovery certificate names no key that can sign one.
+    #[error("voter {0} is not an Ed25519 key of a governor of the genesis")]
+    UnknownGovernor(u16),
+    /// Too few governors have signed a recovery certificate.
+    #[error("a recovery needs the signatures of {needed} governor(s), but has those of {found}")]
+    NotEnoughGovernors {
+        /// Required number of governors.
+        needed: usize,
+        /// Actual number of governors.
+        found: usize,
+    },
 }
 
 impl Membership {
@@ -607,6 +618,18 @@ pub enum Notice {
         certified: Hash,
         /// The certificate of that header.
         certificate: Certificate,
+    },
+    /// Replaces the voters after a quorum was lost for good. It has no signatures: its block is
+    /// valid only with a recovery certificate, which the governors sign.
+    Recover {
+        /// Numbers of the members that remain and vote, in ascending order. All others are removed.
+        keep: Vec<u16>,
+        /// New members, which vote at once.
+        admit: Vec<NodeCertificate>,
+        /// The new quorum floor. Without it, the floor follows the size of the cluster.
+        floor: Option<Quorum>,
+        /// The reason for the recovery.
+        reason: String,
     },
 }
 

@@ -13,6 +13,7 @@
 
 pub(crate) mod member;
 mod snapshot;
+mod uncertified;
 
 use crate::parallel::read_ahead;
 use crate::persist::blocks::MemberLogs;
@@ -21,9 +22,9 @@ use crate::persist::read_only::{FinalLogs, OPEN_ATTEMPTS, ReadOnlyDisk, is_clust
 use crate::persist::recovery::check_nothing_lost;
 use crate::persist::snapshot::SnapshotFiles;
 use kanjo_ledger::block::{genesis_block, is_empty, roots_of};
-use kanjo_ledger::ops::governance::membership::notice_of;
+use kanjo_ledger::ops::governance::membership::{is_recovery, notice_of};
 use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare, verify_one};
-use kanjo_proof::light_client::{LightClient, SignedHeader};
+use kanjo_proof::light_client::{LightClient, SignedHeader, VerifiedHeader};
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
 use kanjo_store::checkpoint::CheckpointStore;
@@ -93,6 +94,9 @@ pub struct Report {
     /// The snapshot from which execution started, if the log lacks the oldest blocks. The blocks up
     /// to its height were not executed, and are not counted.
     pub snapshot: Option<SnapshotReport>,
+    /// The disaster recoveries in the ledger: the headers of their blocks, with the governors who
+    /// signed.
+    pub recoveries: Vec<VerifiedHeader>,
 }
 
 /// A snapshot whose rows match a header that is certified from the genesis.
@@ -173,16 +177,7 @@ fn audit(
 ) -> Result<Report, AuditError> {
     let genesis = data::load_genesis(dir)?;
     let chain = genesis.chain_id();
-    let mut report = Report {
-        blocks: 0,
-        transactions: 0,
-        ok: true,
-        is_incomplete: false,
-        first_error: None,
-        chain,
-        header_hash: None,
-        snapshot: None,
-    };
+    let mut report = Report::new(chain);
     let options = LogOptions { first_height: 0, ..LogOptions::default() };
     let log_dir = data::log_path(dir);
     let log = match BlockLog::open(disk.clone(), &log_dir, chain.0.0, options) {
@@ -225,6 +220,7 @@ fn audit(
         check_blocks(&reader, end, &mut auditor, &mut report, progress);
         reader.next_height()
     };
+    report.recoveries = std::mem::take(&mut auditor.recoveries);
     report.header_hash = auditor.last.as_ref().map(|(hash, _)| *hash);
     if report.ok {
         check_end((dir, live_end.is_some()), disk, next_height.min(end), &auditor, &mut report);
@@ -233,6 +229,20 @@ fn audit(
 }
 
 impl Report {
+    fn new(chain: ChainId) -> Self {
+        Self {
+            blocks: 0,
+            transactions: 0,
+            ok: true,
+            is_incomplete: false,
+            first_error: None,
+            chain,
+            header_hash: None,
+            snapshot: None,
+            recoveries: Vec::new(),
+        }
+    }
+
     fn fail_to_open(&mut self, log: &str, error: &OpenError) {
         // A blank frame before a written one: the copy read the file while it was appended to.
         self.is_incomplete = error.to_string().contains("a later frame was begun");
@@ -382,6 +392,7 @@ pub(crate) struct Auditor {
     /// Hashes of the verified headers, by height. Reversal proofs are checked against them.
     headers: Vec<Hash>,
     last: Option<(Hash, Header)>,
+    recoveries: Vec<VerifiedHeader>,
 }
 
 impl Auditor {
@@ -395,6 +406,7 @@ impl Auditor {
             history: AppendTree::new(),
             headers: Vec::new(),
             last: None,
+            recoveries: Vec::new(),
         }
     }
 
@@ -414,9 +426,15 @@ impl Auditor {
         let hash = header.hash();
         let signed =
             SignedHeader { header: header.clone(), certificate: block.certificate.clone() };
-        self.light_client
-            .check(&signed)
-            .map_err(|error| finding_for("header or certificate", error.to_string()))?;
+        let verified = self.light_client.check(&signed);
+        let verified =
+            verified.map_err(|error| finding_for("header or certificate", error.to_string()))?;
+        if is_recovery(&block.entries) {
+            if !block.certificate.is_recovery() {
+                return Err(finding_for("certificate", "of a recovery is not the governors'"));
+            }
+            self.recoveries.push(verified);
+        }
         if let Some(expected) = self.genesis_block.take() {
             compare("genesis header", header, &expected.header)?;
             compare("genesis rows", &block.genesis_rows, &expected.genesis_rows)?;
@@ -426,11 +444,17 @@ impl Auditor {
                 self.execute(block)?;
             }
         }
+        self.push(header, hash)?;
+        Ok(header.transactions)
+    }
+
+    /// Moves past a block that has been checked.
+    fn push(&mut self, header: &Header, hash: Hash) -> Result<(), Finding> {
         self.learn_membership()?;
         self.history.push(hash);
         self.headers.push(hash);
         self.last = Some((hash, header.clone()));
-        Ok(header.transactions)
+        Ok(())
     }
 
     fn check_links(&self, height: u64, header: &Header) -> Result<(), Finding> {

@@ -33,6 +33,9 @@ impl Auditor {
             return Err(InvalidSnapshot::Manifest("its rows give another state root").into());
         }
         let earlier = snapshot.header_hashes()?.into_iter().map(Hash);
+        let steps = manifest.memberships.iter().filter(|step| step.at.certificate.is_recovery());
+        let recoveries = steps.map(|step| light_client.check(&step.at));
+        self.recoveries = recoveries.collect::<Result<_, _>>().map_err(InvalidSnapshot::from)?;
         self.headers = earlier.chain([header.hash()]).collect();
         self.history = self.headers.iter().copied().collect();
         self.last = Some((header.hash(), header.clone()));

@@ -7,6 +7,8 @@
 //! DIR/memberships.json  membership proofs, for a node that joined after the genesis
 //! DIR/watermark/        how far the member had come, to detect a lost or restored disk
 //! DIR/fork.json         two conflicting certificates, if the node has seen any
+//! DIR/fenced.json       the proof of a disaster recovery that has left this member out
+//! DIR/next/             the member's next keys, during a rotation
 //! DIR/sentinel/         the sentinel's vote key, double-sign guard and socket
 //! ```
 //! The sentinel is a separate process whose directory can be anywhere. By default it is inside the
@@ -106,7 +108,7 @@ pub struct NewMember {
     pub link: TransportKey,
 }
 
-fn io_error(path: &Path) -> impl FnOnce(std::io::Error) -> MemberError + '_ {
+pub(super) fn io_error(path: &Path) -> impl FnOnce(std::io::Error) -> MemberError + '_ {
     move |source| MemberError::Io { path: path.to_owned(), source }
 }
 
@@ -176,10 +178,11 @@ impl NewMember {
     }
 }
 
-fn write(path: &Path, content: &impl Serialize) -> Result<(), MemberError> {
+pub(super) fn write(path: &Path, content: &impl Serialize) -> Result<(), MemberError> {
     let text = serde_json::to_string_pretty(content).map_err(json_error(path))?;
     let temporary = path.with_extension("json.tmp");
     fs::write(&temporary, format!("{text}\n")).map_err(io_error(&temporary))?;
+    fs::File::open(&temporary).and_then(|file| file.sync_all()).map_err(io_error(&temporary))?;
     fs::rename(&temporary, path).map_err(io_error(path))
 }
 

@@ -26,13 +26,13 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Connect and read timeout for each peer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-fn limits() -> Limits {
+pub(super) fn limits() -> Limits {
     Limits { connect: REQUEST_TIMEOUT, read: REQUEST_TIMEOUT, attempts: 1, ..Limits::default() }
 }
 
 /// The verified membership history and the addresses to query for newer epochs.
 pub(super) struct MembershipDiscovery {
-    light_client: LightClient,
+    pub light_client: LightClient,
     own_vote_key: [u8; 32],
     contact: Option<String>,
     auth: ClientAuth,

@@ -97,6 +97,12 @@ pub enum MemberError {
         /// The epoch and block of the removal, and the governors' reason.
         reason: String,
     },
+    /// Governors have recovered the ledger without this member. Holds a description.
+    #[error("{0}")]
+    Fenced(String),
+    /// The member's keys cannot be replaced in its directory. Holds the reason.
+    #[error("cannot rotate the keys: {0}")]
+    Rotation(String),
     /// The node failed for a reason that a restart does not fix, such as a disk error.
     #[error("the node stopped unexpectedly: {0}")]
     Failed(String),

@@ -20,6 +20,8 @@
 mod directory;
 mod discovery;
 mod error;
+mod fencing;
+mod rotation;
 mod supervisor;
 
 pub use crate::persist::operator::{OperatorError, request};
@@ -30,4 +32,5 @@ pub use directory::{
 pub use discovery::fetch_proofs;
 pub use error::MemberError;
 pub use kanjo_replica::recovery::OperatorRequest;
+pub use rotation::{stage_keys, switch_keys};
 pub use supervisor::{Environment, SignerFactory, Supervisor};

@@ -13,6 +13,7 @@ use crate::clock::{Clock, SystemClock};
 use crate::cluster::{MemberOptions, fork};
 use crate::config::Config;
 use crate::member::discovery::MembershipDiscovery;
+use crate::member::fencing::{self, Fence};
 use crate::member::{MemberError, MemberFile, directory};
 use crate::node::{Carryover, RunningNode, StopReason, start_member};
 use crate::persist::data;
@@ -132,6 +133,9 @@ impl Supervisor {
             Some(StopReason::Failed(reason)) => {
                 let error = match fork::evidence_path(&self.config.data).exists() {
                     true => MemberError::Forked(reason),
+                    false if fencing::evidence_path(&self.config.data).exists() => {
+                        MemberError::Fenced(reason)
+                    }
                     false => failure(&node, reason),
                 };
                 // Stopping a failed node only reports the same failure again.
@@ -157,6 +161,9 @@ impl Supervisor {
     }
 
     fn start_from(&mut self, carryover: &mut Carryover) -> Result<RunningNode, MemberError> {
+        if fencing::evidence_path(&self.config.data).exists() {
+            return Err(MemberError::Fenced(fencing::reason(&self.config.data)));
+        }
         let Environment { signer, disk, clock, contact } = &mut self.environment;
         let (signer, dir) = (signer()?, &self.config.data);
         let vote_key = signer.vote_key();
@@ -173,9 +180,18 @@ impl Supervisor {
         )
         .map_err(|source| MemberError::Start { dir: dir.clone(), source: Box::new(source) })?;
         let proofs = directory::stored_proofs(dir).unwrap_or_default();
-        let discovery =
-            MembershipDiscovery::new(node.genesis(), &proofs, vote_key, contact.clone(), auth);
+        let discovery = MembershipDiscovery::new(
+            node.genesis(),
+            &proofs,
+            vote_key,
+            contact.clone(),
+            auth.clone(),
+        );
         if let (Some(discovery), Some(cluster)) = (discovery, node.cluster()) {
+            let (light_client, health) = (discovery.light_client.clone(), node.health.clone());
+            let fence =
+                Fence { light_client, own_vote_key: vote_key, auth, data: dir.clone(), health };
+            fence.watch(Arc::downgrade(cluster));
             discovery.watch(Arc::downgrade(cluster));
         }
         Ok(node)

@@ -49,6 +49,7 @@ use kanjo_store::disk::{Disk, create_dir_durably};
 use kanjo_store::log::BlockLog;
 use kanjo_transport::keys::TransportKey;
 use kanjo_transport::mesh::{Limits as MeshLimits, Mesh, MeshConfig};
+use kanjo_types::governors::Governors;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{Member, Membership};
 use kanjo_types::{Genesis, Hash};
@@ -241,6 +242,7 @@ fn initial_state(
         last,
         history,
         membership: opened.membership.clone(),
+        governors: Governors::of(&opened.genesis),
         void,
     })
 }

@@ -35,7 +35,7 @@ pub struct RunningNode {
     pub(super) reader: Arc<Reader>,
     pub(super) pipeline: PipelineHandle,
     pub(super) cluster: Option<Arc<ClusterState>>,
-    pub(super) health: HealthMonitor,
+    pub(crate) health: HealthMonitor,
     pub(super) address: SocketAddr,
     pub(super) url: String,
     /// A duplicate of the HTTP listener, which keeps the address bound across a

@@ -1496,7 +1496,15 @@ class NoticeQuarantine:
     certified: Hash  # Hash of the certified header.
     certificate: Certificate  # The certificate of that header.
 
-Notice: TypeAlias = NoticeLeave | NoticeRejoin | NoticeEject | NoticeQuarantine  # A status change that members request for themselves or for others. The ledger verifies their signatures.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeRecover:
+    "Replaces the voters after a quorum was lost for good. It has no signatures: its block is valid only with a recovery certificate, which the governors sign."
+    keep: List[int]  # Numbers of the members that remain and vote, in ascending order. All others are removed.
+    admit: List[NodeCertificate]  # New members, which vote at once.
+    floor: Quorum | None = None  # The new quorum floor. Without it, the floor follows the size of the cluster.
+    reason: str  # The reason for the recovery.
+
+Notice: TypeAlias = NoticeLeave | NoticeRejoin | NoticeEject | NoticeQuarantine | NoticeRecover  # A status change that members request for themselves or for others. The ledger verifies their signatures.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NoticeSignature:

@@ -2,7 +2,8 @@
  * The light client: follows the memberships from the genesis, and verifies signed headers.
  *
  * A certificate is valid only for the heights of its own epoch, so former voters cannot sign new
- * blocks and new voters cannot sign old ones.
+ * blocks and new voters cannot sign old ones. In a disaster recovery, the governors of the genesis
+ * sign in place of the voters.
  */
 
 import { ed25519 } from "@noble/curves/ed25519.js";
@@ -10,7 +11,7 @@ import { hexToBytes } from "@noble/hashes/utils.js";
 import { encode, stringify, u64 } from "../codec.js";
 import { digest } from "../ids.js";
 import { type ChainId, Genesis, type Hash, Header } from "../ledger.js";
-import type { FinalityMode, Member, Membership, MembershipProof, Quorum, SignedHeader } from "../ledger.js";
+import type { FinalityMode, Member, Membership, MembershipProof, Quorum, SignedHeader, Vote } from "../ledger.js";
 import { checkCreation, ensure } from "./rows.js";
 
 /** A header whose certificate has been verified. */
@@ -23,13 +24,15 @@ export interface VerifiedHeader {
   epoch: number;
   /** The names of the signers. */
   signed_by: string[];
-  /** The number of executors among them. */
+  /** The number of executors among them: 0 if they are governors, in a disaster recovery. */
   executors: number;
   /** The number of voters in the epoch. */
   voters: number;
 }
 
 const ZERO = "0".repeat(64);
+/** The voter number of the first governor's first key. */
+const GOVERNOR_KEY_FIRST = 0x8000;
 
 export const chainId = (genesis: Genesis): ChainId => digest("kanjo/genesis/1", encode(Genesis, genesis));
 export const headerHash = (header: Header): Hash => digest("kanjo/header/1", encode(Header, header));
@@ -90,6 +93,33 @@ function firstMembership({ version, voters, cluster }: Genesis): Membership {
   return { epoch: 0, links, height: 0, members, measurements: cluster.measurements, rules: { finality, floor, base } };
 }
 
+function checkOrder(votes: Vote[]): void {
+  const isAscending = votes.every(({ voter }, index) => voter > (votes[index - 1]?.voter ?? -1));
+  ensure(isAscending, "vote_order", "a vote is repeated or out of order");
+}
+
+/** Verifies the votes of a recovery certificate, and returns the names of the governors who signed. */
+function checkGovernors({ cluster, users }: Genesis, message: Hash, votes: Vote[]): string[] {
+  const governors = cluster.governors.map((name) => {
+    const access = users.find((user) => user.name === name)?.access;
+    ensure(access, "genesis", "a governor is not a user of the genesis");
+    return "single" in access ? { name, threshold: 1, keys: [access.single] } : { name, ...access.shared };
+  });
+  const keys = governors.flatMap(({ name, keys }) => keys.map((key) => ({ name, key })));
+  checkOrder(votes);
+  const owners = votes.map(({ voter, answer, signature }) => {
+    const found = keys[voter - GOVERNOR_KEY_FIRST];
+    const [kind, key = ""] = found?.key.split(":") ?? [];
+    ensure(found && kind === "ed25519", "unknown_governor", `voter ${voter} is not a governor's Ed25519 key`);
+    ensure(answer === ZERO && verifySignature(key, message, signature), "bad_vote", `${found.name} did not sign`);
+    return found.name;
+  });
+  const signed = governors.filter(({ name, threshold }) => owners.filter((it) => it === name).length >= threshold);
+  const needed = Math.max(cluster.threshold, 1);
+  ensure(signed.length >= needed, "not_enough_governors", `a recovery needs ${needed} governors`);
+  return signed.map(({ name }) => name);
+}
+
 export class LightClient {
   readonly chain: ChainId;
   /** The memberships by epoch. */
@@ -97,7 +127,10 @@ export class LightClient {
   /** The headers that led from each epoch to the next. */
   readonly successions: VerifiedHeader[] = [];
 
+  readonly #genesis: Genesis;
+
   constructor(genesis: Genesis) {
+    this.#genesis = genesis;
     this.chain = chainId(genesis);
     this.memberships = [firstMembership(genesis)];
   }
@@ -131,15 +164,21 @@ export class LightClient {
     const isWithin = (epoch === 0 || height > membership.height) && (!next || height <= next.height);
     ensure(isWithin, "wrong_epoch", `epoch ${epoch} does not certify height ${height}`);
 
+    const hash = headerHash(header);
+    if ((votes[0]?.voter ?? 0) >= GOVERNOR_KEY_FIRST) {
+      const message = digest("kanjo/recovery/1", encode(u64, epoch), encode(u64, height), hash);
+      const signed_by = checkGovernors(this.#genesis, message, votes);
+      const voters = this.#genesis.cluster.governors.length;
+      return { height, time_ms, header: hash, epoch, signed_by, executors: 0, voters };
+    }
     const voters = membership.members.filter(({ status }) => status === "voting").length;
-    const [quorum, hash] = [quorumOf(membership, voters), headerHash(header)];
+    const quorum = quorumOf(membership, voters);
     ensure(
       votes.length >= quorum.signers,
       "not_enough_votes",
       `${votes.length} votes, but the quorum is ${quorum.signers}`,
     );
-    const isAscending = votes.every(({ voter }, index) => voter > (votes[index - 1]?.voter ?? -1));
-    ensure(isAscending, "vote_order", "a vote is repeated or out of order");
+    checkOrder(votes);
     const signers = votes.map(({ voter, answer, signature }) => {
       const member = membership.members[voter];
       ensure(member?.status === "voting", "unknown_voter", `member ${voter} does not vote in epoch ${epoch}`);

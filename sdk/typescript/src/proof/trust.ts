@@ -28,10 +28,18 @@ export interface TrustReport {
   fewest_executors: Link;
   /** The lowest floor that the governors have ever lowered the quorum to. */
   lowered_floor: { epoch: number; floor: Quorum } | null;
+  /**
+   * The highest link that governors signed in a disaster recovery. Blocks that were final before it
+   * may be missing from this history.
+   */
+  recovery: Link | null;
   trusted_height: number | null;
 }
 
 const CLOCK_SKEW_MAX_MS = 300_000;
+
+/** Every quorum of voters has an executor, so a link without one is the governors'. */
+const isRecovery = (link: Link) => link.signed.executors === 0;
 
 const weakerFirst = (a: Quorum, b: Quorum) => a.signers - b.signers || a.executors - b.executors;
 
@@ -94,7 +102,9 @@ export function checkLinks(
   const { finality, floor } = client.memberships[0].rules;
   const signers = policy.min_signers ?? floor.signers;
   const required = { signers, executors: policy.min_executors ?? Math.min(floor.executors, signers) };
-  const weak = links.find((link) => link.height > (trusted_height ?? -1) && !meets(link.signed, required));
+  const isStrong = (link: Link) =>
+    isRecovery(link) ? link.signed.signers >= (policy.min_signers ?? 0) : meets(link.signed, required);
+  const weak = links.find((link) => link.height > (trusted_height ?? -1) && !isStrong(link));
   ensure(
     !weak,
     "weak_link",
@@ -109,6 +119,11 @@ export function checkLinks(
     weakest_link: links.reduce((a, b) => (weakerFirst(b.signed, a.signed) < 0 ? b : a)),
     fewest_executors: links.reduce((a, b) => (b.signed.executors < a.signed.executors ? b : a)),
     lowered_floor: lowered.sort((a, b) => weakerFirst(a.floor, b.floor))[0] ?? null,
+    recovery:
+      links
+        .filter(isRecovery)
+        .sort((a, b) => a.height - b.height)
+        .at(-1) ?? null,
     trusted_height,
   };
 }

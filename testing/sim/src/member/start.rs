@@ -121,6 +121,7 @@ pub async fn start(
         last,
         history: frontier,
         membership,
+        governors: kanjo_types::governors::Governors::default(),
         void,
     });
     let finality = FinalityTask::new(member.clone(), proposals_in, checkpoints_in, rules);

@@ -80,6 +80,11 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
         None if report.ok => {
             if !ctx.json {
                 show_scope(&report);
+                for recovery in &report.recoveries {
+                    let (height, by) =
+                        (grouped(recovery.height), recovery.signers.signed_by.join(", "));
+                    say!("  Disaster recovery at block {height}, signed by the governors {by}.");
+                }
                 say!("  {}", dim(&counts));
                 say!("  chain   {}", report.chain);
                 if let Some(header) = report.header_hash {
@@ -168,6 +173,7 @@ fn report_json(report: &Report) -> Value {
         "chain": report.chain,
         "header_hash": report.header_hash,
         "snapshot": report.snapshot,
+        "recoveries": report.recoveries,
     })
 }
 

@@ -104,6 +104,8 @@ enum NodeCommand {
     Join(JoinArgs),
     /// Make a running member leave the quorum before it is stopped.
     Leave(LeaveArgs),
+    /// Give a member new vote and transport keys, while the other members keep the cluster running.
+    RotateKeys(super::cluster::RotateKeysArgs),
     /// Confirm that a running node's system clock is right, after a jump or a long downtime.
     ConfirmClock(ConfirmClockArgs),
 }
@@ -161,6 +163,7 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
     match &args.command {
         Some(NodeCommand::Join(join)) => return node_member::join(ctx, join),
         Some(NodeCommand::Leave(leave)) => return node_member::leave(ctx, leave),
+        Some(NodeCommand::RotateKeys(args)) => return super::cluster::rotate_keys(ctx, args),
         Some(NodeCommand::ConfirmClock(confirm)) => return clock::confirm(ctx, confirm),
         None => {}
     }

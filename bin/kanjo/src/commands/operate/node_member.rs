@@ -20,6 +20,8 @@ use kanjo_client::{Client, Limits};
 use kanjo_node::RunningNode;
 use kanjo_node::member::{self, Endpoints, MemberFile, Supervisor};
 use kanjo_proof::LightClient;
+use kanjo_sentinel::client::Signer;
+use kanjo_types::ChainId;
 use kanjo_types::membership::MemberKind;
 use serde_json::json;
 use std::net::SocketAddr;
@@ -107,8 +109,32 @@ fn start_sentinel(data: &Path, file: &MemberFile) -> CliResult<Option<Process>> 
     Ok(Some(sentinel))
 }
 
+/// Runs `work` with the sentinel of the stopped member in `data`. Unless it listens on `socket`, or
+/// runs already, it is started for that time.
+pub(super) fn with_sentinel<T>(
+    data: &Path,
+    socket: Option<&Path>,
+    chain: ChainId,
+    work: impl FnOnce(&mut dyn Signer) -> CliResult<T>,
+) -> CliResult<T> {
+    let (mut file, mut sentinel) = (member::read(data)?, None);
+    match socket {
+        Some(socket) => {
+            file.sentinel.socket =
+                std::path::absolute(socket).map_err(|error| CliError::file(socket, error))?;
+        }
+        None => sentinel = start_sentinel(data, &file)?,
+    }
+    let done = file.signer(data, chain).map_err(CliError::from).and_then(|mut it| work(&mut *it));
+    sentinel.iter_mut().try_for_each(|sentinel| sentinel.stop(SENTINEL_TIMEOUT))?;
+    done
+}
+
 /// Runs the member whose directory is `data`.
 pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
+    if let Some(rotated) = member::switch_keys(data)? {
+        note(&format!("switched to the keys of {}", rotated.certificate.name));
+    }
     let mut file = member::read(data)?;
     let mut sql = args.sql(ctx, data)?;
     if sql.is_wanted() && file.certificate.kind == MemberKind::Witness {

@@ -44,7 +44,7 @@ use parking_lot::Mutex;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Semaphore;
@@ -366,6 +366,22 @@ impl<R: AsyncRuntime> Log<R> {
         new.zip(signatures).for_each(|(entry, signature)| entry.sign(self.id, signature));
         Ok(())
     }
+}
+
+/// Makes member `id` vote for itself in a term above `after` and above its vote in Raft's directory
+/// `dir`, and returns that term. Raft must be stopped.
+///
+/// # Errors
+/// Fails on an I/O error.
+pub fn begin_term(disk: Arc<dyn Disk>, dir: &Path, id: u16, after: u64) -> io::Result<u64> {
+    let opened = SlotFile::open(disk, &dir.join("leader.slot"));
+    let (mut slot, stored) = opened.map_err(io::Error::other)?;
+    let stored = stored.map(|bytes| take_vote(&mut Cursor::new("election vote", &bytes)));
+    let voted = stored.transpose().map_err(io::Error::other)?.map(|vote| vote.leader_id().term());
+    let (term, mut bytes) = (after.max(voted.unwrap_or(0)).saturating_add(1), Vec::new());
+    append_vote(&LeaderVote::new(term, u64::from(id)), &mut bytes);
+    slot.write(&bytes).map_err(io::Error::other)?;
+    Ok(term)
 }
 
 /// Writes the genesis entry to an empty log, or checks that the existing one matches.

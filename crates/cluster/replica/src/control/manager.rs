@@ -336,7 +336,7 @@ impl<H: Host> Manager<H> {
         if failover::is_aligned(raft, &membership) {
             return;
         }
-        let (wanted, learners) = failover::raft_members(&membership);
+        let (wanted, learners) = failover::raft_members(raft, &membership);
         tracing::info!(?wanted, ?learners, now = ?raft.voters, "changing the Raft voters");
         if !wanted.contains(&self.state().me) {
             // This node is no longer a voter, so another one must lead the reconfiguration.

@@ -7,9 +7,11 @@ use bytes::Bytes;
 use kanjo_consensus::entry::Content;
 use kanjo_consensus::traits::CommittedEntry;
 use kanjo_ledger::block::chain::{Chain, CommittedHeader, ProposedEntry};
+use kanjo_ledger::ops::governance::membership::is_recovery;
 use kanjo_types::block::challenge;
+use kanjo_types::governors::Governors;
 use kanjo_types::stored::{changes_membership, decode_block, decode_head};
-use kanjo_types::{ChainId, Hash};
+use kanjo_types::{Certificate, ChainId, Hash, Header};
 use std::collections::BTreeSet;
 
 impl<B: Batch, P> Finality<B, P> {
@@ -26,7 +28,12 @@ impl<B: Batch, P> Finality<B, P> {
             return self.emit(Action::Fail(Failure::OutOfOrder { committed: height, last }));
         }
         let empty = self.is_witness.then(|| self.chain.empty(entry.proposer).hash());
-        let assigned = assign_header(&mut self.chain, &self.void, &entry);
+        let (assigned, recovery) =
+            assign_header(&mut self.chain, (&self.void, &self.governors), &entry);
+        if let Some(certificate) = recovery {
+            let events = self.aggregator.add_recovery(height, assigned.hash, certificate);
+            self.handle_vote_events(events);
+        }
         let is_mine = self.uncommitted.get(&height).is_some_and(|made| *made == assigned.hash);
         let block = match &entry.content {
             Content::Block(bytes) if assigned.void.is_none() => Some(bytes.clone()),
@@ -93,30 +100,49 @@ impl<B: Batch, P> Finality<B, P> {
     }
 }
 
-/// Appends an entry to the chain and returns the header that its height gets.
-fn assign_header(
+/// Appends an entry to the chain and returns the header that its height gets, with the recovery
+/// certificate that its block carries. `void` lists the blocks whose execution has differed.
+pub fn assign_header(
     chain: &mut Chain,
-    void: &BTreeSet<(u64, Hash)>,
+    (void, governors): (&BTreeSet<(u64, Hash)>, &Governors),
     entry: &CommittedEntry,
-) -> CommittedHeader {
-    let head = match &entry.content {
-        Content::Block(bytes) => decode_head(bytes).ok().map(|(header, _)| header),
-        _ => None,
+) -> (CommittedHeader, Option<Certificate>) {
+    let (head, known_void) = match &entry.content {
+        Content::Block(bytes) => match decode_head(bytes) {
+            // Usually no block is void, so avoid the cost of hashing.
+            Ok((header, _)) if !void.is_empty() && void.contains(&(entry.index, header.hash())) => {
+                (None, Some("local execution gave a different result"))
+            }
+            Ok(head) if is_false_recovery(chain, governors, &head, bytes) => {
+                (None, Some("it is not a recovery that the governors have certified"))
+            }
+            Ok(head) => (Some(head), None),
+            Err(_) => (None, Some("the block cannot be decoded")),
+        },
+        _ => (None, None),
     };
-    let is_unreadable = head.is_none() && matches!(entry.content, Content::Block(_));
-    let is_void = |hash: Hash| void.contains(&(entry.index, hash));
-    // Usually no block is void, so avoid the cost of hashing.
-    let is_mismatch =
-        !void.is_empty() && head.as_ref().is_some_and(|header| is_void(header.hash()));
-    let known_void = match (is_unreadable, is_mismatch) {
-        (true, _) => Some("the block cannot be decoded"),
-        (_, true) => Some("local execution gave a different result"),
-        _ => None,
-    };
-    chain.append(ProposedEntry {
+    let (header, certificate) = head.unzip();
+    let assigned = chain.append(ProposedEntry {
         proposer: entry.proposer,
         signature: &entry.signature,
-        block: head.as_ref(),
+        block: header.as_ref(),
         known_void,
-    })
+    });
+    let recovery = certificate.filter(|it| it.is_recovery() && assigned.void.is_none());
+    (assigned, recovery)
+}
+
+/// Returns whether a block records or claims a recovery without the governors' certificate. One
+/// that hides its membership change from this check differs from its execution, and so is void too.
+fn is_false_recovery(
+    chain: &Chain,
+    governors: &Governors,
+    (header, certificate): &(Header, Certificate),
+    bytes: &[u8],
+) -> bool {
+    if certificate.is_recovery() {
+        return governors.check(header.height, &header.hash(), certificate).is_err();
+    }
+    header.membership_hash != chain.last().membership_hash
+        && decode_block(bytes, header.chain).is_ok_and(|block| is_recovery(&block.entries))
 }

@@ -15,13 +15,18 @@
 //! - A vote is requested only after the entry is committed and this node has computed its header.
 //! - A locally produced block that the cluster did not commit at its height is never voted for: the
 //!   in-memory ledger is rolled back.
+//! - A block that records a disaster recovery is void unless it carries the governors' certificate.
 
 mod committed;
+#[cfg(test)]
+mod disaster_tests;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 mod votes;
+
+pub use committed::assign_header;
 
 use crate::witness::RowsMismatch;
 use bytes::Bytes;
@@ -31,6 +36,7 @@ use kanjo_consensus::vote::SignedVote;
 use kanjo_ledger::block::chain::{Chain, CommittedHeader};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle::Frontier;
+use kanjo_types::governors::Governors;
 use kanjo_types::membership::{Membership, Notice};
 use kanjo_types::{Certificate, Hash};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -287,6 +293,8 @@ pub struct InitialState {
     pub history: Frontier,
     /// The membership after `last`.
     pub membership: Arc<Membership>,
+    /// The governors of the genesis, who certify a disaster recovery.
+    pub governors: Governors,
     /// Height and header hash of the blocks whose local execution differed before a rollback.
     pub void: BTreeSet<(u64, Hash)>,
 }
@@ -317,6 +325,7 @@ pub struct Finality<B: Batch, P> {
     binary_hash: Hash,
     chain: Chain,
     aggregator: VoteAggregator,
+    governors: Governors,
     void: BTreeSet<(u64, Hash)>,
     /// The context passed to the current step.
     context: StepContext,
@@ -351,7 +360,16 @@ impl<B: Batch, P> Finality<B, P> {
     /// Panics if the history does not end with the last header.
     #[must_use]
     pub fn new(initial: InitialState) -> Self {
-        let InitialState { me, is_witness, binary_hash, last, history, membership, void } = initial;
+        let InitialState {
+            me,
+            is_witness,
+            binary_hash,
+            last,
+            history,
+            membership,
+            governors,
+            void,
+        } = initial;
         let tip = last.header.height;
         let next = if last.certificate.votes.is_empty() { tip } else { tip + 1 };
         // The node may have stopped before its sentinel learned of this epoch.
@@ -362,6 +380,7 @@ impl<B: Batch, P> Finality<B, P> {
             binary_hash,
             aggregator: VoteAggregator::new(last.header.chain, next),
             chain: Chain::new(last.header, history),
+            governors,
             void,
             context: StepContext::default(),
             pending: BTreeMap::new(),

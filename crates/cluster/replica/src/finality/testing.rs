@@ -5,9 +5,9 @@ use bytes::Bytes;
 use kanjo_consensus::entry::Content;
 use kanjo_consensus::traits::CommittedEntry;
 use kanjo_consensus::vote::SignedVote;
+use kanjo_ledger::BlockContext;
 use kanjo_ledger::block::chain::{Chain, ProposedEntry};
 use kanjo_ledger::block::{genesis_block, roots};
-use kanjo_ledger::{BlockContext, Ledger};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle::Frontier;
 use kanjo_types::block::{Vote, vote_digest};
@@ -25,7 +25,7 @@ pub(super) const EXECUTORS: [MemberKind; 3] = [MemberKind::Executor; 3];
 pub(crate) const WITH_WITNESS: [MemberKind; 3] =
     [MemberKind::Executor, MemberKind::Executor, MemberKind::Witness];
 
-fn key(member: u16) -> SecretKey {
+pub(super) fn key(member: u16) -> SecretKey {
     SecretKey::from_seed(KeyKind::Ed25519, [u8::try_from(member + 1).unwrap(); 32]).unwrap()
 }
 
@@ -126,6 +126,7 @@ pub(super) fn initial_state(me: u16, genesis: &Genesis) -> InitialState {
         last: SignedHeader { header: block.header, certificate },
         history,
         membership,
+        governors: kanjo_types::governors::Governors::of(genesis),
         void: std::collections::BTreeSet::new(),
     }
 }
@@ -183,20 +184,29 @@ impl Fixture {
         by: u16,
         leaves: u16,
     ) -> (TestBlock, Arc<Membership>) {
-        let mut ledger = Ledger::new(&self.genesis);
-        let (block, ..) = genesis_block(&self.genesis);
-        ledger.redo(&block, |_| true);
         let notice = Notice::Leave { member: leaves };
         let digest = notice_digest(self.genesis.chain_id(), self.membership.epoch, &notice);
         let statement = NoticeSignature { member: leaves, signature: key(leaves).sign(&digest) };
+        self.next_notice(by, notice, vec![statement])
+    }
+
+    /// Appends a block that records `notice`; also returns the resulting membership.
+    pub(super) fn next_notice(
+        &mut self,
+        by: u16,
+        notice: Notice,
+        statements: Vec<NoticeSignature>,
+    ) -> (TestBlock, Arc<Membership>) {
+        let (_, mut ledger, _) = genesis_block(&self.genesis);
         let context = BlockContext { height: self.chain.height() + 1, time_ms: 5 };
-        let entry = ledger.apply_notice(context, 0, notice, vec![statement]).unwrap();
+        let entry = ledger.apply_notice(context, 0, notice, statements).unwrap();
         ledger.end_block();
         let entries = vec![entry];
         let mut header = self.chain.empty(by);
         let roots = roots(&entries);
         (header.transactions, header.transactions_root) = (1, roots.transactions);
-        header.receipts_root = roots.receipts;
+        (header.receipts_root, header.membership_hash) =
+            (roots.receipts, ledger.membership().hash());
         (self.put(by, header, entries), ledger.membership().clone())
     }
 

@@ -60,7 +60,14 @@ impl<B: Batch, P> Finality<B, P> {
     /// Counts the votes of a fetched certificate as if they had come from the voters.
     pub(super) fn on_fetched(&mut self, signed: &SignedHeader) {
         let (height, header) = (signed.header.height, signed.header.hash());
-        let events = self.aggregator.add_certificate(height, header, &signed.certificate);
+        let certificate = &signed.certificate;
+        let events = if !certificate.is_recovery() {
+            self.aggregator.add_certificate(height, header, certificate)
+        } else if self.governors.check(height, &header, certificate).is_ok() {
+            self.aggregator.add_recovery(height, header, certificate.clone())
+        } else {
+            return;
+        };
         self.handle_vote_events(events);
     }
 

@@ -7,7 +7,9 @@
 use bytes::Bytes;
 use kanjo_ledger::block::{Roots, roots_with_visitor};
 use kanjo_types::block::{Certificate, Header};
-use kanjo_types::stored::{BlockComparison, Entry, append_entry, append_head, append_tail};
+use kanjo_types::stored::{
+    BlockComparison, Entry, append_entry, append_head, append_tail, decode_head,
+};
 
 /// Bytes reserved for the block's head, which is computed last. A longer head costs a copy of the
 /// block.
@@ -39,15 +41,18 @@ impl EncodedBody {
     }
 }
 
-/// Checks whether `bytes` encode this header, without votes, and these entries. Also returns the
-/// roots.
+/// Checks whether `bytes` encode this header and these entries, with no votes other than a recovery
+/// certificate, which finality has verified. Also returns the roots.
 pub(crate) fn compare(
     header: &Header,
     entries: &[Entry],
     bytes: &[u8],
     mut visit: impl FnMut(&[Entry]),
 ) -> (bool, Roots) {
-    let mut comparison = BlockComparison::begin(header, &Certificate::no_votes(), bytes);
+    let carried = decode_head(bytes).ok().map(|(_, certificate)| certificate);
+    let certificate =
+        carried.filter(Certificate::is_recovery).unwrap_or_else(Certificate::no_votes);
+    let mut comparison = BlockComparison::begin(header, &certificate, bytes);
     let roots = roots_with_visitor(entries, |chunk| {
         comparison.compare_entries(chunk);
         visit(chunk);

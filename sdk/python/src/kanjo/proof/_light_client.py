@@ -1,7 +1,8 @@
 """Light client: follows the membership from the genesis, and verifies signed headers.
 
 A certificate is valid only for the heights of its own epoch, so former voters cannot sign new
-blocks and new voters cannot sign old ones.
+blocks and new voters cannot sign old ones. In a disaster recovery, the governors of the genesis
+sign in place of the voters.
 """
 
 from collections.abc import Sequence
@@ -14,6 +15,9 @@ from . import _ed25519
 from ._merkle import require
 from ._rows import ZERO, check_version, header_hash
 
+#: The voter number of the first governor's first key.
+_GOVERNOR_KEY_FIRST = 0x8000
+
 
 @dataclass(frozen=True)
 class VerifiedHeader:
@@ -25,7 +29,7 @@ class VerifiedHeader:
     header: t.Hash
     epoch: int
     signed_by: tuple[str, ...]
-    #: The number of executors among the signers.
+    #: The number of executors among the signers: 0 if they are governors, in a disaster recovery.
     executors: int
     #: The number of voters in the epoch.
     voters: int
@@ -97,11 +101,51 @@ def _first_membership(genesis: t.Genesis) -> t.Membership:
     )
 
 
+def _check_order(votes: Sequence[t.Vote]) -> None:
+    numbers = [vote.voter for vote in votes]
+    require(numbers == sorted(set(numbers)), "vote_order", "votes must be distinct and sorted")
+
+
+def _check_governors(
+    genesis: t.Genesis, message: bytes, votes: Sequence[t.Vote]
+) -> tuple[str, ...]:
+    """Verifies the votes of a recovery certificate, and returns the governors who signed."""
+    accesses = {user.name: user.access for user in genesis.users}
+    thresholds: dict[str, int] = {}
+    keys: list[tuple[str, t.PublicKey]] = []
+    for name in genesis.cluster.governors:
+        require(name in accesses, "genesis", "a governor is not a user of the genesis")
+        match accesses[name]:
+            case t.AccessShared(threshold=threshold, keys=shared):
+                thresholds[name] = threshold
+                keys += [(name, key) for key in shared]
+            case t.AccessSingle(value=key):
+                thresholds[name] = 1
+                keys.append((name, key))
+    _check_order(votes)
+    usable = {
+        number: (name, bytes.fromhex(key.removeprefix("ed25519:")))
+        for number, (name, key) in enumerate(keys, _GOVERNOR_KEY_FIRST)
+        if key.startswith("ed25519:")
+    }
+    for vote in votes:
+        require(vote.voter in usable, "unknown_governor", f"{vote.voter} is not a governor's key")
+        name, public = usable[vote.voter]
+        is_valid = vote.answer == ZERO and _ed25519.verify(public, message, vote.signature)
+        require(is_valid, "bad_vote", f"the signature of {name} is invalid")
+    owners = [usable[vote.voter][0] for vote in votes]
+    names = tuple(name for name, least in thresholds.items() if owners.count(name) >= least)
+    needed = max(genesis.cluster.threshold, 1)
+    require(len(names) >= needed, "not_enough_governors", f"{needed} governors must sign")
+    return names
+
+
 class LightClient:
     """The memberships that are proven so far, by epoch."""
 
     def __init__(self, genesis: t.Genesis) -> None:
         self.chain = chain_id(genesis)
+        self._genesis = genesis
         self.memberships = [_first_membership(genesis)]
         #: Item n is the header with which epoch n certified epoch n + 1.
         self.links: list[VerifiedHeader] = []
@@ -138,20 +182,23 @@ class LightClient:
             "wrong_epoch",
             f"epoch {epoch} cannot certify height {header.height}",
         )
+        hash_ = header_hash(header)
+        subject = to_bytes(epoch, "u64") + to_bytes(header.height, "u64") + bytes.fromhex(hash_)
+        if votes and votes[0].voter >= _GOVERNOR_KEY_FIRST:
+            names = _check_governors(self._genesis, digest("kanjo/recovery/1", subject), votes)
+            count = len(self._genesis.cluster.governors)
+            return VerifiedHeader(header.height, header.time_ms, hash_, epoch, names, 0, count)
         voters = {n: it for n, it in enumerate(membership.members) if it.status == "voting"}
         quorum = _quorum(membership, len(voters))
         require(len(votes) >= quorum.signers, "not_enough_votes", f"{quorum.signers} are needed")
-        numbers = [vote.voter for vote in votes]
-        require(numbers == sorted(set(numbers)), "vote_order", "votes must be distinct and sorted")
-        hash_ = header_hash(header)
-        subject = to_bytes(epoch, "u64") + to_bytes(header.height, "u64") + bytes.fromhex(hash_)
+        _check_order(votes)
         for vote in votes:
             require(vote.voter in voters, "unknown_voter", f"member {vote.voter} is not a voter")
             key = voters[vote.voter].certificate.vote_key
             message = digest("kanjo/vote/1", subject, bytes.fromhex(vote.answer))
             is_valid = _ed25519.verify(key, message, vote.signature)
             require(is_valid, "bad_vote", f"the signature of voter {vote.voter} is invalid")
-        signers = [voters[number] for number in numbers]
+        signers = [voters[vote.voter] for vote in votes]
         executors = _count(signers).executors
         is_enough = executors >= quorum.executors
         require(is_enough, "not_enough_executors", f"{quorum.executors} must sign")

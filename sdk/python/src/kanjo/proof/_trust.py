@@ -29,6 +29,9 @@ class TrustReport:
     fewest_executors: VerifiedHeader
     #: The epoch and the value of the lowest floor that governors have lowered the quorum to.
     lowered_floor: tuple[int, t.Quorum] | None
+    #: The highest link that governors signed in a disaster recovery. Blocks that were final before
+    #: it may be missing from this history.
+    recovery: VerifiedHeader | None
     trusted_height: int | None
 
 
@@ -48,9 +51,13 @@ def check_links(
     executors = policy.min_executors
     executors = min(rules.floor.executors, signers) if executors is None else executors
     required = t.Quorum(signers=signers, executors=executors)
+    # Every quorum of voters has an executor, so a link without one is the governors'.
+    recoveries = [link for link in links if link.executors == 0]
+    of_governors = t.Quorum(signers=policy.min_signers or 0, executors=0)
     for link in links:
+        is_strong = meets(link.signed, required if link.executors else of_governors)
         require(
-            (trusted is not None and link.height <= trusted) or meets(link.signed, required),
+            (trusted is not None and link.height <= trusted) or is_strong,
             "weak_link",
             f"height {link.height} has {link.signed}, and the policy requires {required}",
         )
@@ -65,6 +72,7 @@ def check_links(
         weakest_link=min(links, key=lambda link: (len(link.signed_by), link.executors)),
         fewest_executors=min(links, key=lambda link: link.executors),
         lowered_floor=min(lowered, key=lambda it: (it[1].signers, it[1].executors), default=None),
+        recovery=max(recoveries, key=lambda link: link.height, default=None),
         trusted_height=trusted,
     )
 

@@ -352,6 +352,7 @@ mod tests {
             weakest_link: link,
             fewest_executors: link,
             lowered_floor: None,
+            recovery: None,
             trusted_height: None,
         };
         Statement { chain: ChainId::default(), at, trust, fact }

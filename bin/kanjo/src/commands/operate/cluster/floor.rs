@@ -176,7 +176,7 @@ pub fn warn_about_removal(status: &ClusterStatus, member: u16) {
     }
 }
 
-fn count(kinds: impl Iterator<Item = MemberKind>) -> Quorum {
+pub(super) fn count(kinds: impl Iterator<Item = MemberKind>) -> Quorum {
     kinds.fold(Quorum { signers: 0, executors: 0 }, |count, kind| Quorum {
         signers: count.signers.saturating_add(1),
         executors: count.executors.saturating_add(u16::from(kind == MemberKind::Executor)),

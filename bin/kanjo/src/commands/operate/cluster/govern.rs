@@ -81,12 +81,15 @@ pub struct DisallowArgs {
     govern: GovernArgs,
 }
 
+/// Reads a certificate that `kanjo node join` has written.
+pub(super) fn read_certificate(path: &Path) -> CliResult<NodeCertificate> {
+    let text = std::fs::read_to_string(path).map_err(|error| CliError::file(path, error))?;
+    serde_json::from_str(&text).map_err(|error| CliError::file(path, error))
+}
+
 /// Runs `kanjo cluster add`.
 pub fn add(ctx: &Context, args: &AddArgs) -> CliResult {
-    let path = &args.certificate;
-    let text = std::fs::read_to_string(path).map_err(|error| CliError::file(path, error))?;
-    let certificate: NodeCertificate =
-        serde_json::from_str(&text).map_err(|error| CliError::file(path, error))?;
+    let certificate = read_certificate(&args.certificate)?;
     let name = certificate.name.clone();
     let change = MembershipChange::Admit { certificate: Box::new(certificate) };
     change_membership(ctx, change, &args.govern, &format!("{name} is admitted"))
@@ -163,7 +166,7 @@ fn check_quorum_remains(status: &ClusterStatus, program: &Hash) -> CliResult {
     Ok(())
 }
 
-fn member_number(ctx: &Context, name: &str) -> CliResult<u16> {
+pub(super) fn member_number(ctx: &Context, name: &str) -> CliResult<u16> {
     // The number is what the governors sign, so it must not be the node's to choose.
     let session = ctx.session()?;
     let membership = session.proven.membership(session.client.cluster()?.epoch)?;
@@ -225,14 +228,7 @@ pub(super) fn change_membership(
     args: &GovernArgs,
     done: &str,
 ) -> CliResult {
-    change.check().map_err(|(refusal, field)| CliError {
-        field: Some(field.to_owned()),
-        ..CliError::new(refusal.code(), refusal.message())
-    })?;
-    let session = ctx.session()?;
-    let signers = pick_signers(ctx, &session, governors(&session)?, &args.signers, &args.sign)?;
-    let operations = vec![Operation::ChangeMembership { change: change.clone() }];
-    let sent = send_cosigned(ctx, &session, &signers, operations, &args.sign)?;
+    let sent = send_changes(ctx, std::slice::from_ref(&change), args)?;
     ctx.output(&json!({ "change": change, "sent": sent }), || {
         match &sent {
             SendOutcome::Recorded { .. } => say!("{}.", bold(done)),
@@ -241,4 +237,20 @@ pub(super) fn change_membership(
         say!("  {}", dim(&sent.summary()));
         ctx.suggest("cluster status");
     })
+}
+
+/// Signs and submits, or drafts, one transaction with all of `changes`.
+pub(super) fn send_changes(
+    ctx: &Context,
+    changes: &[MembershipChange],
+    args: &GovernArgs,
+) -> CliResult<SendOutcome> {
+    changes.iter().try_for_each(MembershipChange::check).map_err(|(refusal, field)| CliError {
+        field: Some(field.to_owned()),
+        ..CliError::new(refusal.code(), refusal.message())
+    })?;
+    let session = ctx.session()?;
+    let signers = pick_signers(ctx, &session, governors(&session)?, &args.signers, &args.sign)?;
+    let operations = changes.iter().cloned().map(|change| Operation::ChangeMembership { change });
+    send_cosigned(ctx, &session, &signers, operations.collect(), &args.sign)
 }

@@ -2,15 +2,18 @@
 
 mod compare;
 mod dev;
+mod disaster;
 mod enroll;
 mod floor;
 mod govern;
 mod init;
 mod recover;
+mod replace;
 mod status;
 
 pub use govern::GovernArgs;
 pub use init::{ClusterPlan, free_endpoints, measure};
+pub use replace::{RotateKeysArgs, rotate_keys};
 pub use status::wait_ready;
 
 use crate::context::Context;
@@ -29,6 +32,9 @@ pub enum ClusterCommand {
     /// Let a wiped or restored member continue although too few intact members remain. Can lose
     /// acknowledged payments.
     Recover(recover::RecoverArgs),
+    /// Continue from one survivor after a majority of the members is lost for good. Governors sign.
+    #[command(subcommand)]
+    Disaster(disaster::DisasterCommand),
     /// Show members, leader, heights, lag, roles, integrity and suspected faults, as seen by the
     /// node at --node.
     Status(status::StatusArgs),
@@ -40,6 +46,8 @@ pub enum ClusterCommand {
     Add(govern::AddArgs),
     /// Remove a node permanently.
     Remove(govern::MemberArgs),
+    /// Remove a node and admit its successor, for example after its disk and its keys were lost.
+    Replace(replace::ReplaceArgs),
     /// Readmit a quarantined node.
     Readmit(govern::MemberArgs),
     /// Lower, raise or restore the quorum floor: the fewest signers that a block may have.
@@ -57,6 +65,8 @@ pub fn cluster(ctx: &Context, command: &ClusterCommand) -> CliResult {
         ClusterCommand::Init(args) => init::run(ctx, args),
         ClusterCommand::Found(args) => recover::found(ctx, args),
         ClusterCommand::Recover(args) => recover::recover(ctx, args),
+        ClusterCommand::Disaster(command) => disaster::run(ctx, command),
+        ClusterCommand::Replace(args) => replace::replace(ctx, args),
         ClusterCommand::Status(args) => status::run(ctx, args),
         ClusterCommand::Compare(args) => compare::run(ctx, args),
         ClusterCommand::Enroll(args) => enroll::run(ctx, args),

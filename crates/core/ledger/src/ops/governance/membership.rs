@@ -14,6 +14,8 @@
 //!   notices are rejected. Every change is therefore validated against the membership in force at
 //!   its block.
 //! - Epochs are consecutive, and their heights ascend.
+//! - A `Recover` notice is the exception: the ledger cannot authorise it, because the governors sign
+//!   the header that results from it. Whoever accepts a block must check that with [`is_recovery`].
 //! - An ejection must lower the quorum, so it happens only where it helps. A quorum of the voters
 //!   must sign it, so two halves of a cluster cannot eject each other.
 
@@ -25,7 +27,7 @@ use kanjo_types::membership::{
     CertificateError, MEASUREMENTS_MAX, MEMBERS_MAX, Member, MemberStatus, Membership,
     MembershipChange, NodeCertificate, Notice, NoticeSignature, notice_digest,
 };
-use kanjo_types::outcome::ResultCode;
+use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::quorum::{Quorum, QuorumRules};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
@@ -121,6 +123,20 @@ pub enum NoticeError {
     /// The vote or the certificate is invalid.
     #[error("invalid proof of a wrong vote: {0}")]
     Evidence(#[from] CertificateError),
+    /// A recovery keeps every member.
+    #[error("a recovery must remove at least one member")]
+    NobodyLost,
+    /// A field of a recovery is invalid.
+    #[error("invalid {field}: {}", .refusal.message())]
+    Invalid {
+        /// What is wrong.
+        refusal: Refusal,
+        /// The field.
+        field: &'static str,
+    },
+    /// Governors could not order this change in a transaction either.
+    #[error("{}", .0.message())]
+    Change(ResultCode),
     /// The notice could not be recorded. This does not happen in a consistent ledger.
     #[error("the notice can't be recorded: {0}")]
     NotRecorded(#[from] RefusalError),
@@ -140,6 +156,13 @@ pub fn notice_of(raw: &[u8]) -> Option<(Notice, Vec<NoticeSignature>)> {
         (Some(Operation::ApplyNotice { notice, signatures }), true) => Some((*notice, signatures)),
         _ => None,
     }
+}
+
+/// Returns whether one of a block's `entries` is a [`Notice::Recover`]. Such a block is valid only
+/// with a [recovery certificate](kanjo_types::governors).
+#[must_use]
+pub fn is_recovery(entries: &[Entry]) -> bool {
+    entries.iter().any(|entry| matches!(notice_of(&entry.raw), Some((Notice::Recover { .. }, _))))
 }
 
 /// Returns a copy of `membership` as the starting point of the next epoch.
@@ -266,6 +289,53 @@ fn change(
             next.measurements.retain(|allowed| allowed.binary_hash != *binary_hash);
             Ok(())
         }
+    }
+}
+
+/// Applies a recovery as the governors' changes that it consists of, except that every member
+/// that remains or is admitted votes at once.
+fn recover(
+    next: &mut Membership,
+    (keep, admit): (&[u16], &[NodeCertificate]),
+    (floor, reason): (Option<Quorum>, &str),
+    genesis: QuorumRules,
+) -> Result<(), NoticeError> {
+    if keep.is_empty() || !keep.is_sorted_by(|a, b| a < b) {
+        return Err(NoticeError::Order);
+    }
+    for &member in keep {
+        let status = status_of(next, member).map_err(|_| NoticeError::UnknownMember(member))?;
+        if status == MemberStatus::Removed {
+            return Err(NoticeError::Status { member, status });
+        }
+    }
+    let apply = |next: &mut Membership, by: MembershipChange| {
+        by.check().map_err(|(refusal, field)| NoticeError::Invalid { refusal, field })?;
+        change(next, &by, genesis).map_err(NoticeError::Change)
+    };
+    let present = |next: &Membership| -> Vec<u16> {
+        let present = next.numbered().filter(|(_, it)| it.status != MemberStatus::Removed);
+        present.map(|(number, _)| number).collect()
+    };
+    let mut lost = present(next);
+    lost.retain(|member| !keep.contains(member));
+    if lost.is_empty() {
+        return Err(NoticeError::NobodyLost);
+    }
+    // Admissions come first, so that the removals do not lower the floor needlessly.
+    for certificate in admit {
+        apply(next, MembershipChange::Admit { certificate: Box::new(certificate.clone()) })?;
+    }
+    for member in lost {
+        apply(next, MembershipChange::Remove { member, reason: reason.to_owned() })?;
+    }
+    for member in present(next) {
+        set_status(next, member, MemberStatus::Voting, "");
+    }
+    next.rules.grow(next.size());
+    match floor {
+        Some(_) => apply(next, MembershipChange::SetFloor { floor, reason: reason.to_owned() }),
+        None => Ok(()),
     }
 }
 
@@ -404,6 +474,10 @@ impl Ledger {
         if self.membership_changed(block) {
             return Err(NoticeError::AlreadyChanged);
         }
+        let is_unsigned = matches!(notice, Notice::Quarantine { .. } | Notice::Recover { .. });
+        if is_unsigned && !statements.is_empty() {
+            return Err(NoticeError::Signers { needed: 0, found: statements.len() });
+        }
         let mut next = successor(&self.membership, block);
         match notice {
             Notice::Leave { member } => {
@@ -429,15 +503,15 @@ impl Ledger {
                 }
             }
             Notice::Quarantine { height, voted, vote, certified, certificate } => {
-                if !statements.is_empty() {
-                    let found = statements.len();
-                    return Err(NoticeError::Signers { needed: 0, found });
-                }
                 self.check_status(vote.voter, &[MemberStatus::Voting])?;
                 let headers = (*voted, *certified);
                 self.check_wrong_vote(block, *height, headers, vote, certificate)?;
                 let reason = format!("voted for another header at height {height}");
                 set_status(&mut next, vote.voter, MemberStatus::Quarantined, &reason);
+            }
+            Notice::Recover { keep, admit, floor, reason } => {
+                let genesis = self.genesis_membership.rules;
+                recover(&mut next, (keep, admit), (*floor, reason), genesis)?;
             }
         }
         if !has_executing_voter(&next) {

@@ -4,11 +4,14 @@
 use super::{ACCEPTED, Vectors};
 use crate::common::*;
 use kanjo_proof::proof::{BlockProof, MembershipProof, Proof};
-use kanjo_proof::{HistoryLink, ProofFile, TrustPolicy, TrustedHeader};
+use kanjo_proof::{HistoryLink, ProofFile, SignedHeader, TrustPolicy, TrustedHeader};
+use kanjo_types::genesis::GenesisUser;
+use kanjo_types::governors::{GOVERNOR_KEY_FIRST, recovery_digest};
 use kanjo_types::membership::{MemberKind, MemberStatus};
 use kanjo_types::quorum::{FinalityMode, Quorum};
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::{Genesis, Hash, Membership, Record, WalletId};
+use kanjo_types::signature::{KeyKind, SecretKey};
+use kanjo_types::{Access, Genesis, Hash, Membership, Record, Vote, WalletId};
 
 const TRUE_BALANCE: u128 = 5;
 const FORGED_BALANCE: u128 = 999_000_000_000_000;
@@ -123,6 +126,92 @@ pub(super) fn add(all: &mut Vectors) {
     lone_voter(all);
     trusted_header(all);
     executors(all);
+    recoveries(all);
+}
+
+/// Returns the header at `height` with a recovery certificate. Each vote is a key's number among
+/// the governors' keys, and the seed of the key that signs.
+fn by_governors(history: &History, height: usize, votes: &[(u16, u8)]) -> SignedHeader {
+    let mut signed = history.ledger.blocks[height].signed.clone();
+    let digest = recovery_digest(signed.certificate.epoch, height as u64, &signed.header.hash());
+    let vote = |(number, seed): &(u16, u8)| Vote {
+        voter: GOVERNOR_KEY_FIRST + number,
+        answer: Hash::ZERO,
+        signature: key(*seed).sign(&digest),
+    };
+    signed.certificate.votes = votes.iter().map(vote).collect();
+    signed
+}
+
+/// Two of three governors must sign: `ann` (key 0), `bob` (key 1, or 2 which is P-256), and `cy`,
+/// who needs both of keys 3 and 4. Returns the seeds of the keys too.
+fn governed(name: &str) -> (Genesis, [u8; 5]) {
+    let mut genesis = Genesis { name: name.to_owned(), ..genesis(3) };
+    let p256 = SecretKey::from_seed(KeyKind::P256, [9; 32]).expect("a key").public();
+    let mut shared = [3, 4];
+    shared.sort_by_key(|seed| key(*seed).public());
+    let bob = Access::new(1, vec![key(2).public(), p256]);
+    let cy = Access::new(2, shared.map(|seed| key(seed).public()).to_vec());
+    for (name, access) in [("bob", bob), ("cy", cy)] {
+        genesis.users.push(GenesisUser { name: name.to_owned(), access: access.expect("keys") });
+    }
+    genesis.cluster.governors = ["ann", "bob", "cy"].map(str::to_owned).to_vec();
+    genesis.cluster.threshold = 2;
+    (genesis, [1, 2, 9, shared[0], shared[1]])
+}
+
+fn recoveries(all: &mut Vectors) {
+    let (policy, (genesis, seeds)) = (&TrustPolicy::default(), governed("governed"));
+    let votes = |keys: &[u16]| keys.iter().map(|it| (*it, seeds[*it as usize])).collect::<Vec<_>>();
+    let recovered = |genesis: &Genesis, votes: &[(u16, u8)]| {
+        let mut history = History::new(genesis.clone()).holds(1).invent_voters();
+        history.memberships[0].at = by_governors(&history, 2, votes);
+        history.holds(TRUE_BALANCE)
+    };
+    for (name, votes, verdict) in [
+        ("two governors sign a recovery", votes(&[0, 1]), ACCEPTED),
+        ("a governor with two keys signs a recovery", votes(&[0, 3, 4]), ACCEPTED),
+        ("one governor signs a recovery", votes(&[1]), "not_enough_governors"),
+        ("a governor signs with one of two keys", votes(&[0, 3]), "not_enough_governors"),
+        ("a governor signs twice", votes(&[0, 0]), "vote_order"),
+        ("a governor's key is not Ed25519", votes(&[0, 2]), "unknown_governor"),
+        ("a key after the governors' keys", vec![(0, 1), (5, 5)], "unknown_governor"),
+        ("a stranger signs for a governor", vec![(0, 1), (1, 5)], "bad_vote"),
+    ] {
+        recovered(&genesis, &votes).add_to(all, name, policy, verdict);
+    }
+    let both = votes(&[0, 1]);
+    let ungoverned = recovered(&self::genesis(3), &both[..1]);
+    ungoverned.add_to(all, "a recovery of a ledger without governors", policy, "unknown_governor");
+    let history = recovered(&genesis, &both);
+    history.add_to(all, "a recovery at the verifier's minimum", &at_least(2, None), ACCEPTED);
+    history.add_to(all, "a recovery below the verifier's minimum", &at_least(3, None), "weak_link");
+    let mut add = |name, verdict, change: &dyn Fn(&mut ProofFile)| {
+        let mut file = history.file();
+        change(&mut file);
+        all.add(name, (&genesis, &file), policy, verdict);
+    };
+    let block = |at| Proof::Block(BlockProof { at, within: None });
+    add("a block that governors certified", ACCEPTED, &|file| {
+        file.proof = block(by_governors(&history, 1, &both));
+    });
+    add("a recovery of another height", "bad_vote", &|file| {
+        file.memberships[0].at.certificate = by_governors(&history, 1, &both).certificate;
+    });
+    add("a recovery of another ledger", "bad_vote", &|file| {
+        let other = recovered(&governed("other").0, &both);
+        file.memberships[0].at.certificate = other.memberships[0].at.certificate.clone();
+    });
+    add("a governor's vote with an answer", "bad_vote", &|file| {
+        file.memberships[0].at.certificate.votes[0].answer = Hash([1; 32]);
+    });
+    add("a voter and a governor sign together", "unknown_voter", &|file| {
+        let voters = &history.ledger.blocks[2].signed.certificate.votes;
+        file.memberships[0].at.certificate.votes[0] = voters[0];
+    });
+    add("the lost voters sign after a recovery", "wrong_epoch", &|file| {
+        file.proof = block(sign(history.ledger.blocks[3].signed.header.clone(), 0, &[1, 2]));
+    });
 }
 
 fn successions(all: &mut Vectors) {

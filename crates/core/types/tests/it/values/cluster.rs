@@ -122,10 +122,13 @@ pub fn notices() -> Vec<(&'static str, Operation)> {
         certified: header().hash(),
         certificate: certificate(),
     };
+    let (admit, floor) = (vec![node()], Some(Quorum::ONE));
+    let recover = Notice::Recover { keep: vec![1], admit, floor, reason: "flood".to_owned() };
     vec![
         ("apply_notice: leave", take(Notice::Leave { member: 1 }, &[1])),
         ("apply_notice: rejoin", take(Notice::Rejoin { member: 1 }, &[1])),
         ("apply_notice: eject", take(Notice::Eject { members: vec![2] }, &[0, 1])),
         ("apply_notice: quarantine", take(doubt, &[])),
+        ("apply_notice: recover", take(recover, &[])),
     ]
 }

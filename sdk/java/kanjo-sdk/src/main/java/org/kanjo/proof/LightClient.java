@@ -21,7 +21,10 @@ final class LightClient {
   /** Item n is the certificate that led from epoch n to the next. */
   final List<TrustReport.Link> links = new ArrayList<>();
 
-  LightClient(Hash chain, Membership founding) {
+  private final Genesis genesis;
+
+  LightClient(Genesis genesis, Hash chain, Membership founding) {
+    this.genesis = genesis;
     this.chain = chain;
     memberships.add(founding);
   }
@@ -53,11 +56,12 @@ final class LightClient {
     // Later checks compare these as signed numbers.
     check(header.height() >= 0 && header.timeMs() >= 0, "value_mismatch", "the height or time of a header is out of range");
     Membership membership = membershipAt(signed.certificate().epoch(), header.height());
+    if (Governors.isRecovery(votes)) {
+      return Governors.verify(genesis, signed);
+    }
     Quorum needed = Quorums.needed(membership);
     check(votes.size() >= needed.signers(), "not_enough_votes", votes.size() + " votes are fewer than the quorum of " + needed.signers());
-    for (int index = 1; index < votes.size(); index++) {
-      check(votes.get(index - 1).voter() < votes.get(index).voter(), "vote_order", "the votes are repeated or out of order");
-    }
+    checkOrder(votes);
     Hash hash = Ids.header(header);
     List<Member> signers = votes.stream().map(vote -> voter(membership, header.height(), hash, vote)).toList();
     int executors = Quorums.count(signers.stream()).executors();
@@ -69,6 +73,12 @@ final class LightClient {
   /** Returns the latest membership that was created at or below {@code height}. */
   Membership membershipAfter(long height) {
     return memberships.stream().takeWhile(membership -> membership.height() <= height).reduce((earlier, later) -> later).orElseThrow();
+  }
+
+  static void checkOrder(List<Vote> votes) {
+    for (int index = 1; index < votes.size(); index++) {
+      check(votes.get(index - 1).voter() < votes.get(index).voter(), "vote_order", "the votes are repeated or out of order");
+    }
   }
 
   private boolean isKnown(long epoch) {

@@ -19,6 +19,7 @@ public final class ProofVerifier {
   private static final int FILE_VERSION = 2;
   private static final int FILE_BYTES_MAX = 64 << 20;
 
+  private final Genesis genesis;
   private final Hash chain;
   private final Membership founding;
 
@@ -29,6 +30,7 @@ public final class ProofVerifier {
    *     invalid
    */
   public ProofVerifier(Genesis genesis) {
+    this.genesis = genesis;
     chain = Ids.chain(genesis);
     founding = Quorums.founding(genesis);
   }
@@ -66,7 +68,7 @@ public final class ProofVerifier {
   public Proven<Proof> verify(ProofFile file, TrustPolicy policy) {
     check(file.kanjoProof() == FILE_VERSION, "decode", "the version of the file is not 2");
     check(file.chain().equals(chain), "wrong_chain", "the proof is of another ledger than the genesis");
-    var client = new LightClient(chain, founding);
+    var client = new LightClient(genesis, chain, founding);
     var proofCheck = new ProofCheck(client);
     VerifiedHeader at;
     try {

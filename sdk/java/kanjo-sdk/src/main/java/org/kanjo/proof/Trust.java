@@ -37,14 +37,22 @@ final class Trust {
     var required = new Quorum(signers, Objects.requireNonNullElse(policy.minExecutors(), Math.min(rules.floor().executors(), signers)));
     for (TrustReport.Link link : links) {
       boolean isExempt = trustedHeight != null && link.height() <= trustedHeight;
-      check(isExempt || Quorums.meets(link.signed(), required), "weak_link", link + " is below the required " + required);
+      Quorum least = isRecovery(link) ? new Quorum(Objects.requireNonNullElse(policy.minSigners(), 0), 0) : required;
+      check(isExempt || Quorums.meets(link.signed(), least), "weak_link", link + " is below the required " + least);
     }
+    var recovery = links.stream().filter(Trust::isRecovery).max(Comparator.comparingLong(TrustReport.Link::height));
     var lowered = IntStream.rangeClosed(1, epoch)
         .filter(later -> !Quorums.meets(floor(client, later), floor(client, later - 1)))
         .mapToObj(later -> new TrustReport.LoweredFloor(later, floor(client, later)))
         .min(Comparator.comparing(TrustReport.LoweredFloor::floor, BY_SIGNERS));
     return new TrustReport(rules.finality(), required, Collections.min(links, Comparator.comparing(TrustReport.Link::signed, BY_SIGNERS)),
-        Collections.min(links, Comparator.comparingInt(link -> link.signed().executors())), lowered.orElse(null), trustedHeight);
+        Collections.min(links, Comparator.comparingInt(link -> link.signed().executors())), lowered.orElse(null), recovery.orElse(null),
+        trustedHeight);
+  }
+
+  /** Every quorum of voters has an executor, so a link without one is the governors'. */
+  private static boolean isRecovery(TrustReport.Link link) {
+    return link.signed().executors() == 0;
   }
 
   /**

@@ -12,11 +12,14 @@ import org.kanjo.types.Quorum;
  *     headers
  * @param fewestExecutors the first link with the fewest executors
  * @param loweredFloor the lowest floor that governors lowered it to, or null if they never did
+ * @param recovery the highest link that governors signed in a disaster recovery, or null. Blocks
+ *     that were final before it may be missing from this history.
  * @param trustedHeight the height of the trusted header, up to which no minimum was demanded, or
  *     null
  */
 public record TrustReport(
-    FinalityMode finality, Quorum required, Link weakestLink, Link fewestExecutors, LoweredFloor loweredFloor, Long trustedHeight) {
+    FinalityMode finality, Quorum required, Link weakestLink, Link fewestExecutors, LoweredFloor loweredFloor, Link recovery,
+    Long trustedHeight) {
   /**
    * A certificate that a proof depends on.
    *

@@ -12,7 +12,8 @@ import org.kanjo.types.Quorum;
  * @param header the hash of the header
  * @param epoch the epoch of the membership that signed
  * @param signedBy the names of the voters who signed
- * @param executors how many of them executed the block
+ * @param executors how many of them executed the block: 0 if they are governors, in a disaster
+ *     recovery
  * @param voters the number of voters in the epoch
  */
 public record VerifiedHeader(long height, long timeMs, Hash header, long epoch, List<String> signedBy, int executors, int voters) {

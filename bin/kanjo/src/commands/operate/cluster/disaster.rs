@@ -1,0 +1,278 @@
+//! `kanjo cluster disaster`: continues a cluster from one survivor, with the governors' signatures.
+//! The procedure itself is in [`kanjo_node::disaster`].
+
+use super::govern::read_certificate;
+use crate::commands::inspect::verify::bar;
+use crate::commands::operate::node_member::with_sentinel;
+use crate::commands::read_genesis;
+use crate::context::{Context, shell_quote};
+use crate::error::{CliError, CliResult};
+use crate::home::save_atomically;
+use crate::output::text::{bold, dim, grouped, note, utc};
+use crate::say;
+use clap::{Args, Subcommand};
+use indicatif::ProgressBar;
+use kanjo_node::audit::Progress;
+use kanjo_node::disaster::{self, DisasterError, RecoveryPlan, RecoveryRequest};
+use kanjo_sentinel::client::Signer;
+use kanjo_types::governors::Governors;
+use kanjo_types::membership::{CertificateError, MemberStatus};
+use kanjo_types::quorum::Quorum;
+use kanjo_types::{Genesis, Membership};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+/// The steps of a disaster recovery.
+#[derive(Debug, Subcommand)]
+pub enum DisasterCommand {
+    /// Audit the stopped survivor, and write the plan that the governors sign.
+    #[command(after_help = "Example:\n  kanjo cluster disaster prepare plan.json --data ./bank/a \
+        \\\n    --add d/certificate.json --add e/certificate.json --reason \"flood in Tokyo\"\n\n\
+        The plan keeps the survivor's whole log, removes every other member, and makes the new\n\
+        ones vote. Create them first, with 'kanjo node join'. The ledger is not modified.")]
+    Prepare(PrepareArgs),
+    /// Show what a plan does, and who has signed it. Needs no network.
+    #[command(
+        after_help = "Example:\n  kanjo cluster disaster show plan.json --genesis genesis.json"
+    )]
+    Show(PlanFile),
+    /// Add a governor's signature to a plan. Needs no network.
+    #[command(after_help = "Example:\n  kanjo cluster disaster sign plan.json --genesis \
+        genesis.json --key ann --accept-data-loss\n\n\
+        Review it with 'kanjo cluster disaster show' first, and sign only one plan.\n\n\
+        RISK: payments that only the lost members held are lost although they were acknowledged.\n\
+        A signature cannot be withdrawn, and every verifier believes what enough governors sign.")]
+    Sign {
+        #[command(flatten)]
+        file: PlanFile,
+        /// The key that the genesis gives the governor, by name or path.
+        #[arg(long, value_name = "KEY")]
+        key: String,
+        /// Confirm that the other members are gone for good, with any payments that only they held.
+        #[arg(long)]
+        accept_data_loss: bool,
+    },
+    /// Append a signed plan to the stopped survivor's ledger.
+    #[command(
+        after_help = "Example:\n  kanjo cluster disaster apply plan.json --data ./bank/a\n\n\
+        Then start the survivor, and after it the new members. If it is interrupted, repeat it."
+    )]
+    Apply {
+        /// The signed plan.
+        plan: PathBuf,
+        #[command(flatten)]
+        survivor: Survivor,
+    },
+}
+
+/// A plan, and the ledger that it must belong to.
+#[derive(Debug, Args)]
+pub struct PlanFile {
+    /// The plan.
+    plan: PathBuf,
+    /// The ledger's genesis file, from a source that you trust.
+    #[arg(long, value_name = "FILE")]
+    genesis: PathBuf,
+}
+
+/// The member from which the ledger continues.
+#[derive(Debug, Args)]
+pub struct Survivor {
+    /// Directory of the survivor, which must be a stopped executor.
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+    /// Use the sentinel that runs separately and listens on this socket, instead of starting one.
+    #[arg(long, value_name = "FILE")]
+    sentinel_socket: Option<PathBuf>,
+}
+
+/// Options of `kanjo cluster disaster prepare`.
+#[derive(Debug, Args)]
+pub struct PrepareArgs {
+    /// File to write the plan to.
+    plan: PathBuf,
+    #[command(flatten)]
+    survivor: Survivor,
+    /// Certificate of a new member, written by 'kanjo node join'. Can be repeated.
+    #[arg(long, value_name = "FILE")]
+    add: Vec<PathBuf>,
+    /// Lower the quorum floor to one signer, so that the survivor can continue alone. Its key can
+    /// then forge proofs for ever, and verifiers refuse all later proofs unless they opt in.
+    #[arg(long)]
+    alone: bool,
+    /// Reason for the recovery, recorded on the ledger.
+    #[arg(long)]
+    reason: String,
+}
+
+impl Survivor {
+    fn genesis(&self) -> CliResult<Genesis> {
+        read_genesis(&self.data.join("genesis.json"))
+    }
+
+    /// Runs `step` with the survivor's sentinel and a progress bar.
+    fn run<T>(
+        &self,
+        ctx: &Context,
+        step: impl FnOnce(&mut dyn Signer, &mut dyn FnMut(Progress)) -> Result<T, DisasterError>,
+    ) -> CliResult<T> {
+        disaster::check_stopped(&self.data)?;
+        let (socket, chain) = (self.sentinel_socket.as_deref(), self.genesis()?.chain_id());
+        with_sentinel(&self.data, socket, chain, |signer| {
+            let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
+            let done = step(signer, &mut |progress| {
+                bar.set_length(progress.blocks_total);
+                bar.set_position(progress.blocks_done);
+                bar.set_message(progress.phase);
+            });
+            bar.finish_and_clear();
+            Ok(done?)
+        })
+    }
+}
+
+fn read_plan(path: &Path) -> CliResult<RecoveryPlan> {
+    let text = std::fs::read_to_string(path).map_err(|error| CliError::file(path, error))?;
+    serde_json::from_str(&text).map_err(|error| CliError::file(path, error))
+}
+
+fn quoted(path: &Path) -> String {
+    shell_quote(&path.to_string_lossy())
+}
+
+/// Runs `kanjo cluster disaster`.
+pub fn run(ctx: &Context, command: &DisasterCommand) -> CliResult {
+    match command {
+        DisasterCommand::Prepare(args) => prepare(ctx, args),
+        DisasterCommand::Show(file) => {
+            show(ctx, &read_plan(&file.plan)?, &read_genesis(&file.genesis)?, "")
+        }
+        DisasterCommand::Sign { file, key, accept_data_loss } => {
+            if !accept_data_loss {
+                return Err(CliError::usage("a recovery can lose acknowledged payments").hint(
+                    "review it with 'kanjo cluster disaster show', then add --accept-data-loss",
+                ));
+            }
+            let (mut plan, genesis) = (read_plan(&file.plan)?, read_genesis(&file.genesis)?);
+            plan.sign(&genesis, &ctx.unlock(&ctx.key(key)?)?)?;
+            save_atomically(&file.plan, &plan)?;
+            let next = match plan.check_signatures(&genesis) {
+                Ok(()) => "Next, on the survivor: kanjo cluster disaster apply FILE --data DIR",
+                Err(_) => "Next, pass the file to another governor.",
+            };
+            show(ctx, &plan, &genesis, next)
+        }
+        DisasterCommand::Apply { plan, survivor } => {
+            let (plan, data) = (read_plan(plan)?, &survivor.data);
+            survivor.run(ctx, |signer, progress| disaster::apply(data, signer, &plan, progress))?;
+            let next = format!(
+                "Applied. Start the survivor with 'kanjo node --data {}', and then the new members.\n\
+                Publish the header, and revoke the API keys of the removed members.",
+                quoted(data)
+            );
+            show(ctx, &plan, &survivor.genesis()?, &next)
+        }
+    }
+}
+
+fn prepare(ctx: &Context, args: &PrepareArgs) -> CliResult {
+    if args.plan.exists() {
+        let what = format!("{} exists already, and may hold signatures", args.plan.display());
+        return Err(CliError::new("already_exists", what).hint("choose another file"));
+    }
+    let admit = args.add.iter().map(|path| read_certificate(path)).collect::<CliResult<_>>()?;
+    let (floor, reason) = (args.alone.then_some(Quorum::ONE), args.reason.clone());
+    let (request, data) = (RecoveryRequest { admit, floor, reason }, &args.survivor.data);
+    let survivor = &args.survivor;
+    let plan = survivor.run(ctx, |signer, bar| disaster::prepare(data, signer, request, bar))?;
+    save_atomically(&args.plan, &plan)?;
+    let next = format!(
+        "Next, each governor runs: kanjo cluster disaster sign {} --genesis FILE --key KEY",
+        quoted(&args.plan)
+    );
+    show(ctx, &plan, &survivor.genesis()?, &next)
+}
+
+/// Prints what the plan's headers commit to, and then `next`.
+fn show(ctx: &Context, plan: &RecoveryPlan, genesis: &Genesis, next: &str) -> CliResult {
+    let [first, last] = plan.check(genesis)?.map(|signed| &signed.header);
+    let Membership { epoch, members, rules, .. } = &plan.membership;
+    let voters: Vec<_> = plan.membership.voters().map(|(_, it)| &it.certificate).collect();
+    let removed = members.iter().filter(|it| it.status == MemberStatus::Removed);
+    let removed: Vec<_> = removed.filter(|it| it.since_epoch == *epoch).collect();
+    let reason = removed.first().map(|member| &member.reason);
+    let removed: Vec<&str> = removed.iter().map(|it| it.certificate.name.as_str()).collect();
+    let (needed, signed_by) = (Governors::of(genesis).threshold(), plan.signed_by(genesis));
+    let certified = first.height.saturating_sub(1);
+    if !rules.floor.meets(Membership::from_genesis(genesis).rules.floor) {
+        note(&format!("warning: with this floor, {} can forge proofs for ever", rules.floor));
+    }
+    let json = json!({
+        "chain": last.chain, "certified_height": certified, "height": last.height,
+        "header": last.hash(), "time_ms": last.time_ms, "epoch": epoch, "voters": voters,
+        "removed": removed, "reason": reason, "floor": rules.floor, "signed_by": signed_by,
+        "needed": needed,
+    });
+    ctx.output(&json, || {
+        say!("Disaster recovery of {} at block {}.", bold(&genesis.name), grouped(last.height));
+        say!("  chain      {}", last.chain);
+        say!("  header     {}", last.hash());
+        say!(
+            "  keeps      the survivor's log, which is certified up to block {}",
+            grouped(certified)
+        );
+        say!("  loses      any block that it lacks; its newest is dated {}", utc(last.time_ms));
+        say!("  removes    {} ({:?})", removed.join(", "), reason.map_or("", String::as_str));
+        for voter in &voters {
+            say!(
+                "  voter      {}, vote key {}",
+                voter.name.escape_debug(),
+                hex::encode(voter.vote_key)
+            );
+        }
+        say!("  floor      {}", rules.floor);
+        let names = if signed_by.is_empty() { "nobody".to_owned() } else { signed_by.join(", ") };
+        say!("  signed by  {names}; {needed} must sign");
+        next.lines().for_each(|line| say!("{}", dim(line)));
+    })
+}
+
+impl From<DisasterError> for CliError {
+    fn from(error: DisasterError) -> Self {
+        let message = error.to_string();
+        let new = |code| Self::new(code, &message);
+        match error {
+            DisasterError::Running => new("node_running").hint("stop it first"),
+            DisasterError::NotExecutor => new("not_executor")
+                .hint("use a surviving executor, or restore one from a backup and use that"),
+            DisasterError::NoGovernors => new("no_governors"),
+            DisasterError::Invalid(_) => new("verification_failed")
+                .hint("use another survivor, or restore an executor from a backup"),
+            DisasterError::SentinelAhead { .. } => new("sentinel_ahead").hint(
+                "find a newer copy, or restore the sentinel from the same backup as the data",
+            ),
+            DisasterError::Floor(_) => new("quorum_floor")
+                .hint("add new members with --add; see --alone if you have no machines for them"),
+            DisasterError::Membership(_) => new("invalid_membership"),
+            DisasterError::Malformed(_) => new("invalid_plan"),
+            DisasterError::OtherLedger { .. } => new("wrong_chain"),
+            DisasterError::OtherSurvivor(_) => new("other_survivor"),
+            DisasterError::OtherHistory(_) => new("other_history").hint(
+                "if the cluster has run since the plan was prepared and still lacks a quorum, \
+                prepare a new one",
+            ),
+            DisasterError::AlreadyApplied(_) => new("already_applied").hint("start the node"),
+            DisasterError::NotGovernor => new("wrong_key"),
+            DisasterError::Signatures {
+                source: CertificateError::NotEnoughGovernors { .. },
+                ..
+            } => {
+                new("signatures_missing").hint("governors add theirs: kanjo cluster disaster sign")
+            }
+            DisasterError::Signatures { .. } => new("bad_signature"),
+            DisasterError::Member(error) => error.into(),
+            DisasterError::Sentinel(_) => new("sentinel"),
+            DisasterError::Storage(_) => new("file").hint("fix the cause, and repeat the command"),
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Fencing: stops a member that a disaster recovery has left out.
+//!
+//! Lost members that return can form their old quorum and continue a second history. They have a
+//! leader then, so membership discovery never runs. Every member therefore asks the APIs of the
+//! members that it is not connected to for their memberships: at its start, during the second in
+//! which it stays out of elections, and then periodically.
+//!
+//! # Invariants
+//! - Only a recovery that verifies from the genesis stops a member.
+//! - A member does not start while `DIR/fenced.json` exists.
+
+use crate::cluster::ClusterState;
+use crate::cluster::state::reachable;
+use crate::health::HealthMonitor;
+use crate::member::discovery::{fetch_proofs, limits};
+use kanjo_client::{Client, ClientAuth};
+use kanjo_consensus::participation::Participation;
+use kanjo_proof::LightClient;
+use kanjo_proof::proof::MembershipProof;
+use kanjo_types::membership::{MemberStatus, Membership};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Weak;
+use std::time::Duration;
+
+/// Interval between two rounds of requests.
+const INTERVAL: Duration = Duration::from_secs(3);
+
+/// Returns the path of the file that holds the proof of the recovery.
+pub(super) fn evidence_path(data: &Path) -> PathBuf {
+    data.join("fenced.json")
+}
+
+/// Returns the reason why the member in `data` must not run.
+pub(super) fn reason(data: &Path) -> String {
+    format!(
+        "governors have continued the ledger without this member, in a disaster recovery; the \
+        proof is in {}. Keep this directory: it may hold payments that the ledger has lost",
+        evidence_path(data).display()
+    )
+}
+
+/// Watches the other members for a recovery.
+pub(super) struct Fence {
+    /// The memberships that this member was given when it joined.
+    pub light_client: LightClient,
+    pub own_vote_key: [u8; 32],
+    pub auth: ClientAuth,
+    pub data: PathBuf,
+    pub health: HealthMonitor,
+}
+
+impl Fence {
+    /// Spawns a thread that monitors `cluster` and exits when the node stops.
+    pub(super) fn watch(self, cluster: Weak<ClusterState>) {
+        std::thread::spawn(move || {
+            // One for each peer, because they may hold different histories.
+            let mut histories: BTreeMap<String, LightClient> = BTreeMap::new();
+            while let Some(apis) = cluster.upgrade().map(|it| unconnected_apis(&it)) {
+                for api in &apis {
+                    histories.entry(api.clone()).or_insert_with(|| self.light_client.clone());
+                }
+                let (this, cluster) = (&self, &cluster);
+                std::thread::scope(|scope| {
+                    for (api, history) in histories.iter_mut().filter(|it| apis.contains(it.0)) {
+                        scope.spawn(move || {
+                            if let Some(proof) = this.find_recovery(api, history) {
+                                this.stop(cluster, &proof);
+                            }
+                        });
+                    }
+                });
+                std::thread::sleep(INTERVAL);
+            }
+        });
+    }
+
+    /// Advances `history` from the node at `api`, and returns a recovery after which this member is
+    /// not in the cluster.
+    fn find_recovery(&self, api: &str, history: &mut LightClient) -> Option<MembershipProof> {
+        // The proofs are public, and this member's key may have been revoked.
+        let auth = ClientAuth { api_key: None, ..self.auth.clone() };
+        let client = Client::with_auth(api, limits(), &auth).ok()?;
+        let mut advanced = history.clone();
+        let proofs = fetch_proofs(&client, &mut advanced, Vec::new()).ok()?;
+        *history = advanced;
+        let is_member = self.is_in(history.membership(history.epoch())?);
+        proofs.into_iter().rfind(|proof| proof.at.certificate.is_recovery() && !is_member)
+    }
+
+    fn is_in(&self, membership: &Membership) -> bool {
+        let mut present = membership.members.iter().filter(|it| it.status != MemberStatus::Removed);
+        present.any(|member| member.certificate.vote_key == self.own_vote_key)
+    }
+
+    fn stop(&self, cluster: &Weak<ClusterState>, proof: &MembershipProof) {
+        if let Some(cluster) = cluster.upgrade() {
+            cluster.raft().inspect(|raft| raft.set_participation(Participation::Suspended));
+        }
+        if let Err(error) = super::directory::write(&evidence_path(&self.data), proof) {
+            tracing::error!(%error, "cannot store the proof of a disaster recovery");
+        }
+        self.health.fail(reason(&self.data));
+    }
+}
+
+/// Returns the APIs of the other members that this one has no connection to.
+fn unconnected_apis(cluster: &ClusterState) -> Vec<String> {
+    let (membership, connected) =
+        (cluster.membership(), cluster.transport().map(|it| reachable(it)));
+    let absent = membership.numbered().filter(|(number, member)| {
+        *number != cluster.me
+            && member.status != MemberStatus::Removed
+            && !connected.as_ref().is_some_and(|connected| connected.contains(number))
+    });
+    absent.map(|(_, member)| member.certificate.api.clone()).collect()
+}
