@@ -138,7 +138,7 @@ impl ProvenRecords {
     /// Returns a row, or `None` if it is proven absent. Online, this is the version at the height
     /// that the node chose to prove, which is normally the latest.
     pub fn record(&self, table: Table, key: RowKey) -> CliResult<Option<Record>> {
-        self.prove(table, key, |client| client.proof_of_record(table, key))
+        self.prove(table, key, |client| Ok(client.proof_of_last_version(table, key)?.0))
     }
 
     /// Returns a token's record, like [`Self::record`].

@@ -236,7 +236,7 @@ fn put_reversal(
     let records = [Record::Action(Box::new(action)), Record::Reversal(Box::new(reversal))];
     let made = records.map(|record| {
         let (hash, previous_at) = (record.hash(), Location::default());
-        Row { record, hash, previous_at, implied: false }
+        Row { record, hash, previous_at, implied: false, retired: None }
     });
     // Install the rows without executing the block, as crash recovery does.
     let alone = Entry { raw: Bytes::new(), rows: made.to_vec(), ..by.clone() };

@@ -230,6 +230,7 @@ impl Chain {
             record,
             previous_at: Location::default(),
             implied: false,
+            retired: None,
         };
         let SignedHeader { header, certificate } = self.head();
         let genesis_rows = records.into_iter().map(row).collect();

@@ -9,8 +9,9 @@
 //!
 //! # Invariants
 //! - The feed carries only final data.
-//! - Rows are never deleted and keep their position, so a cursor stays valid across restarts and on
-//!   every node of the ledger.
+//! - Rows keep their position, so a cursor stays valid across restarts and on every node of the
+//!   ledger. A row leaves only when a new one [takes its place](kanjo_types::stored::Row::retired);
+//!   a [`RetirementPage`] then says where its last version is.
 
 use crate::schema;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -44,7 +45,7 @@ pub struct FeedTip {
 pub struct RowPage {
     /// The ledger's chain id.
     pub chain: ChainId,
-    /// The rows, by table, partition and insertion order.
+    /// The rows, by table, partition and slot.
     pub rows: Vec<FeedRow>,
     /// The cursor of the next page, or `None` after the last one. The first page has cursor 0.
     pub next: Option<u64>,
@@ -90,4 +91,30 @@ pub struct BlockBatch {
     pub chain: ChainId,
     /// The blocks with their certificates, for [`kanjo_types::stored::decode_block`].
     pub blocks: Vec<Vec<u8>>,
+}
+
+/// The retirement of a finished row from the state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Retirement {
+    /// The row's key. That of a deleted row can be used, and retired, again.
+    pub key: RowKey,
+    /// The height of the block that retired the row.
+    pub height: u64,
+    /// The height of the block that wrote its last version.
+    pub version_height: u64,
+    /// The position in that block of the transaction that wrote it.
+    pub version_position: u32,
+}
+
+/// A page of the retirements in a range of one table's keys, encoded with Borsh.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct RetirementPage {
+    /// The ledger's chain id.
+    pub chain: ChainId,
+    /// Up to [`PAGE_ROWS_MAX`] retirements, by key and height.
+    pub retirements: Vec<Retirement>,
+    /// The key and height at which the next page starts, or `None` after the last one.
+    pub next: Option<(RowKey, u64)>,
+    /// Retirements below this height may be missing, because the node does not hold their blocks.
+    pub complete_from: u64,
 }

@@ -117,6 +117,7 @@ pub const ROUTES: Routes = &[
     ("GET", "/v1/proposals", READ_ALL),
     ("GET", "/v1/cluster/tables", READ_ALL),
     ("GET", "/v1/feed/rows", REPLICATE),
+    ("GET", "/v1/feed/retirements", REPLICATE),
     ("GET", "/v1/feed/blocks", REPLICATE),
 ];
 

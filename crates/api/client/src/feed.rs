@@ -2,8 +2,9 @@
 
 use crate::client::Client;
 use crate::error::ClientError;
-use kanjo_api::feed::{BlockBatch, FeedTip, RowPage};
+use kanjo_api::feed::{BlockBatch, FeedTip, RetirementPage, RowPage};
 use kanjo_types::codec;
+use kanjo_types::record::{RowKey, Table};
 use std::time::Duration;
 
 impl Client {
@@ -35,6 +36,23 @@ impl Client {
     /// Any [`ClientError`].
     pub fn feed_rows(&self, cursor: u64) -> Result<RowPage, ClientError> {
         let bytes = self.transport.get(&format!("/v1/feed/rows?cursor={cursor}"))?;
+        codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
+    }
+
+    /// Fetches a page of the retirements of a table's rows, from a key and height up to the key
+    /// `to`.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn feed_retirements(
+        &self,
+        table: Table,
+        (from, height): (RowKey, u64),
+        to: RowKey,
+    ) -> Result<RetirementPage, ClientError> {
+        let (table, from, to) = (crate::table_name(table), from.0, to.0);
+        let query = format!("table={table}&from={from}&from_height={height}&to={to}");
+        let bytes = self.transport.get(&format!("/v1/feed/retirements?{query}"))?;
         codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))
     }
 

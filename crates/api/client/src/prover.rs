@@ -9,6 +9,7 @@
 
 use crate::client::Client;
 use crate::error::ClientError;
+use kanjo_proof::proof::Proof;
 use kanjo_proof::{Fact, ProofError, ProofFile, Statement, Subject, TrustPolicy};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Genesis, Record, TokenId};
@@ -105,12 +106,12 @@ impl Prover {
     }
 
     /// Returns a row, or `None` if it is proven absent, at the height that the node chose to prove.
-    /// That is normally the latest.
+    /// That is normally the latest. For a retired item, returns its last version.
     ///
     /// # Errors
     /// Any [`ProveError`].
     pub fn record(&self, table: Table, key: RowKey) -> Result<Option<Record>, ProveError> {
-        self.check(&self.client.proof_of_record(table, key)?, table, key)
+        self.check(&self.client.proof_of_last_version(table, key)?.0, table, key)
     }
 
     /// Verifies the text of a proof file, which must be about `subject`.
@@ -125,7 +126,10 @@ impl Prover {
 
     fn check(&self, json: &str, table: Table, key: RowKey) -> Result<Option<Record>, ProveError> {
         let file = ProofFile::from_json(json).map_err(|it| ProveError::Mismatch(it.to_string()))?;
-        Self::row_of(file.check_with_policy(&self.genesis, &self.policy)?.fact, table, key)
+        let mut policy = self.policy.clone();
+        // `row_of` accepts only a version that stays current however old it is.
+        policy.max_age.take_if(|_| matches!(file.proof, Proof::Version(_)));
+        Self::row_of(file.check_with_policy(&self.genesis, &policy)?.fact, table, key)
     }
 
     /// Returns the row that a verified fact shows, or `None` if it shows that there is none.
@@ -135,6 +139,14 @@ impl Prover {
     pub fn row_of(fact: Fact, table: Table, key: RowKey) -> Result<Option<Record>, ProveError> {
         match fact {
             Fact::State { record } if record.table_and_key() == Some((table, key)) => {
+                Ok(Some(record))
+            }
+            // A finished item never changes again.
+            Fact::Version { record, .. }
+                if record.table_and_key() == Some((table, key))
+                    && table.retires_items()
+                    && record.is_finished() =>
+            {
                 Ok(Some(record))
             }
             Fact::Absence { table: of, key: absent } if (of, absent) == (table, key) => Ok(None),

@@ -128,9 +128,29 @@ impl Client {
     /// Fetches a proof of a row in any table, or of its absence.
     ///
     /// # Errors
-    /// Any [`ClientError`].
+    /// Any [`ClientError`]; the code is `retired` for a finished item that has left the state.
     pub fn proof_of_record(&self, table: Table, key: RowKey) -> Result<String, ClientError> {
         self.proof(&format!("records/{}/{}", table_name(table), key.0))
+    }
+
+    /// Like [`Client::proof_of_record`], but fetches the proof of a retired item's last version
+    /// instead of failing. Returns the proof with the subject that it must have.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn proof_of_last_version(
+        &self,
+        table: Table,
+        key: RowKey,
+    ) -> Result<(String, kanjo_proof::Subject), ClientError> {
+        match self.proof_of_record(table, key) {
+            Err(error) if error.code() == Some("retired") => {
+                let version = self.record(table, key)?.record.version();
+                let path = format!("records/{}/{}?version={version}", table_name(table), key.0);
+                Ok((self.proof(&path)?, kanjo_proof::Subject::Version { table, key, version }))
+            }
+            proof => Ok((proof?, kanjo_proof::Subject::Row { table, key })),
+        }
     }
 
     /// Fetches a proof of the complete contents of several key ranges at one height. Each range is

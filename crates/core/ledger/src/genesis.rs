@@ -8,7 +8,7 @@ use kanjo_types::{Amount, Genesis, Hash, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
 
 fn row(record: Record) -> Row {
-    Row { hash: record.hash(), record, previous_at: Location::default(), implied: false }
+    Row::new(record, Location::default())
 }
 
 /// Returns the rows that `genesis` defines, in file order: users, tokens, then each wallet followed

@@ -237,6 +237,8 @@ pub struct Ledger {
     pub(crate) idempotency_window: IdempotencyWindow,
     /// The time of the latest block. Ids are evicted by this time, so it must never decrease.
     time_ms: u64,
+    /// See [`Ledger::retirement_height`].
+    pub(crate) retirement_height: u64,
     /// The sum of all balances and netting holdings, indexed by token number − 1.
     circulating: Vec<u128>,
     dirty: Vec<(record::Table, Slot)>,
@@ -286,6 +288,7 @@ impl Ledger {
             dedup_window: DedupWindow::default(),
             idempotency_window: IdempotencyWindow::default(),
             time_ms: 0,
+            retirement_height: 0,
             circulating: Vec::new(),
             dirty: Vec::new(),
             supply_changed: BTreeSet::new(),
@@ -391,9 +394,10 @@ impl Ledger {
         self.time_ms = block.time_ms;
     }
 
-    /// Installs a record version in its table. It must be newer than the current one.
-    pub(crate) fn install(&mut self, record: &Record, hash: Hash, at: Location) {
-        let at = PackedLocation::from(at);
+    /// Installs a version, written at ledger time `time_ms`, in its table. It must be newer than
+    /// the current one.
+    pub(crate) fn install(&mut self, version: &StoredRow, at: Location, time_ms: u64) {
+        let (record, hash, at) = (&version.record, version.hash, PackedLocation::from(at));
         let undo = self.undo.as_mut().map(UndoLog::current);
         let (table, slot, before) = match record {
             Record::User(user) => {
@@ -441,7 +445,7 @@ impl Ledger {
                 return self.install_state(state, hash, at, slot, wallet_slot);
             }
             Record::Transaction(_) => return,
-            _ => return self.install_auxiliary(record, hash, at),
+            _ => return self.install_auxiliary(version, at, time_ms),
         };
         // A put without a newly linked predecessor replaced an existing row.
         if before.is_none() && ACCOUNT_TABLES.contains(&table) {
@@ -451,7 +455,8 @@ impl Ledger {
         self.dirty.extend(before.map(|before| (table, before)));
     }
 
-    fn install_auxiliary(&mut self, record: &Record, hash: Hash, at: PackedLocation) {
+    fn install_auxiliary(&mut self, version: &StoredRow, at: PackedLocation, time_ms: u64) {
+        let (record, height) = (&version.record, Location::from(at).height);
         let Some((table, key)) = record.table_and_key() else { return };
         let old = self.auxiliary(table).get(&key).map(|row| TimerKeys::of(&row.record));
         self.timers.replace(table, key, old.unwrap_or_default(), TimerKeys::of(record));
@@ -462,9 +467,21 @@ impl Ledger {
             let old = self.auxiliary(table).get(&key).and_then(|row| held_by_netting(&row.record));
             self.adjust_circulating(token, old.map_or(0, |(_, held)| held), held);
         }
-        self.update_relation_index(record, Location::from(at).height);
-        let row = AuxiliaryRow { key, record: record.clone(), hash, at };
+        self.update_relation_index(record, height);
+        let row = AuxiliaryRow::new(key, record.clone(), version.hash, at, time_ms);
         let Some(rows) = self.auxiliary_mut(table) else { return };
+        // If a damaged block names the wrong row, recovery reports the wrong state root.
+        let retired = version.retired.as_ref().filter(|_| rows.find(&key).is_none());
+        if let Some(slot) = retired.and_then(|retired| rows.find(&retired.key)) {
+            let (old, changed) = rows.reuse(slot, row);
+            self.dirty.extend(changed.map(|slot| (table, slot)));
+            self.relation_index.forget(&old);
+            self.retirement_height = height;
+            if let Some(undo) = &mut self.undo {
+                undo.current().auxiliary.entry(table).or_default().retired.push((slot, old));
+            }
+            return;
+        }
         let PutResult { slot, before, old } = rows.put(row);
         if let Some(undo) = &mut self.undo {
             undo.current().auxiliary.entry(table).or_default().record(slot, old);
@@ -722,8 +739,9 @@ impl Ledger {
     ) -> Vec<(record::Table, u16)> {
         let at = |position| Location { height: block.header.height, position };
         self.relation_index.stale = true;
-        for row in &block.genesis_rows {
-            self.redo_row(row, at(0), &applies);
+        let time_ms = block.header.time_ms;
+        for row in block.genesis_rows.iter().filter(|row| needs_redo(row, &applies)) {
+            self.install(row, at(0), time_ms);
         }
         for (position, entry) in (0u32..).zip(&block.entries) {
             if (position as usize).is_multiple_of(prefetch::PREFETCH_ENTRIES) {
@@ -736,8 +754,12 @@ impl Ledger {
                 self.dedup_window.insert(key);
             }
             self.redo_key(entry, &applies);
-            entry.rows.iter().for_each(|row| self.redo_row(row, at(position), &applies));
+            for row in entry.rows.iter().filter(|row| needs_redo(row, &applies)) {
+                self.install(row, at(position), time_ms);
+            }
         }
+        // Checkpoints do not say when a row was last retired.
+        self.retirement_height = block.header.height;
         self.time_ms = self.time_ms.max(block.header.time_ms);
         self.dedup_window.evict_before(block.header.time_ms);
         self.idempotency_window.evict_before(block.header.time_ms);
@@ -745,12 +767,6 @@ impl Ledger {
         let changed = changed.filter(|(table, _)| *table != record::Table::WalletStates).collect();
         self.clear_block_changes();
         changed
-    }
-
-    fn redo_row(&mut self, row: &StoredRow, at: Location, applies: &impl Fn(u16) -> bool) {
-        if needs_redo(row, applies) {
-            self.install(&row.record, row.hash, at);
-        }
     }
 
     /// Returns a checkpoint of one partition's rows and deduplication ids.

@@ -14,10 +14,10 @@
 //! key           MIN    k   c     t      location = table u8 ‖ partition u16 ‖ 29 zero bytes
 //! next           c     t   k    MAX     row′ = BLAKE3(row key; row); integers little-endian
 //! ```
-//! Slot 0 is the *bound leaf*. Rows take slots 1, 2, … in order of creation and never move. `next`
-//! is the next larger key in the partition, so the leaves also form a sorted linked list: one leaf
-//! with `key < x < next` proves that `x` is absent, and a run of leaves linked by `next` proves
-//! that a range is complete.
+//! Slot 0 is the *bound leaf*. A new row takes the next slot or that of a retired row, and never
+//! moves. `next` is the next larger key in the partition, so the leaves also form a sorted linked
+//! list: one leaf with `key < x < next` proves that `x` is absent, and a run of leaves linked by
+//! `next` proves that a range is complete.
 //!
 //! # Cost
 //! Updating a row changes one leaf; inserting one changes two (its own and its predecessor's). All

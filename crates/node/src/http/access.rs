@@ -7,7 +7,7 @@
 use super::Api;
 use super::error::ApiError;
 use super::record::unknown_row;
-use crate::query::rows::LedgerRows;
+use crate::query::rows::{LedgerRows, WithWrittenItems};
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -130,7 +130,8 @@ impl Caller {
         let written = || entry.rows.iter().map(|row| &row.record);
         let transaction = (body, entry.result.is_ok());
         self.ask(api, |viewer, rows| {
-            let may_read = |operation| viewer.may_read_operation(rows, transaction, operation);
+            let with_items = WithWrittenItems { rows, written: &entry.rows };
+            let may_read = |it| viewer.may_read_operation(&with_items, transaction, it);
             viewer.may_know_of(rows, body, written()).then(|| Visible {
                 operations: body.operations.iter().map(may_read).collect(),
                 rows: written().map(|record| viewer.may_read(rows, record)).collect(),

@@ -36,6 +36,7 @@ pub(super) const CODES: &[Code] = &[
     Code(409, "leave_failed", "The cluster did not let the node leave in time."),
     Code(409, "clock_mismatch", "The confirmed time is not what the node's system clock shows."),
     Code(410, "dropped", "This node has deleted the block."),
+    Code(410, "retired", "The item is finished and has left the state. Its versions can be read and proven."),
     Code(421, "witness", "The node holds no balances; `detail` lists nodes that do."),
     Code(422, "irregular_time_zone", "The zone's future clock changes follow no single rule."),
     Code(422, SQLSTATE, "A statement failed; the code is its SQLSTATE, such as `42P01`."),

@@ -9,17 +9,23 @@
 use super::error::ApiError;
 use super::extract::Query;
 use super::limits::{caller, run_blocking};
-use super::lookup::wait_final;
+use super::lookup::{index_error, parse, wait_final};
+use super::record::parse_table;
+use super::retired::wait_retirements;
 use super::{Api, ApiResult};
 use crate::query::snapshot;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use kanjo_api::feed::{BATCH_BLOCKS_MAX, BlockBatch, FeedTip, RESPONSE_BYTES_TARGET};
+use kanjo_api::feed::{
+    BATCH_BLOCKS_MAX, BlockBatch, FeedTip, PAGE_ROWS_MAX, RESPONSE_BYTES_TARGET, Retirement,
+    RetirementPage,
+};
 use kanjo_api::{BINARY_MEDIA_TYPE, schema};
 use kanjo_limits::FairSemaphore;
-use kanjo_types::codec;
+use kanjo_types::record::RowKey;
+use kanjo_types::{Hash, codec};
 use serde::Deserialize;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -76,11 +82,55 @@ pub(super) async fn rows(
     })
     .await?;
     // The ledger runs ahead of finality, and a member may roll back what was just read.
-    timeout(WAIT_MAX, wait_final(&api, newest)).await.map_err(|_| {
-        let message = "The newest rows are not final yet; try again shortly.";
-        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_final", message)
-    })??;
+    timeout(WAIT_MAX, wait_final(&api, newest)).await.map_err(|_| not_final())??;
     Ok(binary(bytes))
+}
+
+fn not_final() -> ApiError {
+    let message = "The newest rows are not final yet; try again shortly.";
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_final", message)
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct RetirementsQuery {
+    table: String,
+    from: String,
+    #[serde(default)]
+    from_height: u64,
+    to: String,
+}
+
+/// Lists the finished rows of a table that have left the state, by key, with the locations of their
+/// last versions, as a Borsh `RetirementPage`.
+#[utoipa::path(get, path = "/v1/feed/retirements", tag = "feed", operation_id = "list_feed_retirements",
+    params(
+        ("table" = schema::Table, Query, description = "The table."),
+        ("from" = schema::Hash, Query, description = "The first key."),
+        ("from_height" = Option<u64>, Query, description = "Omits the retirements of the first key below this height."),
+        ("to" = schema::Hash, Query, description = "The last key.")),
+    responses((status = 200, body = schema::Binary, content_type = "application/octet-stream", description = "A page of retirements.")))]
+pub(super) async fn retirements(
+    State(api): State<Arc<Api>>,
+    Query(query): Query<RetirementsQuery>,
+) -> Result<Response, ApiError> {
+    let table = parse_table(&query.table)? as u8;
+    let (from, to): (Hash, Hash) = (parse(&query.from, "from")?, parse(&query.to, "to")?);
+    timeout(WAIT_MAX, wait_retirements(&api)).await.map_err(|_| not_final())??;
+    let bytes = run_blocking(&READERS, move || {
+        let (store, from) = (&api.reader.store, (from.0, query.from_height));
+        let found = store.index.retirements(table, from, to.0, PAGE_ROWS_MAX + 1);
+        let mut found = found.map_err(|error| index_error(&error))?.into_iter().map(|it| {
+            let (key, (version_height, version_position)) = (RowKey(Hash(it.key)), it.at);
+            Retirement { key, height: it.height, version_height, version_position }
+        });
+        Ok(codec::to_bytes(&RetirementPage {
+            chain: api.reader.chain(),
+            retirements: found.by_ref().take(PAGE_ROWS_MAX).collect(),
+            next: found.next().map(|next| (next.key, next.height)),
+            complete_from: store.snapshots.first_held(),
+        }))
+    });
+    Ok(binary(bytes.await?))
 }
 
 #[derive(Debug, Deserialize)]

@@ -175,7 +175,11 @@ fn index_behind() -> ApiError {
 
 /// Waits briefly until the index covers every block that is final now.
 pub(super) async fn wait_indexed(api: &Api) -> Result<(), ApiError> {
-    let wanted = api.reader.tip().height;
+    wait_indexed_up_to(api, api.reader.tip().height).await
+}
+
+/// Waits briefly until the index covers the final block `wanted`.
+pub(super) async fn wait_indexed_up_to(api: &Api, wanted: u64) -> Result<(), ApiError> {
     let deadline = tokio::time::Instant::now() + INDEX_WAIT;
     while api.reader.store.index.next_height().is_none_or(|next| next <= wanted) {
         if tokio::time::Instant::now() >= deadline {
@@ -385,23 +389,22 @@ pub(super) async fn wallet_state(
     caller.check_wallet(&api, id)?;
     let token = api.token(&parse(&token, "token")?)?;
     let at = newest_state(&api, id, token).await?;
-    Ok(Json(find_version(api, id, token, at, query.version).await?))
+    let key = RowKey::wallet_state(id, token);
+    Ok(Json(find_version(api, Table::WalletStates, key, at, query.version).await?))
 }
 
-/// Finds `version` of a wallet's state, or the newest if `None`. `at` is the location of the
-/// newest.
+/// Finds `version` of a row, or the newest if `None`. `at` is the location of the newest.
 pub(super) async fn find_version(
     api: Arc<Api>,
-    wallet: WalletId,
-    token: TokenId,
+    table: Table,
+    key: RowKey,
     at: Location,
     version: Option<u64>,
 ) -> Result<RecordView, ApiError> {
-    let key = RowKey::wallet_state(wallet, token);
     blocking(move || {
         let before = version.map(|version| version.saturating_add(1));
         let scan = VersionScan { at, before, limit: 1, blocks_max: VERSION_BLOCKS_MAX };
-        let (found, next) = history::versions(&api.reader, Table::WalletStates, key, scan)?;
+        let (found, next) = history::versions(&api.reader, table, key, scan)?;
         let wanted = |view: &RecordView| {
             version.is_none_or(|version| view.record.version() == version)
         };
@@ -409,10 +412,11 @@ pub(super) async fn find_version(
             Some(view) if wanted(&view) => Ok(view),
             None if next.is_some() => {
                 let message = "That version is too many blocks back to be found from the newest one; \
-                    page through the wallet's history and look up its transaction.";
+                    page through the history and look up its transaction.";
                 Err(ApiError::bad_request(message, "version"))
             }
-            _ => Err(unknown_state()),
+            _ if table == Table::WalletStates => Err(unknown_state()),
+            _ => Err(ApiError::not_found("unknown_record", "There is no such version.", "version")),
         }
     })
     .await

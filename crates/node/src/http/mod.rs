@@ -28,6 +28,7 @@ mod references;
 mod relay;
 mod replay;
 mod responses;
+mod retired;
 mod sql;
 mod statistics;
 mod stream;
@@ -257,6 +258,7 @@ fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
         .route("/relay/{client}/versions", get(relay::versions))
         .route("/feed/tip", get(feed::tip))
         .route("/feed/rows", get(feed::rows))
+        .route("/feed/retirements", get(feed::retirements))
         .route("/feed/blocks", get(feed::blocks))
         .route("/stream/blocks", get(stream::blocks))
         .route("/stream/events", get(events::stream_all))

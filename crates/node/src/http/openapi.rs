@@ -85,6 +85,7 @@ use utoipa::OpenApi;
         super::relay::versions,
         feed::tip,
         feed::rows,
+        feed::retirements,
         feed::blocks,
         stream::blocks,
         super::events::poll,

@@ -210,21 +210,22 @@ fn labelled_operation(
     }
 }
 
-/// Returns the hold or bundle that an operation created, and the location of its newest version.
-/// That is where it was paid, if it was.
-fn created_item(
-    api: &Api,
+/// Returns the hold or bundle that an operation created, and the location of its newest version,
+/// once that is final. That is where it was paid, if it was.
+async fn created_item(
+    api: &Arc<Api>,
     transaction: &StoredTransaction,
     operation: u32,
-) -> Option<(Item, Location)> {
+) -> Result<Option<(Item, Location)>, ApiError> {
     let id = transaction.record.id;
     let (hold, bundle) = (PendingId::derive(id, operation, 0), BundleId::derive(id, operation, 0));
-    let (item, table, key) = match transaction.body.operations.get(operation as usize)? {
-        Operation::Reserve { .. } => (Item::Pending(hold), Table::PendingPayments, hold.0),
-        Operation::ProposeBundle { .. } => (Item::Bundle(bundle), Table::Bundles, bundle.0),
-        _ => return None,
+    let (item, table, key) = match transaction.body.operations.get(operation as usize) {
+        Some(Operation::Reserve { .. }) => (Item::Pending(hold), Table::PendingPayments, hold.0),
+        Some(Operation::ProposeBundle { .. }) => (Item::Bundle(bundle), Table::Bundles, bundle.0),
+        _ => return Ok(None),
     };
-    Some((item, api.reader.ledger.read().auxiliary(table).get(&RowKey::item(key))?.location()))
+    let found = super::retired::newest_locations(api, table, &[RowKey::item(key)]).await?.pop();
+    Ok(found.flatten().map(|at| (item, at)))
 }
 
 /// Finds the payments of the operation that has an external id. The label of a hold or bundle also
@@ -248,8 +249,7 @@ pub(super) async fn payments(
     let labelled = blocking(move || Ok(StoredTransaction::read(&shared, at)?)).await?;
     let (transaction_id, label) =
         (Some(labelled.record.id), labelled.label(&api, &caller, operation));
-    let item = created_item(&api, &labelled, operation);
-    wait_final(&api, item.map_or(0, |(_, at)| at.height)).await?;
+    let item = created_item(&api, &labelled, operation).await?;
     let shared = api.clone();
     let (payments, height) = blocking(move || {
         let api = &shared;

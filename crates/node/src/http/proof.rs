@@ -8,7 +8,8 @@ use super::lookup::{
     BalancesQuery, VersionQuery, blocking, find_version, newest_state, parse, unknown_block,
     unknown_state,
 };
-use super::record::{parse_key, parse_table};
+use super::record::{parse_key, parse_table, unknown_row};
+use super::retired::{locate_row, retired};
 use super::transaction::{locate, unknown_transaction};
 use super::{Api, ApiResult};
 use crate::persist::blocks::HistoryError;
@@ -156,21 +157,44 @@ pub(super) async fn user(
 }
 
 /// Returns a proof of the newest version of a row in any table, or of its absence. The key has the
-/// same form as in `/v1/records`.
+/// same form as in `/v1/records`. With `version`, it proves that version instead, which is the only
+/// way to prove a retired row.
 #[utoipa::path(get, path = "/v1/proofs/records/{table}/{key}", tag = "proofs", operation_id = "prove_record",
     params(
         ("table" = schema::Table, Path, description = "The table."),
-        ("key" = String, Path, pattern = "^[0-9A-Za-z-]+$", description = "The row's id, or the 64 hexadecimal digits of its key.")),
-    responses((status = 200, body = schema::ProofFile, description = "A proof file."), (status = 404)))]
+        ("key" = String, Path, pattern = "^[0-9A-Za-z-]+$", description = "The row's id, or the 64 hexadecimal digits of its key."),
+        ("version" = Option<u64>, Query, description = "A version, which need not be in the state.")),
+    responses((status = 200, body = schema::ProofFile, description = "A proof file."), (status = 404), (status = 410)))]
 pub(super) async fn record(
     State(api): State<Arc<Api>>,
     caller: Caller,
     Path((table, key)): Path<(String, String)>,
+    Query(query): Query<VersionQuery>,
 ) -> ApiResult<ProofFile> {
     let table = parse_table(&table)?;
     let key = parse_key(&api, table, &key)?;
-    caller.check_key(&api, table, key)?;
-    row_proof(api, ProofTarget::Row(table, key)).await
+    if query.version.is_some() {
+        let newest = locate_row(&api, &caller, table, key).await?;
+        let newest = newest.ok_or_else(|| unknown_row(table))?;
+        let view = find_version(api.clone(), table, key, newest, query.version).await?;
+        let at = Location { height: view.height, position: view.position };
+        return blocking_file(api, move |reader| {
+            let block = reader.store.log.read(at.height)?;
+            Ok(Proof::Version(row_version_proof(&block, table, key, at)?))
+        })
+        .await;
+    }
+    if !table.retires_items() {
+        caller.check_key(&api, table, key)?;
+        return row_proof(api, ProofTarget::Row(table, key)).await;
+    }
+    let before = locate_row(&api, &caller, table, key).await?;
+    let answer = query_state(&api, ProofTarget::Row(table, key)).await?;
+    // A proof of its absence from the state would read as if it had never existed.
+    if let Some(at) = before.filter(|_| answer.floor.leaf.key != key) {
+        return Err(retired(table, key, at));
+    }
+    blocking_file(api, move |reader| state_proof(reader, answer)).await
 }
 
 /// Returns a proof of a token's current record, or of its absence.
@@ -253,9 +277,9 @@ pub(super) async fn state(
         return row_proof(api, ProofTarget::State(id, token)).await;
     }
     let newest = newest_state(&api, id, token).await?;
-    let view = find_version(api.clone(), id, token, newest, query.version).await?;
-    let at = Location { height: view.height, position: view.position };
     let key = RowKey::wallet_state(id, token);
+    let view = find_version(api.clone(), Table::WalletStates, key, newest, query.version).await?;
+    let at = Location { height: view.height, position: view.position };
     blocking(move || {
         let block = api.reader.store.log.read(at.height)?;
         let mut proof =

@@ -6,9 +6,11 @@ use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{
     HistoryQuery, PAGE_BLOCKS_MAX, blocking, history_page, index_error, page_limit, parse,
-    unknown_cursor, unknown_state, unknown_wallet, wait_final, wait_indexed,
+    unknown_cursor, unknown_state, unknown_wallet, wait_indexed,
 };
+use super::retired::{locate_row, newest_locations};
 use super::{Api, ApiResult};
+use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys;
 use crate::query::history;
 use crate::query::reversal_proof::{PROOF_BLOCKS_MAX, ReversalProofError, reversal_proof};
@@ -16,8 +18,8 @@ use crate::query::rows;
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::{HistoryPage, RecordPage, RecordView, schema};
-use kanjo_ledger::state::table::Row as _;
 use kanjo_store::index::{RowLocation, Subject};
+use kanjo_store::log::ReadError;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{ReversalEvidence, Role, Scope};
 use kanjo_types::outcome::ResultCode;
@@ -127,28 +129,26 @@ pub(super) fn unknown_row(table: Table) -> ApiError {
 /// Resolves the path parameters to a row and the location of its newest version, once that is
 /// final.
 async fn find(
-    api: &Api,
+    api: &Arc<Api>,
     caller: &Caller,
     table: &str,
     key: &str,
 ) -> Result<(Table, RowKey, Location), ApiError> {
     let table = parse_table(table)?;
     let key = parse_key(api, table, key)?;
-    caller.check_key(api, table, key)?;
-    let at = rows::newest_location(&api.reader.ledger.read(), table, key);
-    let at = at.ok_or_else(|| unknown_row(table))?;
-    wait_final(api, at.height).await?;
+    let at = locate_row(api, caller, table, key).await?.ok_or_else(|| unknown_row(table))?;
     Ok((table, key, at))
 }
 
-/// Returns the newest version of a row in any table. The key is the text form of the row's id where
-/// it has one (user, wallet, token, pending payment, bundle, schedule, administrative action,
-/// claim, netting, epoch), and otherwise the 64 hexadecimal digits of its key.
+/// Returns the newest version of a row in any table, even if it has been retired. The key is the
+/// text form of the row's id where it has one (user, wallet, token, pending payment, bundle,
+/// schedule, administrative action, claim, netting, epoch), and otherwise the 64 hexadecimal digits
+/// of its key.
 #[utoipa::path(get, path = "/v1/records/{table}/{key}", tag = "records", operation_id = "get_record",
     params(
         ("table" = schema::Table, Path, description = "The table."),
         ("key" = String, Path, pattern = "^[0-9A-Za-z-]+$", description = "The row's id, or the 64 hexadecimal digits of its key.")),
-    responses((status = 200, body = RecordView, description = "The newest version."), (status = 404)))]
+    responses((status = 200, body = RecordView, description = "The newest version."), (status = 404), (status = 410)))]
 pub(super) async fn record(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -171,7 +171,7 @@ pub(super) async fn record(
         ("before" = Option<u64>, Query, description = "Lists only earlier versions."),
         ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+$", description = "The previous page's `next_cursor`."),
         ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: by default 50, and in effect at most 1,000.")),
-    responses((status = 200, body = HistoryPage, description = "A page of versions."), (status = 404)))]
+    responses((status = 200, body = HistoryPage, description = "A page of versions."), (status = 404), (status = 410)))]
 pub(super) async fn record_history(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -275,29 +275,34 @@ pub(super) async fn records(
     found.truncate(limit);
     let last = found.last().map(|(place, _)| *place).filter(|_| more);
     let mut keys: Vec<RowKey> = found.into_iter().map(|(_, key)| RowKey(Hash(key))).collect();
-    caller.ask(&api, |viewer, rows| keys.retain(|key| viewer.may_read_key(rows, table, *key)));
-    Ok(Json(RecordPage {
-        records: newest_versions(api, table, keys).await?,
-        next_cursor: last.map(row_cursor),
-    }))
+    // An item may be retired, so its version decides who may read it.
+    let by_content = table.retires_items();
+    caller
+        .ask(&api, |it, rows| keys.retain(|key| by_content || it.may_read_key(rows, table, *key)));
+    let mut records = newest_versions(api.clone(), table, keys).await?;
+    caller
+        .ask(&api, |it, rows| records.retain(|row| !by_content || it.may_read(rows, &row.record)));
+    Ok(Json(RecordPage { records, next_cursor: last.map(row_cursor) }))
 }
 
+/// Returns the newest versions of rows, except of retired ones whose blocks this node has dropped.
 pub(super) async fn newest_versions(
     api: Arc<Api>,
     table: Table,
     keys: Vec<RowKey>,
 ) -> Result<Vec<RecordView>, ApiError> {
-    let locations: Vec<(RowKey, Location)> = {
-        let ledger = api.reader.ledger.read();
-        let rows = ledger.auxiliary(table);
-        keys.into_iter().filter_map(|key| Some((key, rows.get(&key)?.location()))).collect()
-    };
-    let newest = locations.iter().map(|(_, at)| at.height).max().unwrap_or(0);
-    wait_final(&api, newest).await?;
+    let locations = newest_locations(&api, table, &keys).await?;
     blocking(move || {
-        let mut block_cursor = api.reader.cursor();
-        let view = |(key, at)| Ok(history::version_at(&mut block_cursor, table, key, at)?.0);
-        locations.into_iter().map(view).collect()
+        let (mut block_cursor, mut views) = (api.reader.cursor(), Vec::new());
+        let is_retired =
+            |key| rows::newest_location(&api.reader.ledger.read(), table, key).is_none();
+        for (key, at) in keys.into_iter().zip(locations).filter_map(|(key, at)| Some((key, at?))) {
+            match history::version_at(&mut block_cursor, table, key, at) {
+                Err(HistoryError::Read(ReadError::Dropped { .. })) if is_retired(key) => {}
+                found => views.push(found?.0),
+            }
+        }
+        Ok(views)
     })
     .await
 }

@@ -74,6 +74,12 @@ fn for_each_posting(entry: &Entry, mut visit: impl FnMut(u32, PostingKind, &str)
 fn add_row_index_entries(rows: &[Row], position: u32, index_items: &mut Vec<IndexEntry>) {
     for (number, row) in (0u32..).zip(rows) {
         index_keys::index_items(&row.record, position, number, index_items);
+        if let Some(retired) = &row.retired
+            && let Some((table, _)) = row.record.table_and_key()
+        {
+            let (key, at) = (retired.key.0.0, (retired.at.height, retired.at.position));
+            index_items.push(IndexEntry::Retired { table: table as u8, key, at });
+        }
     }
 }
 

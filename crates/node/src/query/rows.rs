@@ -4,7 +4,7 @@ use kanjo_auth::policy::Rows;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::{Row as _, Slot};
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::stored::Location;
+use kanjo_types::stored::{Location, Row};
 use kanjo_types::{ClientId, Hash, Record, RelationId, TokenId, UserId, WalletId};
 use serde::Deserialize;
 use serde::de::IntoDeserializer as _;
@@ -33,6 +33,31 @@ impl Rows for LedgerRows<'_> {
 
     fn zone(&self, name: &str) -> Option<ClientId> {
         super::zones::clients(self.0).find(|client| client.name == name).map(|client| client.id)
+    }
+}
+
+/// Current rows, and the items that a transaction wrote, which may have been retired since.
+pub(crate) struct WithWrittenItems<'a> {
+    pub rows: &'a dyn Rows,
+    pub written: &'a [Row],
+}
+
+impl Rows for WithWrittenItems<'_> {
+    fn owner(&self, wallet: WalletId) -> Option<UserId> {
+        self.rows.owner(wallet)
+    }
+
+    fn record(&self, table: Table, key: RowKey) -> Option<Cow<'_, Record>> {
+        self.rows.record(table, key).or_else(|| {
+            let written = if table.retires_items() { self.written } else { &[] };
+            let row =
+                written.iter().find(|row| row.record.table_and_key() == Some((table, key)))?;
+            Some(Cow::Borrowed(&row.record))
+        })
+    }
+
+    fn zone(&self, name: &str) -> Option<ClientId> {
+        self.rows.zone(name)
     }
 }
 

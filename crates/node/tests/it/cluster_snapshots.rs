@@ -3,6 +3,7 @@
 
 use crate::common::cluster::Cluster;
 use crate::common::{GENESIS_BALANCE, JPY, VSM, as_replayed, get, key, transfer};
+use crate::retirement::{MANY, assert_retired};
 use kanjo_api::SubmitOutcome;
 use kanjo_client::Page;
 use kanjo_node::{Config, RetentionPolicy, audit};
@@ -11,7 +12,7 @@ use kanjo_store::disk::RealDisk;
 use kanjo_store::log::{BlockLog, LogOptions};
 use kanjo_types::genesis::GenesisToken;
 use kanjo_types::quorum::Quorum;
-use kanjo_types::{Amount, Genesis, Operation, ResultCode, SignedTransaction};
+use kanjo_types::{Amount, Genesis, Operation, PendingId, ResultCode, SignedTransaction};
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -202,6 +203,69 @@ fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
         let report = audit::verify(&cluster.members[n].dir, &mut |_| {}).unwrap();
         assert!(report.ok, "member {n}: {:?}", report.first_error);
         assert_eq!(report.snapshot.is_some(), n != leader);
+    }
+}
+
+/// Has user 0 place holds of 7 for wallet 1, and returns their ids.
+fn place_holds(cluster: &mut Cluster, at: usize, count: usize) -> Vec<PendingId> {
+    let hold = Operation::Reserve {
+        token: VSM,
+        from: cluster.wallets[0],
+        to: cluster.wallets[1],
+        amount: Amount(7),
+        expires_ms: cluster.now_ms() + 30 * DAY_MS,
+        agent: None,
+        linked: false,
+        reference: String::new(),
+    };
+    let signed = cluster.draft(0).operations(vec![hold; count]).sign(&key(0)).unwrap();
+    submit(cluster, at, &signed);
+    (0..).take(count).map(|operation| PendingId::derive(signed.body.id(), operation, 0)).collect()
+}
+
+fn post_holds(cluster: &mut Cluster, at: usize, holds: &[PendingId]) {
+    let posts = holds.iter().map(|hold| Operation::Post { pending: *hold, amount: None });
+    let signed = cluster.draft(1).operations(posts).sign(&key(1)).unwrap();
+    submit(cluster, at, &signed);
+}
+
+#[test]
+fn a_member_joins_from_a_snapshot_with_reused_slots_and_retires_the_same_rows() {
+    let mut cluster = Cluster::new(3, 0, 4);
+    cluster.configure = frequent_snapshots;
+    cluster.start_all();
+    let leader = cluster.wait_leader();
+    let joiner = (leader + 1) % 3;
+    let first = place_holds(&mut cluster, leader, 1);
+    post_holds(&mut cluster, leader, &first);
+    skip_days(&mut cluster, leader, 3);
+    let second = place_holds(&mut cluster, leader, MANY);
+    post_holds(&mut cluster, leader, &second);
+    let finished = cluster.tip(leader).0;
+    pay(&mut cluster, leader, 60);
+    skip_days(&mut cluster, leader, 3);
+    wait(&mut cluster, "all have a snapshot", |it| {
+        (0..3).all(|n| newest_snapshot(it, n).is_some_and(|(height, _)| height > finished))
+    });
+    wipe(&mut cluster, joiner);
+    cluster.start(joiner);
+    assert_joins(&mut cluster, joiner);
+    cluster.wait_voters(3);
+
+    // The joiner knows only from the snapshot when the rows that these replace were finished.
+    place_holds(&mut cluster, leader, 64);
+    cluster.assert_agree(TIMEOUT);
+    let rows = cluster.client(joiner).status().unwrap().rows.auxiliary["pending_payments"];
+    assert_eq!(rows, MANY as u64);
+    assert_retired(&cluster.genesis, &cluster.client(leader), first[0]);
+    for route in ["records", "proofs/records"] {
+        let path = format!("/v1/{route}/pending_payments/{}", first[0]);
+        assert_eq!(status_of(&cluster, joiner, &path), (410, "dropped".to_owned()));
+    }
+    cluster.stop_all();
+    for member in &cluster.members {
+        let report = audit::verify(&member.dir, &mut |_| {}).unwrap();
+        assert!(report.ok, "{:?}", report.first_error);
     }
 }
 

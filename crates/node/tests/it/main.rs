@@ -32,6 +32,7 @@ mod overload;
 mod passkeys;
 mod quotas;
 mod records;
+mod retirement;
 mod slow_lane;
 mod statistics;
 mod timers;

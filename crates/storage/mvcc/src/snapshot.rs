@@ -71,7 +71,14 @@ impl Snapshot {
         };
         let partition = partition.read();
         self.check()?;
-        Ok(partition.rows.get(key).and_then(|chain| chain.at(self.height)).cloned())
+        let chain = partition.rows.get(key);
+        Ok(chain.and_then(|chain| partition.visible(*key, chain, self.height)).cloned())
+    }
+
+    /// Returns a height above which no row was retired. It may exceed the snapshot's.
+    #[must_use]
+    pub fn retirement_height(&self) -> u64 {
+        self.store.retirement_height.load(Ordering::Acquire)
     }
 
     /// Returns the height of the last block that changed a relation. It may exceed the snapshot's.
@@ -173,7 +180,7 @@ impl Snapshot {
             let partition = partition.read();
             self.check()?;
             for (key, chain) in directed(partition.rows.range((low, high)), is_reversed) {
-                let Some(version) = chain.at(self.height) else { continue };
+                let Some(version) = partition.visible(*key, chain, self.height) else { continue };
                 if found.len() >= limit {
                     let start = if is_reversed { high } else { low };
                     let resume = found.last().map_or(start, |(key, _)| Bound::Excluded(*key));

@@ -1,7 +1,8 @@
 //! Read access to the log of final blocks.
 
 use kanjo_types::TransactionId;
-use kanjo_types::stored::{Block, Location};
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::stored::{Block, Location, RetiredRow};
 use std::sync::Arc;
 
 /// The block log could not be read.
@@ -15,7 +16,18 @@ pub enum LogError {
     Read(String),
 }
 
-/// The log of final blocks, with its transaction index.
+/// Rows that have left the ledger's state.
+#[derive(Debug, Clone, Default)]
+pub struct RetirementBatch {
+    /// Each row with the height of the block that retired it, by key and that height.
+    pub rows: Vec<(RetiredRow, u64)>,
+    /// The key and height at which the next batch starts, if there is one.
+    pub next: Option<(RowKey, u64)>,
+    /// Rows that were retired below this height may be missing.
+    pub complete_from: u64,
+}
+
+/// The log of final blocks, with its indexes.
 pub trait LogSource: Send + Sync {
     /// Returns the height of the newest final block.
     ///
@@ -57,4 +69,15 @@ pub trait LogSource: Send + Sync {
     /// # Errors
     /// Returns [`LogError`] if the index is unreadable or lags behind the newest block.
     fn find(&self, id: TransactionId) -> Result<Option<Location>, LogError>;
+
+    /// Returns a batch of a table's retired rows, from a key and height up to the key `to`.
+    ///
+    /// # Errors
+    /// Fails like [`LogSource::find`].
+    fn retirements(
+        &self,
+        table: Table,
+        from: (RowKey, u64),
+        to: RowKey,
+    ) -> Result<RetirementBatch, LogError>;
 }

@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - Until it is dropped or expires, a snapshot sees exactly the newest version of each row written
-//!   at or below its height.
+//!   at or below its height, unless the row was retired since, at or below that height.
 //! - [`MvccStore::apply`] raises the height only after inserting the block's last row, so no
 //!   snapshot sees part of a block. Until then the previous versions are kept, because a snapshot
 //!   may still be opened at the previous height.
@@ -73,6 +73,23 @@ pub(crate) struct Partition {
     pub relation_rows: BTreeMap<RelationId, usize>,
     /// The keys of the rows that have older versions.
     multi_version_rows: BTreeSet<RowKey>,
+    /// The retired rows that a snapshot may still see, with the heights of their retirement.
+    retired: BTreeSet<(RowKey, u64)>,
+}
+
+impl Partition {
+    /// Returns the version of a row that a snapshot at `height` sees.
+    pub(crate) fn visible<'a>(
+        &self,
+        key: RowKey,
+        chain: &'a VersionChain,
+        height: u64,
+    ) -> Option<&'a Version> {
+        chain.at(height).filter(|version| {
+            let mut since = self.retired.range((key, 0)..=(key, height));
+            !since.any(|(_, retired)| *retired > version.at().height)
+        })
+    }
 }
 
 struct OpenSnapshot {
@@ -99,6 +116,8 @@ pub struct MvccStore {
     counts: Vec<AtomicUsize>,
     /// The height of the last block that changed a relation, even if it is still being applied.
     pub(crate) relations_changed: AtomicU64,
+    /// A height above which no row was retired.
+    pub(crate) retirement_height: AtomicU64,
     state: Mutex<State>,
     /// Signalled whenever the height rises.
     advanced: Condvar,
@@ -118,6 +137,7 @@ impl MvccStore {
             partitions: (0..tables * PARTITIONS).map(|_| RwLock::default()).collect(),
             counts: (0..tables).map(|_| AtomicUsize::new(0)).collect(),
             relations_changed: AtomicU64::new(0),
+            retirement_height: AtomicU64::new(0),
             state: Mutex::default(),
             advanced: Condvar::new(),
             limits,
@@ -135,8 +155,25 @@ impl MvccStore {
         }
     }
 
+    /// Removes a row from the initial state, if it is there.
+    pub fn unload(&self, table: Table, key: RowKey) {
+        if let Some(partition) = self.partition(table, key.partition()) {
+            self.remove(table, key, &mut partition.write());
+        }
+    }
+
+    /// Notes that the next block, at `height`, retires a finished row. Call it before that block
+    /// is [applied](MvccStore::apply). The row is freed once no snapshot can see it.
+    pub fn retire(&self, height: u64, table: Table, key: RowKey) {
+        self.retirement_height.store(height, Ordering::Release);
+        if let Some(partition) = self.partition(table, key.partition()) {
+            partition.write().retired.insert((key, height));
+        }
+    }
+
     /// Ends loading, and sets the height of the initial state.
     pub fn start(&self, height: u64) {
+        self.retirement_height.store(height, Ordering::Release);
         self.state.lock().height = height;
     }
 
@@ -168,6 +205,7 @@ impl MvccStore {
             } else {
                 partition.rows.insert(key, VersionChain::new(version));
                 self.count(table, key, partition);
+                touched.extend((!partition.retired.is_empty()).then_some(at));
             }
         }
         let pruning_due = {
@@ -216,7 +254,10 @@ impl MvccStore {
             let heights: BTreeSet<u64> = state.open.values().map(|open| open.height).collect();
             heights.into_iter().collect()
         };
-        for partition in indexes.into_iter().filter_map(|at| self.partitions.get(at)) {
+        let oldest = readers.first().copied().unwrap_or_else(|| self.height());
+        for at in indexes {
+            let found = self.partitions.get(at).zip(Table::ALL.get(at / PARTITIONS));
+            let Some((partition, table)) = found else { continue };
             let mut partition = partition.write();
             let Partition { rows, multi_version_rows, indexes, .. } = &mut *partition;
             let mut dropped = Vec::new();
@@ -226,6 +267,30 @@ impl MvccStore {
                 dropped.drain(..).for_each(|version| indexes.remove(*key, &version, chain));
                 has_older
             });
+            let unseen = partition.retired.extract_if(.., |(_, height)| *height <= oldest);
+            for (key, height) in unseen.collect::<Vec<_>>() {
+                let Some(chain) = partition.rows.get(&key) else { continue };
+                let is_retired = |version: &Version| version.at().height < height;
+                if chain.versions().all(is_retired) {
+                    self.remove(*table, key, &mut partition);
+                } else if chain.versions().any(is_retired) {
+                    // The key was inserted again, and a snapshot from between is open.
+                    partition.retired.insert((key, height));
+                }
+            }
+        }
+    }
+
+    /// Removes a finished row, which has no index entries and no older version that is visible.
+    fn remove(&self, table: Table, key: RowKey, partition: &mut Partition) {
+        if partition.rows.remove(&key).is_none() {
+            return;
+        }
+        if let Some(count) = self.counts.get(table as usize) {
+            count.fetch_sub(1, Ordering::Relaxed);
+        }
+        if table == Table::Rows {
+            partition.relation_rows.entry(relation_of_key(key)).and_modify(|count| *count -= 1);
         }
     }
 

@@ -270,7 +270,8 @@ fn fetch<'a>(
         }
         ProofCommand::Record { table, key, out } => {
             let key = row_key(&Names { book, token: &token }, *table, key)?;
-            (client.proof_of_record(*table, key), row(*table, key), out)
+            let (text, subject) = client.proof_of_last_version(*table, key)?;
+            (Ok(text), subject, out)
         }
         ProofCommand::Reversal { tx, token: symbol, out } => {
             let token = token(symbol)?;

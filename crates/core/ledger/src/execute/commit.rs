@@ -3,6 +3,7 @@
 use crate::admission::resolved::ResolvedWallet;
 use crate::execute::write_set::{StateWrite, WriteKey, WriteSet};
 use crate::ledger::Ledger;
+use crate::state::retirement::Retirement;
 use crate::state::table::{Row as _, Slot};
 use kanjo_types::journal::hash_journals;
 use kanjo_types::record::{
@@ -11,10 +12,6 @@ use kanjo_types::record::{
 use kanjo_types::stored::{Location, Row, hash_rows};
 use kanjo_types::{Hash, TokenId, UserId, WalletId};
 use smallvec::SmallVec;
-
-fn row(record: Record, previous_at: Location) -> Row {
-    Row { hash: record.hash(), record, previous_at, implied: false }
-}
 
 /// The slot of a wallet state's row (`None` if it needs a new one) and the slot of its wallet.
 #[derive(Clone, Copy)]
@@ -37,17 +34,18 @@ impl Ledger {
         let write_set = std::mem::take(&mut self.write_set);
         let count = write_set.order.len() + write_set.states.iter().count();
         let mut rows = Vec::with_capacity(count);
+        let retirement = Retirement::new(&write_set, record.time_ms);
         for written in &write_set.order {
             let version = match written {
                 WriteKey::User(id) => self.user_row(*id, &write_set, transaction),
                 WriteKey::Wallet(id) => self.wallet_row(*id, &write_set, transaction),
                 WriteKey::Token(id) => self.token_row(*id, &write_set, transaction),
                 WriteKey::Auxiliary(table, key) => {
-                    self.auxiliary_row(*table, *key, &write_set, transaction)
+                    self.auxiliary_row(*table, *key, &write_set, transaction, &retirement)
                 }
             };
             if let Some(row) = version {
-                self.install(&row.record, row.hash, at);
+                self.install(&row, at, record.time_ms);
                 rows.push(row);
             }
         }
@@ -103,7 +101,7 @@ impl Ledger {
             journal: Hash::ZERO,
         });
         let previous_at = before.map_or_else(Location::default, |before| before.at);
-        (Row { hash: Hash::ZERO, record, previous_at, implied: named }, location)
+        (Row { hash: Hash::ZERO, record, previous_at, implied: named, retired: None }, location)
     }
 
     /// Installs a row built by [`Ledger::state_row`], which must have been hashed since.
@@ -126,7 +124,7 @@ impl Ledger {
             transaction,
         });
         let previous_at = old.map_or_else(Location::default, |row| row.at.into());
-        Some(row(record, previous_at))
+        Some(Row::new(record, previous_at))
     }
 
     fn wallet_row(&self, id: WalletId, write_set: &WriteSet, transaction: Hash) -> Option<Row> {
@@ -141,7 +139,7 @@ impl Ledger {
             transaction,
             owner_record: owner.hash(),
         });
-        Some(row(record, Location::default()))
+        Some(Row::new(record, Location::default()))
     }
 
     fn token_row(&self, id: TokenId, write_set: &WriteSet, transaction: Hash) -> Option<Row> {
@@ -151,7 +149,7 @@ impl Ledger {
         record.issuer_record = issuer.hash();
         let old = self.tokens.get(&id);
         let previous_at = old.map_or_else(Location::default, |row| row.at.into());
-        Some(row(Record::Token(record.into()), previous_at))
+        Some(Row::new(Record::Token(record.into()), previous_at))
     }
 
     fn auxiliary_row(
@@ -160,6 +158,7 @@ impl Ledger {
         key: RowKey,
         write_set: &WriteSet,
         transaction: Hash,
+        retirement: &Retirement<'_>,
     ) -> Option<Row> {
         let mut record = write_set.auxiliary.get(&(table, key))?.clone();
         record.links_mut()?.transaction = transaction;
@@ -171,6 +170,7 @@ impl Ledger {
         }
         let old = self.auxiliary(table).get(&key);
         let previous_at = old.map_or_else(Location::default, |row| row.location());
-        Some(row(record, previous_at))
+        let retired = if old.is_none() { retirement.choose(self, table, key) } else { None };
+        Some(Row { retired: retired.map(Box::new), ..Row::new(record, previous_at) })
     }
 }

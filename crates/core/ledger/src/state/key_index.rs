@@ -163,12 +163,20 @@ impl KeyIndex {
     pub fn insert(&mut self, key: &RowKey, key_of: impl Fn(u32) -> RowKey) -> (u32, u32) {
         let slot: u32 = narrow(self.next.len(), "slots have 32 bits");
         assert!(slot < END, "a partition holds fewer than 2^32 - 1 rows");
+        self.next.push(END);
+        (slot, self.link(slot, key, key_of))
+    }
+
+    /// Links `slot`, which must be unlinked, under `key`, which must be new. Returns its
+    /// predecessor in key order. `key_of` is as for [`KeyIndex::floor`].
+    pub fn link(&mut self, slot: u32, key: &RowKey, key_of: impl Fn(u32) -> RowKey) -> u32 {
         let (at, anchor, before) = self.find(key, true, &key_of);
         assert!(before == 0 || key_of(before) < *key, "keys are unique");
         let after = self.next.get_mut(before as usize).map(|next| std::mem::replace(next, slot));
-        self.next.push(guaranteed(after, "every slot has a link"));
+        let link = guaranteed(self.next.get_mut(slot as usize), "every slot has a link");
+        *link = guaranteed(after, "every slot has a link");
         self.extend_run(at, anchor, key_of);
-        (slot, before)
+        before
     }
 
     /// Adds one slot to an anchor's run, and splits the run in half if it gets too long.
@@ -198,13 +206,18 @@ impl KeyIndex {
     /// Removes the most recently added slot, whose key must be `key`. Returns its predecessor in
     /// key order. `key_of` is as for [`KeyIndex::floor`].
     pub fn remove_last(&mut self, key: &RowKey, key_of: impl Fn(u32) -> RowKey) -> u32 {
-        let (mut at, mut anchor, before) = self.find(key, false, &key_of);
         let slot = narrow::<u32, _>(self.next.len(), "slots have 32 bits").saturating_sub(1);
-        assert!(
-            self.successor(before) == Some(slot),
-            "rows are removed in reverse order of insertion"
-        );
-        let after = guaranteed(self.next.pop(), "the removed slot has a link");
+        let before = self.unlink(slot, key, key_of);
+        self.next.pop();
+        before
+    }
+
+    /// Unlinks `slot`, whose key must be `key`, until it is [linked](KeyIndex::link) again. Returns
+    /// its predecessor in key order. `key_of` is as for [`KeyIndex::floor`].
+    pub fn unlink(&mut self, slot: u32, key: &RowKey, key_of: impl Fn(u32) -> RowKey) -> u32 {
+        let (mut at, mut anchor, before) = self.find(key, false, &key_of);
+        assert!(self.successor(before) == Some(slot), "the slot has this key");
+        let after = *guaranteed(self.next.get(slot as usize), "the removed slot has a link");
         if let Some(link) = self.next.get_mut(before as usize) {
             *link = after;
         }
@@ -286,6 +299,32 @@ mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
+
+        #[test]
+        fn relinked_slots_match_a_btree_map(
+            count in 1u32..4_000,
+            moves in prop::collection::vec((any::<u32>(), 4_000u32..1 << 20), 6_000),
+        ) {
+            let mut keys: Vec<RowKey> = (0..=count).map(key).collect();
+            let mut map: BTreeMap<RowKey, u32> = (1..=count).map(|at| (key(at), at)).collect();
+            let mut order = KeyIndex::build(count, key);
+            let below = |map: &BTreeMap<RowKey, u32>, key| {
+                map.range(..key).next_back().map_or(0, |(_, slot)| *slot)
+            };
+            for (slot, number) in moves {
+                let slot = 1 + slot % count;
+                let (old, new) = (keys[slot as usize], key(number));
+                if map.contains_key(&new) {
+                    continue;
+                }
+                map.remove(&old);
+                prop_assert_eq!(order.unlink(slot, &old, |at| keys[at as usize]), below(&map, old));
+                keys[slot as usize] = new;
+                prop_assert_eq!(order.link(slot, &new, |at| keys[at as usize]), below(&map, new));
+                map.insert(new, slot);
+            }
+            check(&order, &map);
+        }
 
         #[test]
         fn index_matches_a_btree_map(

@@ -159,6 +159,16 @@ pub struct AuxiliaryRow {
     pub hash: Hash,
     /// The location of this version in the block log.
     pub at: PackedLocation,
+    /// The ledger time of this version, if it is [finished](Record::is_finished).
+    pub finished_ms: Option<u64>,
+}
+
+impl AuxiliaryRow {
+    /// Creates the row of a version that was written at ledger time `time_ms`.
+    #[must_use]
+    pub fn new(key: RowKey, record: Record, hash: Hash, at: PackedLocation, time_ms: u64) -> Self {
+        Self { key, finished_ms: record.is_finished().then_some(time_ms), record, hash, at }
+    }
 }
 
 impl Row for AuxiliaryRow {

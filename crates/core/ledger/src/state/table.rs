@@ -2,8 +2,8 @@
 //! and an ordered index on the key.
 //!
 //! # Invariants
-//! - A row never changes its slot. Slots are assigned in order of creation, starting at 1. Slot 0
-//!   is the lower bound, which sorts below every key.
+//! - A row never changes its slot. A new row takes the next one, starting at 1, or that of a row
+//!   which it retires. Slot 0 is the lower bound, which sorts below every key.
 //! - `order` links the slots of a partition in ascending key order, starting at slot 0.
 //! - `index` is never iterated, because its hasher is randomly seeded against hash flooding. It
 //!   stores only slots (5 bytes per row; the key is in the row), so that it stays in the CPU cache.
@@ -15,7 +15,7 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 use kanjo_proof::chunked::Chunked;
 use kanjo_proof::state::{Leaf, leaf_group_size};
 use kanjo_types::Hash;
-use kanjo_types::invariant::narrow;
+use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{self, PARTITIONS, RowKey};
 use kanjo_types::stored::Location;
 use smallvec::SmallVec;
@@ -239,6 +239,19 @@ impl<R: Row> Partition<R> {
         (slot, before)
     }
 
+    /// Replaces the row at `slot` by one with a new key. Returns the old row, and the slots that
+    /// preceded it and now precede the new one.
+    fn reuse(&mut self, slot: u32, row: R) -> Option<(R, [u32; 2])> {
+        let (old_key, key) = (self.key(slot)?, row.key());
+        let found = self.index.find_entry(self.hasher.hash_one(old_key), |other| *other == slot);
+        found.ok()?.remove();
+        let old_before = self.order.unlink(slot, &R::row_key(&old_key), key_of::<R>(&self.rows));
+        let old = self.replace(slot, row)?;
+        let before = self.order.link(slot, &R::row_key(&key), key_of::<R>(&self.rows));
+        self.add_to_index(slot, &key);
+        Some((old, [old_before, before]))
+    }
+
     /// Removes the most recently added row. Returns it with the slot of its predecessor in key
     /// order.
     fn remove_last(&mut self) -> Option<(R, u32)> {
@@ -304,11 +317,13 @@ pub(crate) struct TableUndo<R> {
     /// since rows are aligned to cache lines.
     slots: Vec<Slot>,
     rows: Vec<R>,
+    /// The reused slots, with the rows that were retired from them.
+    pub retired: Vec<(Slot, R)>,
 }
 
 impl<R> Default for TableUndo<R> {
     fn default() -> Self {
-        Self { added: Vec::new(), slots: Vec::new(), rows: Vec::new() }
+        Self { added: Vec::new(), slots: Vec::new(), rows: Vec::new(), retired: Vec::new() }
     }
 }
 
@@ -430,7 +445,7 @@ impl<R: Row> Table<R> {
         changes: TableUndo<R>,
         mut undone: impl FnMut(&R, Option<&R>),
     ) -> Vec<Slot> {
-        let TableUndo { added, slots, rows } = changes;
+        let TableUndo { added, slots, rows, retired } = changes;
         let mut touched = slots.clone();
         for (slot, old) in slots.into_iter().zip(rows).rev() {
             let new = self.replace(slot, old);
@@ -449,7 +464,22 @@ impl<R: Row> Table<R> {
                 touched.extend([slot, Slot { slot: before, ..slot }]);
             }
         }
+        // Last, because the block may have inserted a retired row's key again.
+        for (slot, old) in retired.into_iter().rev() {
+            let (new, changed) = self.reuse(slot, old);
+            undone(&new, None);
+            touched.extend(changed);
+        }
         touched
+    }
+
+    /// Puts a row with a new key into `slot`, which must hold another. Returns that one and the
+    /// slots whose leaves changed.
+    pub(crate) fn reuse(&mut self, slot: Slot, row: R) -> (R, [Slot; 3]) {
+        assert_eq!(R::row_key(&row.key()).partition(), slot.partition, "a key names its partition");
+        let reused = self.partition_mut(slot.partition).reuse(slot.slot, row);
+        let (old, [old_before, before]) = guaranteed(reused, "a reused slot holds a row");
+        (old, [slot.slot, old_before, before].map(|number| Slot { slot: number, ..slot }))
     }
 
     /// Replaces the row at `slot` with one that has the same key, and returns the old one.

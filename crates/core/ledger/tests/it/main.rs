@@ -13,6 +13,7 @@ mod membership;
 mod model;
 mod properties;
 mod random;
+mod retirement;
 mod rules;
 mod scenarios;
 mod tables;

@@ -6,6 +6,7 @@
 //! to its entire history, and every transaction commits to the earlier ones that it depends on.
 
 pub mod auxiliary;
+mod finished;
 
 use crate::access::Access;
 use crate::amount::Amount;

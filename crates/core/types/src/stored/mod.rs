@@ -16,6 +16,7 @@
 //! row    := 0:u8 state                                      wallet state with an implied key
 //!         | 1:u8 record:Record at                           any other record
 //!         | 2:u8 wallet:16 token:Compact extra:Option<StateExtra> state    other wallet state
+//!         | 3:u8 record:Record key:32 at                    new row, and the row that it retires
 //! state  := version:Compact balance:Compact wallet_record:32 [previous:32 at]
 //! at     := height:Compact position:Compact                 location of the previous version
 //! ```
@@ -31,7 +32,7 @@ use crate::id::{ChainId, TokenId, TransactionId, WalletId};
 use crate::invariant::narrow;
 use crate::journal::{self, JournalError, Posting, Postings};
 use crate::outcome::ResultCode;
-use crate::record::{Record, SpentState, StateExtra, TransactionRecord, WalletStateRecord};
+use crate::record::{Record, RowKey, SpentState, StateExtra, TransactionRecord, WalletStateRecord};
 use crate::transaction::{Operation, SignedTransaction, id_of_body_bytes};
 use borsh::BorshDeserialize;
 use borsh::io::{Error, ErrorKind};
@@ -59,6 +60,15 @@ pub struct Location {
     pub position: u32,
 }
 
+/// A finished row that has left the state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RetiredRow {
+    /// The row's key.
+    pub key: RowKey,
+    /// Location of the transaction that wrote its last version.
+    pub at: Location,
+}
+
 /// A new version of a row, with the location of its previous version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
@@ -72,9 +82,17 @@ pub struct Row {
     /// Whether this is the wallet state that comes next in [`touched_states`], so that its key need
     /// not be stored.
     pub implied: bool,
+    /// For a first version, the row of the same table and partition whose slot it took, if any.
+    pub retired: Option<Box<RetiredRow>>,
 }
 
 impl Row {
+    /// Creates a row that is stored with its key and retires no other, and computes its hash.
+    #[must_use]
+    pub fn new(record: Record, previous_at: Location) -> Self {
+        Self { hash: record.hash(), record, previous_at, implied: false, retired: None }
+    }
+
     /// Returns the record if it is a wallet state.
     #[must_use]
     pub fn state(&self) -> Option<&WalletStateRecord> {
@@ -291,6 +309,11 @@ fn append_rows(rows: &[Row], out: &mut Vec<u8>) {
                 codec::append(&state.extra, out);
             }
             append_state(state, row.previous_at, out);
+        } else if let Some(retired) = &row.retired {
+            out.push(3);
+            codec::append(&row.record, out);
+            codec::append(&retired.key, out);
+            append_location(retired.at, out);
         } else {
             out.push(1);
             codec::append(&row.record, out);
@@ -643,7 +666,7 @@ fn read_row(input: &mut &[u8], implied: Option<&mut ImpliedKeys>) -> ReadResult<
                 ));
             }
             let previous_at = take_location(input)?;
-            Ok(Row { hash: Hash::ZERO, record, previous_at, implied: false })
+            Ok(Row { hash: Hash::ZERO, record, previous_at, implied: false, retired: None })
         }
         2 => {
             let implied = implied.ok_or_else(|| invalid("a row of kind 2 in the genesis"))?;
@@ -659,8 +682,23 @@ fn read_row(input: &mut &[u8], implied: Option<&mut ImpliedKeys>) -> ReadResult<
             }
             read_state(input, (wallet, token), extra, is_next)
         }
-        other => Err(invalid(format!("unknown row kind {other}; expected 0, 1 or 2"))),
+        3 if implied.is_some() => read_retiring_row(input),
+        3 => Err(invalid("a row of kind 3 in the genesis")),
+        other => Err(invalid(format!("unknown row kind {other}; expected 0, 1, 2 or 3"))),
     }
+}
+
+fn read_retiring_row(input: &mut &[u8]) -> ReadResult<Row> {
+    let record = take_value::<Record>(input)?;
+    let retired = RetiredRow { key: take_value(input)?, at: take_location(input)? };
+    let can_retire = |(table, key): (crate::Table, RowKey)| {
+        table.retires_rows() && key != retired.key && key.partition() == retired.key.partition()
+    };
+    if record.version() != 1 || !record.table_and_key().is_some_and(can_retire) {
+        return Err(invalid("a row of kind 3 that cannot take the slot of the row that it names"));
+    }
+    let (previous_at, retired) = (Location::default(), Some(Box::new(retired)));
+    Ok(Row { hash: Hash::ZERO, record, previous_at, implied: false, retired })
 }
 
 fn read_state(
@@ -688,7 +726,7 @@ fn read_state(
         wallet_record,
         journal: Hash::ZERO,
     });
-    Ok(Row { hash: Hash::ZERO, record, previous_at, implied })
+    Ok(Row { hash: Hash::ZERO, record, previous_at, implied, retired: None })
 }
 
 /// Returns whether this wallet state is stored without its key (kind 0).

@@ -132,8 +132,9 @@ fn skip_outcome(input: &mut &[u8], visit: &mut impl FnMut(Record)) -> ReadResult
 fn skip_row(input: &mut &[u8], visit: &mut impl FnMut(Record)) -> ReadResult<()> {
     match take_value::<u8>(input)? {
         0 => {}
-        1 => {
+        kind @ (1 | 3) => {
             visit(take_value::<Record>(input)?);
+            take(input, if kind == 3 { 32 } else { 0 })?;
             take_location(input)?;
             return Ok(());
         }

@@ -192,7 +192,7 @@ impl Ledger {
         let hash = record.hash();
         let (made_at, made_by, copy) = (at, transaction, record.clone());
         self.rows.insert(map_key, StoredRow { record: copy, version, hash, made_at, made_by });
-        Row { record, hash, previous_at, implied: false }
+        Row { record, hash, previous_at, implied: false, retired: None }
     }
 
     fn current(&self, fallback: Record) -> Record {

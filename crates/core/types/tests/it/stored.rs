@@ -407,8 +407,8 @@ fn a_transaction_record_among_the_rows_is_refused() {
 
 #[test]
 fn a_row_of_an_unknown_kind_is_refused() {
-    let error = decode_block(&block_with_row(&[3; 80]), CHAIN).expect_err("must refuse");
-    assert!(error.to_string().contains("row kind 3"), "{error}");
+    let error = decode_block(&block_with_row(&[4; 80]), CHAIN).expect_err("must refuse");
+    assert!(error.to_string().contains("row kind 4"), "{error}");
 }
 
 /// Encodes the first version of a wallet state with an explicit key (kind 2).

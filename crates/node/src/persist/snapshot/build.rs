@@ -35,8 +35,9 @@ const PENDING_BYTES_MAX: usize = 4 << 20;
 /// The rows of one partition by table, in slot order.
 pub(super) type Tables = BTreeMap<Table, Vec<Version>>;
 
-/// What one transaction, or the genesis, wrote to one partition.
-type Change = (Option<TransactionRecord>, Vec<Record>);
+/// What one transaction, or the genesis, wrote to one partition: each record with the key of the
+/// row that it retired.
+type Change = (Option<TransactionRecord>, Vec<(Record, Option<RowKey>)>);
 
 fn key_of(record: &Record) -> (Table, RowKey) {
     guaranteed(record.table_and_key(), "a decoded block and a verified chunk hold only rows")
@@ -149,9 +150,10 @@ fn write_change(
     transaction: Option<&TransactionRecord>,
     rows: &[Row],
 ) -> io::Result<()> {
-    let mut by_partition: BTreeMap<u16, Vec<&Record>> = BTreeMap::new();
+    let mut by_partition: BTreeMap<u16, Vec<_>> = BTreeMap::new();
     for row in rows {
-        by_partition.entry(key_of(&row.record).1.partition()).or_default().push(&row.record);
+        let change = (&row.record, row.retired.as_ref().map(|retired| retired.key));
+        by_partition.entry(key_of(&row.record).1.partition()).or_default().push(change);
     }
     for (partition, records) in by_partition {
         let file = guaranteed(files.get_mut(usize::from(partition)), "a partition has six bits");
@@ -162,7 +164,8 @@ fn write_change(
     Ok(())
 }
 
-/// Applies the changes in the file at `path` and deletes it. A new row takes the next slot.
+/// Applies the changes in the file at `path` and deletes it. A new row takes the slot of the row
+/// that it retired, or else the next one.
 fn apply_changes(path: &Path, tables: &mut Tables) -> io::Result<()> {
     let positions = tables.values().flat_map(|rows| rows.iter().enumerate());
     let mut positions: HashMap<_, _> =
@@ -175,10 +178,11 @@ fn apply_changes(path: &Path, tables: &mut Tables) -> io::Result<()> {
         file.by_ref().take(usize::from_ne_bytes(length) as u64).read_to_end(&mut bytes)?;
         let (transaction, records): Change = codec::from_bytes(&bytes).map_err(io::Error::other)?;
         let transaction = transaction.map(Arc::new);
-        for record in records {
+        for (record, retired) in records {
             let key = key_of(&record);
             let rows = tables.entry(key.0).or_default();
-            let at = *positions.entry(key).or_insert(rows.len());
+            let freed = retired.and_then(|retired| positions.remove(&(key.0, retired)));
+            let at = *positions.entry(key).or_insert(freed.unwrap_or(rows.len()));
             let version = Version { record, transaction: transaction.clone() };
             match rows.get_mut(at) {
                 Some(old) => *old = version,

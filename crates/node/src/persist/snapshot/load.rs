@@ -31,6 +31,8 @@ impl LedgerRows {
     /// Adds the next row of its table. Returns `None` if no ledger could hold it.
     fn push(&mut self, version: Version) -> Option<()> {
         let (at, hash) = (version.location().into(), version.record.hash());
+        // A row of the genesis has no transaction, and is not finished.
+        let time_ms = version.transaction.as_ref().map_or(0, |by| by.time_ms);
         match version.record {
             Record::User(user) => {
                 let hint = match &user.access {
@@ -63,7 +65,7 @@ impl LedgerRows {
             record => {
                 let (table, key) = record.table_and_key()?;
                 let rows = self.auxiliary.entry(table).or_default();
-                rows.push(AuxiliaryRow { key, record, hash, at });
+                rows.push(AuxiliaryRow::new(key, record, hash, at, time_ms));
             }
         }
         Some(())

@@ -217,6 +217,7 @@ impl Feed {
         // Redo may overwrite a row with an older version, but a later block restores it.
         while self.applied.lock().0 < newest {
             self.apply_next(|block| {
+                retired_by(block).for_each(|(table, key)| store.unload(table, key));
                 rows_of(block).for_each(|(table, key, version)| store.load(table, key, version));
             })?;
         }
@@ -225,8 +226,13 @@ impl Feed {
     }
 
     fn follow(&self, store: &MvccStore) -> Result<std::convert::Infallible, FollowError> {
+        let apply = |block: &Block| {
+            let height = block.header.height;
+            retired_by(block).for_each(|(table, key)| store.retire(height, table, key));
+            store.apply(height, rows_of(block));
+        };
         loop {
-            if self.apply_next(|block| store.apply(block.header.height, rows_of(block)))? == 0 {
+            if self.apply_next(apply)? == 0 {
                 store.collect_garbage();
             }
         }
@@ -263,6 +269,15 @@ fn version_of(row: FeedRow) -> Version {
     };
     let at = Location { height: row.height, position: row.position };
     Version::new(row.version, row.hash, at, content)
+}
+
+/// Returns the rows that a block retires. It can write their keys only afterwards.
+fn retired_by(block: &Block) -> impl Iterator<Item = (Table, RowKey)> {
+    let rows = block.entries.iter().flat_map(|entry| &entry.rows);
+    rows.filter_map(|row| {
+        let key = row.retired.as_ref()?.key;
+        Some((row.record.table_and_key()?.0, key))
+    })
 }
 
 /// Returns the row versions that a block writes, in order.

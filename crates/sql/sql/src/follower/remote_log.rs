@@ -3,11 +3,12 @@
 
 use super::{Feed, FollowError};
 use kanjo_api::SubmitOutcome;
-use kanjo_api::feed::{BATCH_BLOCKS_MAX, FeedTip};
+use kanjo_api::feed::{BATCH_BLOCKS_MAX, FeedTip, Retirement};
 use kanjo_client::Page;
-use kanjo_mvcc::{LogError, LogSource};
+use kanjo_mvcc::{LogError, LogSource, RetirementBatch};
 use kanjo_types::TransactionId;
-use kanjo_types::stored::{Block, Location};
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::stored::{Block, Location, RetiredRow};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -85,5 +86,21 @@ impl LogSource for RemoteLog {
             }
             _ => None,
         })
+    }
+
+    fn retirements(
+        &self,
+        table: Table,
+        from: (RowKey, u64),
+        to: RowKey,
+    ) -> Result<RetirementBatch, LogError> {
+        let page = self.0.client.feed_retirements(table, from, to).map_err(FollowError::Node)?;
+        self.0.check_chain(page.chain)?;
+        let row = |it: Retirement| {
+            let at = Location { height: it.version_height, position: it.version_position };
+            (RetiredRow { key: it.key, at }, it.height)
+        };
+        let rows = page.retirements.into_iter().map(row).collect();
+        Ok(RetirementBatch { rows, next: page.next, complete_from: page.complete_from })
     }
 }

@@ -8,12 +8,12 @@ use crate::providers::scope::Storage;
 use crate::providers::{Named, Scope, keys};
 use crate::query::catalog::Catalog;
 use crate::temporal::HISTORY_SCHEMA;
-use kanjo_mvcc::{LogError, LogSource, MvccStore, Version};
+use kanjo_mvcc::{LogError, LogSource, MvccStore, RetirementBatch, Version};
 use kanjo_proof::VerifiedRange;
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_types::{Environment, TimeZone, Timestamp};
 use kanjo_types::block::{Certificate, Header};
-use kanjo_types::record::Table;
+use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::{Block, Location, Row};
 use kanjo_types::{ChainId, Hash, TransactionId};
 use parking_lot::Mutex;
@@ -52,7 +52,13 @@ impl Verifier {
                 record.table_and_key().zip(Version::from_record(record, hash, at))
             {
                 store.load(table, key, version);
-                rows.push(Row { record: record.clone(), hash, previous_at: at, implied: false });
+                rows.push(Row {
+                    record: record.clone(),
+                    hash,
+                    previous_at: at,
+                    implied: false,
+                    retired: None,
+                });
             }
         }
         store.start(height);
@@ -196,6 +202,16 @@ impl LogSource for ProvenLog {
 
     fn find(&self, _: TransactionId) -> Result<Option<Location>, LogError> {
         Err(LogError::Read("transactions are not part of the proof".to_owned()))
+    }
+
+    /// A proof is about the state, to which retired rows do not belong.
+    fn retirements(
+        &self,
+        _: Table,
+        _: (RowKey, u64),
+        _: RowKey,
+    ) -> Result<RetirementBatch, LogError> {
+        Ok(RetirementBatch::default())
     }
 }
 

@@ -4,7 +4,7 @@ use super::keys::Range;
 use super::scope::Scope;
 use crate::error::{Result, SqlResultExt as _};
 use crate::proofs::Verifier;
-use crate::temporal::{chunk_rows, rows_at};
+use crate::temporal::{RetiredScan, chunk_rows, rows_at};
 use kanjo_mvcc::{Snapshot, Version};
 use kanjo_sql_engine::catalog::{Cursor, Row};
 use kanjo_sql_types::Environment;
@@ -80,6 +80,8 @@ pub(crate) struct KeyScan {
     resume: Option<Bound<RowKey>>,
     is_reversed: bool,
     size: BatchSize,
+    /// In a scan of the past, the rows of the same ranges that were retired since.
+    retired: Option<RetiredScan>,
 }
 
 /// Rows from one range of a [`KeyScan`], in its order.
@@ -103,7 +105,8 @@ impl KeyScan {
         if is_reversed {
             ranges.reverse();
         }
-        Self { table, ranges: ranges.into(), resume: None, is_reversed, size: BatchSize::default() }
+        let size = BatchSize::default();
+        Self { table, ranges: ranges.into(), resume: None, is_reversed, size, retired: None }
     }
 
     pub(crate) fn is_reversed(&self) -> bool {
@@ -131,7 +134,8 @@ impl KeyScan {
         }))
     }
 
-    /// Returns the next rows, as of a height if one is given.
+    /// Returns the next rows, as of a height if one is given. Those that were retired since come
+    /// last.
     pub(crate) fn next_rows(
         &mut self,
         scope: &Scope,
@@ -142,8 +146,16 @@ impl KeyScan {
         const FIRST_CHUNK_ROWS: usize = 256;
         let wanted =
             if self.size.0 == BATCH_ROWS_MIN { FIRST_CHUNK_ROWS } else { chunk_rows(self.table) };
+        if let Some(height) = as_of.filter(|_| self.retired.is_none()) {
+            let ranges = self.ranges.make_contiguous();
+            self.retired = Some(RetiredScan::new(scope, self.table, ranges, height));
+        }
         let Some(KeyBatch { mut rows, .. }) = self.next_batch(&scope.snapshot)? else {
-            return Ok(None);
+            let Some((scan, height)) = self.retired.as_mut().zip(as_of) else { return Ok(None) };
+            let rows = scan.next_versions(scope, env)?;
+            scan.check_complete()?;
+            let then = |rows| rows_at(&scope.storage.past, self.table, height, rows, env);
+            return rows.map(then).transpose();
         };
         let Some(height) = as_of else { return Ok(Some(rows)) };
         while rows.len() < wanted

@@ -3,6 +3,7 @@
 //! If a scan selects few keys, their version chains are followed back from the newest version.
 //! Otherwise the block log is scanned once over the requested heights.
 
+use super::RetiredScan;
 use super::versions::{Effects, LoggedVersion, META_COLUMNS, MetaColumn, deleted_key};
 use super::walk::{ChainWalker, PendingVersion, rows_of};
 use crate::error::{Result, SqlError, SqlResultExt as _};
@@ -158,7 +159,7 @@ impl catalog::Table for HistoryTable {
         };
         let newest = self.as_of.unwrap_or_else(|| scope.snapshot.height());
         let mut walk =
-            if ranges_of(BY_KEY).is_some() { chains(&scope, table, &ranges)? } else { None };
+            if ranges_of(BY_KEY).is_some() { chains(&scope, table, &ranges, env)? } else { None };
         let mut blocks = BlockScan::new(heights(ranges_of(BY_HEIGHT), newest), false);
         let mut reader = Reader {
             scope: Arc::clone(&scope),
@@ -178,14 +179,34 @@ impl catalog::Table for HistoryTable {
 /// rows.
 type Logged = (Arc<Block>, u32, usize);
 
-/// Starts a walk from the newest versions of the rows in some ranges, unless there are too many.
-fn chains(scope: &Scope, table: Table, ranges: &[Range]) -> Result<Option<ChainWalker>> {
+/// Starts a walk from the newest versions of the rows in some ranges, retired ones included,
+/// unless there are too many or the node cannot tell.
+fn chains(
+    scope: &Scope,
+    table: Table,
+    ranges: &[Range],
+    env: &dyn Environment,
+) -> Result<Option<ChainWalker>> {
     let (mut walk, mut left) = (ChainWalker::new(table), KEYS_MAX);
     for (low, high) in ranges {
         let (rows, None) = scope.snapshot.scan(table, Bound::Included(*low), *high, left).sql()?
         else {
             return Ok(None);
         };
+        let (mut rows, mut retired) = (rows, RetiredScan::new(scope, table, &[(*low, *high)], 0));
+        // An item that is in the state has never been retired.
+        let is_one_item =
+            table.retires_items() && low.0.0.first_chunk::<16>() == high.0.0.first_chunk();
+        if !is_one_item || rows.is_empty() {
+            while rows.len() <= left
+                && let Some(versions) = retired.next_versions(scope, env)?
+            {
+                rows.extend(versions);
+            }
+        }
+        if rows.len() > left || rows.is_empty() && retired.is_incomplete {
+            return Ok(None);
+        }
         left -= rows.len();
         rows.into_iter().for_each(|(key, version)| {
             walk.add(version.at(), PendingVersion { key, hash: version.hash, number: 0 })
@@ -260,7 +281,8 @@ impl Reader {
                 reader.row(&key, &version, Some(row), env)?
             }
             BaseReader::User(relation, is_read, effects) => {
-                let Some(record) = effects.effective(row, &relation.record, &self.scope, env)?
+                let Some(record) =
+                    effects.effective((row, at), &relation.record, &self.scope, env)?
                 else {
                     return Ok(None);
                 };

@@ -9,7 +9,8 @@
 //! The MVCC store keeps only the versions that open snapshots can see. The block log has all
 //! versions, and each points to the location of its predecessor. Rows are followed back together,
 //! newest block first, so that each block is read once however many rows it changed ([`walk`]).
-//! Keys are never removed: a deleted row has a tombstone, a version without values.
+//! A deleted row has a tombstone, a version without values. The rows that have left the store come
+//! from the node's index ([`retired`]).
 //!
 //! Historical data is immutable, so reading it adds no precondition to a transaction. Current
 //! privileges apply: a user who has lost SELECT on a table cannot read its history either.
@@ -17,6 +18,7 @@
 mod cache;
 mod height;
 mod history;
+mod retired;
 mod tables;
 mod versions;
 mod walk;
@@ -24,5 +26,6 @@ mod walk;
 pub(crate) use cache::CachedLog;
 pub(crate) use height::{resolve_height, resolve_setting};
 pub(crate) use history::{HISTORY_SCHEMA, HistoryTable};
+pub(crate) use retired::{RetiredScan, check_not_retired};
 pub(crate) use tables::{catalog_at, current_relation};
 pub(crate) use walk::{ChainWalker, PendingVersion, chunk_rows, rows_at, rows_of};

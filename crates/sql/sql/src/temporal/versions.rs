@@ -1,5 +1,6 @@
 //! The columns of history tables, and the versions of user tables' rows that they show.
 
+use super::RetiredScan;
 use super::walk::{ChainWalker, PendingVersion, rows_of};
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use crate::providers::Scope;
@@ -117,7 +118,7 @@ impl Effects {
     /// one that was not published.
     pub(super) fn effective<'r>(
         &mut self,
-        row: &'r Row,
+        (row, at): (&'r Row, Location),
         table: &RelationRecord,
         scope: &Scope,
         env: &dyn Environment,
@@ -130,22 +131,31 @@ impl Effects {
             RowOrigin::Confirmed | RowOrigin::Restored => false,
             RowOrigin::Staged { tag, .. } => match self.published.get(&tag) {
                 Some(is_published) => *is_published,
-                None => *self.published.entry(tag).or_insert(!is_undone(record, scope, env)?),
+                None => *self.published.entry(tag).or_insert(!is_undone(record, at, scope, env)?),
             },
         };
         Ok(is_effective.then_some(record))
     }
 }
 
-/// Returns whether the version after a staged one undoes it.
-fn is_undone(staged: &RowRecord, scope: &Scope, env: &dyn Environment) -> Result<bool> {
+/// Returns whether the version after the one that was staged at `at` undoes it.
+fn is_undone(
+    staged: &RowRecord,
+    at: Location,
+    scope: &Scope,
+    env: &dyn Environment,
+) -> Result<bool> {
     let (key, mut walk) = (staged.key, ChainWalker::new(Table::Rows));
-    if let Some(newest) = scope
-        .snapshot
-        .get(Table::Rows, &key)
-        .sql()?
-        .filter(|newest| newest.number > staged.links.version)
+    // The row's versions end at its next retirement.
+    let (mut scan, mut retired) =
+        (RetiredScan::new(scope, Table::Rows, &[(key, key)], at.height), None);
+    while retired.is_none()
+        && let Some(versions) = scan.next_versions(scope, env)?
     {
+        retired = versions.into_iter().next().map(|(_, version)| version);
+    }
+    let newest = retired.or(scope.snapshot.get(Table::Rows, &key).sql()?);
+    if let Some(newest) = newest.filter(|newest| newest.number > staged.links.version) {
         walk.add(newest.at(), PendingVersion { key, hash: newest.hash, number: 0 });
     }
     while let Some(found) = walk.next(&scope.storage.past, env)? {

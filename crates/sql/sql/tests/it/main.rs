@@ -17,6 +17,7 @@ mod large_transactions;
 mod privileges;
 mod proofs;
 mod protocol;
+mod retirement;
 mod serializable;
 mod sessions;
 mod temporal;

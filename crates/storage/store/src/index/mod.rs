@@ -16,6 +16,8 @@
 //! - Rows by subject: subject ‖ table ‖ location (newest first) → row key. Read by range scan.
 //! - Known rows: subject ‖ table ‖ row key → nothing. Deduplicates rows whose subjects can change,
 //!   so that a recurring subject keeps its first location.
+//! - Retired rows: table ‖ row key ‖ height of the retirement → location of the last version. Read
+//!   by range scan.
 //! - Progress: the next height to record, written with or after the entries it covers, and the
 //!   format version.
 
@@ -101,6 +103,26 @@ pub enum IndexEntry {
         /// indexed, which costs a lookup.
         may_repeat: bool,
     },
+    /// The block retired a row from the state.
+    Retired {
+        /// The table number.
+        table: u8,
+        /// The row's key.
+        key: RowKey,
+        /// The height and position of the transaction that wrote its last version.
+        at: (u64, u32),
+    },
+}
+
+/// A row that a block retired. The key of a deleted row can be used, and retired, again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Retirement {
+    /// The row's key.
+    pub key: RowKey,
+    /// The height of the block that retired it.
+    pub height: u64,
+    /// The height and position of the transaction that wrote its last version.
+    pub at: (u64, u32),
 }
 
 /// An index failure. Always recoverable with [`Index::rebuild`].
@@ -160,6 +182,8 @@ type LocationKey = [u8; LOCATION_KEY_BYTES];
 const LOCATION_KEY_BYTES: usize = 17 + 1 + 16;
 /// Subject ‖ table ‖ row key.
 type KnownKey = [u8; 17 + 1 + 32];
+/// Table ‖ row key ‖ height.
+type RetiredKey = [u8; 1 + 32 + 8];
 
 /// Height and position by transaction id.
 type TransactionLocations = HashMap<TransactionId, (u64, u32)>;
@@ -171,13 +195,14 @@ struct WriteBuffer {
     members: BTreeSet<(GroupId, MemberId)>,
     rows: BTreeMap<LocationKey, RowKey>,
     known: BTreeSet<KnownKey>,
+    retired: BTreeMap<RetiredKey, (u64, u32)>,
 }
 
 impl WriteBuffer {
     fn is_full(&self) -> bool {
         self.transactions.len() >= BUFFERED_TRANSACTIONS_MAX
             || self.members.len() >= BUFFERED_MEMBERS_MAX
-            || self.rows.len() >= BUFFERED_ROWS_MAX
+            || self.rows.len() + self.retired.len() >= BUFFERED_ROWS_MAX
     }
 
     /// Merges in the entries of a failed flush.
@@ -188,6 +213,7 @@ impl WriteBuffer {
         self.members.extend(&failed.members);
         self.rows.extend(&failed.rows);
         self.known.extend(&failed.known);
+        self.retired.extend(&failed.retired);
     }
 }
 
@@ -215,6 +241,7 @@ pub struct Index {
     members: Keyspace,
     rows: Keyspace,
     known: Keyspace,
+    retired: Keyspace,
     progress: Keyspace,
     memory: RwLock<MemoryLayers>,
     /// Serialises flushes.
@@ -272,6 +299,7 @@ impl Index {
         let members = keyspace("members")?;
         let rows = keyspace("rows")?;
         let known = keyspace("known_rows")?;
+        let retired = keyspace("retired_rows")?;
         let progress = keyspace("progress")?;
         let path = dir.to_owned();
         let next_height = match progress.get(PROGRESS_KEY).map_err(failed)? {
@@ -295,6 +323,7 @@ impl Index {
             members,
             rows,
             known,
+            retired,
             progress,
             memory,
             flush,
@@ -363,6 +392,9 @@ impl Index {
                 let location = RowLocation { height, position, row };
                 memory.buffer.rows.insert(location_key(&subject, table, location), key);
             }
+            IndexEntry::Retired { table, key, at } => {
+                memory.buffer.retired.insert(retired_key(table, &key, height), at);
+            }
         }
         Ok(())
     }
@@ -398,7 +430,7 @@ impl Index {
 
     fn write_run(&self, buffer: &WriteBuffer, next_height: Option<u64>) -> Result<(), IndexError> {
         let failed = self.failed("write to");
-        let WriteBuffer { transactions, members, rows, known } = buffer;
+        let WriteBuffer { transactions, members, rows, known, retired } = buffer;
         // Sort copies for cache locality. The first eight bytes almost always decide the order.
         let first = |id: &TransactionId| id.first_chunk().copied().map(u64::from_be_bytes);
         let mut ids: Vec<_> = transactions.iter().map(|(id, at)| (*id, *at)).collect();
@@ -415,6 +447,9 @@ impl Index {
         ingest(&self.rows, rows).map_err(&failed)?;
         let known = known.iter().map(|key| (key.as_slice(), []));
         ingest(&self.known, known).map_err(&failed)?;
+        let retired =
+            retired.iter().map(|(key, at)| (key.as_slice(), encode_short_location(at.0, at.1)));
+        ingest(&self.retired, retired).map_err(&failed)?;
         let mut batch = self.database.batch();
         if let Some(next) = next_height {
             batch.insert(&self.progress, PROGRESS_KEY, next.to_be_bytes());
@@ -523,6 +558,43 @@ impl Index {
         rows.map(|(location, key)| Ok((decode_row_location(&location).ok_or_else(malformed)?, key)))
             .collect()
     }
+
+    /// Returns up to `limit` retirements of rows of `table`, ordered by key and height. They start
+    /// at the key and height `from`, and end with the key `to`.
+    pub fn retirements(
+        &self,
+        table: u8,
+        from: (RowKey, u64),
+        to: RowKey,
+        limit: usize,
+    ) -> Result<Vec<Retirement>, IndexError> {
+        let range = retired_key(table, &from.0, from.1)..=retired_key(table, &to, u64::MAX);
+        if range.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut found: BTreeMap<RetiredKey, (u64, u32)> = BTreeMap::new();
+        {
+            let memory = self.memory.read();
+            for buffer in memory.layers() {
+                found.extend(buffer.retired.range(range.clone()).take(limit));
+            }
+        }
+        let malformed = || IndexError::Malformed { path: self.path.clone(), what: "retired row" };
+        for guard in self.retired.range(range).take(limit) {
+            let (key, at) = guard.into_inner().map_err(self.failed("read"))?;
+            let at = decode_short_location(&at).ok_or_else(malformed)?;
+            found.insert((&*key).try_into().map_err(|_| malformed())?, at);
+        }
+        let decode = |(key, at): (RetiredKey, _)| {
+            let (key, height) = key.split_last_chunk()?;
+            Some(Retirement { key: *key.last_chunk()?, height: u64::from_be_bytes(*height), at })
+        };
+        found.into_iter().take(limit).map(|entry| decode(entry).ok_or_else(malformed)).collect()
+    }
+}
+
+fn retired_key(table: u8, key: &RowKey, height: u64) -> RetiredKey {
+    concat_key([&[table], key, &height.to_be_bytes()])
 }
 
 fn concat_key<const N: usize>(parts: [&[u8]; 3]) -> [u8; N] {

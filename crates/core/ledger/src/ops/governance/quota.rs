@@ -25,8 +25,8 @@ use kanjo_types::row::Value;
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{TokenId, UserId, codec};
 
-/// The memory that a row takes for ever, apart from its content: its slot, links, index entries and
-/// state tree nodes. In bytes.
+/// The memory that a row takes apart from its content: its slot, links, index entries and state
+/// tree nodes. In bytes.
 const ROW_BYTES: usize = 512;
 /// The memory of a wallet state, in bytes.
 const BALANCE_BYTES: u64 = 160;
@@ -42,7 +42,8 @@ struct Holding {
     storage_bytes: u64,
 }
 
-/// Returns the storage that a new row takes for ever.
+/// Returns the storage that a new row is charged for good. Retiring the row does not release it,
+/// because a row does not record who was charged.
 fn permanent_bytes(record: &Record) -> u64 {
     let bytes = match record {
         Record::Row(_) | Record::Label(_) => ROW_BYTES,

@@ -1,5 +1,5 @@
-//! In-memory indexes over user-defined tables: relation names, unique keys, foreign keys, and the
-//! heights at which rows changed.
+//! In-memory indexes over user-defined tables: relation names, unique keys, foreign keys, the heights
+//! at which rows changed, and the items that they mention.
 //!
 //! # Invariants
 //! - The indexes are derived from the rows. They are [stale](RelationIndex::stale) during crash
@@ -12,7 +12,7 @@
 //! - `changes` holds exactly the rows that were written in a later block than their table's record.
 
 use super::expression::{WorkBudget, unique_key_within};
-use super::{live, possible_rows, relation_of, working_rows};
+use super::{live, mentioned_items, possible_rows, relation_of, working_rows};
 use crate::execute::work::CONSTRAINT_KEY;
 use crate::ledger::Ledger;
 use crate::state::rows::AuxiliaryRow;
@@ -23,6 +23,7 @@ use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{Definition, LeaseState, RelationRecord, UniqueKey, UniqueKind};
 use kanjo_types::row::{RowRecord, Value};
 use kanjo_types::{RelationId, ResultCode, codec};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A short sort key, padded and followed by its length, or the digest of a long one. Indexes only
@@ -145,6 +146,8 @@ pub(crate) struct RelationIndex {
     pub unpublished: BTreeSet<RelationId>,
     tables: BTreeMap<RelationId, TableIndexes>,
     pub(super) references: References,
+    /// The number of times that each item is [mentioned](mentioned_items), unless that is zero.
+    mentions: BTreeMap<(Table, RowKey), u64>,
     /// Discarded indexes, which iterating frees. Freeing a large one at once would stall a block.
     retired: Vec<Box<dyn Iterator<Item = ()> + Send + Sync>>,
 }
@@ -161,6 +164,33 @@ pub(super) fn references_of(
 }
 
 impl RelationIndex {
+    /// Returns whether a user table holds the id of an item.
+    pub(crate) fn mentions(&self, item: (Table, RowKey)) -> bool {
+        self.mentions.contains_key(&item)
+    }
+
+    /// Counts the mentions of a record in place of those of its `old` version.
+    fn count_mentions(&mut self, old: Option<&Record>, new: &Record) {
+        mentioned_items(new).for_each(|item| *self.mentions.entry(item).or_default() += 1);
+        for item in old.into_iter().flat_map(mentioned_items) {
+            if let Entry::Occupied(mut count) = self.mentions.entry(item) {
+                *count.get_mut() -= 1;
+                if *count.get() == 0 {
+                    count.remove();
+                }
+            }
+        }
+    }
+
+    /// Removes a row that has left the state. A deleted row has neither index keys nor mentions.
+    pub(crate) fn forget(&mut self, retired: &AuxiliaryRow) {
+        if let Record::Row(row) = &retired.record
+            && let Some(table) = self.tables.get_mut(&row.relation)
+        {
+            table.changes.remove(&(retired.location().height, row.key));
+        }
+    }
+
     /// Frees a bounded part of the discarded indexes.
     pub(crate) fn free_retired(&mut self) {
         for _ in 0..FREED_PER_BLOCK_MAX {
@@ -275,14 +305,14 @@ impl Ledger {
             return;
         }
         let mut index = std::mem::take(&mut self.relation_index);
+        let old = record.table_and_key().and_then(|(table, key)| self.auxiliary(table).get(&key));
+        index.count_mentions(old.map(|old| &old.record), record);
         match record {
             Record::Relation(new) => {
                 let old = self.recorded_relation(new.number).map(|(old, _)| old);
                 index.index_relation(self, old, new);
             }
-            Record::Row(row) => {
-                index.index_version(self, self.auxiliary(Table::Rows).get(&row.key), row, height)
-            }
+            Record::Row(row) => index.index_version(self, old, row, height),
             _ => {}
         }
         self.relation_index = index;
@@ -295,6 +325,10 @@ impl Ledger {
         }
         let mut index = RelationIndex::default();
         for partition in crate::ledger::partitions() {
+            let tables = [Table::Relations, Table::Rows].map(|table| self.auxiliary(table));
+            for stored in tables.into_iter().flat_map(|table| table.rows(partition)) {
+                index.count_mentions(None, &stored.record);
+            }
             for stored in self.auxiliary(Table::Relations).rows(partition) {
                 let Some(relation) = relation_of(&stored.record) else { continue };
                 index.index_relation(self, None, relation);

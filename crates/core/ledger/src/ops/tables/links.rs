@@ -5,14 +5,16 @@
 //! reference cycle, the row committed first links to the other's version from before the
 //! transaction, or to zero.
 
-use super::Origin;
+use super::{Origin, possible_rows, relation_of};
 use crate::execute::write_set::{WriteKey, WriteSet};
 use crate::ledger::Ledger;
 use crate::state::table::Row as _;
-use kanjo_types::record::{RowKey, Table};
+use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::LedgerTable;
 use kanjo_types::row::{RowRecord, Value};
-use kanjo_types::{Hash, TokenId, UserId, WalletId};
+use kanjo_types::{
+    ActionId, BundleId, ClaimId, Hash, PendingId, ScheduleId, TokenId, UserId, WalletId,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
@@ -37,6 +39,35 @@ fn id_of<T: FromStr + ToString>(value: &Value) -> Option<T> {
     T::from_str(text).ok().filter(|id| id.to_string() == *text)
 }
 
+/// The length of the text form of an item's id.
+const ITEM_ID_LEN: usize = 36;
+
+/// Returns the row of the item whose id a value is.
+fn item_of(value: &Value) -> Option<(Table, RowKey)> {
+    let Value::Text(text) = value else { return None };
+    let (table, id) = match text.get(..4).filter(|_| text.len() == ITEM_ID_LEN)? {
+        "kjp1" => (Table::PendingPayments, text.parse::<PendingId>().ok()?.0),
+        "kjb1" => (Table::Bundles, text.parse::<BundleId>().ok()?.0),
+        "kjs1" => (Table::Schedules, text.parse::<ScheduleId>().ok()?.0),
+        "kja1" => (Table::Actions, text.parse::<ActionId>().ok()?.0),
+        "kjc1" => (Table::Claims, text.parse::<ClaimId>().ok()?.0),
+        _ => return None,
+    };
+    Some((table, RowKey::item(id)))
+}
+
+/// Returns the items whose ids a record gives to rows of a user table, now or after a lease. Unlike
+/// the targets of foreign keys, these do not depend on another record.
+pub(crate) fn mentioned_items(record: &Record) -> impl Iterator<Item = (Table, RowKey)> {
+    let row = if let Record::Row(row) = record { Some(row) } else { None };
+    let values = row.and_then(|row| row.values.as_ref());
+    let replaced = row.and_then(|row| row.replaced()).map(|old| &old.values);
+    let columns =
+        relation_of(record).into_iter().flat_map(possible_rows).flat_map(|it| &it.columns);
+    let added = columns.filter_map(|column| column.added.as_ref());
+    values.into_iter().chain(replaced).flatten().chain(added).filter_map(item_of)
+}
+
 impl Ledger {
     /// Resolves a value to a row of a built-in table, including pending writes.
     pub(super) fn ledger_row(&self, table: LedgerTable, value: &Value) -> Option<LinkTarget> {
@@ -50,20 +81,12 @@ impl Ledger {
             }
             LedgerTable::Tokens => self.token_named(value).map(LinkTarget::Token),
             LedgerTable::PendingPayments => {
-                self.item(Table::PendingPayments, id_of::<kanjo_types::PendingId>(value)?.0)
+                self.item(Table::PendingPayments, id_of::<PendingId>(value)?.0)
             }
-            LedgerTable::Bundles => {
-                self.item(Table::Bundles, id_of::<kanjo_types::BundleId>(value)?.0)
-            }
-            LedgerTable::Schedules => {
-                self.item(Table::Schedules, id_of::<kanjo_types::ScheduleId>(value)?.0)
-            }
-            LedgerTable::Actions => {
-                self.item(Table::Actions, id_of::<kanjo_types::ActionId>(value)?.0)
-            }
-            LedgerTable::Claims => {
-                self.item(Table::Claims, id_of::<kanjo_types::ClaimId>(value)?.0)
-            }
+            LedgerTable::Bundles => self.item(Table::Bundles, id_of::<BundleId>(value)?.0),
+            LedgerTable::Schedules => self.item(Table::Schedules, id_of::<ScheduleId>(value)?.0),
+            LedgerTable::Actions => self.item(Table::Actions, id_of::<ActionId>(value)?.0),
+            LedgerTable::Claims => self.item(Table::Claims, id_of::<ClaimId>(value)?.0),
         }
     }
 

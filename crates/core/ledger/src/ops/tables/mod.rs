@@ -26,7 +26,7 @@ mod write;
 
 use index::References;
 pub(crate) use index::RelationIndex;
-pub(crate) use links::LinkTarget;
+pub(crate) use links::{LinkTarget, mentioned_items};
 
 use crate::ledger::Ledger;
 use crate::state::rows::AuxiliaryRow;

@@ -2,8 +2,8 @@
 //!
 //! A drop frees the name, the definition and the creator's count of relations at once. Each purge
 //! step is a system transaction. After a drop it replaces rows by tombstones, which frees their
-//! values and the storage quota that those held. The slots of the rows remain, and so does their
-//! share of the storage quota, because the state trees only grow. After a lease, it restores or
+//! values and the storage quota that those held. The tombstones remain until they are retired, and
+//! their slots' share of the storage quota remains for good. After a lease, it restores or
 //! forgets the values that staged rows replaced, and the last step unlocks the table.
 
 use super::index::{add_indexing_work, indexed_keys};

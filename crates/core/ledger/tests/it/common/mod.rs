@@ -395,6 +395,10 @@ impl Chain {
             assert!(seen.insert(row_key), "one new version of a row in a transaction");
             assert_eq!(row.hash, row.record.hash());
             assert_eq!(row.record.transaction(), transaction);
+            if let Some(retired) = &row.retired {
+                let last = self.latest.remove(&(row_key.0, retired.key));
+                assert_eq!(last.map(|last| last.at), Some(retired.at), "names its last version");
+            }
             let before = self.latest.get(&row_key);
             assert_eq!(row.record.version(), before.map_or(0, |latest| latest.version) + 1);
             assert_eq!(row.record.previous(), before.map_or(Hash::ZERO, |latest| latest.hash));

@@ -56,8 +56,11 @@ fn owed(ledger: &Ledger) -> Sums {
 fn check_chains(ledger: &Ledger) {
     for head in pending_payments(ledger).filter(|pending| pending.chain == pending.id) {
         for member in &head.members {
-            let row =
-                ledger.auxiliary(Table::PendingPayments).get(&RowKey::item(member.0)).unwrap();
+            let row = ledger.auxiliary(Table::PendingPayments).get(&RowKey::item(member.0));
+            let Some(row) = row else {
+                assert_ne!(head.status, PendingStatus::Open, "only a settled one is retired");
+                continue;
+            };
             let Record::Pending(member) = &row.record else { panic!("no pending payment") };
             assert_eq!(member.chain, head.id);
             let same = match (member.status, head.status) {

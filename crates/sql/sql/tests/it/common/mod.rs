@@ -6,7 +6,7 @@
 pub mod node;
 pub mod text;
 
-use kanjo_mvcc::{LogError, LogSource, MvccStore, Version};
+use kanjo_mvcc::{LogError, LogSource, MvccStore, RetirementBatch, Version};
 use kanjo_sql::{Limits, Roles, Service, SqlServer, serve};
 use kanjo_types::block::{Certificate, Header};
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord, WalletRecord, WalletStateRecord};
@@ -49,6 +49,15 @@ impl LogSource for MemoryLog {
 
     fn find(&self, _: TransactionId) -> Result<Option<Location>, LogError> {
         Ok(None)
+    }
+
+    fn retirements(
+        &self,
+        _: Table,
+        _: (RowKey, u64),
+        _: RowKey,
+    ) -> Result<RetirementBatch, LogError> {
+        Ok(RetirementBatch::default())
     }
 }
 
@@ -100,12 +109,7 @@ fn wallet_record(number: u8) -> Record {
 }
 
 fn block(height: u64, records: &[Record]) -> Block {
-    let rows = records.iter().map(|record| Row {
-        record: record.clone(),
-        hash: record.hash(),
-        previous_at: Location::default(),
-        implied: false,
-    });
+    let rows = records.iter().map(|record| Row::new(record.clone(), Location::default()));
     let header = Header {
         version: 1,
         chain: ChainId::default(),

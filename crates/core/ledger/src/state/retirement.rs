@@ -1,0 +1,95 @@
+//! Retirement by sampled eviction: a new row takes the slot of one that finished long ago, so the
+//! state grows with live and recent rows, not with history.
+//!
+//! Only execution applies this rule. The block names the retired row, so crash recovery, snapshots
+//! and the SQL server need not know it, and the state root covers the result.
+//!
+//! # Invariants
+//! - The choice depends only on the rows, the transaction and the block time.
+//! - A row is never retired in the block that finished it, nor by a transaction that writes it.
+//! - An item stays while a user table holds its id, so a foreign key never loses its target.
+//! - No rule permits more because a row is absent than because it is finished. Reversals, refunds
+//!   and external ids are what prevents a repeat, so they are never retired.
+
+use crate::execute::write_set::WriteSet;
+use crate::ledger::Ledger;
+use crate::ops::tables::mentioned_items;
+use crate::state::rows::AuxiliaryRow;
+use crate::state::table::{Row as _, Slot};
+use kanjo_types::invariant::narrow;
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::stored::RetiredRow;
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+
+/// The number of slots that a new row examines. A partition grows only if none can be reused,
+/// which is rare once a third can.
+const SAMPLES: u32 = 32;
+/// The least time for which a deleted row outlives the replay window, in milliseconds. A condition
+/// sees a deletion only until then, and an SQL transaction lasts up to five minutes.
+const DELETED_ROW_MIN_MS: u64 = 600_000;
+
+/// Returns the slots that a new row examines in a partition of `rows` rows.
+fn sampled_slots(key: RowKey, rows: u32) -> impl Iterator<Item = u32> {
+    let words = key.0.0.as_chunks::<8>().0.iter();
+    let mut state = words.fold(0, |seed, word| seed ^ u64::from_le_bytes(*word));
+    (1..=rows.min(SAMPLES)).map(move |slot| {
+        // Knuth's linear congruential generator.
+        state = state.wrapping_mul(6_364_136_223_846_793_005);
+        state = state.wrapping_add(1_442_695_040_888_963_407);
+        let sample: u32 = narrow(((state >> 32) * u64::from(rows)) >> 32, "it is below `rows`");
+        if rows <= SAMPLES { slot } else { 1 + sample }
+    })
+}
+
+/// Chooses the rows that the new rows of one transaction retire.
+pub(crate) struct Retirement<'a> {
+    write_set: &'a WriteSet,
+    time_ms: u64,
+    /// The items whose ids the transaction writes to user tables.
+    mentioned: OnceCell<BTreeSet<(Table, RowKey)>>,
+}
+
+impl<'a> Retirement<'a> {
+    pub(crate) fn new(write_set: &'a WriteSet, time_ms: u64) -> Self {
+        Self { write_set, time_ms, mentioned: OnceCell::new() }
+    }
+
+    /// Returns the row whose slot a new row with `key` takes, if any.
+    pub(crate) fn choose(&self, ledger: &Ledger, table: Table, key: RowKey) -> Option<RetiredRow> {
+        if !table.retires_rows() {
+            return None;
+        }
+        assert!(!ledger.relation_index.stale, "the indexes are rebuilt before a transaction");
+        let before_ms = self.time_ms.checked_sub(ledger.retention_ms(table))?;
+        let (rows, partition) = (ledger.auxiliary(table), key.partition());
+        let slots = sampled_slots(key, narrow(rows.rows_in(partition), "slots have 32 bits"));
+        let is_old = |row: &&AuxiliaryRow| row.finished_ms.is_some_and(|ms| ms < before_ms);
+        let mut old = slots.filter_map(|slot| rows.at(Slot { partition, slot })).filter(is_old);
+        let row = old.find(|row| !self.is_needed(ledger, (table, row.key)))?;
+        Some(RetiredRow { key: row.key, at: row.location() })
+    }
+
+    fn is_needed(&self, ledger: &Ledger, row: (Table, RowKey)) -> bool {
+        let writes = &self.write_set.auxiliary;
+        let mentioned = || writes.iter().flat_map(|(_, record)| mentioned_items(record)).collect();
+        writes.position(&row).is_some()
+            || ledger.relation_index.mentions(row)
+            || self.mentioned.get_or_init(mentioned).contains(&row)
+    }
+}
+
+impl Ledger {
+    /// Returns the time for which a finished row of `table` stays at least, in milliseconds. It
+    /// covers every repeat of the transaction that finished it.
+    fn retention_ms(&self, table: Table) -> u64 {
+        let least_ms = if table == Table::Rows { DELETED_ROW_MIN_MS } else { 0 };
+        self.replay_window_ms + self.idempotency_window_ms.max(least_ms)
+    }
+
+    /// Returns a height above which no block has retired a row. It may not be final yet.
+    #[must_use]
+    pub fn retirement_height(&self) -> u64 {
+        self.retirement_height
+    }
+}

@@ -1,0 +1,129 @@
+//! Tests of retired rows over HTTP: their versions and proofs, who reads them, and what a restart
+//! and the audit make of them.
+
+use crate::access::Bank;
+use crate::common::money::{
+    EUR, LATER, action, assert_code, create_token, evidence, list, pay, policy, proven, record,
+    reserve, send, start, stop_and_audit,
+};
+use crate::common::{NOON, TestLedger, VSM, admin, client, get, key};
+use kanjo_auth::Scope;
+use kanjo_client::{Client, Page, Prover};
+use kanjo_proof::{Fact, ProofFile, TrustPolicy};
+use kanjo_types::money::AdminAction;
+use kanjo_types::record::RowKey;
+use kanjo_types::record::auxiliary::PendingStatus;
+use kanjo_types::{Amount, Operation, PendingId, Record, ResultCode, Table, TransactionId};
+
+/// A time at which the rows that finished at [`NOON`] can be retired.
+const AFTERWARDS: u64 = NOON + 3 * 86_400_000;
+/// So many new rows that every partition gets one.
+pub const MANY: usize = 800;
+
+fn try_run(
+    (ledger, client): (&TestLedger, &Client),
+    (author, now_ms): (usize, u64),
+    operations: Vec<Operation>,
+) -> (ResultCode, TransactionId) {
+    let draft = ledger.draft(author).at(now_ms).operations(operations);
+    send(client, &draft.sign(&key(author as u64)).unwrap())
+}
+
+fn run(
+    node: (&TestLedger, &Client),
+    by: (usize, u64),
+    operations: Vec<Operation>,
+) -> TransactionId {
+    let (result, id) = try_run(node, by, operations);
+    assert_eq!(result, ResultCode::Ok);
+    id
+}
+
+/// Asserts that a hold of 7, which was posted, is retired, and that its end is read and proven.
+pub fn assert_retired(genesis: &kanjo_types::Genesis, client: &Client, hold: PendingId) {
+    let (table, key) = (Table::PendingPayments, RowKey::item(hold.0));
+    assert_eq!(client.proof_of_record(table, key).unwrap_err().code(), Some("retired"));
+    let prover = Prover::new(client.clone(), genesis.clone(), TrustPolicy::default());
+    let last = prover.record(table, key).unwrap().expect("it existed");
+    assert!(matches!(&last, Record::Pending(it) if it.status == PendingStatus::Posted(Amount(7))));
+    assert_eq!(client.record(table, key).unwrap().record, last);
+    let versions = client.record_history(table, key, Page::default()).unwrap().versions;
+    assert_eq!(Vec::from_iter(versions.iter().map(|it| it.hash)), [last.hash(), last.previous()]);
+}
+
+#[test]
+fn a_retired_hold_is_read_and_proven_by_its_parties_also_after_a_restart() {
+    let (ledger, clock, node) = start(4);
+    let mut bank = Bank { admin: admin(&ledger.data()), ledger, node };
+    let on = (&bank.ledger, &bank.admin);
+    let placed = run(on, (1, NOON), vec![reserve(on.0, VSM, 1, 2, 7, LATER)]);
+    let hold = PendingId::derive(placed, 0, 0);
+    let post = || vec![Operation::Post { pending: hold, amount: None }];
+    let posted = run(on, (2, NOON), post());
+    clock.set(AFTERWARDS);
+    run(on, (0, AFTERWARDS), vec![reserve(on.0, VSM, 0, 3, 1, AFTERWARDS + 9); MANY]);
+    assert_eq!(bank.admin.status().unwrap().rows.auxiliary["pending_payments"], MANY as u64);
+    assert_retired(&bank.ledger.genesis, &bank.admin, hold);
+    assert_eq!(try_run(on, (2, AFTERWARDS), post()).0, ResultCode::UnknownPending);
+
+    // The open version is provable too, but a client does not take it for the current one.
+    let (address, path) = (bank.node.address(), format!("/v1/records/pending_payments/{hold}"));
+    let proof = path.replace("/v1", "/v1/proofs");
+    let open = proven(&bank.ledger, address, &format!("{proof}?version=1"));
+    assert!(matches!(&open, Fact::Version { record, .. } if record.version() == 1));
+    assert!(Prover::row_of(open, Table::PendingPayments, RowKey::item(hold.0)).is_err());
+    assert_code(&get(address, &format!("{proof}?version=3")), 404, "unknown_record");
+    let listed = list(address, "pending_payments", bank.ledger.wallets[1], 10);
+    assert_eq!(listed, [record(address, "pending_payments", hold).record]);
+    let never = format!("records/pending_payments/{}", PendingId([9; 16]));
+    assert_code(&get(address, &format!("/v1/{never}")), 404, "unknown_pending");
+    let absence = proven(&bank.ledger, address, &format!("/v1/proofs/{never}"));
+    assert!(matches!(absence, Fact::Absence { .. }));
+
+    let [payer, stranger] =
+        [("payer", 1), ("stranger", 3)].map(|(name, user)| bank.key(name, &[Scope::ReadOwn], user));
+    let as_payer = bank.client(Some(&payer));
+    assert_retired(&bank.ledger.genesis, &as_payer, hold);
+    let own = format!("/v1/records/pending_payments?of={}", bank.ledger.wallets[1]);
+    assert_eq!(bank.send(Some(&payer), "GET", &own).json()["records"].as_array().unwrap().len(), 1);
+    let capture = ProofFile::from_json(&as_payer.proof_of_transaction(posted).unwrap()).unwrap();
+    capture.check(&bank.ledger.genesis).unwrap();
+    for path in [format!("{path}/history"), format!("{proof}?version=2"), path, proof] {
+        assert_code(&bank.send(Some(&stranger), "GET", &path), 404, "unknown_pending");
+    }
+
+    for derived in [&[][..], &["index", "checkpoints"]] {
+        bank.node.stop().unwrap();
+        derived.iter().for_each(|it| std::fs::remove_dir_all(bank.ledger.data().join(it)).unwrap());
+        bank.node = bank.ledger.start_with_clock(clock.clone());
+        let client = admin(&bank.ledger.data());
+        crate::common::wait_until("the index has caught up", || {
+            client.transaction(posted).is_ok() && client.user(bank.ledger.users[0]).is_ok()
+        });
+        assert_retired(&bank.ledger.genesis, &client, hold);
+    }
+    stop_and_audit(&bank.ledger, bank.node);
+}
+
+#[test]
+fn a_reversal_stays_provable_and_final_while_other_actions_are_retired() {
+    let (ledger, clock, node) = start(3);
+    let (client, address) = (client(&node), node.address());
+    let on = (&ledger, &client);
+    let mut policy = policy(&ledger);
+    policy.reversal.as_mut().unwrap().window_ms = 30 * 86_400_000;
+    create_token(&ledger, &client, policy, Vec::new());
+    let paid = run(on, (1, NOON), vec![pay(&ledger, EUR, 1, 2, 100)]);
+    let reverse = AdminAction::Reverse { token: EUR, originals: vec![paid], trail: Vec::new() };
+    let reverse = action(reverse, vec![evidence(address, paid)]);
+    let issue = AdminAction::Issue { token: EUR, to: ledger.wallets[1], amount: Amount(1) };
+    let issue = action(issue, Vec::new());
+    run(on, (0, NOON), vec![reverse.clone(), issue.clone()]);
+    clock.set(AFTERWARDS);
+    run(on, (0, AFTERWARDS), vec![issue; MANY]);
+    assert_eq!(client.status().unwrap().rows.auxiliary["actions"], MANY as u64 + 1);
+    let fact = proven(&ledger, address, &format!("/v1/proofs/reversals/{paid}?token=EUR"));
+    assert!(matches!(fact, Fact::Reversal { .. }));
+    assert_eq!(try_run(on, (0, AFTERWARDS), vec![reverse]).0, ResultCode::AlreadyReversed);
+    stop_and_audit(&ledger, node);
+}
