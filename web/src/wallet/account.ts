@@ -123,12 +123,14 @@ export async function listAll(kanjo: Kanjo, table: ledger.Table, of: ledger.User
   const records: ledger.Record[] = [];
   let cursor: string | null = null;
   do {
-    const page: ledger.RecordPage = await kanjo.get(
-      ledger.RecordPage,
-      `records/${table}`,
-      { of, cursor, limit: 256 },
-      options,
-    );
+    let page: ledger.RecordPage;
+    try {
+      page = await kanjo.get(ledger.RecordPage, `records/${table}`, { of, cursor, limit: 256 }, options);
+    } catch (error) {
+      // A node without old blocks has listed every row that is not retired.
+      if (cursor && error instanceof ApiError && error.code === "dropped") break;
+      throw error;
+    }
     records.push(...page.records.map(({ record }) => record));
     cursor = page.next_cursor;
   } while (cursor);

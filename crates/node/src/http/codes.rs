@@ -35,7 +35,7 @@ pub(super) const CODES: &[Code] = &[
     Code(409, "quorum_floor", "The node cannot leave, because the other voters could not meet the quorum floor."),
     Code(409, "leave_failed", "The cluster did not let the node leave in time."),
     Code(409, "clock_mismatch", "The confirmed time is not what the node's system clock shows."),
-    Code(410, "dropped", "This node has deleted the block."),
+    Code(410, "dropped", "This node does not hold the blocks that the answer needs."),
     Code(410, "retired", "The item is finished and has left the state. Its versions can be read and proven."),
     Code(421, "witness", "The node holds no balances; `detail` lists nodes that do."),
     Code(422, "irregular_time_zone", "The zone's future clock changes follow no single rule."),

@@ -190,17 +190,6 @@ pub(super) async fn wait_indexed_up_to(api: &Api, wanted: u64) -> Result<(), Api
     Ok(())
 }
 
-/// Refuses to say that `what` does not exist if this member lacks the oldest blocks.
-pub(super) fn require_full_history(api: &Api, what: &str) -> Result<(), ApiError> {
-    let first = api.reader.store.snapshots.first_held();
-    let message = format!(
-        "No block from {first} on holds {what}. Earlier blocks are not held here; ask a node that \
-        has the full history."
-    );
-    let not_held = || ApiError::new(axum::http::StatusCode::GONE, "dropped", message);
-    (first == 0).then_some(()).ok_or_else(not_held)
-}
-
 pub(super) fn index_error(error: &IndexError) -> ApiError {
     let status = axum::http::StatusCode::INTERNAL_SERVER_ERROR;
     ApiError::new(status, "index_error", error.to_string())
@@ -446,7 +435,7 @@ pub(super) async fn user(
         (at, label, reader.quotas(id), reader.suspension(id), reader.newest)
     };
     wait_final(&api, newest).await?;
-    wait_indexed(&api).await?;
+    super::coverage::wait_rows_indexed(&api).await?;
     let view = blocking(move || {
         let mut block_cursor = api.reader.cursor();
         let (current, _) =
@@ -552,7 +541,7 @@ pub(super) async fn blocks(
         let end = (api.reader.tip().height + 1).min(query.before.unwrap_or(u64::MAX));
         let start = end.saturating_sub(limit as u64);
         // A page ends where the held blocks do. The next one then says so.
-        let first_held = api.reader.store.snapshots.first_held();
+        let first_held = api.reader.store.log.first_held();
         let start = if first_held < end { start.max(first_held) } else { start };
         let mut blocks = Vec::with_capacity(limit);
         for height in (start..end).rev() {

@@ -7,6 +7,7 @@ mod access;
 mod accounts;
 mod cluster;
 mod codes;
+mod coverage;
 mod error;
 mod events;
 mod extract;

@@ -9,6 +9,7 @@
 //! - An order that the client may not read gets the response of one that does not exist.
 
 use super::access::Caller;
+use super::coverage::{NOT_HELD, end_of_list, first_indexed, require_full_history, withheld};
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{
@@ -224,9 +225,13 @@ impl Search {
     }
 
     fn require(&self, found: Option<OrderVersion>) -> Result<OrderVersion, ApiError> {
-        let may_be_hidden = !self.caller.reads_ledger();
-        found
-            .ok_or_else(|| if may_be_hidden { unknown_order().withheld() } else { unknown_order() })
+        match found {
+            Some(found) => Ok(found),
+            None if self.caller.reads_ledger() => {
+                require_full_history(&self.api, "this order").and(Err(unknown_order()))
+            }
+            None => Err(withheld(&self.api, "this order", unknown_order())),
+        }
     }
 }
 
@@ -296,7 +301,8 @@ pub(super) struct ListQuery {
 }
 
 /// Lists the orders that were sent to a zone or received from it, newest first, each with its
-/// current status. It needs `read-all` or a credential for the zone.
+/// current status. It needs `read-all` or a credential for the zone. On a node that lacks old
+/// blocks, the last page may be `dropped`.
 #[utoipa::path(get, path = "/v1/zones/{zone}/orders", tag = "zones", operation_id = "list_orders",
     params(
         ("zone" = String, Path, pattern = "^[a-z][a-z0-9-]*$", description = "The zone's name, or its client id."),
@@ -315,15 +321,21 @@ pub(super) async fn orders(
     let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
     wait_indexed(&api).await?;
     let page = blocking(move || {
-        let mut entries = Vec::new();
+        let (first_held, mut entries) = (api.reader.store.log.first_held(), Vec::new());
         for table in [Table::ZonePackets, Table::ZoneReceipts] {
             let found = look_up(&api, &index_keys::zone(client), table, limit + 1, after)?;
             entries.extend(found.into_iter().map(|(at, value)| (at, table, value)));
         }
         entries.sort_by_key(|(at, ..)| Reverse(*at));
+        let listed = entries.len();
+        entries.retain(|(at, ..)| at.height >= first_held);
+        let is_cut = entries.len() < listed || after == Some(NOT_HELD);
+        let first = if is_cut { first_held } else { first_indexed(&api.reader)? };
+        let end = end_of_list(first, after, "earlier orders")?;
         let has_more = entries.len() > limit;
         entries.truncate(limit);
-        let next_cursor = entries.last().filter(|_| has_more).map(|(at, ..)| row_cursor(*at));
+        let next = entries.last().filter(|_| has_more).map(|(at, ..)| *at);
+        let next_cursor = next.or(end).map(row_cursor);
         let mut orders = Vec::new();
         for (at, table, value) in entries {
             let found = match table {

@@ -6,7 +6,7 @@ use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{blocking, parse, wait_final};
 use super::proof::state_version_proof;
-use super::transaction::find_location;
+use super::transaction::{find_location, withheld_transaction};
 use super::{Api, ApiResult};
 use crate::persist::blocks::HistoryError;
 use crate::query::journal::{labels, token_unit};
@@ -151,7 +151,7 @@ pub(super) async fn payment(
         payments.retain(|(found, _)| number.is_none_or(|number| number == *found));
         let found = match payments.as_slice() {
             [] if caller.reads_ledger() => return Err(unknown_payment()),
-            [] => return Err(unknown_payment().withheld()),
+            [] => return Err(withheld_transaction(api, unknown_payment())),
             [payment] => transaction.view(api, *payment),
             [(first, _), ..] => {
                 let message = format!(

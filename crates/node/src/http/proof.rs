@@ -10,7 +10,7 @@ use super::lookup::{
 };
 use super::record::{parse_key, parse_table, unknown_row};
 use super::retired::{locate_row, retired};
-use super::transaction::{locate, unknown_transaction};
+use super::transaction::{locate, unknown_transaction, withheld_transaction};
 use super::{Api, ApiResult};
 use crate::persist::blocks::HistoryError;
 use crate::pipeline::sequencer::{StateQuery, ToSequencer};
@@ -397,7 +397,7 @@ fn transaction_proof(
             "The transaction has operations that this credential may not read; prove the version \
              of your own wallet's state instead.",
         )),
-        None => Err(unknown_transaction().withheld()),
+        None => Err(withheld_transaction(api, unknown_transaction())),
     }
 }
 

@@ -2,11 +2,12 @@
 //! user, wallet or token.
 
 use super::access::{Caller, forbidden, no_select};
+use super::coverage::{end_of_list, wait_rows_indexed};
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{
     HistoryQuery, PAGE_BLOCKS_MAX, blocking, history_page, index_error, page_limit, parse,
-    unknown_cursor, unknown_state, unknown_wallet, wait_indexed,
+    unknown_cursor, unknown_state, unknown_wallet,
 };
 use super::retired::{locate_row, newest_locations};
 use super::{Api, ApiResult};
@@ -241,13 +242,15 @@ pub(super) fn parse_row_cursor(text: &str) -> Result<RowLocation, ApiError> {
 /// Supported tables: `pending_payments`, `bundles`, `schedules`, `authorities`, `actions`, `terms`,
 /// `freezes`, `reversals`, `claims`, `attributes`, `nettings`, `netting_accounts`,
 /// `netting_limits`, `quotas`, `suspensions`. A page may be short; continue with its `next_cursor`.
+/// A node that lacks old blocks lists all rows of the state, but may lack retired ones: its last
+/// page is then `dropped`.
 #[utoipa::path(get, path = "/v1/records/{table}", tag = "records", operation_id = "list_records",
     params(
         ("table" = schema::Table, Path, description = "The table."),
         ("of" = String, Query, pattern = "^[0-9A-Za-z]+$", description = "A user id, a wallet id, or a token's number or symbol."),
         ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+[.][0-9]+$", description = "The previous page's `next_cursor`."),
         ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: by default 50, and in effect at most 256.")),
-    responses((status = 200, body = RecordPage, description = "A page of rows."), (status = 404)))]
+    responses((status = 200, body = RecordPage, description = "A page of rows."), (status = 404), (status = 410)))]
 pub(super) async fn records(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -264,7 +267,7 @@ pub(super) async fn records(
     let after = query.cursor.as_deref().map(parse_row_cursor).transpose()?;
     // Each row costs at most one block read.
     let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
-    wait_indexed(&api).await?;
+    wait_rows_indexed(&api).await?;
     let (api_, number) = (api.clone(), table as u8);
     let found = blocking(move || {
         let found = api_.reader.store.index.rows_of(&subject, number, limit + 1, after);
@@ -273,7 +276,7 @@ pub(super) async fn records(
     let mut found = found.await?;
     let more = found.len() > limit;
     found.truncate(limit);
-    let last = found.last().map(|(place, _)| *place).filter(|_| more);
+    let mut last = found.last().map(|(place, _)| *place).filter(|_| more);
     let mut keys: Vec<RowKey> = found.into_iter().map(|(_, key)| RowKey(Hash(key))).collect();
     // An item may be retired, so its version decides who may read it.
     let by_content = table.retires_items();
@@ -282,6 +285,10 @@ pub(super) async fn records(
     let mut records = newest_versions(api.clone(), table, keys).await?;
     caller
         .ask(&api, |it, rows| records.retain(|row| !by_content || it.may_read(rows, &row.record)));
+    if last.is_none() && table.retires_items() {
+        let first = move || Ok(api.reader.store.log.first_held());
+        last = end_of_list(blocking(first).await?, after, "retired rows of this list")?;
+    }
     Ok(Json(RecordPage { records, next_cursor: last.map(row_cursor) }))
 }
 

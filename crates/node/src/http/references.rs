@@ -4,9 +4,10 @@
 //! where other customers' payments are.
 
 use super::access::Caller;
+use super::coverage::{end_of_list, first_indexed};
 use super::extract::Query;
 use super::lookup::{PAGE_BLOCKS_MAX, blocking, index_error, page_limit, wait_indexed};
-use super::record::parse_row_cursor;
+use super::record::{parse_row_cursor, row_cursor};
 use super::{Api, ApiResult};
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys::find_references;
@@ -15,6 +16,7 @@ use axum::Json;
 use axum::extract::State;
 use kanjo_api::PAGE_MAX;
 use kanjo_api::journal::{JournalEntry, JournalPage};
+use kanjo_store::log::ReadError;
 use kanjo_types::journal::Side;
 use kanjo_types::stored::decode_signed;
 use serde::Deserialize;
@@ -43,10 +45,12 @@ pub(super) async fn references(
     let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
     wait_indexed(&api).await?;
     blocking(move || {
+        let what = "further postings with this reference";
+        let end = end_of_list(first_indexed(&api.reader)?, after, what)?;
         let found = find_references(&api.reader.store.index, &query.reference, limit + 1, after);
         let found = found.map_err(|error| index_error(&error))?;
         if found.is_empty() {
-            super::lookup::require_full_history(&api, "a further posting with this reference")?;
+            super::coverage::require_full_history(&api, what)?;
         }
         let (mut blocks, mut page) = (api.reader.cursor(), Vec::new());
         let on_page = found.get(..limit).unwrap_or(&found);
@@ -56,8 +60,11 @@ pub(super) async fn references(
             // One operation can have many postings.
             let Some(at) = operations.last().filter(|_| page.len() < PAGE_MAX) else { break };
             let damaged = || HistoryError::NoSuchVersion { height: at.height };
-            let entry =
-                blocks.block(at.height)?.entries.get(at.position as usize).ok_or_else(damaged)?;
+            let entry = match blocks.block(at.height) {
+                // The next page starts here, and says so.
+                Err(HistoryError::Read(ReadError::Dropped { .. })) if last.is_some() => break,
+                block => block?.entries.get(at.position as usize).ok_or_else(damaged)?,
+            };
             let body = decode_signed(&entry.raw).map_err(|_| damaged())?.0.body;
             let is_match = |it: &JournalEntry| {
                 it.direction == Side::Debit
@@ -70,10 +77,8 @@ pub(super) async fn references(
             page.extend(all.into_iter().rev().filter(is_match).map(without_label));
             last = Some(at);
         }
-        // Without the full history, the last page is the one that says so.
-        let is_complete = api.reader.store.snapshots.first_held() == 0;
-        let next = last.filter(|last| Some(*last) != found.last() || !is_complete);
-        let next_cursor = next.map(|at| format!("{}.{}.{}", at.height, at.position, at.row));
+        let next = last.filter(|last| Some(*last) != found.last());
+        let next_cursor = next.copied().or(end).map(row_cursor);
         Ok(Json(JournalPage { entries: page, next_cursor }))
     })
     .await

@@ -5,11 +5,13 @@
 //! once all earlier blocks are final. The index then tells whether and where it was recorded.
 //!
 //! # Invariants
-//! - `expired` is reported only if the index covers every final block and lacks the id.
+//! - `expired` is reported only if the index lacks the id, and covers every final block in which
+//!   the transaction was valid.
 //! - Anyone can resend, so these lookups use one thread of low priority, which clients share
 //!   fairly, and a request gets a bounded time and number of blocks.
 
 use super::access::Caller;
+use super::coverage::first_indexed;
 use super::error::ApiError;
 use super::extract::Path;
 use super::limits::run_as_query;
@@ -63,10 +65,7 @@ pub(super) async fn resolve(api: &Api, raws: Vec<Bytes>, outcomes: &mut [SubmitO
             SubmitOutcome::Refused { refusal: Refusal::AlreadyUsed, .. } => {}
             SubmitOutcome::Refused { refusal: Refusal::Expired, .. } => {
                 let unknown = refused(Refusal::Overloaded, "index");
-                let refusal = std::mem::replace(outcome, unknown);
-                if is_history_held(&api.reader, &raw) {
-                    expired.insert(position, refusal);
-                }
+                expired.insert(position, (std::mem::replace(outcome, unknown), raw.clone()));
             }
             _ => continue,
         }
@@ -79,21 +78,28 @@ pub(super) async fn resolve(api: &Api, raws: Vec<Bytes>, outcomes: &mut [SubmitO
     let _ = tokio::time::timeout(LOOKUP_TIME_MAX, look_up(api, resent, expired, outcomes)).await;
 }
 
-/// Returns whether this node holds every block in which a transaction may have been recorded.
-/// Otherwise `expired`, which tells the client that nothing was paid, could be false.
-fn is_history_held(reader: &Reader, raw: &[u8]) -> bool {
-    reader.store.snapshots.base().is_none_or(|base| {
-        let recordable_from_ms = decode_signed(raw).map_or(0, |(signed, _)| {
-            signed.body.valid_until_ms.saturating_sub(reader.genesis.rules.replay_window_ms)
+/// The transactions that the pipeline has refused as expired, with their bytes, by position.
+type Expirations = BTreeMap<usize, (SubmitOutcome, Bytes)>;
+
+/// Removes the transactions that may have been recorded in a gap of the index. For those `expired`,
+/// which tells the client that nothing was paid, could be false.
+fn outside_gap(reader: &Reader, mut expired: Expirations) -> Result<Expirations, ApiError> {
+    let first = first_indexed(reader)?;
+    if first > 0 {
+        let first = first.max(reader.store.log.first_held());
+        let gap_until_ms = reader.store.log.signed_header(first)?.header.time_ms;
+        let valid_until_ms = gap_until_ms.saturating_add(reader.genesis.rules.replay_window_ms);
+        expired.retain(|_, (_, raw)| {
+            decode_signed(raw).is_ok_and(|(signed, _)| signed.body.valid_until_ms > valid_until_ms)
         });
-        recordable_from_ms > base.manifest.at.header.time_ms
-    })
+    }
+    Ok(expired)
 }
 
 async fn look_up(
     api: &Api,
     resent: ByPosition<Bytes>,
-    mut expired: BTreeMap<usize, SubmitOutcome>,
+    mut expired: Expirations,
     outcomes: &mut [SubmitOutcome],
 ) -> Result<(), ApiError> {
     let mut ids = ByPosition::new();
@@ -104,6 +110,10 @@ async fn look_up(
         }
     }
     let is_covered = ids.is_empty() || wait_indexed(api).await.is_ok();
+    if is_covered && !expired.is_empty() {
+        let reader = api.reader.clone();
+        expired = run_as_query(&LOOKUPS, move || outside_gap(&reader, expired)).await?;
+    }
     let find = |reader: &Reader, id: TransactionId| {
         reader.store.index.find_transaction(&id.0.0).map_err(|error| index_error(&error))
     };
@@ -112,7 +122,7 @@ async fn look_up(
         if let Some((height, in_block)) = found {
             set(outcomes, position, refused(Refusal::AlreadyUsed, "id"));
             blocks.entry(height).or_default().push((position, in_block));
-        } else if is_covered && let Some(refusal) = expired.remove(&position) {
+        } else if is_covered && let Some((refusal, _)) = expired.remove(&position) {
             set(outcomes, position, refusal);
         }
     }

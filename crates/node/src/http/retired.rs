@@ -6,14 +6,17 @@
 
 use super::Api;
 use super::access::Caller;
+use super::coverage::{require_full_history, withheld};
 use super::error::ApiError;
-use super::lookup::{blocking, index_error, require_full_history, wait_final, wait_indexed_up_to};
+use super::lookup::{blocking, index_error, wait_final, wait_indexed_up_to};
 use super::record::unknown_row;
 use crate::query::{history, rows};
 use axum::http::StatusCode;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
 use std::sync::Arc;
+
+const THIS_ROW: &str = "this row, which may have been retired";
 
 /// Waits until the index holds every retirement so far.
 pub(super) async fn wait_retirements(api: &Api) -> Result<(), ApiError> {
@@ -63,12 +66,13 @@ pub(super) async fn locate_row(
     let is_current = || rows::newest_location(&api.reader.ledger.read(), table, key).is_some();
     // Who may read an item depends on its content, which only the log has once it is retired.
     let denial = match permitted {
-        Err(denial) if !table.retires_items() || is_current() => return Err(denial),
+        Err(denial) if !table.retires_items() => return Err(denial),
+        Err(denial) if is_current() => return Err(withheld(api, THIS_ROW, denial)),
         permitted => permitted.err(),
     };
     let Some(at) = newest_locations(api, table, &[key]).await?.pop().flatten() else {
         if table.retires_items() {
-            require_full_history(api, "this row, which may have been retired")?;
+            require_full_history(api, THIS_ROW)?;
         }
         return denial.map_or(Ok(None), Err);
     };
@@ -77,7 +81,7 @@ pub(super) async fn locate_row(
         let read = move || Ok(history::version_at(&mut reader.cursor(), table, key, at)?.0);
         let record = blocking(read).await?.record;
         if !caller.ask(api, |viewer, rows| viewer.may_read(rows, &record)) {
-            return Err(unknown_row(table).withheld());
+            return Err(withheld(api, THIS_ROW, unknown_row(table)));
         }
     }
     Ok(Some(at))

@@ -1,6 +1,7 @@
 //! Transaction lookups by id: the details of one, or the outcomes of many.
 
 use super::access::Caller;
+use super::coverage::{require_full_history, withheld};
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{blocking, index_error, parse, wait_indexed};
@@ -14,6 +15,8 @@ use kanjo_types::stored::{Block, Entry, Location, decode_signed};
 use kanjo_types::{Record, TransactionId};
 use serde::Deserialize;
 use std::sync::Arc;
+
+const THIS_TRANSACTION: &str = "this transaction";
 
 /// Returns the location of each transaction that is in a final block. Waits briefly if the index is
 /// behind.
@@ -52,9 +55,14 @@ pub(super) async fn find_location(
 ) -> Result<Option<Location>, ApiError> {
     let found = locations(api, vec![id]).await?.pop().flatten();
     if found.is_none() {
-        super::lookup::require_full_history(api, "this transaction")?;
+        require_full_history(api, THIS_TRANSACTION)?;
     }
     Ok(found)
+}
+
+/// Returns `unknown` for a transaction that the client may not know of; see [`withheld`].
+pub(super) fn withheld_transaction(api: &Api, unknown: ApiError) -> ApiError {
+    withheld(api, THIS_TRANSACTION, unknown)
 }
 
 pub(super) fn unknown_transaction() -> ApiError {
@@ -66,7 +74,7 @@ pub(super) fn unknown_transaction() -> ApiError {
 /// read.
 #[utoipa::path(get, path = "/v1/transactions/{id}", tag = "transactions", operation_id = "get_transaction",
     params(("id" = schema::TransactionId, Path, description = "The transaction.")),
-    responses((status = 200, body = TransactionView, description = "The transaction."), (status = 404)))]
+    responses((status = 200, body = TransactionView, description = "The transaction."), (status = 404), (status = 410)))]
 pub(super) async fn transaction(
     State(api): State<Arc<Api>>,
     caller: Caller,
@@ -92,7 +100,7 @@ fn view(
     block: &Block,
     at: Location,
 ) -> Result<TransactionView, ApiError> {
-    let unknown = || unknown_transaction().withheld();
+    let unknown = || withheld_transaction(api, unknown_transaction());
     let entry = block.entries.get(at.position as usize).ok_or_else(unknown)?;
     let (mut transaction, _) = decode_signed(&entry.raw).map_err(|_| unknown())?;
     let visible = caller.visible(api, entry, &transaction.body).ok_or_else(unknown)?;
@@ -113,7 +121,7 @@ fn view(
         // These hashes would confirm a guess of a counterparty's balance.
         record.spent.clear();
     }
-    let withheld = (0u32..).zip(&visible.operations).filter(|(_, is_visible)| !**is_visible);
+    let hidden = (0u32..).zip(&visible.operations).filter(|(_, is_visible)| !**is_visible);
     Ok(TransactionView {
         id: entry.record.id,
         hash: entry.hash,
@@ -126,7 +134,7 @@ fn view(
         record: Record::Transaction(record.into()),
         rows: only(entry.rows.iter().map(|row| row.record.clone()), &visible.rows),
         entries,
-        withheld_operations: withheld.map(|(index, _)| index).collect(),
+        withheld_operations: hidden.map(|(index, _)| index).collect(),
     })
 }
 
@@ -136,26 +144,29 @@ pub(super) struct OutcomesQuery {
 }
 
 /// Returns the outcomes of up to 100 transactions, given as comma-separated ids, in ledger order.
-/// Transactions that are not in a final block that this node holds, or that the client may not know
-/// of, are omitted. Use it after a large request has timed out: it is much cheaper than single
-/// lookups, because transactions of one request share blocks.
+/// Transactions that are not in a final block, or that the client may not know of, are omitted. If
+/// one may be in a block that this node does not hold, the response is `dropped` instead. Use it
+/// after a large request has timed out: it is much cheaper than single lookups, because
+/// transactions of one request share blocks.
 #[utoipa::path(get, path = "/v1/transactions", tag = "transactions", operation_id = "list_outcomes",
     params(("ids" = String, Query, pattern = "^[0-9a-fA-F]{64}(,[0-9a-fA-F]{64}){0,99}$", description = "Transaction ids.")),
-    responses((status = 200, body = BatchSubmitResponse, description = "The outcomes.")))]
+    responses((status = 200, body = BatchSubmitResponse, description = "The outcomes."), (status = 410)))]
 pub(super) async fn outcomes(
     State(api): State<Arc<Api>>,
     caller: Caller,
     Query(query): Query<OutcomesQuery>,
 ) -> ApiResult<BatchSubmitResponse> {
     let ids = query.ids.split(',').take(OUTCOMES_MAX + 1).map(|id| parse(id, "ids"));
-    let ids: Vec<TransactionId> = ids.collect::<Result<_, _>>()?;
+    let mut ids: Vec<TransactionId> = ids.collect::<Result<_, _>>()?;
     if ids.len() > OUTCOMES_MAX {
         let message = format!("At most {OUTCOMES_MAX} transactions can be looked up at once.");
         return Err(ApiError::bad_request(message, "ids"));
     }
+    ids.sort_unstable();
+    ids.dedup();
+    let count = ids.len();
     let mut locations: Vec<Location> = locations(&api, ids).await?.into_iter().flatten().collect();
     locations.sort_unstable();
-    locations.dedup();
     let outcomes = blocking(move || {
         let mut cursor = api.reader.cursor();
         let may_know_of = |entry: &&Entry| {
@@ -169,6 +180,9 @@ pub(super) async fn outcomes(
         for at in locations {
             let entry = cursor.block(at.height)?.entries.get(at.position as usize);
             outcomes.extend(entry.filter(may_know_of).map(recorded));
+        }
+        if outcomes.len() < count {
+            require_full_history(&api, "some of these transactions")?;
         }
         Ok(outcomes)
     });

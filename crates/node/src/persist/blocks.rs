@@ -195,6 +195,16 @@ impl BlockReader {
         self.log.first_local_height()
     }
 
+    /// Returns the height from which every block is held, here or in an archive. Reads the disk.
+    pub(crate) fn first_held(&self) -> u64 {
+        kanjo_consensus::log::first_held(&self.log)
+    }
+
+    /// Returns whether the block at `height` has been pruned.
+    pub(crate) fn is_pruned(&self, height: u64) -> bool {
+        matches!(self.log.location(height), Err(ReadError::Dropped { .. }))
+    }
+
     /// Returns whether the blocks are stored in the cluster layout.
     pub(crate) fn is_clustered(&self) -> bool {
         self.cluster.is_some()
@@ -267,7 +277,7 @@ impl MemberLogs {
     /// Returns the heights from which the blocks, and the certificates, are held.
     pub(crate) fn first_heights(&self) -> (u64, u64) {
         let [certificates, _] = &self._held;
-        (kanjo_consensus::log::first_held(&self.blocks.log), certificates.first_height())
+        (self.blocks.first_held(), certificates.first_height())
     }
 
     /// Returns the reader of certified blocks.

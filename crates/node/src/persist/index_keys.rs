@@ -19,6 +19,7 @@ const ORDER: u8 = 4;
 const ZONE: u8 = 5;
 const REFERENCE: u8 = 12;
 const PROPOSALS: u8 = 16;
+const GAP: u8 = 255;
 
 /// The versions of a wallet state whose numbers are multiples of this are indexed.
 pub(crate) const VERSION_STRIDE: u64 = 64;
@@ -75,6 +76,18 @@ pub(crate) fn token(id: TokenId) -> Subject {
 /// Returns the subject of the actions that were not done at once: those on `token`, or all.
 pub(crate) fn proposals(token: Option<TokenId>) -> Subject {
     subject(PROPOSALS, &codec::to_bytes(&token))
+}
+
+/// Returns the entry that marks the last block of a gap: a run of blocks that the index lacks,
+/// because they were not held when it was built.
+pub(crate) fn gap_entry() -> IndexEntry {
+    let (subject, table, key) = (subject(GAP, &[]), 0, [0; 32]);
+    IndexEntry::RowOfSubject { subject, table, key, position: 0, row: 0, may_repeat: false }
+}
+
+/// Returns the height after the last gap; 0 if there is none.
+pub(crate) fn first_indexed(index: &Index) -> Result<u64, IndexError> {
+    Ok(index.rows_of(&subject(GAP, &[]), 0, 1, None)?.pop().map_or(0, |(at, _)| at.height + 1))
 }
 
 fn state_version(key: (WalletId, TokenId), version: u64) -> Subject {

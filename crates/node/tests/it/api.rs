@@ -714,6 +714,9 @@ fn example_path(path: &str, ledger: &TestLedger, payment: &SignedTransaction) ->
         _ if path.ends_with("/transactions") => format!("?ids={id}"),
         _ if path.ends_with("/payments") => format!("?external_id=1&namespace={}", ledger.users[0]),
         "/v1/journal" => "?reference=tea".to_owned(),
+        "/v1/feed/retirements" => {
+            format!("?table=bundles&from={}&to={}", "00".repeat(32), "ff".repeat(32))
+        }
         _ if path.ends_with("/evidence") => "?packets=0-0".to_owned(),
         _ if path.ends_with("/time-zones") => "?name=UTC".to_owned(),
         _ if path.ends_with("/extends") => "?from=0&to=1".to_owned(),

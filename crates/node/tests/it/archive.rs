@@ -6,12 +6,13 @@
 use crate::common;
 
 use common::{TestLedger, client, files_in, get, load, wait_until, with_timeout};
+use kanjo_api::{BatchSubmitResponse, SubmitOutcome};
 use kanjo_node::RetentionPolicy;
 use kanjo_node::RunningNode;
 use kanjo_node::persist::archive::archive;
 use kanjo_proof::ProofFile;
 use kanjo_store::disk::RealDisk;
-use kanjo_types::TransactionId;
+use kanjo_types::{Refusal, TransactionId};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -92,6 +93,54 @@ fn pruning_removes_only_old_payments() {
     let file = ProofFile::from_json(&proof_of(&node, paid.body.id()).text()).expect("a proof");
     file.check(&ledger.genesis).expect("new payments are proven from the genesis");
     stop(node);
+}
+
+#[test]
+fn an_index_that_is_rebuilt_after_pruning_denies_nothing_that_it_lacks() {
+    let ledger = TestLedger::new(4);
+    let (node, old) = (ledger.start(), ledger.pay(0, 1, 1));
+    client(&node).submit(&old).expect("paid");
+    stop(node);
+    prune(&ledger);
+    let clock = common::ManualClock::at(old.body.valid_until_ms + 600_000);
+    let never = TransactionId(kanjo_types::Hash([7; 32]));
+    let paths = [
+        format!("/v1/transactions/{never}"),
+        kanjo_api::outcomes_path(&[never]),
+        "/v1/journal?reference=never".to_owned(),
+        format!("/v1/wallets?owner={}", ledger.users[0]),
+        "/v1/proposals".to_owned(),
+    ];
+    for (is_rebuilt, expected) in [(false, [404, 200, 200, 200, 200]), (true, [410; 5])] {
+        if is_rebuilt {
+            std::fs::remove_dir_all(ledger.data().join("index")).unwrap();
+        }
+        let node = ledger.start_with_clock(clock.clone());
+        wait_until("the index has caught up", || get(node.address(), &paths[0]).status != 503);
+        assert_eq!(paths.each_ref().map(|path| get(node.address(), path).status), expected);
+        let outcome = get(node.address(), &kanjo_api::outcomes_path(&[old.body.id()]));
+        assert_eq!(outcome.code(), "dropped");
+        let resent =
+            common::post_binary(node.address(), &common::framed(std::slice::from_ref(&old)));
+        let resent = serde_json::from_slice::<BatchSubmitResponse>(&resent.body).unwrap().outcomes;
+        let refusal = if is_rebuilt { Refusal::Overloaded } else { Refusal::AlreadyUsed };
+        assert!(
+            matches!(resent[0], SubmitOutcome::Refused { refusal: it, .. } if it == refusal),
+            "it was paid, so it did not expire: {resent:?}"
+        );
+        stop(node);
+    }
+}
+
+/// Adds several segments of payments to a stopped ledger, and deletes the blocks before them.
+pub fn prune(ledger: &TestLedger) {
+    for payments in [120, 3] {
+        let node = ledger.start();
+        load(ledger, &node, 2, payments);
+        stop(node);
+    }
+    let drop = RetentionPolicy { older_than_ms: 0, to: None };
+    assert!(archive(&ledger.data(), &drop, u64::MAX).expect("dropped").segments > 2);
 }
 
 #[test]

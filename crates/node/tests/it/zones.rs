@@ -178,6 +178,32 @@ fn an_order_goes_through_its_statuses_and_stays_provable_after_its_slot_is_reuse
 }
 
 #[test]
+fn a_pruned_node_lists_the_orders_that_it_holds_and_then_says_that_it_lacks_others() {
+    let mut zones = Zones::start(8);
+    let old = zones.order(300);
+    zones.business.node.stop().unwrap();
+    crate::archive::prune(&zones.business.ledger);
+    zones.business = Bank::of(zones.business.ledger);
+    let new = zones.order(5);
+    for is_index_rebuilt in [false, true] {
+        if is_index_rebuilt {
+            zones.business.node.stop().unwrap();
+            std::fs::remove_dir_all(zones.business.ledger.data().join("index")).unwrap();
+            zones.business = Bank::of(zones.business.ledger);
+        }
+        let client = &zones.business.admin;
+        crate::common::wait_until("it is indexed", || client.order(new, None, false).is_ok());
+        let page = client.orders("bank", None, 10).unwrap();
+        assert_eq!(Vec::from_iter(page.orders.iter().map(|it| it.order.id)), [new]);
+        let rest = client.orders("bank", Some(&page.next_cursor.expect("not the end")), 10);
+        assert_eq!(rest.unwrap_err().code(), Some("dropped"));
+        assert_eq!(client.order(old, None, false).unwrap_err().code(), Some("dropped"));
+        assert_eq!(client.proof_of_order(old, None).unwrap_err().code(), Some("dropped"));
+    }
+    zones.stop();
+}
+
+#[test]
 fn both_sides_list_their_zone_and_page_through_its_bindings() {
     let zones = Zones::start(8);
     zones.order(300);

@@ -171,7 +171,9 @@ impl Ledger {
             };
         }
         match self.outcome(id) {
-            Err(LedgerError::Client(error)) if error.is_not_found() => {}
+            // A node without old blocks cannot say that it is unknown, but the statement proves it.
+            Err(LedgerError::Client(error))
+                if error.is_not_found() || error.code() == Some("dropped") => {}
             other => return other,
         }
         let (statement, _) = self.entries_of(transaction, wallet)?;

@@ -297,12 +297,13 @@ fn queued(session: &Session, token: TokenId) -> CliResult<Vec<ScheduleId>> {
     let (mut found, mut cursor) = (Vec::new(), None::<String>);
     for _ in 0..SCAN_ROWS_MAX / PAGE_SIZE {
         let subject = Subject::Token(token);
-        let page = session.client.records(
-            LedgerTable::Schedules,
-            subject,
-            PAGE_SIZE,
-            cursor.as_deref(),
-        )?;
+        let page =
+            session.client.records(LedgerTable::Schedules, subject, PAGE_SIZE, cursor.as_deref());
+        let page = match page {
+            // Only retired rows can be missing, and those are not queued.
+            Err(error) if cursor.is_some() && error.code() == Some("dropped") => break,
+            page => page?,
+        };
         found.extend(page.records.iter().filter_map(|view| match &view.record {
             Record::Schedule(one) if one.status == ScheduleStatus::Waiting => Some(one.id),
             _ => None,

@@ -158,6 +158,7 @@ pub fn show(ctx: &Context, args: &ShowArgs) -> CliResult {
         "zone": zone, "bindings": bindings.as_ref().map(|page| &page.bindings),
         "next_cursor": bindings.as_ref().map(|page| &page.next_cursor),
         "orders": orders.as_ref().map(|page| &page.orders),
+        "orders_next_cursor": orders.as_ref().map(|page| &page.next_cursor),
     });
     ctx.output(&json, || {
         print_zone(&zone);
@@ -241,5 +242,8 @@ fn print_orders(session: &Session, names: &AddressBook, page: &OrderPage) {
     if !page.orders.is_empty() {
         say!();
         table.print();
+    }
+    if page.orders.len() < ORDERS_SHOWN && page.next_cursor.is_some() {
+        say!("{}", dim("There may be earlier orders, in blocks that this node does not hold."));
     }
 }

@@ -126,7 +126,8 @@ pub(crate) fn seed_index(
         return Ok(());
     };
     for height in next.unwrap_or(first - 1)..first {
-        store.index.record(height, &[])?;
+        let gap = (height + 1 == first).then(index_keys::gap_entry);
+        store.index.record(height, gap.as_slice())?;
     }
     if is_witness {
         return Ok(());

@@ -1,0 +1,72 @@
+//! History coverage: what a node that lacks old blocks may say does not exist.
+//!
+//! Pruning leaves the index complete, so it still tells an item that does not exist from one whose
+//! block is gone. The index has a *gap* if it was built without the oldest blocks: after a snapshot
+//! transfer, or when it was rebuilt after pruning.
+//!
+//! # Invariants
+//! - Whatever may be in blocks that are not held is `dropped`, never unknown or silently omitted.
+//! - A list that may lack such items ends with [`NOT_HELD`], whose page is `dropped`.
+//! - These checks hold only once the index has caught up, because it finds its gap on the way.
+
+use super::Api;
+use super::error::ApiError;
+use super::lookup::{index_error, wait_indexed};
+use crate::persist::index_keys;
+use crate::query::reader::Reader;
+use axum::http::StatusCode;
+use kanjo_store::index::RowLocation;
+
+/// The cursor of the part of a list that is not held. No item comes after it.
+pub(super) const NOT_HELD: RowLocation = RowLocation { height: 0, position: 0, row: 0 };
+
+/// Returns the height from which the index covers every block; 0 if it has no gap.
+pub(super) fn first_indexed(reader: &Reader) -> Result<u64, ApiError> {
+    index_keys::first_indexed(&reader.store.index).map_err(|error| index_error(&error))
+}
+
+fn dropped(first: u64, what: &str) -> ApiError {
+    let message = format!(
+        "Blocks below {first} are not held here, and may hold {what}. Ask a node that has the \
+        full history."
+    );
+    ApiError::new(StatusCode::GONE, "dropped", message)
+}
+
+/// Refuses to say that `what` does not exist if the index has a gap.
+pub(super) fn require_full_history(api: &Api, what: &str) -> Result<(), ApiError> {
+    match first_indexed(&api.reader)? {
+        0 => Ok(()),
+        first => Err(dropped(first, what)),
+    }
+}
+
+/// Returns the error for something that the client may not know of. Like the error for something
+/// that does not exist, it is `unknown` unless the index has a gap.
+pub(super) fn withheld(api: &Api, what: &str, unknown: ApiError) -> ApiError {
+    require_full_history(api, what).err().unwrap_or(unknown).withheld()
+}
+
+/// Returns the cursor after the last item of a list that is complete only from height `first` on,
+/// or `dropped` if the request continues after that cursor.
+pub(super) fn end_of_list(
+    first: u64,
+    after: Option<RowLocation>,
+    what: &str,
+) -> Result<Option<RowLocation>, ApiError> {
+    match first {
+        0 => Ok(None),
+        _ if after == Some(NOT_HELD) => Err(dropped(first, what)),
+        _ => Ok(Some(NOT_HELD)),
+    }
+}
+
+/// Waits briefly until the index lists every row of the state. A member fills a gap from its
+/// snapshot, but a standalone node cannot.
+pub(super) async fn wait_rows_indexed(api: &Api) -> Result<(), ApiError> {
+    wait_indexed(api).await?;
+    match api.cluster {
+        Some(_) => Ok(()),
+        None => require_full_history(api, "rows of this list"),
+    }
+}
