@@ -13,10 +13,12 @@ use kanjo_store::log::{BlockLog, LogOptions};
 use kanjo_types::genesis::GenesisToken;
 use kanjo_types::quorum::Quorum;
 use kanjo_types::{Amount, Genesis, Operation, PendingId, ResultCode, SignedTransaction};
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const DAY_MS: u64 = 86_400_000;
@@ -119,6 +121,11 @@ fn assert_answers_truthfully(cluster: &Cluster, n: usize, old: &SignedTransactio
     assert_eq!(client.user(cluster.users[4]).unwrap().wallets, [wallet]);
     let holds = get(cluster.members[n].api, &format!("/v1/records/pending_payments?of={wallet}"));
     assert_eq!(holds.json()["records"].as_array().map(Vec::len), Some(1), "{}", holds.text());
+    let retired =
+        holds.json()["next_cursor"].as_str().expect("retired holds may follow").to_owned();
+    let newest = (1..=cluster.tip(n).0).rev().map(|height| client.block(height).unwrap());
+    let held = newest.flat_map(|block| block.transactions).next().unwrap();
+    assert_eq!(client.outcomes(&[held, held]).unwrap().len(), 1);
 
     let blocks = client.blocks(Page::default()).unwrap();
     let earlier = format!("/v1/blocks?before={}", blocks.next_before.expect("earlier blocks"));
@@ -128,6 +135,9 @@ fn assert_answers_truthfully(cluster: &Cluster, n: usize, old: &SignedTransactio
     let cursor = history.next_cursor.expect("there are earlier versions");
     for path in [
         format!("/v1/wallets/{wallet}/history?token=1&cursor={cursor}"),
+        format!("/v1/records/pending_payments?of={wallet}&cursor={retired}"),
+        kanjo_api::outcomes_path(&[held, old.body.id()]),
+        format!("/v1/orders/{}", kanjo_types::OrderId::derive(old.body.id(), 0, 0)),
         format!("/v1/transactions/{}", old.body.id()),
         format!("/v1/proofs/transactions/{}", old.body.id()),
         "/v1/journal?reference=rent".to_owned(),
@@ -301,6 +311,9 @@ fn a_pruned_leader_brings_up_a_follower_that_is_behind_its_first_block() {
     let old_log = cluster.members[2].dir.join(format!("before-snapshot-{height}/log"));
     assert!(old_log.exists(), "a member that does not prune keeps the history that it had");
     pay(&mut cluster, 2, 3);
+    // Pruning leaves the index complete, but that of a joiner has a gap.
+    let unknown = format!("/v1/transactions/{}", cluster.transaction(0, 1, 1).body.id());
+    assert_eq!([0, 2].map(|n| status_of(&cluster, n, &unknown).0), [404, 410]);
     cluster.assert_agree(TIMEOUT);
     let balances = cluster.balances(0);
     cluster.stop_all();
@@ -401,4 +414,115 @@ fn forged_chunks_and_blocks_and_a_foreign_snapshot_are_refused_and_the_transfer_
     assert_eq!(cluster.balances(2), cluster.balances(0));
     cluster.stop_all();
     assert!(audit::verify(&cluster.members[2].dir, &mut |_| {}).unwrap().ok);
+}
+
+/// Runs member 2 until it has fetched a snapshot, and stops it before it installs that. Returns the
+/// peers that it suspects.
+fn fetch_without_installing(cluster: &mut Cluster) -> Vec<u16> {
+    cluster.start(2);
+    let (node, deadline) = (cluster.members[2].node.take().unwrap(), Instant::now() + TIMEOUT);
+    while node.stop_reason().is_none() {
+        assert!(Instant::now() < deadline, "timed out waiting for the transfer");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    let suspicions = cluster.client(2).cluster().unwrap().suspicions;
+    node.stop().unwrap();
+    assert!(cluster.members[2].dir.join("snapshot-incoming/complete").exists());
+    suspicions.iter().map(|it| it.member).collect()
+}
+
+#[test]
+fn a_transfer_survives_wrong_staged_blocks_and_a_crash_at_every_step_of_its_installation() {
+    let mut cluster = pruned_past_member_2();
+    cluster.configure = frequent_snapshots;
+    let staging = cluster.members[2].dir.join("snapshot-incoming");
+    fetch_without_installing(&mut cluster);
+    // No honest block follows these, as if a hostile peer had sent them and then hung up.
+    std::fs::remove_file(staging.join("complete")).unwrap();
+    forge(&cluster, &staging.join("certificates"), |_, signed| signed[2] ^= 1);
+    let leader = cluster.wait_leader();
+    cluster.assert_agree(TIMEOUT);
+    assert_eq!(
+        fetch_without_installing(&mut cluster),
+        [0u16; 0],
+        "the honest peers are not blamed"
+    );
+
+    // Each start gets one rename further than the one before.
+    let mut crashes = 0;
+    while staging.exists() {
+        assert!(cluster.try_start(2, 1).is_err() && crashes < 20);
+        crashes += 1;
+    }
+    assert!(crashes >= 6, "it crashed {crashes} times");
+    cluster.start(2);
+    assert_joins(&mut cluster, 2);
+    let (height, _) = newest_snapshot(&cluster, 2).unwrap();
+    assert!(cluster.members[2].dir.join(format!("before-snapshot-{height}/log")).exists());
+    pay(&mut cluster, leader, 1);
+    cluster.assert_agree(TIMEOUT);
+    assert_eq!(cluster.balances(2), cluster.balances(leader));
+    cluster.stop_all();
+    assert!(audit::verify(&cluster.members[2].dir, &mut |_| {}).unwrap().ok);
+}
+
+/// Starts a proxy to `target` that passes small responses, and trickles from the first large one
+/// on. Returns its address, and whether it has begun to trickle.
+fn slow_proxy(target: String) -> (String, Arc<AtomicBool>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, is_slow) = (listener.local_addr().unwrap(), Arc::<AtomicBool>::default());
+    let copy = |mut from: TcpStream, mut to: TcpStream, is_slow: Option<Arc<AtomicBool>>| {
+        std::thread::spawn(move || {
+            let (mut buffer, mut trickles) = (vec![0; 64 << 10], false);
+            while let Ok(count @ 1..) =
+                from.read(&mut buffer[..if trickles { 64 } else { 64 << 10 }])
+            {
+                if let Some(is_slow) = is_slow.as_ref().filter(|_| trickles || count > 8 << 10) {
+                    is_slow.store(true, Ordering::Release);
+                    trickles = true;
+                    std::thread::sleep(Duration::from_millis(100));
+                }
+                if to.write_all(&buffer[..count]).is_err() {
+                    break;
+                }
+            }
+            let _ = to.shutdown(Shutdown::Both);
+        });
+    };
+    let shared = is_slow.clone();
+    std::thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let Ok(far) = TcpStream::connect(&target) else { continue };
+            copy(near.try_clone().unwrap(), far.try_clone().unwrap(), None);
+            copy(far, near, Some(shared.clone()));
+        }
+    });
+    (address.to_string(), is_slow)
+}
+
+#[test]
+fn a_joiner_leaves_a_peer_that_trickles_for_another() {
+    let mut cluster = Cluster::with(3, 0, 6, add_tokens);
+    cluster.configure = frequent_snapshots;
+    cluster.start_all();
+    let mut leader = cluster.wait_leader();
+    if leader == 0 {
+        // As a follower, member 0 is asked first, whether or not the joiner knows the leader yet.
+        cluster.stop(0);
+        leader = cluster.wait_leader();
+        cluster.start(0);
+    }
+    pay(&mut cluster, leader, 60);
+    skip_days(&mut cluster, leader, 3);
+    wait(&mut cluster, "all have a snapshot", |it| {
+        (0..3).all(|n| newest_snapshot(it, n).is_some())
+    });
+    let (joiner, peer) = (3 - leader, cluster.genesis.voters[0].certificate());
+    let (address, is_slow) = slow_proxy(peer.address);
+    cluster.options.peer_via.insert(peer.name, address);
+    wipe(&mut cluster, joiner);
+    cluster.start(joiner);
+    assert_joins(&mut cluster, joiner);
+    assert!(is_slow.load(Ordering::Acquire), "it asked the slow peer");
+    cluster.stop_all();
 }

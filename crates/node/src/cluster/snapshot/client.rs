@@ -6,8 +6,11 @@
 //!
 //! # Invariants
 //! - A peer can delay a transfer only for a bounded time, and cannot change its result.
+//! - Each round tries every peer that is not excluded, first those that have failed least often.
+//! - A peer is never blamed for what another one sent.
 //! - Replication is paused during a transfer, and resumes if no peer delivers.
 
+use super::deadline::TransferDeadline;
 use super::server::{Offer, RESPONSE_ITEMS_MAX, Request};
 use super::tail::TailVerifier;
 use crate::cluster::ClusterState;
@@ -36,11 +39,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which a member without history waits for all offers before it accepts log entries.
 const FIRST_OFFERS_WAIT: Duration = Duration::from_secs(3);
 const OFFER_TIMEOUT: Duration = Duration::from_secs(1);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// A peer may take this long in all, plus the time that its bytes need at [`BYTES_PER_S_MIN`].
-const ATTEMPT_GRACE: Duration = Duration::from_secs(60);
-const BYTES_PER_S_MIN: u64 = 256 << 10;
-/// Time for which a peer is not asked again after it sent wrong data or was too slow.
+/// Time for which a peer is not asked again after it sent wrong data.
 const EXCLUSION: Duration = Duration::from_secs(30);
 /// Minimum interval between log lines about progress.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -52,8 +51,10 @@ enum TransferError {
     Invalid(#[from] InvalidSnapshot),
     #[error("it continues another history than this member's")]
     OtherHistory,
-    #[error("it sends too slowly, or not what it offered")]
+    #[error("it does not send what it offered")]
     Withheld,
+    #[error("it sends too slowly")]
+    Slow,
     #[error("its blocks end too early: {0}")]
     Behind(&'static str),
     #[error(transparent)]
@@ -62,6 +63,15 @@ enum TransferError {
     Local(#[from] SnapshotError),
     #[error("this member's Raft has stopped: {0}")]
     Raft(String),
+}
+
+/// The failed transfers from one peer.
+#[derive(Default)]
+struct PeerRecord {
+    failures: u32,
+    /// How many of them were too slow.
+    timeouts: u32,
+    excluded_at: Option<Instant>,
 }
 
 /// The thread that fetches a snapshot when this member needs one.
@@ -85,7 +95,7 @@ pub(crate) fn prefers_snapshot(config: &Config, files: &SnapshotFiles, tip: u64)
 impl SnapshotClient {
     /// Runs until the node stops or a snapshot is ready to be installed.
     pub(crate) fn run(mut self) {
-        let (started_at, mut excluded) = (Instant::now(), BTreeMap::new());
+        let (started_at, mut records, mut leader_tip) = (Instant::now(), BTreeMap::new(), None);
         let (mut polled_tip, mut next_poll) = (self.reader.tip().height, Instant::now());
         while !self.health.stopping() {
             std::thread::sleep(TICK);
@@ -99,6 +109,10 @@ impl SnapshotClient {
                 continue;
             }
             let (offers, is_complete) = self.offers();
+            // Once the log has brought this member this far, no false offer holds it up again.
+            let leader = self.cluster.live_leader().and_then(|leader| offers.get(&leader));
+            leader_tip = leader_tip.or(leader.map(|offer| offer.tip));
+            self.prefers_snapshot &= leader_tip.is_none_or(|leader_tip| tip < leader_tip);
             let sources = self.sources(&offers, tip);
             if sources.is_empty() {
                 if state.pauses_replication()
@@ -114,7 +128,7 @@ impl SnapshotClient {
                 self.discard_overtaken(tip);
                 continue;
             }
-            if self.fetch_from_any(&sources, &mut excluded) {
+            if self.fetch_from_any(sources, &mut records) {
                 return self.health.request_rollback("a snapshot is ready to be installed", None);
             }
             state.pause_replication(false);
@@ -195,18 +209,24 @@ impl SnapshotClient {
     }
 
     /// Tries the sources in turn, and returns whether a transfer is complete.
-    fn fetch_from_any(&self, sources: &[Source], excluded: &mut BTreeMap<u16, Instant>) -> bool {
-        excluded.retain(|_, since| since.elapsed() < EXCLUSION);
+    fn fetch_from_any(
+        &self,
+        mut sources: Vec<Source>,
+        records: &mut BTreeMap<u16, PeerRecord>,
+    ) -> bool {
+        sources.sort_by_key(|source| records.get(&source.peer).map_or(0, |it| it.failures));
         for source in sources {
-            if excluded.contains_key(&source.peer) || self.health.stopping() {
+            let record = records.entry(source.peer).or_default();
+            let is_excluded = record.excluded_at.is_some_and(|at| at.elapsed() < EXCLUSION);
+            if is_excluded || self.health.stopping() {
                 continue;
             }
             let (height, peer) = (source.height, name_of(&self.cluster.membership(), source.peer));
             tracing::info!(height, peer, "fetching a snapshot");
-            let (waited, logged_at) = (Duration::ZERO, Instant::now());
+            let (deadline, logged_at) = (TransferDeadline::new(record.timeouts), Instant::now());
             let name = peer.clone();
             let mut transfer =
-                Transfer { client: self, source: *source, name, waited, bytes: 0, logged_at };
+                Transfer { client: self, source, name, deadline, bytes: 0, logged_at };
             let Err(error) = transfer.run() else {
                 tracing::info!(height, peer, bytes = transfer.bytes, "fetched a snapshot");
                 return true;
@@ -214,14 +234,15 @@ impl SnapshotClient {
             tracing::warn!(height, peer, %error, "a snapshot transfer failed");
             let reason = format!("the snapshot of block {height} from {peer} failed: {error}");
             self.cluster.snapshot.show(reason, "a peer that has a valid snapshot".to_owned());
+            record.failures = record.failures.saturating_add(1);
+            if matches!(error, TransferError::Slow) {
+                record.timeouts = record.timeouts.saturating_add(1);
+            }
             if matches!(
                 error,
-                TransferError::Invalid(_)
-                    | TransferError::OtherHistory
-                    | TransferError::Withheld
-                    | TransferError::Bus(BusError::Timeout)
+                TransferError::Invalid(_) | TransferError::OtherHistory | TransferError::Withheld
             ) {
-                excluded.insert(source.peer, Instant::now());
+                record.excluded_at = Some(Instant::now());
                 let why = format!("its snapshot of block {height} was refused: {error}");
                 self.cluster.record_suspicion(source.peer, why);
             }
@@ -244,8 +265,7 @@ struct Transfer<'a> {
     client: &'a SnapshotClient,
     source: Source,
     name: String,
-    /// The time spent waiting for the peer.
-    waited: Duration,
+    deadline: TransferDeadline,
     bytes: u64,
     logged_at: Instant,
 }
@@ -258,7 +278,7 @@ impl Transfer<'_> {
         if manifest.height() != height {
             return Err(InvalidSnapshot::Manifest("it is not of the offered height").into());
         }
-        let mut tail = TailVerifier::new(&manifest, light_client)?;
+        let mut tail = TailVerifier::new(&manifest, light_client.clone())?;
         // Only now is it proven that this member is behind.
         client.cluster.snapshot.pause_replication(true);
         let mut staging = client.files.stage(&manifest)?;
@@ -277,24 +297,33 @@ impl Transfer<'_> {
             checked?;
         }
         self.check_own_history(&staging)?;
-        let fetched = self.fetch_tail(&mut staging, &mut tail);
-        drop(staging);
-        if matches!(fetched, Err(TransferError::Invalid(_))) {
-            // Terms are not certified, so the fault may be in entries that another peer sent.
+        loop {
+            let is_resumed = staging.next_height() > height;
+            let fetched = self.fetch_tail(&mut staging, &mut tail);
+            drop(staging);
+            if !matches!(fetched, Err(TransferError::Invalid(_))) {
+                return fetched.and_then(|()| self.complete(&manifest, tail));
+            }
             client.files.discard_staged_blocks()?;
+            if !is_resumed {
+                return fetched;
+            }
+            // Terms are not certified, so the fault may be in entries that another peer sent. This
+            // one gets a second attempt, from the start of the tail.
+            staging = client.files.stage(&manifest)?;
+            tail = TailVerifier::new(&manifest, light_client.clone())?;
         }
-        fetched?;
-        self.complete(&manifest, tail)
     }
 
     fn request(&mut self, request: Request) -> Result<Bytes, TransferError> {
-        if self.waited > ATTEMPT_GRACE + Duration::from_secs(self.bytes / BYTES_PER_S_MIN) {
-            return Err(TransferError::Withheld);
-        }
-        let start = Instant::now();
-        let call = self.client.call(self.source.peer, request, REQUEST_TIMEOUT);
-        let response = self.client.wait(&call)??;
-        self.waited += start.elapsed();
+        let (start, timeout) =
+            (Instant::now(), self.deadline.timeout().ok_or(TransferError::Slow)?);
+        let call = self.client.call(self.source.peer, request, timeout);
+        let response = match self.client.wait(&call)? {
+            Err(BusError::Timeout) => return Err(TransferError::Slow),
+            response => response?,
+        };
+        self.deadline.record(start.elapsed(), response.len());
         self.bytes += response.len() as u64;
         Ok(response)
     }

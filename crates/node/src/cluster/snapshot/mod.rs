@@ -13,6 +13,7 @@
 
 pub(crate) mod client;
 pub(crate) mod compactor;
+mod deadline;
 pub(crate) mod server;
 mod tail;
 

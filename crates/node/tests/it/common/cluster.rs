@@ -4,7 +4,9 @@ use super::*;
 use kanjo_api::cluster::NodeView;
 use kanjo_node::MemberOptions;
 use kanjo_node::clock::SystemClock;
-use kanjo_node::member::{Environment, OperatorError, OperatorRequest, Supervisor, request};
+use kanjo_node::member::{
+    Environment, MemberError, OperatorError, OperatorRequest, Supervisor, request,
+};
 use kanjo_sentinel::client::{LocalParts, LocalSigner, Signer, SignerError};
 use kanjo_sentinel::rules::{ProposalRequest, VoteRequest};
 use kanjo_sentinel::signing::Status;
@@ -34,6 +36,7 @@ fn attestor() -> Attestor {
 struct SmallDisk {
     segment_delay: Duration,
     is_full: Arc<AtomicBool>,
+    renames_left: AtomicU64,
 }
 
 impl Disk for SmallDisk {
@@ -60,6 +63,9 @@ impl Disk for SmallDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> std::io::Result<()> {
+        let spend = |left: u64| left.checked_sub(1);
+        let spent = self.renames_left.fetch_update(Ordering::AcqRel, Ordering::Acquire, spend);
+        spent.map_err(|_| std::io::Error::other("the machine has crashed"))?;
         RealDisk.rename(from, to)
     }
 
@@ -278,6 +284,11 @@ impl Cluster {
     }
 
     pub fn start(&mut self, n: usize) {
+        self.try_start(n, u64::MAX).expect("the member starts");
+    }
+
+    /// Starts member `n` on a disk that fails every rename after the first `renames`.
+    pub fn try_start(&mut self, n: usize, renames: u64) -> Result<(), MemberError> {
         let member = &mut self.members[n];
         let (dir, vote_seed, api) = (member.dir.clone(), member.vote_seed, member.api);
         let (genesis, offline) = (self.genesis.clone(), member.is_sentinel_offline.clone());
@@ -300,8 +311,8 @@ impl Cluster {
         config.verify_threads = 1;
         config.sponsor = self.sponsor.clone();
         (self.configure)(&mut config);
-        let disk =
-            SmallDisk { segment_delay: member.segment_delay, is_full: member.is_full.clone() };
+        let (segment_delay, is_full) = (member.segment_delay, member.is_full.clone());
+        let disk = SmallDisk { segment_delay, is_full, renames_left: renames.into() };
         let environment = Environment {
             signer: Box::new(signer),
             disk: Arc::new(disk),
@@ -309,8 +320,8 @@ impl Cluster {
             contact: None,
         };
         let supervisor = Supervisor::new(config, self.options.clone(), environment);
-        member.node =
-            Some(member.supervisor.insert(supervisor).start().expect("the member starts"));
+        member.node = Some(member.supervisor.insert(supervisor).start()?);
+        Ok(())
     }
 
     /// Starts all members, and founds the cluster unless it has run before.
