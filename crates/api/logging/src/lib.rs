@@ -10,7 +10,7 @@ use rate_limit::{RateLimiter, SUMMARY_TARGET, WINDOW};
 use std::io::{self, IsTerminal as _};
 use tracing::Dispatch;
 use tracing_subscriber::EnvFilter;
-use tracing_subscriber::filter::ParseError;
+use tracing_subscriber::filter::{LevelFilter, ParseError};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 
@@ -32,6 +32,12 @@ pub enum InitError {
     /// `KANJO_LOG` is not a filter.
     #[error("KANJO_LOG is invalid: {0}; use a level such as info, or warn,kanjo_node=debug")]
     Filter(#[from] ParseError),
+    /// `KANJO_LOG` has this word where a level belongs.
+    #[error(
+        "KANJO_LOG has the unknown level {0:?}; use error, warn, info, debug, trace or off, and \
+        MODULE=LEVEL for a module"
+    )]
+    Level(String),
     /// The thread that reports suppressed lines could not be started.
     #[error("cannot start the logging thread: {0}")]
     Thread(io::Error),
@@ -76,10 +82,20 @@ fn parse_format(name: String) -> Result<Format, InitError> {
 
 /// Parses a filter. openraft warns about every retry to an unreachable member, twenty times a
 /// second, whereas the node logs the loss once. It therefore logs only errors unless it is named.
-fn parse_filter(directives: &str) -> Result<EnvFilter, ParseError> {
+///
+/// `EnvFilter` takes any other word than a level for a module, and silences the modules that it
+/// does not name. So that a typo cannot silence a service, such a word is refused, and modules that
+/// are not named log warnings.
+fn parse_filter(directives: &str) -> Result<EnvFilter, InitError> {
+    let levels: Vec<&str> =
+        directives.split(',').filter(|it| !it.is_empty() && !it.contains('=')).collect();
+    if let Some(word) = levels.iter().find(|word| word.parse::<LevelFilter>().is_err()) {
+        return Err(InitError::Level((*word).to_owned()));
+    }
+    let others = if levels.is_empty() { "warn," } else { "" };
     let is_untouched = directives.contains("openraft") || directives == "off";
     let raft = if is_untouched { "" } else { ",openraft=error" };
-    EnvFilter::builder().parse(format!("{directives}{raft},{SUMMARY_TARGET}=warn"))
+    Ok(EnvFilter::builder().parse(format!("{others}{directives}{raft},{SUMMARY_TARGET}=warn"))?)
 }
 
 fn dispatch(
@@ -175,5 +191,15 @@ mod tests {
     fn invalid_settings_are_refused() {
         assert!(matches!(parse_format("yaml".to_owned()), Err(InitError::Format(_))));
         assert!(parse_filter("kanjo_node=loud").is_err());
+        for filter in ["verbose", "warning", "info,kanjo_node"] {
+            assert!(matches!(parse_filter(filter), Err(InitError::Level(_))), "{filter}");
+        }
+    }
+
+    #[test]
+    fn a_misspelt_module_does_not_silence_the_others() {
+        let work = |_: &RateLimiter| tracing::warn!(target: "app", "trouble");
+        assert_eq!(count(&capture("ap_p=debug", work), "trouble"), 1);
+        assert_eq!(count(&capture("error,ap_p=debug", work), "trouble"), 0);
     }
 }
