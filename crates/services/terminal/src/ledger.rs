@@ -6,7 +6,7 @@
 
 use crate::config::LedgerConfig;
 use kanjo_client::api::{RecordView, SubmitOutcome};
-use kanjo_client::{BuildError, Client, ClientError, Page, TransactionBuilder};
+use kanjo_client::{BuildError, Client, ClientError, Page, TransactionBuilder, VALID_FOR_DEFAULT};
 use kanjo_netting::settlement::{Books, Payout, SettledPrefix, Settlement};
 use kanjo_netting::{Party, Roster};
 use kanjo_types::netting::{NettingAccount, NettingRecord};
@@ -17,6 +17,7 @@ use kanjo_types::{
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Number of versions of the netting's row to read per request.
 const PAGE: usize = 100;
@@ -121,7 +122,9 @@ impl LedgerClient {
     }
 
     fn submit(&self, operations: Vec<Operation>) -> Result<TransactionId, LedgerError> {
+        let replay_window = Duration::from_millis(self.client.status()?.replay_window_ms);
         let draft = TransactionBuilder::new(self.config.chain, self.user).operations(operations);
+        let draft = draft.valid_for(VALID_FOR_DEFAULT.min(replay_window / 2));
         match self.client.submit_for_outcome(&draft.sign(&self.key)?)? {
             SubmitOutcome::Recorded { id, result: ResultCode::Ok, .. } => Ok(id),
             SubmitOutcome::Recorded { result, .. } => Err(LedgerError::Failed(result)),

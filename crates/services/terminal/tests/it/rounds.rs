@@ -46,7 +46,8 @@ fn node(dir: &TempDir) -> (Genesis, RunningNode) {
         name: "test".to_owned(),
         time_ms: 1_700_000_000_000,
         rules: Rules {
-            replay_window_ms: 86_400_000,
+            // Shorter than the default validity period, which the terminals must then shorten.
+            replay_window_ms: 100_000,
             idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
@@ -114,6 +115,7 @@ fn arrange(banks: &Banks, genesis: &Genesis, client: &Client) {
     let submit = |operation: Operation| {
         let signed = TransactionBuilder::new(genesis.chain_id(), author)
             .operation(operation)
+            .valid_for(std::time::Duration::from_secs(60))
             .sign(&issuer());
         let outcome = client.submit(&signed.expect("a transaction")).expect("taken");
         assert!(format!("{outcome:?}").contains("Ok"), "{outcome:?}");

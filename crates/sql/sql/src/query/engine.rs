@@ -12,8 +12,9 @@ use kanjo_client::Client;
 use kanjo_mvcc::MvccStore;
 use kanjo_sql_types::Timestamp;
 use kanjo_types::ChainId;
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tokio::runtime::Handle;
 
 /// The name of the default database, whose default schema is `public`.
@@ -29,6 +30,8 @@ pub(crate) struct Engine {
     /// The client through which transactions are submitted.
     pub client: Option<Arc<Client>>,
     pub chain: ChainId,
+    /// The validity period of transactions, once the node has reported its replay window.
+    pub valid_for: OnceLock<Duration>,
     pub roles: Roles,
     pub limits: Limits,
     /// Authentication, signing policy and the audit log.
@@ -69,6 +72,7 @@ impl Engine {
             store,
             client,
             chain,
+            valid_for: OnceLock::new(),
             roles,
             limits,
             authenticator,

@@ -4,12 +4,24 @@
 use crate::error::{SqlError, code};
 use crate::query::engine::Engine;
 use crate::session::roles::Role;
-use kanjo_client::{BuildError, TransactionBuilder};
+use kanjo_client::{BuildError, TransactionBuilder, VALID_FOR_DEFAULT};
 use kanjo_custody::{Charge, CustodyError};
 use kanjo_mvcc::{Content, Snapshot};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::transaction::{Operation, SignedTransaction};
-use kanjo_types::{Refusal, TokenId};
+use kanjo_types::{Refusal, TokenId, UserId};
+use std::time::Duration;
+
+/// Starts a transaction whose validity period fits the ledger's replay window.
+pub(super) fn builder(engine: &Engine, author: UserId) -> Result<TransactionBuilder, SqlError> {
+    if let (None, Some(client)) = (engine.valid_for.get(), &engine.client) {
+        let unsent = |error| SqlError::new(code::IO, format!("{error}, so nothing was submitted"));
+        let window = Duration::from_millis(client.status().map_err(unsent)?.replay_window_ms);
+        engine.valid_for.get_or_init(|| VALID_FOR_DEFAULT.min(window / 2));
+    }
+    let valid_for = engine.valid_for.get().copied().unwrap_or(VALID_FOR_DEFAULT);
+    Ok(TransactionBuilder::new(engine.chain, author).valid_for(valid_for))
+}
 
 /// Converts the reason why operations make no valid transaction.
 pub(super) fn build_error(error: BuildError) -> SqlError {
@@ -60,7 +72,7 @@ pub(crate) fn sign(
     })?;
     let role_removed = || not_permitted(format!("role \"{name}\" no longer exists"));
     let limits = limits.ok_or_else(role_removed)?;
-    let body = TransactionBuilder::new(engine.chain, role.user).operations(operations).body();
+    let body = builder(engine, role.user)?.operations(operations).body();
     let body = body.map_err(build_error)?;
     let role = kanjo_custody::Role { name, limits: &limits, key };
     authenticator.custodian.sign(role, body, &|id| token(snapshot, id)).map_err(|error| {

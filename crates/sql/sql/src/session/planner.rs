@@ -12,7 +12,6 @@ use crate::session::transaction::commit;
 use crate::session::{self, Login};
 use kanjo_api::sql::{SqlQueryRequest, SqlRows};
 use kanjo_auth::policy::{Reach, Rows as _, Viewer};
-use kanjo_client::TransactionBuilder;
 use kanjo_mvcc::{Content, Snapshot};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::RelationKind;
@@ -146,7 +145,7 @@ fn plan(engine: &Arc<Engine>, user: UserId, reach: Reach, sql: &str) -> Result<P
     }
     let records = referenced_records(&operations, &snapshot)?;
     check_readable(user, &records, &snapshot)?;
-    let builder = TransactionBuilder::new(engine.chain, user).operations(operations);
+    let builder = super::custody::builder(engine, user)?.operations(operations);
     let body = builder.body().map_err(super::custody::build_error)?;
     Ok(Plan { body, records, results })
 }

@@ -17,6 +17,14 @@ fn bulk(table: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn transactions_fit_a_replay_window_below_the_default_validity() {
+    let node = Node::with_replay_window(100_000);
+    let alice = node.connect("alice").await;
+    run(&alice, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)").await;
+    assert_eq!(one(&alice, "SELECT id FROM t").await, "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn readers_see_all_of_a_large_transaction_or_nothing() {
     let node = Node::start();
     let (alice, reader) = (node.connect("alice").await, node.connect("alice").await);

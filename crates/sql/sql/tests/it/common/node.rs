@@ -104,6 +104,11 @@ impl Node {
         Self::create(genesis(), limits)
     }
 
+    pub fn with_replay_window(replay_window_ms: u64) -> Self {
+        let rules = Rules { replay_window_ms, ..genesis().rules };
+        Self::create(Genesis { rules, ..genesis() }, Limits::default())
+    }
+
     /// Starts a business zone for the ledger of [`Node::start`]. The mirrors of that ledger's users
     /// have roles such as `mirror_bob`.
     pub fn business_zone() -> Self {
