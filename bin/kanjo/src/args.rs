@@ -9,6 +9,7 @@ use kanjo_api::TokenView;
 use kanjo_client::{Subject, table_name};
 use kanjo_types::money::{Condition, Grant, Leg, OnInsufficientFunds, Recurrence, Role};
 use kanjo_types::{Amount, Hash, Table, WalletId};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// A command-line value with invalid syntax. clap prints the value and its option before this
@@ -78,6 +79,18 @@ pub enum ArgError {
     /// Not a member name with an address.
     #[error("expected NAME=HOST:PORT")]
     PeerAddress,
+    /// Not an address to listen on.
+    #[error(
+        "expected IP:PORT or localhost:PORT, such as 127.0.0.1:8480, or 0.0.0.0:8480 for all \
+         interfaces; other host names are not resolved"
+    )]
+    ListenAddress,
+}
+
+/// Parses an address to listen on.
+pub fn parse_listen(text: &str) -> Result<SocketAddr, ArgError> {
+    let loopback = text.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}"));
+    loopback.as_deref().unwrap_or(text).parse().map_err(|_| ArgError::ListenAddress)
 }
 
 /// Converts a duration from the command line to milliseconds.

@@ -10,6 +10,8 @@
 //! - An unknown key or variable is an error.
 
 use crate::error::{CliError, CliResult};
+use crate::files::{SETTINGS_BYTES_MAX, read_text};
+use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use kanjo_node::member::{self, Endpoints};
@@ -51,8 +53,13 @@ pub fn expand(mut args: Vec<OsString>, environment: &Environment) -> CliResult<V
     let default_file = path_of("data", given, &settings).map(|data| data.join(FILE));
     // A file that cannot be inspected is read, which reports why.
     let default_file = default_file.filter(|file| file.try_exists().unwrap_or(true));
+    let mut sources: BTreeMap<String, String> =
+        settings.keys().map(|key| (key.clone(), variable_name(key))).collect();
     if let Some(file) = path_of("config", given, &settings).or(default_file) {
         let mut stored = from_file(node, &file)?;
+        for key in stored.keys() {
+            sources.entry(key.clone()).or_insert_with(|| file.display().to_string());
+        }
         for (key, variable) in SHARED_VARIABLES {
             if environment.get(&OsString::from(variable)).is_some_and(|value| !value.is_empty()) {
                 stored.remove(key);
@@ -68,6 +75,7 @@ pub fn expand(mut args: Vec<OsString>, environment: &Environment) -> CliResult<V
             settings.entry(key.to_owned()).or_insert(default);
         }
     }
+    let mut added = Vec::new();
     for option in node.get_arguments() {
         if given.value_source(option.get_id().as_str()) == Some(ValueSource::CommandLine) {
             continue;
@@ -80,10 +88,54 @@ pub fn expand(mut args: Vec<OsString>, environment: &Environment) -> CliResult<V
             } else if value != "true" {
                 continue;
             }
-            args.push(arg);
+            added.push((key, arg));
         }
     }
+    check_combination(&command, &args, &added, &sources)?;
+    args.extend(added.into_iter().map(|(_, arg)| arg));
     Ok(args)
+}
+
+/// Fails if a setting in `added` lacks or excludes another, with the setting's source. The final
+/// parse would instead print the usage of a command line that nobody typed.
+fn check_combination(
+    command: &Command,
+    args: &[OsString],
+    added: &[(&str, OsString)],
+    sources: &BTreeMap<String, String>,
+) -> CliResult {
+    let problem_without = |omitted: &str| {
+        let kept = added.iter().filter(|(key, _)| *key != omitted).map(|(_, arg)| arg);
+        let error = command.clone().try_get_matches_from(args.iter().chain(kept)).err()?;
+        let keys = |kind| keys_in(&error.get(kind).map(ToString::to_string).unwrap_or_default());
+        let (invalid, prior) = (keys(ContextKind::InvalidArg), keys(ContextKind::PriorArg));
+        match error.kind() {
+            ErrorKind::MissingRequiredArgument => Some(format!("also needs {invalid}")),
+            ErrorKind::ArgumentConflict => {
+                Some(format!("causes a conflict: {invalid} cannot be combined with {prior}"))
+            }
+            _ => None,
+        }
+    };
+    let Some(problem) = problem_without("") else { return Ok(()) };
+    // The cause is the setting without which the least is wrong.
+    let changed = sources.iter().map(|(key, source)| (problem_without(key), key, source));
+    let changed = changed.filter(|(rest, ..)| rest.as_ref() != Some(&problem));
+    let cause = changed.min_by_key(|(rest, ..)| rest.as_ref().map(String::len));
+    cause.map_or(Ok(()), |(_, key, source)| {
+        Err(CliError::usage(format!("{source}: '{key}' {problem}"))
+            .hint("the settings are the options of 'kanjo node --help'"))
+    })
+}
+
+/// Turns clap's list of options, such as `--a <X>, <--b|--c>`, into `'a' and 'b' or 'c'`.
+fn keys_in(options: &str) -> String {
+    let key = |option: &str| {
+        let name = option.trim_start_matches(['<', '-']).split([' ', '>']).next();
+        format!("'{}'", name.unwrap_or_default())
+    };
+    let alternatives = |group: &str| group.split('|').map(key).collect::<Vec<_>>().join(" or ");
+    options.split(", ").map(alternatives).collect::<Vec<_>>().join(" and ")
 }
 
 /// Writes the configuration file of the new member in `dir`.
@@ -133,7 +185,7 @@ fn from_environment(node: &Command, environment: &Environment) -> CliResult<Sett
 }
 
 fn from_file(node: &Command, file: &Path) -> CliResult<Settings> {
-    let text = std::fs::read_to_string(file).map_err(|error| CliError::file(file, error))?;
+    let text = read_text(file, SETTINGS_BYTES_MAX)?;
     let source = file.display().to_string();
     let document =
         Document::parse(text).map_err(|error| CliError::usage(format!("{source}: {error}")))?;
@@ -256,7 +308,13 @@ mod tests {
         for (file, variables, expected) in [
             ("peer_listen = 'x'", &[][..], "did you mean 'peer-listen'?"),
             ("", &[("KANJO_NODE_LISTN", "x")], "did you mean 'KANJO_NODE_LISTEN'?"),
-            ("listen = 'x'", &[], "kanjo.toml: listen: invalid value 'x': invalid socket"),
+            ("listen = 'a:1'", &[], "kanjo.toml: listen: invalid value 'a:1': expected IP:PORT"),
+            ("block-transactions = 0", &[], "kanjo.toml: block-transactions: invalid value '0'"),
+            ("verify-threads = 50000", &[], "kanjo.toml: verify-threads: invalid value"),
+            ("prune = true", &[], "kanjo.toml: 'prune' also needs 'keep'"),
+            ("", &[("KANJO_NODE_KEEP", "1d")], "_KEEP: 'keep' also needs 'archive' or 'prune'"),
+            ("keep = '1d'\nprune = true\nfull-history = true", &[], "cannot be combined with '"),
+            ("", &[("KANJO_NODE_CONFIG", "/dev/zero")], "/dev/zero: the file exceeds the limit"),
             ("", &[("KANJO_NODE_SPILL_ROWS", "yes")], "KANJO_NODE_SPILL_ROWS: invalid value"),
             ("listen = ['127.0.0.1:1']", &[], "must be a string"),
             ("[sql]", &[], "not a table"),
@@ -267,6 +325,13 @@ mod tests {
             let text = format!("{} {:?}", error.message, error.hint);
             assert!(text.contains(expected), "{text}");
         }
+    }
+
+    #[test]
+    fn settings_from_different_sources_complete_each_other_and_localhost_is_an_address() {
+        let added = appended("prune = true\nlisten = 'localhost:1'", &[], &["--keep", "1d"]);
+        assert_eq!(added.expect("valid"), ["--listen=localhost:1", "--prune"]);
+        assert_eq!(crate::args::parse_listen("localhost:1"), Ok(([127, 0, 0, 1], 1).into()));
     }
 
     #[test]

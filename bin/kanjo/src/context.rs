@@ -4,6 +4,7 @@
 use crate::cli::Global;
 use crate::connect::{ConnectArgs, Connection, admin_client};
 use crate::error::{CliError, CliResult};
+use crate::files::{SETTINGS_BYTES_MAX, read_text};
 use crate::home::{AddressBook, Home};
 use crate::output::text;
 use crate::progress::Progress;
@@ -254,8 +255,7 @@ impl Context {
 
     fn given_passphrase(&self) -> CliResult<Option<Passphrase>> {
         if let Some(path) = &self.passphrase_file {
-            let text =
-                std::fs::read_to_string(path).map_err(|error| CliError::file(path, error))?;
+            let text = read_text(path, SETTINGS_BYTES_MAX)?;
             let text = Zeroizing::new(text);
             return Ok(Some(Passphrase::new(text.trim_end_matches(['\r', '\n']).to_owned())?));
         }

@@ -3,6 +3,7 @@
 
 use crate::context::Session;
 use crate::error::{CliError, CliResult};
+use crate::files::{DOCUMENT_BYTES_MAX, read_text};
 use crate::output::describe::{Labels, operation_text};
 use kanjo_client::Cosigning;
 use std::fs::OpenOptions;
@@ -42,8 +43,8 @@ fn write(path: &Path, draft: &Cosigning, options: &mut OpenOptions) -> CliResult
 
 /// Reads a draft file and verifies the signatures in it.
 pub fn read(path: &Path) -> CliResult<Cosigning> {
-    let bytes = std::fs::read(path).map_err(|error| CliError::file(path, error))?;
-    let draft: Cosigning = serde_json::from_slice(&bytes).map_err(|error| {
+    let text = read_text(path, DOCUMENT_BYTES_MAX)?;
+    let draft: Cosigning = serde_json::from_str(&text).map_err(|error| {
         CliError::new("damaged_draft", format!("{} is not a draft: {error}", path.display()))
             .hint("write one with: kanjo tx draft FROM TO AMOUNT --token SYMBOL --out FILE")
     })?;

@@ -195,8 +195,10 @@ pub fn hint_for_code(code: &str) -> Option<&'static str> {
             "only a wallet's owner can spend from it; see who owns it: kanjo wallet show WALLET"
         }
         "not_issuer" => "see who issues the token: kanjo token show SYMBOL",
-        "expired" | "valid_too_long" => {
-            "check this machine's clock against the ledger's (kanjo status), or change --valid-for"
+        "expired" => "check this machine's clock against the ledger's (kanjo status); sign again",
+        "valid_too_long" => {
+            "check this machine's clock against the ledger's (kanjo status); if you gave \
+             --valid-for, it must not exceed rules.replay_window_ms of the genesis"
         }
         "idempotency_conflict" => "repeat the first command unchanged, or use another key",
         "external_id_taken" => "find it: kanjo user list --external-id ID (or wallet list)",
@@ -329,6 +331,10 @@ impl From<MemberError> for CliError {
             MemberError::Start { dir, source } => match *source {
                 StartError::Access(error) => error.into(),
                 StartError::NoMember(_) => new("start").hint(admit(&dir)),
+                StartError::UnknownPeer { .. } => Self::usage(&message).hint(
+                    "correct the name; for a member that was admitted later, first let this node \
+                     catch up without that entry",
+                ),
                 StartError::Forked(_) => new("forked").hint(FORK_HINT),
                 StartError::Open(_) | StartError::Watermark(_) => new("start"),
                 _ => new("start")

@@ -23,6 +23,7 @@ pub mod demo;
 mod draft;
 pub mod error;
 pub mod external;
+mod files;
 mod help;
 pub mod home;
 pub mod interrupt;

@@ -6,7 +6,7 @@ use crate::error::{CliError, CliResult, hint_for_code};
 use crate::output::text::parse_duration;
 use clap::Args;
 use kanjo_api::SubmitOutcome;
-use kanjo_client::{Client, Cosigning, Signer, TransactionBuilder};
+use kanjo_client::{Client, Cosigning, Signer, TransactionBuilder, VALID_FOR_DEFAULT};
 use kanjo_types::record::Record;
 use kanjo_types::transaction::SignedTransaction;
 use kanjo_types::{Access, Operation, PublicKey, TransactionId, UserId};
@@ -16,16 +16,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Options that control how a transaction is signed.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Signing")]
 pub struct SignArgs {
     /// Signing key, by name or path; repeat for several keys. By default the signers' keys are
     /// looked up in the home directory.
     #[arg(long = "key", value_name = "KEY")]
     pub keys: Vec<String>,
-    /// How long the transaction stays valid, such as 90s or 2m.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "2m")]
-    pub valid_for: Duration,
+    /// How long the transaction stays valid, such as 90s [default: 2m, and at most half the
+    /// ledger's replay window].
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    pub valid_for: Option<Duration>,
     /// Write an unsigned draft to FILE instead of submitting; sign it with 'kanjo tx sign'.
     #[arg(long, value_name = "FILE")]
     pub draft: Option<PathBuf>,
@@ -35,11 +36,13 @@ pub struct SignArgs {
     pub idempotency_key: Option<String>,
 }
 
-impl Default for SignArgs {
-    fn default() -> Self {
-        let valid_for = kanjo_client::VALID_FOR_DEFAULT;
-        Self { keys: Vec::new(), valid_for, draft: None, idempotency_key: None }
-    }
+/// Default validity period of a file that several people sign.
+pub const DRAFT_VALID_FOR: Duration = Duration::from_secs(12 * 3_600);
+
+/// Shortens a default validity period to fit the ledger's replay window. Half of that is left for a
+/// clock that is ahead of the ledger's.
+pub fn fit_validity(session: &Session, default: Duration) -> Duration {
+    default.min(Duration::from_millis(session.status.replay_window_ms / 2))
 }
 
 /// The operations of a transaction, together with their author.
@@ -179,7 +182,8 @@ pub fn cosigning(
     if let Some(key) = &sign.idempotency_key {
         draft = draft.idempotency_key(key);
     }
-    let body = draft.operations(operations).valid_for(sign.valid_for).body()?;
+    let valid_for = sign.valid_for.unwrap_or_else(|| fit_validity(session, VALID_FOR_DEFAULT));
+    let body = draft.operations(operations).valid_for(valid_for).body()?;
     Ok(Cosigning::with_signers(body, signers)?)
 }
 

@@ -2,6 +2,7 @@
 //! address and decrypts the custodial keys.
 
 use super::{Sql, access_path};
+use crate::args::parse_listen;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::external::Binary;
@@ -24,7 +25,7 @@ pub const PORT_DEFAULT: u16 = 5433;
 pub struct ServeArgs {
     /// Serve SQL over the PostgreSQL wire protocol at this address; port 0 picks a free port. An
     /// address that other machines can reach needs TLS and passwords.
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = parse_listen)]
     sql: Option<SocketAddr>,
     /// TLS certificate chain for SQL (PEM), server certificate first. Connections from other
     /// machines must then use TLS. Needs --sql.

@@ -11,6 +11,7 @@ mod cluster;
 mod cluster_catch_up;
 mod cluster_disk_loss;
 mod cluster_growth;
+mod cluster_join;
 mod cluster_machines;
 mod cluster_quorum;
 mod cluster_runbooks;

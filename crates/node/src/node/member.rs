@@ -194,6 +194,10 @@ fn start_transport(
     let vote_key = signer.vote_key();
     let (me, own) =
         find(&newest, &vote_key).ok_or_else(|| StartError::NoMember(hex::encode(vote_key)))?;
+    let known: Vec<String> = newest.members.iter().map(|it| it.certificate.name.clone()).collect();
+    if let Some(name) = options.peer_via.keys().find(|name| !known.contains(name)) {
+        return Err(StartError::UnknownPeer { name: name.clone(), known });
+    }
     let key = TransportKey::read(&data::transport_key_path(&config.data));
     let mesh_config = MeshConfig {
         chain: opened.genesis.chain_id().0.0,

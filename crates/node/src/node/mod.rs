@@ -60,6 +60,14 @@ pub enum StartError {
         "the sentinel's vote key {0} belongs to no member of this ledger; have the node admitted first"
     )]
     NoMember(String),
+    /// An address override names no member.
+    #[error("peer-via names '{name}', but the members that this node knows are {}", known.join(", "))]
+    UnknownPeer {
+        /// The name in the override.
+        name: String,
+        /// The names of the members.
+        known: Vec<String>,
+    },
     /// The transport key cannot be read.
     #[error(transparent)]
     TransportKey(ConnectionError),

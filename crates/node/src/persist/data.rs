@@ -20,7 +20,7 @@ use kanjo_types::genesis::GenesisError;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{Genesis, Hash};
 use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, Read as _, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -199,13 +199,13 @@ pub fn load_genesis(dir: &Path) -> Result<Genesis, DataError> {
 /// Returns [`DataError`] if the file cannot be read or parsed, or the genesis is invalid.
 pub fn read_genesis(path: &Path) -> Result<Genesis, DataError> {
     let invalid = |reason: String| DataError::NotAGenesis { path: path.to_owned(), reason };
-    let length = fs::metadata(path).map_err(io_error(path))?.len();
-    if length > GENESIS_BYTES_MAX {
-        return Err(invalid(format!(
-            "the file has {length} bytes; the limit is {GENESIS_BYTES_MAX}"
-        )));
+    let mut bytes = Vec::new();
+    fs::File::open(path)
+        .and_then(|file| file.take(GENESIS_BYTES_MAX + 1).read_to_end(&mut bytes))
+        .map_err(io_error(path))?;
+    if bytes.len() as u64 > GENESIS_BYTES_MAX {
+        return Err(invalid(format!("the file exceeds the limit of {GENESIS_BYTES_MAX} bytes")));
     }
-    let bytes = fs::read(path).map_err(io_error(path))?;
     let genesis: Genesis =
         serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
     genesis.check().map_err(|source| DataError::Genesis { path: path.to_owned(), source })?;

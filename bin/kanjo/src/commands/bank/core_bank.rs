@@ -1,6 +1,7 @@
 //! `kanjo bank core`: the reference core bank.
 
 use super::{CORE, run_server};
+use crate::args::parse_listen;
 use crate::commands::operate::tls::AccessArgs;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
@@ -43,7 +44,8 @@ pub enum CoreCommand {
         #[arg(long, value_name = "DIR")]
         data: PathBuf,
         /// Listen address. One that other machines can reach needs TLS: see 'kanjo tls init'.
-        #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8510")]
+        #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8510",
+            value_parser = parse_listen)]
         listen: SocketAddr,
         #[command(flatten)]
         access: AccessArgs,

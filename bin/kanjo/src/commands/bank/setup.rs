@@ -1,6 +1,7 @@
 //! The bank's side of `kanjo bank`: creates a bank link, adds companies, and runs it.
 
 use super::{CORE, run_server};
+use crate::args::parse_listen;
 use crate::commands::operate::node::LimitArgs;
 use crate::commands::operate::tls::AccessArgs;
 use crate::commands::read_genesis;
@@ -133,7 +134,7 @@ pub struct ServeArgs {
     #[command(flatten)]
     data: DataArg,
     /// Listen address. One that other machines can reach needs TLS: see 'kanjo tls init'.
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8500")]
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8500", value_parser = parse_listen)]
     listen: SocketAddr,
     #[command(flatten)]
     access: AccessArgs,

@@ -3,6 +3,7 @@
 use super::subject::{Names, genesis_token, parse_subject, parse_table, row_key};
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
+use crate::files::{DOCUMENT_BYTES_MAX, read_text};
 use crate::output::text::{bold, dim, green, group_digits};
 use crate::say;
 use crate::trust::{TrustArgs, link_to, parse_trusted_header, proof_error};
@@ -211,7 +212,7 @@ fn bad_proof(error: impl std::fmt::Display) -> CliError {
 
 /// Reads a proof file, without verifying it.
 pub fn read_proof(file: &Path) -> CliResult<ProofFile> {
-    let text = std::fs::read_to_string(file).map_err(|error| CliError::file(file, error))?;
+    let text = read_text(file, DOCUMENT_BYTES_MAX)?;
     ProofFile::from_json(&text).map_err(|error| bad_proof(format!("{}: {error}", file.display())))
 }
 

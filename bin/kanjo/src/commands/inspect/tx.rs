@@ -9,7 +9,7 @@ use crate::output::describe::{Labels, describe, operation_text};
 use crate::output::text::{bold, dim, green, parse_duration, red, utc};
 use crate::proven::ProvenRecords;
 use crate::say;
-use crate::submit::{SignArgs, sign_locally, submit_tracked};
+use crate::submit::{DRAFT_VALID_FOR, SignArgs, fit_validity, sign_locally, submit_tracked};
 use clap::{Args, Subcommand};
 use kanjo_api::submit::{ItemKind, created};
 use kanjo_client::Cosigning;
@@ -69,9 +69,10 @@ pub struct DraftArgs {
     /// Output file.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// How long the signers have to sign and submit it.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "12h")]
-    valid_for: Duration,
+    /// How long the signers have to sign and submit it [default: 12h, and at most half the
+    /// ledger's replay window].
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    valid_for: Option<Duration>,
 }
 
 /// Runs `kanjo tx`.
@@ -79,6 +80,10 @@ pub fn tx(ctx: &Context, command: TxCommand) -> CliResult {
     match command {
         TxCommand::Show { id } => show(ctx, id),
         TxCommand::Draft(DraftArgs { payment, out, valid_for }) => {
+            let valid_for = match valid_for {
+                None => Some(fit_validity(&ctx.session()?, DRAFT_VALID_FOR)),
+                given => given,
+            };
             let sign = SignArgs { valid_for, draft: Some(out), ..SignArgs::default() };
             pay_with(ctx, &payment, &sign)
         }

@@ -12,7 +12,8 @@ use crate::output::describe::{Labels, condition_text, describe, leg_text};
 use crate::output::text::{Align, Table, bold, dim, parse_duration, utc};
 use crate::say;
 use crate::submit::{
-    SendOutcome, SignArgs, cosigning, operation_number, pick_signer, send_cosigned, with_parties,
+    DRAFT_VALID_FOR, SendOutcome, SignArgs, cosigning, fit_validity, operation_number, pick_signer,
+    send_cosigned, with_parties,
 };
 use clap::{Args, Subcommand};
 use kanjo_client::now_ms;
@@ -95,9 +96,10 @@ pub struct NewArgs {
     /// Output file.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// How long the parties have to sign and send it.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "12h")]
-    valid_for: Duration,
+    /// How long the parties have to sign and send it [default: 12h, and at most half the
+    /// ledger's replay window].
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    valid_for: Option<Duration>,
 }
 
 /// Options of `kanjo bundle propose`.
@@ -181,7 +183,8 @@ fn new(ctx: &Context, args: &NewArgs) -> CliResult {
     });
     let operations = conditions.chain(payments).collect();
     let (signers, operations) = with_parties(&session, &content.payers, operations)?;
-    let sign = SignArgs { valid_for: args.valid_for, ..SignArgs::default() };
+    let valid_for = args.valid_for.or(Some(fit_validity(&session, DRAFT_VALID_FOR)));
+    let sign = SignArgs { valid_for, ..SignArgs::default() };
     let file = cosigning(&session, signers, operations, &sign)?;
     let file = draft::create(&session, &args.out, file)?;
     let (_, needed) = file.progress();

@@ -1,5 +1,6 @@
 //! `kanjo events`: runs the event relay, manages its webhook secrets and shows its cursor.
 
+use crate::args::parse_listen;
 use crate::commands::operate::gateway::init_logging;
 use crate::commands::operate::node::ShutdownSignal;
 use crate::context::Context;
@@ -56,7 +57,7 @@ pub struct EventsArgs {
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = value_parser!(u64).range(1..=3_600))]
     backoff_max: u64,
     /// Serve /metrics and /health/ready at this address, without authentication.
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = parse_listen)]
     metrics: Option<SocketAddr>,
     /// Stop when standard input closes. For programs that run the relay as a child process.
     #[arg(long, hide = true)]

@@ -1,5 +1,6 @@
 //! `kanjo gateway`: runs a proxy that serves the node API and routes submissions to the leader.
 
+use crate::args::parse_listen;
 use crate::commands::operate::node::{LimitArgs, ShutdownSignal};
 use crate::commands::operate::tls::AccessArgs;
 use crate::commands::operate::web::WebArgs;
@@ -30,7 +31,7 @@ pub struct GatewayArgs {
     #[arg(long, value_name = "URL,URL,…", value_delimiter = ',', required = true)]
     nodes: Vec<String>,
     /// Listen address; port 0 picks a free port.
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8470")]
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8470", value_parser = parse_listen)]
     listen: SocketAddr,
     /// Directory that 'kanjo cluster enroll' created: the gateway's key, credentials, certificate
     /// and logs. Without it, the gateway serves only anonymous clients on loopback.

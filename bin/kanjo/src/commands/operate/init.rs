@@ -63,13 +63,29 @@ pub struct InitArgs {
     /// The operator's initial balance of VSM, the ledger's first token, in tokens.
     #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
     vsm_supply: String,
+    #[command(flatten)]
+    windows: WindowArgs,
+}
+
+/// The replay and idempotency windows of a new ledger.
+#[derive(Debug, Args)]
+pub struct WindowArgs {
     /// Maximum validity period of a transaction, and so how long its id is kept for deduplication:
     /// 1s to 7d.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "24h")]
     replay_window: Duration,
-    /// How long an idempotency key is remembered at least.
+    /// How long an idempotency key is remembered at least: 1s to 30d. A member that joins a cluster
+    /// from a snapshot fetches the blocks of this window plus the replay window.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "24h")]
     idempotency_window: Duration,
+}
+
+impl WindowArgs {
+    /// Sets the windows of `plan`.
+    pub fn apply(&self, plan: &mut GenesisPlan) {
+        plan.replay_window = self.replay_window;
+        plan.idempotency_window = self.idempotency_window;
+    }
 }
 
 /// The initial contents and rules of a new ledger.
@@ -232,8 +248,7 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     for QuotaArg { resource, limit } in &args.quotas {
         *plan.quotas.get_mut(*resource) = limit.unwrap_or_else(|| Quotas::DEFAULT.get(*resource));
     }
-    plan.replay_window = args.replay_window;
-    plan.idempotency_window = args.idempotency_window;
+    args.windows.apply(&mut plan);
     plan.tokens = vsm_and_jpy(&first);
     plan.wallets = vec![wallet_with_vsm(&first, supply)];
     let genesis = plan.create(&args.dir)?;

@@ -8,7 +8,7 @@ use super::node_member::{self, JoinArgs, LeaveArgs, MemberArgs};
 use super::sign_up::SignUpArgs;
 use super::tls::AccessArgs;
 use super::web::WebArgs;
-use crate::args::millis;
+use crate::args::{millis, parse_listen};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim, parse_duration, parse_time};
@@ -21,6 +21,7 @@ use kanjo_store::log::OpenError;
 use serde_json::json;
 use std::io::Read;
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -62,15 +63,15 @@ pub struct NodeArgs {
     #[command(flatten)]
     sign_up: SignUpArgs,
     /// Close a block at most this many milliseconds after its first transaction.
-    #[arg(long, value_name = "MS")]
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(..=60_000))]
     block_interval_ms: Option<u64>,
     /// Close a block when it has this many transactions.
     #[arg(long, value_name = "N")]
-    block_transactions: Option<usize>,
+    block_transactions: Option<NonZeroUsize>,
     /// Number of signature verification threads (default: one per core). Half as many hash the
     /// Merkle trees of a large block.
-    #[arg(long, value_name = "N")]
-    verify_threads: Option<usize>,
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(..=1_024))]
+    verify_threads: Option<u16>,
     #[command(flatten)]
     pub(super) member: MemberArgs,
     /// Keep most user and wallet rows on disk once there are about two million. Saves memory, but
@@ -118,7 +119,7 @@ const LISTEN_DEFAULT: &str = "127.0.0.1:8480";
 pub struct ListenArgs {
     /// Listen address of the HTTP API; port 0 picks a free port. An address that other machines can
     /// reach needs TLS and credentials: see 'kanjo tls init' and 'kanjo api-key create'.
-    #[arg(long, value_name = "ADDR", default_value = LISTEN_DEFAULT)]
+    #[arg(long, value_name = "ADDR", default_value = LISTEN_DEFAULT, value_parser = parse_listen)]
     pub listen: SocketAddr,
     #[command(flatten)]
     access: AccessArgs,
@@ -223,10 +224,10 @@ impl NodeArgs {
             config.block_interval_ms = interval;
         }
         if let Some(transactions) = args.block_transactions {
-            config.block_transactions_max = transactions.max(1);
+            config.block_transactions_max = transactions.get();
         }
         if let Some(threads) = args.verify_threads {
-            config.verify_threads = threads;
+            config.verify_threads = threads.into();
         }
         config.confirmed_time_ms = args.confirm_clock;
         config.downtime_max_ms = args.downtime_max.map_or(config.downtime_max_ms, millis);

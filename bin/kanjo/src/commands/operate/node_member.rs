@@ -5,7 +5,7 @@
 //! sentinel that the node has started stops after it, and also if the node is killed.
 
 use super::node::{NodeArgs, ShutdownSignal, announce, with_sql};
-use crate::args::ArgError;
+use crate::args::{ArgError, parse_listen};
 use crate::attestor::{AttestorArgs, AttestorChoice};
 use crate::context::{Context, shell_quote};
 use crate::error::{CliError, CliResult};
@@ -43,7 +43,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub struct MemberArgs {
     /// Listen address for other members [default: the address in the member's certificate, or all
     /// interfaces if that is a DNS name].
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = parse_listen)]
     peer_listen: Option<SocketAddr>,
     /// Connect to a member at a different address than its certificate gives, for example through a
     /// tunnel or NAT. Can be repeated.
@@ -152,7 +152,11 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     let mut supervisor = Supervisor::open(config, file.clone())?;
     let options = &mut supervisor.options;
     options.peer_listen = settings.peer_listen;
-    options.peer_via = settings.peer_via.iter().cloned().collect();
+    for (name, address) in &settings.peer_via {
+        if options.peer_via.insert(name.clone(), address.clone()).is_some() {
+            return Err(CliError::usage(format!("peer-via names '{name}' twice")));
+        }
+    }
     options.roles = Some(settings.role.clone()).filter(|roles| !roles.is_empty());
     options.eject_after = settings.eject_after.unwrap_or(options.eject_after);
     options.prefer_capacity = settings.prefer_capacity;
@@ -245,10 +249,10 @@ pub struct JoinArgs {
     #[arg(long, value_name = "URL")]
     api: String,
     /// Listen address of the API. Default: the address in --api.
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = parse_listen)]
     listen: Option<SocketAddr>,
     /// Listen address for connections from other nodes. Default: --address.
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = parse_listen)]
     peer_listen: Option<SocketAddr>,
     /// Join as a witness, which stores the log but holds no balances.
     #[arg(long)]

@@ -1,5 +1,6 @@
 //! `kanjo relay`: runs an IBC relayer between two ledgers, and shows the status of one.
 
+use crate::args::parse_listen;
 use crate::commands::operate::gateway::init_logging;
 use crate::commands::operate::node::ShutdownSignal;
 use crate::connect::PeerArgs;
@@ -38,7 +39,7 @@ pub struct RelayArgs {
     key: Option<String>,
     /// Serve /status, /metrics and /health/ready at this address, without authentication. Port 0
     /// picks a free port.
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:0")]
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:0", value_parser = parse_listen)]
     listen: SocketAddr,
     /// Leave new work to other relayers for this long, such as 2s. Otherwise both do all of it.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]

@@ -5,6 +5,7 @@ use super::api_key::{self, Files};
 use super::init::OPERATOR;
 use super::node::{LimitArgs, ShutdownSignal, log_to_stderr};
 use super::tls::AccessArgs;
+use crate::args::parse_listen;
 use crate::commands::read_genesis;
 use crate::connect::admin_client;
 use crate::context::Context;
@@ -97,7 +98,7 @@ pub struct ServeArgs {
     data: DataArg,
     /// Listen address; port 0 picks a free port. An address that other machines can reach needs
     /// TLS: see 'kanjo tls init'.
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8490")]
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8490", value_parser = parse_listen)]
     listen: SocketAddr,
     #[command(flatten)]
     access: AccessArgs,
@@ -289,7 +290,7 @@ fn limit(ctx: &Context, args: &SigningLimitArgs) -> CliResult {
 pub struct DevWalletsArgs {
     /// Address of the Wallets Manager, which acts as the operator [default: 127.0.0.1:8490, or the
     /// next free port].
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = parse_listen)]
     wallets: Option<SocketAddr>,
     /// Do not start the Wallets Manager.
     #[arg(long, conflicts_with = "wallets")]

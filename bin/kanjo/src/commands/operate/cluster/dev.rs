@@ -10,6 +10,7 @@
 use super::floor::{self, QuorumArgs};
 use super::init::{ClusterPlan, assign_attestors, own_measurement};
 use super::status::print_short;
+use crate::args::parse_listen;
 use crate::attestor::AttestorArgs;
 use crate::commands::operate::init::{development_plan, save_genesis_names};
 use crate::commands::operate::node::ShutdownSignal;
@@ -54,7 +55,7 @@ pub struct DevArgs {
     dir: PathBuf,
     /// Listen address of the gateway; port 0 picks a free port. Default: 127.0.0.1:8480, which
     /// clients use by default, or a free port if that one is in use.
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = parse_listen)]
     gateway: Option<SocketAddr>,
     /// Do not start a gateway.
     #[arg(long, conflicts_with = "gateway")]

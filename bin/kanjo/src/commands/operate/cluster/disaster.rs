@@ -7,6 +7,7 @@ use crate::commands::operate::node_member::with_sentinel;
 use crate::commands::read_genesis;
 use crate::context::{Context, shell_quote};
 use crate::error::{CliError, CliResult};
+use crate::files::{DOCUMENT_BYTES_MAX, read_text};
 use crate::home::save_atomically;
 use crate::output::text::{bold, dim, grouped, note, utc};
 use crate::say;
@@ -132,7 +133,7 @@ impl Survivor {
 }
 
 fn read_plan(path: &Path) -> CliResult<RecoveryPlan> {
-    let text = std::fs::read_to_string(path).map_err(|error| CliError::file(path, error))?;
+    let text = read_text(path, DOCUMENT_BYTES_MAX)?;
     serde_json::from_str(&text).map_err(|error| CliError::file(path, error))
 }
 

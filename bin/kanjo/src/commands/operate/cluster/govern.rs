@@ -2,6 +2,7 @@
 
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
+use crate::files::{SETTINGS_BYTES_MAX, read_text};
 use crate::output::text::{bold, dim, note};
 use crate::say;
 use crate::submit::{SendOutcome, SignArgs, pick_signers, send_cosigned};
@@ -83,7 +84,7 @@ pub struct DisallowArgs {
 
 /// Reads a certificate that `kanjo node join` has written.
 pub(super) fn read_certificate(path: &Path) -> CliResult<NodeCertificate> {
-    let text = std::fs::read_to_string(path).map_err(|error| CliError::file(path, error))?;
+    let text = read_text(path, SETTINGS_BYTES_MAX)?;
     serde_json::from_str(&text).map_err(|error| CliError::file(path, error))
 }
 

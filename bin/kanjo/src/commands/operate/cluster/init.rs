@@ -4,7 +4,7 @@ use super::enroll::{enroll_founders, operator_key};
 use super::floor::{self, QuorumArgs};
 use crate::attestor::{AttestorArgs, AttestorChoice};
 use crate::commands::operate::init::{
-    GenesisPlan, OPERATOR, VSM_DECIMALS, operators, save_genesis_names, vsm_and_jpy,
+    GenesisPlan, OPERATOR, VSM_DECIMALS, WindowArgs, operators, save_genesis_names, vsm_and_jpy,
     wallet_with_vsm,
 };
 use crate::context::{Context, shell_quote};
@@ -123,6 +123,8 @@ impl ClusterPlan {
     /// Creates each node's directory under `dir` and returns the genesis.
     pub fn create(&self, dir: &Path) -> CliResult<Genesis> {
         let mut genesis = self.ledger.genesis()?;
+        // Refuse wrong rules before any node's directory exists.
+        genesis.check().map_err(|error| CliError::new("genesis", error))?;
         let kinds = self.nodes.iter().map(|node| node.kind);
         floor::check_genesis_floor(self.finality, self.floor, kinds)?;
         let mut created: Vec<(PathBuf, NewMember)> = Vec::new();
@@ -208,6 +210,8 @@ pub struct InitArgs {
     #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
     vsm_supply: String,
     #[command(flatten)]
+    windows: WindowArgs,
+    #[command(flatten)]
     quorum: QuorumArgs,
     #[command(flatten)]
     attestors: AttestorArgs,
@@ -220,6 +224,7 @@ pub fn run(ctx: &Context, args: &InitArgs) -> CliResult {
     let operators = operators(ctx, &args.operators, args.no_passphrase)?;
     let first = operators.first().map_or_else(|| OPERATOR.to_owned(), |(name, _)| name.clone());
     let mut ledger = GenesisPlan::new(&args.name, operators)?;
+    args.windows.apply(&mut ledger);
     ledger.tokens = vsm_and_jpy(&first);
     ledger.wallets = vec![wallet_with_vsm(&first, supply)];
     let executors = args.nodes.iter().map(|text| (text, MemberKind::Executor));

@@ -1,0 +1,24 @@
+//! Bounded reads of the files that a user names, which may be devices or pipes without an end.
+
+use crate::error::{CliError, CliResult};
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+/// Maximum size of settings, a passphrase or a certificate.
+pub const SETTINGS_BYTES_MAX: u64 = 1 << 20;
+/// Maximum size of a draft, a proof or a recovery plan.
+pub const DOCUMENT_BYTES_MAX: u64 = 256 << 20;
+
+/// Reads a UTF-8 file. Fails if it has more than `bytes_max` bytes.
+pub fn read_text(path: &Path, bytes_max: u64) -> CliResult<String> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes))
+        .map_err(|error| CliError::file(path, error))?;
+    if bytes.len() as u64 > bytes_max {
+        let why = format!("the file exceeds the limit of {} MiB", bytes_max >> 20);
+        return Err(CliError::file(path, why));
+    }
+    String::from_utf8(bytes).map_err(|error| CliError::file(path, error.utf8_error()))
+}
