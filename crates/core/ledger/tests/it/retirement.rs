@@ -13,11 +13,11 @@ use kanjo_types::money::{ActionRequest, AdminAction, Leg, OnInsufficientFunds, R
 use kanjo_types::outcome::Refusal;
 use kanjo_types::record::RowKey;
 use kanjo_types::relation::{Column, ColumnType, Definition, ForeignKeyTarget, LedgerTable, Rule};
-use kanjo_types::row::{RowChange, RowSelection, Value};
+use kanjo_types::row::{ByteRange, RowChange, RowSelection, Value};
 use kanjo_types::stored::Entry;
 use kanjo_types::{
-    Amount, Operation, PendingId, ResultCode, ScheduleId, SignedTransaction, Table, TokenId,
-    WalletId, codec,
+    Amount, BundleId, Operation, PendingId, ResultCode, ScheduleId, SignedTransaction, Table,
+    TokenId, WalletId, codec,
 };
 
 /// The replay window plus the idempotency window of the test genesis.
@@ -35,6 +35,8 @@ impl Fixture {
     fn new(table: Definition) -> Self {
         let (mut genesis, keys) = (empty_genesis(), KeySet::single("owner"));
         genesis.users.push(genesis_user("owner", &keys));
+        genesis.users.push(genesis_user("other", &KeySet::single("other")));
+        genesis.rules.operators.push("owner".to_owned());
         genesis.tokens.push(genesis_token("JPY", "owner"));
         genesis.wallets = [0, 1].map(|n| genesis_wallet("owner", n, &[("JPY", 1 << 30)])).to_vec();
         let mut fixture = Self { chain: Chain::new(genesis), keys, now_ms: START_MS, salt: 0 };
@@ -111,9 +113,12 @@ impl Fixture {
         let (from, to, amount, later_ms) =
             (self.wallet(0), self.wallet(1), Amount(1), self.now_ms + 9);
         let legs = vec![Leg { token: TOKEN, from, to, amount, reference: String::new() }];
-        let (parties, conditions) = (Vec::new(), Vec::new());
+        let (parties, conditions) =
+            (vec![self.chain.genesis.user_id("other").unwrap()], Vec::new());
         let bundle = Operation::ProposeBundle { parties, conditions, legs, expires_ms: later_ms };
-        self.run_ok(vec![bundle; count as usize]);
+        let id = self.run_ok(vec![bundle; count as usize]).record.id;
+        let decline = |at| Operation::DeclineBundle { bundle: BundleId::derive(id, at, 0) };
+        self.run_ok((0..count).map(decline).collect());
         let reason = Reason { code: "TOP_UP".to_owned(), reference: String::new() };
         let action = AdminAction::Issue { token: TOKEN, to, amount };
         let request = Box::new(ActionRequest { action, reason, expires_ms: later_ms });
@@ -172,7 +177,44 @@ fn rows_and_checkpoints_stay_flat_while_history_grows() {
     fixture.chain.compare();
     let restarted = checkpoints.restart(&fixture.chain, fixture.chain.blocks.len() - 1);
     assert!(snapshots(&restarted) == snapshots(&fixture.chain.ledger));
-    println!("{sizes:?}");
+}
+
+#[test]
+fn a_steady_stream_of_holds_keeps_a_bounded_number_of_rows() {
+    const PER_BLOCK: usize = 128;
+    const BLOCKS_PER_PERIOD: usize = 16;
+    // The holds of one retention period and of the current block cannot be retired yet.
+    const RECENT: usize = (BLOCKS_PER_PERIOD + 1) * PER_BLOCK;
+    let mut fixture = Fixture::new(definition());
+    fixture.chain.compared_every = u64::MAX;
+    let mut counts = Vec::new();
+    for _period in 0..12 {
+        for _ in 0..BLOCKS_PER_PERIOD {
+            let holds = fixture.hold(PER_BLOCK as u32);
+            fixture.post(&holds);
+            fixture.now_ms += RETENTION_MS / BLOCKS_PER_PERIOD as u64;
+        }
+        counts.push(fixture.chain.ledger.auxiliary(Table::PendingPayments).len());
+    }
+    println!("rows after each period of {} holds: {counts:?}", BLOCKS_PER_PERIOD * PER_BLOCK);
+    assert!((RECENT..RECENT * 3 / 2).contains(&counts[11]), "{counts:?}");
+    assert!(counts[11] - counts[5] < RECENT / 10, "twice the history: {counts:?}");
+    fixture.chain.compare();
+}
+
+#[test]
+fn a_condition_sees_a_deletion_for_the_whole_retention_period() {
+    let mut fixture = Fixture::new(definition());
+    fixture.run_ok(vec![fixture.changes([Change::Insert(1, None, None)].into_iter())]);
+    let height = fixture.chain.height();
+    fixture.run_ok(vec![fixture.changes([Change::Delete(1)].into_iter())]);
+    fixture.now_ms += RETENTION_MS;
+    let entry = fixture.run_ok(vec![fixture.changes([Change::Insert(2, None, None)].into_iter())]);
+    assert!(retired(&entry).is_empty());
+    let mut rows = RowSelection::all();
+    rows.ranges = vec![ByteRange { from: key(1).0.0.to_vec(), to: key(1).0.0.to_vec() }];
+    let unchanged = Operation::RequireUnchanged { relation: TABLE, height, rows: vec![rows] };
+    assert_eq!(fixture.run(vec![unchanged]).result, ResultCode::RowChanged);
 }
 
 #[test]

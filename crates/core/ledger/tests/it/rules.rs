@@ -12,6 +12,7 @@ use crate::random;
 use common::snapshots;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::block::build_trees;
+use kanjo_types::Table;
 use kanjo_types::outcome::ResultCode;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
 use random::{History, Kind, Run, histories, run};
@@ -81,12 +82,25 @@ fn restart(run: &Run, history: &History) {
     play_again(run, &mut restored, cut);
 }
 
+/// Re-executes all blocks, and rolls back those above one of them.
+fn play_and_roll_back(run: &Run, history: &History) {
+    let mut ledger = fresh(run);
+    ledger.enable_undo(0);
+    play_again(run, &mut ledger, 0);
+    let cut = usize::from(history.restart_after) % run.chain.blocks.len();
+    ledger.rollback(cut as u64).expect("in the undo log");
+    assert_eq!(build_trees(&ledger).root(), run.chain.blocks[cut].header.state_root);
+    let next_due_ms = cut.checked_sub(1).map(|last| run.executed[last].next_due_ms);
+    assert_eq!(ledger.next_due_ms(), next_due_ms.flatten(), "timer queue after a rollback");
+}
+
 /// Coverage statistics, which reveal a generator that exercises too little.
 #[derive(Default)]
 struct Coverage {
     done: BTreeMap<Kind, u32>,
     codes: BTreeMap<ResultCode, u32>,
     postings: std::collections::BTreeSet<&'static str>,
+    retired: BTreeMap<Table, u32>,
     due: usize,
     recorded: usize,
     loss_checks: usize,
@@ -105,6 +119,9 @@ impl Coverage {
         {
             *self.codes.entry(entry.result).or_default() += 1;
             self.recorded += 1;
+            for row in entry.rows.iter().filter(|row| row.retired.is_some()) {
+                *self.retired.entry(row.record.table_and_key().unwrap().0).or_default() += 1;
+            }
         }
         self.postings.extend(&run.chain.books.kinds);
         self.due += run.executed.iter().map(|executed| executed.due.len()).sum::<usize>();
@@ -130,8 +147,7 @@ fn random_histories_keep_all_invariants() {
         let run = run(&history);
         coverage.borrow_mut().add(&run);
         coverage.borrow_mut().loss_checks += run.check_losses();
-        let mut second = fresh(&run);
-        play_again(&run, &mut second, 0);
+        play_and_roll_back(&run, &history);
         play_without_failures(&run);
         restart(&run, &history);
         Ok(())
@@ -141,11 +157,16 @@ fn random_histories_keep_all_invariants() {
         "{cases} histories, {} transactions, {} by the ledger",
         coverage.recorded, coverage.due
     );
-    println!("{:?}\n{:?}", coverage.done, coverage.codes);
+    println!("{:?}\n{:?}\nretired: {:?}", coverage.done, coverage.codes, coverage.retired);
     result.unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(coverage.done.len(), 37, "every kind of operation succeeded: {:?}", coverage.done);
     assert!(coverage.postings.len() >= 13, "most rules moved money: {:?}", coverage.postings);
     assert!(coverage.codes.len() > 40, "many ways to fail: {:?}", coverage.codes);
     assert!(coverage.loss_checks > 1_000, "enough entries were checked for losses");
+    assert!(
+        coverage.retired.len() >= 4,
+        "most tables of items retired rows: {:?}",
+        coverage.retired
+    );
     assert!(coverage.due as u64 > cases, "enough timers fired");
 }

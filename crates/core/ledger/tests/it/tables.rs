@@ -25,6 +25,7 @@ pub struct Fixture {
     pub chain: Chain,
     keys: KeySet,
     salt: u64,
+    now_ms: u64,
 }
 
 impl Fixture {
@@ -38,20 +39,20 @@ impl Fixture {
     pub fn with(mut genesis: Genesis) -> Self {
         let keys = KeySet::single("owner");
         genesis.users.push(genesis_user("owner", &keys));
-        Self { chain: Chain::new(genesis), keys, salt: 0 }
+        Self { chain: Chain::new(genesis), keys, salt: 0, now_ms: START_MS }
     }
 
     pub fn sign(&mut self, operations: Vec<Operation>) -> SignedTransaction {
         self.salt += 1;
         let chain = self.chain.chain();
         let author = UserId::derive(chain, &self.keys.access, 0);
-        self.keys.sign(body(chain, author, START_MS + 60_000, self.salt, operations))
+        self.keys.sign(body(chain, author, self.now_ms + 60_000, self.salt, operations))
     }
 
     pub fn run(&mut self, operations: Vec<Operation>) -> Entry {
         let signed = self.sign(operations);
         let verified = self.chain.admit(&signed).expect("well formed");
-        self.chain.block(START_MS, &[verified]).pop().unwrap().expect("recorded")
+        self.chain.block(self.now_ms, &[verified]).pop().unwrap().expect("recorded")
     }
 
     pub fn hash(&self, table: Table, key: RowKey) -> Hash {
@@ -167,7 +168,7 @@ proptest! {
     })]
 
     /// Runs random writes. Some transactions are also executed by a ledger recovered from fuzzy
-    /// checkpoints and the log, which must give the same result.
+    /// checkpoints and the log, which must give the same result. Deleted rows are retired.
     #[test]
     fn writes_match_the_model_across_restarts(
         transactions in proptest::collection::vec(proptest::collection::vec(change(), 1..5), 1..40),
@@ -178,6 +179,7 @@ proptest! {
         let mut model = Model::new();
         let mut copies = Checkpoints::none();
         for (number, changes) in transactions.iter().enumerate() {
+            bench.now_ms += u64::from(turns[number] % 3) * 86_400_000;
             let expected = apply_to_model(&model, changes);
             let planned = bench.planned(changes);
             let operation = bench.write(planned);
@@ -185,10 +187,10 @@ proptest! {
             let verified = bench.chain.admit(&signed).expect("well formed");
             let last = bench.chain.blocks.len() - 1;
             let restarted = (number % 7 == 6).then(|| copies.restart(&bench.chain, last));
-            let entry = bench.chain.block(START_MS, std::slice::from_ref(&verified)).remove(0);
+            let entry = bench.chain.block(bench.now_ms, std::slice::from_ref(&verified)).remove(0);
             let entry = entry.expect("recorded");
             if let Some(mut ledger) = restarted {
-                let context = BlockContext { height: last as u64 + 1, time_ms: START_MS };
+                let context = BlockContext { height: last as u64 + 1, time_ms: bench.now_ms };
                 // A leader executes first and begins the block only once it has a transaction for
                 // it.
                 if number % 2 == 0 {

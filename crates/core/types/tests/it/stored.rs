@@ -1,7 +1,7 @@
 //! Tests of the block log encoding: consistent blocks round-trip exactly, and corrupt ones are
 //! handled safely.
 //!
-//! `spec/vectors/blocks.json` holds five small blocks. Regenerate it with `cargo test --release -p
+//! `spec/vectors/blocks.json` holds six small blocks. Regenerate it with `cargo test --release -p
 //! kanjo-types --test types stored -- --ignored`.
 #![allow(
     missing_docs,
@@ -16,14 +16,14 @@ use crate::ledger;
 
 use kanjo_types::codec;
 use kanjo_types::journal::PostingKind;
-use kanjo_types::record::{Record, StateExtra, WalletStateRecord};
+use kanjo_types::record::{Record, RowKey, StateExtra, WalletStateRecord};
 use kanjo_types::stored::{
-    Block, Entry, IndexedBlock, Location, append_entry, append_head, append_tail, decode_block,
-    decode_head, decode_signed, encode_block, genesis_receipt, is_stored_as,
+    Block, Entry, IndexedBlock, Location, RetiredRow, Row, append_entry, append_head, append_tail,
+    decode_block, decode_head, decode_signed, encode_block, genesis_receipt, is_stored_as,
 };
 use kanjo_types::transaction::{LEDGER, Operation};
 use kanjo_types::{Amount, ChainId, Hash, ResultCode, TokenId, hash};
-use ledger::{CHAIN, Ledger, expire, interest, key, pay, reserve, user, wallet};
+use ledger::{CHAIN, Ledger, expire, interest, key, pay, pending, reserve, user, wallet};
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
 
@@ -70,7 +70,7 @@ fn rotate(n: u8) -> Operation {
     Operation::RotateKeys { user: user(n), access: key(n | 0x40) }
 }
 
-/// Returns the genesis and four blocks that cover every kind of entry.
+/// Returns the genesis and five blocks that cover every kind of entry.
 fn samples() -> Vec<(&'static str, Block)> {
     let (mut ledger, genesis) = Ledger::genesis();
     let first = ledger.next(vec![
@@ -96,13 +96,39 @@ fn samples() -> Vec<(&'static str, Block)> {
         vec![pay(1, 1, 2, 1, "plain again")],
         vec![pay(1, 3, 2, 1, "to one who has reserved")],
     ]);
+    let mut fifth = ledger.next(vec![vec![reserve(1, 1, 2, 8)]]);
+    let at = Location { height: 4, position: 0 };
+    hold_of(&mut fifth).retired =
+        Some(Box::new(RetiredRow { key: RowKey::item(pending(1).0), at }));
     vec![
         ("genesis", genesis),
         ("height 1", first),
         ("height 2", second),
         ("height 3", third),
         ("height 4", fourth),
+        ("height 5", fifth),
     ]
+}
+
+/// Returns the hold that the first entry of a block writes.
+fn hold_of(block: &mut Block) -> &mut Row {
+    let mut rows = block.entries[0].rows.iter_mut();
+    rows.find(|row| matches!(row.record, Record::Pending(_))).expect("a hold")
+}
+
+#[test]
+fn only_a_new_row_retires_another_of_its_partition() {
+    let is_refused = |height: usize, key| {
+        let mut block = samples().remove(height).1;
+        hold_of(&mut block).retired = Some(Box::new(RetiredRow { key, at: Location::default() }));
+        let error = decode_block(&encode_block(&block), CHAIN).err();
+        error.is_some_and(|error| error.to_string().contains("kind 3"))
+    };
+    let key = |n| RowKey::item(pending(n).0);
+    assert!(!is_refused(5, key(2)));
+    assert!(is_refused(5, key(3)), "its own key");
+    assert!(is_refused(5, key(4)), "another partition");
+    assert!(is_refused(4, key(2)), "a second version");
 }
 
 /// Returns, for each wallet state of an entry, whether it is stored in the short form.
@@ -274,7 +300,7 @@ fn fixtures() -> Vec<Fixture> {
 
 /// Digest of the bytes of all blocks in `spec/vectors/blocks.json`. It changes only with the
 /// format.
-const PINNED: &str = "94650f6c0cc4f42eec5658c432e8bab3505d4fb652c3ce007fd345dd27163837";
+const PINNED: &str = "b96704e4cfd23afab3b1808f788e1730fdf40901c4ce992cae89c89978bc83fc";
 
 #[test]
 #[ignore = "writes spec/vectors/blocks.json"]

@@ -13,9 +13,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The keys of two numbers that differ by this are in the same partition.
+const TWIN: u8 = 128;
+
 fn key(number: u8) -> RowKey {
     let mut bytes = [0u8; 32];
-    bytes[0] = number.wrapping_mul(37);
+    bytes[0] = (number % TWIN).wrapping_mul(37);
     bytes[31] = number;
     RowKey(Hash(bytes))
 }
@@ -27,15 +30,18 @@ fn version(height: u64, value: u8) -> Version {
 
 #[derive(Debug, Clone)]
 enum Step {
-    Block(Vec<(u8, u8)>),
+    /// The rows that a block retires, if they exist, and those that it then writes.
+    Block(Vec<u8>, Vec<(u8, u8)>),
     Open,
     Drop(usize),
     CollectGarbage,
 }
 
 fn step() -> impl Strategy<Value = Step> {
+    let retired = prop::collection::vec(0u8..24, 0..4);
+    let written = prop::collection::vec((0u8..24, any::<u8>()), 0..6);
     prop_oneof![
-        4 => prop::collection::vec((0u8..24, any::<u8>()), 0..6).prop_map(Step::Block),
+        4 => (retired, written).prop_map(|(retired, written)| Step::Block(retired, written)),
         3 => Just(Step::Open),
         2 => any::<usize>().prop_map(Step::Drop),
         1 => Just(Step::CollectGarbage),
@@ -86,14 +92,22 @@ proptest! {
         let mut open: Vec<(Snapshot, Model)> = Vec::new();
         for step in steps {
             match step {
-                Step::Block(rows) => {
+                Step::Block(retired, mut rows) => {
                     let height = view.height() + 1;
+                    for number in retired {
+                        if now.remove(&key(number)).is_some() {
+                            view.retire(height, Table::Wallets, key(number));
+                            // A new row of the same partition takes the slot.
+                            rows.push((number + TWIN, number));
+                        }
+                    }
                     let rows: Vec<_> = rows
                         .into_iter()
                         .map(|(number, value)| (Table::Wallets, key(number), version(height, value)))
                         .collect();
                     now.extend(rows.iter().map(|(_, key, version)| (*key, version.clone())));
                     view.apply(height, rows);
+                    prop_assert!(!open.is_empty() || view.rows(Table::Wallets) == now.len());
                 }
                 Step::Open => open.push((view.snapshot().unwrap(), now.clone())),
                 Step::Drop(which) if !open.is_empty() => {
@@ -102,12 +116,13 @@ proptest! {
                 Step::Drop(_) => {}
                 Step::CollectGarbage => view.collect_garbage(),
             }
-            prop_assert_eq!(view.rows(Table::Wallets), now.len());
+            prop_assert!(view.rows(Table::Wallets) >= now.len());
             open.iter().for_each(|(snapshot, model)| check(snapshot, model, batch));
         }
         open.clear();
         view.collect_garbage();
         prop_assert_eq!(view.multi_version_rows(), 0, "no old versions remain without snapshots");
+        prop_assert_eq!(view.rows(Table::Wallets), now.len(), "nor do retired rows");
         check(&view.snapshot().unwrap(), &now, batch);
     }
 

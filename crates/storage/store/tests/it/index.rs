@@ -304,3 +304,26 @@ fn an_index_in_another_format_is_rejected_and_can_be_rebuilt() {
     drop(index);
     assert_eq!(Index::open(&path).unwrap().next_height(), Some(1));
 }
+
+#[test]
+fn retirements_are_paged_by_key_and_height_across_memory_and_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = Index::open(&dir.path().join("index")).unwrap();
+    for height in 0..9u8 {
+        let (key, at) = ([height % 3; 32], (u64::from(height) * 10, 7));
+        let entries = [4, 5].map(|table| IndexEntry::Retired { table, key, at });
+        index.record(height.into(), &entries).unwrap();
+        if height == 4 {
+            index.flush().unwrap();
+        }
+    }
+    let heights = |(from, height), to, limit| {
+        let found = index.retirements(4, ([from; 32], height), [to; 32], limit).unwrap();
+        assert!(found.iter().all(|it| it.at == (it.height * 10, 7)));
+        Vec::from_iter(found.iter().map(|it| it.height))
+    };
+    assert_eq!(heights((0, 0), 255, 100), [0, 3, 6, 1, 4, 7, 2, 5, 8]);
+    assert_eq!(heights((0, 3), 255, 4), [3, 6, 1, 4]);
+    assert_eq!(heights((1, 0), 1, 100), [1, 4, 7]);
+    assert!(heights((2, 0), 1, 100).is_empty());
+}

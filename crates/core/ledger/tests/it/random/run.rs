@@ -4,12 +4,15 @@ use super::{History, Kind, Plan, TOKENS, TransactionPlan, USERS};
 use crate::common::checkpoints::Checkpoints;
 use crate::common::{self, Chain, KeySet, START_MS};
 use kanjo_ledger::{BlockContext, VerifiedTransaction};
-use kanjo_types::money::{ActionRequest, AdminAction, Grant, Reason, Role};
+use kanjo_types::money::{
+    ActionRequest, AdminAction, Grant, Leg, OnInsufficientFunds, Reason, Role,
+};
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{
-    Amount, Genesis, KeySignature, Operation, SignedTransaction, TokenId, UserId, WalletId,
+    Amount, BundleId, Genesis, KeySignature, Operation, PendingId, ScheduleId, SignedTransaction,
+    TokenId, UserId, WalletId,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -191,13 +194,62 @@ impl Run {
         self.signed(&[self.user(0)], operations, time_ms)
     }
 
+    /// Returns transactions that create and finish holds, bundles and schedules in many partitions,
+    /// so that later ones find rows to retire.
+    fn finished_items(&mut self) -> [SignedTransaction; 2] {
+        const EACH: u32 = 24;
+        let (token, amount, reference) = (TokenId(1), Amount(1), String::new);
+        let (from, to, later_ms) = (self.wallet(0, 0), self.wallet(1, 0), START_MS + VALID_MS);
+        let create = [
+            Operation::Reserve {
+                token,
+                from,
+                to,
+                amount,
+                expires_ms: later_ms,
+                agent: Some(self.user(0)),
+                linked: false,
+                reference: reference(),
+            },
+            Operation::ProposeBundle {
+                parties: vec![self.user(1)],
+                conditions: Vec::new(),
+                legs: vec![Leg { token, from: to, to: from, amount, reference: reference() }],
+                expires_ms: later_ms,
+            },
+            Operation::Schedule {
+                token,
+                from,
+                to,
+                amount,
+                first_ms: later_ms,
+                every: None,
+                times: None,
+                on_insufficient_funds: OnInsufficientFunds::Skip,
+                reference: reference(),
+            },
+        ];
+        let create = (0..EACH).flat_map(|_| create.clone()).collect();
+        let created = self.signed(&[self.user(0)], create, START_MS);
+        let id = created.body.id();
+        let finish = (0..EACH).flat_map(|at| {
+            [
+                Operation::Void { pending: PendingId::derive(id, 3 * at, 0) },
+                Operation::DeclineBundle { bundle: BundleId::derive(id, 3 * at + 1, 0) },
+                Operation::CancelSchedule { schedule: ScheduleId::derive(id, 3 * at + 2, 0) },
+            ]
+        });
+        [created, self.signed(&[self.user(0)], finish.collect(), START_MS)]
+    }
+
     /// Executes the first block.
     fn make_tokens(&mut self) {
-        let first = self.setup(START_MS);
-        let first = self.chain.admit(&first).expect("well formed");
-        self.block(START_MS, vec![first]);
-        let done = &self.executed[0].items[0].1;
-        assert!(done.as_ref().is_ok_and(|entry| entry.result.is_ok()), "{done:?}");
+        let first = [self.setup(START_MS)].into_iter().chain(self.finished_items());
+        let first = first.map(|signed| self.chain.admit(&signed).expect("well formed")).collect();
+        self.block(START_MS, first);
+        for (_, done) in &self.executed[0].items {
+            assert!(done.as_ref().is_ok_and(|entry| entry.result.is_ok()), "{done:?}");
+        }
     }
 
     /// Returns the user's current keys.
@@ -295,7 +347,8 @@ impl Run {
 /// Runs a history. [`Chain`] checks the invariants after every block.
 pub fn run(history: &History) -> Run {
     let mut genesis = common::empty_genesis();
-    genesis.rules.replay_window_ms = 600_000;
+    // The shortest retention period, which most histories cross.
+    (genesis.rules.replay_window_ms, genesis.rules.idempotency_window_ms) = (VALID_MS, 1_000);
     Run::populate(&mut genesis);
     let mut run = Run::new(genesis);
     run.make_tokens();
