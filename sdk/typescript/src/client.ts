@@ -12,7 +12,7 @@ import { boundsOf } from "./period.js";
 import { chainId } from "./proof/light-client.js";
 import { tokenKey } from "./proof/row-key.js";
 import { parsePolicy, type Verified } from "./proof/verify.js";
-import { type ClientTrust, Prover } from "./prover.js";
+import { type ClientTrust, pathOfRow, Prover } from "./prover.js";
 import { Reader, signalOf, type StatementOptions } from "./reader.js";
 import { Submitter } from "./submitter.js";
 import { type Receipt, SignedTransaction } from "./transaction.js";
@@ -164,11 +164,25 @@ export class Kanjo extends Reader {
     return this.prover.prove(`wallets/${wallet}`, { from_token: from }, subject, signalOf(options));
   }
 
-  /** Proves the current version of any row, or that it does not exist. */
+  /**
+   * Proves the current version of any row, or that it does not exist. For a retired item, it throws
+   * an `ApiError` with the code `retired`: use {@link proveItem}.
+   */
   async proveRow(table: Table, key: RowKey, options?: Cancellable): Promise<Verified<"state" | "absence">> {
     const row = { table: parseField("table", Table, table), key: parseField("key", RowKey, key) };
-    const path = row.table === "tokens" ? `tokens/${parseInt(key.slice(0, 8), 16)}` : `records/${table}/${row.key}`;
-    return this.prover.prove(path, {}, { kind: "row", ...row }, signalOf(options));
+    return this.prover.prove(pathOfRow(row.table, row.key), {}, { kind: "row", ...row }, signalOf(options));
+  }
+
+  /**
+   * Like {@link proveRow}, but proves the last version of a hold, bundle, schedule, action or claim
+   * that is finished and has been retired from the state.
+   */
+  async proveItem(
+    table: Table,
+    key: RowKey,
+    options?: Cancellable,
+  ): Promise<Verified<"state" | "absence" | "version">> {
+    return this.prover.item(parseField("table", Table, table), parseField("key", RowKey, key), signalOf(options));
   }
 
   /**

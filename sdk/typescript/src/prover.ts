@@ -7,7 +7,8 @@
 
 import * as c from "./codec.js";
 import { ApiError, InvalidArgumentError } from "./errors.js";
-import { type Genesis, type PendingId, ProofFile, type Subject, type WalletId } from "./ledger.js";
+import type { Genesis, PendingId, RowKey, Subject, Table, WalletId } from "./ledger.js";
+import { ProofFile, RecordView } from "./ledger.js";
 import { Token, type TokenInput } from "./money.js";
 import { checkPageCount } from "./period.js";
 import type { Fact } from "./proof/facts.js";
@@ -19,7 +20,29 @@ import { type Query, readText, type Transport } from "./transport.js";
 /** The trust policy of a client. Each call supplies the subject. */
 export type ClientTrust = Omit<TrustPolicy, "subject" | "nowMs">;
 
+type ItemFact = "state" | "absence" | "version";
 type StatementRange = { wallet: WalletId; token: number; from_ms: number; to_ms: number };
+
+/** Returns the path of a row's proof. That of a token needs no permission to read records. */
+export const pathOfRow = (table: Table, key: RowKey) =>
+  table === "tokens" ? `tokens/${parseInt(key.slice(0, 8), 16)}` : `records/${table}/${key}`;
+
+/** Returns whether this is the last version that an item can have. */
+function isFinished(record: RecordView["record"]): boolean {
+  switch (record.table) {
+    case "pending":
+    case "bundle":
+      return record.status !== "open";
+    case "schedule":
+      return record.status !== "active" && record.status !== "waiting";
+    case "action":
+      return record.status === "done" || record.status === "rejected";
+    case "claim":
+      return record.paid >= record.amount;
+    default:
+      return false;
+  }
+}
 
 export class Prover {
   /**
@@ -121,12 +144,28 @@ export class Prover {
     return this.#pin(id, record.symbol, record.decimals);
   }
 
+  /** Proves the current version of a row or its absence, or the last version of a retired item. */
+  async item(table: Table, key: RowKey, signal?: AbortSignal) {
+    const path = pathOfRow(table, key);
+    try {
+      return await this.prove<ItemFact>(path, {}, { kind: "row", table, key }, signal);
+    } catch (error) {
+      if (!(error instanceof ApiError && error.code === "retired")) throw error;
+    }
+    const { record } = await this.transport.get(RecordView, `/v1/${path}`, {}, signal);
+    ensure("links" in record, "wrong_subject", "the row is not an item");
+    const { version } = record.links;
+    const proof = await this.prove<ItemFact>(path, { version }, { kind: "version", table, key, version }, signal);
+    const { fact } = proof;
+    ensure(fact.kind !== "absence" && isFinished(fact.record), "wrong_subject", "the item can have a later version");
+    return proof;
+  }
+
   /** Returns the proven token of a hold. */
   async tokenOfHold(hold: PendingId, signal?: AbortSignal): Promise<Token> {
-    const subject = { kind: "row", table: "pending_payments", key: idKey(hold) } as const;
-    const { fact } = await this.prove(`records/pending_payments/${hold}`, {}, subject, signal);
+    const { fact } = await this.item("pending_payments", idKey(hold), signal);
     if (fact.kind === "absence") throw new ApiError("unknown_pending", `There is no hold ${hold}.`, 404);
-    ensure(fact.kind === "state" && fact.record.table === "pending", "wrong_subject", "it is not about the hold");
+    ensure(fact.record.table === "pending", "wrong_subject", "it is not about the hold");
     return this.token(fact.record.token, signal);
   }
 }

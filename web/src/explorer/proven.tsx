@@ -40,7 +40,13 @@ export function Forgery({ error }: { error: unknown }) {
   );
 }
 
-export const Absence = () => <Empty icon={SearchX} title={useT()("proof.absent")} />;
+/** Returns whether a row that is absent from this table may have been finished and retired. */
+export const retiresItems = (table?: ledger.Table) =>
+  ["pending_payments", "bundles", "schedules", "actions", "claims"].some((it) => it === table);
+
+export function Absence({ table }: { table?: ledger.Table }) {
+  return <Empty icon={SearchX} title={useT()(retiresItems(table) ? "proof.absentItem" : "proof.absent")} />;
+}
 
 type PanelProps = ComponentProps<typeof Panel>;
 

@@ -27,6 +27,7 @@ from .proof._rows import big_endian, padded
 from .proof._subject import TOKEN_MAX
 
 T = TypeVar("T")
+Item = TypeVar("Item", t.PendingRecord, t.BundleRecord)
 _SYMBOL = re.compile("[A-Z][A-Z0-9]{0,11}")
 #: The end of a statement without a last date: the start of the year 10000.
 _END_OF_TIME_MS = 253_402_300_800_000
@@ -35,7 +36,7 @@ _END_OF_TIME_MS = 253_402_300_800_000
 def _expect(kind: type[T], proven: object, absence: str) -> T:
     """Returns what a proof shows, or raises the problem of a plain read if it shows an absence."""
     if isinstance(proven, t.AbsenceProof):
-        raise ApiError(404, absence, "it is proven not to exist")
+        raise ApiError(404, absence, "it is proven not to be in the state")
     if not isinstance(proven, kind):
         raise ProofError("wrong_subject", f"expected a {kind.__name__}")
     return proven
@@ -121,20 +122,33 @@ class Prover(Queries):
         self._tokens[found.id] = self._tokens[found.symbol] = found
         return found
 
+    def _prove_item(self, kind: type[Item], table: t.Table, item: bytes, absence: str) -> Item:
+        """Returns the current version of an item, which is its last one if it is retired."""
+        key = padded(item)
+        path = f"records/{table}/{key}"
+        try:
+            return self._prove_row(kind, path, t.SubjectRow(table=table, key=key), absence)
+        except ApiError as error:
+            if error.code != "retired":
+                raise
+        reported = self._transport.read(t.RecordView, f"/v1/{path}").record
+        version = _expect(kind, reported, absence).links.version
+        subject = t.SubjectVersion(table=table, key=key, version=version)
+        proof = _expect(t.VersionProof, self._prove(path, subject, {"version": version}), absence)
+        record = _expect(kind, proof.record, absence)
+        if record.status == "open":
+            raise ProofError("wrong_subject", "the item can have a later version")
+        return record
+
     def prove_hold(self, hold: t.PendingId) -> t.PendingRecord:
         """Returns a hold with its status."""
-        subject = t.SubjectRow(
-            table="pending_payments", key=padded(codec.to_bytes(hold, "PendingId"))
-        )
-        path = f"records/pending_payments/{subject.key}"
-        return self._prove_row(t.PendingRecord, path, subject, "unknown_pending")
+        item = codec.to_bytes(hold, "PendingId")
+        return self._prove_item(t.PendingRecord, "pending_payments", item, "unknown_pending")
 
     def prove_bundle(self, bundle: t.BundleId) -> t.BundleRecord:
         """Returns a bundle with its legs and parties."""
-        subject = t.SubjectRow(table="bundles", key=padded(codec.to_bytes(bundle, "BundleId")))
-        return self._prove_row(
-            t.BundleRecord, f"records/bundles/{subject.key}", subject, "unknown_bundle"
-        )
+        item = codec.to_bytes(bundle, "BundleId")
+        return self._prove_item(t.BundleRecord, "bundles", item, "unknown_bundle")
 
     def prove_wallet(self, wallet: t.WalletId) -> dict[t.TokenId, t.WalletStateRecord]:
         """Returns a wallet's state in every token that it has held."""

@@ -6,6 +6,7 @@
 mod java;
 mod openapi;
 mod python;
+mod retirement;
 mod typescript;
 mod wallets;
 mod zones;

@@ -23,8 +23,8 @@ async function prove<Name extends ledger.Record["table"]>(
   [table, key]: [ledger.Table, ledger.RowKey],
   options: Options,
 ) {
-  const proof = await kanjo.proveRow(table, key, options);
-  return { proof: proof as Verified, row: proof.fact.kind === "state" ? (proof.fact.record as Row<Name>) : null };
+  const proof = await kanjo.proveItem(table, key, options);
+  return { proof: proof as Verified, row: proof.fact.kind === "absence" ? null : (proof.fact.record as Row<Name>) };
 }
 
 function existing<T>(row: T | null, code: string): T {

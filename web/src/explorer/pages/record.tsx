@@ -22,15 +22,19 @@ export function RecordPage() {
   const [t, term, { table = "", key = "" }] = [useT(), useTerm(), useParams()];
   const proof = useLedger(
     ["record", table, key],
-    (kanjo, options) => kanjo.proveRow(ledger.Table.parse(table), keyOf(key), options),
+    (kanjo, options) => kanjo.proveItem(ledger.Table.parse(table), keyOf(key), options),
     { live: true },
   );
-  const record = proof.data?.fact.kind === "state" && proof.data.fact.record;
+  const record = proof.data && proof.data.fact.kind !== "absence" && proof.data.fact.record;
   return (
     <Page title={record ? term(record.table) : t("record.title")} description={<Id value={key} to={null} full />}>
       <Proven title={t("record.title")} query={proof}>
         {({ fact }) =>
-          fact.kind === "state" ? <Fields of={fact.record} omit={["table", "id", "links", "chain"]} /> : <Absence />
+          fact.kind === "absence" ? (
+            <Absence table={fact.table} />
+          ) : (
+            <Fields of={fact.record} omit={["table", "id", "links", "chain"]} />
+          )
         }
       </Proven>
       {record && <LinkGraph root={record} />}

@@ -86,7 +86,9 @@ fn prove(function: ProofFunction, call: &Call<'_>) -> Result<Datum, SqlError> {
 fn fetch(client: &Client, request: ProofRequest) -> Result<String, SqlError> {
     let text = match &request {
         ProofRequest::Block(height) => client.proof_of_block(*height),
-        ProofRequest::Record(table, key) => client.proof_of_record(*table, *key),
+        ProofRequest::Record(table, key) => {
+            client.proof_of_last_version(*table, *key).map(|(text, _)| text)
+        }
         ProofRequest::Ranges(ranges, _) => client.proof_of_ranges(ranges),
     };
     let text = text.map_err(|error| refused(&error))?;

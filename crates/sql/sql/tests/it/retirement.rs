@@ -7,6 +7,7 @@ use crate::common::text::{code, lines, one};
 use kanjo_api::SubmitOutcome;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_node::clock::{Clock, Reading, SystemClock};
+use kanjo_proof::{Fact, ProofFile};
 use kanjo_store::disk::RealDisk;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::row::{RowChange, Value};
@@ -89,7 +90,7 @@ async fn retired_rows_leave_the_store_and_stay_in_the_history() {
     writer.insert(3, "c");
     let between = writer.insert(4, "d");
     let late = writer.insert(1, "new");
-    let second = node.second_server();
+    let (second, genesis) = (node.second_server(), node.genesis().clone());
     for (server, sql) in [(&node, alice), (&second, second.connect("alice").await)] {
         assert_eq!(one(&sql, "SELECT count(*) FROM pending_payments").await, "800");
         assert_eq!(code(&sql, &lookup).await, "55000");
@@ -97,6 +98,12 @@ async fn retired_rows_leave_the_store_and_stay_in_the_history() {
         assert!(lines(&sql, &never).await.is_empty());
         let versions = lookup.replace("FROM ", "FROM kanjo_history.") + " ORDER BY version";
         assert_eq!(lines(&sql, &versions).await, ["open", "posted"]);
+        let proof =
+            one(&sql, &format!("SELECT kanjo.prove_row('pending_payments', '{hold}')")).await;
+        let fact = ProofFile::from_json(&proof).unwrap().check(&genesis).unwrap().fact;
+        assert!(matches!(fact, Fact::Version { record, .. } if record.is_finished()));
+        let all = format!("SELECT status FROM pending_payments FOR SYSTEM_TIME AS OF {early}");
+        assert_eq!(lines(&sql, &all).await, ["open"]);
         let then = lookup.replace("WHERE", &format!("FOR SYSTEM_TIME AS OF {early} WHERE"));
         assert_eq!(one(&sql, &then).await, "open");
         for (height, expected) in [

@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.TreeMap;
+import org.kanjo.api.RecordView;
 import org.kanjo.proof.ProofException;
 import org.kanjo.proof.ProofVerifier;
 import org.kanjo.proof.Proven;
@@ -83,8 +84,46 @@ public final class Prover {
     }
   }
 
-  /** Proves the current version of any row; empty if it does not exist. */
+  /**
+   * Proves the current version of any row; empty if it is not in the state. For a retired hold,
+   * bundle, schedule, action or claim, this is its last version, with the header of that block.
+   */
   public Proven<Optional<LedgerRecord>> record(RowId row) {
+    try {
+      return current(row);
+    } catch (ApiException error) {
+      if (!error.code().equals("retired")) {
+        throw error;
+      }
+    }
+    String path = "/records/" + row.table() + "/" + row.key();
+    long version = lastVersion(transport.get("/v1" + path, RecordView.CODEC).record());
+    return fetch("/v1/proofs" + path + "?version=" + version, new Subject.Version(row.table(), row.key(), version)).map(proof -> {
+      if (!(proof instanceof VersionProof last) || lastVersion(last.record()) != version) {
+        throw new ProofException("wrong_subject", "the proof is not of the last version");
+      }
+      return Optional.of(last.record());
+    });
+  }
+
+  /** Returns the version of an item, which must be the last that it can have. */
+  private static long lastVersion(LedgerRecord record) {
+    if (record instanceof PendingRecord it && !(it.status() instanceof PendingStatus.Open)) {
+      return it.links().version();
+    } else if (record instanceof BundleRecord it && it.status() != BundleStatus.OPEN) {
+      return it.links().version();
+    } else if (record instanceof ScheduleRecord it && it.status() != ScheduleStatus.ACTIVE && it.status() != ScheduleStatus.WAITING) {
+      return it.links().version();
+    } else if (record instanceof ActionRecord it
+        && (it.status() instanceof ActionStatus.Done || it.status() instanceof ActionStatus.Rejected)) {
+      return it.links().version();
+    } else if (record instanceof ClaimRecord it && it.paid().compareTo(it.amount()) >= 0) {
+      return it.links().version();
+    }
+    throw new ProofException("wrong_subject", "the row can have a later version");
+  }
+
+  private Proven<Optional<LedgerRecord>> current(RowId row) {
     String path = row.table() == Table.TOKENS
         // This path needs no permission to read records.
         ? "/v1/proofs/tokens/" + Integer.toUnsignedString(ByteBuffer.wrap(row.key().toArray()).getInt())
@@ -109,8 +148,8 @@ public final class Prover {
   private Proven<Proof> fetch(String path, Subject subject) {
     ProofFile file = ProofVerifier.parse(transport.get(path));
     // Only a proof of the current state can be stale; the others are at the block of a past event.
-    boolean isPast = file.proof() instanceof TransactionProof || file.proof() instanceof StatementProof it
-        && it.anchor() instanceof VersionProof;
+    boolean isPast = file.proof() instanceof TransactionProof || file.proof() instanceof VersionProof
+        || file.proof() instanceof StatementProof it && it.anchor() instanceof VersionProof;
     TrustPolicy policy = trust.withSubject(subject);
     if (maxAge != null && !isPast) {
       policy = policy.withMaxAge(new MaxAge(System.currentTimeMillis(), maxAge.toMillis()));
