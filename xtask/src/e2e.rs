@@ -16,7 +16,7 @@ pub enum Suite {
     Crash,
     /// Clusters of real processes: catch-up, growth, rolling upgrade, several machines.
     Cluster,
-    /// Backups to a real S3 server, and a whole site rebuilt from its backup.
+    /// Backups to a real S3 server, a site rebuilt from its backup, and the other runbooks.
     Recovery,
     /// Kills, partitions and full disks on a cluster under load.
     Chaos,
@@ -61,7 +61,7 @@ impl Suite {
         match self {
             Self::Crash => Some("crash::"),
             Self::Cluster => Some("cluster_"),
-            Self::Recovery => Some("recovery::"),
+            Self::Recovery => Some("recovery"),
             Self::Chaos => Some("chaos::"),
             Self::Drills => Some("drill_"),
             Self::Sql | Self::Apps => Some(""),

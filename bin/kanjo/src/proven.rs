@@ -196,8 +196,8 @@ impl ProvenRecords {
         let refused = |error| match error {
             ProofError::WeakLink { least, .. } => {
                 CliError::new(error.code(), format!("the proof is refused: {error}")).hint(format!(
-                    "if you know that the governors lowered the quorum floor, set \
-                     {MIN_SIGNERS}={} {MIN_EXECUTORS}={}",
+                    "if you know that the governors lowered the quorum floor or signed a disaster \
+                     recovery, set {MIN_SIGNERS}={} {MIN_EXECUTORS}={}",
                     least.signers, least.executors
                 ))
             }

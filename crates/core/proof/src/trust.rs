@@ -9,8 +9,8 @@
 //! can invent everything after it, including a record that says that the governors lowered the
 //! floor. The minimum therefore comes from the genesis or from the verifier, never from the proof.
 //!
-//! The governors' links of a [disaster recovery](kanjo_types::governors) must meet the governors'
-//! threshold in the genesis instead, and a minimum of signers only if the verifier sets one.
+//! The governors' links of a [disaster recovery](kanjo_types::governors) need no executors, but as
+//! many signers as any other. Otherwise fewer keys than the floor could forge a proof.
 //!
 //! # Invariants
 //! - Every [`Statement`](crate::Statement) has passed a policy and names its weakest link.
@@ -174,7 +174,7 @@ impl TrustPolicy {
         let required = self.required(rules.floor);
         let needed = || links.iter().filter(|link| Some(link.height) > trusted_height);
         let is_weak = |link: &&Link| match link.is_recovery() {
-            true => Some(link.signed.signers) < self.min_signers,
+            true => link.signed.signers < required.signers,
             false => !link.signed.meets(required),
         };
         if let Some(link) = needed().find(is_weak) {

@@ -94,8 +94,8 @@ pub struct Report {
     /// The snapshot from which execution started, if the log lacks the oldest blocks. The blocks up
     /// to its height were not executed, and are not counted.
     pub snapshot: Option<SnapshotReport>,
-    /// The disaster recoveries in the ledger: the headers of their blocks, with the governors who
-    /// signed.
+    /// The disaster recoveries in the ledger: the last of each run of headers that governors
+    /// certified in one epoch, with those who signed.
     pub recoveries: Vec<VerifiedHeader>,
 }
 
@@ -429,11 +429,13 @@ impl Auditor {
         let verified = self.light_client.check(&signed);
         let verified =
             verified.map_err(|error| finding_for("header or certificate", error.to_string()))?;
-        if is_recovery(&block.entries) {
-            if !block.certificate.is_recovery() {
-                return Err(finding_for("certificate", "of a recovery is not the governors'"));
-            }
+        if block.certificate.is_recovery() {
+            // Not only blocks with a notice, or governors could certify others unnoticed.
+            self.recoveries
+                .pop_if(|last| last.epoch == verified.epoch && last.height + 1 == height);
             self.recoveries.push(verified);
+        } else if is_recovery(&block.entries) {
+            return Err(finding_for("certificate", "of a recovery is not the governors'"));
         }
         if let Some(expected) = self.genesis_block.take() {
             compare("genesis header", header, &expected.header)?;

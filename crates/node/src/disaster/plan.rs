@@ -4,7 +4,7 @@ use crate::disaster::DisasterError;
 use kanjo_proof::SignedHeader;
 use kanjo_types::governors::{Governors, recovery_digest};
 use kanjo_types::membership::{Membership, Notice};
-use kanjo_types::signature::SecretKey;
+use kanjo_types::signature::{SecretKey, verify};
 use kanjo_types::{Genesis, Hash, Vote};
 use serde::{Deserialize, Serialize};
 
@@ -81,11 +81,21 @@ impl RecoveryPlan {
         Ok(())
     }
 
-    /// Returns the governors whose signatures the last header carries, without verifying them.
+    /// Returns the governors whose valid signatures the last header carries.
     #[must_use]
     pub fn signed_by(&self, genesis: &Genesis) -> Vec<String> {
-        let votes = || self.headers.last().into_iter().flat_map(|last| &last.certificate.votes);
-        Governors::of(genesis).signers(|key| votes().any(|vote| vote.voter == key)).signed_by
+        let Some(SignedHeader { header, certificate }) = self.headers.last() else {
+            return Vec::new();
+        };
+        let digest = recovery_digest(certificate.epoch, header.height, &header.hash());
+        let governors = Governors::of(genesis);
+        let signed = governors.keys().filter(|(voter, _, key)| {
+            let is_valid =
+                |vote: &Vote| vote.voter == *voter && verify(key, &digest, &vote.signature);
+            certificate.votes.iter().any(is_valid)
+        });
+        let signed: Vec<u16> = signed.map(|(voter, ..)| voter).collect();
+        governors.signers(|voter| signed.contains(&voter)).signed_by
     }
 
     /// Checks that enough governors have signed every header.

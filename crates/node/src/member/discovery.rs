@@ -26,7 +26,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Connect and read timeout for each peer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) fn limits() -> Limits {
+fn limits() -> Limits {
     Limits { connect: REQUEST_TIMEOUT, read: REQUEST_TIMEOUT, attempts: 1, ..Limits::default() }
 }
 
@@ -89,17 +89,8 @@ impl MembershipDiscovery {
         let before = self.light_client.epoch();
         for api in apis {
             let mut advanced = self.light_client.clone();
-            // A node that joined a cluster without credentials knows no keys, and needs none.
-            for auth in [self.auth.clone(), ClientAuth { api_key: None, ..self.auth.clone() }] {
-                let Ok(client) = Client::with_auth(&api, limits(), &auth) else { break };
-                // Ignore other errors: the proofs verified before the error still count.
-                let fetched = fetch_proofs(&client, &mut advanced, Vec::new());
-                let is_refused = matches!(&fetched,
-                    Err(MemberError::Contact(error)) if error.code() == Some("unauthenticated"));
-                if !is_refused {
-                    break;
-                }
-            }
+            // Ignore errors: the proofs verified before the error still count.
+            let _ = fetch_from_peer(&api, &self.auth, &mut advanced);
             // The voters of an epoch that this node has seen end could invent another succession.
             let follows = advanced.membership(known.epoch).is_some_and(|same| **same == *known);
             if advanced.epoch() > before && follows {
@@ -109,6 +100,27 @@ impl MembershipDiscovery {
         }
         None
     }
+}
+
+/// Works like [`fetch_proofs`], with one short attempt at the member whose API is `api`.
+pub(super) fn fetch_from_peer(
+    api: &str,
+    auth: &ClientAuth,
+    light_client: &mut LightClient,
+) -> Result<Vec<MembershipProof>, MemberError> {
+    let mut fetch = |auth: &ClientAuth| {
+        fetch_proofs(&Client::with_auth(api, limits(), auth)?, light_client, Vec::new())
+    };
+    match fetch(auth) {
+        // A node that joined a cluster without credentials knows no keys, and needs none.
+        Err(error) if is_refused(&error) => fetch(&ClientAuth { api_key: None, ..auth.clone() }),
+        fetched => fetched,
+    }
+}
+
+/// Returns whether a peer has refused this member's API key.
+pub(super) fn is_refused(error: &MemberError) -> bool {
+    matches!(error, MemberError::Contact(error) if error.code() == Some("unauthenticated"))
 }
 
 pub(super) fn verify_proofs(

@@ -7,17 +7,19 @@
 //!
 //! # Invariants
 //! - Only a recovery that verifies from the genesis stops a member.
+//! - Each peer's history is followed from the genesis, because this member may know epochs that the
+//!   survivor never saw.
 //! - A member does not start while `DIR/fenced.json` exists.
 
 use crate::cluster::ClusterState;
 use crate::cluster::state::reachable;
 use crate::health::HealthMonitor;
-use crate::member::discovery::{fetch_proofs, limits};
-use kanjo_client::{Client, ClientAuth};
+use crate::member::discovery::{fetch_from_peer, is_refused};
+use kanjo_client::ClientAuth;
 use kanjo_consensus::participation::Participation;
 use kanjo_proof::LightClient;
 use kanjo_proof::proof::MembershipProof;
-use kanjo_types::membership::{MemberStatus, Membership};
+use kanjo_types::membership::MemberStatus;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Weak;
@@ -43,11 +45,19 @@ pub(super) fn reason(data: &Path) -> String {
 /// Watches the other members for a recovery.
 pub(super) struct Fence {
     /// The memberships that this member was given when it joined.
-    pub light_client: LightClient,
+    pub joined: LightClient,
+    /// A light client that knows only the genesis.
+    pub genesis: LightClient,
     pub own_vote_key: [u8; 32],
     pub auth: ClientAuth,
     pub data: PathBuf,
     pub health: HealthMonitor,
+}
+
+/// What one peer has answered so far.
+struct Peer {
+    history: LightClient,
+    has_refused: bool,
 }
 
 impl Fence {
@@ -55,16 +65,17 @@ impl Fence {
     pub(super) fn watch(self, cluster: Weak<ClusterState>) {
         std::thread::spawn(move || {
             // One for each peer, because they may hold different histories.
-            let mut histories: BTreeMap<String, LightClient> = BTreeMap::new();
+            let mut peers: BTreeMap<String, Peer> = BTreeMap::new();
             while let Some(apis) = cluster.upgrade().map(|it| unconnected_apis(&it)) {
                 for api in &apis {
-                    histories.entry(api.clone()).or_insert_with(|| self.light_client.clone());
+                    let new = || Peer { history: self.genesis.clone(), has_refused: false };
+                    peers.entry(api.clone()).or_insert_with(new);
                 }
                 let (this, cluster) = (&self, &cluster);
                 std::thread::scope(|scope| {
-                    for (api, history) in histories.iter_mut().filter(|it| apis.contains(it.0)) {
+                    for (api, peer) in peers.iter_mut().filter(|it| apis.contains(it.0)) {
                         scope.spawn(move || {
-                            if let Some(proof) = this.find_recovery(api, history) {
+                            if let Some(proof) = this.find_recovery(api, peer) {
                                 this.stop(cluster, &proof);
                             }
                         });
@@ -75,22 +86,17 @@ impl Fence {
         });
     }
 
-    /// Advances `history` from the node at `api`, and returns a recovery after which this member is
-    /// not in the cluster.
-    fn find_recovery(&self, api: &str, history: &mut LightClient) -> Option<MembershipProof> {
-        // The proofs are public, and this member's key may have been revoked.
-        let auth = ClientAuth { api_key: None, ..self.auth.clone() };
-        let client = Client::with_auth(api, limits(), &auth).ok()?;
-        let mut advanced = history.clone();
-        let proofs = fetch_proofs(&client, &mut advanced, Vec::new()).ok()?;
-        *history = advanced;
-        let is_member = self.is_in(history.membership(history.epoch())?);
-        proofs.into_iter().rfind(|proof| proof.at.certificate.is_recovery() && !is_member)
-    }
-
-    fn is_in(&self, membership: &Membership) -> bool {
-        let mut present = membership.members.iter().filter(|it| it.status != MemberStatus::Removed);
-        present.any(|member| member.certificate.vote_key == self.own_vote_key)
+    /// Advances the history of the node at `api`, and returns a recovery that left this member out.
+    fn find_recovery(&self, api: &str, peer: &mut Peer) -> Option<MembershipProof> {
+        let mut advanced = peer.history.clone();
+        let fetched = fetch_from_peer(api, &self.auth, &mut advanced);
+        if fetched.as_ref().is_err_and(is_refused) && !peer.has_refused {
+            peer.has_refused = true;
+            tracing::warn!(api, "a member refuses this node's API key; it may have been removed");
+        }
+        let proofs = fetched.ok()?;
+        peer.history = advanced;
+        proofs.into_iter().rfind(|proof| excludes(proof, &self.joined, &self.own_vote_key))
     }
 
     fn stop(&self, cluster: &Weak<ClusterState>, proof: &MembershipProof) {
@@ -102,6 +108,16 @@ impl Fence {
         }
         self.health.fail(reason(&self.data));
     }
+}
+
+/// Returns whether `proof` is a recovery without the member who has `vote_key`, other than one of
+/// the memberships after which it `joined`.
+fn excludes(proof: &MembershipProof, joined: &LightClient, vote_key: &[u8; 32]) -> bool {
+    let membership = &proof.membership;
+    let mut present = membership.members.iter().filter(|it| it.status != MemberStatus::Removed);
+    proof.at.certificate.is_recovery()
+        && !present.any(|member| member.certificate.vote_key == *vote_key)
+        && joined.membership(membership.epoch).is_none_or(|known| **known != *membership)
 }
 
 /// Returns the APIs of the other members that this one has no connection to.

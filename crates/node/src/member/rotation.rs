@@ -9,11 +9,10 @@
 
 use crate::member::MemberError;
 use crate::member::directory::{self, Endpoints, MemberFile, io_error};
-use crate::member::discovery::{fetch_proofs, limits, verify_proofs};
+use crate::member::discovery::{fetch_from_peer, verify_proofs};
 use crate::persist::data;
 use crate::persist::read_only::is_running;
 use kanjo_auth::{AuthDir, ClientAuth};
-use kanjo_client::Client;
 use kanjo_proof::LightClient;
 use kanjo_sentinel::directory::Settings;
 use kanjo_store::disk::{Disk as _, RealDisk};
@@ -118,14 +117,15 @@ fn is_admitted(dir: &Path, certificate: &NodeCertificate) -> Result<bool, Member
     if known.contains(certificate) {
         return Ok(true);
     }
-    let auth = ClientAuth { api_key: None, ..ClientAuth::service(&AuthDir::of(dir))? };
+    let auth = ClientAuth::service(&AuthDir::of(dir))?;
     for other in known.iter().rev().filter(|other| other.api != certificate.api) {
         let mut advanced = light_client.clone();
-        let client = Client::with_auth(&other.api, limits(), &auth)?;
-        if let Ok(proofs) = fetch_proofs(&client, &mut advanced, proofs.clone())
-            && members(&advanced).contains(certificate)
-        {
-            return directory::store_proofs(dir, &proofs).map(|()| true);
+        match fetch_from_peer(&other.api, &auth, &mut advanced) {
+            Ok(more) if members(&advanced).contains(certificate) => {
+                return directory::store_proofs(dir, &[proofs, more].concat()).map(|()| true);
+            }
+            Ok(_) => {}
+            Err(error) => tracing::warn!(peer = other.name, %error, "cannot fetch memberships"),
         }
     }
     Ok(false)

@@ -18,6 +18,7 @@ use crate::member::{MemberError, MemberFile, directory};
 use crate::node::{Carryover, RunningNode, StopReason, start_member};
 use crate::persist::data;
 use kanjo_auth::{AuthDir, ClientAuth};
+use kanjo_proof::LightClient;
 use kanjo_sentinel::client::Signer;
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_types::Hash;
@@ -187,10 +188,13 @@ impl Supervisor {
             contact.clone(),
             auth.clone(),
         );
-        if let (Some(discovery), Some(cluster)) = (discovery, node.cluster()) {
-            let (light_client, health) = (discovery.light_client.clone(), node.health.clone());
-            let fence =
-                Fence { light_client, own_vote_key: vote_key, auth, data: dir.clone(), health };
+        let genesis = LightClient::new(node.genesis()).ok();
+        if let (Some((discovery, genesis)), Some(cluster)) =
+            (discovery.zip(genesis), node.cluster())
+        {
+            let (joined, health) = (discovery.light_client.clone(), node.health.clone());
+            let (own_vote_key, data) = (vote_key, dir.clone());
+            let fence = Fence { joined, genesis, own_vote_key, auth, data, health };
             fence.watch(Arc::downgrade(cluster));
             discovery.watch(Arc::downgrade(cluster));
         }

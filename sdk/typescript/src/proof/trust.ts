@@ -102,8 +102,7 @@ export function checkLinks(
   const { finality, floor } = client.memberships[0].rules;
   const signers = policy.min_signers ?? floor.signers;
   const required = { signers, executors: policy.min_executors ?? Math.min(floor.executors, signers) };
-  const isStrong = (link: Link) =>
-    isRecovery(link) ? link.signed.signers >= (policy.min_signers ?? 0) : meets(link.signed, required);
+  const isStrong = (link: Link) => (isRecovery(link) ? link.signed.signers >= signers : meets(link.signed, required));
   const weak = links.find((link) => link.height > (trusted_height ?? -1) && !isStrong(link));
   ensure(
     !weak,

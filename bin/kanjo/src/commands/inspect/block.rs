@@ -109,7 +109,12 @@ fn show(ctx: &Context, height: u64) -> CliResult {
         say!("  producer      voter {}", header.producer);
         say!("  state root    {}", header.state_root);
         let votes = view.certificate.votes.len();
-        say!("  certificate   {votes} {}", if votes == 1 { "vote" } else { "votes" });
+        let by = if view.certificate.is_recovery() {
+            " by governors, in a disaster recovery"
+        } else {
+            ""
+        };
+        say!("  certificate   {votes} {}{by}", if votes == 1 { "vote" } else { "votes" });
         say!("  transactions  {}", grouped(header.transactions));
         for id in view.transactions.iter().take(TRANSACTIONS_SHOWN_MAX) {
             say!("    {id}");

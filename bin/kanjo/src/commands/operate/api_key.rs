@@ -1,5 +1,5 @@
-//! `kanjo api-key`: creates, lists and revokes the credentials of nodes and gateways, and checks
-//! their audit log. It edits files, which running servers read again by themselves.
+//! `kanjo api-key`: creates, lists, restricts and revokes the credentials of nodes and gateways, and
+//! checks their audit log. It edits files, which running servers read again by themselves.
 
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
@@ -28,6 +28,16 @@ pub enum ApiKeyCommand {
     /// Revoke a credential. Running servers refuse it at once, and end its streams.
     #[command(after_help = "Example:\n  kanjo api-key revoke shop --data ./bank")]
     Revoke {
+        /// Name of the credential.
+        name: String,
+        #[command(flatten)]
+        location: Location,
+    },
+    /// Reduce a credential to the scope monitor, so that it reads only public data and metrics.
+    #[command(after_help = "Example:\n  kanjo api-key restrict member-b --data ./bank\n\n\
+        Use it for the members that a disaster recovery has removed. If they return, they need a\n\
+        key to fetch the proof that stops them. It cannot be undone.")]
+    Restrict {
         /// Name of the credential.
         name: String,
         #[command(flatten)]
@@ -202,6 +212,7 @@ pub fn api_key(ctx: &Context, command: &ApiKeyCommand) -> CliResult {
         ApiKeyCommand::Create(args) => create(ctx, args),
         ApiKeyCommand::List(location) => list(ctx, location),
         ApiKeyCommand::Revoke { name, location } => revoke(ctx, name, location),
+        ApiKeyCommand::Restrict { name, location } => restrict(ctx, name, location),
         ApiKeyCommand::Audit { data, limit } => audit(ctx, &AuthDir::of(data).audit(), *limit),
     }
 }
@@ -289,15 +300,42 @@ fn list(ctx: &Context, location: &Location) -> CliResult {
     })
 }
 
+fn unknown_credential(name: &str) -> CliError {
+    CliError::new("unknown_credential", format!("there is no credential '{name}'"))
+        .hint("list them with 'kanjo api-key list'")
+}
+
+fn restrict(ctx: &Context, name: &str, location: &Location) -> CliResult {
+    let mut files = location.open()?;
+    files.files.retain(|(_, file)| file.named(name).is_some());
+    if files.files.is_empty() {
+        return Err(unknown_credential(name));
+    }
+    let was_open = files.files.iter().any(|(_, file)| !file.has_clients());
+    for (_, file) in &mut files.files {
+        for mut credential in std::mem::take(file).all().iter().cloned() {
+            if credential.name == name {
+                credential.scopes = Scopes::of(&[Scope::Monitor]);
+                (credential.users, credential.zones) = Default::default();
+            }
+            file.add(credential)?;
+        }
+    }
+    files.write()?;
+    if was_open {
+        note("note: from now on anonymous requests are refused, also on this machine");
+    }
+    ctx.output(&json!({ "restricted": name, "updated": files.paths() }), || {
+        say!("Restricted credential {} to the scope monitor.", bold(name));
+        files.print_paths();
+    })
+}
+
 fn revoke(ctx: &Context, name: &str, location: &Location) -> CliResult {
     let (mut files, now) = (location.open()?, now_ms());
     files.files.retain_mut(|(_, file)| file.revoke(name, now));
     if files.files.is_empty() {
-        return Err(CliError::new(
-            "unknown_credential",
-            format!("there is no credential '{name}'"),
-        )
-        .hint("list them with 'kanjo api-key list'"));
+        return Err(unknown_credential(name));
     }
     files.write()?;
     ctx.output(&json!({ "revoked": name, "updated": files.paths() }), || {

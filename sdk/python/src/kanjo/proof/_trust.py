@@ -53,7 +53,7 @@ def check_links(
     required = t.Quorum(signers=signers, executors=executors)
     # Every quorum of voters has an executor, so a link without one is the governors'.
     recoveries = [link for link in links if link.executors == 0]
-    of_governors = t.Quorum(signers=policy.min_signers or 0, executors=0)
+    of_governors = t.Quorum(signers=signers, executors=0)
     for link in links:
         is_strong = meets(link.signed, required if link.executors else of_governors)
         require(

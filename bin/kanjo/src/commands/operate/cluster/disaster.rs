@@ -168,7 +168,8 @@ pub fn run(ctx: &Context, command: &DisasterCommand) -> CliResult {
             survivor.run(ctx, |signer, progress| disaster::apply(data, signer, &plan, progress))?;
             let next = format!(
                 "Applied. Start the survivor with 'kanjo node --data {}', and then the new members.\n\
-                Publish the header, and revoke the API keys of the removed members.",
+                Publish the header. Restrict the API keys of the removed members ('kanjo api-key\n\
+                restrict'): a member whose key is revoked cannot learn that it must stop.",
                 quoted(data)
             );
             show(ctx, &plan, &survivor.genesis()?, &next)
@@ -205,7 +206,15 @@ fn show(ctx: &Context, plan: &RecoveryPlan, genesis: &Genesis, next: &str) -> Cl
     let removed: Vec<&str> = removed.iter().map(|it| it.certificate.name.as_str()).collect();
     let (needed, signed_by) = (Governors::of(genesis).threshold(), plan.signed_by(genesis));
     let certified = first.height.saturating_sub(1);
-    if !rules.floor.meets(Membership::from_genesis(genesis).rules.floor) {
+    let floor = Membership::from_genesis(genesis).rules.floor;
+    if needed.max(signed_by.len()) < usize::from(floor.signers) {
+        note(&format!(
+            "warning: unless {} governors sign, verifiers refuse all later proofs until they trust \
+            a later header or lower their minimum",
+            floor.signers
+        ));
+    }
+    if !rules.floor.meets(floor) {
         note(&format!("warning: with this floor, {} can forge proofs for ever", rules.floor));
     }
     let json = json!({

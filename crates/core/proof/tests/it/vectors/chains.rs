@@ -183,6 +183,11 @@ fn recoveries(all: &mut Vectors) {
     let both = votes(&[0, 1]);
     let ungoverned = recovered(&self::genesis(3), &both[..1]);
     ungoverned.add_to(all, "a recovery of a ledger without governors", policy, "unknown_governor");
+    let mut lax = genesis.clone();
+    lax.cluster.threshold = 1;
+    let alone = recovered(&lax, &both[..1]);
+    alone.add_to(all, "a recovery by fewer governors than the floor", policy, "weak_link");
+    alone.add_to(all, "a recovery by one governor, if allowed", &at_least(1, None), ACCEPTED);
     let history = recovered(&genesis, &both);
     history.add_to(all, "a recovery at the verifier's minimum", &at_least(2, None), ACCEPTED);
     history.add_to(all, "a recovery below the verifier's minimum", &at_least(3, None), "weak_link");

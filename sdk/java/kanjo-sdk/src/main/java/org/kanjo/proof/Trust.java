@@ -37,7 +37,7 @@ final class Trust {
     var required = new Quorum(signers, Objects.requireNonNullElse(policy.minExecutors(), Math.min(rules.floor().executors(), signers)));
     for (TrustReport.Link link : links) {
       boolean isExempt = trustedHeight != null && link.height() <= trustedHeight;
-      Quorum least = isRecovery(link) ? new Quorum(Objects.requireNonNullElse(policy.minSigners(), 0), 0) : required;
+      Quorum least = isRecovery(link) ? new Quorum(signers, 0) : required;
       check(isExempt || Quorums.meets(link.signed(), least), "weak_link", link + " is below the required " + least);
     }
     var recovery = links.stream().filter(Trust::isRecovery).max(Comparator.comparingLong(TrustReport.Link::height));

@@ -35,7 +35,7 @@ impl Bank {
         bank.start(&["a", "b", "c"]);
         bank.run("a", "cluster found --data a");
         bank.wait_until_settled(&["a", "b", "c"]);
-        bank.run("a", "user create alice --key alice --with-wallet --sponsor operator");
+        bank.send("a", "user create alice --key alice --with-wallet --sponsor operator");
         bank.pay("a");
         bank
     }
@@ -90,7 +90,7 @@ impl Bank {
     }
 
     fn node_command(&self, node: &str) -> Command {
-        self.command(&format!("node --data {node} --stop-with-stdin"))
+        self.command(&format!("node --data {node} --stop-with-stdin --snapshot-interval 1"))
     }
 
     fn start(&mut self, nodes: &[&str]) {
@@ -117,11 +117,22 @@ impl Bank {
 
     fn join_on_new_ports(&self, node: &str, contact: &str) {
         let address = format!("127.0.0.1:{}", free_port());
-        self.join(node, contact, (&address, &format!("http://127.0.0.1:{}", free_port())));
+        let has_tls = self.api(contact).starts_with("https");
+        if has_tls {
+            self.run(contact, &format!("cluster enroll . {node} --host 127.0.0.1"));
+        }
+        let api = format!("http{}://127.0.0.1:{}", if has_tls { "s" } else { "" }, free_port());
+        self.join(node, contact, (&address, &api));
+    }
+
+    /// Runs a command that sends a transaction, which is valid for as long as the ledger allows.
+    fn send(&self, node: &str, line: &str) {
+        let window_ms = self.file("a/genesis.json")["rules"]["replay_window_ms"].as_u64().unwrap();
+        self.run(node, &format!("{line} --valid-for {}s", window_ms / 1_000 - 2));
     }
 
     fn pay(&mut self, node: &str) {
-        self.run(node, "pay operator alice 1 --token VSM");
+        self.send(node, "pay operator alice 1 --token VSM");
         self.paid += 1;
     }
 
@@ -159,9 +170,9 @@ impl Bank {
 
     /// Returns the trust report of a proof of alice's wallet from `node`, checked offline.
     fn prove(&self, node: &str, options: &str) -> Value {
+        let options = format!("--genesis a/genesis.json {options}");
         self.run(node, &format!("proof wallet alice --out alice.proof {options}"));
-        let check = format!("proof check alice.proof --genesis a/genesis.json {options}");
-        self.run(node, &check)["statement"]["trust"].take()
+        self.run(node, &format!("proof check alice.proof {options}"))["statement"]["trust"].take()
     }
 }
 
@@ -220,14 +231,18 @@ fn plan_recovery(bank: &mut Bank) -> Value {
     tampered("/membership/members/3/certificate/name", "mallory".into(), "invalid_plan");
     tampered("/notice/admit/0/name", "mallory".into(), "other_history");
     let borrowed = bank.file("stale.json")["headers"][0]["certificate"].take();
-    tampered("/headers/0/certificate", borrowed, "bad_signature");
+    tampered("/headers/0/certificate", borrowed.clone(), "bad_signature");
+    let last = headers.as_array().unwrap().len() - 1;
+    tampered(&format!("/headers/{last}/certificate"), borrowed, "bad_signature");
+    let shown = bank.run("a", "cluster disaster show tampered.json --genesis a/genesis.json");
+    assert_eq!(shown["signed_by"], json!([]), "a governor is shown only valid signatures");
     plan
 }
 
 #[test]
-#[ignore = "slow: cargo xtask e2e cluster"]
+#[ignore = "slow: cargo xtask e2e recovery"]
 fn the_survivor_of_three_continues_once_governors_sign_and_proofs_show_it() {
-    let mut bank = Bank::found("--threshold 2");
+    let mut bank = Bank::found("--threshold 2 --tls");
     assert_eq!(bank.prove("a", "")["recovery"], Value::Null);
     lose_two_of_three(&mut bank);
     let plan = plan_recovery(&mut bank);
@@ -248,6 +263,17 @@ fn the_survivor_of_three_continues_once_governors_sign_and_proofs_show_it() {
     bank.wait_until_settled(&["a", "d", "e"]);
     assert_eq!(bank.run("a", "cluster compare")["identical"], true);
 
+    for node in ["b", "c"] {
+        let key = format!("{node}/auth/service.key");
+        let status = |bank: &Bank| {
+            let curl = "curl -sS --cacert auth/ca.crt -o /dev/null -w '%{http_code}'";
+            let api = bank.api("a");
+            bank.shell(&format!("{curl} -H \"Authorization: Bearer $(cat {key})\" {api}/v1/users"))
+        };
+        assert_eq!(status(&bank), "200");
+        bank.run("a", &format!("api-key restrict member-{node} --data ."));
+        assert_eq!(status(&bank), "403");
+    }
     // The lost members return together, and would be a quorum of their epoch.
     let returned = ["b", "c"].map(|node| RunningProcess::spawn(bank.node_command(node)));
     for (node, mut process) in ["b", "c"].into_iter().zip(returned) {
@@ -291,8 +317,60 @@ fn continue_alone_from_a_backup(bank: &mut Bank) {
     bank.assert_paid(&["f"]);
 }
 
+/// Pays until `node` has a snapshot of a block at or above `height`.
+fn pay_until_snapshot(bank: &mut Bank, node: &str, height: u64) {
+    let snapshots = bank.harness.dir.join(node).join("snapshots");
+    wait(&format!("{node} has a snapshot from height {height} on"), || {
+        bank.pay(node);
+        let names = std::fs::read_dir(&snapshots).into_iter().flatten().flatten();
+        let mut heights = names.filter_map(|it| it.file_name().to_str()?.parse::<u64>().ok());
+        heights.any(|found| found >= height)
+    });
+}
+
 #[test]
-#[ignore = "slow: cargo xtask e2e cluster"]
+#[ignore = "slow: cargo xtask e2e recovery"]
+fn new_members_join_from_snapshots_before_and_after_a_recovery_and_report_it() {
+    let mut bank = Bank::found("--replay-window 15s --idempotency-window 1s");
+    pay_until_snapshot(&mut bank, "a", 1);
+    bank.wait_until_settled(&["a", "b", "c"]);
+    // The survivor never learns that x is admitted, so x knows an epoch that the recovery replaces.
+    bank.join_on_new_ports("x", "a");
+    ["d", "e"].into_iter().for_each(|node| bank.join_on_new_ports(node, "a"));
+    bank.kill(&["a"]);
+    bank.wait_until_settled(&["b", "c"]);
+    bank.send("b", "cluster add x/certificate.json");
+    let memberships = format!("{}/v1/proofs/memberships", bank.api("b"));
+    bank.shell(&format!("curl -sSf -o x/memberships.json {memberships}"));
+    bank.kill(&["b", "c"]);
+
+    let members = "--add d/certificate.json --add e/certificate.json";
+    bank.run("a", &format!("cluster disaster prepare plan.json --data a --reason flood {members}"));
+    bank.sign("plan.json", "ann");
+    bank.sign("plan.json", "bob");
+    let plan = bank.run("a", "cluster disaster apply plan.json --data a");
+    let height = plan["height"].as_u64().unwrap();
+    bank.start(&["a", "d"]);
+    bank.assert_paid(&["a", "d"]);
+    assert!(!RunningProcess::spawn(bank.node_command("x")).wait_for_exit());
+    assert_eq!(bank.file("x/fenced.json")["at"]["header"]["height"], height);
+
+    pay_until_snapshot(&mut bank, "a", height);
+    pay_until_snapshot(&mut bank, "d", height);
+    bank.start(&["e"]);
+    bank.assert_paid(&["a", "d", "e"]);
+    assert_eq!(bank.prove("e", "")["recovery"]["height"], height);
+    bank.kill(&["a", "d", "e"]);
+    for node in ["d", "e"] {
+        let report = bank.run(node, &format!("verify --data {node}"));
+        assert!(report["snapshot"].is_object(), "{report}");
+        assert_eq!(report["recoveries"].as_array().unwrap().len(), 1, "{report}");
+        assert_eq!(report["recoveries"][0]["header"], plan["header"]);
+    }
+}
+
+#[test]
+#[ignore = "slow: cargo xtask e2e recovery"]
 fn a_node_whose_disk_and_keys_died_is_replaced_at_its_addresses() {
     let mut bank = Bank::found("");
     let (address, api) = (bank.certificate("c")["address"].take(), bank.api("c"));
@@ -316,7 +394,7 @@ fn a_node_whose_disk_and_keys_died_is_replaced_at_its_addresses() {
 }
 
 #[test]
-#[ignore = "slow: cargo xtask e2e cluster"]
+#[ignore = "slow: cargo xtask e2e recovery"]
 fn every_key_and_certificate_is_rotated_while_payments_continue() {
     let mut bank = Bank::found("--tls");
     let all = ["a", "b", "c"];
