@@ -8,8 +8,8 @@
 //! Each step is a [`MembershipProof`]. A certificate is valid only for the heights of its own
 //! epoch, so former voters cannot sign new blocks and new voters cannot sign old ones.
 //!
-//! After a disaster, the [governors](kanjo_types::governors) of the genesis certify headers in place
-//! of the voters.
+//! After a disaster, the [governors](kanjo_types::governors) of the genesis certify headers in
+//! place of the voters.
 //!
 //! The light client applies the ledger's own rules and so follows a floor that governors lowered,
 //! as nodes must. It records who signed each step, for a [trust policy](crate::trust) to judge.

@@ -1,5 +1,5 @@
-//! `kanjo api-key`: creates, lists, restricts and revokes the credentials of nodes and gateways, and
-//! checks their audit log. It edits files, which running servers read again by themselves.
+//! `kanjo api-key`: creates, lists, restricts and revokes the credentials of nodes and gateways,
+//! and checks their audit log. It edits files, which running servers read again by themselves.
 
 use crate::context::Context;
 use crate::error::{CliError, CliResult};

@@ -1,5 +1,5 @@
-//! `kanjo cluster replace` and `kanjo node rotate-keys`: one transaction removes a member and admits
-//! its successor.
+//! `kanjo cluster replace` and `kanjo node rotate-keys`: one transaction removes a member and
+//! admits its successor.
 
 use super::floor::count;
 use super::govern::{GovernArgs, member_number, read_certificate, send_changes};

@@ -14,8 +14,9 @@
 //!   notices are rejected. Every change is therefore validated against the membership in force at
 //!   its block.
 //! - Epochs are consecutive, and their heights ascend.
-//! - A `Recover` notice is the exception: the ledger cannot authorise it, because the governors sign
-//!   the header that results from it. Whoever accepts a block must check that with [`is_recovery`].
+//! - A `Recover` notice is the exception: the ledger cannot authorise it, because the governors
+//!   sign the header that results from it. Whoever accepts a block must check that with
+//!   [`is_recovery`].
 //! - An ejection must lower the quorum, so it happens only where it helps. A quorum of the voters
 //!   must sign it, so two halves of a cluster cannot eject each other.
 
