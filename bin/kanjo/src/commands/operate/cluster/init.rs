@@ -9,7 +9,7 @@ use crate::commands::operate::init::{
 };
 use crate::context::{Context, shell_quote};
 use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim, parse_duration};
+use crate::output::text::{bold, dim};
 use crate::say;
 use clap::Args;
 use kanjo_node::member::{self, Endpoints, NewMember};
@@ -21,7 +21,6 @@ use kanjo_types::{Amount, Genesis, Membership};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// A node of a new cluster.
 #[derive(Debug, Clone)]
@@ -210,13 +209,6 @@ pub struct InitArgs {
     /// Initial VSM balance of the operator's wallet, in tokens.
     #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
     vsm_supply: String,
-    /// Maximum validity period of a transaction, and so how long its id is kept for deduplication:
-    /// 1s to 7d.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "24h")]
-    replay_window: Duration,
-    /// How long an idempotency key is remembered at least.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "24h")]
-    idempotency_window: Duration,
     #[command(flatten)]
     windows: WindowArgs,
     #[command(flatten)]
@@ -235,8 +227,6 @@ pub fn run(ctx: &Context, args: &InitArgs) -> CliResult {
     args.windows.apply(&mut ledger);
     ledger.tokens = vsm_and_jpy(&first);
     ledger.wallets = vec![wallet_with_vsm(&first, supply)];
-    ledger.replay_window = args.replay_window;
-    ledger.idempotency_window = args.idempotency_window;
     let executors = args.nodes.iter().map(|text| (text, MemberKind::Executor));
     let witnesses = args.witnesses.iter().map(|text| (text, MemberKind::Witness));
     let all: Vec<(&String, MemberKind)> = executors.chain(witnesses).collect();
