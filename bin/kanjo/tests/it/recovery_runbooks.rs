@@ -35,7 +35,7 @@ impl Bank {
         bank.start(&["a", "b", "c"]);
         bank.run("a", "cluster found --data a");
         bank.wait_until_settled(&["a", "b", "c"]);
-        bank.send("a", "user create alice --key alice --with-wallet --sponsor operator");
+        bank.run("a", "user create alice --key alice --with-wallet --sponsor operator");
         bank.pay("a");
         bank
     }
@@ -125,14 +125,8 @@ impl Bank {
         self.join(node, contact, (&address, &api));
     }
 
-    /// Runs a command that sends a transaction, which is valid for as long as the ledger allows.
-    fn send(&self, node: &str, line: &str) {
-        let window_ms = self.file("a/genesis.json")["rules"]["replay_window_ms"].as_u64().unwrap();
-        self.run(node, &format!("{line} --valid-for {}s", window_ms / 1_000 - 2));
-    }
-
     fn pay(&mut self, node: &str) {
-        self.send(node, "pay operator alice 1 --token VSM");
+        self.run(node, "pay operator alice 1 --token VSM");
         self.paid += 1;
     }
 
@@ -331,7 +325,7 @@ fn pay_until_snapshot(bank: &mut Bank, node: &str, height: u64) {
 #[test]
 #[ignore = "slow: cargo xtask e2e recovery"]
 fn new_members_join_from_snapshots_before_and_after_a_recovery_and_report_it() {
-    let mut bank = Bank::found("--replay-window 15s --idempotency-window 1s");
+    let mut bank = Bank::found("--replay-window 20s --idempotency-window 1s");
     pay_until_snapshot(&mut bank, "a", 1);
     bank.wait_until_settled(&["a", "b", "c"]);
     // The survivor never learns that x is admitted, so x knows an epoch that the recovery replaces.
@@ -339,7 +333,7 @@ fn new_members_join_from_snapshots_before_and_after_a_recovery_and_report_it() {
     ["d", "e"].into_iter().for_each(|node| bank.join_on_new_ports(node, "a"));
     bank.kill(&["a"]);
     bank.wait_until_settled(&["b", "c"]);
-    bank.send("b", "cluster add x/certificate.json");
+    bank.run("b", "cluster add x/certificate.json");
     let memberships = format!("{}/v1/proofs/memberships", bank.api("b"));
     bank.shell(&format!("curl -sSf -o x/memberships.json {memberships}"));
     bank.kill(&["b", "c"]);

@@ -8,7 +8,7 @@ use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
 use crate::home::check_name;
 use crate::output::describe::reason_text;
-use crate::output::text::{bold, dim, parse_duration, utc};
+use crate::output::text::{bold, dim, utc};
 use crate::say;
 use crate::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, pick_signer, send};
 use clap::{Args, Subcommand};
@@ -101,9 +101,6 @@ pub struct CreateArgs {
     /// The sponsor's key, if it is not found automatically.
     #[arg(long, value_name = "KEY", requires = "sponsor")]
     sponsor_key: Vec<String>,
-    /// How long the transaction stays valid, such as 90s or 2m.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "2m")]
-    valid_for: std::time::Duration,
     #[command(flatten)]
     label: LabelArgs,
 }
@@ -206,8 +203,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         operations.push(Operation::CreateWallet { owner: id, number: 0 });
     }
     operations.extend(args.label.operation(LabelTarget::User(id))?);
-    let (keys, valid_for) = (args.sponsor_key.clone(), args.valid_for);
-    let sign = SignArgs { keys, valid_for, ..SignArgs::default() };
+    let sign = SignArgs { keys: args.sponsor_key.clone(), ..SignArgs::default() };
     let (author, author_access) = if args.sponsor.is_some() || args.label.has_external_id() {
         let operators = quota::operators(&session)?;
         let sponsor = pick_signer(ctx, &session, &operators, args.sponsor.as_ref(), &sign)?;
