@@ -626,7 +626,7 @@ export const Expression: c.Codec<Expression> = c.list(Step);
 export type UniqueKey = { columns: number[]; kind?: UniqueKind; nulls_equal?: boolean; computed?: Expression[]; filter?: Expression | null };
 export const UniqueKey: c.Codec<UniqueKey> = c.strict({ columns: c.list(c.u16), kind: c.or(UniqueKind, "constraint"), nulls_equal: c.or(c.bool, false), computed: c.or(c.list(Expression), []), filter: c.option(Expression) });
 
-/** A built-in ledger table that rows can reference by id. Its rows are never deleted, so such a reference cannot dangle. */
+/** A built-in ledger table that rows can reference by id. Referenced rows are kept, so such a reference cannot dangle. */
 export type LedgerTable = "users" | "wallets" | "tokens" | "pending_payments" | "bundles" | "schedules" | "actions" | "claims";
 export const LedgerTable: c.Codec<LedgerTable> = c.union(["users", null], ["wallets", null], ["tokens", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["actions", null], ["claims", null]);
 

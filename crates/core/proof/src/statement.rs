@@ -40,7 +40,7 @@ pub enum Fact {
         /// The record.
         record: Record,
     },
-    /// No row of the table has the key.
+    /// No row of the table has the key. A finished one that had it may have been retired.
     Absence {
         /// The table.
         table: Table,
@@ -143,6 +143,13 @@ impl fmt::Display for Fact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::State { record } => write!(f, "{} is current", RecordLine(record)),
+            Self::Absence { table, key } if table.retires_items() => {
+                write!(
+                    f,
+                    "there is no {}, unless it was finished and retired",
+                    RowKeyLine(*table, *key)
+                )
+            }
             Self::Absence { table, key } => {
                 write!(f, "there is no {}", RowKeyLine(*table, *key))
             }

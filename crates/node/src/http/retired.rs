@@ -1,4 +1,4 @@
-//! Reads of rows that may have been retired: from the state, or else through the index from the log.
+//! Reads of rows that may have been retired: from the state, or else from the index and the log.
 //!
 //! # Invariants
 //! - The index is consulted only once it covers every retirement that the state has seen, so a

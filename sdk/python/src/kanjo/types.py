@@ -883,7 +883,7 @@ class UniqueKey:
     computed: List[Expression] = ()  # Further parts of the key, which are computed from the row.
     filter: Expression | None = None  # If present, only rows for which it is true have a key.
 
-LedgerTable: TypeAlias = Literal["users", "wallets", "tokens", "pending_payments", "bundles", "schedules", "actions", "claims"]  # A built-in ledger table that rows can reference by id. Its rows are never deleted, so such a reference cannot dangle.
+LedgerTable: TypeAlias = Literal["users", "wallets", "tokens", "pending_payments", "bundles", "schedules", "actions", "claims"]  # A built-in ledger table that rows can reference by id. Referenced rows are kept, so such a reference cannot dangle.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ForeignKeyTargetRows:

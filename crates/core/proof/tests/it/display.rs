@@ -64,11 +64,16 @@ fn an_absent_row_of_every_table_is_named() {
     let item = RowKey::item(spread(3));
     let role = |scope, role| absent(Table::Authorities, RowKey::authority(scope, role));
     let freeze = |target| absent(Table::Freezes, RowKey::freeze(token, target));
-    assert_eq!(absent(Table::PendingPayments, item), "there is no pending payment kj…");
-    assert_eq!(absent(Table::Bundles, item), "there is no bundle kj…");
-    assert_eq!(absent(Table::Schedules, item), "there is no scheduled payment kj…");
-    assert_eq!(absent(Table::Actions, item), "there is no action kj…");
-    assert_eq!(absent(Table::Claims, item), "there is no claim kj…");
+    for (table, name) in [
+        (Table::PendingPayments, "pending payment"),
+        (Table::Bundles, "bundle"),
+        (Table::Schedules, "scheduled payment"),
+        (Table::Actions, "action"),
+        (Table::Claims, "claim"),
+    ] {
+        let text = format!("there is no {name} kj…, unless it was finished and retired");
+        assert_eq!(absent(table, item), text);
+    }
     let terms = RowKey::wallet_state(wallet, token);
     let text = "there is no terms record for wallet kj… in token 700";
     assert_eq!(absent(Table::Terms, terms), text);

@@ -164,7 +164,7 @@ impl ForeignKey {
     }
 }
 
-/// A built-in ledger table that rows can reference by id. Its rows are never deleted, so such a
+/// A built-in ledger table that rows can reference by id. Referenced rows are kept, so such a
 /// reference cannot dangle.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,

@@ -1,7 +1,7 @@
 //! IBC v2 packets and acknowledgements, and the rows that hold them.
 //!
-//! Rows are never deleted, so packets share *slots*. The sender chooses a free slot, and the
-//! receiver stores its receipt under the same number.
+//! These rows are never removed, so packets share *slots*. The sender chooses a free slot, and
+//! the receiver stores its receipt under the same number.
 //!
 //! # Invariants
 //! - A sender's slot keeps its packet until that is acknowledged or timed out, and is not reused in

@@ -1,5 +1,5 @@
-//! In-memory indexes over user-defined tables: relation names, unique keys, foreign keys, the heights
-//! at which rows changed, and the items that they mention.
+//! In-memory indexes over user-defined tables: relation names, unique keys, foreign keys, the
+//! heights at which rows changed, and the items that they mention.
 //!
 //! # Invariants
 //! - The indexes are derived from the rows. They are [stale](RelationIndex::stale) during crash
