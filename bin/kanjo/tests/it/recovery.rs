@@ -1,9 +1,10 @@
 //! Backup, restore and the audit of live directories, on real processes.
 
 use kanjo::launch::{Component, Member};
+use kanjo_backup::{Backup, BackupError, Key, Record, Source, Target, Writer};
 use kanjo_harness::{Harness, RunningProcess, binaries, wait};
 use kanjo_testing::free_port;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -171,6 +172,119 @@ fn a_standalone_node_does_not_start_from_a_partial_copy_or_an_older_log() {
 }
 
 #[test]
+fn a_killed_backup_or_restore_leaves_nothing_half_done() {
+    let mut site = Site::new();
+    site.ok("init bank --no-passphrase");
+    let node = site.start("--data bank");
+    site.ok(REGISTER);
+    let height = site.height();
+    node.stop();
+    let backup = "backup --key keys/backup.key --data bank --to";
+    let restore = "restore --from b --key keys/restore.key --data new";
+    let path = |name: &str| site.dir.path().join(name);
+    // A process blocks when it opens a named pipe. Chunks have the same names in every target.
+    site.ok(&format!("{backup} other"));
+    let chunk = "chunk=$(cd other; ls nodes/*/chunks/* | head -1)";
+    site.shell(&format!("{chunk}; mkdir -p b/${{chunk%/*}}; mkfifo b/$chunk"));
+    let process = RunningProcess::spawn(site.command(&format!("{backup} b")));
+    wait("it has stored blocks", || path("b/blocks/00000000000000000000").exists());
+    process.kill();
+    site.fails(restore, "first run was interrupted");
+    site.shell(&format!("{chunk}; rm b/$chunk"));
+    site.ok(&format!("{backup} b"));
+
+    site.shell(&format!("{chunk}; mv b/$chunk saved; mkfifo b/$chunk"));
+    let process = RunningProcess::spawn(site.command(restore));
+    wait("it has begun", || path(".new.kanjo-restore/watermark").exists());
+    site.fails(restore, "another node or restore is using");
+    process.kill();
+    site.shell(&format!("test ! -e new; {chunk}; mv saved b/$chunk"));
+    assert_eq!(site.ok(restore)["tip"]["height"], height);
+
+    site.shell("test ! -e .new.kanjo-restore; rm -r new; ln -s bank .new.kanjo-restore");
+    site.fails(restore, "is in the way");
+    site.ok("verify --data bank");
+}
+
+/// The blocks of a backup, as a holder of the backup key can read and rewrite them.
+struct Blocks(Vec<Record>);
+
+impl Source for Blocks {
+    fn next_height(&self) -> u64 {
+        self.0.len() as u64
+    }
+
+    fn record(&self, height: u64) -> Result<Record, BackupError> {
+        Ok(self.0[height as usize].clone())
+    }
+}
+
+/// Replaces the segments of the backup in `dir` by authentic ones whose last block is changed.
+fn forge_last_block(dir: &std::path::Path, key: &std::path::Path) {
+    let key = std::fs::read_to_string(key).unwrap().parse::<Key>().unwrap().backup_key();
+    let (target, mut blocks) = (Target::Directory(dir.to_owned()), Blocks(Vec::new()));
+    let backup = Backup::open(&target, &key, None).unwrap();
+    let keep = |record| {
+        blocks.0.push(record);
+        Ok::<_, BackupError>(true)
+    };
+    backup.read_blocks(keep).unwrap();
+    let entry = &mut blocks.0.last_mut().unwrap().entry;
+    let middle = entry.len() / 2;
+    entry[middle] ^= 1;
+    std::fs::remove_dir_all(dir.join("blocks")).unwrap();
+    let mut writer = Writer::open(&target, &key, backup.ledger(), "forger", b"").unwrap();
+    writer.write_blocks(&blocks, &mut |_| {}).unwrap();
+}
+
+#[test]
+fn a_damaged_foreign_or_rolled_back_backup_is_refused_or_reported() {
+    let mut site = Site::new();
+    site.ok("init bank --no-passphrase");
+    let backup = "backup --key keys/backup.key --to b --data";
+    let node = site.start("--data bank");
+    site.ok(REGISTER);
+    let earlier = site.ok(&format!("{backup} bank"))["tip"]["height"].as_u64().unwrap();
+    site.harness.pay(0, "1");
+    node.stop();
+    site.ok(&format!("{backup} bank"));
+    let (restore, verify) = ("restore --key keys/restore.key --from", "verify --backup");
+    let last = format!("blocks/{:020}", earlier + 1);
+    for (damage, reason) in [
+        (format!("truncate -s -1 {last}"), "is truncated"),
+        (format!("cp blocks/{:020} {last}", 0), "is out of place"),
+        (format!("rm {last}"), "lacks the blocks from height"),
+    ] {
+        site.shell(&format!("rm -rf bad new; cp -r b bad; cd bad; {damage}"));
+        site.fails(&format!("{verify} bad --key keys/backup.key"), reason);
+        site.fails(&format!("{restore} bad --data new"), reason);
+        site.ok(&format!("{restore} bad --data new --height {earlier}"));
+        // The manifest remembers the block that is gone.
+        let confirm = format!("restore confirm --data new --original-height {earlier}");
+        site.fails(&confirm, "lacks_blocks");
+    }
+    site.shell("rm -r bad new; cp -r b bad");
+    forge_last_block(&site.dir.path().join("bad"), &site.dir.path().join("keys/backup.key"));
+    site.fails(&format!("{verify} bad --key keys/backup.key"), r#""ok":false"#);
+    site.fails(&format!("{restore} bad --data new"), "verification_failed");
+    site.ok(&format!("{restore} bad --data new --height {earlier}"));
+
+    let is_older = |to: &str| {
+        let restored = site.ok(&format!("{restore} b --data {to}"));
+        restored["nodes"][0]["files_older_than_tip"].as_bool().unwrap()
+    };
+    assert!(!is_older("whole"));
+    site.shell("rm $(ls b/nodes/*/manifests/* | tail -1)");
+    assert!(is_older("rolled-back"));
+
+    site.ok("backup keygen other");
+    site.fails("restore --from b --key other/restore.key --data none", "wrong_key");
+    let foreign = site.ok("init foreign --no-passphrase")["chain"].as_str().unwrap().to_owned();
+    site.fails(&format!("{backup} foreign"), "wrong_chain");
+    site.fails(&format!("{restore} b --data none --expect-chain {foreign}"), "wrong_chain");
+}
+
+#[test]
 fn a_node_reports_a_failing_backup_and_its_recovery() {
     let mut site = Site::new();
     site.ok("init bank --no-passphrase");
@@ -270,6 +384,74 @@ fn a_whole_site_is_rebuilt_from_its_continuous_backup() {
     assert_eq!(site.harness.balance(1), "5000000");
     site.wait_backed_up("b", site.height(), 3);
     site.ok("verify --backup b --key keys/restore.key");
+}
+
+#[test]
+#[ignore = "slow: cargo xtask e2e recovery"]
+fn a_site_is_rebuilt_with_the_members_that_its_ledger_names() {
+    let mut site = Site::new();
+    site.ok("cluster init c --no-passphrase --executor a --executor b --executor c");
+    let start = |site: &Site, dir: &str| {
+        RunningProcess::start(site.command(&format!("node --stop-with-stdin --data {dir}")))
+    };
+    let wait_voting = |site: &Site, names: [&str; 3]| {
+        for (at, name) in names.into_iter().enumerate() {
+            site.harness.wait_for_status(at, name, "voting");
+            wait("it is ready", || {
+                let status = site.harness.status(at);
+                status["not_ready"].is_null() && status["recovery"].is_null()
+            });
+        }
+    };
+    let [a, b, mut c] = ["c/a", "c/b", "c/c"].map(|dir| start(&site, dir));
+    let apis = [&a, &b, &c].map(|node| node.announcement["api"].as_str().unwrap().to_owned());
+    site.harness.apis = apis.into();
+    site.ok("cluster found --data c/a");
+    wait_voting(&site, ["a", "b", "c"]);
+    site.ok(REGISTER);
+    let backup = |dir: &str| site.ok(&format!("backup --to b --key keys/backup.key --data {dir}"));
+    let [_, earlier, _] = ["c/c", "c/a", "c/b"].map(|dir| backup(dir)["tip"]["height"].clone());
+    site.ok("node rotate-keys --data c/c --name c2");
+    c.wait_for_exit();
+    let c = start(&site, "c/c");
+    wait_voting(&site, ["a", "b", "c2"]);
+    site.harness.pay(0, "1");
+    [a, b, c].into_iter().for_each(RunningProcess::stop);
+    backup("c/a");
+    let verify = "verify --backup b --key keys/backup.key";
+    assert_eq!(site.ok(verify)["missing_members"], json!(["c2"]));
+    let restore = "restore --from b --key keys/restore.key";
+    assert_eq!(site.ok(&format!("{restore} --site part"))["missing_members"], json!(["c2"]));
+
+    // Member b has the backup key, and uses it to pose as c2.
+    site.shell(
+        r#"cp -a c/b fake; sed -i 's/"b"/"c2"/' fake/member.json
+        printf 'kanjo-link-key-1 %064d\n' 7 > fake/transport.key"#,
+    );
+    backup("fake");
+    site.fails(&format!("{restore} --site new"), "lacks that member's key");
+    site.fails(&format!("{restore} --data new --member c2"), "lacks that member's key");
+    backup("c/c");
+    site.shell("rm -r c fake part");
+
+    let names = |options: &str| {
+        let restored = site.ok(&format!("{restore} {options}"));
+        assert_eq!(restored["missing_members"], json!([]));
+        restored["nodes"].as_array().unwrap().iter().map(|it| it["name"].clone()).collect::<Value>()
+    };
+    assert_eq!(names(&format!("--site old --height {earlier}")), json!(["a", "b", "c"]));
+    assert_eq!(site.ok(&format!("{restore} --data one --member c"))["nodes"][0]["member"], false);
+    assert_eq!(names("--site new"), json!(["a", "b", "c2"]));
+    let nodes = ["new/a", "new/b", "new/c2"].map(|dir| start(&site, dir));
+    for at in 0..3 {
+        wait("it is held back", || site.harness.status(at)["recovery"]["state"] == "recovering");
+    }
+    site.ok("cluster recover --data new/a --accept-data-loss");
+    site.ok("cluster recover --data new/c2 --accept-data-loss");
+    wait_voting(&site, ["a", "b", "c2"]);
+    site.harness.pay(2, "1");
+    assert_eq!(site.harness.balance(2), "2000000");
+    nodes.into_iter().for_each(RunningProcess::stop);
 }
 
 #[test]

@@ -10,12 +10,13 @@
 //!   and a member is recovering until intact peers or an operator release it.
 
 mod continuous;
+mod members;
 mod restore;
 mod source;
 
 pub use continuous::ContinuousBackup;
 pub use restore::{Destination, RestoreOptions, RestorePoint, RestoreReport, RestoredNode};
-pub use restore::{confirm, restore, verify};
+pub use restore::{VerifyReport, confirm, restore, verify};
 pub use source::{BackupReport, create};
 
 use crate::audit::{AuditError, Report};
@@ -77,9 +78,26 @@ pub enum Error {
     /// The selection does not name exactly one node. Holds the names and ids of all.
     #[error("choose one node by its name or id; the backup has {}", .0.join(", "))]
     ChooseNode(Vec<String>),
+    /// The files under a member's name are not that member's.
+    #[error(
+        "the backup's node {id} calls itself {name}, but lacks that member's key: someone else \
+        who has the backup key wrote it"
+    )]
+    Impostor {
+        /// The member's name.
+        name: String,
+        /// The node's id in the backup.
+        id: String,
+    },
+    /// The backup holds only former or later members.
+    #[error("the backup has none of the members at that block, which are {}", .0.join(", "))]
+    NoMembers(Vec<String>),
     /// The destination has content or is a mount point.
     #[error("{0} is not empty or is a mount point; restore into a new directory")]
     DestinationInUse(PathBuf),
+    /// The staging directory's name is taken.
+    #[error("{0} is in the way: it is a link or belongs to another user; remove it")]
+    ForeignStaging(PathBuf),
     /// Another process uses the directory.
     #[error("another node or restore is using {0}")]
     Busy(PathBuf),

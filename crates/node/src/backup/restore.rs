@@ -3,6 +3,7 @@
 
 use crate::audit::{self, Progress, Report};
 use crate::backup::Error;
+use crate::backup::members::Members;
 use crate::persist::read_only::{FinalLogs, is_cluster, is_running};
 use crate::persist::{data, watermark};
 use kanjo_backup::{Backup, BackupError, Damage, Key, NodeBackup, Record, RestoreKey, Tip};
@@ -40,7 +41,7 @@ pub enum RestorePoint {
 pub enum Destination<'a> {
     /// The node with this name or id, or the only one, into this directory.
     Node(Option<&'a str>, &'a Path),
-    /// Every node, each into a subdirectory of this one.
+    /// Every member as of the restore point, each into a subdirectory of this one.
     Site(&'a Path),
 }
 
@@ -64,6 +65,12 @@ pub struct RestoredNode {
     pub dir: PathBuf,
     /// Whether its vote key was in the backup.
     pub has_vote_key: bool,
+    /// When its keys, credentials and audit logs were stored, in milliseconds since 1970-01-01 UTC.
+    pub files_time_ms: u64,
+    /// Whether those were stored before the last restored block was.
+    pub has_older_files: bool,
+    /// Whether it is a member as of the last restored block.
+    pub is_member: bool,
 }
 
 /// The result of [`restore`].
@@ -75,6 +82,17 @@ pub struct RestoreReport {
     pub is_cluster: bool,
     /// The nodes.
     pub nodes: Vec<RestoredNode>,
+    /// The members of a site that are not in the backup.
+    pub missing: Vec<String>,
+}
+
+/// The result of [`verify`].
+#[derive(Debug, Clone)]
+pub struct VerifyReport {
+    /// The audit of the blocks.
+    pub audit: Report,
+    /// The current members whose keys and credentials are not in the backup.
+    pub missing: Vec<String>,
 }
 
 /// Restores one node or a whole site.
@@ -88,47 +106,136 @@ pub fn restore(
     progress: &mut dyn FnMut(Progress),
 ) -> Result<RestoreReport, Error> {
     let (Destination::Node(_, root) | Destination::Site(root)) = options.destination;
-    let nodes = select(backup, options.destination)?;
+    let (nodes, damage) = list_nodes(backup)?;
     let staging = Staging::create(root)?;
-    let dir_in = |root: &Path, node: &NodeBackup| match options.destination {
-        Destination::Node(..) => root.to_owned(),
-        Destination::Site(_) => root.join(directory_name(node)),
+    let (ledger, placed, missing) = match options.destination {
+        Destination::Node(wanted, _) => {
+            let (node, dir) = (select(&nodes, damage, wanted)?, &staging.path);
+            write_files(backup, key, node, dir)?;
+            let ledger = write_ledger(backup, dir, options.point, progress)?;
+            ledger.check_identity(node, dir)?;
+            (ledger, vec![(node, dir.clone())], Vec::new())
+        }
+        Destination::Site(_) => {
+            let shared = staging.path.join(".ledger");
+            create_dir(&shared)?;
+            let ledger = write_ledger(backup, &shared, options.point, progress)?;
+            let placed = write_members(backup, key, &nodes, &ledger, &staging.path)?;
+            let missing = ledger.members_without(placed.iter().map(|it| it.0));
+            match damage.filter(|_| !missing.is_empty()) {
+                Some(error) => return Err(error.into()),
+                None if placed.is_empty() => return Err(Error::NoMembers(missing)),
+                None => distribute(&shared, &placed).map_err(BackupError::io(&shared))?,
+            }
+            (ledger, placed, missing)
+        }
     };
-    let dirs: Vec<PathBuf> = nodes.iter().map(|node| dir_in(&staging.path, node)).collect();
+    let (tip, is_cluster) = (ledger.tip, is_cluster(&ledger.genesis));
     let mut restored = Vec::new();
-    for (node, dir) in nodes.iter().zip(&dirs) {
-        create_dir(dir)?;
-        // First, so that not even the remains of an interrupted restore can sign.
-        watermark::mark_restored(dir, 0).map_err(BackupError::io(dir))?;
-        for (path, chunks) in backup.files(node, key)?.iter() {
-            write_file(&dir.join(path), chunks)?;
+    for (node, dir) in &placed {
+        if !is_cluster {
+            // What the backup shows to have existed must not be confirmed away by a wrong height.
+            let newest = backup.tip().ok().flatten().map_or(0, |tip| tip.height);
+            let known = newest.max(tip.height).max(node.next_height().saturating_sub(1));
+            watermark::mark_restored(dir, known).map_err(BackupError::io(dir))?;
         }
         let has_sentinel = dir.join("sentinel/vote.key").exists();
         if has_sentinel {
             kanjo_sentinel::directory::restore_guard(&dir.join("sentinel"))?;
         }
-        let has_vote_key = has_sentinel || data::vote_key_path(dir).exists();
-        let (name, dir) = (node.name().to_owned(), dir_in(root, node));
-        restored.push(RestoredNode { name, dir, has_vote_key });
+        restored.push(RestoredNode {
+            name: node.name().to_owned(),
+            dir: if *dir == staging.path {
+                root.to_owned()
+            } else {
+                root.join(directory_name(node))
+            },
+            has_vote_key: has_sentinel || data::vote_key_path(dir).exists(),
+            files_time_ms: node.time_ms(),
+            has_older_files: node.next_height() <= tip.height,
+            is_member: ledger.members.current().any(|it| it.certificate.name == node.name()),
+        });
     }
-    let (genesis, tip) = write_ledger(backup, &dirs, options.point, progress)?;
-    if !is_cluster(&genesis) {
-        // What the backup shows to have existed must not be confirmed away by a wrong height.
-        let mentioned = nodes.iter().map(|node| node.next_height().saturating_sub(1));
-        let newest = backup.tip().ok().flatten().map(|tip| tip.height);
-        let known = mentioned.chain(newest).fold(tip.height, u64::max);
-        for dir in &dirs {
-            watermark::mark_restored(dir, known).map_err(BackupError::io(dir))?;
-        }
-    }
-    if let Some(dir) = dirs.first().filter(|_| options.audits) {
+    if let Some((_, dir)) = placed.first().filter(|_| options.audits) {
         let report = audit::verify(dir, progress)?;
         if !report.ok {
             return Err(Error::Invalid(Box::new(report)));
         }
     }
     staging.publish(root)?;
-    Ok(RestoreReport { tip, is_cluster: is_cluster(&genesis), nodes: restored })
+    Ok(RestoreReport { tip, is_cluster, nodes: restored, missing })
+}
+
+/// Writes the keys, credentials and audit logs of `node` into `dir`.
+fn write_files(
+    backup: &Backup,
+    key: &RestoreKey,
+    node: &NodeBackup,
+    dir: &Path,
+) -> Result<(), Error> {
+    create_dir(dir)?;
+    // First, so that not even the remains of an interrupted restore can sign.
+    watermark::mark_restored(dir, 0).map_err(BackupError::io(dir))?;
+    for (path, chunks) in backup.files(node, key)?.iter() {
+        write_file(&dir.join(path), chunks)?;
+    }
+    Ok(())
+}
+
+/// Writes the files of each current member that is among `nodes` into a subdirectory of `site`.
+fn write_members<'a>(
+    backup: &Backup,
+    key: &RestoreKey,
+    nodes: &'a [NodeBackup],
+    ledger: &RestoredLedger,
+    site: &Path,
+) -> Result<Vec<(&'a NodeBackup, PathBuf)>, Error> {
+    let mut placed = Vec::new();
+    for member in ledger.members.current() {
+        let named: Vec<_> =
+            nodes.iter().filter(|it| it.name() == member.certificate.name).collect();
+        if named.len() > 1 && !is_cluster(&ledger.genesis) {
+            return Err(choose_from(nodes));
+        }
+        let mut outcome = Ok(());
+        for node in named {
+            let dir = site.join(directory_name(node));
+            outcome = write_files(backup, key, node, &dir)
+                .and_then(|()| ledger.check_identity(node, &dir));
+            if outcome.is_ok() {
+                placed.push((node, dir));
+                break;
+            }
+            fs::remove_dir_all(&dir).map_err(BackupError::io(&dir))?;
+        }
+        outcome?;
+    }
+    Ok(placed)
+}
+
+/// Moves the content of `shared` into the first member's directory, and copies it to the others.
+fn distribute(shared: &Path, members: &[(&NodeBackup, PathBuf)]) -> std::io::Result<()> {
+    let Some(((_, first), others)) = members.split_first() else { return Ok(()) };
+    others.iter().try_for_each(|(_, dir)| copy_content(shared, dir))?;
+    for entry in fs::read_dir(shared)?.collect::<Result<Vec<_>, _>>()? {
+        fs::rename(entry.path(), first.join(entry.file_name()))?;
+    }
+    fs::remove_dir(shared)
+}
+
+fn copy_content(from: &Path, to: &Path) -> std::io::Result<()> {
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let copy = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            DirBuilder::new().mode(0o700).create(&copy)?;
+            copy_content(&entry.path(), &copy)?;
+        } else {
+            fs::copy(entry.path(), &copy)?;
+            File::open(&copy)?.sync_all()?;
+        }
+    }
+    Ok(())
 }
 
 /// Audits a backup by restoring its blocks into the empty directory `scratch`. A restore key also
@@ -141,15 +248,18 @@ pub fn verify(
     key: &Key,
     scratch: &Path,
     progress: &mut dyn FnMut(Progress),
-) -> Result<Report, Error> {
-    for node in select(backup, Destination::Site(scratch))? {
-        if let Key::Restore(key) = key {
-            let files = backup.files(&node, key)?;
+) -> Result<VerifyReport, Error> {
+    let (nodes, damage) = list_nodes(backup)?;
+    damage.map_or(Ok(()), Err)?;
+    if let Key::Restore(key) = key {
+        for node in &nodes {
+            let files = backup.files(node, key)?;
             files.iter().flat_map(|(_, chunks)| chunks).try_for_each(|chunk| chunk.map(drop))?;
         }
     }
-    write_ledger(backup, &[scratch.to_owned()], RestorePoint::Latest, progress)?;
-    Ok(audit::verify(scratch, progress)?)
+    let ledger = write_ledger(backup, scratch, RestorePoint::Latest, progress)?;
+    let missing = ledger.members_without(nodes.iter());
+    Ok(VerifyReport { audit: audit::verify(scratch, progress)?, missing })
 }
 
 /// Lets the restored or copied standalone node in `dir` sign again, and returns its height.
@@ -180,7 +290,8 @@ fn directory_name(node: &NodeBackup) -> &str {
     if !node.name().is_empty() && node.name().chars().all(is_safe) { node.name() } else { &node.id }
 }
 
-fn select(backup: &Backup, destination: Destination<'_>) -> Result<Vec<NodeBackup>, Error> {
+/// Returns the nodes whose manifests are readable, and the reason if there is one that is not.
+fn list_nodes(backup: &Backup) -> Result<(Vec<NodeBackup>, Option<BackupError>), Error> {
     let (mut nodes, mut damage) = (Vec::new(), None);
     for node in backup.nodes()? {
         match node {
@@ -189,21 +300,29 @@ fn select(backup: &Backup, destination: Destination<'_>) -> Result<Vec<NodeBacku
         }
     }
     nodes.sort_by(|a, b| a.name().cmp(b.name()));
-    let all: Vec<String> = nodes.iter().map(|it| format!("{} ({})", it.name(), it.id)).collect();
-    if let Destination::Node(Some(wanted), _) = destination {
-        nodes.retain(|node| node.name() == wanted || node.id == wanted);
-        // Damage to another node's files does not prevent this restore.
-        damage = damage.filter(|_| nodes.is_empty());
+    if nodes.is_empty() {
+        return Err(damage.map_or(Error::NoNodes, Error::from));
     }
-    let is_unambiguous = match destination {
-        Destination::Node(..) => nodes.len() == 1,
-        Destination::Site(_) => nodes.chunk_by(|a, b| a.name() == b.name()).all(|it| it.len() == 1),
-    };
-    match damage {
-        Some(error) => Err(error.into()),
-        None if all.is_empty() => Err(Error::NoNodes),
-        None if is_unambiguous => Ok(nodes),
-        None => Err(Error::ChooseNode(all)),
+    Ok((nodes, damage))
+}
+
+fn choose_from(nodes: &[NodeBackup]) -> Error {
+    Error::ChooseNode(nodes.iter().map(|it| format!("{} ({})", it.name(), it.id)).collect())
+}
+
+/// Returns the node with the name or id `wanted`, or the only one.
+fn select<'a>(
+    nodes: &'a [NodeBackup],
+    damage: Option<BackupError>,
+    wanted: Option<&str>,
+) -> Result<&'a NodeBackup, Error> {
+    let is_wanted = |node: &&NodeBackup| wanted.is_none_or(|it| node.name() == it || node.id == it);
+    let found: Vec<_> = nodes.iter().filter(is_wanted).collect();
+    // Damage to another node's files does not prevent this restore.
+    match (found.as_slice(), damage.filter(|_| wanted.is_none() || found.is_empty())) {
+        (_, Some(error)) => Err(error.into()),
+        ([node], None) => Ok(*node),
+        _ => Err(choose_from(nodes)),
     }
 }
 
@@ -224,19 +343,42 @@ fn write_file<T: AsRef<[u8]>>(
     file.sync_all().map_err(BackupError::io(path))
 }
 
-/// Writes the genesis and the logs up to `point` into each of `dirs`.
+/// The ledger as of the restore point.
+struct RestoredLedger {
+    genesis: Genesis,
+    tip: Tip,
+    members: Members,
+}
+
+impl RestoredLedger {
+    /// Fails if `node`, whose files are in `dir`, has the name of a member but not its key.
+    fn check_identity(&self, node: &NodeBackup, dir: &Path) -> Result<(), Error> {
+        if is_cluster(&self.genesis) && self.members.is_impostor(node.name(), dir) {
+            return Err(Error::Impostor { name: node.name().to_owned(), id: node.id.clone() });
+        }
+        Ok(())
+    }
+
+    /// Returns the names of the current members that are not among `nodes`.
+    fn members_without<'a>(&self, nodes: impl Iterator<Item = &'a NodeBackup>) -> Vec<String> {
+        let present: Vec<&str> = nodes.map(NodeBackup::name).collect();
+        let names = self.members.current().map(|member| &member.certificate.name);
+        names.filter(|name| !present.contains(&name.as_str())).cloned().collect()
+    }
+}
+
+/// Writes the genesis and the logs up to `point` into `dir`.
 fn write_ledger(
     backup: &Backup,
-    dirs: &[PathBuf],
+    dir: &Path,
     point: RestorePoint,
     progress: &mut dyn FnMut(Progress),
-) -> Result<(Genesis, Tip), Error> {
+) -> Result<RestoredLedger, Error> {
     let ledger = backup.ledger();
     let genesis = serde_json::from_slice::<Genesis>(&ledger.genesis).ok();
     let genesis = genesis.filter(|it| it.check().is_ok() && it.chain_id() == ledger.chain);
     let genesis = genesis.ok_or_else(|| malformed("ledger"))?;
-    let logs = dirs.iter().map(|dir| LogWriter::create(dir, &genesis));
-    let mut logs = logs.collect::<Result<Vec<_>, _>>()?;
+    let (mut logs, mut members) = (LogWriter::create(dir, &genesis)?, Members::new(&genesis));
     // Only for the progress bar: a damaged end does not prevent restoring an earlier point.
     let blocks_total = backup.tip().ok().flatten().map_or(0, |tip| tip.height.saturating_add(1));
     let (mut group, mut bytes, mut tip, mut is_reached) = (Vec::new(), 0, None, false);
@@ -245,12 +387,14 @@ fn write_ledger(
             is_reached = true;
             return Ok(false);
         }
+        let refuse = || malformed(&format!("with block {}", record.tip.height));
+        members.follow(&record).ok_or_else(refuse)?;
         let blocks_done = record.tip.height + 1;
         is_reached = point == RestorePoint::Height(record.tip.height);
         (tip, bytes) = (Some(record.tip), bytes + record.entry.len());
         group.push(record);
         if bytes >= GROUP_BYTES {
-            logs.iter_mut().try_for_each(|log| log.append(&group))?;
+            logs.append(&group)?;
             (group, bytes) = (Vec::new(), 0);
             progress(Progress { blocks_done, blocks_total, transactions: 0, phase: "download" });
         }
@@ -260,11 +404,9 @@ fn write_ledger(
     if !is_reached && ![RestorePoint::Latest, RestorePoint::Time(tip.time_ms)].contains(&point) {
         return Err(Error::AfterEnd(tip));
     }
-    logs.iter_mut().try_for_each(|log| log.append(&group))?;
-    for dir in dirs {
-        write_file(&data::genesis_path(dir), [Ok(&ledger.genesis)])?;
-    }
-    Ok((genesis, tip))
+    logs.append(&group)?;
+    write_file(&data::genesis_path(dir), [Ok(&ledger.genesis)])?;
+    Ok(RestoredLedger { genesis, tip, members })
 }
 
 fn malformed(object: &str) -> BackupError {
@@ -337,7 +479,14 @@ impl Staging {
             }
         }
         let path = parent.join(format!(".{}.kanjo-restore", name.display()));
-        create_dir(&path)?;
+        if let Err(error) = DirBuilder::new().mode(0o700).create(&path) {
+            // Its content is about to be removed and replaced by keys, so another user must not
+            // have prepared it.
+            let about = fs::symlink_metadata(&path).map_err(|_| BackupError::io(&path)(error))?;
+            if !about.is_dir() || about.uid() != rustix::process::geteuid().as_raw() {
+                return Err(Error::ForeignStaging(path));
+            }
+        }
         let lock = File::open(&path).map_err(BackupError::io(&path))?;
         lock.try_lock().map_err(|_| Error::Busy(destination.to_owned()))?;
         // Remove what an interrupted restore has left.

@@ -28,7 +28,7 @@ pub enum BackupError {
         source: io::Error,
     },
     /// The text is not a key.
-    #[error("this is not a key from 'kanjo backup keygen'")]
+    #[error("this is not a key from 'kanjo backup keygen', or it is damaged")]
     InvalidKey,
     /// The system's random generator or a cipher failed.
     #[error("encryption failed")]

@@ -41,7 +41,13 @@ impl BackupKey {
     #[must_use]
     pub fn encode(&self) -> Zeroizing<String> {
         let (shared, recipient) = (hex::encode(*self.shared), hex::encode(self.recipient));
-        Zeroizing::new(format!("{BACKUP_PREFIX}{shared}{recipient}\n"))
+        Zeroizing::new(format!("{BACKUP_PREFIX}{shared}{recipient}{}\n", self.checksum()))
+    }
+
+    /// No node can use the recipient's key, so damage to it would show only in a restore.
+    fn checksum(&self) -> String {
+        let keys = Zeroizing::new([*self.shared, self.recipient]);
+        hex::encode(derive("checksum", keys.as_flattened()).get(..4).unwrap_or_default())
     }
 
     pub(crate) fn node_key(&self, node_secret: &[u8]) -> Secret {
@@ -133,7 +139,10 @@ impl FromStr for Key {
             return Ok(Self::Restore(RestoreKey(decode(seed)?)));
         }
         let parts = text.strip_prefix(BACKUP_PREFIX).and_then(|rest| rest.split_at_checked(64));
-        let (shared, recipient) = parts.ok_or(BackupError::InvalidKey)?;
-        Ok(Self::Backup(BackupKey { shared: decode(shared)?, recipient: *decode(recipient)? }))
+        let (shared, rest) = parts.ok_or(BackupError::InvalidKey)?;
+        let (recipient, checksum) = rest.split_at_checked(64).ok_or(BackupError::InvalidKey)?;
+        let key = BackupKey { shared: decode(shared)?, recipient: *decode(recipient)? };
+        let is_intact = key.checksum() == checksum.trim_end();
+        is_intact.then_some(Self::Backup(key)).ok_or(BackupError::InvalidKey)
     }
 }

@@ -104,6 +104,16 @@ impl Store {
         }
     }
 
+    /// Returns whether an object exists, without reading it.
+    pub(crate) fn contains(&self, name: &str) -> Result<bool, BackupError> {
+        let head = GetOptions::default().with_head(true);
+        match self.run(self.objects.get_opts(&self.path(name), head)) {
+            Ok(_) => Ok(true),
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Creates an object, reads it back and returns `true`, or returns `false` if it exists.
     pub(crate) fn create(&self, name: &str, bytes: &[u8]) -> Result<bool, BackupError> {
         if bytes.len() as u64 > OBJECT_BYTES_MAX {

@@ -46,7 +46,9 @@ pub struct Writer {
     /// The last earlier block that was found in the backup, so that it is not fetched again.
     compared: Option<Tip>,
     /// The sequence number of this node's newest known manifest.
-    sequence: u64,
+    sequence: Option<u64>,
+    /// The chunks that this writer has seen in the backup. A manifest is no evidence of them, so
+    /// that a new writer replaces those that have been deleted.
     chunks: BTreeSet<Hash>,
     /// The chunks of the files that have been read, so that old audit logs are read only once.
     cache: BTreeMap<String, (FileVersion, Vec<Hash>)>,
@@ -90,7 +92,7 @@ impl Writer {
             wrapped_key: key.wrap(&node_key)?,
             last_segment: None,
             compared: None,
-            sequence: 0,
+            sequence: None,
             chunks: BTreeSet::new(),
             cache: BTreeMap::new(),
             bytes_written: 0,
@@ -200,27 +202,31 @@ impl Writer {
     ) -> Result<(), BackupError> {
         let manifests = manifests_dir(&self.node.id());
         // Read the files after the newest manifest, so that older content never supersedes newer.
-        let newest = self.backup.store.numbers(&manifests, self.sequence)?.pop();
+        let newest = self.backup.store.numbers(&manifests, self.sequence.unwrap_or(0))?.pop();
+        if let (Some(known), None) = (self.sequence, newest) {
+            return Err(crate::Damage::Missing.of(&numbered(&manifests, known)));
+        }
         let mut previous = None;
         if let Some(sequence) = newest {
             let node = self.backup.node(self.node.id(), sequence)?;
-            let entries = node.entries(&self.node)?;
-            self.chunks = entries.iter().flat_map(|entry| &entry.chunks).copied().collect();
-            previous = Some((entries, node.next_height()));
-            self.sequence = sequence;
+            previous = Some((node.entries(&self.node)?, node.next_height()));
+            self.sequence = newest;
         }
-        let mut entries = Vec::new();
+        let listed = previous.iter().flat_map(|it| &it.0).flat_map(|entry| &entry.chunks);
+        let (listed, mut entries) = (listed.copied().collect(), Vec::new());
         for path in list()? {
-            if let Some(chunks) = self.write_file(dir, &path)? {
+            if let Some(chunks) = self.write_file(dir, &path, &listed)? {
                 entries.push(FileEntry { path, chunks });
             }
         }
+        self.chunks = entries.iter().flat_map(|entry| &entry.chunks).copied().collect();
         // A manifest never forgets blocks, or it would hide their deletion.
         let next_height = self.next_height().max(previous.as_ref().map_or(0, |it| it.1));
         if previous.is_some_and(|it| it.0 == entries && it.1 == next_height) {
             return Ok(());
         }
-        let name = numbered(&manifests, newest.map_or(0, |newest| newest.saturating_add(1)));
+        let sequence = newest.map_or(0, |newest| newest.saturating_add(1));
+        let name = numbered(&manifests, sequence);
         let manifest = Manifest {
             name: self.name.clone(),
             time_ms: now_ms,
@@ -229,17 +235,24 @@ impl Writer {
             files: self.node.seal(&name, &entries)?,
         };
         if self.create(&name, &self.backup.cipher.seal(&name, &manifest)?)? {
+            self.sequence = Some(sequence);
             return Ok(());
         }
         // Another writer of this node was faster, but may have read the files earlier.
-        if self.backup.store.numbers(&manifests, self.sequence)?.pop() <= newest {
+        if self.backup.store.numbers(&manifests, sequence)?.is_empty() {
             return Err(crate::Damage::Missing.of(&name));
         }
         self.write_files(dir, list, now_ms)
     }
 
-    /// Uploads the new chunks of a file. Returns `None` if it has been removed.
-    fn write_file(&mut self, dir: &Path, name: &str) -> Result<Option<Vec<Hash>>, BackupError> {
+    /// Uploads the new chunks of a file. Returns `None` if it has been removed. The chunks that
+    /// the previous manifest has `listed` were read back then.
+    fn write_file(
+        &mut self,
+        dir: &Path,
+        name: &str,
+        listed: &BTreeSet<Hash>,
+    ) -> Result<Option<Vec<Hash>>, BackupError> {
         let path = dir.join(name);
         let file = match File::open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -262,7 +275,8 @@ impl Writer {
             let id = self.node.chunk_id(&content);
             if !self.chunks.contains(&id) {
                 let object = chunk_name(&self.node.id(), &id);
-                if !self.create(&object, &self.node.seal(&object, &*content)?)? {
+                let is_there = listed.contains(&id) && self.backup.store.contains(&object)?;
+                if !is_there && !self.create(&object, &self.node.seal(&object, &*content)?)? {
                     self.node.open::<Vec<u8>>(&object, &self.backup.store.get(&object)?)?;
                 }
                 self.chunks.insert(id);

@@ -36,7 +36,11 @@ pub struct VerifyArgs {
     scratch: Option<PathBuf>,
 }
 
-fn audit(args: &VerifyArgs, progress: &mut dyn FnMut(Progress)) -> CliResult<Report> {
+/// Runs the audit. For a backup, also returns the members that it lacks.
+fn audit(
+    args: &VerifyArgs,
+    progress: &mut dyn FnMut(Progress),
+) -> CliResult<(Report, Option<Vec<String>>)> {
     if let Some((target, key)) = args.backup.as_ref().zip(args.key.as_ref()) {
         let key = read_key(key)?;
         let backup = Backup::open(target, &key.backup_key(), None)?;
@@ -44,9 +48,11 @@ fn audit(args: &VerifyArgs, progress: &mut dyn FnMut(Progress)) -> CliResult<Rep
         let scratch = tempfile::tempdir_in(&parent).map_err(|it| CliError::file(&parent, it))?;
         kanjo_auth::files::private_dir(scratch.path())?;
         crate::interrupt::remove_on_interrupt(scratch.path().to_owned());
-        return Ok(kanjo_node::backup::verify(&backup, &key, scratch.path(), progress)?);
+        let report = kanjo_node::backup::verify(&backup, &key, scratch.path(), progress)?;
+        return Ok((report.audit, Some(report.missing)));
     }
-    audit::verify(backup::required(args.data.as_ref(), "--data")?, progress).map_err(|error| {
+    let report = audit::verify(backup::required(args.data.as_ref(), "--data")?, progress);
+    report.map(|report| (report, None)).map_err(|error| {
         let hint = match error {
             AuditError::Data(_) => "pass a node's data directory: kanjo verify --data DIR",
             AuditError::Log(_) => "check that the directory is complete and readable",
@@ -66,9 +72,10 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
         bar.set_message(format!("{}, {transactions} transactions", progress.phase));
     });
     bar.finish_and_clear();
-    let report = report?;
+    let (report, missing) = report?;
+    backup::warn_of_missing(missing.as_deref().unwrap_or_default());
     if ctx.json {
-        crate::context::print_json(&report_json(&report));
+        crate::context::print_json(&report_json(&report, missing.as_deref()));
     }
     let took = format::seconds(start.elapsed());
     let counts = format!(
@@ -155,7 +162,7 @@ fn location(finding: &Finding) -> String {
     format!("first error: {location}{}: {}", finding.record, finding.problem)
 }
 
-fn report_json(report: &Report) -> Value {
+fn report_json(report: &Report, missing_members: Option<&[String]>) -> Value {
     let first_error = report.first_error.as_ref().map(|finding| {
         json!({
             "height": finding.height,
@@ -174,6 +181,7 @@ fn report_json(report: &Report) -> Value {
         "header_hash": report.header_hash,
         "snapshot": report.snapshot,
         "recoveries": report.recoveries,
+        "missing_members": missing_members,
     })
 }
 

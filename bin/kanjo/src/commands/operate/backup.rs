@@ -90,7 +90,7 @@ pub struct RestoreArgs {
     /// Name or id of the member to restore, if the backup has several.
     #[arg(long, value_name = "NAME", requires = "data")]
     member: Option<String>,
-    /// Restore every member instead, into DIR/NAME.
+    /// Restore every member as of the last restored block instead, into DIR/NAME.
     #[arg(long, value_name = "DIR", conflicts_with = "data")]
     site: Option<PathBuf>,
     /// Stop at this block.
@@ -182,6 +182,8 @@ impl From<Error> for CliError {
             Error::AfterEnd(tip) => Self::new("after_end", &error)
                 .hint(format!("it is from {}; omit --height and --time", utc(tip.time_ms))),
             Error::ChooseNode(_) => Self::usage(error).hint("pass --data DIR --member NAME"),
+            Error::Impostor { .. } => Self::new("backup_damaged", error)
+                .hint("list the nodes with 'kanjo backup show', and pass --data DIR --member ID"),
             Error::Behind(_) => Self::new("diverged", error),
             Error::LacksBlocks { .. } => Self::new("lacks_blocks", error)
                 .hint("restore a newer backup; if there is none, pass --accept-data-loss instead"),
@@ -319,21 +321,49 @@ pub fn restore(ctx: &Context, args: &RestoreArgs) -> CliResult {
     show_restored(ctx, backup.ledger().chain, &report?)
 }
 
+/// Warns about the members that have never backed up to this target.
+pub(crate) fn warn_of_missing(members: &[String]) {
+    if !members.is_empty() {
+        let names = members.join(", ");
+        note(&format!("warning: the backup lacks the keys and credentials of {names}"));
+    }
+}
+
 fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliResult {
     let mut nodes = Vec::new();
     for node in &report.nodes {
         if !node.has_vote_key {
             note(&format!("warning: {}: {NO_VOTE_KEY}", node.name));
         }
-        nodes.push(json!({ "name": node.name, "data": node.dir, "vote_key": node.has_vote_key }));
+        if !node.is_member {
+            note(&format!("warning: {} is not a member as of the last restored block", node.name));
+        }
+        if node.has_older_files {
+            note(&format!(
+                "warning: the credentials and audit logs of {} are older than the last restored \
+                block; repeat every revocation since {}",
+                node.name,
+                utc(node.files_time_ms)
+            ));
+        }
+        nodes.push(json!({
+            "name": node.name, "data": node.dir, "vote_key": node.has_vote_key,
+            "member": node.is_member, "files_time_ms": node.files_time_ms,
+            "files_older_than_tip": node.has_older_files,
+        }));
     }
+    warn_of_missing(&report.missing);
+    let tip = tip_json(Some(report.tip));
     ctx.output(
-        &json!({ "chain": chain, "tip": tip_json(Some(report.tip)), "nodes": nodes }),
+        &json!({ "chain": chain, "tip": tip, "nodes": nodes, "missing_members": report.missing }),
         || {
             for node in &report.nodes {
                 say!("{} Restored {} in {}.", green("✓"), node.name, node.dir.display());
             }
             show_tip(chain, Some(report.tip));
+            for node in &report.nodes {
+                say!("  files   of {} as of {}", node.name, utc(node.files_time_ms));
+            }
             let Some(first) = report.nodes.first() else { return };
             let (program, dir) = (ctx.program(), first.dir.display());
             if report.is_cluster {

@@ -1,7 +1,9 @@
 //! Integration tests of `kanjo-backup`, on a real directory.
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
-use kanjo_backup::{Backup, BackupError, Ledger, Record, RestoreKey, Source, Target, Tip, Writer};
+use kanjo_backup::{
+    Backup, BackupError, Key, Ledger, Record, RestoreKey, Source, Target, Tip, Writer,
+};
 use kanjo_types::{ChainId, Hash};
 use std::fs;
 use std::path::PathBuf;
@@ -203,6 +205,34 @@ fn an_interrupted_backup_leaves_the_previous_files_current() {
     assert_eq!(fixture.read().unwrap(), (6, b"a confidential login".to_vec()));
     fixture.write("b", 1, &[History(7, 99)]).unwrap();
     assert_eq!(fixture.read().unwrap(), (7, b"newer".to_vec()));
+}
+
+#[test]
+fn deleted_files_of_a_node_are_stored_again() {
+    let fixture = Fixture::new();
+    let (dir, list) = (fixture.dir.path(), || Ok(vec!["log".to_owned()]));
+    let mut writer = fixture.writer("b", 1, "a").unwrap();
+    writer.write_blocks(&STEPS[2], &mut |_| {}).unwrap();
+    writer.write_files(dir, &list, 0).unwrap();
+    // The open writer must not publish a manifest of chunks that are gone.
+    fs::remove_dir_all(dir.join("b/nodes")).unwrap();
+    assert!(writer.write_files(dir, &list, 0).unwrap_err().to_string().contains("is missing"));
+    for _ in 0..2 {
+        fixture.write("b", 1, &STEPS).unwrap();
+        assert_eq!(fixture.read().unwrap(), (6, b"a confidential login".to_vec()));
+        fs::remove_file(&fixture.node_objects("chunks")[0]).unwrap();
+    }
+}
+
+#[test]
+fn a_backup_key_with_one_wrong_digit_is_refused() {
+    let good = RestoreKey::generate().unwrap().backup_key().encode();
+    assert_eq!(good.parse::<Key>().unwrap().backup_key().encode(), good);
+    for at in good.find(' ').unwrap() + 1..good.len() - 1 {
+        let digit = if &good[at..=at] == "0" { "1" } else { "0" };
+        let bad = format!("{}{digit}{}", &good[..at], &good[at + 1..]);
+        assert!(matches!(bad.parse::<Key>(), Err(BackupError::InvalidKey)), "digit {at}");
+    }
 }
 
 #[test]
