@@ -19,6 +19,8 @@ export class DevNode {
   kanjo!: Kanjo;
   /** The operator, who issues JPY (0 decimals) and VSM (6 decimals). */
   operator!: Account;
+  /** Further environment variables of the node and of `cli`. */
+  environment: Record<string, string> = {};
   #port = 0;
   #process?: ChildProcess;
 
@@ -43,7 +45,9 @@ export class DevNode {
       ...(this.flags.some((it) => it.startsWith("--sql")) ? [] : ["--no-sql"]),
     ];
     const args = ["dev", "--json", "--data", this.data, "--listen", `127.0.0.1:${this.#port}`, ...flags];
-    const child = (this.#process = spawn(BINARY, args, { env: { ...process.env, KANJO_WEB: WEB } }));
+    const child = (this.#process = spawn(BINARY, args, {
+      env: { ...process.env, ...this.environment, KANJO_WEB: WEB },
+    }));
     let log = "";
     child.stderr.on("data", (chunk) => (log = (log + chunk).slice(-4000)));
     const line = await new Promise<string>((resolve, reject) => {
@@ -78,7 +82,7 @@ export class DevNode {
       KANJO_HOME: join(this.data, "home"),
       KANJO_API_KEY: this.read("auth/admin.key"),
     };
-    const options = { cwd: this.directory, env: { ...process.env, ...settings } };
+    const options = { cwd: this.directory, env: { ...process.env, ...this.environment, ...settings } };
     return JSON.parse((await promisify(execFile)(BINARY, ["--json", ...args], options)).stdout);
   }
 
