@@ -28,6 +28,8 @@ pub enum Suite {
     Apps,
     /// Zones: thousands of simulator seeds, every process killed in turn, and the ibc-go check.
     Zones,
+    /// Alerting rules, dashboard, release archive, systemd units and workflows. Needs root.
+    Deploy,
     /// All browser tests of the explorer, console and wallet.
     Web,
     /// 300 seeds of the deterministic simulator.
@@ -63,6 +65,7 @@ impl Suite {
             Self::Cluster => Some("cluster_"),
             Self::Recovery => Some("recovery"),
             Self::Chaos => Some("chaos::"),
+            Self::Deploy => Some("deploy::"),
             Self::Drills => Some("drill_"),
             Self::Sql | Self::Apps => Some(""),
             Self::Zones => Some("zone_"),
@@ -87,6 +90,10 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
             crate::sdks::install_javascript_runtimes()?;
             run(&mut cargo(&["build", "--release", "-p", "kanjo", "-p", "kanjo-sentinel"]))?;
         }
+        if matches!(suite, Suite::Deploy) {
+            tools::install_deploy_suite_tools()?;
+            crate::web::install()?;
+        }
         if matches!(suite, Suite::Recovery) {
             tools::install_seaweedfs()?;
         }
@@ -100,7 +107,7 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
             continue;
         }
         // The attack drill guesses SQL passwords.
-        if matches!(suite, Suite::Drills | Suite::Sql) {
+        if matches!(suite, Suite::Deploy | Suite::Drills | Suite::Sql) {
             run(&mut cargo(&["build", "--release", "-p", "kanjo", "-p", "kanjo-sql-server"]))?;
         }
         let mut test = cargo(&["test", "--release", "--no-fail-fast", "--test", "*"]);

@@ -3,6 +3,7 @@
 //! Tests come in three tiers: `check` after an edit, `test` before a commit, and `e2e` for the
 //! slow suites. Every test belongs to `test` or to one of the `e2e` suites.
 
+mod dist;
 mod e2e;
 mod layers;
 mod lint;
@@ -51,6 +52,8 @@ enum Task {
     Lint,
     /// Build the API documentation; warnings are errors.
     Docs,
+    /// Build a reproducible release archive, with an SBOM and checksums.
+    Dist(dist::Options),
     /// Run the demo on the release build and check its report.
     Demo,
     /// Run `kanjo bench` on the release build.
@@ -163,6 +166,7 @@ fn execute(task: Task) -> Result<()> {
             let mut doc = cargo(&["doc", "--workspace", "--lib", "--no-deps", "--keep-going"]);
             run(doc.env("RUSTDOCFLAGS", "-D warnings"))
         }
+        Task::Dist(options) => dist::dist(&options),
         Task::Demo => demo(release(&["kanjo"], "kanjo")?),
         Task::Bench(args) => {
             let default = ["emoney", "--accounts", "1000000", "--payments", "1000000"];

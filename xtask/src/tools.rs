@@ -3,7 +3,7 @@
 use crate::process::{cargo, output, run};
 use crate::sdks;
 use anyhow::{Context, Result};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
@@ -18,6 +18,7 @@ const TEST_TOOLS: &[(&str, &str)] = &[
     ("faketime", "faketime"),
     ("curl", "curl"),
     ("jq", "jq"),
+    ("promtool", "prometheus"),
     ("xmllint", "libxml2-utils"),
     ("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"),
     ("/usr/sbin/mosquitto", "mosquitto"),
@@ -106,6 +107,39 @@ pub fn install_seaweedfs() -> Result<()> {
     create.args(["create", "--yes", "--channel", "conda-forge", "seaweedfs", "--prefix"]);
     run(create.arg(std::path::absolute("target/seaweedfs")?))
         .context("tests need SeaweedFS: put 'weed' or 'micromamba' on the PATH and try again")
+}
+
+/// Returns the path of a tool that [`install_conda_package`] has installed, or else its name.
+pub fn conda_binary(name: &str) -> Result<PathBuf> {
+    let installed = std::path::absolute(format!("target/tools/{name}/bin/{name}"))?;
+    Ok(if installed.is_file() { installed } else { name.into() })
+}
+
+/// Installs a tool from conda-forge in `target/tools`, unless it is there or on the `PATH`.
+pub fn install_conda_package(name: &str, version: &str) -> Result<()> {
+    if is_installed(name) || conda_binary(name)?.is_absolute() {
+        return Ok(());
+    }
+    eprintln!("\n{name} is missing; installing it with micromamba");
+    let mut create = Command::new("micromamba");
+    create.args(["create", "--yes", "--channel", "conda-forge", &format!("{name}={version}")]);
+    run(create.arg("--prefix").arg(std::path::absolute("target/tools")?.join(name)))
+        .with_context(|| format!("put '{name}' or 'micromamba' on the PATH and try again"))
+}
+
+/// Installs what the slow suite `deploy` needs.
+pub fn install_deploy_suite_tools() -> Result<()> {
+    [
+        ("curl", "curl"),
+        ("jq", "jq"),
+        ("prometheus", "prometheus"),
+        ("podman", "podman"),
+        ("systemd-analyze", "systemd"),
+    ]
+    .into_iter()
+    .try_for_each(install_package)?;
+    install_conda_package("actionlint", "1.7.12")?;
+    install_conda_package("shellcheck", "0.11.0")
 }
 
 /// Installs Go and downloads the dependencies of a module.

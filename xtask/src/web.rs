@@ -7,7 +7,8 @@ use std::fs;
 use std::process::Command;
 
 const PROJECT: &str = "web";
-const OUTPUT: &str = "web/dist";
+/// The directory of the built application.
+pub const OUTPUT: &str = "web/dist";
 
 fn npm(args: &[&str]) -> Command {
     let mut command = Command::new("npm");
@@ -15,7 +16,8 @@ fn npm(args: &[&str]) -> Command {
     command
 }
 
-fn build() -> Result<()> {
+/// Builds the application in [`OUTPUT`].
+pub fn build() -> Result<()> {
     tools::install_package(("node", "nodejs"))?;
     tools::install_package(("npm", "npm"))?;
     sdks::install_npm_packages("sdk/typescript")?;

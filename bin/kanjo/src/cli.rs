@@ -186,6 +186,10 @@ pub enum Command {
     Restore(crate::commands::RestoreArgs),
     /// Move old blocks of a stopped node to an archive.
     Archive(ArchiveArgs),
+    /// Print a completion script for a shell.
+    Completions(crate::commands::CompletionsArgs),
+    /// Write a man page for every command.
+    ManPages(crate::commands::ManPagesArgs),
     /// Measure payments, netting and SQL on this machine.
     #[command(after_help = "Example:\n  kanjo bench --help\n  kanjo bench emoney")]
     Bench(ExternalArgs),

@@ -35,6 +35,7 @@ const TOPICS: &[(&str, &[&str])] = &[
             "archive",
         ],
     ),
+    ("Shell", &["completions", "man-pages"]),
     ("SQL (runs kanjo-sql)", &["sql", "access"]),
     ("Lab (runs kanjo-lab)", &["bench", "drill"]),
 ];

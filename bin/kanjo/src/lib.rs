@@ -134,6 +134,8 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Backup(args) => commands::backup(ctx, &args),
         Command::Restore(args) => commands::restore(ctx, &args),
         Command::Archive(args) => commands::archive(ctx, &args),
+        Command::Completions(args) => commands::completions(ctx, &args),
+        Command::ManPages(args) => commands::man_pages(ctx, &args),
         Command::Sql(_) | Command::Access(_) => external::Binary::Sql.exec(),
         Command::Bench(_) | Command::Drill(_) => external::Binary::Lab.exec(),
     }

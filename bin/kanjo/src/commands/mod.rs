@@ -5,6 +5,7 @@ mod bank;
 pub(crate) mod governance;
 pub(crate) mod inspect;
 mod listing;
+mod manual;
 pub(crate) mod money;
 mod netting;
 pub(crate) mod operate;
@@ -26,6 +27,7 @@ pub use inspect::statement::{StatementArgs, TrialBalanceArgs, statement, trial_b
 pub use inspect::status::{GenesisArgs, alerts, genesis, status};
 pub use inspect::tx::{TxCommand, tx};
 pub use inspect::verify::{VerifyArgs, verify};
+pub use manual::{CompletionsArgs, ManPagesArgs, completions, man_pages};
 pub use money::bundle::{BundleCommand, bundle};
 pub use money::interest::{InterestCommand, interest};
 pub use money::pay::{PayArgs, pay};

@@ -16,6 +16,7 @@ mod cluster_machines;
 mod cluster_quorum;
 mod cluster_upgrade;
 mod crash;
+mod deploy;
 mod first_steps;
 mod lying_node;
 mod money;

@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 
 const REFERENCE: &str = include_str!("../../../../docs/reference/metrics.md");
 const GUIDE: &str = include_str!("../../../../docs/operating/monitoring.md");
+const RUNBOOKS: &str = include_str!("../../../../docs/operating/alerts.md");
 /// Blocks that the stopped member misses; more than the lag at which a catch-up starts.
 const BLOCKS_MISSED: u64 = 300;
 /// Bound on a node's log lines, apart from the periodic progress reports.
@@ -108,7 +109,8 @@ fn assert_metrics_match_the_reference(members: &[Member]) {
         assert!(metric(member, "kanjo_log_append_duration_seconds_count") > 0.0);
         assert!(metric(member, "kanjo_disk_free_bytes") > 0.0);
     }
-    let words = GUIDE.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+    let pages = [GUIDE, RUNBOOKS].concat();
+    let words = pages.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
     for name in
         words.filter(|it| it.starts_with("kanjo_") && !["kanjo_", "kanjo_node"].contains(it))
     {

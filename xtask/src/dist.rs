@@ -1,0 +1,198 @@
+//! Reproducible release archives, with an SBOM and checksums (`docs/internals/releases.md`).
+//!
+//! # Invariants
+//! - The output depends only on the commit's files and time and on the versions of the tools: not
+//!   on paths, the clock, the user or the umask.
+
+use crate::process::{cargo, output, run};
+use crate::{tools, web};
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf, absolute};
+use std::process::Command;
+use std::{env, fs};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const PACKAGES: [&str; 3] =
+    ["--package=kanjo", "--package=kanjo-sentinel", "--package=kanjo-sql-server"];
+const BINARIES: [&str; 3] = ["kanjo", "kanjo-sentinel", "kanjo-sql"];
+/// The parts of the source tree that ship.
+const SOURCES: [&str; 7] =
+    ["CHANGELOG.md", "LICENSE", "README.md", "SECURITY.md", "deploy", "docs", "spec"];
+const COMPLETIONS: [(&str, &str); 3] = [
+    ("bash", "share/bash-completion/completions/kanjo"),
+    ("fish", "share/fish/vendor_completions.d/kanjo.fish"),
+    ("zsh", "share/zsh/site-functions/_kanjo"),
+];
+
+/// The options of `cargo xtask dist`. Relative paths start at the workspace root.
+#[derive(Args)]
+pub struct Options {
+    /// Package the binaries and the directory `web` in DIR, instead of building them.
+    #[arg(long, value_name = "DIR")]
+    binaries: Option<PathBuf>,
+    /// Where to write the archive, the SBOM and SHA256SUMS.
+    #[arg(long, value_name = "DIR", default_value = "target/dist")]
+    out: PathBuf,
+}
+
+/// Builds and packages a release.
+pub fn dist(options: &Options) -> Result<()> {
+    tools::install_conda_package("syft", "1.44.0")?;
+    let commit_time_s = output(Command::new("git").args(["log", "-1", "--format=%ct"]))?;
+    let (binaries, web) = match &options.binaries {
+        Some(dir) => (dir.clone(), dir.join("web")),
+        None => (build(&commit_time_s)?, PathBuf::from(web::OUTPUT)),
+    };
+    for file in BINARIES.map(|name| binaries.join(name)).iter().chain([&web.join("index.html")]) {
+        ensure!(file.is_file(), "{} is missing: build it, or omit --binaries", file.display());
+    }
+    let name = format!("kanjo-{VERSION}-linux-{}", env::consts::ARCH);
+    let (archive, sbom_file) = (format!("{name}.tar.gz"), format!("{name}.cdx.json"));
+    fs::create_dir_all(&options.out)?;
+    let staging = tempfile::tempdir_in(&options.out)?;
+    let path = |name: &str| staging.path().join(name);
+
+    stage(&binaries, &web, &path(&name))?;
+    let mut tar = Command::new("tar");
+    tar.args(["--create", "--format=gnu", "--sort=name", "--mode=u=rwX,go=rX,a-s"]);
+    tar.args(["--owner=0", "--group=0", "--numeric-owner", "--use-compress-program=gzip -n"]);
+    tar.arg(format!("--mtime=@{commit_time_s}")).args(["--file", &archive, &name]);
+    run(tar.current_dir(&staging).env_remove("TAR_OPTIONS").env_remove("GZIP"))?;
+    fs::write(path(&sbom_file), sbom(&path("locks"))?)?;
+    let sums =
+        output(Command::new("sha256sum").args([&archive, &sbom_file]).current_dir(&staging))?;
+    fs::write(path("SHA256SUMS"), format!("{sums}\n"))?;
+
+    for file in [&archive, &sbom_file, "SHA256SUMS"] {
+        fs::rename(path(file), options.out.join(file))?;
+    }
+    eprintln!("\nWrote {}:\n{sums}", options.out.display());
+    Ok(())
+}
+
+/// Builds the web application and the binaries, and returns the directory of the binaries.
+fn build(commit_time_s: &str) -> Result<PathBuf> {
+    web::build()?;
+    run(&mut cargo(&["fetch", "--locked"]))?;
+    // Other compiler flags would invalidate the usual release build.
+    let target = absolute("target/dist-build")?;
+    let mut build = remapped_build(&env::current_dir()?, &target)?;
+    // C compilers take `__DATE__` from this variable.
+    run(build
+        .args(["--release", "--locked"])
+        .args(PACKAGES)
+        .env("SOURCE_DATE_EPOCH", commit_time_s))?;
+    Ok(target.join("release"))
+}
+
+/// Returns a `cargo build` whose output contains no path of this machine.
+fn remapped_build(source: &Path, target: &Path) -> Result<Command> {
+    let rustc = |arg| output(Command::new("rustc").arg(arg).current_dir(source));
+    let version = rustc("-vV")?;
+    let commit = version.lines().find_map(|line| line.strip_prefix("commit-hash: "));
+    let library = format!("/rustc/{}", commit.context("rustc does not report its commit")?);
+    // The last match wins. The standard library has local paths only if `rust-src` is installed.
+    let mut prefixes = vec![
+        (source.to_owned(), "/kanjo"),
+        (target.to_owned(), "/target"),
+        (Path::new(&rustc("--print=sysroot")?).join("lib/rustlib/src/rust"), library.as_str()),
+    ];
+    // The name of a registry's directory depends on the mirror.
+    let home = env::var_os("CARGO_HOME").context("CARGO_HOME is not set: use `cargo xtask`")?;
+    for registry in fs::read_dir(Path::new(&home).join("registry/src"))? {
+        prefixes.push((registry?.path(), "/registry"));
+    }
+    let flags = |option: &str| -> Vec<String> {
+        prefixes.iter().map(|(from, to)| format!("{option}={}={to}", from.display())).collect()
+    };
+    let c_flags = flags("-ffile-prefix-map");
+    ensure!(!c_flags.concat().contains(' '), "CFLAGS cannot hold a path with a space: {c_flags:?}");
+    let mut build = cargo(&["build", "--target-dir"]);
+    build.arg(target).current_dir(source).env("CARGO_INCREMENTAL", "0");
+    build.env("CARGO_ENCODED_RUSTFLAGS", flags("--remap-path-prefix").join("\x1f"));
+    build.env("CFLAGS", c_flags.join(" ")).env_remove("RUSTC_WORKSPACE_WRAPPER");
+    Ok(build)
+}
+
+/// Lays out the archive's contents in `root`.
+fn stage(binaries: &Path, web: &Path, root: &Path) -> Result<()> {
+    let bin = root.join("bin");
+    fs::create_dir_all(&bin)?;
+    let files = BINARIES.map(|name| binaries.join(name));
+    output(Command::new("cp").args(files).arg(&bin))?;
+    output(
+        Command::new("cp").args(["--recursive", "--dereference"]).arg(web).arg(bin.join("web")),
+    )?;
+    // Only tracked files, so that no key or scratch file ships.
+    let tracked = output(Command::new("git").args(["ls-files", "-z"]).args(SOURCES))?;
+    output(Command::new("cp").arg("--parents").args(tracked.split_terminator('\0')).arg(root))?;
+
+    let kanjo = || Command::new(bin.join("kanjo"));
+    output(kanjo().arg("man-pages").arg(root.join("share/man/man1")))?;
+    for (shell, file) in COMPLETIONS {
+        let file = root.join(file);
+        fs::create_dir_all(file.parent().context("the directory of a completion script")?)?;
+        fs::write(file, output(kanjo().args(["completions", shell]))? + "\n")?;
+    }
+    Ok(())
+}
+
+/// Returns the CycloneDX document of the release. `scratch` is created for Syft's input.
+fn sbom(scratch: &Path) -> Result<String> {
+    let tree = ["tree", "--locked", "--edges=normal,build", "--prefix=none"];
+    let tree = output(cargo(&tree).args(PACKAGES))?;
+    fs::create_dir(scratch)?;
+    fs::write(scratch.join("Cargo.lock"), prune_lock(&fs::read_to_string("Cargo.lock")?, &tree))?;
+    fs::copy("web/package-lock.json", scratch.join("package-lock.json"))?;
+
+    let mut syft = Command::new(tools::conda_binary("syft")?);
+    syft.args(["scan", "dir:.", "--output=cyclonedx-json", "--source-name=kanjo"]);
+    syft.args(["--source-version", VERSION]).current_dir(scratch);
+    syft.env("SYFT_CHECK_FOR_APP_UPDATE", "false").env("SYFT_FILE_METADATA_SELECTION", "none");
+    let mut sbom: Value = serde_json::from_str(&output(&mut syft)?).context("Syft's output")?;
+    // Both fields are optional, and differ in every run.
+    for (parent, field) in [("", "serialNumber"), ("/metadata", "timestamp")] {
+        let parent = sbom.pointer_mut(parent).and_then(Value::as_object_mut);
+        parent.context("Syft's output is not CycloneDX")?.remove(field);
+    }
+    Ok(serde_json::to_string_pretty(&sbom)? + "\n")
+}
+
+/// Returns a lock file with only the packages that the output of `cargo tree` lists. The others
+/// are for tests or for other platforms.
+fn prune_lock(lock: &str, tree: &str) -> String {
+    let heading = |line: &str| {
+        let (name, rest) = line.split_once(" v")?;
+        Some(format!("name = \"{name}\"\nversion = \"{}\"\n", rest.split(' ').next()?))
+    };
+    let used: BTreeSet<String> = tree.lines().filter_map(heading).collect();
+    let mut parts = lock.split("[[package]]\n");
+    let header = parts.next();
+    let packages = parts.filter(|package| used.iter().any(|it| package.starts_with(it)));
+    header.into_iter().chain(packages).collect::<Vec<_>>().join("[[package]]\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crate_compiles_to_the_same_bytes_in_two_directories() {
+        let compile = || {
+            let dir = tempfile::tempdir().unwrap();
+            let (source, target) = (dir.path().join("source"), dir.path().join("target"));
+            fs::create_dir_all(source.join("src")).unwrap();
+            let manifest = "[package]\nname = 'probe'\nedition = '2024'\n[workspace]";
+            fs::write(source.join("Cargo.toml"), manifest).unwrap();
+            fs::write(source.join("src/main.rs"), "fn main() {}").unwrap();
+            // Debug information records the source directory.
+            let mut build = remapped_build(&source, &target).unwrap();
+            output(build.env("CARGO_PROFILE_DEV_DEBUG", "true")).unwrap();
+            fs::read(target.join("debug/probe")).unwrap()
+        };
+        assert!(compile() == compile());
+    }
+}
