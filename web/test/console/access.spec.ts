@@ -1,5 +1,5 @@
 import { Kanjo } from "@kanjo/sdk";
-import { writeFileSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DevNode, expect, inspect, test } from "../support";
 import { button, signIn, switchToJapanese } from "./helpers";
@@ -49,6 +49,29 @@ test("a changed line breaks the audit log's chain", async ({ page, node }) => {
   await expect(page.getByRole("alert")).toContainText("The hash chain is broken");
   await switchToJapanese(page);
   await inspect(page, "console-audit-ja");
+});
+
+test("an administrator sees why the backup fails, and that it works again", async ({ page, node }) => {
+  await page.goto("/#/console/keys");
+  await signIn(page, node.read("auth/admin.key"));
+  await page.goto("/#/console");
+  await expect(page.getByText("This node does not back up continuously")).toBeVisible();
+  await node.cli("backup", "keygen", "keys");
+  const [target, key] = [join(node.directory, "backup"), join(node.directory, "keys/backup.key")];
+  writeFileSync(target, "");
+  await node.stop();
+  await node.startAsNode("--backup-to", target, "--backup-key", key, "--backup-interval", "1s");
+  const reloadUntil = (check: () => Promise<void>) =>
+    expect(async () => {
+      await button(page, "Reload").click();
+      await check();
+    }).toPass();
+  const error = page.getByText(/File exists/);
+  await reloadUntil(() => expect(error).toBeVisible({ timeout: 1000 }));
+  await inspect(page, "console-backup");
+  rmSync(target);
+  await reloadUntil(() => expect(error).toBeHidden({ timeout: 1000 }));
+  await expect(page.locator("dt:text-is('Newest block') + dd")).toHaveText(/^\d+$/);
 });
 
 test("a customer's key opens no page that needs more, and the node refuses it too", async ({ page, node }) => {

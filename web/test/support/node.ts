@@ -44,7 +44,10 @@ export class DevNode {
       "--no-wallets",
       ...(this.flags.some((it) => it.startsWith("--sql")) ? [] : ["--no-sql"]),
     ];
-    const args = ["dev", "--json", "--data", this.data, "--listen", `127.0.0.1:${this.#port}`, ...flags];
+    await this.#run(["dev", "--json", "--data", this.data, "--listen", `127.0.0.1:${this.#port}`, ...flags]);
+  }
+
+  async #run(args: string[]): Promise<void> {
     const child = (this.#process = spawn(BINARY, args, {
       env: { ...process.env, ...this.environment, KANJO_WEB: WEB },
     }));
@@ -63,6 +66,11 @@ export class DevNode {
       apiKey: this.read("auth/admin.key"),
     });
     this.operator = this.kanjo.account(await Key.fromFile(this.read("home/keys/operator.json")));
+  }
+
+  /** Starts the stopped ledger with `kanjo node` and these flags, on the same port. */
+  async startAsNode(...flags: string[]): Promise<void> {
+    await this.#run(["node", "--json", "--data", this.data, "--listen", `127.0.0.1:${this.#port}`, ...flags]);
   }
 
   async stop(signal: NodeJS.Signals = "SIGTERM"): Promise<void> {

@@ -22,6 +22,7 @@ import { CircleCheck, TriangleAlert } from "lucide-react";
 import { useHasScope } from "../access";
 import { useT } from "../messages";
 import { listOf } from "../shared";
+import { Backup } from "./Backup";
 import { COLORS, type Condition, conditionsOf, type Member, membersOf } from "./health";
 import { Topology } from "./Topology";
 
@@ -174,6 +175,7 @@ function Overview({ cluster, staleSinceMs }: ViewProps) {
         <Alerts {...{ cluster, staleSinceMs }} />
       </div>
       <Members cluster={cluster} members={members} />
+      <Backup />
     </>
   );
 }
