@@ -62,6 +62,21 @@ fn node(dir: &Path, home: &Path, args: &[&str]) -> (RunningProcess, String, u16)
     (node, api, port)
 }
 
+/// Replaces the stopped ledger by a restored one, and returns the check of its audit log.
+fn back_up_and_restore(harness: &Harness, dir: &Path) -> String {
+    let run = |line: &str| {
+        success_stdout(harness.command(&line.split(' ').collect::<Vec<_>>()).current_dir(dir))
+    };
+    run("backup keygen keys");
+    run("backup --data ledger --to backup --key keys/backup.key");
+    std::fs::rename(dir.join("ledger"), dir.join("original")).expect("renamed");
+    run("restore --from backup --key keys/restore.key --data ledger");
+    // The custodial keys of a development ledger are not in a backup.
+    std::fs::rename(dir.join("original/home"), &harness.home).expect("renamed");
+    run("restore confirm --data ledger --accept-data-loss");
+    run("access check --data ledger")
+}
+
 #[test]
 fn roles_log_in_with_passwords_and_tls_and_sign_within_limits() {
     let dir = tempfile::tempdir().expect("temp dir");
@@ -138,7 +153,9 @@ fn roles_log_in_with_passwords_and_tls_and_sign_within_limits() {
     let checked = success_stdout(&mut harness.command(&["access", "check", "--data", data]));
     assert!(checked.contains("\"ok\": true"), "{checked}");
 
-    // The daily total survives a restart, and a removed role can no longer log in.
+    // Passwords, the audit log and the daily total survive a backup, a restore and a restart, and a
+    // removed role can no longer log in.
+    assert_eq!(back_up_and_restore(&harness, dir.path()), checked);
     let (node, _, port) = self::node(dir.path(), &harness.home, &[]);
     let sql = |role: &str, statement: &str| {
         let mut command = Command::new(program());
