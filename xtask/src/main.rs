@@ -8,6 +8,7 @@ mod e2e;
 mod layers;
 mod lint;
 mod modules;
+mod planted_bugs;
 mod process;
 mod sdks;
 mod tools;
@@ -60,6 +61,8 @@ enum Task {
     Bench(Forwarded),
     /// Run the deterministic cluster simulator.
     Sim(Forwarded),
+    /// Plant bugs in a copy of the sources and count the simulator's seeds that find each.
+    PlantedBugs(planted_bugs::Arguments),
     /// Inject faults into a cluster of real processes under load.
     Chaos(Forwarded),
     /// Run every decoder against mutated input.
@@ -178,6 +181,7 @@ fn execute(task: Task) -> Result<()> {
         Task::Sim(args) => {
             run(release(&["kanjo-sim"], "kanjo-sim")?.args(args.or(&["--seeds", "300"])))
         }
+        Task::PlantedBugs(args) => planted_bugs::measure(args),
         Task::Chaos(args) => {
             run(release(&["kanjo", "kanjo-sentinel", "kanjo-chaos"], "kanjo-chaos")?
                 .args(args.args))

@@ -1,0 +1,200 @@
+//! Measures how well the simulator finds bugs in the code that ships: `cargo xtask planted-bugs`.
+//!
+//! The task copies the sources, replaces one expression per bug with a choice between the original
+//! and a wrong one, and builds the simulator once. An environment variable then enables one bug at
+//! a time. The scenarios are the ordinary ones: the simulator does not know which bug is enabled.
+//!
+//! # Invariants
+//! - The checkout is never modified, and the copy has a target directory of its own.
+//! - A control run with no bug enabled must find nothing, or the counts would mean nothing.
+
+use crate::process::{cargo, output, run};
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use serde::Deserialize;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+const COPY: &str = "target/planted-bugs";
+const VARIABLE: &str = "KANJO_PLANTED_BUG";
+
+/// Arguments of the task.
+#[derive(Args)]
+pub struct Arguments {
+    /// Number of seeds for each bug.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    seeds: u64,
+    /// Plant only these bugs.
+    #[arg(value_parser = BUGS.map(|bug| bug.name))]
+    bugs: Vec<String>,
+}
+
+struct Bug {
+    name: &'static str,
+    file: &'static str,
+    /// An expression that occurs exactly once in the file.
+    original: &'static str,
+    wrong: &'static str,
+}
+
+/// The bugs that `docs/internals/simulation.md` describes.
+const BUGS: [Bug; 10] = [
+    Bug {
+        name: "early-refusal",
+        file: "crates/cluster/replica/src/finality/votes.rs",
+        original: "!next.has_block && next.needs < height",
+        wrong: "!next.has_block",
+    },
+    Bug {
+        name: "mistaken-block",
+        file: "crates/cluster/replica/src/finality/committed.rs",
+        original: "*made == assigned.hash",
+        wrong: "true",
+    },
+    Bug {
+        name: "half-quorum",
+        file: "crates/cluster/consensus/src/aggregator.rs",
+        original: "membership.is_quorum(|voter| votes.contains_key(&voter))",
+        wrong: "votes.len() * 2 >= membership.voters().count()",
+    },
+    Bug {
+        name: "unverified-vote",
+        file: "crates/cluster/consensus/src/aggregator.rs",
+        original: "verify_vote(self.chain, expected, vote)",
+        wrong: "Ok(())",
+    },
+    Bug {
+        name: "no-fsync",
+        file: "crates/storage/store/src/log/append.rs",
+        original: " file.sync_data()",
+        wrong: "Ok(())",
+    },
+    Bug {
+        name: "undetected-disk-loss",
+        file: "crates/cluster/replica/src/recovery/mod.rs",
+        original: "it.detect_loss(is_copy, local)",
+        wrong: "it.loss",
+    },
+    Bug {
+        name: "redo-off-by-one",
+        file: "crates/cluster/replica/src/storage/restore.rs",
+        original: "*from <= height",
+        wrong: "*from < height",
+    },
+    Bug {
+        name: "stale-checkpoint-base",
+        file: "crates/cluster/replica/src/storage/checkpoint.rs",
+        original: "*base_changes == changes",
+        wrong: "true",
+    },
+    Bug {
+        name: "incomplete-rollback",
+        file: "crates/core/ledger/src/block/undo.rs",
+        original: "changes.ids.iter().for_each(|key| self.dedup_window.remove(*key))",
+        wrong: "",
+    },
+    Bug {
+        name: "future-block",
+        file: "crates/cluster/replica/src/clock.rs",
+        original: "is_committed && !self.is_corroborated()",
+        wrong: "true",
+    },
+];
+
+impl Bug {
+    /// Returns `source` with this bug, which is enabled if the variable holds its name.
+    fn plant(&self, source: &str) -> Result<String> {
+        let Self { name, file, original, wrong } = self;
+        let found = source.matches(original).count();
+        ensure!(found == 1, "bug {name}: `{original}` occurs {found} times in {file}; update it");
+        let is_enabled = format!("std::env::var_os({VARIABLE:?}).is_some_and(|it| it == {name:?})");
+        let choice = format!(" (if {is_enabled} {{ {wrong} }} else {{ {original} }})");
+        Ok(source.replace(original, &choice))
+    }
+}
+
+/// A line of `kanjo-sim --json`.
+#[derive(Deserialize)]
+struct SeedReport {
+    seed: u64,
+    violations: Vec<String>,
+}
+
+/// Copies the tracked files and plants the bugs. Unchanged files keep their modification times.
+fn copy_sources() -> Result<()> {
+    let files = output(Command::new("git").args(["ls-files", "-z", "-co", "--exclude-standard"]))?;
+    for file in files.split('\0').filter(|file| Path::new(file).is_file()) {
+        let mut content = fs::read(file).with_context(|| format!("cannot read {file}"))?;
+        for bug in BUGS.iter().filter(|bug| bug.file == file) {
+            content = bug.plant(str::from_utf8(&content)?)?.into_bytes();
+        }
+        let copy = Path::new(COPY).join(file);
+        if !fs::read(&copy).is_ok_and(|copied| copied == content) {
+            copy.parent().map_or(Ok(()), fs::create_dir_all)?;
+            fs::write(copy, content)?;
+        }
+    }
+    Ok(())
+}
+
+/// Runs the seeds with the named bug enabled, and returns the reports that have a violation.
+fn failing_seeds(bug: &str, seeds: u64) -> Result<Vec<SeedReport>> {
+    let mut simulator = Command::new(Path::new(COPY).join("target/release/kanjo-sim"));
+    simulator.args(["--json", "--seeds", &seeds.to_string()]).env(VARIABLE, bug);
+    // The simulator exits with an error after a violation, so its output decides.
+    let finished = simulator.output().context("cannot start the simulator")?;
+    let reports = serde_json::Deserializer::from_slice(&finished.stdout).into_iter();
+    let mut reports: Vec<SeedReport> = reports.collect::<Result<_, _>>()?;
+    let (count, status) = (reports.len() as u64, finished.status);
+    ensure!(count == seeds, "with bug {bug}, the simulator ended after {count} seeds: {status}");
+    reports.retain(|report| !report.violations.is_empty());
+    Ok(reports)
+}
+
+/// Prints for each bug how many seeds find it. Fails if none does.
+pub fn measure(Arguments { seeds, bugs }: Arguments) -> Result<()> {
+    copy_sources()?;
+    let mut build = cargo(&["build", "--release", "--package", "kanjo-sim", "--target-dir=target"]);
+    run(build.current_dir(COPY))?;
+    eprintln!("\n▸ {seeds} seeds without a bug, then with each bug");
+    if let Some(SeedReport { seed, violations }) = failing_seeds("none", seeds)?.first() {
+        anyhow::bail!("seed {seed} fails without a planted bug: {violations:?}");
+    }
+    let mut missed = Vec::new();
+    for Bug { name, .. } in BUGS {
+        if !bugs.is_empty() && !bugs.iter().any(|wanted| wanted == name) {
+            continue;
+        }
+        let failing = failing_seeds(name, seeds)?;
+        print!("{name:<22} {:>4} of {seeds}", failing.len());
+        match failing.first() {
+            Some(SeedReport { seed, violations }) => {
+                let first = violations.iter().flat_map(|text| text.lines()).next();
+                println!("  seed {seed}: {}", first.unwrap_or_default());
+            }
+            None => {
+                println!();
+                missed.push(name);
+            }
+        }
+    }
+    ensure!(missed.is_empty(), "no seed found {}", missed.join(", "));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::process::workspace_root;
+
+    #[test]
+    fn every_bug_can_be_planted_and_is_documented() {
+        let read = |file| fs::read_to_string(workspace_root().join(file)).unwrap();
+        let page = read("docs/internals/simulation.md");
+        for bug in BUGS {
+            syn::parse_file(&bug.plant(&read(bug.file)).unwrap()).unwrap();
+            assert!(page.contains(&format!("| `{}` |", bug.name)), "{}", bug.name);
+        }
+    }
+}
