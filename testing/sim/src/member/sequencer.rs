@@ -21,6 +21,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{Sender, UnboundedReceiver};
 
+/// The share of header reads that fail, in parts per million. Only refunds and reversals read one.
+const HEADER_READ_ERROR_PPM: u32 = 50_000;
+
 /// A message to the sequencer. The checker reads the ledger directly, so there are no queries.
 pub(crate) type SequencerMessage = Message<Infallible>;
 
@@ -102,6 +105,9 @@ impl Environment for SequencerTask {
     }
 
     fn header_hash(&self, height: u64) -> Option<Hash> {
+        if self.member.rng.chance_ppm(HEADER_READ_ERROR_PPM) {
+            return None;
+        }
         let pending = self.member.pending_headers.lock().get(&height).copied();
         pending.or_else(|| Some(self.member.final_header(height)?.header.hash()))
     }

@@ -13,6 +13,7 @@
 //! - Only the sequencer modifies the ledger, and batches leave it in height order.
 //! - A reply is in the batch of its block or in a later one, never in an earlier one.
 //! - After [`Action::Rollback`], nothing more is executed.
+//! - A local read error never changes a result and never makes a block void.
 
 use crate::pipeline::entry_pool::{Entries, EntryPool};
 use crate::pipeline::job::{CheckedJob, Item};
@@ -34,6 +35,7 @@ use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::RefusalError;
 use parking_lot::{RwLock, RwLockWriteGuard};
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -180,6 +182,15 @@ pub struct Divergence {
     pub reason: String,
     /// Height and header hash of a block whose local execution gave a different result.
     pub void: Option<(u64, Hash)>,
+}
+
+/// Why a committed block could not be executed.
+#[derive(Debug, thiserror::Error)]
+enum ReexecutionError {
+    #[error(transparent)]
+    Mismatch(#[from] BlockMismatch),
+    #[error("cannot read the header at height {0}, which a transaction refers to")]
+    UnreadableHeader(u64),
 }
 
 /// What the sequencer reads from its driver.
@@ -575,8 +586,10 @@ impl<E: Environment> Sequencer<E> {
             None => (BlockEffects::default(), Origin::Empty(assigned)),
             Some((checked, content)) => match self.reexecute(context, checked, &mut entries) {
                 Ok(effects) => (effects, Origin::Remote(assigned, content)),
-                Err(difference) => {
-                    return self.diverge(difference.to_string(), Some((height, assigned.hash)));
+                Err(error) => {
+                    let is_void = matches!(error, ReexecutionError::Mismatch(_));
+                    let void = is_void.then_some((height, assigned.hash));
+                    return self.diverge(error.to_string(), void);
                 }
             },
         };
@@ -597,18 +610,31 @@ impl<E: Environment> Sequencer<E> {
         context: BlockContext,
         transactions: CheckedBlock,
         entries: &mut Entries,
-    ) -> Result<BlockEffects, BlockMismatch> {
+    ) -> Result<BlockEffects, ReexecutionError> {
         let final_height = self.env.final_height();
         let mut ledger = self.ledger.write();
         ledger.prune_undo(final_height);
         // These headers are committed, so they are known locally even if they are not final.
+        let unreadable = Cell::new(None);
         let mut headers = |verified: &VerifiedTransaction| {
-            let heights = header_heights(verified, context.height).into_iter();
-            heights.filter_map(|height| Some((height, self.env.header_hash(height)?))).collect()
+            let hash_of = |height| {
+                let hash = self.env.header_hash(height);
+                unreadable.update(|first| first.or(hash.is_none().then_some(height)));
+                Some((height, hash?))
+            };
+            header_heights(verified, context.height).into_iter().filter_map(hash_of).collect()
         };
         entries.reserve_pooled(transactions.count(), &self.entry_pool);
         let mut work = Reexecution::begin(&mut ledger, context, transactions, entries)?;
-        while work.step(&mut ledger, YIELD_INTERVAL, &mut headers)? {
+        loop {
+            let has_more = work.step(&mut ledger, YIELD_INTERVAL, &mut headers);
+            // A result that was computed without a header says nothing about the block.
+            if let Some(height) = unreadable.get() {
+                return Err(ReexecutionError::UnreadableHeader(height));
+            }
+            if !has_more? {
+                break;
+            }
             RwLockWriteGuard::bump(&mut ledger);
         }
         let effects = ledger.end_block();
