@@ -4,7 +4,7 @@ use crate::kanjo;
 use serde_json::Value;
 use std::path::Path;
 
-fn bench(dir: &Path, args: &[&str]) -> Value {
+pub(crate) fn bench(dir: &Path, args: &[&str]) -> Value {
     let output = kanjo(dir, &["bench"]).args(args).output().expect("it runs");
     assert!(output.status.success(), "{output:?}");
     serde_json::from_slice(&output.stdout).expect("one JSON object")
@@ -76,16 +76,4 @@ fn help_and_usage_errors_come_from_the_lab() {
     }
     assert_eq!(run(&["bench"]).status.code(), Some(2));
     assert_eq!(run(&["bench", "emoney", "--accounts", "0"]).status.code(), Some(2));
-}
-
-#[test]
-#[ignore = "slow: cargo xtask e2e cluster"]
-fn cluster_members_join_from_a_snapshot_in_the_join_benchmark() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let args = ["join", "--accounts=50", "--payments=500,5000", "--snapshot-interval=200"];
-    let json = bench(dir.path(), &args);
-    let joins = json["joins"].as_array().expect("joins");
-    let from_snapshot: Vec<_> = joins.iter().map(|join| &join["from_snapshot"]).collect();
-    assert_eq!(from_snapshot, [true, true], "{json:#}");
-    assert!(json["ratio"].is_number());
 }

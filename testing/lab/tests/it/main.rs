@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod bench;
+mod cluster_join;
 mod drill_attack;
 mod drill_regions;
 mod drill_sakura;
