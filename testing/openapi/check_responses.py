@@ -73,6 +73,7 @@ if sys.argv[2:] == ["--zones"]:
 get_each("/")
 get_each("/", height=1, epoch=0, name="Europe/London", token="GBP", reference="room 12")
 get("/v1/proofs/extends", **{"from": 0})
+get("/v1/feed/retirements", table="pending_payments", to="ff" * 32, **{"from": "00" * 32})
 get_each("/tokens/{id}", id="GBP")
 for user in get("/v1/users")["users"]:
     get_each("/users/{id}", id=user["id"])
