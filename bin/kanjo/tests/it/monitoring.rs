@@ -178,7 +178,9 @@ fn metrics_and_logs_report_a_leader_failure_and_a_catch_up() {
     let load = Load::new(&harness, new.api(), find(&alice, "wallet").unwrap()).with_batch(1);
     let client = new.client().unwrap();
     load.run(|| client.status().unwrap().height > height + BLOCKS_MISSED);
-    wait("the lag shows", || metric(new, &peer_series("lag_blocks", old)) > 128.0);
+    // Only the leader knows the lag of a silent member, and the leader may have changed again.
+    let lag = peer_series("lag_blocks", old);
+    wait("the lag shows", || survivors.iter().any(|member| metric(member, &lag) > 128.0));
     let skip = log(old, Component::Node).len();
     let mut restarted = Member::open(&old.dir, &binaries()).unwrap();
     restarted.node_env = vec![("KANJO_LOG_FORMAT".into(), "json".into())];
