@@ -531,6 +531,7 @@ impl Auditor {
     }
 
     /// Returns the hashes of the earlier headers that a transaction's reversal proofs refer to.
+    /// The auditor holds all of them, so only heights that are not earlier are left out.
     fn headers_for(&self, verified: &VerifiedTransaction) -> Vec<(u64, Hash)> {
         let wanted = verified.required_header_heights().into_iter();
         let known = |height: u64| {

@@ -1,5 +1,5 @@
 //! The members of a ledger at a restore point. A backup also holds former members, and any holder
-//! of the backup key can add a node under any name, so only the ledger says whom to restore.
+//! of the backup key can add a node under any name, so only the ledger's list is trusted.
 
 use crate::persist::data;
 use kanjo_backup::Record;

@@ -134,7 +134,7 @@ pub fn restore(
     let mut restored = Vec::new();
     for (node, dir) in &placed {
         if !is_cluster {
-            // What the backup shows to have existed must not be confirmed away by a wrong height.
+            // Record the highest known block, so that `restore confirm` refuses a lower height.
             let newest = backup.tip().ok().flatten().map_or(0, |tip| tip.height);
             let known = newest.max(tip.height).max(node.next_height().saturating_sub(1));
             watermark::mark_restored(dir, known).map_err(BackupError::io(dir))?;

@@ -35,7 +35,7 @@ use std::sync::Arc;
 /// lose the few entries that were voted for before they were durable.
 const PADDING_MAX: u64 = 1_024;
 
-/// What the operator chooses about a recovery.
+/// The operator's parameters for a recovery.
 #[derive(Debug, Clone)]
 pub struct RecoveryRequest {
     /// The members that replace the lost ones.

@@ -54,7 +54,7 @@ pub(super) struct Fence {
     pub health: HealthMonitor,
 }
 
-/// What one peer has answered so far.
+/// The state derived from one peer's responses.
 struct Peer {
     history: LightClient,
     has_refused: bool,

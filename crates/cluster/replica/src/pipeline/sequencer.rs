@@ -35,7 +35,6 @@ use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::RefusalError;
 use parking_lot::{RwLock, RwLockWriteGuard};
-use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -615,26 +614,12 @@ impl<E: Environment> Sequencer<E> {
         let mut ledger = self.ledger.write();
         ledger.prune_undo(final_height);
         // These headers are committed, so they are known locally even if they are not final.
-        let unreadable = Cell::new(None);
         let mut headers = |verified: &VerifiedTransaction| {
-            let hash_of = |height| {
-                let hash = self.env.header_hash(height);
-                unreadable.update(|first| first.or(hash.is_none().then_some(height)));
-                Some((height, hash?))
-            };
-            header_heights(verified, context.height).into_iter().filter_map(hash_of).collect()
+            self.header_hashes(header_heights(verified, context.height))
         };
         entries.reserve_pooled(transactions.count(), &self.entry_pool);
         let mut work = Reexecution::begin(&mut ledger, context, transactions, entries)?;
-        loop {
-            let has_more = work.step(&mut ledger, YIELD_INTERVAL, &mut headers);
-            // A result that was computed without a header says nothing about the block.
-            if let Some(height) = unreadable.get() {
-                return Err(ReexecutionError::UnreadableHeader(height));
-            }
-            if !has_more? {
-                break;
-            }
+        while work.step(&mut ledger, YIELD_INTERVAL, &mut headers)? {
             RwLockWriteGuard::bump(&mut ledger);
         }
         let effects = ledger.end_block();
@@ -651,10 +636,18 @@ impl<E: Environment> Sequencer<E> {
     ) -> Result<(), RefusalError> {
         let heights = header_heights(verified, below);
         heights.last().map_or(Ok(()), |last| self.env.require_final(*last))?;
-        let hash_of = |height| Some((height, self.env.header_hash(height)?));
-        let headers = heights.into_iter().map(hash_of).collect::<Option<_>>();
-        verified.set_headers(headers.ok_or_else(|| RefusalError::new(Refusal::Stopping, "node"))?);
+        let headers = self.header_hashes(heights);
+        verified.set_headers(headers.map_err(|_| RefusalError::new(Refusal::Stopping, "node"))?);
         Ok(())
+    }
+
+    /// Pairs each height with the hash of its header.
+    fn header_hashes(&self, heights: Vec<u64>) -> Result<Vec<(u64, Hash)>, ReexecutionError> {
+        let with_hash = |height| match self.env.header_hash(height) {
+            Some(hash) => Ok((height, hash)),
+            None => Err(ReexecutionError::UnreadableHeader(height)),
+        };
+        heights.into_iter().map(with_hash).collect()
     }
 
     /// Returns the context of the open block. If none is open, opens one and runs the system

@@ -229,9 +229,12 @@ pub fn reexecute(
 ) -> Result<Vec<Entry>, BlockMismatch> {
     let mut entries = Vec::with_capacity(transactions.count());
     let mut work = Reexecution::begin(ledger, block, transactions, &mut entries)?;
-    while work.step(ledger, usize::MAX, headers)? {}
+    while work.step::<BlockMismatch>(ledger, usize::MAX, &mut |it| Ok(headers(it)))? {}
     Ok(entries)
 }
+
+/// Looks up the argument of [`VerifiedTransaction::set_headers`].
+type HeaderSource<'a, E> = dyn FnMut(&VerifiedTransaction) -> Result<Vec<(u64, Hash)>, E> + 'a;
 
 /// Incremental form of [`reexecute`], so that others can read the ledger between steps.
 pub struct Reexecution<'a> {
@@ -268,13 +271,13 @@ impl<'a> Reexecution<'a> {
     /// Executes up to `count` more transactions. Returns `false` when none are left.
     ///
     /// # Errors
-    /// See [`reexecute`].
-    pub fn step(
+    /// The first [`BlockMismatch`], or the error of `headers`, which says nothing about the block.
+    pub fn step<E: From<BlockMismatch>>(
         &mut self,
         ledger: &mut Ledger,
         count: usize,
-        headers: &mut dyn FnMut(&VerifiedTransaction) -> Vec<(u64, Hash)>,
-    ) -> Result<bool, BlockMismatch> {
+        headers: &mut HeaderSource<'_, E>,
+    ) -> Result<bool, E> {
         let mut left = count;
         while left > 0 {
             let position: u32 =
@@ -302,16 +305,16 @@ impl<'a> Reexecution<'a> {
         Ok(!self.transactions.first().is_empty())
     }
 
-    fn execute(
+    fn execute<E: From<BlockMismatch>>(
         &self,
         ledger: &mut Ledger,
         position: u32,
         transaction: CheckedTransaction,
-        headers: &mut dyn FnMut(&VerifiedTransaction) -> Vec<(u64, Hash)>,
-    ) -> Result<Entry, BlockMismatch> {
+        headers: &mut HeaderSource<'_, E>,
+    ) -> Result<Entry, E> {
         let mut verified = match transaction {
             CheckedTransaction::System(raw) => {
-                return apply_notice(ledger, self.block, position, &raw);
+                return Ok(apply_notice(ledger, self.block, position, &raw)?);
             }
             CheckedTransaction::Verified(verified) => verified,
             CheckedTransaction::NeedsRecheck(prepared) => {
@@ -320,11 +323,11 @@ impl<'a> Reexecution<'a> {
             }
         };
         if !verified.required_header_heights().is_empty() {
-            let known = headers(&verified);
+            let known = headers(&verified)?;
             verified.set_headers(known);
         }
         let entry = ledger.execute(self.block, position, &verified);
-        entry.map_err(|refused| invalid(position, refused))
+        Ok(entry.map_err(|refused| invalid(position, refused))?)
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::admission::resolved::ResolvedWallet;
 use crate::execute::write_set::{StateWrite, WriteKey, WriteSet};
 use crate::ledger::Ledger;
-use crate::state::retirement::Retirement;
+use crate::state::retirement::SlotChooser;
 use crate::state::table::{Row as _, Slot};
 use kanjo_types::journal::hash_journals;
 use kanjo_types::record::{
@@ -34,14 +34,14 @@ impl Ledger {
         let write_set = std::mem::take(&mut self.write_set);
         let count = write_set.order.len() + write_set.states.iter().count();
         let mut rows = Vec::with_capacity(count);
-        let retirement = Retirement::new(&write_set, record.time_ms);
+        let slot_chooser = SlotChooser::new(&write_set, record.time_ms);
         for written in &write_set.order {
             let version = match written {
                 WriteKey::User(id) => self.user_row(*id, &write_set, transaction),
                 WriteKey::Wallet(id) => self.wallet_row(*id, &write_set, transaction),
                 WriteKey::Token(id) => self.token_row(*id, &write_set, transaction),
                 WriteKey::Auxiliary(table, key) => {
-                    self.auxiliary_row(*table, *key, &write_set, transaction, &retirement)
+                    self.auxiliary_row(*table, *key, &write_set, transaction, &slot_chooser)
                 }
             };
             if let Some(row) = version {
@@ -158,7 +158,7 @@ impl Ledger {
         key: RowKey,
         write_set: &WriteSet,
         transaction: Hash,
-        retirement: &Retirement<'_>,
+        slot_chooser: &SlotChooser<'_>,
     ) -> Option<Row> {
         let mut record = write_set.auxiliary.get(&(table, key))?.clone();
         record.links_mut()?.transaction = transaction;
@@ -170,7 +170,7 @@ impl Ledger {
         }
         let old = self.auxiliary(table).get(&key);
         let previous_at = old.map_or_else(Location::default, |row| row.location());
-        let retired = if old.is_none() { retirement.choose(self, table, key) } else { None };
+        let retired = if old.is_none() { slot_chooser.choose(self, table, key) } else { None };
         Some(Row { retired: retired.map(Box::new), ..Row::new(record, previous_at) })
     }
 }

@@ -43,14 +43,14 @@ fn sampled_slots(key: RowKey, rows: u32) -> impl Iterator<Item = u32> {
 }
 
 /// Chooses the rows that the new rows of one transaction retire.
-pub(crate) struct Retirement<'a> {
+pub(crate) struct SlotChooser<'a> {
     write_set: &'a WriteSet,
     time_ms: u64,
     /// The items whose ids the transaction writes to user tables.
     mentioned: OnceCell<BTreeSet<(Table, RowKey)>>,
 }
 
-impl<'a> Retirement<'a> {
+impl<'a> SlotChooser<'a> {
     pub(crate) fn new(write_set: &'a WriteSet, time_ms: u64) -> Self {
         Self { write_set, time_ms, mentioned: OnceCell::new() }
     }
