@@ -24,6 +24,8 @@ use zeroize::Zeroizing;
 
 /// Maximum size of a private file, in bytes. It is enough for about 200,000 credentials.
 pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
+/// Maximum size of a PEM file, in bytes. A bundle of all public authorities has about 200 kB.
+const PEM_BYTES_MAX: u64 = 4 << 20;
 /// The permission bits of the group and of all other users.
 const OTHERS: u32 = 0o077;
 const STICKY: u32 = 0o1000;
@@ -75,11 +77,24 @@ pub fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, AuthError> {
     if metadata.mode() & OTHERS != 0 {
         return Err(AuthError::Exposed(path.to_owned()));
     }
-    if metadata.len() > FILE_BYTES_MAX {
-        return Err(AuthError::content(path, format!("larger than {FILE_BYTES_MAX} bytes")));
-    }
+    read_bounded(path, file, FILE_BYTES_MAX)
+}
+
+/// Reads a PEM file of at most 4 MiB, whatever its mode.
+///
+/// # Errors
+/// Returns [`AuthError`] if the file is unreadable or too large.
+pub fn read_pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, AuthError> {
+    read_bounded(path, File::open(path).map_err(AuthError::io(path))?, PEM_BYTES_MAX)
+}
+
+/// Counts the bytes that it reads, because the metadata of a device or pipe has no length.
+fn read_bounded(path: &Path, file: File, bytes_max: u64) -> Result<Zeroizing<Vec<u8>>, AuthError> {
     let mut bytes = Zeroizing::new(Vec::new());
-    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(AuthError::io(path))?;
+    file.take(bytes_max + 1).read_to_end(&mut bytes).map_err(AuthError::io(path))?;
+    if bytes.len() as u64 > bytes_max {
+        return Err(AuthError::content(path, format!("larger than {bytes_max} bytes")));
+    }
     Ok(bytes)
 }
 
@@ -156,5 +171,16 @@ impl AuthDir {
         local_api = "local.json";
         audit = "audit";
         access_log = "access.log";
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endless_pem_file_is_refused() {
+        let error = read_pem(Path::new("/dev/zero")).unwrap_err().to_string();
+        assert!(error.contains("larger than 4194304 bytes"), "{error}");
     }
 }

@@ -5,7 +5,7 @@
 //! an API key. So it needs no revocation list, and no authority can mint an identity.
 
 use crate::credentials::Fingerprint;
-use crate::files::{FileVersion, read_private};
+use crate::files::{FileVersion, read_pem, read_private};
 use crate::{AuthError, ClientAuth};
 use kanjo_types::Hash;
 use parking_lot::Mutex;
@@ -46,7 +46,7 @@ pub(crate) fn expires_ms(der: &[u8]) -> Option<u64> {
 
 /// Reads the certificates in a PEM file, of which there must be at least one.
 pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, AuthError> {
-    let pem = std::fs::read(path).map_err(AuthError::io(path))?;
+    let pem = read_pem(path)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     let found = found.ok().filter(|found| !found.is_empty());
     found.ok_or_else(|| AuthError::content(path, "not a certificate in PEM"))

@@ -1,5 +1,7 @@
 //! Server-side TLS for the SQL port, and self-signed certificates for development.
 
+use kanjo_auth::AuthError;
+use kanjo_auth::files::read_pem;
 use pgwire::api::auth::sasl::scram::ScramServerAuth;
 use pgwire::tokio::TlsAcceptor;
 use pgwire::tokio::tokio_rustls::rustls;
@@ -23,6 +25,9 @@ pub enum TlsError {
         /// The cause.
         error: String,
     },
+    /// A PEM file is unreadable or too large.
+    #[error(transparent)]
+    Read(#[from] AuthError),
     /// The certificate and key do not match, or their type is unsupported.
     #[error("invalid certificate or key: {0}")]
     Rustls(#[from] rustls::Error),
@@ -57,8 +62,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 
 /// Reads the certificates in a PEM file. Fails if there are none.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found = CertificateDer::pem_file_iter(path).map_err(|error| TlsError::file(path, error))?;
-    let found: Result<Vec<_>, _> = found.collect();
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read_pem(path)?).collect();
     let found = found.map_err(|error| TlsError::file(path, error))?;
     match found.is_empty() {
         true => Err(TlsError::file(path, "no PEM certificate found")),
@@ -73,13 +77,13 @@ impl Tls {
     /// Returns [`TlsError`] if a file cannot be read, or the certificate and key are unusable.
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let chain = certificates(certificate)?;
-        let secret =
-            PrivateKeyDer::from_pem_file(key).map_err(|error| TlsError::file(key, error))?;
+        let secret = PrivateKeyDer::from_pem_slice(&read_pem(key)?)
+            .map_err(|error| TlsError::file(key, error))?;
         let config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
             .with_no_client_auth()
             .with_single_cert(chain, secret)?;
-        let pem = std::fs::read(certificate).map_err(|error| TlsError::file(certificate, error))?;
+        let pem = read_pem(certificate)?;
         let mut scram = ScramServerAuth::new();
         if scram.configure_certificate(&pem).is_err() {
             let path = certificate.display();
