@@ -73,6 +73,8 @@ pub struct Recheck {
     pub search_path: String,
     /// The session's setting `extra_float_digits`.
     pub extra_float_digits: i32,
+    /// The session's setting `kanjo.include_retired`.
+    pub includes_retired: bool,
 }
 
 impl Recheck {
@@ -125,7 +127,8 @@ impl Recheck {
         let mut path = split_names(&self.search_path)
             .ok_or_else(|| unprovable("the search path is malformed"))?;
         let has_own_schema = path.extract_if(.., |schema| schema == "$user").count() > 0;
-        let settings = (TimeZone::from_setting(&self.time_zone)?, self.extra_float_digits, path);
+        let time_zone = TimeZone::from_setting(&self.time_zone)?;
+        let settings = (time_zone, self.extra_float_digits, path, self.includes_retired);
         let verifier = Verifier::new(height, lists, settings)?;
         match has_own_schema && verifier.scope.catalog.has_schema(&self.role) {
             true => Err(unprovable(

@@ -38,11 +38,11 @@ pub(crate) struct Verifier {
 
 impl Verifier {
     /// Loads the rows that were proven at a height. The settings are the time zone,
-    /// `extra_float_digits` and the search path.
+    /// `extra_float_digits`, the search path and `kanjo.include_retired`.
     pub(super) fn new(
         height: u64,
         lists: &[VerifiedRange],
-        settings: (TimeZone, i32, Vec<String>),
+        settings: (TimeZone, i32, Vec<String>, bool),
     ) -> Result<Self> {
         let store = Arc::new(MvccStore::new(kanjo_mvcc::Limits::default()));
         let (at, mut rows) = (Location::default(), Vec::new());
@@ -66,9 +66,10 @@ impl Verifier {
         let storage =
             Storage::new(Arc::new(ProvenLog(height, synthetic_block(rows))), Arc::default(), None);
         let catalog = Arc::new(Catalog::read(&snapshot)?);
-        let (time_zone, extra_float_digits, search_path) = settings;
+        let (time_zone, extra_float_digits, search_path, includes_retired) = settings;
         let scope = Scope {
             as_of: Some(height),
+            includes_retired,
             search_path: search_path.into(),
             ..Scope::new(storage, snapshot, catalog)
         };
@@ -129,9 +130,15 @@ impl Verifier {
                 )
             }
             Some(Named::Builtin(table))
-                if StateTable::named(&table.schema().name, None).is_some() =>
+                if let Some(state) = StateTable::named(&table.schema().name, None) =>
             {
-                return Ok(());
+                if !(self.scope.includes_retired && state.definition.table.retires_items()) {
+                    return Ok(());
+                }
+                format!(
+                    "retired rows of {} are not proven: SET kanjo.include_retired = off",
+                    name.name
+                )
             }
             Some(Named::Builtin(_) | Named::System(_)) => {
                 format!("rows of {} are not proven", name.name)

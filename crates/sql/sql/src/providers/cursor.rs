@@ -80,7 +80,7 @@ pub(crate) struct KeyScan {
     resume: Option<Bound<RowKey>>,
     is_reversed: bool,
     size: BatchSize,
-    /// In a scan of the past, the rows of the same ranges that were retired since.
+    /// The rows of the same ranges that have left the snapshot.
     retired: Option<RetiredScan>,
 }
 
@@ -134,8 +134,7 @@ impl KeyScan {
         }))
     }
 
-    /// Returns the next rows, as of a height if one is given. Those that were retired since come
-    /// last.
+    /// Returns the next rows, as of a height if one is given. Retired rows come last.
     pub(crate) fn next_rows(
         &mut self,
         scope: &Scope,
@@ -146,14 +145,15 @@ impl KeyScan {
         const FIRST_CHUNK_ROWS: usize = 256;
         let wanted =
             if self.size.0 == BATCH_ROWS_MIN { FIRST_CHUNK_ROWS } else { chunk_rows(self.table) };
-        if let Some(height) = as_of.filter(|_| self.retired.is_none()) {
+        if self.retired.is_none() {
             let ranges = self.ranges.make_contiguous();
-            self.retired = Some(RetiredScan::new(scope, self.table, ranges, height));
+            self.retired = Some(RetiredScan::complement(scope, self.table, ranges, as_of)?);
         }
         let Some(KeyBatch { mut rows, .. }) = self.next_batch(&scope.snapshot)? else {
-            let Some((scan, height)) = self.retired.as_mut().zip(as_of) else { return Ok(None) };
+            let Some(scan) = &mut self.retired else { return Ok(None) };
             let rows = scan.next_versions(scope, env)?;
             scan.check_complete()?;
+            let Some(height) = as_of else { return Ok(rows) };
             let then = |rows| rows_at(&scope.storage.past, self.table, height, rows, env);
             return rows.map(then).transpose();
         };

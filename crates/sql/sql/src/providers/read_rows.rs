@@ -8,7 +8,7 @@ use super::scope::{Scope, scope_of};
 use super::values::{check_read_only, index, read_columns, table_schema};
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use crate::proofs::Verifier;
-use crate::temporal::{check_not_retired, rows_of};
+use crate::temporal::rows_of;
 use kanjo_mvcc::{Content, Version};
 use kanjo_sql_engine::catalog::{
     self, Cursor, Index, KeyRange, Privilege, Row, ScanRequest, TableSchema,
@@ -91,7 +91,6 @@ impl catalog::Table for StateTable {
         if table == Table::WalletStates && as_of.is_none() {
             record_states(&scope, &ranges)?;
         }
-        check_not_retired(&scope, (table, self.definition.name), &ranges, as_of, env)?;
         let mut reader =
             StateReader::new(self.definition, request.columns, Arc::clone(&scope), env);
         let mut scan = KeyScan::new(table, ranges, false, env);

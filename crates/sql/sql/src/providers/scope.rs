@@ -63,6 +63,8 @@ pub(crate) struct Scope {
     pub search_path: Arc<[String]>,
     /// If set, names and rows are resolved as of this height. [`Scope::at`] sets it.
     pub as_of: Option<u64>,
+    /// Whether the tables of items also have their retired rows, which are read from the log.
+    pub includes_retired: bool,
     /// The relations that the statement has used, each with the number of its recorded reads.
     pub used: Arc<Mutex<BTreeMap<RelationId, usize>>>,
 }
@@ -103,6 +105,7 @@ impl Scope {
             reach: Reach::Ledger,
             search_path: Arc::new(["public".to_owned()]),
             as_of: None,
+            includes_retired: true,
             used: Arc::default(),
         }
     }

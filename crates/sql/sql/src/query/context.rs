@@ -84,6 +84,7 @@ impl StatementContext {
             reads: Some(reads),
             user: self.user(),
             reach: self.reach(),
+            includes_retired: self.settings.includes_retired,
             search_path: self.schemas_to_search(&catalog),
             ..Scope::new(Arc::clone(&self.engine.storage), snapshot, catalog)
         };

@@ -26,6 +26,6 @@ mod walk;
 pub(crate) use cache::CachedLog;
 pub(crate) use height::{resolve_height, resolve_setting};
 pub(crate) use history::{HISTORY_SCHEMA, HistoryTable};
-pub(crate) use retired::{RetiredScan, check_not_retired};
+pub(crate) use retired::RetiredScan;
 pub(crate) use tables::{catalog_at, current_relation};
 pub(crate) use walk::{ChainWalker, PendingVersion, chunk_rows, rows_at, rows_of};

@@ -16,9 +16,6 @@ use kanjo_types::stored::RetiredRow;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The SQLSTATE of a lookup of a retired row: `object_not_in_prerequisite_state`.
-const RETIRED: &str = "55000";
-
 /// A scan of the rows in some ranges that were retired above a height and up to the snapshot's.
 pub(crate) struct RetiredScan {
     table: Table,
@@ -35,6 +32,32 @@ impl RetiredScan {
         let ranges = if table.retires_rows() && above < newest { ranges } else { &[] };
         let ranges = ranges.iter().map(|(from, to)| ((*from, 0), *to)).collect();
         Self { table, above, ranges, is_incomplete: false }
+    }
+
+    /// Returns the scan that completes a scan of `ranges` in the snapshot, which is read as of a
+    /// height if one is given. A retired item still exists; other retired rows were deleted.
+    pub(crate) fn complement(
+        scope: &Scope,
+        table: Table,
+        ranges: &[Range],
+        as_of: Option<u64>,
+    ) -> Result<Self> {
+        let mut above = as_of.unwrap_or(scope.snapshot.height());
+        if !table.retires_items() {
+            return Ok(Self::new(scope, table, ranges, above));
+        }
+        if scope.includes_retired {
+            above = 0;
+        }
+        // An item that is in the state has never been retired, so its lookup needs no request.
+        let mut remaining = Vec::new();
+        for (from, to) in ranges {
+            let is_one_id = from.0.0.first_chunk::<16>() == to.0.0.first_chunk();
+            if !is_one_id || scope.snapshot.get(table, from).sql()?.is_none() {
+                remaining.push((*from, *to));
+            }
+        }
+        Ok(Self::new(scope, table, &remaining, above))
     }
 
     /// Returns the next rows, each with the height of its retirement.
@@ -87,35 +110,8 @@ impl RetiredScan {
             return Ok(());
         }
         let message = "rows may have been retired in blocks that the node does not hold";
-        Err(SqlError::new(code::IO, message).hint("use a node that has the full history"))
+        let hint = "use a node that has the full history, or read only the current open and \
+            recently finished rows: SET kanjo.include_retired = off";
+        Err(SqlError::new(code::IO, message).hint(hint))
     }
-}
-
-/// Fails if an item that is looked up by its id is retired, rather than letting it seem not to
-/// exist. `name` is that of the table, and `as_of` the height at which it is read.
-pub(crate) fn check_not_retired(
-    scope: &Scope,
-    (table, name): (Table, &str),
-    ranges: &[Range],
-    as_of: Option<u64>,
-    env: &dyn Environment,
-) -> Result<()> {
-    let is_one_id = |(from, to): &&Range| from.0.0.first_chunk::<16>() == to.0.0.first_chunk();
-    for (key, _) in ranges.iter().filter(|_| table.retires_items()).filter(is_one_id) {
-        if scope.snapshot.get(table, key).sql()?.is_some() {
-            continue;
-        }
-        let mut scan = RetiredScan::new(scope, table, &[(*key, *key)], 0);
-        match scan.next_batch(scope, env)?.unwrap_or_default().first() {
-            None => scan.check_complete()?,
-            Some((_, height)) if as_of.is_some_and(|as_of| as_of < *height) => {}
-            Some((_, height)) => {
-                let message =
-                    format!("this row of {name} was finished, and retired in block {height}");
-                let hint = format!("select its versions from kanjo_history.{name}");
-                return Err(SqlError::new(RETIRED, message).hint(hint));
-            }
-        }
-    }
-    Ok(())
 }

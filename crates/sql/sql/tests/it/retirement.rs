@@ -1,9 +1,9 @@
-//! Tests of retired rows in SQL: they leave the store, and temporal queries still find them.
+//! Tests of retired rows in SQL: they leave the store, and queries still find them.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Allowed in tests.
 
 use crate::common::node::{Node, key};
-use crate::common::text::{code, lines, one};
+use crate::common::text::{lines, one};
 use kanjo_api::SubmitOutcome;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_node::clock::{Clock, Reading, SystemClock};
@@ -92,8 +92,15 @@ async fn retired_rows_leave_the_store_and_stay_in_the_history() {
     let late = writer.insert(1, "new");
     let (second, genesis) = (node.second_server(), node.genesis().clone());
     for (server, sql) in [(&node, alice), (&second, second.connect("alice").await)] {
-        assert_eq!(one(&sql, "SELECT count(*) FROM pending_payments").await, "800");
-        assert_eq!(code(&sql, &lookup).await, "55000");
+        let totals = "SELECT status, count(*) FROM pending_payments GROUP BY 1 ORDER BY 1";
+        let past = totals.replace("GROUP", &format!("FOR SYSTEM_TIME AS OF {between} GROUP"));
+        for query in [totals, &past] {
+            sql.batch_execute("SET kanjo.include_retired = off").await.unwrap();
+            assert_eq!(lines(&sql, query).await, ["open|800"]);
+            sql.batch_execute("RESET kanjo.include_retired").await.unwrap();
+            assert_eq!(lines(&sql, query).await, ["open|800", "posted|1"]);
+        }
+        assert_eq!(one(&sql, &lookup).await, "posted");
         let never = lookup.replace(&hold.to_string(), &PendingId([9; 16]).to_string());
         assert!(lines(&sql, &never).await.is_empty());
         let versions = lookup.replace("FROM ", "FROM kanjo_history.") + " ORDER BY version";

@@ -38,6 +38,7 @@ pub(crate) struct Settings {
     /// The entries of `search_path`, among which may be [`OWN_SCHEMA`].
     pub search_path: Arc<[String]>,
     pub as_of: Option<u64>,
+    pub includes_retired: bool,
     pub extra_float_digits: i32,
     pub is_read_only: bool,
     is_read_only_by_default: bool,
@@ -87,6 +88,7 @@ impl Settings {
             time_zone: TimeZone::utc(),
             search_path: Arc::new([OWN_SCHEMA, "public"].map(str::to_owned)),
             as_of: None,
+            includes_retired: true,
             extra_float_digits: 1,
             is_read_only: false,
             is_read_only_by_default: false,
@@ -151,6 +153,7 @@ impl Settings {
             "lock_timeout" => self.lock_timeout = time,
             "statement_timeout" => self.statement_timeout = time,
             "kanjo.as_of" => self.as_of = value.parse().ok(),
+            "kanjo.include_retired" => self.includes_retired = value == "on",
             "role" if value == "none" => {}
             "role" | "session_authorization" if value != login.role => {
                 let message = format!("changing to the role \"{value}\" is not supported");
