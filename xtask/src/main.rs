@@ -11,6 +11,7 @@ mod modules;
 mod planted_bugs;
 mod process;
 mod sdks;
+mod test_lanes;
 mod tools;
 mod types;
 mod web;
@@ -40,7 +41,10 @@ enum Task {
         filter: Option<String>,
     },
     /// Tier 2: everything that CI runs. Installs missing test tools.
-    Test,
+    Test {
+        /// Run only the lints and the Rust tests whose name contains this text.
+        filter: Option<String>,
+    },
     /// Tier 3: slow suites on the release build. Without SUITE, all of them.
     E2e { suite: Option<e2e::Suite> },
     /// Build all binaries and the web application, and start a development ledger (`kanjo dev`).
@@ -117,11 +121,13 @@ fn check(package: Option<&str>, filter: Option<&str>) -> Result<()> {
     run(cargo_with_clippy(&["test", "--package", &package]).args(filter))
 }
 
-fn test() -> Result<()> {
+fn test(filter: Option<&str>) -> Result<()> {
     lint::without_clippy()?;
     tools::install_test_tools()?;
-    // Also builds every binary, since each package with a binary has integration tests.
-    run(cargo_with_clippy(&["test", "--workspace", "--no-fail-fast"]).env("KANJO_PREBUILT", "1"))?;
+    test_lanes::run_tests(filter)?;
+    if filter.is_some() {
+        return Ok(());
+    }
     web::test("debug", &["--grep", "@smoke"])?;
     demo(Command::new(binary("debug", "kanjo")?))
 }
@@ -152,7 +158,7 @@ fn execute(task: Task) -> Result<()> {
     let lab = ["kanjo", "kanjo-sentinel", "kanjo-lab"];
     match task {
         Task::Check { package, filter } => check(package.as_deref(), filter.as_deref()),
-        Task::Test => test(),
+        Task::Test { filter } => test(filter.as_deref()),
         Task::E2e { suite } => e2e::run_suites(suite),
         Task::Web => web::install(),
         Task::Dev(args) => {
