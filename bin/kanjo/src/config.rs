@@ -14,6 +14,7 @@ use crate::files::{SETTINGS_BYTES_MAX, read_text};
 use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use kanjo_backup::Target;
 use kanjo_node::member::{self, Endpoints};
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -94,6 +95,19 @@ pub fn expand(mut args: Vec<OsString>, environment: &Environment) -> CliResult<V
     check_combination(&command, &args, &added, &sources)?;
     args.extend(added.into_iter().map(|(_, arg)| arg));
     Ok(args)
+}
+
+/// Returns the values that the environment and the file give to `keys`, for the node in `data`.
+pub fn node_settings<const N: usize>(
+    data: &Path,
+    keys: [&str; N],
+) -> CliResult<[Option<String>; N]> {
+    let line = vec!["kanjo".into(), "node".into(), "--data".into(), data.into()];
+    let args = expand(line, &std::env::vars_os().collect())?;
+    Ok(keys.map(|key| {
+        let option = format!("--{key}=");
+        args.iter().find_map(|arg| arg.to_string_lossy().strip_prefix(&option).map(str::to_owned))
+    }))
 }
 
 /// Fails if a setting in `added` lacks or excludes another, with the setting's source. The final
@@ -204,7 +218,7 @@ fn from_file(node: &Command, file: &Path) -> CliResult<Settings> {
         let mut values = Vec::new();
         for item in items {
             let value: OsString = match item {
-                Value::String(path) if option.get_value_parser().type_id() == path_type() => {
+                Value::String(path) if is_path(option, path.value()) => {
                     file.parent().unwrap_or(Path::new("")).join(path.value()).into()
                 }
                 Value::String(text) => text.value().into(),
@@ -220,8 +234,11 @@ fn from_file(node: &Command, file: &Path) -> CliResult<Settings> {
     Ok(settings)
 }
 
-fn path_type() -> TypeId {
-    TypeId::of::<PathBuf>()
+/// Returns whether this value of `option` names a local file or directory.
+fn is_path(option: &Arg, value: &str) -> bool {
+    let parsed = option.get_value_parser().type_id();
+    parsed == TypeId::of::<PathBuf>()
+        || parsed == TypeId::of::<Target>() && matches!(value.parse(), Ok(Target::Directory(_)))
 }
 
 /// Returns the option that `source` calls `name`, given how it spells an option's long name.

@@ -324,7 +324,9 @@ impl From<MemberError> for CliError {
             MemberError::Data(_) => new("data"),
             MemberError::Access(error) => error.into(),
             MemberError::Genesis(_) => new("genesis"),
-            MemberError::Contact(error) => error.into(),
+            MemberError::Contact(error) => Self::from(error).hint(
+                "check that the contact member runs and accepts this node's key, and try again",
+            ),
             MemberError::InvalidProof(_) => new("memberships"),
             MemberError::StaleProofs => new("bad_response"),
             MemberError::NotAdmitted { dir, .. } => new("not_admitted").hint(admit(&dir)),
@@ -341,8 +343,8 @@ impl From<MemberError> for CliError {
                     .hint("check whether another node is using the addresses in kanjo.toml"),
             },
             MemberError::Removed { .. } => new("removed").hint(
-                "its member number and keys cannot be reused; join as a new node: kanjo node \
-                join --help",
+                "after 'kanjo node rotate-keys', start it again; otherwise its number and keys \
+                cannot be reused, so join as a new node: kanjo node join --help",
             ),
             MemberError::Fenced(_) => new("fenced")
                 .hint("never start it again; join as a new node: kanjo node join --help"),

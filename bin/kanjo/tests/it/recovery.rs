@@ -133,8 +133,10 @@ fn a_standalone_node_is_restored_whole_and_signs_only_once_confirmed() {
     // The backup itself shows that the original went further.
     let claimed = &earlier["height"];
     site.fails(&format!("restore confirm --data old --original-height {claimed}"), "lacks_blocks");
-    site.fails(&format!("{backup} old"), "diverged");
+    site.fails(&format!("{backup} old"), "unconfirmed_copy");
     site.ok("restore confirm --data old --accept-data-loss");
+    site.fails(&format!("{backup} old"), "diverged");
+    site.fails(&node_line("--data old --backup-to b --backup-key keys/backup.key"), "old copy");
     site.env.push(("KANJO_API_KEY", shop["key"].as_str().unwrap().to_owned()));
     let node = site.start("--data old");
     assert_eq!(kanjo_harness::balance(&site.ok("wallet show alice")), balance);
@@ -161,6 +163,9 @@ fn a_standalone_node_does_not_start_from_a_partial_copy_or_an_older_log() {
         mkdir -m 700 keys-only; cp -p bank/genesis.json bank/vote.key keys-only
         rm -r bank/log bank/checkpoints bank/index; mv old-log bank/log",
     );
+    site.fails("verify --data bank", r#""incomplete":true"#);
+    site.fails("backup --to other --key keys/backup.key --data bank", "lacks_blocks");
+    site.fails("restore confirm --data bare --original-height 0", "stale_height");
     for dir in ["unstarted", "bare", "damaged", "keys-only", "bank"] {
         site.fails(&node_line(&format!("--data {dir}")), "restore confirm");
     }
@@ -169,6 +174,33 @@ fn a_standalone_node_does_not_start_from_a_partial_copy_or_an_older_log() {
         site.ok(&format!("restore confirm --data {dir} --original-height {height}"));
         site.start(&format!("--data {dir}")).stop();
     }
+}
+
+#[test]
+fn a_stale_or_wiped_directory_does_not_displace_credentials_and_audit_logs() {
+    let mut site = Site::new();
+    site.ok("init bank --no-passphrase");
+    site.start("--data bank").stop();
+    let backup = "backup --key keys/backup.key --to b --data";
+    let restore = "restore --from b --key keys/restore.key --data";
+    site.fails("backup --key keys/backup.key --data bank --to bank/auth/b", "is inside");
+    site.ok(&format!("{backup} bank"));
+    site.ok(&format!("{restore} stale"));
+    site.ok("api-key create shop --data bank --scope monitor");
+    site.start("--data bank").stop();
+    site.ok(&format!("{backup} bank"));
+    site.fails(&format!("{backup} stale"), "unconfirmed_copy");
+    assert_eq!(site.ok(&format!("{restore} whole"))["nodes"][0]["superseded"], Value::Null);
+
+    site.shell("rm -r bank/auth");
+    site.start("--data bank").stop();
+    site.ok(&format!("{backup} bank"));
+    assert_eq!(site.ok(&format!("{restore} new"))["nodes"][0]["superseded"], "new/superseded");
+    site.shell(
+        "cmp whole/auth/credentials.json new/auth/credentials.json
+        cmp whole/auth/audit/000001.jsonl new/superseded/1/auth/audit/000001.jsonl
+        diff -r bank/auth/audit new/auth/audit",
+    );
 }
 
 #[test]

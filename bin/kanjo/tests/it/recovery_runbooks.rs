@@ -311,6 +311,39 @@ fn continue_alone_from_a_backup(bank: &mut Bank) {
     bank.assert_paid(&["f"]);
 }
 
+#[test]
+#[ignore = "slow: cargo xtask e2e recovery"]
+fn a_recovery_keeps_the_payments_that_only_the_backup_has() {
+    let mut bank = Bank::found("");
+    bank.wait_until_settled(&["a", "b", "c"]);
+    bank.assert_refused("a", "node rotate-keys --data a --name ../x", "usage");
+    bank.run("a", "backup keygen keys");
+    bank.run("a", "backup --data a --to backup --key keys/backup.key");
+    bank.kill(&["a"]);
+    bank.wait_until_settled(&["b", "c"]);
+    bank.pay("b");
+    let height = bank.run("b", "status")["height"].as_u64();
+    wait("the payment is in the backup", || {
+        let report = bank.run("b", "backup --data b --to backup --key keys/backup.key");
+        report["tip"]["height"].as_u64() >= height
+    });
+    bank.kill(&["b", "c"]);
+    let settings = r#"printf 'backup-to = "../backup"\nbackup-key = "../keys/backup.key"\n'"#;
+    bank.shell(&format!("{settings} >> a/kanjo.toml"));
+    let prepare = "cluster disaster prepare --alone --reason flood";
+    bank.assert_refused("a", &format!("{prepare} plan.json --data a"), "backup_ahead");
+    bank.run("a", &format!("{prepare} lossy.json --data a --ignore-backup"));
+
+    bank.run("a", "restore --from backup --key keys/restore.key --member a --data f");
+    bank.shell("cp a/kanjo.toml f");
+    bank.run("f", &format!("{prepare} plan.json --data f"));
+    bank.sign("plan.json", "ann");
+    bank.assert_refused("f", "cluster disaster apply plan.json --data f", "weak_link");
+    bank.run("f", "cluster disaster apply plan.json --data f --accept-weak-proofs");
+    bank.start(&["f"]);
+    bank.assert_paid(&["f"]);
+}
+
 /// Pays until `node` has a snapshot of a block at or above `height`.
 fn pay_until_snapshot(bank: &mut Bank, node: &str, height: u64) {
     let snapshots = bank.harness.dir.join(node).join("snapshots");

@@ -21,6 +21,7 @@ use crate::persist::data::{self, DataError};
 use crate::persist::read_only::{FinalLogs, OPEN_ATTEMPTS, ReadOnlyDisk, is_cluster, is_running};
 use crate::persist::recovery::check_nothing_lost;
 use crate::persist::snapshot::SnapshotFiles;
+use crate::persist::watermark;
 use kanjo_ledger::block::{genesis_block, is_empty, roots_of};
 use kanjo_ledger::ops::governance::membership::{is_recovery, notice_of};
 use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare, verify_one};
@@ -91,6 +92,8 @@ pub struct Report {
     /// The hash of the last verified header. Compare it with one obtained earlier or from another
     /// source.
     pub header_hash: Option<Hash>,
+    /// The height of that header. On a running member, it precedes any empty blocks at the end.
+    pub height: Option<u64>,
     /// The snapshot from which execution started, if the log lacks the oldest blocks. The blocks up
     /// to its height were not executed, and are not counted.
     pub snapshot: Option<SnapshotReport>,
@@ -222,6 +225,7 @@ fn audit(
     };
     report.recoveries = std::mem::take(&mut auditor.recoveries);
     report.header_hash = auditor.last.as_ref().map(|(hash, _)| *hash);
+    report.height = auditor.last.as_ref().map(|(_, header)| header.height);
     if report.ok {
         check_end((dir, live_end.is_some()), disk, next_height.min(end), &auditor, &mut report);
     }
@@ -238,6 +242,7 @@ impl Report {
             first_error: None,
             chain,
             header_hash: None,
+            height: None,
             snapshot: None,
             recoveries: Vec::new(),
         }
@@ -374,11 +379,16 @@ fn check_end(
     let checkpoints = data::checkpoints_path(dir);
     let store = CheckpointStore::open(disk, &checkpoints, report.chain.0.0);
     // Unreadable checkpoints prove nothing either way.
-    if let Ok(store) = store
-        && !is_running
-        && let Err(lost) = check_nothing_lost(next_height, &store, None)
-    {
-        report.fail(Some(next_height), finding_for("block log", lost.to_string()));
+    let lost = store.ok().and_then(|store| check_nothing_lost(next_height, &store, None).err());
+    let lost = lost.map(|lost| lost.to_string()).or_else(|| {
+        // A restore can end early on purpose, and a member's watermark is about its Raft log.
+        let mark = watermark::peek(dir).filter(|_| !data::has_certificate_log(dir))?;
+        (mark.loss.is_none() && mark.height >= next_height).then(|| {
+            format!("acknowledged blocks are missing: the node had reached block {}", mark.height)
+        })
+    });
+    if let Some(problem) = lost.filter(|_| !is_running) {
+        report.fail(Some(next_height), finding_for("block log", problem));
         report.is_incomplete = true;
     }
 }

@@ -17,7 +17,7 @@ mod source;
 pub use continuous::ContinuousBackup;
 pub use restore::{Destination, RestoreOptions, RestorePoint, RestoreReport, RestoredNode};
 pub use restore::{VerifyReport, confirm, restore, verify};
-pub use source::{BackupReport, create};
+pub use source::{BackupReport, check_not_behind, create, newest_block};
 
 use crate::audit::{AuditError, Report};
 use crate::member::MemberError;
@@ -60,6 +60,29 @@ pub enum Error {
         restored to an earlier point on purpose, back it up to a new target"
     )]
     Behind(u64),
+    /// The files of a copy must not replace those of its original.
+    #[error(
+        "{0} is a copy or has been restored, so its credentials may be older than the backup's. \
+        Back up the original, put this copy into service first, or use a new target"
+    )]
+    UnconfirmedCopy(PathBuf),
+    /// The backup would contain itself.
+    #[error("the target is inside {0}, which is backed up; choose one outside the data directory")]
+    NestedTarget(PathBuf),
+    /// The target did not respond in time.
+    #[error("the backup did not respond within {} s", .0.as_secs())]
+    Timeout(std::time::Duration),
+    /// The height that the operator gave is out of date.
+    #[error(
+        "this directory has block {found}, so {given} is not the original's last height, and does \
+        not show that nothing is lost"
+    )]
+    StaleHeight {
+        /// The directory's newest block.
+        found: u64,
+        /// The height that was given as the original's.
+        given: u64,
+    },
     /// Neither the node nor the backup has a block.
     #[error(
         "the node's keys are stored, but nothing can be restored yet because the node has no \
@@ -109,7 +132,7 @@ pub enum Error {
     /// The original had acknowledged blocks that the directory lacks.
     #[error(
         "this directory ends with block {found}, but the original reached block {expected}: \
-        starting it would lose acknowledged payments and sign a second history"
+        continuing from it would lose acknowledged payments and sign a second history"
     )]
     LacksBlocks {
         /// The directory's newest block.

@@ -4,7 +4,7 @@
 use crate::audit::{self, Progress, Report};
 use crate::backup::Error;
 use crate::backup::members::Members;
-use crate::persist::read_only::{FinalLogs, is_cluster, is_running};
+use crate::persist::read_only::{FinalLogs, acknowledged_height, is_cluster, is_running};
 use crate::persist::{data, watermark};
 use kanjo_backup::{Backup, BackupError, Damage, Key, NodeBackup, Record, RestoreKey, Tip};
 use kanjo_consensus::entry::Entry;
@@ -266,8 +266,8 @@ pub fn verify(
 /// `original_height` is the newest block that the original acknowledged; `None` accepts any loss.
 ///
 /// # Errors
-/// Fails if the directory lacks that block or one that its backup or watermark mentions, is in use,
-/// or is a cluster member's.
+/// Fails if the directory does not end with that block, is known to lack a later one, is in use, or
+/// is a cluster member's.
 pub fn confirm(dir: &Path, original_height: Option<u64>) -> Result<u64, Error> {
     let genesis = data::load_genesis(dir)?;
     if is_cluster(&genesis) {
@@ -276,9 +276,13 @@ pub fn confirm(dir: &Path, original_height: Option<u64>) -> Result<u64, Error> {
         return Err(Error::Busy(dir.to_owned()));
     }
     let found = FinalLogs::open(dir, &genesis, false)?.next_height.saturating_sub(1);
-    let expected = original_height.map(|it| it.max(watermark::known_height(dir).unwrap_or(0)));
-    if let Some(expected) = expected.filter(|expected| *expected > found) {
-        return Err(Error::LacksBlocks { found, expected });
+    if let Some(given) = original_height {
+        let expected = given.max(acknowledged_height(dir, genesis.chain_id()));
+        if expected > found {
+            return Err(Error::LacksBlocks { found, expected });
+        } else if given < found {
+            return Err(Error::StaleHeight { found, given });
+        }
     }
     data::mark_original(dir)?;
     Ok(found)

@@ -3,14 +3,17 @@
 use crate::backup::Error;
 use crate::clock::{Clock as _, SystemClock};
 use crate::member;
-use crate::persist::data;
-use crate::persist::read_only::{FinalLogs, holds_block, is_cluster, is_running};
-use kanjo_backup::{BackupError, BackupKey, Ledger, Record, Source, Target, Tip, Writer};
+use crate::persist::read_only::{
+    FinalLogs, acknowledged_height, holds_block, is_cluster, is_running,
+};
+use crate::persist::{data, watermark};
+use kanjo_backup::{Backup, BackupError, BackupKey, Ledger, Record, Source, Target, Tip, Writer};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_store::log::{LogReader, ReadError};
 use kanjo_types::stored::decode_head;
 use kanjo_types::{ChainId, Genesis, codec};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 /// The directories that are backed up with all their content.
@@ -19,6 +22,8 @@ const DIRECTORIES: [&str; 2] = ["auth", "access"];
 const EXTENSIONS: [&str; 3] = [".json", ".key", ".toml"];
 /// Maximum depth of a directory, which ends a cycle of symbolic links.
 const DEPTH_MAX: usize = 8;
+/// Timeout of [`newest_block`], so that an unreachable target does not hold up a recovery.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The result of a backup.
 #[derive(Debug, Clone)]
@@ -48,7 +53,11 @@ pub fn create(
 ) -> Result<BackupReport, Error> {
     let mut session = Session::open(dir, target, key)?;
     session.writer.refresh()?;
-    session.write(Some(is_running(dir)), progress)?;
+    let is_running = is_running(dir);
+    if !is_running {
+        session.check_stopped_directory()?;
+    }
+    session.write(Some(is_running), progress)?;
     if session.writer.tip().is_none() {
         return Err(Error::NoBlocks);
     }
@@ -59,6 +68,48 @@ pub fn create(
         has_vote_key: session.has_vote_key(),
         node: session.name,
     })
+}
+
+/// Returns the newest block in the backup of `chain` at `target`, if there is one.
+///
+/// # Errors
+/// Fails if the backup is unreadable or foreign, or does not respond within 10 s.
+pub fn newest_block(
+    target: &Target,
+    key: &BackupKey,
+    chain: ChainId,
+) -> Result<Option<Tip>, Error> {
+    let ((sender, tip), target, key) = (crossbeam_channel::bounded(1), target.clone(), key.clone());
+    std::thread::spawn(move || {
+        let _ = sender.send(Backup::open(&target, &key, Some(chain)).and_then(|it| it.tip()));
+    });
+    Ok(tip.recv_timeout(LOOKUP_TIMEOUT).map_err(|_| Error::Timeout(LOOKUP_TIMEOUT))??)
+}
+
+/// Compares a standalone node with its backup before it starts. Unlike the watermark, this detects
+/// a restored disk snapshot.
+///
+/// # Errors
+/// Returns [`Error::Behind`] if the backup has later blocks. Any other error decides nothing.
+pub fn check_not_behind(dir: &Path, target: &Target, key: &BackupKey) -> Result<(), Error> {
+    let genesis = data::load_genesis(dir)?;
+    if !is_cluster(&genesis)
+        && let Some(tip) = newest_block(target, key, genesis.chain_id())?
+        && tip.height >= FinalLogs::open(dir, &genesis, false)?.next_height
+    {
+        return Err(Error::Behind(tip.height));
+    }
+    Ok(())
+}
+
+/// Fails if `target` is in a part of `dir` that is backed up.
+fn check_outside(dir: &Path, target: &Target) -> Result<(), Error> {
+    let Target::Directory(path) = target else { return Ok(()) };
+    let path = std::path::absolute(path).map_err(BackupError::io(path))?;
+    let existing = path.ancestors().find_map(|it| it.canonicalize().ok());
+    let mut parts = DIRECTORIES.iter().filter_map(|name| dir.join(name).canonicalize().ok());
+    let parent = parts.find(|part| existing.as_ref().is_some_and(|it| it.starts_with(part)));
+    parent.map_or(Ok(()), |part| Err(Error::NestedTarget(part)))
 }
 
 /// A data directory and its open backup.
@@ -73,6 +124,7 @@ pub(super) struct Session {
 impl Session {
     pub(super) fn open(dir: &Path, target: &Target, key: &BackupKey) -> Result<Self, Error> {
         let genesis = data::load_genesis(dir)?;
+        check_outside(dir, target)?;
         let read = |path: PathBuf| fs::read(&path).map_err(BackupError::io(&path));
         let (name, secret, sentinel_files) = if is_cluster(&genesis) {
             let file = member::read(dir)?;
@@ -88,6 +140,22 @@ impl Session {
         let ledger = Ledger { chain: genesis.chain_id(), genesis: read(data::genesis_path(dir))? };
         let writer = Writer::open(target, key, &ledger, &name, secret.trim_ascii())?;
         Ok(Self { dir: dir.to_owned(), genesis, name, sentinel_files, writer })
+    }
+
+    /// Refuses a directory whose backup would hide that it has lost blocks, or replace newer files.
+    fn check_stopped_directory(&self) -> Result<(), Error> {
+        let Self { dir, genesis, .. } = self;
+        if watermark::is_unconfirmed_copy(dir) && self.writer.has_files()? {
+            return Err(Error::UnconfirmedCopy(dir.clone()));
+        }
+        if !is_cluster(genesis) {
+            let expected = acknowledged_height(dir, genesis.chain_id());
+            let found = FinalLogs::open(dir, genesis, false)?.next_height.saturating_sub(1);
+            if expected > found {
+                return Err(Error::LacksBlocks { found, expected });
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn has_vote_key(&self) -> bool {

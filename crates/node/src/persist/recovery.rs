@@ -61,14 +61,14 @@ pub enum OpenLedgerError {
     Restore(#[from] RestoreError<HistoryError>),
     /// The log ends below a height that was already final.
     #[error(
-        "the block log ends at height {log_end:?}, but {evidence} was written at height \
-            {height}, after that block was final: acknowledged blocks are missing from the end \
-            of the log. Restore the log from another copy. To accept the loss instead, remove \
-            'checkpoints' and 'index' first"
+        "the block log has {blocks} blocks, but {evidence} was written at height {height}, after \
+            that block was final: acknowledged blocks are missing from the end of the log. \
+            Restore the log from another copy. To accept the loss instead, remove 'checkpoints' \
+            and 'index' first"
     )]
     LostBlocks {
-        /// The newest height in the log; `None` if it is empty.
-        log_end: Option<u64>,
+        /// The number of blocks in the log, including the genesis.
+        blocks: u64,
         /// The data that shows the loss: a checkpoint or the index.
         evidence: &'static str,
         /// The height of that data.
@@ -292,5 +292,5 @@ pub(crate) fn check_nothing_lost(
 ) -> Result<(), OpenLedgerError> {
     let lost = restore::evidence_of_lost_blocks(next_height, checkpoints, indexed);
     let Some((evidence, height)) = lost else { return Ok(()) };
-    Err(OpenLedgerError::LostBlocks { log_end: next_height.checked_sub(1), evidence, height })
+    Err(OpenLedgerError::LostBlocks { blocks: next_height, evidence, height })
 }

@@ -12,6 +12,7 @@
 //! # Invariants
 //! - The stamp that the record names is durable before the record, so a crash is not a copy.
 
+use crate::persist::read_only::ReadOnlyDisk;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_replica::recovery::{Loss, Watermark};
 use kanjo_store::disk::{Disk, RealDisk};
@@ -50,8 +51,12 @@ pub(crate) struct WatermarkFile {
 
 impl WatermarkFile {
     pub(crate) fn open(data: &Path) -> io::Result<Self> {
+        Self::open_on(Arc::new(RealDisk), data)
+    }
+
+    fn open_on(disk: Arc<dyn Disk>, data: &Path) -> io::Result<Self> {
         let dir = data.join("watermark");
-        let opened = SlotFile::open(Arc::new(RealDisk), &dir.join("record"));
+        let opened = SlotFile::open(disk, &dir.join("record"));
         let (slot, bytes) = opened.map_err(io::Error::other)?;
         let mut file = Self { dir, slot, stamp: 0, stored: None, is_copy: false };
         if let Some(bytes) = bytes {
@@ -109,9 +114,16 @@ impl WatermarkFile {
     }
 }
 
-/// Returns the newest block that a standalone directory's original is known to have reached.
-pub(crate) fn known_height(data: &Path) -> Option<u64> {
-    Some(WatermarkFile::open(data).ok()?.stored?.height)
+/// Returns a directory's watermark, if it is readable. Nothing is locked or modified.
+pub(crate) fn peek(data: &Path) -> Option<Watermark> {
+    WatermarkFile::open_on(Arc::new(ReadOnlyDisk), data).ok()?.stored
+}
+
+/// Returns whether a stopped node's directory is a copy that has neither been confirmed nor
+/// recovered.
+pub(crate) fn is_unconfirmed_copy(data: &Path) -> bool {
+    WatermarkFile::open_on(Arc::new(ReadOnlyDisk), data)
+        .is_ok_and(|file| file.is_copy || file.stored.is_some_and(|it| it.loss.is_some()))
 }
 
 /// Marks a directory as restored, which keeps its node from signing. The original is known to have

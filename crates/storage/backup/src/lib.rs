@@ -17,6 +17,7 @@
 //! - A node cannot decrypt another node's files. Only the [`RestoreKey`] can.
 #![forbid(unsafe_code)]
 
+mod carryover;
 mod error;
 mod format;
 mod key;
@@ -25,6 +26,7 @@ mod s3;
 mod target;
 mod writer;
 
+pub use carryover::SUPERSEDED;
 pub use error::{BackupError, Damage};
 pub use format::{Ledger, Record, Tip};
 pub use key::{BackupKey, Key, RestoreKey};

@@ -1,5 +1,6 @@
 //! Extending a backup with a node's blocks and files.
 
+use crate::carryover::carried_over;
 use crate::format::{
     BLOCKS, Cipher, FileEntry, LEDGER, Manifest, chunk_name, manifests_dir, numbered,
 };
@@ -220,6 +221,10 @@ impl Writer {
             }
         }
         self.chunks = entries.iter().flat_map(|entry| &entry.chunks).copied().collect();
+        if let Some((sequence, (previous, _))) = newest.zip(previous.as_ref()) {
+            let kept = carried_over((sequence, previous), &entries, &|id| self.read_chunk(id))?;
+            entries.extend(kept);
+        }
         // A manifest never forgets blocks, or it would hide their deletion.
         let next_height = self.next_height().max(previous.as_ref().map_or(0, |it| it.1));
         if previous.is_some_and(|it| it.0 == entries && it.1 == next_height) {
@@ -243,6 +248,19 @@ impl Writer {
             return Err(crate::Damage::Missing.of(&name));
         }
         self.write_files(dir, list, now_ms)
+    }
+
+    /// Returns whether the backup holds files of this node.
+    ///
+    /// # Errors
+    /// Fails if the target cannot be listed.
+    pub fn has_files(&self) -> Result<bool, BackupError> {
+        Ok(!self.backup.store.numbers(&manifests_dir(&self.node.id()), 0)?.is_empty())
+    }
+
+    fn read_chunk(&self, id: &Hash) -> Result<Vec<u8>, BackupError> {
+        let object = chunk_name(&self.node.id(), id);
+        self.node.open(&object, &self.backup.store.get(&object)?)
     }
 
     /// Uploads the new chunks of a file. Returns `None` if it has been removed. The chunks that
@@ -277,7 +295,7 @@ impl Writer {
                 let object = chunk_name(&self.node.id(), &id);
                 let is_there = listed.contains(&id) && self.backup.store.contains(&object)?;
                 if !is_there && !self.create(&object, &self.node.seal(&object, &*content)?)? {
-                    self.node.open::<Vec<u8>>(&object, &self.backup.store.get(&object)?)?;
+                    self.read_chunk(&id)?;
                 }
                 self.chunks.insert(id);
             }

@@ -94,13 +94,12 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
                 }
                 say!("  {}", dim(&counts));
                 say!("  chain   {}", report.chain);
-                if let Some(header) = report.header_hash {
+                if let Some((header, height)) = report.header_hash.zip(report.height) {
+                    say!("  height  {}", grouped(height));
                     say!("  header  {header}");
+                    let next = format!("Compare them with another node: kanjo block show {height}");
+                    say!("  {}", dim(&next));
                 }
-                say!(
-                    "  {}",
-                    dim("Compare both with an independent source, such as 'kanjo status'.")
-                );
             }
             Ok(())
         }
@@ -179,6 +178,7 @@ fn report_json(report: &Report, missing_members: Option<&[String]>) -> Value {
         "first_error": first_error,
         "chain": report.chain,
         "header_hash": report.header_hash,
+        "height": report.height,
         "snapshot": report.snapshot,
         "recoveries": report.recoveries,
         "missing_members": missing_members,

@@ -155,6 +155,19 @@ impl ContinuousArgs {
         if interval < Duration::from_secs(1) {
             return Err(CliError::usage("--backup-interval must be at least 1s"));
         }
+        match backup::check_not_behind(&config.data, &to, &key) {
+            Ok(()) | Err(Error::Repository(BackupError::NoBackup(_))) => {}
+            Err(error @ Error::Behind(_)) => return Err(error.into()),
+            Err(error) => {
+                note(&format!("warning: cannot compare the node with its backup: {error}"))
+            }
+        }
+        if let Some(file) = &config.access.credentials {
+            note(&format!(
+                "warning: back up {} yourself, and set 'credentials' again after a restore",
+                file.display()
+            ));
+        }
         let backup = ContinuousBackup::start(&config.data, to, key, interval)?;
         config.backup = Some(backup.status());
         Ok(Some(backup))
@@ -185,8 +198,13 @@ impl From<Error> for CliError {
             Error::Impostor { .. } => Self::new("backup_damaged", error)
                 .hint("list the nodes with 'kanjo backup show', and pass --data DIR --member ID"),
             Error::Behind(_) => Self::new("diverged", error),
-            Error::LacksBlocks { .. } => Self::new("lacks_blocks", error)
-                .hint("restore a newer backup; if there is none, pass --accept-data-loss instead"),
+            Error::UnconfirmedCopy(_) => Self::new("unconfirmed_copy", error),
+            Error::LacksBlocks { .. } => Self::new("lacks_blocks", error).hint(
+                "restore a newer backup; if there is none: kanjo restore confirm --data DIR \
+                --accept-data-loss",
+            ),
+            Error::StaleHeight { .. } => Self::new("stale_height", error)
+                .hint("take it from a current source; if there is none, pass --accept-data-loss"),
             _ => match error {
                 Error::Repository(error) => error.into(),
                 error => Self::new("backup", error),
@@ -205,6 +223,13 @@ pub(crate) fn read_key(path: &Path) -> CliResult<Key> {
     let bytes = read_private(path)?;
     let key = std::str::from_utf8(&bytes).unwrap_or_default().parse::<Key>();
     key.map_err(|error| CliError::file(path, error))
+}
+
+/// Returns the newest block of the backup that the settings of the node in `data` name, if any.
+pub(crate) fn configured_tip(data: &Path, chain: ChainId) -> CliResult<Option<Tip>> {
+    let [to, key] = crate::config::node_settings(data, ["backup-to", "backup-key"])?;
+    let Some((to, key)) = to.zip(key) else { return Ok(None) };
+    Ok(backup::newest_block(&to.parse()?, &read_key(key.as_ref())?.backup_key(), chain)?)
 }
 
 fn tip_json(tip: Option<Tip>) -> Value {
@@ -346,10 +371,19 @@ fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliRe
                 utc(node.files_time_ms)
             ));
         }
+        let superseded = Some(node.dir.join(kanjo_backup::SUPERSEDED)).filter(|dir| dir.exists());
+        if let Some(dir) = &superseded {
+            note(&format!(
+                "warning: {} once lost part of its audit log, so its credentials may have gone \
+                back too; compare them with the earlier files in {}",
+                node.name,
+                dir.display()
+            ));
+        }
         nodes.push(json!({
             "name": node.name, "data": node.dir, "vote_key": node.has_vote_key,
             "member": node.is_member, "files_time_ms": node.files_time_ms,
-            "files_older_than_tip": node.has_older_files,
+            "files_older_than_tip": node.has_older_files, "superseded": superseded,
         }));
     }
     warn_of_missing(&report.missing);

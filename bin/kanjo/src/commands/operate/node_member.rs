@@ -280,6 +280,7 @@ fn contact_client(dir: &Path, contact: &str) -> CliResult<Client> {
 
 /// Runs `kanjo node join`.
 pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
+    super::cluster::validate_name(&args.name)?;
     let dir = &args.data;
     if member::is_member(dir) || dir.join("genesis.json").exists() {
         let what = format!("{} already contains a node", dir.display());

@@ -243,3 +243,25 @@ fn a_manifest_cannot_name_a_file_outside_the_data_directory() {
     writer.write_files(fixture.dir.path(), &|| Ok(vec!["b/../log".to_owned()]), 0).unwrap();
     fixture.assert_refused("not in the backup format");
 }
+
+#[test]
+fn an_audit_log_is_superseded_only_if_it_was_not_appended_to() {
+    let (fixture, log) = (Fixture::new(), "auth/audit/000001.jsonl");
+    fs::create_dir_all(fixture.dir.path().join("auth/audit")).unwrap();
+    let paths_after = |byte: u8, length: usize| -> Vec<String> {
+        fs::write(fixture.dir.path().join(log), vec![byte; length]).unwrap();
+        let mut writer = fixture.writer("b", 1, "a").unwrap();
+        writer.write_files(fixture.dir.path(), &|| Ok(vec![log.to_owned()]), 0).unwrap();
+        let backup = Backup::open(&fixture.target("b"), &fixture.key.backup_key(), None).unwrap();
+        let files = backup.files(&backup.nodes().unwrap().remove(0).unwrap(), &fixture.key);
+        files.unwrap().iter().map(|(path, _)| path.display().to_string()).collect()
+    };
+    // The last append merges the small chunks into a large one.
+    for length in [10, 70_000, 1_100_000] {
+        assert_eq!(paths_after(1, length), [log]);
+    }
+    let [truncated, rewritten] = [2, 3].map(|sequence| format!("superseded/{sequence}/{log}"));
+    assert_eq!(paths_after(1, 10), [log, &truncated]);
+    assert_eq!(paths_after(2, 20), [log, &truncated, &rewritten]);
+    assert_eq!(paths_after(2, 30), [log, &truncated, &rewritten]);
+}

@@ -3,6 +3,7 @@
 
 use super::govern::read_certificate;
 use crate::commands::inspect::verify::bar;
+use crate::commands::operate::backup::configured_tip;
 use crate::commands::operate::node_member::with_sentinel;
 use crate::commands::read_genesis;
 use crate::context::{Context, shell_quote};
@@ -63,6 +64,10 @@ pub enum DisasterCommand {
         plan: PathBuf,
         #[command(flatten)]
         survivor: Survivor,
+        /// Apply a plan with fewer signatures than the quorum floor has signers. Verifiers then
+        /// refuse all later proofs unless they opt in or trust a later header.
+        #[arg(long)]
+        accept_weak_proofs: bool,
     },
 }
 
@@ -101,6 +106,9 @@ pub struct PrepareArgs {
     /// then forge proofs for ever, and verifiers refuse all later proofs unless they opt in.
     #[arg(long)]
     alone: bool,
+    /// Continue although the backup in the survivor's settings has later blocks or is unreadable.
+    #[arg(long)]
+    ignore_backup: bool,
     /// Reason for the recovery, recorded on the ledger.
     #[arg(long)]
     reason: String,
@@ -163,8 +171,11 @@ pub fn run(ctx: &Context, command: &DisasterCommand) -> CliResult {
             };
             show(ctx, &plan, &genesis, next)
         }
-        DisasterCommand::Apply { plan, survivor } => {
+        DisasterCommand::Apply { plan, survivor, accept_weak_proofs } => {
             let (plan, data) = (read_plan(plan)?, &survivor.data);
+            if !accept_weak_proofs {
+                check_floor(&plan, &survivor.genesis()?)?;
+            }
             survivor.run(ctx, |signer, progress| disaster::apply(data, signer, &plan, progress))?;
             let next = format!(
                 "Applied. Start the survivor with 'kanjo node --data {}', and then the new members.\n\
@@ -187,12 +198,46 @@ fn prepare(ctx: &Context, args: &PrepareArgs) -> CliResult {
     let (request, data) = (RecoveryRequest { admit, floor, reason }, &args.survivor.data);
     let survivor = &args.survivor;
     let plan = survivor.run(ctx, |signer, bar| disaster::prepare(data, signer, request, bar))?;
+    if !args.ignore_backup {
+        check_backup(data, &plan, &survivor.genesis()?)?;
+    }
     save_atomically(&args.plan, &plan)?;
     let next = format!(
-        "Next, each governor runs: kanjo cluster disaster sign {} --genesis FILE --key KEY",
+        "Next, each governor runs: kanjo cluster disaster sign {} --genesis FILE --key KEY \
+        --accept-data-loss",
         quoted(&args.plan)
     );
     show(ctx, &plan, &survivor.genesis()?, &next)
+}
+
+/// Fails if the survivor's backup has blocks that `plan` would lose.
+fn check_backup(data: &Path, plan: &RecoveryPlan, genesis: &Genesis) -> CliResult {
+    let tip = configured_tip(data, genesis.chain_id()).map_err(|error| {
+        error.hint("the backup may have later payments; if it is gone, pass --ignore-backup")
+    })?;
+    let Some(tip) = tip else { return Ok(()) };
+    let [first, _] = plan.check(genesis)?;
+    let is_kept = plan.headers.iter().any(|signed| signed.header.hash() == tip.header_hash);
+    if tip.height < first.header.height || is_kept {
+        return Ok(());
+    }
+    let what = format!("the backup has block {}, which the survivor lacks", grouped(tip.height));
+    Err(CliError::new("backup_ahead", what).hint(
+        "restore this member from the backup, and prepare the plan from that directory; to lose \
+        those blocks instead, pass --ignore-backup",
+    ))
+}
+
+/// Fails if `plan` has enough signatures for the ledger, but not for verifiers. None can be added
+/// once it is applied.
+fn check_floor(plan: &RecoveryPlan, genesis: &Genesis) -> CliResult {
+    let floor = Membership::from_genesis(genesis).rules.floor.signers;
+    if plan.check_signatures(genesis).is_err() || plan.signed_by(genesis).len() >= floor.into() {
+        return Ok(());
+    }
+    let what = format!("unless {floor} governors sign, verifiers refuse all later proofs");
+    Err(CliError::new("weak_link", what)
+        .hint("have another governor sign; if none can, pass --accept-weak-proofs"))
 }
 
 /// Prints what the plan's headers commit to, and then `next`.

@@ -335,7 +335,7 @@ fn parse_node(text: &str, kind: MemberKind, free: Endpoints) -> CliResult<NodePl
 }
 
 /// Validates a node name, which is also used as a directory name.
-fn validate_name(name: &str) -> CliResult<String> {
+pub fn validate_name(name: &str) -> CliResult<String> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     if name == "auth" {
         return Err(CliError::usage(

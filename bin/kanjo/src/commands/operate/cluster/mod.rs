@@ -12,7 +12,7 @@ mod replace;
 mod status;
 
 pub use govern::GovernArgs;
-pub use init::{ClusterPlan, free_endpoints, measure};
+pub use init::{ClusterPlan, free_endpoints, measure, validate_name};
 pub use replace::{RotateKeysArgs, rotate_keys};
 pub use status::wait_ready;
 

@@ -69,6 +69,7 @@ pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
 
 /// Runs `kanjo node rotate-keys`.
 pub fn rotate_keys(ctx: &Context, args: &RotateKeysArgs) -> CliResult {
+    super::init::validate_name(&args.name)?;
     let old = member::read(&args.data)?.certificate;
     let member = spare_member(ctx, &old.name, &args.name)?;
     let session = ctx.session()?;
