@@ -95,6 +95,10 @@ pub(crate) fn prefers_snapshot(config: &Config, files: &SnapshotFiles, tip: u64)
 impl SnapshotClient {
     /// Runs until the node stops or a snapshot is ready to be installed.
     pub(crate) fn run(mut self) {
+        // A transfer cannot complete before Raft has started, which is after this thread.
+        while self.cluster.raft().is_none() && !self.health.stopping() {
+            std::thread::sleep(TICK);
+        }
         let (started_at, mut records, mut leader_tip) = (Instant::now(), BTreeMap::new(), None);
         let (mut polled_tip, mut next_poll) = (self.reader.tip().height, Instant::now());
         while !self.health.stopping() {
@@ -113,15 +117,16 @@ impl SnapshotClient {
             let leader = self.cluster.live_leader().and_then(|leader| offers.get(&leader));
             leader_tip = leader_tip.or(leader.map(|offer| offer.tip));
             self.prefers_snapshot &= leader_tip.is_none_or(|leader_tip| tip < leader_tip);
+            // The first peer to connect may have no snapshot, or fail to send it.
+            if state.pauses_replication()
+                && !is_complete
+                && started_at.elapsed() < FIRST_OFFERS_WAIT
+            {
+                next_poll = Instant::now();
+                continue;
+            }
             let sources = self.sources(&offers, tip);
             if sources.is_empty() {
-                if state.pauses_replication()
-                    && !is_complete
-                    && started_at.elapsed() < FIRST_OFFERS_WAIT
-                {
-                    next_poll = Instant::now();
-                    continue;
-                }
                 state.clear();
                 let is_known = is_complete || self.cluster.live_leader().is_some();
                 self.prefers_snapshot &= !is_known || offers.is_empty();
