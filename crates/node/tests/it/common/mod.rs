@@ -146,14 +146,12 @@ impl TestLedger {
         let genesis = genesis(name, accounts, VOTE_SECRET);
         kanjo_node::persist::data::create(&dir.path().join("data"), &genesis, VOTE_SECRET)
             .expect("a new ledger");
-        let name = |n: u64| format!("u{n}");
-        Self {
-            chain: genesis.chain_id(),
-            users: (0..accounts).filter_map(|n| genesis.user_id(&name(n))).collect(),
-            wallets: (0..accounts).filter_map(|n| genesis.wallet_id(&name(n), 0)).collect(),
-            dir,
-            genesis,
-        }
+        // `Genesis::user_id` would hash the whole genesis again for each account.
+        let chain = genesis.chain_id();
+        let users: Vec<_> =
+            genesis.users.iter().map(|user| UserId::derive(chain, &user.access, 0)).collect();
+        let wallets = users.iter().map(|user| WalletId::derive(chain, *user, 0)).collect();
+        Self { dir, genesis, chain, users, wallets }
     }
 
     pub fn data(&self) -> PathBuf {

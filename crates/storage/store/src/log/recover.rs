@@ -143,7 +143,8 @@ impl<'a> Scan<'a> {
         let mut torn_end = self.end;
         let rest = self.bytes.get(self.end..).unwrap_or_default();
         for (index, sector) in rest.chunks(SECTOR_BYTES).enumerate() {
-            if sector.iter().all(|byte| *byte == 0) {
+            // One `memcmp` instead of a loop over bytes: most of a preallocated segment is blank.
+            if [0; SECTOR_BYTES].starts_with(sector) {
                 continue;
             }
             let offset = self.end + index * SECTOR_BYTES;
