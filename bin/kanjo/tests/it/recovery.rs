@@ -143,6 +143,8 @@ fn a_standalone_node_is_restored_whole_and_signs_only_once_confirmed() {
     site.ok("pay operator alice 2 --token VSM");
     site.fails(&format!("{backup} old"), "differs from the backup's");
     node.stop();
+    let continuous = node_line("--data old --backup-to b --backup-key keys/backup.key");
+    site.fails(&continuous, "differs from the backup's");
 }
 
 #[test]

@@ -375,6 +375,9 @@ fn check_end(
     if let Err(mismatch) = auditor.ledger.audit_supply() {
         return report
             .fail(next_height.checked_sub(1), finding_for("supply", mismatch.to_string()));
+    } else if is_running {
+        // A running node may have written checkpoints of blocks that the audit has not read.
+        return;
     }
     let checkpoints = data::checkpoints_path(dir);
     let store = CheckpointStore::open(disk, &checkpoints, report.chain.0.0);
@@ -387,7 +390,7 @@ fn check_end(
             format!("acknowledged blocks are missing: the node had reached block {}", mark.height)
         })
     });
-    if let Some(problem) = lost.filter(|_| !is_running) {
+    if let Some(problem) = lost {
         report.fail(Some(next_height), finding_for("block log", problem));
         report.is_incomplete = true;
     }

@@ -17,7 +17,7 @@ mod source;
 pub use continuous::ContinuousBackup;
 pub use restore::{Destination, RestoreOptions, RestorePoint, RestoreReport, RestoredNode};
 pub use restore::{VerifyReport, confirm, restore, verify};
-pub use source::{BackupReport, check_not_behind, create, newest_block};
+pub use source::{BackupReport, check_continues, create, newest_block};
 
 use crate::audit::{AuditError, Report};
 use crate::member::MemberError;

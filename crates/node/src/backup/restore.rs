@@ -4,7 +4,8 @@
 use crate::audit::{self, Progress, Report};
 use crate::backup::Error;
 use crate::backup::members::Members;
-use crate::persist::read_only::{FinalLogs, acknowledged_height, is_cluster, is_running};
+use crate::backup::source::complete_height;
+use crate::persist::read_only::{FinalLogs, is_cluster, is_running};
 use crate::persist::{data, watermark};
 use kanjo_backup::{Backup, BackupError, Damage, Key, NodeBackup, Record, RestoreKey, Tip};
 use kanjo_consensus::entry::Entry;
@@ -275,14 +276,12 @@ pub fn confirm(dir: &Path, original_height: Option<u64>) -> Result<u64, Error> {
     } else if is_running(dir) {
         return Err(Error::Busy(dir.to_owned()));
     }
-    let found = FinalLogs::open(dir, &genesis, false)?.next_height.saturating_sub(1);
-    if let Some(given) = original_height {
-        let expected = given.max(acknowledged_height(dir, genesis.chain_id()));
-        if expected > found {
-            return Err(Error::LacksBlocks { found, expected });
-        } else if given < found {
-            return Err(Error::StaleHeight { found, given });
-        }
+    let found = match original_height {
+        Some(given) => complete_height(dir, &genesis, given)?,
+        None => FinalLogs::open(dir, &genesis, false)?.next_height.saturating_sub(1),
+    };
+    if let Some(given) = original_height.filter(|given| *given < found) {
+        return Err(Error::StaleHeight { found, given });
     }
     data::mark_original(dir)?;
     Ok(found)

@@ -3,16 +3,16 @@
 use crate::backup::Error;
 use crate::clock::{Clock as _, SystemClock};
 use crate::member;
-use crate::persist::read_only::{
-    FinalLogs, acknowledged_height, holds_block, is_cluster, is_running,
-};
+use crate::persist::read_only::{FinalLogs, ReadOnlyDisk, holds_block, is_cluster, is_running};
 use crate::persist::{data, watermark};
 use kanjo_backup::{Backup, BackupError, BackupKey, Ledger, Record, Source, Target, Tip, Writer};
 use kanjo_proof::light_client::SignedHeader;
+use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::log::{LogReader, ReadError};
 use kanjo_types::stored::decode_head;
 use kanjo_types::{ChainId, Genesis, codec};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -90,16 +90,38 @@ pub fn newest_block(
 /// a restored disk snapshot.
 ///
 /// # Errors
-/// Returns [`Error::Behind`] if the backup has later blocks. Any other error decides nothing.
-pub fn check_not_behind(dir: &Path, target: &Target, key: &BackupKey) -> Result<(), Error> {
+/// Returns [`Error::Behind`] if the backup has later blocks, and [`BackupError::Diverged`] if it
+/// has other blocks. Any other error decides nothing.
+pub fn check_continues(dir: &Path, target: &Target, key: &BackupKey) -> Result<(), Error> {
     let genesis = data::load_genesis(dir)?;
-    if !is_cluster(&genesis)
-        && let Some(tip) = newest_block(target, key, genesis.chain_id())?
-        && tip.height >= FinalLogs::open(dir, &genesis, false)?.next_height
-    {
+    if is_cluster(&genesis) {
+        return Ok(());
+    }
+    let Some(tip) = newest_block(target, key, genesis.chain_id())? else { return Ok(()) };
+    let logs = FinalLogs::open(dir, &genesis, false)?;
+    if tip.height >= logs.next_height {
         return Err(Error::Behind(tip.height));
+    } else if logs.record(tip.height)?.tip.header_hash != tip.header_hash {
+        return Err(BackupError::Diverged(tip.height).into());
     }
     Ok(())
+}
+
+/// Returns the newest block of a stopped standalone node, unless its watermark, a checkpoint or
+/// `acknowledged` shows that there was a later one.
+pub(super) fn complete_height(
+    dir: &Path,
+    genesis: &Genesis,
+    acknowledged: u64,
+) -> Result<u64, Error> {
+    let (path, chain) = (data::checkpoints_path(dir), genesis.chain_id());
+    // Unreadable checkpoints prove nothing either way.
+    let checkpoints = CheckpointStore::open(Arc::new(ReadOnlyDisk), &path, chain.0.0).ok();
+    let heights = checkpoints.iter().flat_map(CheckpointStore::list).map(|(_, height)| height);
+    let heights = heights.chain(watermark::peek(dir).map(|it| it.height));
+    let expected = heights.fold(acknowledged, u64::max);
+    let found = FinalLogs::open(dir, genesis, false)?.next_height.saturating_sub(1);
+    if expected > found { Err(Error::LacksBlocks { found, expected }) } else { Ok(found) }
 }
 
 /// Fails if `target` is in a part of `dir` that is backed up.
@@ -149,11 +171,7 @@ impl Session {
             return Err(Error::UnconfirmedCopy(dir.clone()));
         }
         if !is_cluster(genesis) {
-            let expected = acknowledged_height(dir, genesis.chain_id());
-            let found = FinalLogs::open(dir, genesis, false)?.next_height.saturating_sub(1);
-            if expected > found {
-                return Err(Error::LacksBlocks { found, expected });
-            }
+            complete_height(dir, genesis, 0)?;
         }
         Ok(())
     }

@@ -4,9 +4,8 @@
 //! - Nothing is locked, written or removed. The repairs that opening a log makes are discarded.
 //! - A log's last frame is synced before it is used, so a crash cannot take back what was read.
 
-use crate::persist::{data, watermark};
+use crate::persist::data;
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::{Disk, DiskFile, DiskLock, RealDisk};
 use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError};
 use kanjo_types::{ChainId, Genesis, codec};
@@ -97,16 +96,6 @@ pub(crate) fn is_running(dir: &Path) -> bool {
 /// Returns whether the nodes of this ledger keep a Raft log and a certificate log.
 pub(crate) fn is_cluster(genesis: &Genesis) -> bool {
     genesis.voters.iter().any(|voter| voter.endpoint.is_some())
-}
-
-/// Returns the newest block that a standalone directory's original is known to have acknowledged,
-/// from its watermark and checkpoints. The node must be stopped.
-pub(crate) fn acknowledged_height(dir: &Path, chain: ChainId) -> u64 {
-    let path = data::checkpoints_path(dir);
-    // Unreadable checkpoints prove nothing either way.
-    let checkpoints = CheckpointStore::open(Arc::new(ReadOnlyDisk), &path, chain.0.0).ok();
-    let heights = checkpoints.iter().flat_map(CheckpointStore::list).map(|(_, height)| height);
-    heights.chain(watermark::peek(dir).map(|it| it.height)).max().unwrap_or(0)
 }
 
 /// The final blocks of a data directory at one moment.

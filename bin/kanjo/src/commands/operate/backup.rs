@@ -155,9 +155,11 @@ impl ContinuousArgs {
         if interval < Duration::from_secs(1) {
             return Err(CliError::usage("--backup-interval must be at least 1s"));
         }
-        match backup::check_not_behind(&config.data, &to, &key) {
+        match backup::check_continues(&config.data, &to, &key) {
             Ok(()) | Err(Error::Repository(BackupError::NoBackup(_))) => {}
-            Err(error @ Error::Behind(_)) => return Err(error.into()),
+            Err(error @ (Error::Behind(_) | Error::Repository(BackupError::Diverged(_)))) => {
+                return Err(error.into());
+            }
             Err(error) => {
                 note(&format!("warning: cannot compare the node with its backup: {error}"))
             }

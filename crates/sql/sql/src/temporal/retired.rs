@@ -110,8 +110,8 @@ impl RetiredScan {
             return Ok(());
         }
         let message = "rows may have been retired in blocks that the node does not hold";
-        let hint = "use a node that has the full history, or read only the current open and \
-            recently finished rows: SET kanjo.include_retired = off";
+        let hint = "use a node that has the full history; a query of the present can instead read \
+            only the open and recently finished rows: SET kanjo.include_retired = off";
         Err(SqlError::new(code::IO, message).hint(hint))
     }
 }
