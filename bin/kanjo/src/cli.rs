@@ -73,6 +73,9 @@ pub enum Command {
     /// Clusters: run one locally, create one, show its status, change its members.
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Set up a cluster in containers, as the Helm chart and the Compose file do.
+    #[command(subcommand)]
+    Provision(crate::commands::ProvisionCommand),
     /// Run a gateway: one API address for a cluster, with automatic failover.
     Gateway(GatewayArgs),
     /// Deliver the ledger's events to a webhook, or to an AMQP or MQTT broker.

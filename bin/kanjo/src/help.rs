@@ -25,6 +25,7 @@ const TOPICS: &[(&str, &[&str])] = &[
             "init",
             "node",
             "cluster",
+            "provision",
             "gateway",
             "events",
             "wallets-manager",

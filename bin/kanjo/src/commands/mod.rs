@@ -47,6 +47,7 @@ pub use operate::events::{EventsArgs, events};
 pub use operate::gateway::{GatewayArgs, gateway};
 pub use operate::init::{GenesisPlan, InitArgs, init, vsm_and_jpy};
 pub use operate::node::{NodeArgs, node};
+pub use operate::provision::{ProvisionCommand, provision};
 pub use operate::relay::{RelayArgs, relay};
 pub use operate::tls::{TlsCommand, tls};
 pub use operate::wallets_manager::{WalletsManagerCommand, wallets_manager};

@@ -21,6 +21,7 @@ mod first_steps;
 mod lying_node;
 mod money;
 mod monitoring;
+mod provision;
 mod recovery;
 mod recovery_runbooks;
 mod security;

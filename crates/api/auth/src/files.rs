@@ -49,8 +49,13 @@ pub fn private_dir(dir: &Path) -> Result<(), AuthError> {
 /// Replaces a file atomically and durably with one of mode 0600.
 ///
 /// # Errors
-/// Returns [`AuthError::Io`]; the old content stays in place.
+/// Returns [`AuthError::Io`]; the old content stays in place. A symbolic link is refused: replacing
+/// it would hide later changes of its target, such as revocations in a mounted secret.
 pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), AuthError> {
+    if path.is_symlink() {
+        let error = std::io::Error::other("it is a symbolic link; change its target instead");
+        return Err(AuthError::io(path)(error));
+    }
     let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
     let write = || {
         // A leftover may have another mode, or be a link.
@@ -67,14 +72,16 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), AuthError> {
     written.map_err(AuthError::io(path))
 }
 
-/// Reads a file that only its owner can open.
+/// Reads a file that only its owner can open, or that root shares with one group by mode 0440, as
+/// Kubernetes does with a mounted secret.
 ///
 /// # Errors
 /// Returns [`AuthError`] if the file is unreadable, too large or accessible to other users.
 pub fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, AuthError> {
     let file = File::open(path).map_err(AuthError::io(path))?;
     let metadata = file.metadata().map_err(AuthError::io(path))?;
-    if metadata.mode() & OTHERS != 0 {
+    let is_granted = metadata.uid() == 0 && metadata.mode() & 0o777 == 0o440;
+    if metadata.mode() & OTHERS != 0 && !is_granted {
         return Err(AuthError::Exposed(path.to_owned()));
     }
     read_bounded(path, file, FILE_BYTES_MAX)

@@ -71,6 +71,7 @@ pub use relay::EvidenceOf;
 pub use service::ServiceClient;
 pub use stream::{EventQuery, Subscription};
 pub use transport::Limits;
+pub use transport::http_agent;
 
 pub use kanjo_api as api;
 pub use kanjo_types as types;

@@ -145,6 +145,23 @@ pub(crate) struct Transport {
     pub(crate) limits: Limits,
 }
 
+/// Returns an HTTP agent that verifies servers with `tls`. It uses no proxy, follows no redirect,
+/// and does not treat an HTTP status as an error.
+#[must_use]
+pub fn http_agent(tls: kanjo_auth::rustls::ClientConfig, connect_timeout: Duration) -> Agent {
+    let connector = ().chain(TcpConnector::default()).chain(TlsConnector(Arc::new(tls)));
+    let config = Agent::config_builder()
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .timeout_connect(Some(connect_timeout))
+        .max_idle_connections(64)
+        .max_idle_connections_per_host(64)
+        .user_agent(concat!("kanjo-client/", env!("CARGO_PKG_VERSION")))
+        .proxy(None)
+        .build();
+    Agent::with_parts(config, connector, LiteralResolver)
+}
+
 impl Transport {
     pub(crate) fn new(url: &str, limits: Limits, auth: &ClientAuth) -> Result<Self, ClientError> {
         let bases = url.split(',').map(check_url).collect::<Result<Vec<_>, _>>()?;
@@ -157,18 +174,8 @@ impl Transport {
         }
         let unusable = |problem| ClientError::Tls { url: url.to_owned(), problem };
         let tls = auth.tls().map_err(|error| unusable(error.to_string()))?;
-        let connector = ().chain(TcpConnector::default()).chain(TlsConnector(Arc::new(tls)));
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .timeout_connect(Some(limits.connect))
-            .max_idle_connections(64)
-            .max_idle_connections_per_host(64)
-            .user_agent(concat!("kanjo-client/", env!("CARGO_PKG_VERSION")))
-            .proxy(None)
-            .build();
         Ok(Self {
-            agent: Agent::with_parts(config, connector, LiteralResolver),
+            agent: http_agent(tls, limits.connect),
             authorization: auth.api_key.as_ref().map(kanjo_auth::ApiKey::header),
             bases: bases.into(),
             current: Arc::default(),

@@ -90,8 +90,11 @@ struct Run {
     #[arg(long)]
     socket: PathBuf,
     /// The node's public transport key as 64 hexadecimal digits. All other clients are rejected.
-    #[arg(long, value_parser = parse_key)]
-    node_key: [u8; 32],
+    #[arg(long, value_parser = parse_key, required_unless_present = "node_key_file")]
+    node_key: Option<[u8; 32]>,
+    /// File with that key, such as the DIR/node.pub that 'kanjo provision member' writes.
+    #[arg(long, value_parser = read_key, conflicts_with = "node_key")]
+    node_key_file: Option<[u8; 32]>,
     /// Address of the TPM, if it has changed since init.
     #[arg(long)]
     tpm: Option<String>,
@@ -129,6 +132,10 @@ fn parse_key(text: &str) -> Result<[u8; 32], ParseKeyError> {
     let mut key = [0; 32];
     hex::decode_to_slice(text.trim(), &mut key).map_err(|_| ParseKeyError)?;
     Ok(key)
+}
+
+fn read_key(path: &str) -> Result<[u8; 32], Box<dyn Error + Send + Sync>> {
+    Ok(parse_key(&std::io::read_to_string(fs::File::open(path)?.take(256))?)?)
 }
 
 fn main() -> ExitCode {
@@ -200,7 +207,7 @@ fn run(args: Run) -> CliResult {
     }
     let options = Options {
         socket: args.socket.clone(),
-        node_key: args.node_key,
+        node_key: args.node_key.or(args.node_key_file).ok_or(ParseKeyError)?,
         measure_every: Duration::from_secs(args.measure_every_s),
     };
     let service = Service::bind(options, opened.signing, opened.channel_key)?;

@@ -116,7 +116,7 @@ fn json_error(path: &Path) -> impl FnOnce(serde_json::Error) -> MemberError + '_
     move |source| MemberError::Json { path: path.to_owned(), source }
 }
 
-fn path(dir: &Path) -> PathBuf {
+pub(super) fn path(dir: &Path) -> PathBuf {
     dir.join("member.json")
 }
 
@@ -142,8 +142,18 @@ pub fn new(
     endpoints: &Endpoints,
     sentinel_settings: &Settings,
 ) -> Result<NewMember, MemberError> {
+    new_with_sentinel(dir, name, kind, endpoints, (PathBuf::from("sentinel"), sentinel_settings))
+}
+
+/// Works like [`new`], with the sentinel in a given directory. A relative one starts at `dir`.
+pub(super) fn new_with_sentinel(
+    dir: &Path,
+    name: &str,
+    kind: MemberKind,
+    endpoints: &Endpoints,
+    (sentinel_dir, sentinel_settings): (PathBuf, &Settings),
+) -> Result<NewMember, MemberError> {
     private_dir(dir)?;
-    let sentinel_dir = PathBuf::from("sentinel");
     let socket = sentinel_dir.join("node.sock");
     let absolute_dir = std::path::absolute(dir).map_err(io_error(dir))?;
     let length = absolute_dir.join(&socket).as_os_str().len();

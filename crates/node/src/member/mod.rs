@@ -21,6 +21,7 @@ mod directory;
 mod discovery;
 mod error;
 mod fencing;
+mod provisioning;
 mod rotation;
 mod supervisor;
 
@@ -32,5 +33,6 @@ pub use directory::{
 pub use discovery::fetch_proofs;
 pub use error::MemberError;
 pub use kanjo_replica::recovery::OperatorRequest;
+pub use provisioning::{install_genesis, prepare};
 pub use rotation::{stage_keys, switch_keys};
 pub use supervisor::{Environment, SignerFactory, Supervisor};

@@ -45,7 +45,7 @@ pub struct RetentionArgs {
     keep: Option<Duration>,
     /// Archive directory for older blocks.
     #[arg(long, value_name = "DIR", requires = "keep", group = "old_blocks")]
-    archive: Option<PathBuf>,
+    pub(super) archive: Option<PathBuf>,
     /// Delete older blocks; on a cluster member, only those that a snapshot replaces.
     #[arg(long, requires = "keep", group = "old_blocks")]
     prune: bool,

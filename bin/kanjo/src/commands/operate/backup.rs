@@ -132,7 +132,7 @@ enum RestoreCommand {
 pub struct ContinuousArgs {
     /// Back up continuously to a directory or s3://BUCKET/PREFIX. Give all members the same.
     #[arg(long, value_name = "TARGET", requires = "backup_key")]
-    backup_to: Option<Target>,
+    pub(super) backup_to: Option<Target>,
     /// The backup key from 'kanjo backup keygen'.
     #[arg(long, value_name = "FILE", requires = "backup_to")]
     backup_key: Option<PathBuf>,

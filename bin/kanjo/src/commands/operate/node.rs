@@ -3,6 +3,7 @@
 use super::archive::RetentionArgs;
 use super::backup::ContinuousArgs;
 use super::clock::{self, ConfirmClockArgs};
+use super::confinement::ConfinementArgs;
 use super::crypto::CryptoArgs;
 use super::node_member::{self, JoinArgs, LeaveArgs, MemberArgs};
 use super::sign_up::SignUpArgs;
@@ -16,6 +17,7 @@ use crate::say;
 use crate::sql::{ServeArgs, Sql};
 use clap::{Args, Subcommand};
 use kanjo_auth::Gate;
+use kanjo_backup::Target;
 use kanjo_node::{Config, Limits, OpenLedgerError, RunningNode, StartError, StopReason};
 use kanjo_store::log::OpenError;
 use serde_json::json;
@@ -74,6 +76,8 @@ pub struct NodeArgs {
     verify_threads: Option<u16>,
     #[command(flatten)]
     pub(super) member: MemberArgs,
+    #[command(flatten)]
+    confinement: ConfinementArgs,
     /// Keep most user and wallet rows on disk once there are about two million. Saves memory, but
     /// payments then wait for disk reads.
     #[arg(long)]
@@ -172,6 +176,16 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
         .data
         .as_ref()
         .ok_or_else(|| CliError::usage("no data directory specified; pass --data DIR"))?;
+    let backup = match &args.backup.backup_to {
+        Some(Target::Directory(dir)) => Some(dir),
+        _ => None,
+    };
+    let outputs: Vec<&PathBuf> = args.keep.archive.iter().chain(backup).collect();
+    args.confinement.apply(data, &outputs, args.member.provisioned.as_ref())?;
+    run(ctx, data, args).map_err(|error| args.confinement.explain(error))
+}
+
+fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     log_to_stderr();
     args.crypto.select()?;
     if kanjo_node::member::is_member(data) {

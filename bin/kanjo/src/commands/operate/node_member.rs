@@ -63,6 +63,10 @@ pub struct MemberArgs {
     /// Hand leadership over to a voter that has had more than twice this node's capacity for 10 s.
     #[arg(long)]
     prefer_capacity: bool,
+    /// For a member from 'kanjo provision': wait until DIR has the genesis, and link its other
+    /// files into the data directory. The start that installs the genesis also founds the cluster.
+    #[arg(long, value_name = "DIR")]
+    pub(super) provisioned: Option<PathBuf>,
 }
 
 impl MemberArgs {
@@ -72,7 +76,8 @@ impl MemberArgs {
             return Ok(());
         }
         Err(CliError::usage("the data directory is not that of a cluster member").hint(
-            "remove peer-listen, peer-via, sentinel-socket, role, eject-after and prefer-capacity",
+            "remove peer-listen, peer-via, sentinel-socket, role, eject-after, prefer-capacity \
+            and provisioned",
         ))
     }
 }
@@ -132,6 +137,9 @@ pub(super) fn with_sentinel<T>(
 
 /// Runs the member whose directory is `data`.
 pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
+    if let Some(bundle) = &args.member.provisioned {
+        super::provision::activate(data, bundle)?;
+    }
     if let Some(rotated) = member::switch_keys(data)? {
         note(&format!("switched to the keys of {}", rotated.certificate.name));
     }

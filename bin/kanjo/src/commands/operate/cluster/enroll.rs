@@ -79,20 +79,49 @@ fn tls_host(node: &NodePlan) -> Option<String> {
     Some(host.trim_matches(['[', ']']).to_owned())
 }
 
-/// Gives each member of the new cluster in `dir` a key and the credentials of all. A cluster with
-/// TLS also gets an authority, the members' certificates and a key for its operator.
+/// Enrolls the members of the new cluster in `dir`.
 pub(super) fn enroll_founders(dir: &Path, nodes: &[NodePlan], genesis: &Genesis) -> CliResult {
+    let server = |node: &NodePlan| Server::member(&node.name, tls_host(node));
+    enroll_servers(dir, &nodes.iter().map(server).collect::<Vec<_>>(), genesis)
+}
+
+/// A process of a new cluster that calls the nodes.
+pub struct Server {
+    /// Name of its directory.
+    pub directory: String,
+    /// Name of its credential.
+    pub credential: String,
+    /// Rights of its credential.
+    pub scopes: Scopes,
+    /// Names in its TLS certificate. Without any, it gets none.
+    pub hosts: Vec<String>,
+}
+
+impl Server {
+    /// Returns a member with a credential of its own.
+    pub fn member(name: &str, tls_host: Option<String>) -> Self {
+        Self {
+            directory: name.to_owned(),
+            credential: format!("member-{name}"),
+            scopes: Scopes::service(),
+            hosts: Vec::from_iter(tls_host),
+        }
+    }
+}
+
+/// Gives each server of the new cluster in `dir` a key and the credentials of all. A cluster with
+/// TLS also gets an authority, the servers' certificates and a key for its operator.
+pub fn enroll_servers(dir: &Path, servers: &[Server], genesis: &Genesis) -> CliResult {
     let (root, mut credentials) = (AuthDir::create(dir)?, Credentials::default());
-    let has_tls = nodes.iter().any(|node| tls_host(node).is_some());
+    let has_tls = servers.iter().any(|server| !server.hosts.is_empty());
     let authority = has_tls.then(|| Authority::open(&root)).transpose()?;
     let mut dirs = vec![root];
-    for node in nodes {
-        let (own, key) = (AuthDir::create(&dir.join(&node.name))?, ApiKey::generate()?);
-        let name = format!("member-{}", node.name);
-        credentials.add(Credential::new(&name, key.fingerprint(), Scopes::service()))?;
+    for Server { directory, credential, scopes, hosts } in servers {
+        let (own, key) = (AuthDir::create(&dir.join(directory))?, ApiKey::generate()?);
+        credentials.add(Credential::new(credential, key.fingerprint(), *scopes))?;
         key.write(&own.service_key())?;
-        if let Some((authority, host)) = authority.as_ref().zip(tls_host(node)) {
-            authority.issue(&own, &[host], CERTIFICATE_DAYS)?;
+        if let Some(authority) = authority.as_ref().filter(|_| !hosts.is_empty()) {
+            authority.issue(&own, hosts, CERTIFICATE_DAYS)?;
         }
         dirs.push(own);
     }

@@ -15,7 +15,7 @@ use clap::Args;
 use kanjo_node::member::{self, Endpoints, NewMember};
 use kanjo_sentinel::measure::hash_binary;
 use kanjo_types::genesis::{Cluster, Voter, VoterEndpoint};
-use kanjo_types::membership::{Measurement, MemberKind};
+use kanjo_types::membership::{Measurement, MemberKind, NodeCertificate};
 use kanjo_types::quorum::{FinalityMode, Quorum};
 use kanjo_types::{Amount, Genesis, Membership};
 use serde_json::json;
@@ -122,9 +122,8 @@ impl ClusterPlan {
 
     /// Creates each node's directory under `dir` and returns the genesis.
     pub fn create(&self, dir: &Path) -> CliResult<Genesis> {
-        let mut genesis = self.ledger.genesis()?;
         // Refuse wrong rules before any node's directory exists.
-        genesis.check().map_err(|error| CliError::new("genesis", error))?;
+        self.ledger.genesis()?.check().map_err(|error| CliError::new("genesis", error))?;
         let kinds = self.nodes.iter().map(|node| node.kind);
         floor::check_genesis_floor(self.finality, self.floor, kinds)?;
         let mut created: Vec<(PathBuf, NewMember)> = Vec::new();
@@ -135,7 +134,19 @@ impl ClusterPlan {
             crate::config::create(&node_dir, endpoints)?;
             created.push((node_dir, new));
         }
-        genesis.voters = created.iter().map(|(_, new)| voter(new)).collect();
+        let genesis = self.genesis(created.iter().map(|(_, new)| new.file.certificate.clone()))?;
+        created.iter().try_for_each(|(node_dir, new)| new.create(node_dir, &genesis))?;
+        enroll_founders(dir, &self.nodes, &genesis)?;
+        Ok(genesis)
+    }
+
+    /// Returns the genesis whose members have these certificates.
+    pub fn genesis(
+        &self,
+        members: impl IntoIterator<Item = NodeCertificate>,
+    ) -> CliResult<Genesis> {
+        let mut genesis = self.ledger.genesis()?;
+        genesis.voters = members.into_iter().map(voter).collect();
         genesis.cluster = Cluster {
             governors: self.ledger.operators.iter().map(|(name, _)| name.clone()).collect(),
             threshold: self.threshold,
@@ -144,14 +155,11 @@ impl ClusterPlan {
             floor: self.floor,
         };
         genesis.check().map_err(|error| CliError::new("genesis", error))?;
-        created.iter().try_for_each(|(node_dir, new)| new.create(node_dir, &genesis))?;
-        enroll_founders(dir, &self.nodes, &genesis)?;
         Ok(genesis)
     }
 }
 
-fn voter(new: &NewMember) -> Voter {
-    let certificate = new.file.certificate.clone();
+fn voter(certificate: NodeCertificate) -> Voter {
     let link = VoterEndpoint {
         key: certificate.transport_key,
         address: certificate.address,
@@ -186,6 +194,18 @@ pub struct InitArgs {
     /// A witness node. Can be repeated.
     #[arg(long = "witness", value_name = "NAME[=PEER,API]")]
     witnesses: Vec<String>,
+    /// Use TLS and credentials even if all APIs are on loopback.
+    #[arg(long)]
+    tls: bool,
+    #[command(flatten)]
+    ledger: LedgerArgs,
+    #[command(flatten)]
+    attestors: AttestorArgs,
+}
+
+/// The options that determine a cluster's genesis, apart from its members.
+#[derive(Debug, Args)]
+pub struct LedgerArgs {
     /// Human-readable name of the ledger.
     #[arg(long, default_value = "Kanjo")]
     name: String,
@@ -200,9 +220,6 @@ pub struct InitArgs {
     /// Do not encrypt a newly generated operator key. For development only.
     #[arg(long, conflicts_with = "operators")]
     no_passphrase: bool,
-    /// Use TLS and credentials even if all APIs are on loopback.
-    #[arg(long)]
-    tls: bool,
     /// Allow nodes to run any binary.
     #[arg(long)]
     any_binary: bool,
@@ -213,20 +230,32 @@ pub struct InitArgs {
     windows: WindowArgs,
     #[command(flatten)]
     quorum: QuorumArgs,
-    #[command(flatten)]
-    attestors: AttestorArgs,
+}
+
+impl LedgerArgs {
+    /// Returns the plan of a cluster of `nodes`. Generates the operator's key if there is none.
+    pub fn plan(&self, ctx: &Context, nodes: Vec<NodePlan>) -> CliResult<ClusterPlan> {
+        let supply = Amount::parse_decimal(&self.vsm_supply, VSM_DECIMALS)
+            .map_err(|error| CliError::usage(format!("--vsm-supply: {error}")))?;
+        let operators = operators(ctx, &self.operators, self.no_passphrase)?;
+        let first = operators.first().map_or_else(|| OPERATOR.to_owned(), |(name, _)| name.clone());
+        let mut ledger = GenesisPlan::new(&self.name, operators)?;
+        self.windows.apply(&mut ledger);
+        ledger.tokens = vsm_and_jpy(&first);
+        ledger.wallets = vec![wallet_with_vsm(&first, supply)];
+        Ok(ClusterPlan {
+            ledger,
+            nodes,
+            measurements: if self.any_binary { Vec::new() } else { vec![own_measurement()?] },
+            threshold: self.threshold,
+            finality: self.quorum.finality(),
+            floor: self.quorum.floor(),
+        })
+    }
 }
 
 /// Runs `kanjo cluster init`.
 pub fn run(ctx: &Context, args: &InitArgs) -> CliResult {
-    let supply = Amount::parse_decimal(&args.vsm_supply, VSM_DECIMALS)
-        .map_err(|error| CliError::usage(format!("--vsm-supply: {error}")))?;
-    let operators = operators(ctx, &args.operators, args.no_passphrase)?;
-    let first = operators.first().map_or_else(|| OPERATOR.to_owned(), |(name, _)| name.clone());
-    let mut ledger = GenesisPlan::new(&args.name, operators)?;
-    args.windows.apply(&mut ledger);
-    ledger.tokens = vsm_and_jpy(&first);
-    ledger.wallets = vec![wallet_with_vsm(&first, supply)];
     let executors = args.nodes.iter().map(|text| (text, MemberKind::Executor));
     let witnesses = args.witnesses.iter().map(|text| (text, MemberKind::Witness));
     let all: Vec<(&String, MemberKind)> = executors.chain(witnesses).collect();
@@ -239,14 +268,7 @@ pub fn run(ctx: &Context, args: &InitArgs) -> CliResult {
             node.endpoints.api = node.endpoints.api.replacen("http://", "https://", 1);
         }
     }
-    let plan = ClusterPlan {
-        ledger,
-        nodes,
-        measurements: if args.any_binary { Vec::new() } else { vec![own_measurement()?] },
-        threshold: args.threshold,
-        finality: args.quorum.finality(),
-        floor: args.quorum.floor(),
-    };
+    let plan = args.ledger.plan(ctx, nodes)?;
     let genesis = plan.create(&args.dir)?;
     save_genesis_names(ctx, &genesis)?;
     print_summary(ctx, &args.dir, &plan, &genesis)

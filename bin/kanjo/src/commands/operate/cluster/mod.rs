@@ -11,8 +11,9 @@ mod recover;
 mod replace;
 mod status;
 
+pub use enroll::{Server, enroll_servers};
 pub use govern::GovernArgs;
-pub use init::{ClusterPlan, free_endpoints, measure, validate_name};
+pub use init::{ClusterPlan, LedgerArgs, free_endpoints, measure, own_measurement, validate_name};
 pub use replace::{RotateKeysArgs, rotate_keys};
 pub use status::wait_ready;
 

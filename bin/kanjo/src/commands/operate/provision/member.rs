@@ -1,0 +1,131 @@
+//! The steps of provisioning that run with a member's binary.
+
+use super::bundle;
+use crate::attestor::AttestorChoice;
+use crate::commands::operate::cluster::{own_measurement, validate_name};
+use crate::commands::read_genesis;
+use crate::context::{Context, print_json};
+use crate::error::{CliError, CliResult};
+use crate::output::text::note;
+use crate::say;
+use clap::Args;
+use kanjo_node::member::{self, Endpoints, MemberError, OperatorError, OperatorRequest};
+use kanjo_sentinel::directory::DirectoryError;
+use kanjo_types::membership::{MEMBER_TEXT_MAX, NodeCertificate};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+pub const GENESIS: &str = "genesis.json";
+const API_PORT: u16 = 8480;
+const PEER_PORT: u16 = 8490;
+/// How long a member's first start waits for the other founders.
+const FOUNDING_TIMEOUT: Duration = Duration::from_secs(86_400);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Options of `kanjo provision member`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  \
+    kanjo provision member --data /data/node --sentinel-dir /keys/sentinel --host a.example\n\n\
+    The member is an executor on the ports 8480 and 8490, named after the first label of its host.\n\
+    Start it with 'kanjo node --data DIR --provisioned DIR'.")]
+pub struct MemberArgs {
+    /// Directory of the node.
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+    /// Directory of the sentinel. A relative path starts at --data.
+    #[arg(long, value_name = "DIR", default_value = "sentinel")]
+    sentinel_dir: PathBuf,
+    /// DNS name by which members and gateways reach the node.
+    #[arg(long)]
+    host: String,
+    /// The node's --provisioned directory. If it has a genesis already, the name gets a random
+    /// suffix, because a predecessor may have had it.
+    #[arg(long, value_name = "DIR")]
+    provisioned: Option<PathBuf>,
+    /// Also write the certificate to this file.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+/// Runs `kanjo provision member`.
+pub fn run(args: &MemberArgs) -> CliResult {
+    let mut name = args.host.split('.').next().unwrap_or_default().to_owned();
+    if args.provisioned.as_ref().is_some_and(|dir| dir.join(GENESIS).exists()) {
+        let random = getrandom::u32().map_err(|error| CliError::new("randomness", error))?;
+        name = format!("{name}-{:06x}", random >> 8);
+    }
+    let certificate = json!(prepare(&args.data, &args.sentinel_dir, &name, &args.host)?);
+    if let Some(out) = &args.out {
+        std::fs::write(out, certificate.to_string()).map_err(|it| CliError::file(out, it))?;
+    }
+    print_json(&certificate);
+    Ok(())
+}
+
+/// Returns the certificate of the member in `data`, after generating its keys if it has none.
+pub fn prepare(data: &Path, sentinel: &Path, name: &str, host: &str) -> CliResult<NodeCertificate> {
+    let (address, api) = (format!("{host}:{PEER_PORT}"), format!("https://{host}:{API_PORT}"));
+    let listen = member::api_listen_address(&api).filter(|_| api.len() <= MEMBER_TEXT_MAX);
+    let listen = listen.ok_or_else(|| CliError::usage(format!("'{host}' is not a usable host")))?;
+    let endpoints = Endpoints { address, api, listen, peer_listen: None };
+    let settings = AttestorChoice::SOFTWARE.settings();
+    match member::prepare(data, &validate_name(name)?, &endpoints, sentinel, &settings) {
+        Ok(certificate) if certificate.address == endpoints.address => Ok(certificate),
+        Ok(NodeCertificate { address, .. }) => {
+            let message = format!("{} belongs to the member at {address}", data.display());
+            Err(CliError::new("already_exists", message).hint("check --host and the volume"))
+        }
+        Err(error @ MemberError::SentinelDirectory(DirectoryError::Exists(_))) => {
+            Err(CliError::new("already_exists", error).hint(
+                "the node's own keys are missing: attach its volume, or delete both of the \
+                member's volumes and have governors replace it",
+            ))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Completes the directory of a starting member from `provisioned`.
+///
+/// Only the process that installs the genesis asks to found the cluster. The request is not stored,
+/// so members whose ledgers are wiped later cannot start a second history.
+pub fn activate(data: &Path, provisioned: &Path) -> CliResult {
+    let (offered, own) = (provisioned.join(GENESIS), data.join(GENESIS));
+    if !bundle::names(provisioned)?.iter().any(|name| name == GENESIS) {
+        note(&format!("waiting for {}", offered.display()));
+    }
+    while !offered.exists() {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    let (genesis, is_new) = (read_genesis(&offered)?, !own.exists());
+    if !is_new && read_genesis(&own)?.chain_id() != genesis.chain_id() {
+        let message = format!("{} is not the genesis of {}", offered.display(), data.display());
+        return Err(CliError::new("wrong_chain", message)
+            .hint("restore the Secrets of this ledger with 'kanjo provision pack'"));
+    }
+    bundle::link(provisioned, data, &[GENESIS])?;
+    if is_new && member::install_genesis(data, &genesis)? {
+        let data = data.to_owned();
+        std::thread::spawn(move || {
+            match member::request(&data, OperatorRequest::Found, FOUNDING_TIMEOUT) {
+                // A refusal means that another member was faster.
+                Ok(_) | Err(OperatorError::Refused(_)) => {}
+                Err(error) => tracing::error!(%error, "cannot found the cluster"),
+            }
+        });
+    }
+    Ok(())
+}
+
+/// Runs `kanjo provision check-binary`.
+pub fn check_binary(ctx: &Context) -> CliResult {
+    // This only prevents an outage, so it needs no proof: the members enforce the list.
+    let (allowed, hash) = (ctx.client()?.cluster()?.measurements, own_measurement()?.binary_hash);
+    if !allowed.is_empty() && allowed.iter().all(|it| it.binary_hash != hash) {
+        let message = "the cluster does not allow this binary, so its votes would not count";
+        return Err(CliError::new("binary_not_allowed", message)
+            .hint(format!("have governors run 'cluster allow {hash}' first")));
+    }
+    ctx.output(&json!({ "binary_hash": hash }), || say!("{hash} is allowed."))
+}

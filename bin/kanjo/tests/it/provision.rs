@@ -1,0 +1,154 @@
+//! Provisioning and confinement without containers. `testing/containers` has the tests with them.
+
+use kanjo_harness::{Harness, RunningProcess, wait};
+use serde_json::{Value, json};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+struct Workspace(tempfile::TempDir);
+
+impl Workspace {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Harness::new(self.0.path()).command(&Vec::from_iter(line.split(' ')));
+        command.current_dir(&self.0);
+        command
+    }
+
+    fn run_with(&self, line: &str, input: &Value) -> Value {
+        fs::write(self.path("input"), input.to_string()).unwrap();
+        let output = self.command(line).stdin(fs::File::open(self.path("input")).unwrap()).output();
+        serde_json::from_slice(&output.unwrap().stdout).unwrap()
+    }
+
+    fn ok(&self, line: &str) -> Value {
+        let result = self.run_with(line, &Value::Null);
+        assert!(result["error"].is_null(), "{line}: {result}");
+        result
+    }
+
+    fn fails(&self, line: &str, expected: &str) {
+        let result = self.run_with(line, &Value::Null);
+        assert!(result["error"].to_string().contains(expected), "{line}: {result}");
+    }
+}
+
+#[test]
+fn a_member_keeps_its_keys_and_refuses_the_wrong_volumes() {
+    let dir = Workspace::new();
+    let line = "provision member --data a --sentinel-dir ../keys --host a.example";
+    let certificate = dir.ok(line);
+    assert_eq!((&certificate["name"], &dir.ok(line)), (&json!("a"), &certificate));
+    dir.fails(&line.replace("a.example", "b.example"), "belongs to the member at a.example");
+    dir.fails(&line.replace("--data a", "--data empty"), "own keys are missing");
+    dir.fails("provision member --data c --host c.ex/ample", "not a usable host");
+
+    dir.ok("init bank --no-passphrase");
+    dir.fails("provision member --data bank --host a.example", "already");
+    let successor = dir.ok("provision member --data a2 --host a.example --provisioned bank");
+    assert!(successor["name"].as_str().unwrap().starts_with("a-"));
+}
+
+#[test]
+fn only_the_start_that_installs_the_genesis_founds_the_cluster() {
+    let dir = Workspace::new();
+    kanjo_harness::binaries();
+    dir.ok("cluster init c --no-passphrase --any-binary --executor a");
+    fs::create_dir(dir.path("inbox")).unwrap();
+    fs::rename(dir.path("c/a/genesis.json"), dir.path("inbox/genesis.json")).unwrap();
+    let shell = |script: &str| {
+        assert!(
+            Command::new("sh")
+                .args(["-ec", script])
+                .current_dir(&dir.0)
+                .status()
+                .unwrap()
+                .success()
+        );
+    };
+    shell("cp -a c/a wiped; cp inbox/genesis.json wiped");
+    let start = |data: &str| {
+        let line = format!("node --data {data} --provisioned inbox --confine --stop-with-stdin");
+        RunningProcess::start(dir.command(&line))
+    };
+    let node = start("c/a");
+    let status = format!("status --node {}", node.announcement["api"].as_str().unwrap());
+    let problem = || kanjo_harness::find(&dir.ok(&status), "not_ready").unwrap()["code"].clone();
+    wait("the cluster is founded", || problem().is_null());
+    node.stop();
+
+    let node = start("wiped");
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    wait("the member waits for an operator", || problem() == "unfounded");
+    node.stop();
+    dir.ok("init other");
+    dir.fails("node --data c/a --provisioned other", "wrong_chain");
+}
+
+#[test]
+fn a_secret_cannot_write_outside_its_directory_and_the_operators_keys_are_not_packed() {
+    let dir = Workspace::new();
+    for key in ["..__x", "../x", "/x", "a__..__..__x", "", "a__"] {
+        let secret = json!({ "data": { "0": "", key: "eA==" } });
+        assert_eq!(dir.run_with("provision unpack site", &secret)["error"]["code"], "secret");
+        assert!(!dir.path("site").exists() && !dir.path("x").exists());
+    }
+    let data = json!({
+        "auth__ca.crt": "", "home__keys__operator.json": "",
+        "members__genesis.json": "e30=", "members__auth__tls.key": "eA==",
+    });
+    dir.run_with("provision unpack site", &json!({ "data": data }));
+    let packed = dir.ok("provision pack site --release bank");
+    let [secret] = &packed["items"].as_array().unwrap()[..] else { panic!("{packed}") };
+    assert_eq!(secret["metadata"]["name"], "bank-members");
+    assert_eq!(secret["data"], json!({ "genesis.json": "e30=", "auth__tls.key": "eA==" }));
+    fs::write(dir.path("site/members/large"), vec![0; 1 << 20]).unwrap();
+    dir.fails("provision pack site --release bank", "1 MiB");
+}
+
+#[test]
+fn linked_files_follow_their_secret_and_are_never_replaced() {
+    let dir = Workspace::new();
+    fs::create_dir(dir.path("secret")).unwrap();
+    let file = "--credentials secret/auth__credentials.json";
+    dir.ok(&format!("api-key create first --scope submit {file}"));
+    fs::write(dir.path("secret/auth__tls.key"), "").unwrap();
+    for _ in 0..2 {
+        dir.ok("provision link secret data");
+    }
+    dir.fails("tls init --data data", "symbolic link");
+    dir.ok(&format!("api-key create second --scope submit {file}"));
+    assert!(dir.ok("api-key list --data data").to_string().contains("second"));
+}
+
+#[test]
+fn a_confined_node_reads_only_what_it_is_given() {
+    let dir = Workspace::new();
+    dir.ok("init bank --no-passphrase");
+    dir.ok("backup keygen keys");
+    let line = "node --data bank --listen 127.0.0.1:0 --stop-with-stdin --confine \
+        --backup-to backup --backup-key keys/backup.key";
+    let output = dir.command(line).output().unwrap();
+    if String::from_utf8_lossy(&output.stderr).contains("Landlock is unavailable") {
+        return eprintln!("skipped: this kernel has no Landlock");
+    }
+    dir.fails(line, "the node is confined");
+    dir.fails(&format!("{line} --confine-read typo"), "No such file");
+
+    let node = RunningProcess::start(dir.command(&format!("{line} --confine-read keys")));
+    // Landlock sets this flag, so a thread without it was started too early.
+    for thread in fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap() {
+        let status = fs::read_to_string(thread.unwrap().path().join("status")).unwrap_or_default();
+        assert!(!status.contains("NoNewPrivs:\t0"), "{status}");
+    }
+    node.stop();
+    dir.ok("restore --from backup --key keys/restore.key --data restored");
+}
