@@ -1,4 +1,5 @@
-//! Reproducible release archives, with an SBOM and checksums (`docs/internals/releases.md`).
+//! Reproducible release archives and images, with an SBOM and checksums
+//! (`docs/internals/releases.md`).
 //!
 //! # Invariants
 //! - The output depends only on the commit's files and time and on the versions of the tools: not
@@ -15,7 +16,8 @@ use std::process::Command;
 use std::{env, fs};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const PACKAGES: [&str; 3] =
+/// The packages that ship.
+pub const PACKAGES: [&str; 3] =
     ["--package=kanjo", "--package=kanjo-sentinel", "--package=kanjo-sql-server"];
 const BINARIES: [&str; 3] = ["kanjo", "kanjo-sentinel", "kanjo-sql"];
 /// The parts of the source tree that ship.
@@ -33,7 +35,7 @@ pub struct Options {
     /// Package the binaries and the directory `web` in DIR, instead of building them.
     #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
-    /// Where to write the archive, the SBOM and SHA256SUMS.
+    /// Where to write the archive, the images, the SBOM and SHA256SUMS.
     #[arg(long, value_name = "DIR", default_value = "target/dist")]
     out: PathBuf,
 }
@@ -41,6 +43,7 @@ pub struct Options {
 /// Builds and packages a release.
 pub fn dist(options: &Options) -> Result<()> {
     tools::install_conda_package("syft", "1.44.0")?;
+    tools::install_package(("umoci", "umoci"))?;
     let commit_time_s = output(Command::new("git").args(["log", "-1", "--format=%ct"]))?;
     let (binaries, web) = match &options.binaries {
         Some(dir) => (dir.clone(), dir.join("web")),
@@ -62,11 +65,15 @@ pub fn dist(options: &Options) -> Result<()> {
     tar.arg(format!("--mtime=@{commit_time_s}")).args(["--file", &archive, &name]);
     run(tar.current_dir(&staging).env_remove("TAR_OPTIONS").env_remove("GZIP"))?;
     fs::write(path(&sbom_file), sbom(&path("locks"))?)?;
-    let sums =
-        output(Command::new("sha256sum").args([&archive, &sbom_file]).current_dir(&staging))?;
+    let mut images = Command::new("deploy/images/build.sh");
+    images.arg(path(&name).join("bin")).arg(VERSION).arg(staging.path());
+    run(images.env("SOURCE_DATE_EPOCH", &commit_time_s))?;
+    let image = |kind| format!("kanjo-{kind}-{VERSION}-linux-{}.oci.tar", env::consts::ARCH);
+    let files = [archive, sbom_file, image("node"), image("services")];
+    let sums = output(Command::new("sha256sum").args(&files).current_dir(&staging))?;
     fs::write(path("SHA256SUMS"), format!("{sums}\n"))?;
 
-    for file in [&archive, &sbom_file, "SHA256SUMS"] {
+    for file in files.iter().map(String::as_str).chain(["SHA256SUMS"]) {
         fs::rename(path(file), options.out.join(file))?;
     }
     eprintln!("\nWrote {}:\n{sums}", options.out.display());

@@ -2,10 +2,11 @@
 //!
 //! A slow test is marked `#[ignore = "slow: cargo xtask e2e SUITE"]` and lives in a module whose
 //! name starts with the prefix of its suite, or in a package of the suites `sql` and `apps`; a test
-//! checks that. The simulator and property suites instead run ordinary tests with more cases.
+//! checks that. The simulator and property suites instead run ordinary tests with more cases,
+//! and the container suites run scripts.
 
 use crate::process::{cargo, run};
-use crate::tools;
+use crate::{containers, tools};
 use anyhow::Result;
 use clap::ValueEnum;
 
@@ -30,6 +31,10 @@ pub enum Suite {
     Zones,
     /// Alerting rules, dashboard, release archive, systemd units and workflows. Needs root.
     Deploy,
+    /// The images and the Compose file, on Podman. Needs root.
+    Containers,
+    /// The Helm chart, on a Kubernetes cluster in private namespaces. Needs root.
+    Kubernetes,
     /// All browser tests of the explorer, console and wallet.
     Web,
     /// 300 seeds of the deterministic simulator.
@@ -69,7 +74,7 @@ impl Suite {
             Self::Drills => Some("drill_"),
             Self::Sql | Self::Apps => Some(""),
             Self::Zones => Some("zone_"),
-            Self::Web | Self::Sim | Self::Properties => None,
+            Self::Containers | Self::Kubernetes | Self::Web | Self::Sim | Self::Properties => None,
         }
     }
 }
@@ -77,6 +82,14 @@ impl Suite {
 /// Runs one suite, or all of them.
 pub fn run_suites(only: Option<Suite>) -> Result<()> {
     for suite in only.as_ref().map_or(Suite::value_variants(), std::slice::from_ref) {
+        if matches!(suite, Suite::Containers) {
+            containers::test_compose()?;
+            continue;
+        }
+        if matches!(suite, Suite::Kubernetes) {
+            containers::test_kubernetes()?;
+            continue;
+        }
         if matches!(suite, Suite::Sql) {
             tools::install_sql_suite_tools()?;
         }

@@ -3,6 +3,7 @@
 //! Tests come in three tiers: `check` after an edit, `test` before a commit, and `e2e` for the
 //! slow suites. Every test belongs to `test` or to one of the `e2e` suites.
 
+mod containers;
 mod dist;
 mod e2e;
 mod layers;

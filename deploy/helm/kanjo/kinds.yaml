@@ -1,0 +1,28 @@
+# How templates/services.yaml runs each kind of service, in the directory that its Secret fills.
+# A kind without a scheme is probed by TCP. A stateful one gets a volume and never runs twice.
+gateway:
+  args: [gateway, --data=., "--listen=0.0.0.0:8470", --nodes=$(KANJO_NODE)]
+  port: 8470
+  scheme: HTTPS
+  apiKey: auth/service.key
+sql:
+  args: [sql, serve, --data=., "--sql=0.0.0.0:5433", --sql-tls-cert=auth/tls.crt, --sql-tls-key=auth/tls.key]
+  port: 5433
+  apiKey: auth/service.key
+wallets-manager:
+  args: [wallets-manager, serve, --data=., "--listen=0.0.0.0:8490"]
+  port: 8490
+  scheme: HTTPS
+  stateful: true
+bank:
+  args: [bank, serve, --data=., "--listen=0.0.0.0:8500"]
+  port: 8500
+  stateful: true
+events:
+  args: [events, --cursor-file=cursor.json, "--metrics=0.0.0.0:8530"]
+  port: 8530
+  stateful: true
+relay:
+  args: [relay, "--listen=0.0.0.0:8520"]
+  port: 8520
+  scheme: HTTP

@@ -1,0 +1,81 @@
+# See docs/operating/kubernetes.md. An unknown or invalid value fails the installation.
+
+image:
+  # Holds the images kanjo-node and kanjo-services.
+  registry: localhost
+  # Default: the chart's appVersion. Never reuse a tag: governors allow binaries by their hash.
+  tag: ""
+  pullSecrets: []
+
+# The genesis. These values cannot be changed after the installation.
+ledger:
+  name: Kanjo
+  # Public keys of the operators, who are also the governors ('kanjo key show'). Without any, an
+  # unencrypted key is generated and stored in the Secret RELEASE-site.
+  operators: []
+  # Number of governors who must sign a change of the membership.
+  threshold: 1
+  # majority, or byzantine, which needs four members.
+  finality: majority
+  vsmSupply: "1000000000"
+
+# Storage class of all volumes. Default: the cluster's.
+storageClass: ""
+
+members:
+  count: 3
+  storage: 100Gi
+  # required: no two members share a topologyKey. Use preferred only for evaluation.
+  antiAffinity: required
+  topologyKey: kubernetes.io/hostname
+  nodeSelector: {}
+  tolerations: []
+  # Refuse exec, attach and debug containers. Installing this needs cluster-wide rights.
+  denyExec: true
+  # More options of 'kanjo node', such as [--backup-to=s3://bucket/bank, --backup-key=/secrets/backup.key].
+  args: []
+  # A Secret of environment variables, such as S3 credentials.
+  envSecret: ""
+  resources:
+    requests: { cpu: 250m, memory: 512Mi }
+
+gateway:
+  # With maxReplicas above minReplicas, a HorizontalPodAutoscaler keeps CPU use at this share of the request.
+  minReplicas: 2
+  maxReplicas: 8
+  targetCpuPercent: 70
+  serviceType: ClusterIP
+  # More names for the first certificate. They cannot be changed after the installation.
+  hosts: []
+  args: []
+  resources:
+    requests: { cpu: 100m, memory: 64Mi }
+
+# Like gateway. Set both numbers of replicas to 0 to run no SQL server.
+sql:
+  minReplicas: 1
+  maxReplicas: 4
+  targetCpuPercent: 70
+  serviceType: ClusterIP
+  hosts: []
+  args: []
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+
+# Further Deployments, by the name of their directory in the site. For example:
+#   wallets:
+#     kind: wallets-manager    # or events, relay, bank
+#     args: [--passphrase-file=passphrase]
+#     storage: 1Gi
+#     resources: {}
+services: {}
+
+networkPolicy:
+  enabled: true
+  # Who may connect to the gateway, SQL and the services, as NetworkPolicy peers. Default: this namespace.
+  clients:
+    - podSelector: {}
+  # Who may also reach the members' API, such as Prometheus.
+  monitors: []
+  # Egress rules for members, besides DNS and each other, such as for S3.
+  memberEgress: []

@@ -1,0 +1,192 @@
+#!/usr/bin/env bash
+# Follows docs/operating/kubernetes.md on a real cluster: `cargo xtask e2e kubernetes`.
+# shellcheck source-path=SCRIPTDIR
+source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+
+chart=deploy/helm/kanjo
+
+upgrade() { helm upgrade bank $chart --reuse-values --wait --timeout 10m "$@"; }
+import_images() { for archive in "$1"/*.oci.tar; do ctr images import "$archive"; done; }
+status() { kanjo cluster status --json | jq -er "$1"; }
+has_voters() { status "[.nodes[] | select(.status == \"voting\" and .allowed)] | length == $1"; }
+has_replicas() { kubectl get deployment "bank-$1" -o json | jq -e ".status.readyReplicas $2"; }
+volume_of() { echo "/var/lib/cluster/$(kubectl get pvc "$1" -o jsonpath='{.spec.volumeName}')"; }
+sql() {
+    PGPASSWORD=$(cat site/auth/sql.password) psql -Atc "$1" \
+        "host=bank-sql.bank port=5433 dbname=kanjo user=auditor sslmode=verify-full sslrootcert=site/auth/ca.crt"
+}
+has_all_payments() {
+    prints '^1$' sql "SELECT count(*) FROM balances WHERE amount = 12.5 + $(wc -l < paid)"
+}
+
+# Runs a command while a client pays through the gateways. No payment may fail, be lost or be doubled.
+while_paying() {
+    local before payer
+    touch paid paying
+    before=$(wc -l < paid)
+    while [ -e paying ]; do
+        kanjo pay operator alice 1 --token VSM > /dev/null
+        echo >> paid
+        sleep "${PAUSE_S:-0.3}"
+    done &
+    payer=$!
+    "$@"
+    rm paying
+    wait $payer
+    [ "$(wc -l < paid)" -gt "$before" ]
+    retry has_all_payments
+    echo "$(wc -l < paid) payments so far"
+}
+
+refuse_bad_values() {
+    while read -r value reason; do
+        refuses "$reason" helm install bank $chart --set "$value"
+    done << END
+members.count=2 minimum
+member.count=3 'member' not allowed
+members.storage=lots does not match
+ledger.operators={alice} does not match
+ledger.threshold=2 exceeds the number
+ledger.finality=byzantine at least 4
+gateway.minReplicas=9 exceeds maxReplicas
+sql.resources.requests.cpu=null requests.cpu
+services.site.kind=events reserved
+services.x.kind=mail must be one of
+END
+    refuses "at most 30" helm install a-name-that-is-too-long-for-a-member $chart
+}
+
+install() {
+    build_images .
+    import_images .
+    cat > values.yaml << END
+members: { antiAffinity: preferred, resources: { requests: { cpu: 100m } } }
+gateway: { minReplicas: 1, maxReplicas: 1, resources: { requests: { cpu: 20m } } }
+sql: { maxReplicas: 1, resources: { requests: { cpu: 30m } } }
+END
+    follow kubernetes.md "Install"
+    follow kubernetes.md "Make a payment"
+    pkill -f 'kubectl port-forward'
+    export KANJO_NODE=https://bank-gateway.bank:8470
+    refuses "cannot be changed" upgrade --set ledger.name=Other
+    helm template bank $chart --set services.a.kind=relay,services.b.kind=bank |
+        kubectl apply --server-side --force-conflicts --dry-run=server --warnings-as-errors -f - > /dev/null
+}
+
+check_seals() {
+    local node sentinel key
+    refuses sealed kubectl exec bank-member-0 -c sentinel -- kanjo --version
+    refuses sealed kubectl debug bank-member-0 --profile=restricted --image=localhost/pause:1
+    prints "confined with Landlock" kubectl logs bank-member-0
+    node=$(pgrep -of 'kanjo node') sentinel=$(pgrep -of 'kanjo-sentinel run')
+    assert_sealed "$node"
+    assert_sealed "$sentinel"
+    [ -f "/proc/$sentinel/root/keys/sentinel/vote.key" ]
+    [ ! -e "/proc/$node/root/keys" ]
+    refuses "Permission denied" setpriv --reuid=65532 --regid=65532 --clear-groups \
+        cat "/proc/$sentinel/root/keys/sentinel/vote.key"
+    for key in "$(volume_of keys-bank-member-0)/sentinel/vote.key" "$(volume_of data-bank-member-0)/node/transport.key"; do
+        [ "$(grep -rlF -D skip "$(grep -oE '[0-9a-f]{64}' "$key")" site /var/lib/cluster /var/log /run/etcd)" = "$key" ]
+    done
+}
+
+delete_the_leader() {
+    local leader
+    # shellcheck disable=SC2016
+    leader=$(status '.leader as $it | .nodes[] | select(.number == $it) | .name')
+    kubectl delete pod "$leader"
+    retry kubectl wait --for=condition=Ready "pod/$leader"
+    retry has_voters 3
+}
+
+change_credentials() {
+    follow kubernetes.md "Change credentials and certificates"
+    retry kanjo --api-key-file shop.key status
+    kanjo api-key revoke shop --data site
+    apply_site
+    retry refuses unauthenticated kanjo --api-key-file shop.key status
+}
+
+add_services() {
+    follow kubernetes.md "Add a service"
+    prints C-1 curl -sSf --cacert site/auth/ca.crt -H "Authorization: Bearer $(cat cashier.key)" \
+        https://bank-wallets.bank:8490/v1/customers -d '{"external_id": "C-1"}'
+    /usr/sbin/mosquitto -c /dev/stdin <<< $'listener 1883\nallow_anonymous true' &> /var/log/mosquitto.log &
+    mkdir site/feed
+    kanjo api-key create feed --data site --scope read-all --out site/feed/node.key
+    apply_site
+    upgrade --set 'services.feed.kind=events,services.feed.args={--mqtt=mqtt://10.1.0.1,--allow-plaintext}'
+    prints transaction.succeeded mosquitto_sub -t 'kanjo/#' -q 1 -C 1 -W 300
+}
+
+upgrade_the_binary() {
+    local new_hash
+    mkdir -p old/bin new/bin
+    cp "$bin/kanjo" old/bin
+    cp -rL "$bin"/{kanjo,kanjo-sentinel,kanjo-sql,web} new/bin
+    # The same program with another hash.
+    echo >> new/bin/kanjo
+    new_hash=$(sha256sum new/bin/kanjo | cut -c 1-64)
+    deploy/images/build.sh new/bin 0.2.0 new
+    import_images new
+    refuses "cluster allow $new_hash" upgrade --set image.tag=0.2.0
+    prints "kanjo-node:$version" kubectl get statefulset bank-member -o wide
+    follow kubernetes.md "Upgrade"
+    retry status "all(.nodes[], .measurements[]; .binary_hash == \"$new_hash\")"
+}
+
+replace_a_member() {
+    follow kubernetes.md "Replace a member"
+    retry has_voters 3
+    status '.nodes[] | select(.name == "bank-member-2") | .status == "removed"'
+}
+
+scale_up() {
+    local reader
+    touch reading
+    while [ -e reading ]; do sql 'SELECT count(*) FROM transactions' > /dev/null; sleep 0.3; done &
+    reader=$!
+    retry has_replicas gateway '> 1'
+    retry has_replicas sql '> 1'
+    kubectl get hpa
+    rm reading
+    wait $reader
+}
+
+scale_down() {
+    retry has_replicas gateway '== 1'
+    retry has_replicas sql '== 1'
+    kubectl get hpa
+}
+
+autoscale() {
+    start_metrics_server
+    upgrade --set gateway.maxReplicas=3,sql.maxReplicas=2
+    PAUSE_S=0 while_paying scale_up
+    PAUSE_S=3 while_paying scale_down
+}
+
+reinstall_and_verify() {
+    helm get values bank -o yaml > values.yaml
+    helm uninstall bank --wait --cascade foreground
+    kanjo verify --data "$(volume_of data-bank-member-0)/node"
+    helm install bank $chart -f values.yaml --wait --timeout 10m
+    retry has_all_payments
+    while_paying retry has_voters 3
+}
+
+diagnose() {
+    kubectl get pods
+    kubectl logs --selector app.kubernetes.io/name=kanjo --all-containers --prefix --ignore-errors
+}
+
+# Sourcing this file only defines the steps, to run them one by one.
+[ "${BASH_SOURCE[0]}" = "$0" ] || return 0
+source "$source/testing/containers/cluster.sh"
+trap '[ $? = 0 ] || diagnose' EXIT
+for test in refuse_bad_values install check_seals "while_paying delete_the_leader" change_credentials \
+    add_services "while_paying upgrade_the_binary" "while_paying replace_a_member" autoscale reinstall_and_verify; do
+    step "$test"
+    $test
+done
+step passed

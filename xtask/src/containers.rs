@@ -1,0 +1,88 @@
+//! The suites that run the images: installs their tools and starts a script of
+//! `testing/containers`.
+
+use crate::process::{binary, cargo, run};
+use crate::{dist, tools, web};
+use anyhow::{Context, Result};
+use std::path::{Path, absolute};
+use std::process::Command;
+use std::{env, fs};
+
+const SCRIPTS: &str = "testing/containers";
+/// The prefix of the tools that Debian lacks.
+const PREFIX: &str = "target/tools/containers";
+const CONDA_PACKAGES: [&str; 6] = [
+    "coredns=1.8",
+    "docker-compose=5",
+    "kubernetes-client=1.34",
+    "kubernetes-helm=4",
+    "kubernetes-node=1.34",
+    "kubernetes-server=1.34",
+];
+const METRICS_SERVER: (&str, &str) = ("sigs.k8s.io/metrics-server/cmd/metrics-server", "v0.8.1");
+const DEBIAN_PACKAGES: [(&str, &str); 8] = [
+    ("curl", "curl"),
+    ("ip", "iproute2"),
+    ("iptables", "iptables"),
+    ("jq", "jq"),
+    ("pgrep", "procps"),
+    ("psql", "postgresql-client"),
+    ("runc", "runc"),
+    ("umoci", "umoci"),
+];
+
+/// Runs the suite `containers`.
+pub fn test_compose() -> Result<()> {
+    install(&[
+        ("podman", "podman"),
+        ("prometheus", "prometheus"),
+        ("/usr/lib/podman/aardvark-dns", "aardvark-dns"),
+        ("/usr/lib/podman/netavark", "netavark"),
+    ])?;
+    run_script("compose.sh")
+}
+
+/// Runs the suite `kubernetes`.
+pub fn test_kubernetes() -> Result<()> {
+    install(&[
+        ("containerd", "containerd"),
+        ("etcd", "etcd-server"),
+        ("go", "golang-go"),
+        ("mosquitto_sub", "mosquitto-clients"),
+        ("openssl", "openssl"),
+        ("/usr/lib/cni/bridge", "containernetworking-plugins"),
+        ("/usr/sbin/mosquitto", "mosquitto"),
+    ])?;
+    let server = absolute(PREFIX)?.join("bin/metrics-server");
+    if !server.is_file() {
+        let (module, (package, version)) = (tempfile::tempdir()?, METRICS_SERVER);
+        fs::write(module.path().join("go.mod"), "module tools\n")?;
+        run(Command::new("go")
+            .args(["get", &format!("{package}@{version}")])
+            .current_dir(&module))?;
+        // Without optimisation, it compiles much faster.
+        let build = ["build", "-gcflags=all=-N -l", "-o"];
+        run(Command::new("go").args(build).arg(server).arg(package).current_dir(&module))?;
+    }
+    run_script("kubernetes.sh")
+}
+
+fn install(packages: &[(&str, &str)]) -> Result<()> {
+    DEBIAN_PACKAGES.iter().chain(packages).copied().try_for_each(tools::install_package)?;
+    if Path::new(PREFIX).join("bin/kubelet").is_file() {
+        return Ok(());
+    }
+    let mut create = Command::new("micromamba");
+    create.args(["create", "--yes", "--channel", "conda-forge"]).args(CONDA_PACKAGES);
+    run(create.arg("--prefix").arg(absolute(PREFIX)?)).context("this suite needs micromamba")
+}
+
+fn run_script(name: &str) -> Result<()> {
+    web::install()?;
+    run(cargo(&["build", "--release"]).args(dist::PACKAGES))?;
+    let inherited = env::var_os("PATH").unwrap_or_default();
+    let own = [absolute(binary("release", "")?)?, absolute(PREFIX)?.join("bin")];
+    let path = env::join_paths(own.into_iter().chain(env::split_paths(&inherited)))?;
+    let scripts = absolute(SCRIPTS)?;
+    run(Command::new(scripts.join("sandbox.sh")).arg(scripts.join(name)).env("PATH", path))
+}
