@@ -107,6 +107,16 @@ change_credentials() {
     retry refuses unauthenticated kanjo --api-key-file shop.key status
 }
 
+lose_a_secret() {
+    kubectl delete secret bank-members
+    helm upgrade bank $chart --reuse-values
+    retry prints "has a ledger" kubectl logs --selector app.kubernetes.io/component=setup
+    refuses "not found" kubectl get secret bank-site
+    apply_site
+    upgrade
+    retry kanjo cluster compare
+}
+
 add_services() {
     follow kubernetes.md "Add a service"
     prints C-1 curl -sSf --cacert site/auth/ca.crt -H "Authorization: Bearer $(cat cashier.key)" \
@@ -185,7 +195,8 @@ diagnose() {
 source "$source/testing/containers/cluster.sh"
 trap '[ $? = 0 ] || diagnose' EXIT
 for test in refuse_bad_values install check_seals "while_paying delete_the_leader" change_credentials \
-    add_services "while_paying upgrade_the_binary" "while_paying replace_a_member" autoscale reinstall_and_verify; do
+    add_services "while_paying upgrade_the_binary" "while_paying replace_a_member" autoscale \
+    lose_a_secret reinstall_and_verify; do
     step "$test"
     $test
 done

@@ -24,6 +24,7 @@ storageClass: ""
 
 members:
   count: 3
+  # The size of new volumes, which cannot be changed. To grow one, edit its PersistentVolumeClaim.
   storage: 100Gi
   # required: no two members share a topologyKey. Use preferred only for evaluation.
   antiAffinity: required
@@ -33,6 +34,7 @@ members:
   # Refuse exec, attach and debug containers. Installing this needs cluster-wide rights.
   denyExec: true
   # More options of 'kanjo node', such as [--backup-to=s3://bucket/bank, --backup-key=/secrets/backup.key].
+  # /secrets has the files at the top of site/members.
   args: []
   # A Secret of environment variables, such as S3 credentials.
   envSecret: ""

@@ -49,6 +49,7 @@ fn a_member_keeps_its_keys_and_refuses_the_wrong_volumes() {
     assert_eq!((&certificate["name"], &dir.ok(line)), (&json!("a"), &certificate));
     dir.fails(&line.replace("a.example", "b.example"), "belongs to the member at a.example");
     dir.fails(&line.replace("--data a", "--data empty"), "own keys are missing");
+    dir.fails(&line.replace("../keys", "../empty"), "lacks the vote key of a");
     dir.fails("provision member --data c --host c.ex/ample", "not a usable host");
 
     dir.ok("init bank --no-passphrase");
@@ -121,9 +122,12 @@ fn linked_files_follow_their_secret_and_are_never_replaced() {
     let file = "--credentials secret/auth__credentials.json";
     dir.ok(&format!("api-key create first --scope submit {file}"));
     fs::write(dir.path("secret/auth__tls.key"), "").unwrap();
+    fs::create_dir_all(dir.path("data/auth")).unwrap();
+    fs::write(dir.path("data/auth/tls.key"), "restored").unwrap();
     for _ in 0..2 {
         dir.ok("provision link secret data");
     }
+    assert_eq!(fs::read(dir.path("data/auth/tls.key.replaced")).unwrap(), b"restored");
     dir.fails("tls init --data data", "symbolic link");
     dir.ok(&format!("api-key create second --scope submit {file}"));
     assert!(dir.ok("api-key list --data data").to_string().contains("second"));
@@ -151,4 +155,23 @@ fn a_confined_node_reads_only_what_it_is_given() {
     }
     node.stop();
     dir.ok("restore --from backup --key keys/restore.key --data restored");
+}
+
+#[test]
+fn a_confined_node_archives_its_blocks() {
+    let dir = Workspace::new();
+    dir.ok("init bank --no-passphrase");
+    let line = "node --data bank --listen 127.0.0.1:0 --stop-with-stdin --confine --keep 1s \
+        --archive old/blocks --segment-bytes 4096";
+    // A node archives when it starts, and then only every ten minutes.
+    wait("a segment is archived", || {
+        let node = RunningProcess::start(dir.command(line));
+        let api = node.announcement["api"].as_str().unwrap();
+        for _ in 0..4 {
+            dir.ok(&format!("token issue JPY operator 1 --node {api}"));
+        }
+        node.stop();
+        let mut files = fs::read_dir(dir.path("old/blocks")).unwrap().flatten();
+        files.any(|file| file.metadata().is_ok_and(|it| it.len() > 1_000))
+    });
 }

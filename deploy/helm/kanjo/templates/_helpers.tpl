@@ -57,5 +57,5 @@ storageClassName: {{ quote . }}
 
 {{/* The values that only the first installation can apply. */}}
 {{- define "kanjo.immutable" -}}
-{{ dict "ledger" .Values.ledger "gateway.hosts" .Values.gateway.hosts "sql.hosts" .Values.sql.hosts | toJson }}
+{{ dict "ledger" .Values.ledger "gateway.hosts" .Values.gateway.hosts "sql.hosts" .Values.sql.hosts "members.storage" .Values.members.storage "storageClass" .Values.storageClass | toJson }}
 {{- end }}

@@ -53,8 +53,11 @@ impl ConfinementArgs {
         if !self.confine {
             return Ok(());
         }
+        // A directory is made durable by syncing its parent, which takes the right to list that.
+        let mut parents = Vec::new();
         for dir in outputs {
             std::fs::create_dir_all(dir).map_err(|error| CliError::file(dir, error))?;
+            parents.extend(dir.parent().map(|parent| Path::new(".").join(parent)));
         }
         let mut write = vec![data.to_owned(), "/dev/null".into()];
         write.extend(self.confine_write.iter().chain(outputs.iter().copied()).cloned());
@@ -67,7 +70,7 @@ impl ConfinementArgs {
         let children = [Binary::Sentinel, Binary::Sql].map(|it| own.with_file_name(it.name()));
         let execute = [&LIBRARIES.map(PathBuf::from)[..], &children].concat();
         read.extend(SYSTEM.map(PathBuf::from).into_iter().chain([own.with_file_name("web"), own]));
-        let status = restrict(&read, &write, &execute);
+        let status = restrict(&read, &write, &execute, &parents);
         note(match status.map_err(|error| CliError::new("confinement", error))? {
             RulesetStatus::FullyEnforced => "confined with Landlock",
             RulesetStatus::PartiallyEnforced => "confined with Landlock, as far as this kernel can",
@@ -89,6 +92,7 @@ fn restrict(
     read: &[PathBuf],
     write: &[PathBuf],
     execute: &[PathBuf],
+    list: &[PathBuf],
 ) -> Result<RulesetStatus, RulesetError> {
     let (all, reading) = (AccessFs::from_all(VERSION), AccessFs::ReadFile | AccessFs::ReadDir);
     let writing = all & !(AccessFs::Execute | AccessFs::MakeBlock | AccessFs::MakeChar);
@@ -96,6 +100,7 @@ fn restrict(
         .handle_access(all)?
         .scope(Scope::from_all(VERSION))?
         .create()?
+        .add_rules(path_beneath_rules(list, AccessFs::ReadDir))?
         .add_rules(path_beneath_rules(read, reading))?
         .add_rules(path_beneath_rules(write, writing))?
         .add_rules(path_beneath_rules(execute, reading | AccessFs::Execute))?;

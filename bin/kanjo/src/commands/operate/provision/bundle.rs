@@ -4,9 +4,10 @@
 //!
 //! # Invariants
 //! - No key names a path outside the tree.
-//! - Linking never replaces a regular file.
+//! - Linking keeps a file that is in the way, such as a restored one, as `NAME.replaced`.
 
 use crate::error::{CliError, CliResult};
+use crate::output::text::note;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kanjo_auth::files::{private_dir, write_private};
 use serde::Deserialize;
@@ -124,11 +125,14 @@ pub fn link(secret: &Path, data: &Path, except: &[&str]) -> CliResult<usize> {
     private_dir(data)?;
     for key in &keys {
         let (path, target) = (create_parent(data, key)?, secret.join(key));
-        if !path.read_link().is_ok_and(|current| current == target) {
-            std::os::unix::fs::symlink(&target, &path).map_err(|error| {
-                CliError::file(&path, error).hint("remove it from the volume or from the Secret")
-            })?;
+        if path.read_link().is_ok_and(|current| current == target) {
+            continue;
+        } else if path.symlink_metadata().is_ok() {
+            let kept = path.with_added_extension("replaced");
+            fs::rename(&path, &kept).map_err(|error| CliError::file(&path, error))?;
+            note(&format!("warning: the Secret replaces a file, now {}", kept.display()));
         }
+        std::os::unix::fs::symlink(&target, &path).map_err(|error| CliError::file(&path, error))?;
     }
     Ok(keys.len())
 }

@@ -7,8 +7,10 @@
 //! - The whole site is stored first, in one Secret, and the others are derived from the stored
 //!   one. An interrupted or concurrent job therefore cannot mix two sites.
 //! - The members' Secret is created last, and marks a completed setup. No Secret is ever replaced.
+//! - No site is created for members that have a ledger.
 
 use super::bundle::Bundle;
+use super::member::{MemberReport, RESTORE_HINT};
 use super::site::{self, SiteArgs};
 use crate::commands::operate::cluster::Server;
 use crate::context::Context;
@@ -114,7 +116,7 @@ impl Api {
             && self.bundle(release, name)?.is_none_or(|it| it.to_secret(release, name) != secret)
         {
             return Err(api_error(format!("the Secret {release}-{name} belongs to another site"))
-                .hint("restore all Secrets of that site with 'kanjo provision pack'"));
+                .hint(RESTORE_HINT));
         }
         Ok(())
     }
@@ -134,8 +136,16 @@ impl Api {
             let end = json.pointer("/status/initContainerStatuses/0/state/terminated");
             let end = end.filter(|end| end.get("exitCode") == Some(&json!(0)));
             if let Some(message) = end.and_then(|end| end.get("message")?.as_str()) {
-                return serde_json::from_str(message)
-                    .map_err(|error| api_error(format!("the certificate of {pod}: {error}")));
+                let report: MemberReport = serde_json::from_str(message)
+                    .map_err(|error| api_error(format!("the certificate of {pod}: {error}")))?;
+                // The report of a first start predates the genesis, without which a node does not
+                // pass its startup probe.
+                let started = json.pointer("/status/containerStatuses/0/started");
+                if report.has_ledger || started == Some(&json!(true)) {
+                    let message = format!("{pod} has a ledger, but its Secret is missing");
+                    return Err(CliError::new("already_exists", message).hint(RESTORE_HINT));
+                }
+                return Ok(report.certificate);
             }
             std::thread::sleep(POLL_INTERVAL);
         }

@@ -10,13 +10,16 @@ use crate::output::text::note;
 use crate::say;
 use clap::Args;
 use kanjo_node::member::{self, Endpoints, MemberError, OperatorError, OperatorRequest};
-use kanjo_sentinel::directory::DirectoryError;
+use kanjo_sentinel::directory::{DirectoryError, offline_status};
 use kanjo_types::membership::{MEMBER_TEXT_MAX, NodeCertificate};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub const GENESIS: &str = "genesis.json";
+pub const RESTORE_HINT: &str =
+    "restore the Secrets from your copy of the site, with 'provision pack'";
 const API_PORT: u16 = 8480;
 const PEER_PORT: u16 = 8490;
 /// How long a member's first start waits for the other founders.
@@ -43,9 +46,16 @@ pub struct MemberArgs {
     /// suffix, because a predecessor may have had it.
     #[arg(long, value_name = "DIR")]
     provisioned: Option<PathBuf>,
-    /// Also write the certificate to this file.
+    /// Write the report for 'kanjo provision kubernetes' to this file.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+}
+
+/// What a member tells the setup job.
+#[derive(Serialize, Deserialize)]
+pub struct MemberReport {
+    pub certificate: NodeCertificate,
+    pub has_ledger: bool,
 }
 
 /// Runs `kanjo provision member`.
@@ -55,11 +65,12 @@ pub fn run(args: &MemberArgs) -> CliResult {
         let random = getrandom::u32().map_err(|error| CliError::new("randomness", error))?;
         name = format!("{name}-{:06x}", random >> 8);
     }
-    let certificate = json!(prepare(&args.data, &args.sentinel_dir, &name, &args.host)?);
+    let certificate = prepare(&args.data, &args.sentinel_dir, &name, &args.host)?;
+    let report = MemberReport { certificate, has_ledger: args.data.join(GENESIS).exists() };
     if let Some(out) = &args.out {
-        std::fs::write(out, certificate.to_string()).map_err(|it| CliError::file(out, it))?;
+        std::fs::write(out, json!(report).to_string()).map_err(|it| CliError::file(out, it))?;
     }
-    print_json(&certificate);
+    print_json(&report.certificate);
     Ok(())
 }
 
@@ -70,19 +81,29 @@ pub fn prepare(data: &Path, sentinel: &Path, name: &str, host: &str) -> CliResul
     let listen = listen.ok_or_else(|| CliError::usage(format!("'{host}' is not a usable host")))?;
     let endpoints = Endpoints { address, api, listen, peer_listen: None };
     let settings = AttestorChoice::SOFTWARE.settings();
-    match member::prepare(data, &validate_name(name)?, &endpoints, sentinel, &settings) {
-        Ok(certificate) if certificate.address == endpoints.address => Ok(certificate),
-        Ok(NodeCertificate { address, .. }) => {
-            let message = format!("{} belongs to the member at {address}", data.display());
-            Err(CliError::new("already_exists", message).hint("check --host and the volume"))
+    let mismatch = |message: String| {
+        CliError::new("wrong_volume", message).hint(
+            "attach the member's own volumes, or delete both and have governors replace the member",
+        )
+    };
+    let certificate =
+        match member::prepare(data, &validate_name(name)?, &endpoints, sentinel, &settings) {
+            Err(error @ MemberError::SentinelDirectory(DirectoryError::Exists(_))) => {
+                return Err(mismatch(format!("the node's own keys are missing, but {error}")));
+            }
+            prepared => prepared?,
+        };
+    let NodeCertificate { name, address, vote_key, .. } = &certificate;
+    if *address != endpoints.address {
+        return Err(mismatch(format!("{} belongs to the member at {address}", data.display())));
+    }
+    let sentinel = data.join(sentinel);
+    match offline_status(&sentinel) {
+        Ok(status) if status.vote_key == *vote_key => Ok(certificate),
+        Ok(_) | Err(DirectoryError::Missing(_)) => {
+            Err(mismatch(format!("{} lacks the vote key of {name}", sentinel.display())))
         }
-        Err(error @ MemberError::SentinelDirectory(DirectoryError::Exists(_))) => {
-            Err(CliError::new("already_exists", error).hint(
-                "the node's own keys are missing: attach its volume, or delete both of the \
-                member's volumes and have governors replace it",
-            ))
-        }
-        Err(error) => Err(error.into()),
+        Err(error) => Err(CliError::new("sentinel", error)),
     }
 }
 
@@ -101,8 +122,7 @@ pub fn activate(data: &Path, provisioned: &Path) -> CliResult {
     let (genesis, is_new) = (read_genesis(&offered)?, !own.exists());
     if !is_new && read_genesis(&own)?.chain_id() != genesis.chain_id() {
         let message = format!("{} is not the genesis of {}", offered.display(), data.display());
-        return Err(CliError::new("wrong_chain", message)
-            .hint("restore the Secrets of this ledger with 'kanjo provision pack'"));
+        return Err(CliError::new("wrong_chain", message).hint(RESTORE_HINT));
     }
     bundle::link(provisioned, data, &[GENESIS])?;
     if is_new && member::install_genesis(data, &genesis)? {
