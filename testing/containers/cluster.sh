@@ -78,7 +78,7 @@ daemon kube-scheduler --kubeconfig=$KUBECONFIG --leader-elect=false
 daemon kubelet --kubeconfig=$KUBECONFIG --config=$state/kubelet.yaml --node-ip=10.1.0.1
 daemon kube-proxy --kubeconfig=$KUBECONFIG --conntrack-max-per-core=0 --oom-score-adj=0
 daemon coredns -conf $state/Corefile
-printf 'nameserver 10.1.0.1\nsearch svc.cluster.local\noptions ndots:3\n' > $state/resolv.conf
+printf 'nameserver 10.1.0.1\nsearch svc.cluster.local bank.svc.cluster.local\noptions ndots:3\n' > $state/resolv.conf
 mount --bind $state/resolv.conf /etc/resolv.conf
 
 for volume in volume-{1..14}; do

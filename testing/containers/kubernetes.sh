@@ -119,7 +119,7 @@ lose_a_secret() {
 
 add_services() {
     follow kubernetes.md "Add a service"
-    prints C-1 curl -sSf --cacert site/auth/ca.crt -H "Authorization: Bearer $(cat cashier.key)" \
+    retry prints C-1 curl -sSf --cacert site/auth/ca.crt -H "Authorization: Bearer $(cat cashier.key)" \
         https://bank-wallets.bank:8490/v1/customers -d '{"external_id": "C-1"}'
     /usr/sbin/mosquitto -c /dev/stdin <<< $'listener 1883\nallow_anonymous true' &> /var/log/mosquitto.log &
     mkdir site/feed
