@@ -16,7 +16,7 @@ use crate::rng::SimRng;
 use crate::time::{ms, sleep};
 use bytes::Bytes;
 use kanjo_consensus::bus::{BoxFuture, Bus, BusError, Topic};
-use kanjo_consensus::vote::{SignedVote, encode_votes};
+use kanjo_consensus::vote::{SignedVote, decode_votes, encode_votes};
 use kanjo_types::Hash;
 use kanjo_types::block::Vote;
 use parking_lot::Mutex;
@@ -99,6 +99,14 @@ impl Adversary {
         let own: Vec<&(u16, Topic, Bytes)> = intercepted.iter().filter(|one| one.0 == by).collect();
         let (_, topic, body) = rng.pick(&own)?;
         Some((*topic, body.clone()))
+    }
+
+    /// Returns the header of the newest intercepted vote for `height`.
+    fn header_at(&self, height: u64) -> Option<Hash> {
+        let intercepted = self.intercepted.lock();
+        let messages = intercepted.iter().rev().filter(|(_, topic, _)| *topic == Topic::Votes);
+        let mut votes = messages.filter_map(|(.., body)| decode_votes(body.clone()).ok()).flatten();
+        votes.find(|vote| vote.height == height).map(|vote| vote.header)
     }
 
     pub(crate) fn count_refused_entry(&self) {
@@ -192,6 +200,8 @@ async fn forge(member: &Member) {
     let Some(other) = rng.pick(&others) else { return };
     let voter = if rng.below(2) == 0 { member.me } else { other };
     let (height, header) = (member.next_final() + rng.below(3), random_hash(rng));
+    // Only a vote for the real header could become part of a certificate.
+    let header = member.sim.adversary.header_at(height).unwrap_or(header);
     let mut signature = [0; 64];
     signature.iter_mut().for_each(|byte| *byte = rng.below_as(256));
     let vote = Vote { voter, answer: random_hash(rng), signature };

@@ -28,6 +28,9 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// Votes by voter and signature, so that a forged one cannot hide a real one.
+type VoteSet = BTreeMap<(u16, [u8; 64]), SignedVote>;
+
 /// Maximum number of violations recorded per run.
 const VIOLATIONS_MAX: usize = 16;
 
@@ -44,7 +47,7 @@ struct State {
     /// Every row version by hash, for building proofs.
     records: BTreeMap<Hash, Record>,
     memberships: Vec<MembershipProof>,
-    votes: BTreeMap<u64, BTreeMap<Hash, BTreeMap<u16, SignedVote>>>,
+    votes: BTreeMap<u64, BTreeMap<Hash, VoteSet>>,
     acknowledged: BTreeMap<TransactionId, Inclusion>,
     /// Transactions whose clients gave up after a "not accepted" response.
     not_accepted: BTreeSet<TransactionId>,
@@ -146,7 +149,7 @@ impl InvariantChecker {
         let state = self.state.lock();
         let heights = state.votes.iter().map(|(height, headers)| {
             let tallies = headers.iter().map(|(header, votes)| {
-                (votes.keys().copied().collect(), state.has_quorum(*height, header, votes))
+                (votes.keys().map(|key| key.0).collect(), state.has_quorum(*height, header, votes))
             });
             tallies.collect()
         });
@@ -158,7 +161,10 @@ impl InvariantChecker {
         let mut state = self.state.lock();
         for vote in votes {
             let headers = state.votes.entry(vote.height).or_default();
-            headers.entry(vote.header).or_default().insert(vote.vote.voter, *vote);
+            headers
+                .entry(vote.header)
+                .or_default()
+                .insert((vote.vote.voter, vote.vote.signature), *vote);
         }
     }
 
@@ -358,7 +364,7 @@ impl State {
         self.memberships.push(proof);
     }
 
-    fn has_quorum(&self, height: u64, header: &Hash, votes: &BTreeMap<u16, SignedVote>) -> bool {
+    fn has_quorum(&self, height: u64, header: &Hash, votes: &VoteSet) -> bool {
         let Some(light_client) = &self.light_client else { return false };
         let epochs: BTreeSet<u64> = votes.values().map(|vote| vote.epoch).collect();
         epochs.into_iter().any(|epoch| {
