@@ -105,7 +105,10 @@ impl Environment for SequencerTask {
     }
 
     fn header_hash(&self, height: u64) -> Option<Hash> {
-        if self.member.rng.chance_ppm(HEADER_READ_ERROR_PPM) {
+        // This fault ends with the others, or a member that is far behind might never catch up.
+        if self.member.rng.chance_ppm(HEADER_READ_ERROR_PPM)
+            && self.member.sim.is_adversary_active()
+        {
             return None;
         }
         let pending = self.member.pending_headers.lock().get(&height).copied();
