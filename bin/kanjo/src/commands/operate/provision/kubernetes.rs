@@ -7,7 +7,7 @@
 //! - The whole site is stored first, in one Secret, and the others are derived from the stored
 //!   one. An interrupted or concurrent job therefore cannot mix two sites.
 //! - The members' Secret is created last, and marks a completed setup. No Secret is ever replaced.
-//! - No site is created for members that have a ledger.
+//! - No site is created if a pod's status shows that its member has a ledger.
 
 use super::bundle::Bundle;
 use super::member::{MemberReport, RESTORE_HINT};

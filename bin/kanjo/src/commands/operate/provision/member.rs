@@ -51,7 +51,7 @@ pub struct MemberArgs {
     out: Option<PathBuf>,
 }
 
-/// What a member tells the setup job.
+/// The termination message of a member's init container, which the setup job reads.
 #[derive(Serialize, Deserialize)]
 pub struct MemberReport {
     pub certificate: NodeCertificate,
