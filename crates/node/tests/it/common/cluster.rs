@@ -190,6 +190,31 @@ impl Clock for ShiftedClock {
     }
 }
 
+/// A timeout that starts again whenever the slowest member advances towards the height that the
+/// cluster had at first. How long a catch-up takes depends on the machine.
+struct StallTimer {
+    limit: Duration,
+    since: Instant,
+    reached: u64,
+    target: Option<u64>,
+}
+
+impl StallTimer {
+    fn new(limit: Duration) -> Self {
+        Self { limit, since: Instant::now(), reached: 0, target: None }
+    }
+
+    fn has_expired(&mut self, cluster: &Cluster) -> bool {
+        let heights = || cluster.members.iter().flat_map(|it| &it.node).map(RunningNode::height);
+        let target = *self.target.get_or_insert(heights().max().unwrap_or(0));
+        let reached = heights().fold(target, u64::min);
+        if reached > self.reached {
+            (self.reached, self.since) = (reached, Instant::now());
+        }
+        self.since.elapsed() > self.limit
+    }
+}
+
 /// A cluster under test.
 pub struct Cluster {
     /// The clock of all members.
@@ -440,7 +465,7 @@ impl Cluster {
     /// Waits until every running member has `voters` voters in both its ledger and Raft. Until
     /// then, a failure could break the old quorum.
     pub fn wait_voters(&mut self, voters: usize) {
-        let deadline = Instant::now() + Duration::from_secs(40);
+        let mut timer = StallTimer::new(Duration::from_secs(40));
         loop {
             self.supervise();
             let views: Vec<_> = self.running().iter().map(|n| self.voters(*n)).collect();
@@ -450,7 +475,7 @@ impl Cluster {
             if views.iter().all(is_settled) {
                 return;
             }
-            assert!(Instant::now() < deadline, "voters: {views:?}, not {voters}");
+            assert!(!timer.has_expired(self), "voters: {views:?}, not {voters}");
             std::thread::sleep(Duration::from_millis(100));
         }
     }
@@ -468,15 +493,15 @@ impl Cluster {
     }
 
     /// Asserts that all running members converge on the same height and header.
-    pub fn assert_agree(&mut self, within: Duration) {
-        let deadline = Instant::now() + within;
+    pub fn assert_agree(&mut self, stall_max: Duration) {
+        let mut timer = StallTimer::new(stall_max);
         loop {
             self.supervise();
             let tips: Vec<_> = self.running().iter().map(|n| self.tip(*n)).collect();
             if tips.windows(2).all(|pair| pair[0] == pair[1]) {
                 return;
             }
-            assert!(Instant::now() < deadline, "the members differ: {tips:?}");
+            assert!(!timer.has_expired(self), "the members differ: {tips:?}");
             std::thread::sleep(Duration::from_millis(50));
         }
     }
