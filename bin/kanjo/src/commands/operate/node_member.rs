@@ -137,8 +137,8 @@ pub(super) fn with_sentinel<T>(
 
 /// Runs the member whose directory is `data`.
 pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
-    if let Some(bundle) = &args.member.provisioned {
-        super::provision::activate(data, bundle)?;
+    if let Some(provisioned) = &args.member.provisioned {
+        super::provision::activate(data, provisioned)?;
     }
     if let Some(rotated) = member::switch_keys(data)? {
         note(&format!("switched to the keys of {}", rotated.certificate.name));

@@ -9,8 +9,8 @@
 //! - The members' Secret is created last, and marks a completed setup. No Secret is ever replaced.
 //! - No site is created if a pod's status shows that its member has a ledger.
 
-use super::bundle::Bundle;
 use super::member::{MemberReport, RESTORE_HINT};
+use super::secret_files::SecretFiles;
 use super::site::{self, SiteArgs};
 use crate::commands::operate::cluster::Server;
 use crate::context::Context;
@@ -110,10 +110,10 @@ impl Api {
     }
 
     /// Creates a Secret, or checks that the existing one has the same content.
-    fn create(&self, release: &str, name: &str, bundle: &Bundle) -> CliResult {
-        let secret = bundle.to_secret(release, name);
+    fn create(&self, release: &str, name: &str, files: &SecretFiles) -> CliResult {
+        let secret = files.to_secret(release, name);
         if self.call("POST", "secrets", &secret.to_string(), StatusCode::CONFLICT)?.is_none()
-            && self.bundle(release, name)?.is_none_or(|it| it.to_secret(release, name) != secret)
+            && self.files(release, name)?.is_none_or(|it| it.to_secret(release, name) != secret)
         {
             return Err(api_error(format!("the Secret {release}-{name} belongs to another site"))
                 .hint(RESTORE_HINT));
@@ -121,9 +121,9 @@ impl Api {
         Ok(())
     }
 
-    fn bundle(&self, release: &str, name: &str) -> CliResult<Option<Bundle>> {
+    fn files(&self, release: &str, name: &str) -> CliResult<Option<SecretFiles>> {
         let json = self.get(&format!("secrets/{release}-{name}"))?;
-        json.map(|json| Bundle::from_secret(json.as_bytes())).transpose()
+        json.map(|json| SecretFiles::from_secret(json.as_bytes())).transpose()
     }
 
     /// Waits for a pod's certificate. The job's deadline limits the time.
@@ -155,10 +155,10 @@ impl Api {
 /// Runs `kanjo provision kubernetes`.
 pub fn run(ctx: &Context, args: &KubernetesArgs) -> CliResult {
     let (api, release, dir) = (Api::connect()?, &args.release, &args.options.site);
-    if api.bundle(release, MEMBERS)?.is_some() {
+    if api.files(release, MEMBERS)?.is_some() {
         return ctx.output(&json!({ "created": false }), || say!("The ledger exists already."));
     }
-    if let Some(stored) = api.bundle(release, "site")? {
+    if let Some(stored) = api.files(release, "site")? {
         stored.write(dir)?;
     } else {
         let pod = |ordinal| format!("{release}-member-{ordinal}");
@@ -170,10 +170,10 @@ pub fn run(ctx: &Context, args: &KubernetesArgs) -> CliResult {
             hosts: (0..MEMBERS_MAX).map(|it| format!("{}.{release}-{MEMBERS}", pod(it))).collect(),
         };
         args.options.create(ctx, founders.collect::<CliResult<_>>()?, vec![members], "")?;
-        api.create(release, "site", &Bundle::read(dir)?)?;
+        api.create(release, "site", &SecretFiles::read(dir)?)?;
     }
     let mut services = site::services(dir)?;
     services.sort_by_key(|(name, _)| name == MEMBERS);
-    services.iter().try_for_each(|(name, bundle)| api.create(release, name, bundle))?;
+    services.iter().try_for_each(|(name, files)| api.create(release, name, files))?;
     ctx.output(&json!({ "created": true }), || say!("Created the genesis and the Secrets."))
 }

@@ -1,6 +1,6 @@
 //! The steps of provisioning that run with a member's binary.
 
-use super::bundle;
+use super::secret_files;
 use crate::attestor::AttestorChoice;
 use crate::commands::operate::cluster::{own_measurement, validate_name};
 use crate::commands::read_genesis;
@@ -113,7 +113,7 @@ pub fn prepare(data: &Path, sentinel: &Path, name: &str, host: &str) -> CliResul
 /// so members whose ledgers are wiped later cannot start a second history.
 pub fn activate(data: &Path, provisioned: &Path) -> CliResult {
     let (offered, own) = (provisioned.join(GENESIS), data.join(GENESIS));
-    if !bundle::names(provisioned)?.iter().any(|name| name == GENESIS) {
+    if !secret_files::names(provisioned)?.iter().any(|name| name == GENESIS) {
         note(&format!("waiting for {}", offered.display()));
     }
     while !offered.exists() {
@@ -124,7 +124,7 @@ pub fn activate(data: &Path, provisioned: &Path) -> CliResult {
         let message = format!("{} is not the genesis of {}", offered.display(), data.display());
         return Err(CliError::new("wrong_chain", message).hint(RESTORE_HINT));
     }
-    bundle::link(provisioned, data, &[GENESIS])?;
+    secret_files::link(provisioned, data, &[GENESIS])?;
     if is_new && member::install_genesis(data, &genesis)? {
         let data = data.to_owned();
         std::thread::spawn(move || {

@@ -6,14 +6,14 @@
 //!  node --provisioned ◀── genesis, TLS, API key ─┘
 //! ```
 //! The second step creates a *site*: the directory of `kanjo cluster init`, with one directory for
-//! each service. In Kubernetes each of those is a [bundle] in a Secret.
+//! each service. In Kubernetes each of those is [a Secret](secret_files).
 //!
 //! # Invariants
 //! - Every step can be repeated, and none replaces a key or a genesis that is in use.
 
-mod bundle;
 mod kubernetes;
 mod member;
+mod secret_files;
 mod site;
 
 pub(super) use member::activate;
@@ -21,8 +21,8 @@ pub(super) use member::activate;
 use crate::context::{Context, print_json};
 use crate::error::CliResult;
 use crate::say;
-use bundle::Bundle;
 use clap::Subcommand;
+use secret_files::SecretFiles;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -75,11 +75,11 @@ pub fn provision(ctx: &Context, command: &ProvisionCommand) -> CliResult {
         ProvisionCommand::Volumes(args) => site::create_in_volumes(ctx, args),
         ProvisionCommand::CheckBinary => member::check_binary(ctx),
         ProvisionCommand::Link { secret, data } => {
-            let files = bundle::link(secret, data, &[])?;
+            let files = secret_files::link(secret, data, &[])?;
             ctx.output(&json!({ "files": files }), || say!("Linked {files} files."))
         }
         ProvisionCommand::Unpack { dir } => {
-            Bundle::from_secret(std::io::stdin())?.write(dir)?;
+            SecretFiles::from_secret(std::io::stdin())?.write(dir)?;
             ctx.output(&json!({ "dir": dir }), || say!("Created {}.", dir.display()))
         }
         ProvisionCommand::Pack { site, release } => {

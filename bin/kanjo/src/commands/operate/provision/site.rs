@@ -7,8 +7,8 @@
 //! SITE/NAME/          the directory of a member or service: gateway, sql, monitor
 //! ```
 
-use super::bundle::{Bundle, names};
 use super::member::{GENESIS, prepare};
+use super::secret_files::{SecretFiles, names};
 use crate::commands::operate::cluster::{LedgerArgs, Server, enroll_servers, validate_name};
 use crate::commands::operate::init::save_genesis_names;
 use crate::commands::read_genesis;
@@ -110,14 +110,17 @@ fn add_sql_role(data: &Path, password_file: &Path) -> CliResult {
 }
 
 /// Returns the name and the files of each service in `site`.
-pub fn services(site: &Path) -> CliResult<Vec<(String, Bundle)>> {
+pub fn services(site: &Path) -> CliResult<Vec<(String, SecretFiles)>> {
     if !AuthDir::of(site).ca().exists() || !site.join("members").join(GENESIS).exists() {
         return Err(CliError::file(site, "not the site of a Helm release")
             .hint("get it: kubectl get secret RELEASE-site -o json | kanjo provision unpack DIR"));
     }
     let mut names = names(site)?;
     names.retain(|name| !OPERATOR_ONLY.contains(&name.as_str()) && site.join(name).is_dir());
-    names.into_iter().map(|name| Bundle::read(&site.join(&name)).map(|it| (name, it))).collect()
+    names
+        .into_iter()
+        .map(|name| SecretFiles::read(&site.join(&name)).map(|it| (name, it)))
+        .collect()
 }
 
 /// Options of `kanjo provision volumes`.

@@ -1,4 +1,4 @@
-//! Bundles: small directory trees in Kubernetes Secrets.
+//! Small directory trees in Kubernetes Secrets.
 //!
 //! A Secret's keys are flat, so `auth/tls.key` has the key `auth__tls.key`.
 //!
@@ -24,7 +24,7 @@ const KEY_BYTES_MAX: usize = 253;
 
 /// The Base64 contents of files, by key.
 #[derive(Default, Deserialize)]
-pub struct Bundle {
+pub struct SecretFiles {
     data: BTreeMap<String, String>,
 }
 
@@ -57,10 +57,10 @@ fn create_parent(dir: &Path, key: &str) -> CliResult<PathBuf> {
     Ok(path)
 }
 
-impl Bundle {
+impl SecretFiles {
     /// Reads the files below `dir`. Fails if they do not fit into a Secret.
     pub fn read(dir: &Path) -> CliResult<Self> {
-        let (mut bundle, mut total_bytes) = (Self::default(), 0);
+        let (mut files, mut total_bytes) = (Self::default(), 0);
         let mut pending = names(dir)?;
         while let Some(relative) = pending.pop() {
             let (path, key) = (dir.join(&relative), relative.replace('/', SEPARATOR));
@@ -76,9 +76,9 @@ impl Bundle {
                 return Err(CliError::file(&path, "a Secret holds regular files of 1 MiB in all"));
             }
             let content = fs::read(&path).map_err(|error| CliError::file(&path, error))?;
-            bundle.data.insert(key, BASE64_STANDARD.encode(content));
+            files.data.insert(key, BASE64_STANDARD.encode(content));
         }
-        Ok(bundle)
+        Ok(files)
     }
 
     /// Creates `dir` with the files, completely or not at all.
