@@ -50,10 +50,35 @@ ledger.threshold=2 exceeds the number
 ledger.finality=byzantine at least 4
 gateway.minReplicas=9 exceeds maxReplicas
 sql.resources.requests.cpu=null requests.cpu
+members.seLinuxLevel=high does not match
+members.appArmor=true,members.seLinuxLevel=s0:c1\\,c2 only one of
 services.site.kind=events reserved
 services.x.kind=mail must be one of
 END
     refuses "at most 30" helm install a-name-that-is-too-long-for-a-member $chart
+}
+
+# Validates the options that need KEDA or a security module, which this cluster lacks.
+validate_options() {
+    local keda='services.feed={"kind": "events",
+        "keda": {"prometheus": "http://prometheus:9090", "membersJob": "kanjo", "relayJob": "feed"}}'
+    dry_run() {
+        helm template bank $chart "$@" |
+            kubectl apply --server-side --dry-run=server --warnings-as-errors -o json -f -
+    }
+    # fetch-keda-crd.sh downloads this file.
+    kubectl apply --server-side -f "$source/target/tools/keda.sh_scaledobjects.yaml"
+    retry kubectl get scaledobjects
+    refuses "only the kind events" helm template bank $chart --set-json "${keda/events/bank}"
+    dry_run --set-json "$keda" | jq '.items[] | select(.kind == "ScaledObject") | .spec.triggers[0].metadata
+        | { groups: [{ name: "keda", rules: [{ record: "backlog", expr: .query }] }] }' > backlog.yml
+    cp "$source/testing/containers/backlog_test.yml" .
+    promtool test rules backlog_test.yml
+
+    prints kanjo_node_t.*kanjo_sentinel_t dry_run --set-literal members.seLinuxLevel=s0:c1,c2
+    kubectl label namespace default pod-security.kubernetes.io/warn=restricted
+    retry refuses "forbidden securityContext.seLinuxOptions" dry_run --set-literal members.seLinuxLevel=s0:c1,c2
+    prints 'Profile": "kanjo-node.*Profile": "kanjo-sentinel' dry_run --set members.appArmor=true
 }
 
 install() {
@@ -129,20 +154,35 @@ add_services() {
     prints transaction.succeeded mosquitto_sub -t 'kanjo/#' -q 1 -C 1 -W 300
 }
 
+# Makes a release of the same program with another hash: DIR VERSION SENTINEL.
+make_release() {
+    mkdir -p "$1/kanjo/bin"
+    cp -rL "$bin"/{kanjo,kanjo-sql,web} "$1/kanjo/bin"
+    cp "$3" "$1/kanjo/bin/kanjo-sentinel"
+    cp -rL deploy "$1/kanjo"
+    echo "$2" >> "$1/kanjo/bin/kanjo"
+    deploy/images/build.sh "$1/kanjo/bin" "$2" "$1"
+    import_images "$1"
+    "$source/testing/sign-release.sh" "$1" "$2"
+}
+
+runs_only() {
+    status "all(.nodes[], .measurements[]; .binary_hash == \"$(sha256sum "$1" | cut -c 1-64)\")"
+}
+
 upgrade_the_binary() {
-    local new_hash
-    mkdir -p old/bin new/bin
-    cp "$bin/kanjo" old/bin
-    cp -rL "$bin"/{kanjo,kanjo-sentinel,kanjo-sql,web} new/bin
-    # The same program with another hash.
-    echo >> new/bin/kanjo
-    new_hash=$(sha256sum new/bin/kanjo | cut -c 1-64)
-    deploy/images/build.sh new/bin 0.2.0 new
-    import_images new
-    refuses "cluster allow $new_hash" upgrade --set image.tag=0.2.0
+    make_release broken 8.0.0 /bin/false
+    refuses "cluster allow" upgrade --set image.tag=8.0.0
     prints "kanjo-node:$version" kubectl get statefulset bank-member -o wide
+    refuses "was rolled back: bank-member" \
+        kanjo upgrade broken --release-key kanjo.pub --helm bank --rejoin-timeout 90s
+    retry runs_only "$bin/kanjo"
+    prints "kanjo-services:$version" kubectl get deployment bank-gateway -o wide
+
+    make_release release 9.0.0 "$bin/kanjo-sentinel"
     follow kubernetes.md "Upgrade"
-    retry status "all(.nodes[], .measurements[]; .binary_hash == \"$new_hash\")"
+    retry runs_only release/kanjo/bin/kanjo
+    kubectl rollout status statefulset/bank-member --timeout 1m
 }
 
 replace_a_member() {
@@ -194,7 +234,7 @@ diagnose() {
 [ "${BASH_SOURCE[0]}" = "$0" ] || return 0
 source "$source/testing/containers/cluster.sh"
 trap '[ $? = 0 ] || diagnose' EXIT
-for test in refuse_bad_values install check_seals "while_paying delete_the_leader" change_credentials \
+for test in refuse_bad_values validate_options install check_seals "while_paying delete_the_leader" change_credentials \
     add_services "while_paying upgrade_the_binary" "while_paying replace_a_member" autoscale \
     lose_a_secret reinstall_and_verify; do
     step "$test"

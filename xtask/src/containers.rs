@@ -48,6 +48,7 @@ pub fn test_kubernetes() -> Result<()> {
         ("containerd", "containerd"),
         ("etcd", "etcd-server"),
         ("go", "golang-go"),
+        ("minisign", "minisign"),
         ("mosquitto_sub", "mosquitto-clients"),
         ("openssl", "openssl"),
         ("/usr/lib/cni/bridge", "containernetworking-plugins"),

@@ -5,7 +5,7 @@
 //! checks that. The simulator and property suites instead run ordinary tests with more cases,
 //! and the container suites run scripts.
 
-use crate::process::{cargo, run};
+use crate::process::{binary, cargo, run};
 use crate::{containers, tools};
 use anyhow::Result;
 use clap::ValueEnum;
@@ -17,6 +17,8 @@ pub enum Suite {
     Crash,
     /// Clusters of real processes: catch-up, growth, rolling upgrade, several machines.
     Cluster,
+    /// `kanjo upgrade` under load, from the debug build to the release build.
+    Upgrade,
     /// Backups to a real S3 server, a site rebuilt from its backup, and the other runbooks.
     Recovery,
     /// Kills, partitions and full disks on a cluster under load.
@@ -69,6 +71,7 @@ impl Suite {
             Self::Crash => Some("crash::"),
             Self::Cluster => Some("cluster_"),
             Self::Recovery => Some("recovery"),
+            Self::Upgrade => Some("upgrade::"),
             Self::Chaos => Some("chaos::"),
             Self::Deploy => Some("deploy::"),
             Self::Drills => Some("drill_"),
@@ -124,6 +127,11 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
             run(&mut cargo(&["build", "--release", "-p", "kanjo", "-p", "kanjo-sql-server"]))?;
         }
         let mut test = cargo(&["test", "--release", "--no-fail-fast", "--test", "*"]);
+        if matches!(suite, Suite::Upgrade) {
+            tools::install_package(("minisign", "minisign"))?;
+            run(&mut cargo(&["build", "-p", "kanjo", "-p", "kanjo-sentinel"]))?;
+            test.env("KANJO_OLD_BUILD", std::path::absolute(binary("debug", "")?)?);
+        }
         match suite {
             Suite::Sim => test.args(["--package", "kanjo-sim"]).env("KANJO_SIM_SEEDS", "300"),
             Suite::Properties => {

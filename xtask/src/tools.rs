@@ -18,6 +18,7 @@ const TEST_TOOLS: &[(&str, &str)] = &[
     ("faketime", "faketime"),
     ("curl", "curl"),
     ("jq", "jq"),
+    ("minisign", "minisign"),
     ("promtool", "prometheus"),
     ("xmllint", "libxml2-utils"),
     ("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"),
@@ -133,6 +134,7 @@ pub fn install_deploy_suite_tools() -> Result<()> {
         ("curl", "curl"),
         ("jq", "jq"),
         ("prometheus", "prometheus"),
+        ("minisign", "minisign"),
         ("podman", "podman"),
         ("systemd-analyze", "systemd"),
     ]

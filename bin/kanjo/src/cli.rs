@@ -76,6 +76,8 @@ pub enum Command {
     /// Set up a cluster in containers, as the Helm chart and the Compose file do.
     #[command(subcommand)]
     Provision(crate::commands::ProvisionCommand),
+    /// Upgrade a cluster to a signed release, member by member, with automatic rollback.
+    Upgrade(crate::commands::UpgradeArgs),
     /// Run a gateway: one API address for a cluster, with automatic failover.
     Gateway(GatewayArgs),
     /// Deliver the ledger's events to a webhook, or to an AMQP or MQTT broker.

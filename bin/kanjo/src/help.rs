@@ -26,6 +26,7 @@ const TOPICS: &[(&str, &[&str])] = &[
             "node",
             "cluster",
             "provision",
+            "upgrade",
             "gateway",
             "events",
             "wallets-manager",

@@ -97,6 +97,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Events(args) => commands::events(ctx, &args),
         Command::Relay(args) => commands::relay(ctx, &args),
         Command::Cluster(command) => commands::cluster(ctx, &command),
+        Command::Upgrade(args) => commands::upgrade(ctx, &args),
         Command::Provision(command) => commands::provision(ctx, &command),
         Command::WalletsManager(command) => commands::wallets_manager(ctx, &command),
         Command::Bank(command) => commands::bank(ctx, &command),

@@ -64,6 +64,8 @@ pub struct Config {
     pub web: WebApp,
     /// The metrics of the continuous backup, if there is one.
     pub backup: Option<crate::backup_status::BackupStatus>,
+    /// The message broker, if there is one.
+    pub broker: Option<BrokerConfig>,
     /// The user who registers strangers' passkeys, if the node offers sign-up.
     pub sponsor: Option<Sponsor>,
     /// The retention policy applied while the node runs. If `None`, all blocks stay in the data
@@ -77,6 +79,19 @@ pub struct Config {
     /// The current time according to the operator, in milliseconds since 1970-01-01 UTC. It
     /// confirms the wall clock if that agrees.
     pub confirmed_time_ms: Option<u64>,
+}
+
+/// A message broker, and what a node uses it for.
+#[derive(Debug, Clone)]
+pub struct BrokerConfig {
+    /// The broker.
+    pub broker: Arc<kanjo_broker::Broker>,
+    /// Whether a member exchanges votes and finality announcements through it.
+    pub votes: bool,
+    /// Whether the node consumes the transaction queue while it has the messaging role.
+    pub transactions: bool,
+    /// The API key with which it submits those transactions. Without one, it is anonymous.
+    pub api_key_file: Option<PathBuf>,
 }
 
 /// The user in whose name a node registers strangers.
@@ -137,6 +152,7 @@ impl Config {
             limits: Limits::default(),
             web: WebApp::default(),
             backup: None,
+            broker: None,
             sponsor: None,
             archiving: None,
             snapshots: SnapshotPolicy::default(),

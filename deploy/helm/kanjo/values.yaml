@@ -33,6 +33,10 @@ members:
   tolerations: []
   # Refuse exec, attach and debug containers. Installing this needs cluster-wide rights.
   denyExec: true
+  # Use the policies of docs/operating/security-modules.md, which every machine must have loaded.
+  # For SELinux, choose a level that no other workload has, such as "s0:c100,c200".
+  appArmor: false
+  seLinuxLevel: ""
   # More options of 'kanjo node', such as [--backup-to=s3://bucket/bank, --backup-key=/secrets/backup.key].
   # /secrets has the files at the top of site/members.
   args: []
@@ -70,6 +74,10 @@ sql:
 #     args: [--passphrase-file=passphrase]
 #     storage: 1Gi
 #     resources: {}
+#   feed:
+#     kind: events
+#     # Let KEDA stop the relay while it has no backlog. The jobs are those that Prometheus scrapes.
+#     keda: { prometheus: "http://prometheus.monitoring:9090", membersJob: kanjo, relayJob: bank-feed }
 services: {}
 
 networkPolicy:

@@ -138,6 +138,27 @@ impl Harness {
         assert_eq!(roots.filter(|node| node["result"] == "roots").count(), nodes, "{compared}");
     }
 
+    /// Runs `kanjo cluster init` with `binary`, which the genesis then allows.
+    pub fn init(&mut self, binary: &Path, executors: &[&str]) {
+        let mut init = self.command(&["cluster", "init", "--no-passphrase"]);
+        init.arg(&self.dir).args(executors.iter().flat_map(|name| ["--executor", name]));
+        let mut command = Command::new(binary);
+        command.args(init.get_args());
+        let (_, created) = done(command);
+        let nodes = created["nodes"].as_array().unwrap_or_else(|| panic!("{created}"));
+        let api = |node: &Value| node["member"]["certificate"]["api"].as_str().map(str::to_owned);
+        self.apis = nodes.iter().filter_map(api).collect();
+    }
+
+    /// Founds the running cluster through `member`, and registers alice. Returns her wallet.
+    pub fn found(&self, member: &str) -> Value {
+        self.run(&["cluster", "found", "--data", &self.dir.join(member).display().to_string()]);
+        wait("a leader is known", || self.status(0)["leader"].is_u64());
+        self.cli(0, &["key", "new", "alice", "--no-passphrase"]);
+        let register = ["user", "create", "alice", "--key", "alice", "--with-wallet"];
+        self.cli(0, &[&register[..], &["--sponsor", "operator"]].concat())["wallet"].take()
+    }
+
     /// Runs `kanjo cluster dev` with three nodes and, unless `extra_args` disables it, a gateway.
     pub fn dev(&mut self, extra_args: &[&str]) -> RunningProcess {
         let mut command = self.command(&["cluster", "dev", "--nodes", "3", "--stop-with-stdin"]);

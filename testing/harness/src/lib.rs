@@ -12,6 +12,7 @@
     reason = "a panic fails the test"
 )]
 
+pub mod brokers;
 mod cli;
 pub mod load;
 mod member;

@@ -81,20 +81,22 @@ impl Load {
         Self { batch, ..self }
     }
 
+    /// Signs a new payment of `amount` base units.
+    pub fn payment(&self, amount: u128) -> SignedTransaction {
+        let transfer = Operation::Transfer {
+            token: TokenId(1),
+            from: self.from,
+            to: self.to,
+            amount: Amount(amount),
+            reference: String::new(),
+        };
+        let draft = TransactionBuilder::new(self.chain, self.operator).operation(transfer);
+        draft.body_with_salt(self.salt.fetch_add(1, Ordering::Relaxed)).sign(&self.key)
+    }
+
     fn frame(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        for _ in 0..self.batch {
-            let transfer = Operation::Transfer {
-                token: TokenId(1),
-                from: self.from,
-                to: self.to,
-                amount: Amount(1),
-                reference: String::new(),
-            };
-            let draft = TransactionBuilder::new(self.chain, self.operator).operation(transfer);
-            let body = draft.body_with_salt(self.salt.fetch_add(1, Ordering::Relaxed));
-            frames::append(&codec::to_bytes(&body.sign(&self.key)), &mut out);
-        }
+        (0..self.batch).for_each(|_| frames::append(&codec::to_bytes(&self.payment(1)), &mut out));
         out
     }
 

@@ -50,5 +50,6 @@ pub use operate::node::{NodeArgs, node};
 pub use operate::provision::{ProvisionCommand, provision};
 pub use operate::relay::{RelayArgs, relay};
 pub use operate::tls::{TlsCommand, tls};
+pub use operate::upgrade::{UpgradeArgs, upgrade};
 pub use operate::wallets_manager::{WalletsManagerCommand, wallets_manager};
 pub use zone::{ZoneCommand, zone};

@@ -75,21 +75,11 @@ impl Nodes {
 /// Starts three nodes with the binary under test and registers a payee.
 fn start(temporary: &Path) -> Nodes {
     let mut harness = Harness::new(temporary);
-    let dir = harness.dir.display().to_string();
-    let mut args = vec!["cluster", "init", &dir, "--no-passphrase"];
-    NAMES.iter().for_each(|name| args.extend(["--executor", name]));
-    let created = harness.run(&args);
-    let api = |node: &Value| node["member"]["certificate"]["api"].as_str().unwrap().to_owned();
-    harness.apis = created["nodes"].as_array().expect("nodes").iter().map(api).collect();
+    harness.init(&program(), &NAMES);
     let members = NAMES.map(|name| TestMember::open(&harness.dir.join(name)));
     let mut nodes = Nodes { harness, members };
     (0..3).for_each(|at| nodes.start(at, &program()));
-    let harness = &nodes.harness;
-    harness.run(&["cluster", "found", "--data", &format!("{dir}/{}", NAMES[0])]);
-    wait("a leader is known", || harness.status(0)["leader"].is_u64());
-    harness.cli(0, &["key", "new", "alice", "--no-passphrase"]);
-    let register = ["user", "create", "alice", "--key", "alice", "--with-wallet"];
-    harness.cli(0, &[&register[..], &["--sponsor", "operator"]].concat());
+    nodes.harness.found(NAMES[0]);
     nodes
 }
 

@@ -267,7 +267,7 @@ pub enum NodeRole {
     Client,
     /// Is the preferred leader.
     Coordination,
-    /// Is the preferred message relay.
+    /// Consumes the transaction queue of a message broker.
     Messaging,
     /// Verifies signatures and executes transactions.
     Worker,

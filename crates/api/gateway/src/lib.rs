@@ -49,4 +49,4 @@ pub use metrics::register_limit_metrics;
 pub use nodes::{Directory, Leader, NodeHealth, Nodes};
 pub use server::{Config, GatewayHandle, StartError, start};
 pub use service::HttpService;
-pub use submit::{ResponseFormat, Transactions, read_transactions};
+pub use submit::{ResponseFormat, Transactions, parse_transaction, read_transactions};

@@ -152,13 +152,21 @@ async fn convert<T: Send + 'static>(
     tokio::task::spawn_blocking(move || (work(), permit).0).await.ok()
 }
 
-fn from_json(json: &[u8]) -> Result<(Bytes, ResponseFormat), ApiError> {
+/// Parses a signed transaction from JSON.
+///
+/// # Errors
+/// Returns the problem `malformed`, with the invalid field.
+pub fn parse_transaction(json: &[u8]) -> Result<SignedTransaction, ErrorBody> {
     // Tracking the path to a field is slower, so only an invalid body is parsed that way.
     let parsed = serde_json::from_slice::<SignedTransaction>(json).or_else(|_| parse_json(json));
-    let transaction = parsed.map_err(|ApiError { body, .. }| {
+    parsed.map_err(|ApiError { body, .. }| {
         let malformed = RefusalError::new(Refusal::Malformed, body.field.unwrap_or_default());
         ErrorBody { detail: body.detail, ..malformed.into() }
-    })?;
+    })
+}
+
+fn from_json(json: &[u8]) -> Result<(Bytes, ResponseFormat), ApiError> {
+    let transaction = parse_transaction(json)?;
     let mut frame = Vec::new();
     frames::append(&codec::to_bytes(&transaction), &mut frame);
     Ok((frame.into(), ResponseFormat::Transaction(Box::new(transaction.body))))

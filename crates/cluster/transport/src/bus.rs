@@ -7,8 +7,8 @@
 //!           Bus ───────── topic, sender, bytes ─────── Bus
 //! ```
 //!
-//! This module is independent of sockets. The built-in implementation is [`crate::mesh`], and the
-//! simulator has its own.
+//! This module is independent of sockets. The built-in implementation is [`crate::mesh`].
+//! `kanjo-broker` adds a message broker to it, and the simulator has its own.
 //!
 //! # Delivery guarantees
 //! - The sender's member number passed to a handler is authenticated.
@@ -60,11 +60,13 @@ pub enum Topic {
     Ping = 12,
     /// Reports of a member's own state, and conflicting certificates.
     Recovery = 13,
+    /// Keys and confirmations of the routes through a message broker.
+    Broker = 14,
 }
 
 impl Topic {
     /// All topics, indexed by number.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Append,
         Self::Elect,
         Self::Transfer,
@@ -79,9 +81,10 @@ impl Topic {
         Self::Ring,
         Self::Ping,
         Self::Recovery,
+        Self::Broker,
     ];
 
-    /// Returns the topic's name, as used in metrics and broker topics.
+    /// Returns the topic's name, as used in metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -99,6 +102,7 @@ impl Topic {
             Self::Ring => "ring",
             Self::Ping => "ping",
             Self::Recovery => "recovery",
+            Self::Broker => "broker",
         }
     }
 
@@ -209,6 +213,6 @@ mod tests {
             assert_eq!(Topic::from_number(number), Some(topic));
             assert_eq!(Topic::ALL.iter().filter(|other| other.name() == topic.name()).count(), 1);
         }
-        assert_eq!(Topic::from_number(14), None);
+        assert_eq!(Topic::from_number(15), None);
     }
 }

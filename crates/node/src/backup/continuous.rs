@@ -32,10 +32,7 @@ struct NodeView {
 impl NodeView {
     fn has_backup_role(&self) -> bool {
         let Some(cluster) = &self.cluster else { return true };
-        cluster.upgrade().is_some_and(|cluster| {
-            let roles = cluster.telemetry.roles(&cluster);
-            roles.iter().any(|it| it.role == NodeRole::Backup && it.node == cluster.me)
-        })
+        cluster.upgrade().is_some_and(|cluster| cluster.has_role(NodeRole::Backup))
     }
 }
 

@@ -162,9 +162,12 @@ impl Handler for Router {
                 let (cluster, signer) = (routes.cluster.clone(), routes.signer.clone());
                 respond(attestation::answer(cluster, signer, from, body))
             }
-            Topic::Votes | Topic::Final | Topic::Telemetry | Topic::Netting | Topic::Ring => {
-                respond(async move { Err(RequestError::WrongTopic(topic)) })
-            }
+            Topic::Votes
+            | Topic::Final
+            | Topic::Telemetry
+            | Topic::Netting
+            | Topic::Ring
+            | Topic::Broker => respond(async move { Err(RequestError::WrongTopic(topic)) }),
         }
     }
 

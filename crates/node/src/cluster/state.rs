@@ -6,6 +6,7 @@ use crate::cluster::control::telemetry::Telemetry;
 use crate::cluster::error::LeaveError;
 use crate::cluster::snapshot::TransferState;
 use crate::persist::blocks::UnpersistedCertificates;
+use kanjo_api::cluster::NodeRole;
 use kanjo_consensus::raft::RaftNode;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_replica::control::ControlState;
@@ -210,6 +211,11 @@ impl ClusterState {
 
     pub(crate) fn role_mask(&self) -> Option<u8> {
         self.local.get().and_then(|local| local.role_mask)
+    }
+
+    /// Returns whether this node currently assigns `role` to itself.
+    pub(crate) fn has_role(&self, role: NodeRole) -> bool {
+        self.telemetry.roles(self).iter().any(|it| it.role == role && it.node == self.me)
     }
 
     /// Leaves the quorum, if the other members can continue without this node.

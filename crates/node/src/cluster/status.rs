@@ -216,6 +216,12 @@ fn nodes(
             view.verifications_per_s = Some(report.verifications_per_s);
             view.disk_free = Some(report.disk_free);
             view.binary_hash = Some(report.binary_hash);
+        } else if view.connected == Some(true)
+            && let Some(AttestationOutcome::Appraised(attested)) =
+                cluster.attestations.get(number).map(|it| it.outcome)
+        {
+            // During an upgrade, another release's telemetry may be unreadable.
+            view.binary_hash = Some(attested.measurement);
         }
         // Announcements are more frequent than telemetry, and so more recent.
         if let Some(announced) = cluster.announcements.height_of(number) {

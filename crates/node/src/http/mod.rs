@@ -104,6 +104,7 @@ pub(crate) struct Api {
     /// The data directory.
     data: std::path::PathBuf,
     backup: Option<crate::backup_status::BackupStatus>,
+    broker: Option<kanjo_broker::BrokerMetrics>,
 }
 
 impl Api {
@@ -133,6 +134,7 @@ impl Api {
             web: config.web.clone(),
             data: config.data.clone(),
             backup: config.backup.clone(),
+            broker: config.broker.as_ref().map(|it| it.broker.metrics.clone()),
             gate,
         })
     }
@@ -383,7 +385,8 @@ async fn metrics(State(api): State<Arc<Api>>) -> Response {
     };
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     let backup = api.backup.as_ref().map(|backup| backup.render()).unwrap_or_default();
-    let text = backup + &api.metrics.render(&gauges, &api.limiter);
+    let broker = api.broker.as_ref().map(|broker| broker.render()).unwrap_or_default();
+    let text = backup + &broker + &api.metrics.render(&gauges, &api.limiter);
     ([(header::CONTENT_TYPE, kind)], text).into_response()
 }
 

@@ -325,6 +325,22 @@ impl NodeBuilder {
         }
     }
 
+    /// Starts the consumer of the transaction queue, if there is one.
+    fn start_messaging(&mut self) -> Result<(), StartError> {
+        let Some(config) = self.config.broker.clone().filter(|it| it.transactions) else {
+            return Ok(());
+        };
+        let consumer = crate::messaging::Consumer {
+            config,
+            auth: kanjo_auth::AuthDir::of(&self.config.data),
+            reader: self.reader.clone(),
+            cluster: self.cluster.clone(),
+            health: self.health.clone(),
+        };
+        let runtime = super::member::runtime("kanjo-broker", 1)?;
+        self.threads.spawn(Group::Background, "messaging", move || consumer.run(runtime))
+    }
+
     /// Starts the HTTP server and returns the running node.
     pub(super) fn finish(
         mut self,
@@ -337,6 +353,7 @@ impl NodeBuilder {
             .map_err(|source| StartError::Listen { address: self.config.listen, source })?;
         let retained_listener = member.is_some().then(|| listener.try_clone()).transpose();
         let retained_listener = retained_listener.map_err(StartError::Thread)?;
+        self.start_messaging()?;
         let Self { reader, pipeline, cluster, health, metrics, threads, retained_trees, .. } = self;
         let url = format!("{}://{address}", gate.scheme());
         let api = Api::new(

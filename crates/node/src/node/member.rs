@@ -31,6 +31,7 @@ use crate::pipeline::in_flight::InFlightLimiter;
 use crate::pipeline::publish::{WriteBehind, WriteBehindQueues};
 use crate::pipeline::sealer::CertifyMode;
 use crossbeam_channel::{Receiver, Sender, unbounded};
+use kanjo_broker::{BrokerBus, BrokerHandler};
 use kanjo_consensus::log::LogParts;
 use kanjo_consensus::raft::{RaftNode, RaftParts};
 use kanjo_proof::merkle::Frontier;
@@ -47,6 +48,7 @@ use kanjo_replica::recovery::{Identity, SentinelMarks};
 use kanjo_sentinel::client::Signer;
 use kanjo_store::disk::{Disk, create_dir_durably};
 use kanjo_store::log::BlockLog;
+use kanjo_transport::Bus;
 use kanjo_transport::keys::TransportKey;
 use kanjo_transport::mesh::{Limits as MeshLimits, Mesh, MeshConfig};
 use kanjo_types::governors::Governors;
@@ -167,7 +169,7 @@ fn find<'a>(membership: &'a Membership, vote_key: &[u8; 32]) -> Option<(u16, &'a
     membership.numbered().find(|(_, member)| member.certificate.vote_key == *vote_key)
 }
 
-fn runtime(name: &'static str, threads: usize) -> Result<Runtime, StartError> {
+pub(super) fn runtime(name: &'static str, threads: usize) -> Result<Runtime, StartError> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
         .thread_name(name)
@@ -211,9 +213,8 @@ fn start_transport(
         limits: MeshLimits::default(),
     };
     let (runtime, router) = (runtime("kanjo-transport", 2)?, Arc::new(Router::default()));
-    let mesh = runtime.block_on(Mesh::start(mesh_config, router.clone()));
-    let mesh = mesh.map_err(StartError::Transport)?;
-    let cluster = Arc::new(ClusterState::new(me, newest, unpersisted, mesh.clone(), manager));
+    let (mesh, bus) = runtime.block_on(start_bus(config, mesh_config, router.clone()))?;
+    let cluster = Arc::new(ClusterState::new(me, newest, unpersisted, bus, manager));
     cluster.set_transport(mesh.clone());
     cluster.set_local(LocalInfo {
         binary_hash: signer.measurement(),
@@ -225,6 +226,23 @@ fn start_transport(
         cluster.learn(provided.clone());
     }
     Ok((Transport { runtime, mesh, router }, cluster))
+}
+
+/// Starts the direct connections and, if it is configured, the route through the broker.
+async fn start_bus(
+    config: &Config,
+    mesh: MeshConfig,
+    router: Arc<Router>,
+) -> Result<(Arc<Mesh>, Arc<dyn Bus>), StartError> {
+    let Some(config) = config.broker.as_ref().filter(|it| it.votes) else {
+        let mesh = Mesh::start(mesh, router).await.map_err(StartError::Transport)?;
+        return Ok((mesh.clone(), mesh));
+    };
+    let (me, handler) = (mesh.me, BrokerHandler::new(router));
+    let mesh = Mesh::start(mesh, handler.clone()).await.map_err(StartError::Transport)?;
+    let bus = Arc::new(BrokerBus::new(me, mesh.clone(), handler, config.broker.clone()));
+    tokio::spawn(bus.clone().run());
+    Ok((mesh, bus))
 }
 
 /// Returns the state in which the finality state machine resumes.

@@ -13,6 +13,9 @@ pub enum RelayError {
     /// A setting is invalid.
     #[error("{0}")]
     Setting(&'static str),
+    /// The destination's URL or credentials are invalid.
+    #[error(transparent)]
+    Endpoint(#[from] kanjo_broker::SettingError),
     /// A file cannot be used.
     #[error("{}: {problem}", path.display())]
     File {

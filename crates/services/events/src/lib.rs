@@ -25,7 +25,7 @@ mod relay;
 pub mod secrets;
 
 pub use cursor::Cursor;
-pub use destination::{AmqpOptions, BrokerOptions, Destination, Endpoint, Login};
+pub use destination::{AmqpOptions, BrokerOptions, Destination};
 pub use error::RelayError;
 pub use message::Selection;
 pub use relay::{Config, Relay};

@@ -25,6 +25,18 @@ securityContext:
   capabilities: { drop: [ALL] }
 {{- end }}
 
+{{/* kanjo.container, whose securityContext this continues. Takes (list $ "node") or (list $ "sentinel"). */}}
+{{- define "kanjo.confinedContainer" -}}
+{{ $members := (first .).Values.members -}}
+{{ include "kanjo.container" (list (first .) "node") }}
+  {{- if $members.appArmor }}
+  appArmorProfile: { type: Localhost, localhostProfile: kanjo-{{ last . }} }
+  {{- end }}
+  {{- if $members.seLinuxLevel }}
+  seLinuxOptions: { type: kanjo_{{ last . }}_t, level: {{ quote $members.seLinuxLevel }} }
+  {{- end }}
+{{- end }}
+
 {{/* What every pod has. */}}
 {{- define "kanjo.pod" -}}
 enableServiceLinks: false

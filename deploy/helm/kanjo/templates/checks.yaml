@@ -8,6 +8,9 @@
 {{- if and (eq .Values.ledger.finality "byzantine") (lt (int .Values.members.count) 4) }}
   {{- fail "byzantine finality needs a members.count of at least 4" }}
 {{- end }}
+{{- if and .Values.members.appArmor .Values.members.seLinuxLevel }}
+  {{- fail "a machine enforces either AppArmor or SELinux: set only one of members.appArmor and members.seLinuxLevel" }}
+{{- end }}
 {{- range $name, $it := pick .Values "gateway" "sql" }}
   {{- if gt (int $it.minReplicas) (int $it.maxReplicas) }}
     {{- fail (printf "%s.minReplicas exceeds maxReplicas" $name) }}

@@ -36,6 +36,10 @@ spec:
       annotations: { kubectl.kubernetes.io/default-container: node }
     spec:
       {{- include "kanjo.pod" $ | nindent 6 }}
+        {{- with .seLinuxLevel }}
+        # Containers that share volumes need the same level.
+        seLinuxOptions: { level: {{ quote . }} }
+        {{- end }}
       automountServiceAccountToken: false
       # The sentinel hashes /proc/PID/exe of the node.
       shareProcessNamespace: true
@@ -71,7 +75,7 @@ spec:
         # A sidecar stops after the node, which needs it to hand over leadership.
         - name: sentinel
           restartPolicy: Always
-          {{- include "kanjo.container" (list $ "node") | nindent 10 }}
+          {{- include "kanjo.confinedContainer" (list $ "sentinel") | nindent 10 }}
           command: [kanjo-sentinel, run]
           args: [--dir=/keys/sentinel, --node-key-file=/keys/sentinel/node.pub, --socket=/socket/sentinel/node.sock]
           resources: { requests: { cpu: 50m, memory: 32Mi } }
@@ -80,7 +84,7 @@ spec:
             - { name: socket, mountPath: /socket }
       containers:
         - name: node
-          {{- include "kanjo.container" (list $ "node") | nindent 10 }}
+          {{- include "kanjo.confinedContainer" (list $ "node") | nindent 10 }}
           args: {{ concat (list "node" "--data=/data/node" "--provisioned=/secrets" "--sentinel-socket=/socket/sentinel/node.sock") .args | toJson }}
           {{- with .envSecret }}
           envFrom: [{ secretRef: { name: {{ quote . }} } }]

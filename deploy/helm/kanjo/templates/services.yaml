@@ -23,7 +23,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {{ $metadata }}
 spec:
-  {{- if eq $min $max }}
+  {{- if and (eq $min $max) (not $it.keda) }}
   replicas: {{ $min }}
   {{- end }}
   strategy: {{ if $kind.stateful }}{ type: Recreate }{{ else }}{ rollingUpdate: { maxUnavailable: 0 } }{{ end }}

@@ -53,6 +53,12 @@ pub enum TxCommand {
         #[arg(long = "key", value_name = "KEY", required = true)]
         keys: Vec<String>,
     },
+    /// Print a fully signed draft as the JSON that the HTTP API and a message queue accept.
+    #[command(after_help = "Example:\n  kanjo tx export payment.json > signed.json")]
+    Export {
+        /// The draft file.
+        file: PathBuf,
+    },
     /// Submit a fully signed draft.
     #[command(after_help = "Example:\n  kanjo tx submit payment.json")]
     Submit {
@@ -89,6 +95,10 @@ pub fn tx(ctx: &Context, command: TxCommand) -> CliResult {
         }
         TxCommand::Review { file } => review(ctx, &file),
         TxCommand::Sign { file, keys } => sign_file(ctx, &file, &keys, ["tx sign", "tx submit"]),
+        TxCommand::Export { file } => {
+            crate::context::print_json(&draft::read(&file)?.finish()?);
+            Ok(())
+        }
         TxCommand::Submit { file } => submit_file(ctx, &file),
     }
 }

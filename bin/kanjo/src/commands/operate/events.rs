@@ -9,8 +9,9 @@ use crate::output::text::{self, bold, dim};
 use crate::say;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, value_parser};
 use kanjo_api::events::{EventId, EventIdError, EventType};
+use kanjo_broker::{Endpoint, Login};
 use kanjo_events::secrets::Secrets;
-use kanjo_events::{AmqpOptions, BrokerOptions, Config, Cursor, Destination, Endpoint, Login};
+use kanjo_events::{AmqpOptions, BrokerOptions, Config, Cursor, Destination};
 use kanjo_events::{Relay, RelayError, Selection};
 use serde_json::json;
 use std::net::SocketAddr;
@@ -162,6 +163,7 @@ impl From<RelayError> for CliError {
     fn from(error: RelayError) -> Self {
         match error {
             RelayError::Node(error) => error.into(),
+            RelayError::Endpoint(error) => error.into(),
             RelayError::Auth(error) => error.into(),
             RelayError::File { path, problem } => Self::file(&path, problem),
             RelayError::Setting(_) => Self::usage(error),

@@ -3,6 +3,7 @@
 pub(crate) mod api_key;
 pub(crate) mod archive;
 pub(crate) mod backup;
+mod broker;
 pub(crate) mod clock;
 pub(crate) mod cluster;
 mod confinement;
@@ -17,5 +18,6 @@ pub(crate) mod provision;
 pub(crate) mod relay;
 pub(crate) mod sign_up;
 pub(crate) mod tls;
+pub(crate) mod upgrade;
 pub(crate) mod wallets_manager;
 pub(crate) mod web;

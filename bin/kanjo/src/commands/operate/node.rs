@@ -2,6 +2,7 @@
 
 use super::archive::RetentionArgs;
 use super::backup::ContinuousArgs;
+use super::broker::BrokerArgs;
 use super::clock::{self, ConfirmClockArgs};
 use super::confinement::ConfinementArgs;
 use super::crypto::CryptoArgs;
@@ -58,6 +59,8 @@ pub struct NodeArgs {
     keep: RetentionArgs,
     #[command(flatten)]
     pub(super) backup: ContinuousArgs,
+    #[command(flatten)]
+    broker: BrokerArgs,
     #[command(flatten)]
     crypto: CryptoArgs,
     #[command(flatten)]
@@ -225,6 +228,7 @@ impl NodeArgs {
     pub fn config(&self, ctx: &Context, data: &Path) -> CliResult<Config> {
         let mut config = self.listen.config(data, self.listen.listen)?;
         config.sponsor = self.sign_up.sponsor(ctx)?;
+        config.broker = self.broker.config(data)?;
         config.limits = self.limits.limits()?;
         config.archiving = self.keep.archiving()?;
         config.snapshots = self.keep.snapshots();

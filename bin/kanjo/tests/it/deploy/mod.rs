@@ -22,7 +22,7 @@ fn tool(name: &str) -> PathBuf {
 }
 
 /// Runs a command, asserts that it succeeds and returns its standard output.
-fn run(command: &mut Command) -> String {
+pub fn run(command: &mut Command) -> String {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
     assert!(output.status.success(), "{command:?}: {}\n{stdout}{stderr}", output.status);

@@ -130,6 +130,24 @@ fn assert_services_are_confined(machine: &Machine) {
     assert!(machine.sh(steal).contains("Permission denied"));
 }
 
+fn assert_upgrades_and_rolls_back(machine: &Machine, root: &Path) {
+    fs::copy(super::source("testing/sign-release.sh"), root.join("root/sign")).unwrap();
+    machine.sh("for dir in broken release; do
+            mkdir $dir; cp -r /opt/kanjo $dir; echo $dir >> $dir/kanjo/bin/kanjo
+        done
+        cp /bin/false broken/kanjo/bin/kanjo-sentinel
+        ./sign broken 8.0.0; ./sign release 9.0.0");
+    let local = "export KANJO_API_KEY_FILE=bank/auth/operator.key
+        kanjo() { command kanjo \"$@\" --shell 'sh -c' --allow-downtime --rejoin-timeout 45s; }";
+    let broken = "kanjo upgrade broken --release-key kanjo.pub 2>&1 || true";
+    let output = machine.sh(&format!("{local}\n{broken}"));
+    assert!(output.contains("was rolled back"), "{output}");
+    for block in read("docs/operating/upgrade.md").split("```sh\n").skip(1) {
+        machine.sh(&format!("{local}\n{}", block.split("```").next().unwrap()));
+    }
+    machine.sh("cmp release/kanjo/bin/kanjo /proc/$(systemctl show -P MainPID kanjo-node)/exe");
+}
+
 #[test]
 #[ignore = "slow: cargo xtask e2e deploy"]
 fn the_archive_is_reproducible_and_runs_under_systemd() {
@@ -180,4 +198,6 @@ fn the_archive_is_reproducible_and_runs_under_systemd() {
     machine.retry("test $(systemctl show --value --property=NRestarts kanjo-node) -gt 0");
     machine.retry(&format!("{curl}/health/ready"));
     pay(3);
+    assert_upgrades_and_rolls_back(&machine, &root);
+    pay(4);
 }

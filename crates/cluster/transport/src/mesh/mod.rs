@@ -83,7 +83,8 @@ impl TrafficClass {
             | Topic::Telemetry
             | Topic::Attestation
             | Topic::Ping
-            | Topic::Recovery => Self::Control,
+            | Topic::Recovery
+            | Topic::Broker => Self::Control,
         }
     }
 
@@ -386,6 +387,12 @@ impl Mesh {
         let tasks = state.lanes.iter().map(keep).collect();
         *state.tasks.lock() = tasks;
         state
+    }
+
+    /// Returns the numbers of the other members, in ascending order.
+    #[must_use]
+    pub fn peer_numbers(&self) -> Vec<u16> {
+        self.shared.peers.read().by_number.keys().copied().collect()
     }
 
     /// Returns the connection status of each member, ordered by number.

@@ -51,6 +51,17 @@ pub(crate) struct TelemetryReport {
     pub accepts: Option<u8>,
     /// SHA-256 of the node's binary. For display only; votes carry the proof.
     pub binary_hash: Hash,
+    pub queue: QueueState,
+}
+
+/// A node's part in consuming the transaction queue.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) enum QueueState {
+    /// It has no queue, or has just failed to use it.
+    #[default]
+    Unavailable,
+    Standby,
+    Consuming,
 }
 
 impl TelemetryReport {
@@ -252,10 +263,19 @@ fn coordination(eligible: &[&Candidate<'_>]) -> Option<Assignment> {
     Some(Assignment { role: NodeRole::Coordination, node: best.number, why })
 }
 
-/// Picks the node with the lowest mean round-trip time.
+/// Picks the voting executor with a transaction queue that has the lowest mean round-trip time.
+/// That time fluctuates, so a node that already consumes the queue keeps the role.
 fn messaging(eligible: &[&Candidate<'_>]) -> Option<Assignment> {
+    let in_state = |state| {
+        let fit = eligible.iter().copied().filter(|one| one.executes() && one.member.votes());
+        fit.filter(|one| one.telemetry.queue == state).collect::<Vec<_>>()
+    };
+    if let Some(holder) = in_state(QueueState::Consuming).first() {
+        let why = "consumes the transaction queue".to_owned();
+        return Some(Assignment { role: NodeRole::Messaging, node: holder.number, why });
+    }
     let latency = |one: &Candidate<'_>| one.telemetry.mean_round_trip().unwrap_or(u64::MAX);
-    let best = best_by(eligible, |one| u64::MAX - latency(one))?;
+    let best = best_by(&in_state(QueueState::Standby), |one| u64::MAX - latency(one))?;
     let why = match best.telemetry.mean_round_trip() {
         Some(mean) => format!("lowest mean round-trip time, {mean} µs"),
         None => "no round-trip time measured yet; lowest member number".to_owned(),

@@ -2,7 +2,9 @@
 //! every second.
 
 use crate::cluster::ClusterState;
-use crate::cluster::control::roles::{Assignment, OTHERS_MAX, TelemetryReport, assign, bit};
+use crate::cluster::control::roles::{
+    Assignment, OTHERS_MAX, QueueState, TelemetryReport, assign, bit,
+};
 use crate::cluster::error::MalformedMessage;
 use crate::persist::store::BlockStore;
 use bytes::Bytes;
@@ -28,7 +30,7 @@ const WINDOW: usize = 128;
 /// Number of newest heights to skip, because their votes may still arrive.
 const RECENT_SKIPPED: u64 = 2;
 /// First byte of a message. Increment it whenever [`TelemetryReport`] changes.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 /// Maximum size of an accepted message.
 const BYTES_MAX: usize = 64 << 10;
 
@@ -45,6 +47,7 @@ pub(crate) struct LocalResources {
 pub(crate) struct Telemetry {
     by_node: Mutex<BTreeMap<u16, (Instant, TelemetryReport)>>,
     vote_history: Mutex<VoteHistory>,
+    pub queue: Mutex<QueueState>,
 }
 
 /// The voters in this node's certificates of recent heights, that is, those that voted in time.
@@ -113,6 +116,7 @@ impl Telemetry {
             suspected: suspected.into_iter().collect(),
             accepts: cluster.role_mask(),
             binary_hash: cluster.binary_hash(),
+            queue: *self.queue.lock(),
         };
         let message = [&[VERSION], codec::to_bytes(&own).as_slice()].concat();
         cluster.bus.publish(Topic::Telemetry, Bytes::from(message));

@@ -6,16 +6,15 @@
 //!   never used, so only the outbox decides what is sent.
 
 mod amqp;
-mod endpoint;
 mod mqtt;
 mod webhook;
 
 pub use amqp::AmqpOptions;
-pub use endpoint::{Endpoint, Login};
 
 use crate::RelayError;
 use crate::error::Failure;
 use crate::message::Message;
+use kanjo_broker::{Endpoint, Login};
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -82,7 +81,7 @@ impl Destination {
         broker: BrokerOptions,
         options: AmqpOptions,
     ) -> Result<Self, RelayError> {
-        let address = endpoint.resolve(("amqp", 5672, 5671))?;
+        let address = endpoint.resolve(kanjo_broker::amqp::SCHEME)?;
         let (origin, in_flight) = (address.origin(), broker.in_flight.get().into());
         let protocol = Protocol::Amqp(amqp::Amqp::new(address, broker, options)?);
         Ok(Self { protocol, origin, in_flight })
@@ -97,7 +96,7 @@ impl Destination {
         broker: BrokerOptions,
         prefix: String,
     ) -> Result<Self, RelayError> {
-        let address = endpoint.resolve(("mqtt", 1883, 8883))?;
+        let address = endpoint.resolve(kanjo_broker::mqtt::SCHEME)?;
         let (origin, in_flight) = (address.origin(), broker.in_flight.get().into());
         let protocol = Protocol::Mqtt(mqtt::Mqtt::new(address, broker, prefix)?);
         Ok(Self { protocol, origin, in_flight })

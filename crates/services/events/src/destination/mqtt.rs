@@ -1,16 +1,14 @@
-//! MQTT 5 with QoS 1. Earlier versions have no reason codes, so their brokers acknowledge even a
-//! message that they refuse.
+//! MQTT 5 with QoS 1.
 
-use super::endpoint::Address;
 use super::{BrokerOptions, NAME_BYTES_MAX};
 use crate::RelayError;
 use crate::error::{Failure, random};
 use crate::message::Message;
+use kanjo_broker::Address;
+use rumqttc::Outgoing;
 use rumqttc::v5::mqttbytes::QoS;
 use rumqttc::v5::mqttbytes::v5::{Packet, PubAckReason, PublishProperties};
 use rumqttc::v5::{AsyncClient, Event, EventLoop, MqttOptions};
-use rumqttc::{NetworkOptions, Outgoing, TlsConfiguration, Transport};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The keep-alive interval. An idle relay sends no pings, and reconnects after this time instead.
@@ -35,26 +33,15 @@ impl Mqtt {
         broker: BrokerOptions,
         prefix: String,
     ) -> Result<Self, RelayError> {
-        if !matches!(address.url.path(), "" | "/") || address.url.query().is_some() {
-            return Err(RelayError::Setting("an MQTT URL has no path; use --topic-prefix"));
-        }
+        let mut options = kanjo_broker::mqtt::options(address, broker.login.as_ref())?;
         let is_reserved = |c: char| c.is_control() || "+#".contains(c);
         if !(1..=NAME_BYTES_MAX).contains(&prefix.len()) || prefix.contains(is_reserved) {
             return Err(RelayError::Setting("a topic prefix has 1 to 200 bytes, without + or #"));
         }
         // With one id for all its connections, the broker ends an old one when the next begins.
         let id = format!("kanjo{:016x}", u64::from_le_bytes(random()?));
-        let mut options = MqttOptions::new(id, address.host, address.port);
-        let mut network = NetworkOptions::new();
-        network.set_tcp_nodelay(true);
-        options.set_keep_alive(KEEP_ALIVE).set_network_options(network);
+        options.set_client_id(id).set_keep_alive(KEEP_ALIVE);
         options.set_outgoing_inflight_upper_limit(broker.in_flight.get());
-        if let Some(login) = &broker.login {
-            options.set_credentials(&login.user, login.password.as_str());
-        }
-        if address.is_tls {
-            options.set_transport(Transport::Tls(TlsConfiguration::Rustls(Arc::new(address.tls))));
-        }
         Ok(Self { options, broker, prefix, session: None })
     }
 

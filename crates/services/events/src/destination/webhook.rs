@@ -1,7 +1,6 @@
 //! Standard Webhooks: one signed `POST` per event. Only a 2xx status acknowledges it, and a
 //! redirect is never followed.
 
-use super::endpoint::Address;
 use crate::RelayError;
 use crate::error::Failure;
 use crate::message::Message;
@@ -12,6 +11,7 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use kanjo_broker::Address;
 use standardwebhooks::{HEADER_WEBHOOK_ID, HEADER_WEBHOOK_SIGNATURE, HEADER_WEBHOOK_TIMESTAMP};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};

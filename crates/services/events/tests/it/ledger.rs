@@ -20,7 +20,7 @@ pub struct Ledger {
     pub wallets: [WalletId; 2],
     /// Every transaction so far, in order.
     pub sent: Vec<TransactionId>,
-    dir: TempDir,
+    pub dir: TempDir,
 }
 
 impl Ledger {

@@ -2,39 +2,16 @@
 
 use crate::ledger::{Ledger, metric, wait_failures, wait_fetched};
 use kanjo_api::events::{EventId, Notification};
-use kanjo_harness::{RunningProcess, WAIT_TIMEOUT, signal, wait};
-use std::net::TcpStream;
-use std::process::Command;
-
-/// A process that ignores its standard input, and is therefore killed when it is dropped.
-struct Daemon(RunningProcess);
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        self.0.process.kill();
-    }
-}
-
-fn spawn(executable: &str, args: &[&str]) -> Daemon {
-    let mut command = Command::new(executable);
-    command.args(args);
-    Daemon(RunningProcess::spawn(command))
-}
+use kanjo_harness::brokers::{Daemon, mosquitto, spawn};
+use kanjo_harness::{WAIT_TIMEOUT, signal, wait};
 
 /// Starts a broker on which `relay` may publish and `reader` may only subscribe.
 fn start_broker(ledger: &Ledger, port: u16) -> Daemon {
-    let passwords = ledger.write("passwords", "relay:s3cret\nreader:other\n");
-    assert!(Command::new("mosquitto_passwd").args(["-U", &passwords]).status().unwrap().success());
-    let acl = ledger.write("acl", "user relay\ntopic write kanjo/#\nuser reader\ntopic read #\n");
-    let tls = ledger.path("auth/tls");
-    // Only root can change its user, and would then be unable to read the files.
-    let config = format!(
-        "user root\nlog_dest none\nset_tcp_nodelay true\npassword_file {passwords}\nacl_file {acl}\n\
-         listener {port} 127.0.0.1\ncertfile {tls}.crt\nkeyfile {tls}.key\n"
-    );
-    let broker = spawn("/usr/sbin/mosquitto", &["-c", &ledger.write("mosquitto.conf", &config)]);
-    wait("Mosquitto listens", || TcpStream::connect(("127.0.0.1", port)).is_ok());
-    broker
+    mosquitto(
+        ledger.dir.path(),
+        port,
+        "user relay\ntopic write kanjo/#\nuser reader\ntopic read #\n",
+    )
 }
 
 fn subscribe(ledger: &Ledger, port: u16, topic: &str) -> Daemon {

@@ -24,7 +24,7 @@ pub struct GovernArgs {
     #[arg(long = "as", value_name = "USER")]
     signers: Vec<String>,
     #[command(flatten)]
-    sign: SignArgs,
+    pub(crate) sign: SignArgs,
 }
 
 /// Options of `kanjo cluster add`.
@@ -57,7 +57,7 @@ pub struct MemberArgs {
 /// Options of `kanjo cluster allow`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo cluster allow ./new/kanjo --note \"kanjo 0.2\"\n\n\
-    For a rolling upgrade, allow the new binary, restart each node with it, then disallow the\n\
+    'kanjo upgrade' allows a release's binary, restarts each node with it, and disallows the\n\
     old one.")]
 pub struct AllowArgs {
     /// Path of the binary, or its SHA-256 as 64 hexadecimal digits.
@@ -241,7 +241,7 @@ pub(super) fn change_membership(
 }
 
 /// Signs and submits, or drafts, one transaction with all of `changes`.
-pub(super) fn send_changes(
+pub fn send_changes(
     ctx: &Context,
     changes: &[MembershipChange],
     args: &GovernArgs,

@@ -12,7 +12,7 @@ mod replace;
 mod status;
 
 pub use enroll::{Server, enroll_servers};
-pub use govern::GovernArgs;
+pub use govern::{GovernArgs, send_changes};
 pub use init::{ClusterPlan, LedgerArgs, free_endpoints, measure, own_measurement, validate_name};
 pub use replace::{RotateKeysArgs, rotate_keys};
 pub use status::wait_ready;

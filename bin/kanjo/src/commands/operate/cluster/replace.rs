@@ -61,7 +61,7 @@ pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
     let certificate = read_certificate(&args.certificate)?;
     let member = spare_member(ctx, &args.member, &certificate.name)?;
     let next = format!(
-        "Start {}. Then revoke the old member's API key: kanjo api-key revoke",
+        "Start {}. Then revoke the old member's API key, unless others share it: kanjo api-key revoke",
         certificate.name
     );
     send(ctx, (member, &args.member), certificate, (&args.reason, &args.govern), &next)

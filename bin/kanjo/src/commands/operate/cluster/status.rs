@@ -288,7 +288,7 @@ fn print_roles(status: &ClusterStatus, why: bool) {
             for one in &assigned {
                 say!("  {:<13} {:<12} {}", role.name(), one.name, dim(&one.reason));
             }
-        } else {
+        } else if !assigned.is_empty() {
             let names: Vec<&str> = assigned.iter().map(|one| one.name.as_str()).collect();
             say!("  {:<13} {}", role.name(), names.join(", "));
         }

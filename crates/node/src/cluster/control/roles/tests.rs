@@ -123,15 +123,19 @@ fn configured_roles_override_telemetry_and_show_in_the_reason() {
 }
 
 #[test]
-fn the_node_with_the_lowest_latency_gets_messaging() {
-    let (membership, mut reports) = (three_and_a_witness(), all());
-    let far = [(0u16, 900u64), (1, 500), (2, 80), (3, 81)];
-    for (number, micros) in far {
-        reports.entry(number).and_modify(|one| {
-            one.round_trips = vec![(9, micros), (8, micros)];
-        });
-    }
-    assert_eq!(nodes_with(&assign(&membership, &reports), NodeRole::Messaging), [2]);
+fn the_nearest_executor_with_a_queue_gets_messaging_and_keeps_it() {
+    use QueueState::{Consuming, Standby, Unavailable};
+    let holder = |states: [QueueState; 4]| {
+        let mut reports = all();
+        for ((report, micros), state) in reports.values_mut().zip([900, 500, 80, 10]).zip(states) {
+            (report.round_trips, report.queue) = (vec![(9, micros)], state);
+        }
+        nodes_with(&assign(&three_and_a_witness(), &reports), NodeRole::Messaging)
+    };
+    assert!(holder([Unavailable; 4]).is_empty());
+    assert_eq!(holder([Standby; 4]), [2]);
+    assert_eq!(holder([Standby, Standby, Unavailable, Standby]), [1]);
+    assert_eq!(holder([Consuming, Consuming, Standby, Standby]), [0]);
 }
 
 #[test]

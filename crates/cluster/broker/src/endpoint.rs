@@ -1,7 +1,7 @@
-//! A destination's URL, TLS settings and credentials. No error repeats the URL, which may hold a
-//! secret.
+//! The URL, TLS settings and credentials of a broker or webhook. No error repeats the URL, which
+//! may hold a secret.
 
-use crate::RelayError;
+use crate::SettingError;
 use kanjo_auth::files::read_private;
 use kanjo_auth::rustls::ClientConfig;
 use kanjo_auth::{ClientAuth, is_safe_for_secrets};
@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 /// Maximum length of a user name or password, in bytes.
 const LOGIN_BYTES_MAX: usize = 16 << 10;
 
-/// Where a destination is, and how the connection is secured.
+/// Where a broker or webhook is, and how the connection is secured.
 #[derive(Clone, Default)]
 pub struct Endpoint {
     /// The URL, without credentials.
@@ -26,27 +26,34 @@ pub struct Endpoint {
 }
 
 /// A validated endpoint.
-pub(super) struct Address {
+pub struct Address {
+    /// The URL.
     pub url: Url,
-    /// An IPv6 address is in brackets.
-    pub host: String,
-    pub port: u16,
-    pub is_tls: bool,
+    /// The trust and client certificate, which apply if the URL asks for TLS.
     pub tls: ClientConfig,
+    /// An IPv6 address is in brackets.
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) is_tls: bool,
 }
 
 impl Address {
-    pub(super) fn origin(&self) -> String {
+    /// Returns the scheme, host and port. The rest of a URL may be secret.
+    #[must_use]
+    pub fn origin(&self) -> String {
         format!("{}://{}:{}", self.url.scheme(), self.host, self.port)
     }
 }
 
 impl Endpoint {
     /// Validates the endpoint for a scheme, given with its default ports without and with TLS.
-    pub(super) fn resolve(&self, protocol: (&str, u16, u16)) -> Result<Address, RelayError> {
+    ///
+    /// # Errors
+    /// Fails if the URL is malformed or unsafe, or a certificate cannot be read.
+    pub fn resolve(&self, protocol: (&str, u16, u16)) -> Result<Address, SettingError> {
         let (scheme, plain_port, tls_port) = protocol;
         let invalid = || {
-            RelayError::Setting(
+            SettingError::Invalid(
                 "the URL must look like https://host/path for a webhook, amqps://host/vhost for \
                  AMQP, or mqtts://host for MQTT",
             )
@@ -60,10 +67,10 @@ impl Endpoint {
         let host = url.host_str().filter(|_| url.fragment().is_none()).ok_or_else(invalid)?;
         let is_local = format!("http://{host}").parse().is_ok_and(|it| is_safe_for_secrets(&it));
         let problem = if !url.username().is_empty() || url.password().is_some() {
-            "other users can see a URL in the process list; give a broker --login-file instead"
+            "other users can see a URL in the process list; give a broker a login file instead"
         } else if !is_tls && !is_local && !self.allow_plaintext {
-            "events go to another machine only with TLS (https, amqps or mqtts), unless you pass \
-             --allow-plaintext"
+            "another machine is reached only with TLS (https, amqps or mqtts), unless you pass \
+             --allow-plaintext, or to a node --broker-allow-plaintext"
         } else if !is_tls && (self.ca.is_some() || self.certificate.is_some()) {
             "certificates need a URL with TLS: https, amqps or mqtts"
         } else {
@@ -72,28 +79,27 @@ impl Endpoint {
             let port = url.port().unwrap_or(if is_tls { tls_port } else { plain_port });
             return Ok(Address { host: host.to_owned(), port, is_tls, tls, url });
         };
-        Err(RelayError::Setting(problem))
+        Err(SettingError::Invalid(problem))
     }
 }
 
 /// A broker's user name and password.
 pub struct Login {
-    pub(super) user: String,
-    pub(super) password: Zeroizing<String>,
+    pub(crate) user: String,
+    pub(crate) password: Zeroizing<String>,
 }
 
 impl Login {
     /// Reads `USER:PASSWORD` from a file that only its owner can open.
     ///
     /// # Errors
-    /// Returns [`RelayError`] if the file is unreadable, exposed or has another form.
-    pub fn read(path: &Path) -> Result<Self, RelayError> {
+    /// Returns [`SettingError`] if the file is unreadable, exposed or has another form.
+    pub fn read(path: &Path) -> Result<Self, SettingError> {
         let bytes = read_private(path)?;
         let line = str::from_utf8(&bytes).unwrap_or_default().trim_end_matches(['\r', '\n']);
         let is_valid = line.len() <= LOGIN_BYTES_MAX && !line.contains(char::is_control);
         let parts = line.split_once(':').filter(|(user, _)| is_valid && !user.is_empty());
-        let (user, password) =
-            parts.ok_or_else(|| RelayError::file(path, "expected one line: USER:PASSWORD"))?;
+        let (user, password) = parts.ok_or_else(|| SettingError::Login(path.to_owned()))?;
         Ok(Self { user: user.to_owned(), password: password.to_owned().into() })
     }
 }
@@ -102,7 +108,7 @@ impl Login {
 mod tests {
     use super::*;
 
-    fn origin(url: &str, allow_plaintext: bool) -> Result<String, RelayError> {
+    fn origin(url: &str, allow_plaintext: bool) -> Result<String, SettingError> {
         let endpoint = Endpoint { url: url.to_owned(), allow_plaintext, ..Endpoint::default() };
         Ok(endpoint.resolve(("amqp", 5672, 5671))?.origin())
     }

@@ -1,0 +1,65 @@
+# shellcheck shell=sh
+# One step of `kanjo upgrade` on a host. The installation is a link to DIR.releases/HASH, where HASH
+# is that of bin/kanjo, and DIR.releases/previous is a link to the release before it.
+set -eu
+step=$1 dir=$2 new=$3 archive=$4 restart=$5 releases=$2.releases
+umask 022
+fail() { echo "$1" >&2; exit 1; }
+hash_of() { sha256sum < "$1" | cut -c 1-64; }
+link() { ln -sfn "$1" "$2.new"; mv -T "$2.new" "$2"; sync -f "$releases"; }
+
+[ "${dir#/}" != "$dir" ] || fail "$dir is not an absolute path"
+[ -f "$dir/bin/kanjo" ] || fail "$dir/bin/kanjo does not exist"
+# The whole directory is replaced, so it must hold no data and no other programs.
+for entry in "$dir"/* "$dir"/.[!.]* "$dir"/bin/*; do
+    case ${entry#"$dir"/} in
+        bin | bin/kanjo* | bin/web | deploy | docs | share | spec | LICENSE | *.md) ;;
+        *) [ ! -e "$entry" ] || [ "$step" != check ] || fail "$entry is not part of a release" ;;
+    esac
+done
+current=$(hash_of "$dir/bin/kanjo")
+
+case $step in
+check)
+    echo "$current"
+    # An interrupted upgrade may have switched the link without restarting the node.
+    [ "$current" != "$new" ] || [ ! -e "$releases/previous" ] || hash_of "$releases/previous/bin/kanjo"
+    ;;
+stage)
+    [ "$current" != "$new" ] || exit 0
+    mkdir -p "$releases"
+    work=$(mktemp -d "$releases/.staging.XXXXXX")
+    trap 'rm -rf "$work"' EXIT
+    cat > "$work/archive"
+    [ "$(hash_of "$work/archive")" = "$archive" ] || fail "the archive was damaged in transit"
+    mkdir "$work/$new"
+    tar -xzf "$work/archive" -C "$work/$new" --strip-components 1 --no-same-owner
+    # Finds another architecture or a missing library while the node still runs.
+    "$work/$new/bin/kanjo" --version
+    rm -rf "${releases:?}/$new"
+    mv "$work/$new" "$releases"
+    [ ! -e /sys/fs/selinux/enforce ] || restorecon -R "$releases/$new"
+    sync -f "$releases"
+    ;;
+install | restore)
+    # A lost connection must not leave the node stopped, and a timed-out step may still be running.
+    trap '' HUP PIPE
+    mkdir -p "$releases"
+    exec 9> "$releases/lock"
+    flock 9
+    current=$(hash_of "$dir/bin/kanjo")
+    if [ "$step" = install ] && [ "$current" != "$new" ]; then
+        [ -d "$releases/$new" ] || fail "the release is not staged"
+        if [ ! -L "$dir" ]; then
+            mv -T "$dir" "$releases/$current"
+            link "$releases/$current" "$dir"
+        fi
+        link "$(readlink -f "$dir")" "$releases/previous"
+        link "$releases/$new" "$dir"
+    elif [ "$step" = restore ] && [ "$current" = "$new" ]; then
+        [ -d "$releases/previous" ] || fail "$releases has no previous release"
+        link "$(readlink -f "$releases/previous")" "$dir"
+    fi
+    sh -ec "$restart" 9>&-
+    ;;
+esac

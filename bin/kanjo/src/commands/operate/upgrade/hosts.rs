@@ -1,0 +1,88 @@
+//! Upgrades on plain hosts: runs the steps of `host.sh` through a remote shell.
+
+use super::health;
+use super::platform::{Platform, Target, run};
+use super::release::Release;
+use crate::context::shell_quote;
+use crate::error::{CliError, CliResult};
+use crate::output::text::note;
+use clap::Args;
+use kanjo_api::cluster::ClusterStatus;
+use std::fs::File;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+/// The sentinel must sign until the node has stopped. `reset-failed` lifts the limit on starts that
+/// a crashing release has reached.
+const RESTART: &str = "systemctl stop kanjo-node; systemctl reset-failed 'kanjo-*'; \
+    ! systemctl -q is-enabled kanjo-sentinel || systemctl restart kanjo-sentinel; \
+    systemctl start kanjo-node";
+
+/// How members on plain hosts are reached and restarted.
+#[derive(Debug, Args)]
+pub(super) struct HostArgs {
+    /// Command that runs its last argument in a shell on a member's host. Here and in the next two
+    /// options, {host} and {name} stand for the member's.
+    #[arg(long, value_name = "COMMAND", default_value = "ssh root@{host}")]
+    shell: String,
+    /// Absolute path of the installation. It becomes a link into DIR.releases.
+    #[arg(long, value_name = "DIR", default_value = "/opt/kanjo")]
+    install_dir: String,
+    /// Command on the host that stops the node and its sentinel, if they run, and starts them
+    /// [default: restart their systemd units].
+    #[arg(long, value_name = "COMMAND", default_value = RESTART, hide_default_value = true)]
+    restart: String,
+}
+
+pub(super) struct Hosts<'a> {
+    pub args: &'a HostArgs,
+    pub release: &'a Release,
+    pub timeout: Duration,
+}
+
+impl Hosts<'_> {
+    fn step(&self, step: &str, target: &Target, input: Stdio) -> CliResult<String> {
+        let HostArgs { shell, install_dir, restart } = self.args;
+        let [shell, dir, restart] = [shell, install_dir, restart]
+            .map(|text| text.replace("{host}", &target.host).replace("{name}", &target.name));
+        let Release { binary_hash, archive_hash, .. } = self.release;
+        let [script, dir, restart] =
+            [include_str!("host.sh"), dir.trim_end_matches('/'), &restart].map(shell_quote);
+        let remote =
+            format!("sh -c {script} sh {step} {dir} {binary_hash} {archive_hash} {restart}");
+        let mut command = Command::new("sh");
+        command.args(["-c", &format!("exec {shell} \"$1\""), "sh", &remote]).stdin(input);
+        run(&format!("{step} the release on {}", target.name), &mut command, self.timeout)
+    }
+}
+
+impl Platform for Hosts<'_> {
+    fn check(&self, targets: &[Target], status: &ClusterStatus) -> CliResult {
+        for target in targets {
+            let installed = self.step("check", target, Stdio::null());
+            let installed = installed.map_err(|it| it.hint("check --shell and --install-dir"))?;
+            let running = health::view(status, target).and_then(|it| it.binary_hash);
+            // A rollback could not restore any other binary.
+            if !running.is_some_and(|hash| installed.contains(&hash.to_string())) {
+                let what = format!("{} does not run the binary in --install-dir", target.name);
+                return Err(CliError::new("wrong_installation", what));
+            }
+        }
+        Ok(())
+    }
+
+    fn stage(&self, target: &Target) -> CliResult {
+        note(&format!("copying the release to {}", target.name));
+        let path = self.release.archive();
+        let archive = File::open(&path).map_err(|error| CliError::file(&path, error))?;
+        self.step("stage", target, archive.into()).map(drop)
+    }
+
+    fn install(&self, target: &Target) -> CliResult {
+        self.step("install", target, Stdio::null()).map(drop)
+    }
+
+    fn restore(&self, target: &Target) -> CliResult {
+        self.step("restore", target, Stdio::null()).map(drop)
+    }
+}

@@ -1,0 +1,90 @@
+//! A signed release: `SHA256SUMS.minisig` signs `SHA256SUMS`, which has the archive's name and hash.
+//! See <https://jedisct1.github.io/minisign/> for the signature's format.
+
+use super::platform::{is_word, run};
+use crate::error::{CliError, CliResult};
+use crate::files::{SETTINGS_BYTES_MAX, read_text};
+use kanjo_sentinel::measure::hash_binary;
+use kanjo_types::Hash;
+use minisign_verify::{PublicKey, Signature};
+use semver::Version;
+use std::fmt::Display;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use tempfile::TempDir;
+
+const ARCHIVE: &str = "release.tar.gz";
+const ROOT: &str = "release";
+const UNPACK_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// A verified release, in a private directory where nobody else can change it.
+pub(super) struct Release {
+    pub version: Version,
+    pub archive_hash: Hash,
+    /// SHA-256 of `bin/kanjo`.
+    pub binary_hash: Hash,
+    pub dir: TempDir,
+}
+
+fn untrusted(path: &Path, problem: impl Display) -> CliError {
+    CliError::new("untrusted_release", format!("{}: {problem}", path.display()))
+        .hint("nothing was changed; check --release-key, and download the release again")
+}
+
+/// Returns the contents of `SHA256SUMS` in `dir`, if the key in `key_file` has signed it.
+fn signed_checksums(dir: &Path, key_file: &Path) -> CliResult<String> {
+    let key = PublicKey::decode(&read_text(key_file, SETTINGS_BYTES_MAX)?);
+    let key = key.map_err(|_| CliError::file(key_file, "not a minisign public key"))?;
+    let checksums = read_text(&dir.join("SHA256SUMS"), SETTINGS_BYTES_MAX)?;
+    let path = dir.join("SHA256SUMS.minisig");
+    Signature::decode(&read_text(&path, SETTINGS_BYTES_MAX)?)
+        .and_then(|signature| key.verify(checksums.as_bytes(), &signature, false))
+        .map_err(|error| untrusted(&path, error))?;
+    Ok(checksums)
+}
+
+/// Parses a line `HASH  kanjo-VERSION-linux-ARCH.tar.gz`, if it is for the wanted architecture.
+fn archive_entry<'a>(line: &'a str, wanted: Option<&str>) -> Option<(Hash, &'a str, Version)> {
+    let (hash, name) = line.split_once("  ").filter(|(_, name)| is_word(name))?;
+    let stem = name.strip_prefix("kanjo-")?.strip_suffix(".tar.gz")?;
+    let (version, arch) = stem.rsplit_once("-linux-")?;
+    wanted.is_none_or(|it| it == arch).then_some((hash.parse().ok()?, name, version.parse().ok()?))
+}
+
+impl Release {
+    /// Verifies and unpacks the release in `source`.
+    pub(super) fn open(source: &Path, key_file: &Path, arch: Option<&str>) -> CliResult<Self> {
+        let checksums = signed_checksums(source, key_file)?;
+        let entries: Vec<_> = checksums.lines().filter_map(|it| archive_entry(it, arch)).collect();
+        let [(archive_hash, name, version)] = entries.try_into().map_err(|all: Vec<_>| {
+            CliError::usage(format!("SHA256SUMS lists {} matching archives, not one", all.len()))
+                .hint("--arch selects kanjo-VERSION-linux-ARCH.tar.gz")
+        })?;
+        let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();
+        let dir = dir.map_err(|error| CliError::file(&std::env::temp_dir(), error))?;
+        let (original, copy, root) =
+            (source.join(name), dir.path().join(ARCHIVE), dir.path().join(ROOT));
+        let hash = |path: &Path| hash_binary(path).map_err(|error| CliError::file(path, error));
+        fs::copy(&original, &copy).map_err(|error| CliError::file(&original, error))?;
+        if hash(&copy)? != archive_hash {
+            return Err(untrusted(&original, "it does not match the signed checksum"));
+        }
+        fs::create_dir(&root).map_err(|error| CliError::file(&root, error))?;
+        let mut tar = Command::new("tar");
+        tar.arg("-xzf").arg(copy).arg("-C").arg(&root).arg("--strip-components=1");
+        run("unpack the release with tar", &mut tar, UNPACK_TIMEOUT)?;
+        Ok(Self { version, archive_hash, binary_hash: hash(&root.join("bin/kanjo"))?, dir })
+    }
+
+    pub(super) fn archive(&self) -> PathBuf {
+        self.dir.path().join(ARCHIVE)
+    }
+
+    /// Returns the directory of the unpacked archive.
+    pub(super) fn root(&self) -> PathBuf {
+        self.dir.path().join(ROOT)
+    }
+}
