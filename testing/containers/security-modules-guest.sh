@@ -45,15 +45,15 @@ denies() {
 
 # Starts the image: container PROFILE VOLUMES COMMAND... It shares the machine's network and processes.
 container() {
-    mkdir "/run/$1"
+    mkdir "/run/bundle-$1"
     jq --arg tag "$(label "$1")" --arg files $file_label --arg volumes "$2 /etc/hosts" --arg command "${*:3}" '
         .root = { path: "/image/rootfs", readonly: true }
         | .process += { args: ($command / " "), terminal: false, noNewPrivileges: true, capabilities: {}, rlimits: [] }
         | .linux.namespaces -= [{ type: ("network", "pid") }]
         | .mounts += ($volumes / " " | map({ source: ., destination: ., options: ["bind"] }))
         | if env.MODULE == "selinux" then .process.selinuxLabel = $tag | .linux.mountLabel = $files
-          else .process.apparmorProfile = $tag end' /image/config.json > "/run/$1/config.json"
-    : | runc run --bundle "/run/$1" "$1" 2>&1 | cat > "/var/log/$1.log" &
+          else .process.apparmorProfile = $tag end' /image/config.json > "/run/bundle-$1/config.json"
+    : | runc run --bundle "/run/bundle-$1" "$1" 2>&1 | cat > "/var/log/$1.log" &
 }
 
 prepare_volumes() {

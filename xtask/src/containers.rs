@@ -50,6 +50,7 @@ pub fn test_kubernetes() -> Result<()> {
         ("go", "golang-go"),
         ("minisign", "minisign"),
         ("mosquitto_sub", "mosquitto-clients"),
+        ("promtool", "prometheus"),
         ("openssl", "openssl"),
         ("/usr/lib/cni/bridge", "containernetworking-plugins"),
         ("/usr/sbin/mosquitto", "mosquitto"),
@@ -65,7 +66,21 @@ pub fn test_kubernetes() -> Result<()> {
         let build = ["build", "-gcflags=all=-N -l", "-o"];
         run(Command::new("go").args(build).arg(server).arg(package).current_dir(&module))?;
     }
+    // The sandbox has no network.
+    run(&mut Command::new(absolute(SCRIPTS)?.join("fetch-keda-crd.sh")))?;
     run_script("kubernetes.sh")
+}
+
+/// Runs the suite `security-modules`.
+pub fn test_security_modules() -> Result<()> {
+    let own = [
+        ("/sbin/mke2fs", "e2fsprogs"),
+        ("/sbin/setfiles", "policycoreutils"),
+        ("qemu-system-x86_64", "qemu-system-x86"),
+        ("systemctl", "systemd"),
+    ];
+    DEBIAN_PACKAGES.into_iter().chain(own).try_for_each(tools::install_package)?;
+    run(&mut script("security-modules.sh")?)
 }
 
 fn install(packages: &[(&str, &str)]) -> Result<()> {
@@ -79,11 +94,17 @@ fn install(packages: &[(&str, &str)]) -> Result<()> {
 }
 
 fn run_script(name: &str) -> Result<()> {
+    run(script("sandbox.sh")?.arg(absolute(SCRIPTS)?.join(name)))
+}
+
+/// Builds the release binaries, and returns a script that has them on its `PATH`.
+fn script(name: &str) -> Result<Command> {
     web::install()?;
     run(cargo(&["build", "--release"]).args(dist::PACKAGES))?;
     let inherited = env::var_os("PATH").unwrap_or_default();
     let own = [absolute(binary("release", "")?)?, absolute(PREFIX)?.join("bin")];
     let path = env::join_paths(own.into_iter().chain(env::split_paths(&inherited)))?;
-    let scripts = absolute(SCRIPTS)?;
-    run(Command::new(scripts.join("sandbox.sh")).arg(scripts.join(name)).env("PATH", path))
+    let mut script = Command::new(absolute(SCRIPTS)?.join(name));
+    script.env("PATH", path);
+    Ok(script)
 }

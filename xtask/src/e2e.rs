@@ -37,6 +37,8 @@ pub enum Suite {
     Containers,
     /// The Helm chart, on a Kubernetes cluster in private namespaces. Needs root.
     Kubernetes,
+    /// The AppArmor and SELinux policies, enforced in an emulator. Needs root.
+    SecurityModules,
     /// All browser tests of the explorer, console and wallet.
     Web,
     /// 300 seeds of the deterministic simulator.
@@ -77,7 +79,12 @@ impl Suite {
             Self::Drills => Some("drill_"),
             Self::Sql | Self::Apps => Some(""),
             Self::Zones => Some("zone_"),
-            Self::Containers | Self::Kubernetes | Self::Web | Self::Sim | Self::Properties => None,
+            Self::Containers
+            | Self::Kubernetes
+            | Self::SecurityModules
+            | Self::Web
+            | Self::Sim
+            | Self::Properties => None,
         }
     }
 }
@@ -91,6 +98,10 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
         }
         if matches!(suite, Suite::Kubernetes) {
             containers::test_kubernetes()?;
+            continue;
+        }
+        if matches!(suite, Suite::SecurityModules) {
+            containers::test_security_modules()?;
             continue;
         }
         if matches!(suite, Suite::Sql) {

@@ -1,14 +1,24 @@
 //! Last actions of a command that is interrupted by SIGINT or SIGTERM.
 
 use std::path::PathBuf;
+use std::sync::{Mutex, Once, PoisonError};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Conventional exit code after SIGINT (128 + 2).
 const EXIT_INTERRUPTED: i32 = 130;
 
-/// Makes SIGINT and SIGTERM run `action` and exit. If the signal handlers cannot be installed, the
-/// signals end the process without it.
+/// One thread runs all actions, so that its exit cuts none of them short.
+static ACTIONS: Mutex<Vec<Box<dyn FnOnce() + Send>>> = Mutex::new(Vec::new());
+
+/// Makes SIGINT and SIGTERM run `action`, after those added earlier, and exit. If the signal
+/// handlers cannot be installed, the signals end the process without it.
 pub(crate) fn on_interrupt(action: impl FnOnce() + Send + 'static) {
+    static LISTENER: Once = Once::new();
+    ACTIONS.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(action));
+    LISTENER.call_once(listen);
+}
+
+fn listen() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let Ok(runtime) = runtime else { return };
     let listen = async { [SignalKind::interrupt(), SignalKind::terminate()].map(signal) };
@@ -20,7 +30,8 @@ pub(crate) fn on_interrupt(action: impl FnOnce() + Send + 'static) {
                 _ = terminate.recv() => {}
             }
         });
-        action();
+        let actions = std::mem::take(&mut *ACTIONS.lock().unwrap_or_else(PoisonError::into_inner));
+        actions.into_iter().for_each(|action| action());
         std::process::exit(EXIT_INTERRUPTED);
     });
 }

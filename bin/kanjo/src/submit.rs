@@ -16,15 +16,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Options that control how a transaction is signed.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Signing")]
 pub struct SignArgs {
     /// Signing key, by name or path; repeat for several keys. By default the signers' keys are
     /// looked up in the home directory.
     #[arg(long = "key", value_name = "KEY")]
     pub keys: Vec<String>,
-    /// How long the transaction stays valid, such as 90s [default: 2m, and at most half the
-    /// ledger's replay window].
+    /// How long the transaction stays valid, such as 90s [default: 2m, or 12h for a draft that
+    /// changes the membership, and at most half the ledger's replay window].
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub valid_for: Option<Duration>,
     /// Write an unsigned draft to FILE instead of submitting; sign it with 'kanjo tx sign'.

@@ -9,6 +9,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
+/// The size above which both servers refuse a message.
+pub const MESSAGE_BYTES_MAX: usize = 512 << 10;
+
 fn path(dir: &Path, name: &str) -> String {
     dir.join(name).display().to_string()
 }
@@ -59,7 +62,8 @@ impl Rabbit {
         let config = format!(
             "listeners.tcp.1 = 127.0.0.1:{port}\nlisteners.ssl.1 = 127.0.0.1:{tls_port}\n\
              ssl_options.certfile = {tls}.crt\nssl_options.keyfile = {tls}.key\n\
-             default_user = relay\ndefault_pass = s3cret\ndisk_free_limit.absolute = 1MB\n"
+             default_user = relay\ndefault_pass = s3cret\ndisk_free_limit.absolute = 1MB\n\
+             max_message_size = {MESSAGE_BYTES_MAX}\n"
         );
         // The script in /usr/sbin would switch to the system's user and directories.
         let mut command = Command::new("/usr/lib/rabbitmq/bin/rabbitmq-server");
@@ -122,6 +126,7 @@ pub fn mosquitto(dir: &Path, port: u16, acl: &str) -> Daemon {
     // Only root can change its user, and would then be unable to read the files.
     let config = format!(
         "user root\nlog_dest none\nset_tcp_nodelay true\npassword_file {passwords}\nacl_file {acl}\n\
+         max_packet_size {MESSAGE_BYTES_MAX}\n\
          listener {port} 127.0.0.1\ncertfile {tls}.crt\nkeyfile {tls}.key\n"
     );
     let broker = spawn("/usr/sbin/mosquitto", &["-c", &write(dir, "mosquitto.conf", &config)]);

@@ -61,6 +61,7 @@ impl Site {
         let output = self.command(release, args).output().unwrap();
         let json: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         eprintln!("{}{json}", String::from_utf8_lossy(&output.stderr));
+        assert!(json["error"]["transaction"].is_null(), "an upgrade is safe to repeat");
         match output.status.success() {
             true => json["state"].as_str().unwrap().to_owned(),
             false => format!("error {}", json["error"]["code"].as_str().unwrap()),
@@ -89,13 +90,14 @@ impl Site {
 fn only_a_release_that_the_given_key_has_signed_is_accepted() {
     let mut site = Site::new();
     site.harness.apis = vec![format!("http://127.0.0.1:{}", kanjo_testing::free_port())];
-    site.sh("mkdir -p good/kanjo/bin; echo > good/kanjo/bin/kanjo; $SIGN good 1.0.0");
+    site.sh("mkdir -p good/kanjo/bin; touch good/kanjo/bin/kanjo{,-sentinel}; $SIGN good 1.0.0");
     for (change, expected) in [
         ("true", "error unreachable"),
         ("echo >> *.tar.gz", "error untrusted_release"),
         ("echo >> *.tar.gz; sha256sum *.tar.gz > SHA256SUMS", "error untrusted_release"),
         ("$SIGN . 1.0.0 # with another key", "error untrusted_release"),
         (": > SHA256SUMS.minisig", "error untrusted_release"),
+        ("ln -sf /bin/true kanjo/bin/kanjo; cd ..; $SIGN changed 1.0.0", "error untrusted_release"),
         ("rm SHA256SUMS.minisig", "error file"),
     ] {
         site.sh(&format!("rm -rf changed; cp -r good changed; cd changed; {change}"));
@@ -104,7 +106,9 @@ fn only_a_release_that_the_given_key_has_signed_is_accepted() {
 }
 
 fn refusals_restart_nothing(site: &Site) {
-    site.sh("mkdir -p foreign/kanjo/bin; echo > foreign/kanjo/bin/kanjo; $SIGN foreign 0.0.1");
+    site.sh("cp -r old same; echo > same/kanjo/bin/kanjo-sentinel; $SIGN same 9.0.0");
+    assert_eq!(site.upgrade("same", &[]), "error command", "only the sentinel differs");
+    site.sh("mv same foreign; echo 'exit 1' > foreign/kanjo/bin/kanjo; $SIGN foreign 0.0.1");
     assert_eq!(site.upgrade("foreign", &[]), "error downgrade");
     assert_eq!(site.upgrade("foreign", &["--allow-downgrade"]), "error command", "cannot run");
     site.sh("touch b/ledger");

@@ -281,3 +281,65 @@ impl Bus for BrokerBus {
         self.mesh.peer_numbers().into_iter().for_each(|to| self.send(to, topic, body.clone()));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Endpoint;
+    use kanjo_transport::{MeshConfig, Peer, TransportKey};
+
+    struct Recorder(mpsc::UnboundedSender<Bytes>);
+
+    impl Handler for Recorder {
+        fn call(&self, _: u16, _: Topic, _: Bytes) -> BoxFuture<'static, Result<Bytes, Rejection>> {
+            unreachable!("only routes make requests")
+        }
+
+        fn message(&self, _: u16, _: Topic, body: Bytes) {
+            self.0.send(body).unwrap();
+        }
+    }
+
+    async fn member(me: u16, recorder: Arc<Recorder>) -> (Arc<BrokerBus>, Peer) {
+        let (key, handler) = (TransportKey::generate().unwrap(), BrokerHandler::new(recorder));
+        let (public, listen, (peers, limits)) =
+            (key.public(), "127.0.0.1:0".into(), Default::default());
+        let config = MeshConfig { chain: [0; 32], me, key, listen, peers, limits };
+        let mesh = Mesh::start(config, handler.clone()).await.unwrap();
+        let peer = Peer { number: me, key: public, address: mesh.address().to_string() };
+        let endpoint = Endpoint { url: "mqtt://localhost".into(), ..Endpoint::default() };
+        let broker = Broker::new(&endpoint, None, "test").unwrap().into();
+        (Arc::new(BrokerBus::new(me, mesh, handler, broker)), peer)
+    }
+
+    /// The test plays a broker that passes every probe on, but no vote.
+    #[tokio::test]
+    async fn a_vote_that_the_broker_withholds_arrives_directly() {
+        const PROBE_BYTES: usize = 18;
+        let ((record, mut recorded), (outbox, mut queued)) =
+            (mpsc::unbounded_channel(), mpsc::channel::<Message>(QUEUE_MAX));
+        let recorder = Arc::new(Recorder(record));
+        let ((sender, first), (receiver, second)) =
+            (member(0, recorder.clone()).await, member(1, recorder).await);
+        sender.mesh.set_peers(vec![second]);
+        receiver.mesh.set_peers(vec![first]);
+        tokio::spawn(async move {
+            while let Some(Message { body, .. }) = queued.recv().await {
+                receiver.deliver(Some(body).filter(|it| it.len() == PROBE_BYTES));
+            }
+        });
+        let metrics = &sender.broker.metrics;
+        let vote = async {
+            while metrics.routes.get() == 0 {
+                sleep(Duration::from_millis(10)).await;
+            }
+            sender.publish(Topic::Votes, "vote".into());
+            assert_eq!(metrics.bypassed.get(), 0, "it went to the broker");
+            recorded.recv().await.unwrap()
+        };
+        tokio::select! {
+            vote = tokio::time::timeout(Duration::from_secs(90), vote) => assert_eq!(vote.unwrap(), "vote"),
+            never = sender.open_routes(outbox) => match never {},
+        }
+    }
+}

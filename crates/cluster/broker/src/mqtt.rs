@@ -22,6 +22,8 @@ pub const SCHEME: (&str, u16, u16) = ("mqtt", 1883, 8883);
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// The broker drops a larger packet, so that its sender gets no receipt.
 const PACKET_BYTES_MAX: u32 = 4 << 20;
+/// Upper bound of a published packet's size without its body and correlation data.
+const OVERHEAD_BYTES: usize = 256;
 
 /// Returns the options of a connection, still without a client identifier.
 ///
@@ -48,6 +50,8 @@ pub(crate) struct Publisher {
     client: AsyncClient,
     namespace: String,
     qos: QoS,
+    /// The size of the largest packet that the broker accepts.
+    limit: usize,
     /// Whether the broker accepted each request: first the subscription, then every message.
     confirms: mpsc::Receiver<bool>,
 }
@@ -72,19 +76,28 @@ impl Publisher {
         }
         let (client, mut events) = AsyncClient::new(options, WINDOW.into());
         // The first poll connects.
-        events.poll().await.map_err(Box::new)?;
+        let Event::Incoming(Packet::ConnAck(accepted)) = events.poll().await.map_err(Box::new)?
+        else {
+            return Err(BrokerError::Protocol("the first packet is not CONNACK"));
+        };
+        let limit =
+            accepted.properties.and_then(|it| it.max_packet_size).unwrap_or(u32::MAX) as usize;
         let (confirm, mut confirms) = mpsc::channel(WINDOW.into());
         task.spawn(read(events, deliveries, confirm));
         let mut filter = Filter::new(format!("{namespace}/{}", subscription.filter('/', '+')), qos);
         filter.retain_forward_rule = RetainForwardRule::Never;
         client.subscribe_many([filter]).await.map_err(|_| BrokerError::Closed)?;
         match confirms.recv().await.ok_or(BrokerError::Closed)? {
-            true => Ok(Self { client, namespace: namespace.to_owned(), qos, confirms }),
+            true => Ok(Self { client, namespace: namespace.to_owned(), qos, limit, confirms }),
             false => Err(BrokerError::Subscription),
         }
     }
 
-    pub(crate) async fn publish(&mut self, messages: Vec<Message>) -> Result<u64, BrokerError> {
+    pub(crate) async fn publish(&mut self, mut messages: Vec<Message>) -> Result<u64, BrokerError> {
+        // Sending a larger packet would end the connection, again after every redelivery.
+        let size = |it: &Message| it.body.len() + it.correlation.as_ref().map_or(0, |id| id.len());
+        let oversized = messages.extract_if(.., |it| size(it) + OVERHEAD_BYTES > self.limit);
+        let mut rejected = oversized.count() as u64;
         let expected = if self.qos == QoS::AtMostOnce { 0 } else { messages.len() };
         for Message { topic: (kind, name), correlation: correlation_data, body } in messages {
             let properties = PublishProperties { correlation_data, ..Default::default() };
@@ -93,7 +106,6 @@ impl Publisher {
                 self.client.publish_with_properties(topic, self.qos, false, body, properties);
             sent.await.map_err(|_| BrokerError::Closed)?;
         }
-        let mut rejected = 0;
         for _ in 0..expected {
             rejected += u64::from(!self.confirms.recv().await.ok_or(BrokerError::Closed)?);
         }

@@ -140,7 +140,7 @@ impl Broker {
         Ok(Self { protocol, namespace: namespace.to_owned(), origin, metrics: Default::default() })
     }
 
-    /// Connects and subscribes. Dropping the inbox ends the connection.
+    /// Connects and subscribes. Dropping both halves ends the connection.
     ///
     /// # Errors
     /// Returns [`BrokerError`] if the broker is unreachable or refuses.

@@ -18,6 +18,9 @@ use kanjo_types::transaction::RefusalError;
 use kanjo_types::{SignedTransaction, TransactionBody, TransactionId};
 use serde_json::json;
 
+/// Maximum size of each text that describes a malformed message.
+const QUOTE_BYTES_MAX: usize = 512;
+
 /// Returns the transaction in a message. One that can get no receipt is not submitted.
 pub(super) fn parse(delivery: &Delivery) -> Result<SignedTransaction, ErrorBody> {
     match &delivery.body {
@@ -36,7 +39,11 @@ pub(super) struct Receipt {
 }
 
 impl Receipt {
-    pub(super) fn malformed(problem: ErrorBody) -> Self {
+    pub(super) fn malformed(mut problem: ErrorBody) -> Self {
+        // Both quote the message.
+        for text in problem.field.iter_mut().chain([&mut problem.detail]) {
+            text.truncate(text.floor_char_boundary(QUOTE_BYTES_MAX));
+        }
         Self { id: None, response: Err(problem), recorded: None }
     }
 

@@ -4,7 +4,8 @@ mod brokers;
 
 use brokers::{Mosquitto, TestBroker};
 use kanjo_auth::AuthDir;
-use kanjo_harness::brokers::{Rabbit, write};
+use kanjo_broker::{Broker, Endpoint, Login, Subscription};
+use kanjo_harness::brokers::{MESSAGE_BYTES_MAX, Rabbit, write};
 use kanjo_harness::load::Load;
 use kanjo_harness::{Harness, TestMember, program, wait};
 use kanjo_types::SignedTransaction;
@@ -25,17 +26,34 @@ struct Rig<B> {
     dir: TempDir,
 }
 
+fn an_oversized_receipt_blocks_nothing(server: &impl TestBroker, broker: &Broker) {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let (mut publisher, mut inbox) =
+        runtime.block_on(broker.open(Subscription::Transactions)).unwrap();
+    server.publish("transactions/shop", &["{}".to_owned()]);
+    let delivery = runtime.block_on(inbox.receive()).unwrap().remove(0);
+    let receipts =
+        [MESSAGE_BYTES_MAX + 1, 1].map(|size| delivery.reply(vec![b'7'; size].into()).unwrap());
+    assert_eq!(runtime.block_on(publisher.publish(receipts.into())).unwrap(), 1);
+    runtime.block_on(publisher.acknowledge(&delivery)).unwrap();
+    wait("the small receipt arrives", || server.receipts() == ["7"]);
+}
+
 impl<B: TestBroker> Rig<B> {
     fn start() -> Self {
         let (dir, mut broker) = (tempfile::tempdir().unwrap(), B::default());
         let tls = AuthDir::create(dir.path()).unwrap();
         kanjo_auth::pki::Authority::open(&tls).unwrap().issue(&tls, &[], 1).unwrap();
+        let (url, login) = (broker.start(dir.path()), write(dir.path(), "login", "relay:s3cret"));
+        let endpoint = Endpoint { url: url.clone(), ca: Some(tls.ca()), ..Endpoint::default() };
+        let own = Broker::new(&endpoint, Some(&Login::read(login.as_ref()).unwrap()), "bank");
+        an_oversized_receipt_blocks_nothing(&broker, &own.unwrap());
         let settings = format!(
             "broker = {:?}\nbroker-ca = {:?}\nbroker-login-file = {:?}\nbroker-namespace = 'bank'\n\
              broker-votes = true\nbroker-transactions = true\n",
-            broker.start(dir.path()),
+            url,
             tls.ca(),
-            write(dir.path(), "login", "relay:s3cret"),
+            login,
         );
         let mut harness = Harness::new(dir.path());
         harness.init(&program(), &NAMES);
@@ -120,7 +138,10 @@ impl<B: TestBroker> Rig<B> {
     fn bad_messages_get_their_reason_and_block_nothing(&mut self) {
         self.consumer();
         let forged = SignedTransaction { body: self.load.payment(7).body, ..self.load.payment(1) };
-        self.broker.publish("transactions/shop", &["{".to_owned(), "x".repeat(300 << 10)]);
+        self.broker.publish(
+            "transactions/shop",
+            &[json!({ "a".repeat(250_000): 1 }).to_string(), "x".repeat(300 << 10)],
+        );
         self.broker.publish("transactions/no name", &[json!(self.load.payment(7)).to_string()]);
         self.publish(&[forged, self.load.payment(1 << 62)]);
         let payments = self.pay_by_queue(5);

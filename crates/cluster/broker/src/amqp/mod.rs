@@ -1,9 +1,11 @@
 //! AMQP 0-9-1, with RabbitMQ's publisher confirms and queue limits.
 
+mod frames;
 mod socket;
 
 use crate::session::{ReadTask, WINDOW};
 use crate::{Address, BrokerError, Delivery, Login, Message, SettingError, Subscription};
+use async_rs::traits::Reactor as _;
 use futures_util::StreamExt as _;
 use lapin::options::{
     BasicConsumeOptions, BasicPublishOptions, ExchangeDeclareOptions, QueueDeclareOptions,
@@ -15,6 +17,7 @@ use lapin::uri::{AMQPUri, AMQPUserInfo};
 use lapin::{AsyncTcpStream, BasicProperties, Channel, Confirmation, Consumer};
 use lapin::{ConnectionProperties, ExchangeKind};
 use socket::SocketGuard;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -80,14 +83,14 @@ impl Connector {
                 let (host, port) = (uri.authority.host, uri.authority.port);
                 let connecting = async {
                     let addresses = runtime.to_socket_addrs((host.clone(), port));
-                    let stream = AsyncTcpStream::connect(&runtime, addresses).await?;
+                    let stream = runtime.tcp_connect(addresses).await?;
                     match &tls {
-                        Some(tls) => stream.into_rustls(tls, &host).await,
+                        Some(tls) => stream.with_tls(tls, &host).await,
                         None => Ok(stream),
                     }
                 };
                 let stream = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
-                Ok(stream.map_err(std::io::Error::from)??)
+                Ok(AsyncTcpStream::Plain(stream.map_err(std::io::Error::from)??))
             },
             ConnectionProperties::default().with_connection_name(name.into()),
         )
@@ -115,7 +118,9 @@ impl Connection {
 }
 
 pub(crate) struct Publisher {
-    channel: Channel,
+    connection: Arc<Connection>,
+    /// Not the consumer's channel, because a broker refuses some messages by closing theirs.
+    channel: Option<Channel>,
     exchange: String,
     is_durable: bool,
 }
@@ -128,7 +133,7 @@ impl Publisher {
         deliveries: mpsc::Sender<Delivery>,
         task: &mut ReadTask,
     ) -> Result<Self, BrokerError> {
-        let connection = connector.connect("kanjo-node", exchange).await?;
+        let connection = Arc::new(connector.connect("kanjo-node", exchange).await?);
         let (channel, is_durable) = (connection.channel.clone(), subscription.is_durable());
         let (mut limits, none) = (FieldTable::default(), FieldTable::default);
         limits.insert("x-max-length-bytes".into(), AMQPValue::LongLongInt(QUEUE_BYTES_MAX));
@@ -141,16 +146,41 @@ impl Publisher {
         let key = subscription.filter('.', '*').into();
         channel.queue_bind(queue.clone(), exchange.into(), key, Default::default(), none()).await?;
         if is_durable {
-            channel.confirm_select(Default::default()).await?;
             channel.basic_qos(WINDOW, Default::default()).await?;
         }
         let options = BasicConsumeOptions { no_ack: !is_durable, ..Default::default() };
         let consumer = channel.basic_consume(queue, "".into(), options, none()).await?;
-        task.spawn(read(connection, consumer, deliveries));
-        Ok(Self { channel, exchange: exchange.to_owned(), is_durable })
+        task.spawn(read(connection.clone(), consumer, deliveries));
+        Ok(Self { connection, channel: None, exchange: exchange.to_owned(), is_durable })
     }
 
-    pub(crate) async fn publish(&self, messages: Vec<Message>) -> Result<u64, BrokerError> {
+    pub(crate) async fn publish(&mut self, messages: Vec<Message>) -> Result<u64, BrokerError> {
+        let result = self.send(&messages).await;
+        if result.is_ok() || !self.is_durable {
+            return Ok(result?);
+        }
+        // Find the message that is too large or forbidden. It must not hold up the others.
+        let mut rejected = 0;
+        for message in messages.chunks(1) {
+            rejected += match self.send(message).await {
+                Err(error) if error.is_amqp_soft_error() => 1,
+                result => result?,
+            };
+        }
+        Ok(rejected)
+    }
+
+    async fn send(&mut self, messages: &[Message]) -> lapin::Result<u64> {
+        let channel = match self.channel.take() {
+            Some(channel) => channel,
+            None => {
+                let channel = self.connection.connection.create_channel().await?;
+                if self.is_durable {
+                    channel.confirm_select(Default::default()).await?;
+                }
+                channel
+            }
+        };
         let options = BasicPublishOptions { mandatory: self.is_durable, immediate: false };
         let mut confirms = Vec::with_capacity(messages.len());
         for Message { topic: (kind, name), correlation, body } in messages {
@@ -162,7 +192,7 @@ impl Publisher {
                 properties = properties.with_correlation_id(id.into());
             }
             let (exchange, key) = (self.exchange.as_str().into(), format!("{kind}.{name}").into());
-            let sent = self.channel.basic_publish(exchange, key, options, &body, properties);
+            let sent = channel.basic_publish(exchange, key, options, body, properties);
             confirms.push(sent.await?);
         }
         let mut rejected = 0;
@@ -172,16 +202,17 @@ impl Publisher {
                 Confirmation::Ack(Some(_)) | Confirmation::Nack(_) => rejected += 1,
             }
         }
+        self.channel = Some(channel);
         Ok(rejected)
     }
 
     pub(crate) async fn acknowledge(&self, tag: u64) -> Result<(), BrokerError> {
-        Ok(self.channel.basic_ack(tag, Default::default()).await?)
+        Ok(self.connection.channel.basic_ack(tag, Default::default()).await?)
     }
 }
 
 async fn read(
-    connection: Connection,
+    connection: Arc<Connection>,
     mut consumer: Consumer,
     deliveries: mpsc::Sender<Delivery>,
 ) -> Result<(), BrokerError> {

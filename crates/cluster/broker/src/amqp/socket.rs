@@ -1,14 +1,19 @@
-//! A socket that limits what a broker can make the AMQP library hold.
+//! A socket that limits what a broker can make the AMQP library hold, and [repairs](frames) what
+//! it reads.
 //!
 //! The library buffers messages of any size and number, and keeps its thread until the broker
 //! agrees to close. It gets its socket from a reactor, so this module wraps Tokio's.
 
+use super::frames;
 use async_rs::traits::Reactor;
 use async_rs::util::RuntimeParts;
 use async_rs::{Runtime, Tokio};
+use bytes::BytesMut;
 use futures_io::{AsyncRead, AsyncWrite};
 use futures_util::Stream;
 use futures_util::task::AtomicWaker;
+use lapin::AsyncTcpStream;
+use lapin::tcp::RustlsConnector;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -79,30 +84,55 @@ impl Reactor for GuardedReactor {
         address: SocketAddr,
     ) -> impl Future<Output = io::Result<Socket>> + Send + 'static {
         let Self { tokio, state } = self.clone();
-        async move { Ok(Socket { stream: tokio.tcp_connect_addr(address).await?, state }) }
+        async move {
+            let stream = AsyncTcpStream::Plain(tokio.tcp_connect_addr(address).await?);
+            Ok(Socket { stream, state, input: BytesMut::new(), frame: BytesMut::new() })
+        }
     }
 }
 
 pub(super) struct Socket {
-    stream: <Tokio as Reactor>::TcpStream,
+    stream: AsyncTcpStream<<Tokio as Reactor>::TcpStream>,
     state: Arc<State>,
+    /// Received bytes that have not been split into frames.
+    input: BytesMut,
+    /// The rest of the frame that the library is reading.
+    frame: BytesMut,
+}
+
+impl Socket {
+    /// Starts TLS here instead of in the library, because repairs need the plaintext.
+    pub(super) async fn with_tls(self, tls: &RustlsConnector, host: &str) -> io::Result<Self> {
+        Ok(Self { stream: self.stream.into_rustls(tls, host).await?, ..self })
+    }
 }
 
 impl AsyncRead for Socket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        buffer: &mut [u8],
+        mut buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
         self.state.reader.register(cx.waker());
         if self.state.is_closed.load(Ordering::Acquire) {
             return Poll::Ready(Err(ErrorKind::ConnectionAborted.into()));
         }
-        let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        Poll::Ready(match self.state.buffered.fetch_add(read, Ordering::Relaxed) {
-            ..BUFFERED_BYTES_MAX => Ok(read),
-            _ => Err(io::Error::other("the connection has used up its memory budget")),
-        })
+        while self.frame.is_empty() {
+            if let Some(frame) = frames::take(&mut self.input) {
+                self.frame = frame;
+                break;
+            }
+            let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+            if read == 0 {
+                break;
+            } else if self.state.buffered.fetch_add(read, Ordering::Relaxed) > BUFFERED_BYTES_MAX {
+                let reason = "the connection has used up its memory budget";
+                return Poll::Ready(Err(io::Error::new(ErrorKind::OutOfMemory, reason)));
+            }
+            self.input.extend_from_slice(buffer.split_at(read).0);
+        }
+        let count = self.frame.len().min(buffer.len());
+        Poll::Ready(io::Write::write(&mut buffer, &self.frame.split_to(count)))
     }
 }
 
@@ -137,15 +167,16 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (guard, address) = (SocketGuard::default(), listener.local_addr().unwrap());
         let mut socket = guard.runtime().tcp_connect_addr(address).await.unwrap();
-        tokio::spawn(async move { copy(&mut repeat(0), &mut listener.accept().await?.0).await });
-        let (mut buffer, mut total) = (vec![0; 1 << 20], 0);
-        while let Ok(read) =
-            std::future::poll_fn(|cx| Pin::new(&mut socket).poll_read(cx, &mut buffer)).await
-        {
-            total += read;
-            assert!(total <= BUFFERED_BYTES_MAX + buffer.len());
+        let mut frame = repeat(3).take(3 * BUFFERED_BYTES_MAX as u64);
+        tokio::spawn(async move { copy(&mut frame, &mut listener.accept().await?.0).await });
+        let mut buffer = vec![0; 1 << 20];
+        loop {
+            match std::future::poll_fn(|cx| Pin::new(&mut socket).poll_read(cx, &mut buffer)).await
+            {
+                Ok(read) => assert_ne!(read, 0, "everything was accepted"),
+                Err(error) => return assert_eq!(error.kind(), ErrorKind::OutOfMemory),
+            }
         }
-        assert!(total >= BUFFERED_BYTES_MAX);
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,9 @@ use crate::error::{CliError, CliResult};
 use crate::files::{SETTINGS_BYTES_MAX, read_text};
 use crate::output::text::{bold, dim, note};
 use crate::say;
-use crate::submit::{SendOutcome, SignArgs, pick_signers, send_cosigned};
+use crate::submit::{
+    DRAFT_VALID_FOR, SendOutcome, SignArgs, fit_validity, pick_signers, send_cosigned,
+};
 use clap::Args;
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_sentinel::measure::hash_binary;
@@ -253,5 +255,8 @@ pub fn send_changes(
     let session = ctx.session()?;
     let signers = pick_signers(ctx, &session, governors(&session)?, &args.signers, &args.sign)?;
     let operations = changes.iter().cloned().map(|change| Operation::ChangeMembership { change });
-    send_cosigned(ctx, &session, &signers, operations.collect(), &args.sign)
+    // Governors who sign offline need more than the usual two minutes.
+    let drafted = args.sign.draft.as_ref().map(|_| fit_validity(&session, DRAFT_VALID_FOR));
+    let sign = SignArgs { valid_for: args.sign.valid_for.or(drafted), ..args.sign.clone() };
+    send_cosigned(ctx, &session, &signers, operations.collect(), &sign)
 }

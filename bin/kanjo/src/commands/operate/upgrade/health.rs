@@ -1,6 +1,7 @@
 //! The conditions under which a rollout continues, as functions of one node's view of the cluster.
 
 use super::platform::Target;
+use crate::error::CliError;
 use kanjo_api::cluster::{ClusterStatus, NodeView};
 use kanjo_client::ClientError;
 use kanjo_types::Hash;
@@ -29,6 +30,15 @@ pub(super) enum Problem {
     Status(#[from] ClientError),
     #[error("{0} {1}")]
     Member(String, &'static str),
+}
+
+impl From<Problem> for CliError {
+    fn from(problem: Problem) -> Self {
+        match problem {
+            Problem::Status(error) => error.into(),
+            Problem::Member(..) => Self::new("unhealthy", problem),
+        }
+    }
 }
 
 /// Returns the members that have not been removed.

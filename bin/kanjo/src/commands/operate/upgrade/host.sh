@@ -1,8 +1,9 @@
 # shellcheck shell=sh
 # One step of `kanjo upgrade` on a host. The installation is a link to DIR.releases/HASH, where HASH
-# is that of bin/kanjo, and DIR.releases/previous is a link to the release before it.
+# is that of bin/kanjo, and DIR.releases/HASH.previous is a link to the release before it.
 set -eu
-step=$1 dir=$2 new=$3 archive=$4 restart=$5 releases=$2.releases
+step=$1 dir=$2 new=$3 sentinel=$4 archive=$5 restart=$6
+releases=$dir.releases previous=$dir.releases/$new.previous
 umask 022
 fail() { echo "$1" >&2; exit 1; }
 hash_of() { sha256sum < "$1" | cut -c 1-64; }
@@ -21,9 +22,11 @@ current=$(hash_of "$dir/bin/kanjo")
 
 case $step in
 check)
+    [ "$current" != "$new" ] || [ "$(hash_of "$dir/bin/kanjo-sentinel")" = "$sentinel" ] ||
+        fail "only the sentinel differs, but releases are told apart by bin/kanjo: build a new version"
     echo "$current"
     # An interrupted upgrade may have switched the link without restarting the node.
-    [ "$current" != "$new" ] || [ ! -e "$releases/previous" ] || hash_of "$releases/previous/bin/kanjo"
+    [ "$current" != "$new" ] || [ ! -e "$previous" ] || hash_of "$previous/bin/kanjo"
     ;;
 stage)
     [ "$current" != "$new" ] || exit 0
@@ -34,8 +37,9 @@ stage)
     [ "$(hash_of "$work/archive")" = "$archive" ] || fail "the archive was damaged in transit"
     mkdir "$work/$new"
     tar -xzf "$work/archive" -C "$work/$new" --strip-components 1 --no-same-owner
+    chmod -R go-w,a-s "$work/$new"
     # Finds another architecture or a missing library while the node still runs.
-    "$work/$new/bin/kanjo" --version
+    "$work/$new/bin/kanjo" --version || fail "the new bin/kanjo does not run on this host"
     rm -rf "${releases:?}/$new"
     mv "$work/$new" "$releases"
     [ ! -e /sys/fs/selinux/enforce ] || restorecon -R "$releases/$new"
@@ -54,11 +58,11 @@ install | restore)
             mv -T "$dir" "$releases/$current"
             link "$releases/$current" "$dir"
         fi
-        link "$(readlink -f "$dir")" "$releases/previous"
+        link "$(readlink -f "$dir")" "$previous"
         link "$releases/$new" "$dir"
     elif [ "$step" = restore ] && [ "$current" = "$new" ]; then
-        [ -d "$releases/previous" ] || fail "$releases has no previous release"
-        link "$(readlink -f "$releases/previous")" "$dir"
+        [ -d "$previous" ] || fail "$releases has no previous release"
+        link "$(readlink -f "$previous")" "$dir"
     fi
     sh -ec "$restart" 9>&-
     ;;

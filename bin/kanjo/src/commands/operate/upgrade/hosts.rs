@@ -45,11 +45,11 @@ impl Hosts<'_> {
         let HostArgs { shell, install_dir, restart } = self.args;
         let [shell, dir, restart] = [shell, install_dir, restart]
             .map(|text| text.replace("{host}", &target.host).replace("{name}", &target.name));
-        let Release { binary_hash, archive_hash, .. } = self.release;
+        let Release { binary_hash, sentinel_hash, archive_hash, .. } = self.release;
+        let hashes = format!("{binary_hash} {sentinel_hash} {archive_hash}");
         let [script, dir, restart] =
             [include_str!("host.sh"), dir.trim_end_matches('/'), &restart].map(shell_quote);
-        let remote =
-            format!("sh -c {script} sh {step} {dir} {binary_hash} {archive_hash} {restart}");
+        let remote = format!("sh -c {script} sh {step} {dir} {hashes} {restart}");
         let mut command = Command::new("sh");
         command.args(["-c", &format!("exec {shell} \"$1\""), "sh", &remote]).stdin(input);
         run(&format!("{step} the release on {}", target.name), &mut command, self.timeout)

@@ -96,11 +96,11 @@ pub fn upgrade(ctx: &Context, args: &UpgradeArgs) -> CliResult {
     }
     let release = Release::open(&args.release, &args.release_key, args.arch.as_deref())?;
     note(&format!("verified kanjo {}, binary {}", release.version, release.binary_hash));
-    let unpacked = release.dir.path().to_owned();
-    crate::interrupt::on_interrupt(move || {
-        note("interrupted: run the command again to continue, or add --rollback");
-        let _ = std::fs::remove_dir_all(unpacked);
-    });
+    crate::interrupt::remove_on_interrupt(release.dir.path().to_owned());
+    if !args.dry_run {
+        let advice = "run the command again to continue, or add --rollback";
+        crate::interrupt::on_interrupt(|| note(advice));
+    }
     let timeout = args.rejoin_timeout;
     let platform: &dyn Platform = match &args.helm {
         Some(name) => &helm::Helm::new(name, args.namespace.as_deref(), &release, timeout)?,
@@ -232,7 +232,10 @@ impl Upgrade<'_> {
 
     fn govern(&self, changes: &[MembershipChange]) -> CliResult<Option<SendOutcome>> {
         let send = || send_changes(self.ctx, changes, &self.args.govern);
-        (!changes.is_empty()).then(send).transpose()
+        let sent = (!changes.is_empty()).then(send).transpose()?;
+        // Unlike a payment, this command is safe to repeat after a later error.
+        self.ctx.progress.end(None);
+        Ok(sent)
     }
 
     fn report(&self, state: &str, text: &str, sent: Option<SendOutcome>) -> CliResult {

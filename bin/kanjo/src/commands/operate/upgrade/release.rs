@@ -26,6 +26,7 @@ pub(super) struct Release {
     pub archive_hash: Hash,
     /// SHA-256 of `bin/kanjo`.
     pub binary_hash: Hash,
+    pub sentinel_hash: Hash,
     pub dir: TempDir,
 }
 
@@ -76,7 +77,15 @@ impl Release {
         let mut tar = Command::new("tar");
         tar.arg("-xzf").arg(copy).arg("-C").arg(&root).arg("--strip-components=1");
         run("unpack the release with tar", &mut tar, UNPACK_TIMEOUT)?;
-        Ok(Self { version, archive_hash, binary_hash: hash(&root.join("bin/kanjo"))?, dir })
+        // The signature does not cover what a link points to.
+        let mut find = Command::new("find");
+        find.args([".", "!", "-type", "f", "!", "-type", "d"]).current_dir(&root);
+        if let Some(entry) = run("list the release", &mut find, UNPACK_TIMEOUT)?.lines().next() {
+            return Err(untrusted(&original, format!("{entry} is not a regular file")));
+        }
+        let binary_hash = hash(&root.join("bin/kanjo"))?;
+        let sentinel_hash = hash(&root.join("bin/kanjo-sentinel"))?;
+        Ok(Self { version, archive_hash, binary_hash, sentinel_hash, dir })
     }
 
     pub(super) fn archive(&self) -> PathBuf {

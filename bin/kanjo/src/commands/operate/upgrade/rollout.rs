@@ -1,6 +1,6 @@
 //! The order of restarts, and the watch that follows each.
 
-use super::health::{self, Expected};
+use super::health::{self, Expected, Problem};
 use super::platform::{Platform, Target};
 use crate::error::{CliError, CliResult};
 use crate::output::text::note;
@@ -36,7 +36,8 @@ impl Rollout<'_> {
     /// Checks that the members are healthy and can be reached. Returns those to upgrade.
     pub(super) fn check(&self) -> CliResult<Vec<&Target>> {
         let status = self.watch(None, SOAK_MIN, CHECK_TIMEOUT).map_err(|error| {
-            error.hint("repair or remove that member; after an interrupted upgrade, use --rollback")
+            CliError::from(error)
+                .hint("repair or remove that member; after an interrupted upgrade, use --rollback")
         })?;
         self.platform.check(&self.targets, &status)?;
         Ok(self.remaining(&status, Expected::Is(self.binary)))
@@ -47,18 +48,19 @@ impl Rollout<'_> {
         let failed = |restarted| move |error| Failure { error: Box::new(error), restarted };
         let expected = Expected::Is(self.binary);
         self.platform.begin().map_err(failed(None))?;
-        let mut status = self.watch(None, SOAK_MIN, self.timeout).map_err(failed(None))?;
+        let watch = |restarted, soak| Ok(self.watch(restarted, soak, self.timeout)?);
+        let mut status = watch(None, SOAK_MIN).map_err(failed(None))?;
         // Each member once, so that one that keeps reverting cannot make this endless.
         for target in self.remaining(&status, expected) {
             note(&format!("upgrading {}", target.name));
-            let watch = |()| self.watch(Some((target, expected)), self.soak, self.timeout);
-            status = self.platform.install(target).and_then(watch).map_err(failed(Some(target)))?;
+            self.platform.install(target).map_err(failed(Some(target)))?;
+            status = watch(Some((target, expected)), self.soak).map_err(failed(Some(target)))?;
         }
         self.confirm(&status, expected).map_err(failed(None))
     }
 
-    /// Returns every member to its previous release: first `restarted` and those that are down,
-    /// which may be needed for a quorum, and then the others one at a time.
+    /// Returns every member to its previous release: first the broken ones, which may be needed
+    /// for a quorum, and then the others one at a time.
     pub(super) fn roll_back(&self, restarted: Option<&Target>) -> CliResult {
         let expected = Expected::IsNot(self.binary);
         let restore = |target: &Target| {
@@ -66,15 +68,7 @@ impl Rollout<'_> {
             self.platform.restore(target)
         };
         self.platform.revert()?;
-        // Without a status, only the restarted member is known to be at fault.
-        let status = self.client.cluster().ok();
-        let is_down = |it: &&Target| status.as_ref().is_some_and(|all| health::is_down(all, it));
-        let mut broken: Vec<&Target> = self.targets.iter().filter(is_down).collect();
-        // If another member is down, the quorum may depend on the restarted one.
-        if broken.is_empty() {
-            broken.extend(restarted);
-        }
-        broken.sort_by_key(|it| Some(*it) != restarted);
+        let broken = self.broken(restarted);
         broken.iter().copied().try_for_each(restore)?;
         let first = broken.first().map(|target| (*target, expected));
         let mut status = self.watch(first, SOAK_MIN, self.timeout)?;
@@ -84,6 +78,24 @@ impl Rollout<'_> {
         }
         self.confirm(&status, expected)?;
         self.platform.finish()
+    }
+
+    /// Returns the members that are down, beginning with `restarted`. If all are up, the quorum can
+    /// spare one: an upgraded member that is unhealthy, or else `restarted`.
+    fn broken<'t>(&'t self, restarted: Option<&'t Target>) -> Vec<&'t Target> {
+        let problem = self.watch(None, SOAK_MIN, Duration::ZERO).err();
+        let Ok(status) = self.client.cluster() else { return Vec::from_iter(restarted) };
+        let mut down: Vec<_> =
+            self.targets.iter().filter(|it| health::is_down(&status, it)).collect();
+        down.sort_by_key(|it| Some(*it) != restarted);
+        let is_at_fault = |it: &&Target| {
+            matches!(&problem, Some(Problem::Member(name, _)) if *name == it.name)
+                && !health::runs(&status, it, Expected::IsNot(self.binary))
+        };
+        if down.is_empty() {
+            down.extend(self.targets.iter().find(is_at_fault).or(restarted));
+        }
+        down
     }
 
     /// Returns the members that do not run the expected binary. The leader comes last, so that
@@ -109,12 +121,12 @@ impl Rollout<'_> {
         restarted: Option<(&Target, Expected)>,
         soak: Duration,
         timeout: Duration,
-    ) -> CliResult<ClusterStatus> {
+    ) -> Result<ClusterStatus, Problem> {
         let (start, mut healthy_since) = (Instant::now(), None);
         let mut reported_at = start;
         loop {
             std::thread::sleep(POLL_INTERVAL);
-            let status = self.client.cluster().map_err(health::Problem::from);
+            let status = self.client.cluster().map_err(Problem::from);
             let problem = match status.and_then(|it| health::check(&it, restarted).map(|()| it)) {
                 Ok(status) => {
                     let committed = status.heights.committed.unwrap_or(status.heights.certified);
@@ -130,7 +142,7 @@ impl Rollout<'_> {
             // A member that is catching up must also reach a newer height.
             healthy_since = None;
             if start.elapsed() >= timeout {
-                return Err(CliError::new("unhealthy", format!("{problem} after {timeout:?}")));
+                return Err(problem);
             }
             if reported_at.elapsed() >= PROGRESS_INTERVAL {
                 note(&format!("  waiting: {problem}"));
