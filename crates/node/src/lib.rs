@@ -27,6 +27,7 @@
 //! | `pipeline` | admission, sequencer, sealer, writer, publisher | `PipelineHandle` |
 //! | `cluster` | Raft adapters, votes, failover, membership changes | `ClusterState` |
 //! | `http` | the API | |
+//! | `messaging` | the consumer of a broker's transaction queue | `Consumer` |
 //! | `node` | wiring, startup and shutdown | [`RunningNode`] |
 //! | `member` | a member's directory, discovery, restart after a rollback | `Supervisor` |
 //! | `disaster` | recovery from one survivor, signed by the governors | `RecoveryPlan` |

@@ -91,6 +91,8 @@ impl Load {
             reference: String::new(),
         };
         let draft = TransactionBuilder::new(self.chain, self.operator).operation(transfer);
+        // It may wait in a queue while a broker restarts.
+        let draft = draft.valid_for(Duration::from_secs(600));
         draft.body_with_salt(self.salt.fetch_add(1, Ordering::Relaxed)).sign(&self.key)
     }
 

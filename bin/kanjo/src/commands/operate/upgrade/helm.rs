@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// The StatefulSet's annotation `BINARY:REVISION`: the Helm revision before the upgrade to a binary.
+/// The StatefulSet's annotation `BINARY:REVISION`: the revision before the upgrade to a binary.
 const PREVIOUS: &str = "kanjo/upgraded-from";
 /// Time that `helm` gets beyond its own timeout. Killing it would leave the release pending.
 const GRACE: Duration = Duration::from_secs(60);

@@ -1,7 +1,7 @@
 //! `kanjo upgrade`: rolls a signed release out to a cluster's members.
 //!
 //! ```text
-//!  verify ─▶ check health ─▶ stage ─▶ allow ─▶ each member: restart, watch ─▶ retire the old binary
+//!  verify ─▶ check health ─▶ stage ─▶ allow ─▶ each member: restart, watch ─▶ retire the old one
 //!                                                 └─ on failure: restore, and disallow the new one
 //! ```
 //!

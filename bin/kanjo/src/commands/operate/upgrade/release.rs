@@ -1,4 +1,4 @@
-//! A signed release: `SHA256SUMS.minisig` signs `SHA256SUMS`, which has the archive's name and hash.
+//! A signed release: `SHA256SUMS.minisig` signs `SHA256SUMS`, which lists the archive.
 //! See <https://jedisct1.github.io/minisign/> for the signature's format.
 
 use super::platform::{is_word, run};
