@@ -21,7 +21,7 @@ struct Rig<B> {
     broker: B,
     harness: Harness,
     load: Load,
-    /// What alice must have received, in base units.
+    /// The expected balance of alice, in base units.
     paid: usize,
     dir: TempDir,
 }

@@ -11,17 +11,17 @@ link() { ln -sfn "$1" "$2.new"; mv -T "$2.new" "$2"; sync -f "$releases"; }
 
 [ "${dir#/}" != "$dir" ] || fail "$dir is not an absolute path"
 [ -f "$dir/bin/kanjo" ] || fail "$dir/bin/kanjo does not exist"
-# The whole directory is replaced, so it must hold no data and no other programs.
-for entry in "$dir"/* "$dir"/.[!.]* "$dir"/bin/*; do
-    case ${entry#"$dir"/} in
-        bin | bin/kanjo* | bin/web | deploy | docs | share | spec | LICENSE | *.md) ;;
-        *) [ ! -e "$entry" ] || [ "$step" != check ] || fail "$entry is not part of a release" ;;
-    esac
-done
 current=$(hash_of "$dir/bin/kanjo")
 
 case $step in
 check)
+    # The whole directory is replaced, so it must hold no data and no other programs.
+    for entry in "$dir"/* "$dir"/.[!.]* "$dir"/bin/*; do
+        case ${entry#"$dir"/} in
+            bin | bin/kanjo* | bin/web | deploy | docs | share | spec | LICENSE | *.md) ;;
+            *) [ ! -e "$entry" ] || fail "$entry is not part of a release" ;;
+        esac
+    done
     [ "$current" != "$new" ] || [ "$(hash_of "$dir/bin/kanjo-sentinel")" = "$sentinel" ] ||
         fail "only the sentinel differs, but releases are told apart by bin/kanjo: build a new version"
     echo "$current"

@@ -1,4 +1,4 @@
-//! What a rollout needs of the place where members run, and the commands that provide it.
+//! The interface of a deployment platform, and subprocess execution with a timeout.
 
 use crate::error::{CliError, CliResult};
 use kanjo_api::cluster::ClusterStatus;
