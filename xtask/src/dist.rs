@@ -21,8 +21,8 @@ pub const PACKAGES: [&str; 3] =
     ["--package=kanjo", "--package=kanjo-sentinel", "--package=kanjo-sql-server"];
 const BINARIES: [&str; 3] = ["kanjo", "kanjo-sentinel", "kanjo-sql"];
 /// The parts of the source tree that ship.
-const SOURCES: [&str; 7] =
-    ["CHANGELOG.md", "LICENSE", "README.md", "SECURITY.md", "deploy", "docs", "spec"];
+const SOURCES: [&str; 8] =
+    ["CHANGELOG.md", "LICENSE", "README.md", "SECURITY.md", "contracts", "deploy", "docs", "spec"];
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "share/bash-completion/completions/kanjo"),
     ("fish", "share/fish/vendor_completions.d/kanjo.fish"),

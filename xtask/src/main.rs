@@ -76,6 +76,11 @@ enum Task {
         #[arg(default_value_t = 60)]
         seconds: u32,
     },
+    /// Run Ethereum's state tests through the ledger's tables, and print the pass count.
+    StateTests {
+        /// The `GeneralStateTests` of the repository ethereum/tests, relative to the workspace.
+        directory: std::path::PathBuf,
+    },
     /// Regenerate the test vectors in spec/vectors, run `types`, and write the OpenAPI documents.
     Vectors,
     /// Regenerate spec/types.json, and from it the types and codecs of the SDKs.
@@ -116,7 +121,8 @@ fn check(package: Option<&str>, filter: Option<&str>) -> Result<()> {
         return run(&mut cargo_with_clippy(&["test", "--workspace", "--lib"]));
     };
     let package = layers::package_name(name)?;
-    if matches!(package.as_str(), "kanjo-apps" | "kanjo-bank-files") {
+    if matches!(package.as_str(), "kanjo" | "kanjo-apps" | "kanjo-bank-files" | "kanjo-sql-server")
+    {
         tools::install_test_tools()?;
     }
     run(cargo_with_clippy(&["test", "--package", &package]).args(filter))
@@ -196,6 +202,12 @@ fn execute(task: Task) -> Result<()> {
         Task::Fuzz { seconds } => {
             let mut test = cargo(&["test", "--release", "--package", "kanjo-fuzz"]);
             run(test.args(["--", "--nocapture"]).env("KANJO_FUZZ_SECONDS", seconds.to_string()))
+        }
+        Task::StateTests { directory } => {
+            let directory = directory.canonicalize().context("the directory of the tests")?;
+            let mut test = cargo(&["test", "--release", "--package", "kanjo-ledger", "--lib"]);
+            test.args(["--", "--ignored", "--nocapture", "general_state_tests"]);
+            run(test.env("KANJO_STATE_TESTS", directory))
         }
         Task::Vectors => {
             let packages = ["kanjo-types", "kanjo-proof", "kanjo-zone-sim"]

@@ -17,6 +17,7 @@ pub fn generate() -> Result<()> {
 pub fn install() -> Result<()> {
     install_java()?;
     install_typescript()?;
+    install_npm_packages("contracts")?;
     install_environment("testing/openapi/requirements.txt", "target/sdks/schemathesis")?;
     install_environment("sdk/python/requirements-dev.txt", "target/sdks/python")
 }

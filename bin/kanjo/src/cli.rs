@@ -171,6 +171,12 @@ pub enum Command {
     /// Zones: deposit money in business zones, settled by a bank's financial zone.
     #[command(subcommand)]
     Zone(crate::commands::ZoneCommand),
+    /// Smart contracts: deploy and call them, and use tokens as ERC-20.
+    #[command(subcommand)]
+    Contract(crate::commands::ContractCommand),
+    /// Bridges: move tokens to and from EVM chains, and anchor the ledger there.
+    #[command(subcommand)]
+    Bridge(crate::commands::BridgeCommand),
     /// Netting between banks: see a demonstration, or register banks on the ledger.
     #[command(subcommand)]
     Netting(NettingCommand),

@@ -18,6 +18,7 @@ const TOPICS: &[(&str, &[&str])] = &[
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "claim"]),
     ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),
     ("Zones", &["zone", "relay", "bank"]),
+    ("Contracts and other chains", &["contract", "bridge"]),
     ("Netting", &["netting", "terminal"]),
     (
         "Operate",

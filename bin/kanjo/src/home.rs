@@ -9,12 +9,13 @@
 //! ```
 //! Ids are specific to one chain, so each ledger has its own address book.
 
+use crate::commands::contract::parse_address;
 use crate::connect::Connection;
 use crate::error::{CliError, CliResult};
 use crate::proven::TokenPins;
 use kanjo_client::keys::KeyStore;
 use kanjo_client::zones::ZonePair;
-use kanjo_types::{ChainId, Genesis, UserId, WalletId};
+use kanjo_types::{BridgeId, ChainId, Genesis, UserId, WalletId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -206,6 +207,10 @@ impl AddressBook {
         if text.contains('1') && text.starts_with("kj") {
             return text.parse().map_err(|error| CliError::new("bad_id", error));
         }
+        if text.starts_with("0x") {
+            let address = parse_address(text).map_err(|error| CliError::new("bad_id", error))?;
+            return Ok(address.user(self.chain));
+        }
         Err(unknown_name("user", text, self.users.keys()))
     }
 
@@ -217,7 +222,16 @@ impl AddressBook {
         if text.contains('1') && text.starts_with("kj") {
             return text.parse().map_err(|error| CliError::new("bad_id", error));
         }
+        if text.starts_with("0x") {
+            let address = parse_address(text).map_err(|error| CliError::new("bad_id", error))?;
+            return Ok(address.wallet(self.chain));
+        }
         Err(unknown_name("wallet", text, self.wallets.keys()))
+    }
+
+    /// Resolves the name or id of a bridge, whether or not it exists.
+    pub fn bridge(&self, text: &str) -> BridgeId {
+        text.parse().unwrap_or_else(|_| BridgeId::derive(self.chain, text))
     }
 
     /// Returns a user's local name.

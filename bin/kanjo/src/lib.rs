@@ -130,6 +130,8 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Block(command) => commands::block(ctx, &command),
         Command::Proof(command) => commands::proof(ctx, &command),
         Command::Zone(command) => commands::zone(ctx, &command),
+        Command::Contract(command) => commands::contract(ctx, &command),
+        Command::Bridge(command) => commands::bridge(ctx, &command),
         Command::Netting(command) => commands::netting(ctx, &command),
         Command::Terminal(command) => commands::terminal(ctx, &command),
         Command::Verify(args) => commands::verify(ctx, &args),

@@ -19,6 +19,7 @@ pub mod api;
 mod auth;
 mod bank_files;
 pub mod binary;
+mod ethereum;
 pub mod netting;
 pub mod proofs;
 pub mod recovery;
@@ -39,6 +40,7 @@ pub use binary::{
     decode_evidence, decode_genesis, decode_header, decode_notice, decode_receipt, decode_record,
     decode_signed_transaction,
 };
+pub use ethereum::{bridge_batch, ethereum_transaction};
 pub use netting::netting_message;
 pub use proofs::{proof_bytes, proof_json};
 pub use recovery::recovery_message;
@@ -60,6 +62,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("amount_text", amount_text),
     ("api_access", api_access),
     ("bank_file", bank_file),
+    ("bridge_batch", bridge_batch),
     ("checkpoint", checkpoint),
     ("decode_access", decode_access),
     ("decode_block", decode_block),
@@ -73,6 +76,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("decode_receipt", decode_receipt),
     ("decode_record", decode_record),
     ("decode_signed_transaction", decode_signed_transaction),
+    ("ethereum_transaction", ethereum_transaction),
     ("genesis_json", genesis_json),
     ("guard_record", guard_record),
     ("header_json", header_json),

@@ -93,6 +93,7 @@ fn genesis() -> Option<Genesis> {
             idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
+            contracts: None,
             operators: vec!["alice".to_owned()],
             quotas: kanjo_types::quota::Quotas::DEFAULT,
         },

@@ -100,6 +100,7 @@ pub fn genesis(executors: u16, witnesses: u16, accounts: u64) -> Genesis {
             idempotency_window_ms: 86_400_000,
             open_registration: false,
             open_tokens: false,
+            contracts: None,
             operators: Vec::new(),
             quotas: kanjo_types::quota::Quotas::DEFAULT,
         },

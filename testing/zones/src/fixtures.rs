@@ -58,6 +58,7 @@ pub fn genesis(name: &str, voters: u16, symbol: &str, holders: &[(&str, u128)]) 
             idempotency_window_ms: 86_400_000,
             open_registration: false,
             open_tokens: false,
+            contracts: Some(kanjo_types::contract::ContractRules::open(7_001)),
             operators: vec![GOVERNOR.to_owned()],
             quotas: Quotas::DEFAULT,
         },

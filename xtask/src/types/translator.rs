@@ -12,14 +12,15 @@ use syn::ext::IdentExt;
 use syn::{Fields, GenericArgument, Item, ItemEnum, ItemStruct, PathArguments};
 
 /// The types whose codecs are written by hand: name, binary form and JSON form.
-const PRIMITIVES: [(&str, &str, &str); 6] = [
+const PRIMITIVES: [(&str, &str, &str); 7] = [
+    ("Address", "20 bytes", "`0x` and 40 hexadecimal digits"),
     ("Hash", "32 bytes", "64 hexadecimal digits"),
     ("Amount", "u128", "a string of decimal digits"),
     (
         "PublicKey",
-        "00 and 32 bytes (Ed25519), 01 and 33 bytes (P-256), 02 and 33 bytes (secp256k1), or 03 and \
-         32 bytes (passkey)",
-        "`ed25519:`, `p256:`, `secp256k1:` or `passkey:`, and the key in hexadecimal",
+        "00 and 32 bytes (Ed25519), 01 and 33 bytes (P-256), 02 and 33 bytes (secp256k1), 03 and 32 \
+         bytes (passkey), or 04 and 20 bytes (address)",
+        "`ed25519:`, `p256:`, `secp256k1:`, `passkey:` or `address:`, and the key in hexadecimal",
     ),
     ("SignedAmount", "none", "a string of decimal digits, after `-` if it is negative"),
     ("EventId", "none", "`HEIGHT-POSITION-PART`, or `HEIGHT` for the end of a block"),

@@ -2,6 +2,8 @@
 
 pub(crate) mod accounts;
 mod bank;
+mod bridge;
+pub(crate) mod contract;
 pub(crate) mod governance;
 pub(crate) mod inspect;
 mod listing;
@@ -17,6 +19,8 @@ pub use accounts::key::{KeyCommand, key};
 pub use accounts::recovery::{RecoveryCommand, recovery};
 pub use accounts::user::{UserCommand, user};
 pub use bank::{BankCommand, bank};
+pub use bridge::{BridgeCommand, bridge};
+pub use contract::{ContractCommand, contract};
 pub use governance::claim::{ClaimCommand, claim};
 pub use governance::freeze::{FreezeArgs, UnfreezeArgs, freeze, unfreeze};
 pub use governance::proposal::{ActionCommand, action};

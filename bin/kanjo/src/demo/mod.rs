@@ -5,7 +5,7 @@ mod checks;
 mod money;
 pub mod netting;
 pub(crate) mod sample;
-mod scenario;
+pub(crate) mod scenario;
 pub(crate) mod screen;
 
 use crate::commands::GenesisPlan;

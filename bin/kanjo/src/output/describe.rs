@@ -1,6 +1,7 @@
 //! Human-readable descriptions of operations, conditions and actions, shown to signers (clear
 //! signing) and in listings.
 
+mod contracts;
 mod zones;
 
 use crate::commands::accounts::label::label_text;
@@ -449,6 +450,8 @@ fn netting_operation_text(operation: &Operation, labels: &Labels<'_>) -> String 
                 None => format!("remove the limit on net payments from {from} to {to}"),
             }
         }
+        Operation::Contract { operation } => contracts::contract_text(operation, labels),
+        Operation::Bridge { operation } => contracts::bridge_text(operation, labels),
         _ => zones::operation_text(operation, labels).unwrap_or_else(|| {
             "an operation that this version of kanjo cannot describe".to_owned()
         }),

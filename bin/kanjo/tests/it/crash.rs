@@ -102,6 +102,7 @@ fn new_genesis(name: &str) -> Genesis {
             idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
+            contracts: None,
             operators: vec!["u0".to_owned()],
             // A long run registers any number of users.
             quotas: Quotas { users: QUOTA_MAX, ..Quotas::DEFAULT },

@@ -388,6 +388,8 @@ pub fn is_permanent_refusal(refusal: Refusal) -> bool {
     match refusal {
         Refusal::Expired
         | Refusal::ValidTooLong
+        | Refusal::NonceTooLow
+        | Refusal::NonceTooHigh
         | Refusal::AlreadyUsed
         | Refusal::UnknownAuthor
         | Refusal::SignatureCount

@@ -7,6 +7,7 @@
 use crate::AuthError;
 use crate::files::{FILE_BYTES_MAX, read_private, write_private};
 use crate::principal::PHONE_NAME;
+use crate::{ApiKey, AuthDir};
 use kanjo_types::{Hash, UserId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -339,4 +340,15 @@ impl Credentials {
         let found = self.credentials.iter_mut().find(|credential| credential.name == name);
         found.map(|credential| credential.revoked_ms.get_or_insert(now_ms)).is_some()
     }
+}
+
+/// Adds a credential to the server in `dir`, and returns its new key.
+///
+/// # Errors
+/// Returns [`AuthError`] if the name is invalid or taken, or the file cannot be written.
+pub fn add_credential(dir: &Path, name: &str, scopes: &[Scope]) -> Result<ApiKey, AuthError> {
+    let (path, key) = (AuthDir::of(dir).credentials(), ApiKey::generate()?);
+    let mut credentials = Credentials::read(&path)?;
+    credentials.add(Credential::new(name, key.fingerprint(), Scopes::of(scopes)))?;
+    credentials.write(&path).map(|()| key)
 }

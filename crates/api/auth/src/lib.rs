@@ -39,7 +39,9 @@ mod tls;
 
 pub use admin::AdminError;
 pub use client::{ClientAuth, LocalApi};
-pub use credentials::{Credential, Credentials, Fingerprint, Scope, Scopes, client_of};
+pub use credentials::{
+    Credential, Credentials, Fingerprint, Scope, Scopes, add_credential, client_of,
+};
 pub use denial::Denial;
 pub use error::AuthError;
 pub use files::AuthDir;

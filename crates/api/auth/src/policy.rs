@@ -3,7 +3,7 @@
 //!
 //! | data | [`Reach::Own`] | [`Reach::Ledger`] | [`Reach::Everything`] |
 //! |---|---|---|---|
-//! | tokens, their roles and freezes, memberships, registered zones | all | all | all |
+//! | tokens, their roles and freezes, memberships, zones, bridges | all | all | all |
 //! | other built-in tables, transactions | those that concern its users | all | all |
 //! | a user table's rows, and operations that hold them | with SELECT | with SELECT | all |
 //!
@@ -137,6 +137,7 @@ impl Viewer<'_> {
             _ if self.reads_ledger() => true,
             Table::Tokens | Table::Memberships => true,
             Table::ZoneClients | Table::ZonePermits | Table::MirrorTokens => true,
+            Table::Bridges | Table::BridgeTokens => true,
             // A slot's earlier versions are other users' packets, so its parties get no right to
             // it.
             Table::ZonePackets | Table::ZoneReceipts => {
@@ -176,6 +177,7 @@ impl Viewer<'_> {
             _ if self.reads_ledger() => true,
             Record::Token(_) | Record::Membership(_) => true,
             Record::ZoneClient(_) | Record::ZonePermit(_) | Record::MirrorToken(_) => true,
+            Record::Bridge(_) | Record::BridgeToken(_) => true,
             _ if self.is_of_own_zone(rows, record) => true,
             Record::Authority(it) if matches!(it.scope, Scope::Token(_)) => true,
             Record::Freeze(it) if it.target == FreezeTarget::Token => true,
@@ -230,6 +232,7 @@ impl Viewer<'_> {
             Record::Closure(it) => owns(it.wallet),
             Record::Binding(it) => self.is(it.owner),
             Record::Mirror(it) => self.is(it.user),
+            Record::BridgeTransfer(it) => it.wallet.is_some_and(owns),
             Record::ZonePacket(it) => self.is_party_to_sent(rows, it),
             Record::ZoneReceipt(it) => self.is_party_to_received(rows, &it.packet),
             _ => false,
@@ -419,6 +422,8 @@ impl Viewer<'_> {
                 let is_by_key = rows.iter().all(|selection| selection.single_keys().is_some());
                 is_hidden(*relation, &users_with(&[]), is_by_key)
             }
+            // A contract can make its outcome depend on any balance.
+            Operation::Contract { .. } => !self.reads_ledger(),
             // A bundle's conditions are evaluated only once all its parties have agreed.
             Operation::ProposeBundle { parties, conditions, .. } => {
                 conditions.iter().any(|condition| is_forbidden(condition, parties))

@@ -53,6 +53,8 @@ pub const ROUTES: Routes = &[
     ("POST", "/v1/sign-up", SUBMIT),
     ("GET", "/v1/sign-in", Right::Public),
     ("POST", "/v1/sql/query", READ_ALL),
+    // A contract can read any balance.
+    ("POST", "/v1/eth", READ_ALL),
     ("POST", "/v1/cluster/leave", ADMINISTER),
     ("GET", "/v1/status", Right::Public),
     ("GET", "/v1/identity", Right::Public),

@@ -45,6 +45,7 @@ mod cluster;
 mod coalescer;
 mod cosign;
 mod error;
+mod ethereum;
 mod feed;
 mod journal;
 pub mod keys;

@@ -6,9 +6,9 @@ use crate::error::ClientError;
 use kanjo_api::{HistoryPage, RecordPage, RecordView};
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{TokenId, TransactionId, UserId, WalletId};
+use kanjo_types::{Address, BridgeId, TokenId, TransactionId, UserId, WalletId};
 
-/// The user, wallet or token whose rows are listed.
+/// That whose rows are listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Subject {
     /// A user.
@@ -17,6 +17,12 @@ pub enum Subject {
     Wallet(WalletId),
     /// A token.
     Token(TokenId),
+    /// An EVM address.
+    Address(Address),
+    /// A bridge.
+    Bridge(BridgeId),
+    /// The whole ledger, for contracts, EVM receipts and bridges.
+    All,
 }
 
 impl std::fmt::Display for Subject {
@@ -25,6 +31,9 @@ impl std::fmt::Display for Subject {
             Self::User(id) => id.fmt(f),
             Self::Wallet(id) => id.fmt(f),
             Self::Token(id) => id.fmt(f),
+            Self::Address(address) => address.fmt(f),
+            Self::Bridge(id) => id.fmt(f),
+            Self::All => f.write_str("all"),
         }
     }
 }
@@ -66,6 +75,13 @@ pub fn table_name(table: Table) -> &'static str {
         Table::Bindings => "bindings",
         Table::MirrorTokens => "mirror_tokens",
         Table::Mirrors => "mirrors",
+        Table::EvmAccounts => "evm_accounts",
+        Table::EvmCode => "evm_code",
+        Table::EvmStorage => "evm_storage",
+        Table::EvmReceipts => "evm_receipts",
+        Table::Bridges => "bridges",
+        Table::BridgeTokens => "bridge_tokens",
+        Table::BridgeTransfers => "bridge_transfers",
     }
 }
 

@@ -8,8 +8,8 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use kanjo_api::AT_LEAST_HEADER;
 use kanjo_api::statistics::ACTIVITY_PATH;
+use kanjo_api::{AT_LEAST_HEADER, FORWARDED_HEADER};
 use kanjo_auth::Principal;
 use kanjo_auth::session::SIGN_UP_PATH;
 use kanjo_http::ApiError;
@@ -19,7 +19,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The only query with a body. It changes nothing, so it can be repeated on another node.
+/// Ethereum's JSON-RPC. Its transactions are idempotent, so it can be repeated like a query.
+const ETHEREUM: &str = "/v1/eth";
+/// A query with a body. It changes nothing, so it can be repeated on another node.
 const SQL_QUERY: &str = "/v1/sql/query";
 /// Timeout for receiving the response headers, across all nodes tried.
 const RESPONSE_HEADER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,15 +49,16 @@ pub(crate) async fn read(
 ) -> Response {
     let (parts, body) = request.into_parts();
     let is_sql = parts.method == Method::POST && parts.uri.path() == SQL_QUERY;
+    let has_body = is_sql || parts.method == Method::POST && parts.uri.path() == ETHEREUM;
     // A sign-up has no body and is idempotent, so it can be sent like a query.
     let is_sign_up = parts.uri.path() == SIGN_UP_PATH;
-    if !is_sql && !is_sign_up && !matches!(parts.method, Method::GET | Method::HEAD) {
-        let message = "A gateway passes on only GET requests and POST /v1/transactions, /v1/sign-up \
-            and /v1/sql/query; send other requests directly to a node.";
+    if !has_body && !is_sign_up && !matches!(parts.method, Method::GET | Method::HEAD) {
+        let message = "A gateway passes on only GET requests and POST /v1/transactions, /v1/sign-up, \
+            /v1/eth and /v1/sql/query; send other requests directly to a node.";
         let error = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message);
         return ([(header::ALLOW, "")], error.field("method")).into_response();
     }
-    let read = if is_sql {
+    let read = if has_body {
         read_submission(&caller, &parts.headers, body).await
     } else {
         Ok((Bytes::new(), None))
@@ -67,6 +70,9 @@ pub(crate) async fn read(
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
     let mut headers = gateway.query_headers(&parts.headers);
     gateway.forwarder.upstream.name_client(&client, &mut headers);
+    if parts.uri.path() == ETHEREUM {
+        headers.insert(FORWARDED_HEADER, HeaderValue::from_static("1"));
+    }
     let deadline = Instant::now() + RESPONSE_HEADER_TIMEOUT;
     let mut refused = None;
     let mut readers = gateway.readers();
@@ -100,7 +106,10 @@ pub(crate) async fn read(
             Ok(response) if is_sql && response.status() == StatusCode::NOT_FOUND => {
                 refused.get_or_insert(response);
             }
-            Ok(response) => return stream(response),
+            Ok(response) => {
+                gateway.height.fetch_max(least_height(response.headers()), Ordering::AcqRel);
+                return stream(response);
+            }
             Err(error) => {
                 tracing::debug!(node = &*node, %error, "retrying a query on another node");
                 gateway.suspect(&node);
@@ -134,14 +143,17 @@ impl Gateway {
         let mut headers = strip_hop_by_hop(from);
         headers.remove(header::HOST);
         headers.remove(header::CONTENT_LENGTH);
-        let asked = headers.get(AT_LEAST_HEADER).and_then(|value| value.to_str().ok());
-        let asked = asked.and_then(|value| value.parse().ok()).unwrap_or(0);
-        let height = self.height.load(Ordering::Acquire).max(asked);
+        let height = self.height.load(Ordering::Acquire).max(least_height(&headers));
         if height > 0 {
             headers.insert(AT_LEAST_HEADER, HeaderValue::from(height));
         }
         headers
     }
+}
+
+/// Returns the height that a request requires, or that a response requires of later requests.
+fn least_height(headers: &HeaderMap) -> u64 {
+    headers.get(AT_LEAST_HEADER).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0)
 }
 
 fn strip_hop_by_hop(from: &HeaderMap) -> HeaderMap {

@@ -75,14 +75,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for JsonBody<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
-        let sent = request.headers().get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
-        let essence = sent.and_then(|sent| sent.split(';').next()).map(str::trim);
-        if !essence.is_some_and(|it| it.eq_ignore_ascii_case("application/json")) {
-            let detail = "Send the body as JSON, with the header 'Content-Type: application/json'.";
-            let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-            let error = ApiError::new(status, "unsupported_media_type", detail);
-            return Err(error.field("content-type"));
-        }
+        require_json(request.headers())?;
         let bytes = Bytes::from_request(request, state).await.map_err(|rejection| {
             let status = rejection.status();
             let is_too_large = status == StatusCode::PAYLOAD_TOO_LARGE;
@@ -91,6 +84,22 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for JsonBody<T> {
         })?;
         parse_json(&bytes).map(Self)
     }
+}
+
+/// Checks that a request says that its body is JSON.
+///
+/// # Errors
+/// `unsupported_media_type`.
+pub fn require_json(headers: &axum::http::HeaderMap) -> Result<(), ApiError> {
+    let sent = headers.get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
+    let essence = sent.and_then(|sent| sent.split(';').next()).map(str::trim);
+    if !essence.is_some_and(|it| it.eq_ignore_ascii_case("application/json")) {
+        let detail = "Send the body as JSON, with the header 'Content-Type: application/json'.";
+        let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+        let error = ApiError::new(status, "unsupported_media_type", detail);
+        return Err(error.field("content-type"));
+    }
+    Ok(())
 }
 
 /// Parses a request body that must be a JSON object.

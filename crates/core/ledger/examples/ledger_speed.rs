@@ -74,6 +74,7 @@ fn genesis(accounts: usize, step: usize) -> Genesis {
             idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
+            contracts: None,
             operators: Vec::new(),
             quotas: kanjo_types::quota::Quotas::DEFAULT,
         },

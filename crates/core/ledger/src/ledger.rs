@@ -18,6 +18,7 @@ use kanjo_proof::chunked::Chunked;
 use kanjo_proof::state::{Leaf, LeafUpdate, leaf_group_size};
 use kanjo_proof::{BaseLevel, BuiltTree};
 use kanjo_types::block::{SupplyChange, TokenAmount};
+use kanjo_types::contract::ContractRules;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::Membership;
 use kanjo_types::quota::Quotas;
@@ -211,6 +212,7 @@ pub struct Ledger {
     pub(crate) open_tokens: bool,
     operators: BTreeSet<UserId>,
     pub(crate) default_quotas: Quotas,
+    pub(crate) contracts: Option<ContractRules>,
     /// The number of tokens that the genesis created.
     pub(crate) genesis_tokens: usize,
     /// The users who may change the membership. `governors_needed` of them must sign together.
@@ -239,6 +241,8 @@ pub struct Ledger {
     time_ms: u64,
     /// See [`Ledger::retirement_height`].
     pub(crate) retirement_height: u64,
+    /// See [`Ledger::executed_height`].
+    pub(crate) executed_height: u64,
     /// The sum of all balances and netting holdings, indexed by token number − 1.
     circulating: Vec<u128>,
     dirty: Vec<(record::Table, Slot)>,
@@ -271,6 +275,7 @@ impl Ledger {
             open_tokens: genesis.rules.open_tokens,
             operators: ids(&genesis.rules.operators),
             default_quotas: genesis.rules.quotas,
+            contracts: genesis.rules.contracts.clone(),
             genesis_tokens: genesis.tokens.len(),
             governors: ids(&genesis.cluster.governors),
             governors_needed: usize::from(genesis.cluster.threshold),
@@ -289,6 +294,7 @@ impl Ledger {
             idempotency_window: IdempotencyWindow::default(),
             time_ms: 0,
             retirement_height: 0,
+            executed_height: 0,
             circulating: Vec::new(),
             dirty: Vec::new(),
             supply_changed: BTreeSet::new(),
@@ -305,6 +311,12 @@ impl Ledger {
     #[must_use]
     pub fn chain(&self) -> ChainId {
         self.chain
+    }
+
+    /// Returns a height above which no block has changed a row. It may not be final yet.
+    #[must_use]
+    pub fn executed_height(&self) -> u64 {
+        self.executed_height
     }
 
     /// Returns `true` if anyone may register as a user.
@@ -760,6 +772,7 @@ impl Ledger {
         }
         // Checkpoints do not say when a row was last retired.
         self.retirement_height = block.header.height;
+        self.executed_height = block.header.height;
         self.time_ms = self.time_ms.max(block.header.time_ms);
         self.dedup_window.evict_before(block.header.time_ms);
         self.idempotency_window.evict_before(block.header.time_ms);

@@ -11,7 +11,8 @@
 //! the state trees, supply checks).
 //!
 //! # Invariants
-//! - Transactions are atomic. A failed transaction leaves only its receipt.
+//! - Transactions are atomic. A failed transaction leaves only its receipt; a failed contract call
+//!   also leaves its EVM receipt and, if it is an Ethereum transaction, uses its nonce.
 //! - After every block, for each token: balances + reservations − overdrafts = issued − redeemed.
 //!   This is asserted in release builds too.
 //! - Each record version contains the hashes of the previous version and of the transaction that

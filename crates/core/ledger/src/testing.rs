@@ -73,6 +73,7 @@ impl TestLedger {
                 idempotency_window_ms: 86_400_000,
                 open_registration: false,
                 open_tokens: true,
+                contracts: None,
                 operators: Vec::new(),
                 quotas: Quotas { wallets: QUOTA_MAX, ..Quotas::DEFAULT },
             },

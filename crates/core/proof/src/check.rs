@@ -169,6 +169,13 @@ fn kind(record: &Record) -> &'static str {
         Record::Binding(_) => "bindings",
         Record::MirrorToken(_) => "mirror tokens",
         Record::Mirror(_) => "mirrors",
+        Record::EvmAccount(_) => "EVM accounts",
+        Record::EvmCode(_) => "EVM code",
+        Record::EvmStorage(_) => "EVM storage",
+        Record::EvmReceipt(_) => "EVM receipts",
+        Record::Bridge(_) => "bridges",
+        Record::BridgeToken(_) => "bridge tokens",
+        Record::BridgeTransfer(_) => "bridge transfers",
     }
 }
 

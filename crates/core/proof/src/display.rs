@@ -1,6 +1,7 @@
 //! One-line, human-readable descriptions of records and row keys.
 
 use crate::account_display::{write_closure, write_external_id, write_label, write_refund};
+use crate::evm_display as evm;
 use crate::utc::{Span, Utc};
 use crate::zone_display as zone;
 use kanjo_types::label::LabelSubject;
@@ -67,6 +68,13 @@ impl Display for RecordLine<'_> {
             Record::Binding(binding) => zone::write_binding(f, binding)?,
             Record::MirrorToken(token) => zone::write_mirror_token(f, token)?,
             Record::Mirror(mirror) => zone::write_mirror(f, mirror)?,
+            Record::EvmAccount(it) => evm::write_account(f, it)?,
+            Record::EvmCode(it) => evm::write_code(f, it)?,
+            Record::EvmStorage(it) => evm::write_storage(f, it)?,
+            Record::EvmReceipt(it) => evm::write_receipt(f, it)?,
+            Record::Bridge(it) => evm::write_bridge(f, it)?,
+            Record::BridgeToken(it) => evm::write_bridge_token(f, it)?,
+            Record::BridgeTransfer(it) => evm::write_transfer(f, it)?,
         }
         write!(f, " (version {})", self.0.version())
     }

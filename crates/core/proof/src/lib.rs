@@ -40,6 +40,7 @@ pub mod chunked;
 mod display;
 pub mod error;
 pub mod evidence;
+mod evm_display;
 pub mod file;
 mod lanes;
 pub mod light_client;

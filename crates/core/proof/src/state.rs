@@ -1,9 +1,9 @@
-//! The state commitment: 33 tables × 64 partitions, each an *indexed Merkle tree*.
+//! The state commitment: 40 tables × 64 partitions, each an *indexed Merkle tree*.
 //!
 //! ```text
 //! state root       SHA-256("kanjo/state/1" ‖ RFC 6962 root over 4,096 partition roots)
 //!                     order: (table, partition) = (0,0) (0,1) … (0,63) (1,0) … (63,63);
-//!                     tables 33 … 63 are unused: their roots are 32 zero bytes
+//!                     tables 40 … 63 are unused: their roots are 32 zero bytes
 //! partition root   SHA-256("kanjo/part/1" ‖ table u8 ‖ partition u16 ‖ leaves u64 ‖ tree root)
 //! tree root        depth = smallest d with 2^d ≥ leaves;  absent leaves are 32 zero bytes
 //!                        ·
@@ -47,6 +47,7 @@ use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{PARTITIONS, RowKey, TABLES_MAX};
 use kanjo_types::{Hash, Table};
 use serde::{Deserialize, Serialize};
+use std::sync::LazyLock;
 
 /// Number of tree positions in the state: one per partition of 64 tables. Partitions of the unused
 /// tables have the zero root. A block hashes only the paths above the partitions that it changes.
@@ -243,6 +244,12 @@ impl StateTree {
     /// Creates the empty state, in which every partition has only its bound leaf.
     #[must_use]
     pub fn new() -> Self {
+        // It takes over 10,000 hashes, and the simulator and the tests need it thousands of times.
+        static EMPTY: LazyLock<StateTree> = LazyLock::new(StateTree::build_empty);
+        EMPTY.clone()
+    }
+
+    fn build_empty() -> Self {
         let partitions = (0..Table::ALL.len() * PARTITIONS)
             .map(|tree| {
                 let (table, partition) = tree_location(tree);
@@ -341,17 +348,17 @@ impl StateTree {
     /// state root.
     fn refresh_top(&mut self, trees: Vec<usize>) {
         let mut dirty = trees;
-        for position in &mut dirty {
+        dirty.retain_mut(|position| {
             // The positions of unused tables have no tree.
             let root = self.partitions.get(*position).map_or(Hash::ZERO, |partition| {
                 let (table, number) = tree_location(*position);
                 partition_root(table, number, partition.leaves, &partition.root())
             });
             *position += TREES;
-            if let Some(location) = self.top.get_mut(*position) {
-                *location = merkle::leaf(&root);
-            }
-        }
+            // Most partitions that a restart loads are empty, and change nothing above them.
+            let leaf = merkle::leaf(&root);
+            self.top.get_mut(*position).is_some_and(|old| std::mem::replace(old, leaf) != leaf)
+        });
         while dirty.first().is_some_and(|position| *position > 1) {
             dirty.iter_mut().for_each(|position| *position /= 2);
             dirty.dedup();

@@ -12,7 +12,7 @@ use std::str::FromStr;
 pub const KEYS_MAX: usize = 16;
 
 /// A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`,
-/// `passkey:<hex>`.
+/// `passkey:<hex>`, `address:<hex>`.
 ///
 /// P-256 and secp256k1 keys are compressed SEC1 points (33 bytes).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
@@ -25,6 +25,9 @@ pub enum PublicKey {
     Secp256k1([u8; 33]),
     /// A WebAuthn credential: the digest of its P-256 point and its relying party.
     Passkey([u8; 32]),
+    /// The address of an Ethereum key or a contract, which acts only in the EVM. No signature is
+    /// valid for it.
+    Address([u8; 20]),
 }
 
 // Every user's row holds an access, so a larger kind of key would cost memory for all of them.
@@ -44,6 +47,7 @@ impl fmt::Display for PublicKey {
             Self::Ed25519(bytes) => write!(f, "ed25519:{}", hex::encode(bytes)),
             Self::P256(bytes) => write!(f, "p256:{}", hex::encode(bytes)),
             Self::Secp256k1(bytes) => write!(f, "secp256k1:{}", hex::encode(bytes)),
+            Self::Address(bytes) => write!(f, "address:{}", hex::encode(bytes)),
             Self::Passkey(bytes) => write!(f, "passkey:{}", hex::encode(bytes)),
         }
     }
@@ -69,6 +73,7 @@ impl FromStr for PublicKey {
             "p256" => bytes(digits).map(Self::P256),
             "secp256k1" => bytes(digits).map(Self::Secp256k1),
             "passkey" => bytes(digits).map(Self::Passkey),
+            "address" => bytes(digits).map(Self::Address),
             _ => None,
         });
         parsed.ok_or_else(|| ParseKeyError(text.chars().take(160).collect()))

@@ -6,6 +6,7 @@
 use crate::access::{Access, AccessError, PublicKey};
 use crate::amount::Amount;
 use crate::codec::{self, read_ascending};
+use crate::contract::ContractRules;
 use crate::hash::{self, TAG_GENESIS};
 use crate::id::{ChainId, UserId, WalletId};
 use crate::idempotency::IDEMPOTENCY_WINDOW_DEFAULT_MS;
@@ -44,6 +45,9 @@ pub struct Rules {
     pub operators: Vec<String>,
     /// The limits of each user for whom no operator has set others.
     pub quotas: Quotas,
+    /// The rules of smart contracts; absent if the ledger runs none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contracts: Option<ContractRules>,
 }
 
 fn default_idempotency_window_ms() -> u64 {
@@ -227,6 +231,12 @@ pub enum GenesisError {
     /// A default quota is too large.
     #[error("rules.quotas.{0} must be at most 9007199254740991, which in effect means no limit")]
     Quota(&'static str),
+    /// The rules of contracts are out of range.
+    #[error(
+        "rules.contracts needs a chain_id of 1 to 253,402,300,799,999, a gas_limit of 100,000 to \
+            16,777,216, and at most 1,024 deployers that are addresses of Ethereum keys"
+    )]
+    Contracts,
     /// There are no voters, or too many.
     #[error("the genesis has {0} voters; it must have 1 to 1,024")]
     VoterCount(usize),
@@ -346,6 +356,9 @@ impl Genesis {
         let is_too_large = |resource: &Resource| self.rules.quotas.get(*resource) > QUOTA_MAX;
         if let Some(resource) = Resource::ALL.into_iter().find(is_too_large) {
             return Err(GenesisError::Quota(resource.name()));
+        }
+        if self.rules.contracts.as_ref().is_some_and(|rules| !rules.is_valid()) {
+            return Err(GenesisError::Contracts);
         }
         if !(1..=MEMBERS_MAX).contains(&self.voters.len()) {
             return Err(GenesisError::VoterCount(self.voters.len()));
@@ -493,6 +506,7 @@ mod tests {
             idempotency_window_ms: 1_000,
             open_registration: false,
             open_tokens: false,
+            contracts: None,
             operators: Vec::new(),
             quotas: Quotas::DEFAULT,
         };

@@ -130,6 +130,8 @@ pub const TAG_EXTERNAL_ID: Tag = Tag(b"kanjo/ext-id/1\0\0");
 pub const TAG_SIGNERS: Tag = Tag(b"kanjo/signers/1\0");
 /// The digest suffix of a row key in a user-defined table.
 pub const TAG_ROW_KEY: Tag = Tag(b"kanjo/row-key/1\0");
+/// An address or a slot in the key of an EVM row.
+pub const TAG_EVM_KEY: Tag = Tag(b"kanjo/evm-key/1\0");
 /// The state root over all tables and partitions.
 pub const TAG_STATE: Tag = Tag(b"kanjo/state/1\0\0\0");
 /// The root of one partition of one table.

@@ -184,6 +184,13 @@ bech32_id!(
     "kjz"
 );
 
+bech32_id!(
+    /// The id of a bridge to an EVM chain. Text form `kjg1…`.
+    BridgeId,
+    "bridge",
+    "kjg"
+);
+
 macro_rules! hash_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*

@@ -28,8 +28,10 @@
 pub mod access;
 pub mod amount;
 pub mod block;
+pub mod bridge;
 pub mod calendar;
 pub mod codec;
+pub mod contract;
 pub mod erased_serde;
 pub mod expression;
 pub mod fast_path;
@@ -65,11 +67,12 @@ pub mod zone;
 pub use access::{Access, KeySignature, PublicKey};
 pub use amount::{Amount, SignedAmount};
 pub use block::{Certificate, Header, Receipt, SupplyChange, Vote};
+pub use contract::Address;
 pub use genesis::Genesis;
 pub use hash::Hash;
 pub use id::{
-    ActionId, BundleId, ChainId, ClaimId, ClientId, NettingId, OrderId, PaymentId, PendingId,
-    RelationId, ScheduleId, TokenId, TransactionId, UserId, WalletId,
+    ActionId, BridgeId, BundleId, ChainId, ClaimId, ClientId, NettingId, OrderId, PaymentId,
+    PendingId, RelationId, ScheduleId, TokenId, TransactionId, UserId, WalletId,
 };
 pub use membership::Membership;
 pub use outcome::{Refusal, ResultCode};

@@ -248,7 +248,33 @@ codes! {
             both zones.";
         InvalidPacket = 161, "invalid_packet", "The packet is malformed or does not match its commitment.";
         UnknownPort = 162, "unknown_port", "No application of the receiving zone has this packet's port, version and encoding.";
-        PacketTimedOut = 163, "packet_timed_out", "The other zone did not receive the packet before its timeout, and never will.";
+        PacketTimedOut = 163, "packet_timed_out", "The other zone or chain did not receive the packet before its timeout, and \
+            never will.";
+        ContractsDisabled = 164, "contracts_disabled", "This ledger's genesis does not enable contracts.";
+        UnknownContract = 165, "unknown_contract", "There is no contract at this address.";
+        Reverted = 166, "reverted", "The contract reverted; the output in the transaction's EVM receipt says why.";
+        OutOfGas = 167, "out_of_gas", "The call ran out of gas, or its cryptographic precompiles used more than an eighth of the \
+            ledger's gas limit.";
+        ContractHalted = 168, "contract_halted", "The contract executed an invalid instruction or jump, overflowed its stack, or \
+            deployed invalid or oversized code.";
+        AddressCollision = 169, "address_collision", "An address or storage slot is reserved or has the same id as another; use a \
+            different one.";
+        UnknownBridge = 170, "unknown_bridge", "There is no such bridge.";
+        BridgeExists = 171, "bridge_exists", "A bridge with this name or this contract exists, or the bridge already has this guest \
+            token.";
+        TooManyBridges = 172, "too_many_bridges", "A ledger can have 64 bridges, with 256 guest tokens each.";
+        NotBridged = 173, "not_bridged", "The token is not allowed on this bridge; ask its issuer.";
+        BridgeLimit = 174, "bridge_limit", "The amount is below the bridge's minimum or above what its daily limit now allows, or \
+            the token is paused.";
+        BadAttestation = 175, "bad_attestation", "The batch is not signed by enough of the bridge's current signers, for this \
+            ledger, chain and contract.";
+        BridgeSequence = 176, "bridge_sequence", "The batch skips a packet or acknowledgement, or acknowledges a packet that was not \
+            sent.";
+        ForeignFork = 177, "foreign_fork", "The signers have attested another block with this number; the governors must replace the \
+            signers.";
+        EscrowExceeded = 178, "escrow_exceeded", "The packet returns more than has left over this bridge.";
+        ForeignRefusal = 179, "foreign_refusal", "The foreign chain refused the transfer: the token is not listed there, is over its \
+            limit, or did not pay.";
     }
 }
 
@@ -320,6 +346,14 @@ codes! {
             to 65,536 slots; a quorum with an executor; and a trusting period of one second to 366 days.";
         InvalidEvidence = 47, "invalid_evidence", "The evidence about another zone is malformed, forged or too large, or is not \
             in the first operation; see the field.";
+        InvalidContract = 48, "invalid_contract", "Creation code must have 1 to 49,152 bytes and input at most 131,072, and the \
+            address must not be zero or that of a wallet or token.";
+        InvalidEthereum = 49, "invalid_ethereum", "This ledger does not accept this Ethereum transaction; see the field.";
+        NonceTooLow = 50, "nonce_too_low", "The sender has already used this nonce.";
+        NonceTooHigh = 51, "nonce_too_high", "The sender's earlier nonces are not used yet; send those transactions first.";
+        InvalidBridge = 52, "invalid_bridge", "A bridge needs a name like a zone's, and 1 to 16 signers in ascending order of whom a \
+            majority must sign; a transfer needs a foreign address and a timeout of 1 second to 7 days; a send or a relay must be \
+            the only operation.";
     }
 }
 

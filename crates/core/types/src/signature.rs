@@ -129,6 +129,7 @@ pub fn is_key(key: &PublicKey) -> bool {
         PublicKey::P256(bytes) => p256_key(bytes).is_some(),
         PublicKey::Secp256k1(bytes) => k256_key(bytes).is_some(),
         PublicKey::Passkey(_) => true,
+        PublicKey::Address(_) => false,
     }
 }
 
@@ -237,7 +238,7 @@ pub fn verify(key: &PublicKey, digest: &Hash, signature: &[u8; 64]) -> bool {
                 _ => false,
             }
         }
-        PublicKey::Passkey(_) => false,
+        PublicKey::Passkey(_) | PublicKey::Address(_) => false,
     }
 }
 

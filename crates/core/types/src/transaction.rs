@@ -2,7 +2,9 @@
 
 use crate::access::{Access, KeySignature};
 use crate::amount::Amount;
+use crate::bridge::BridgeOperation;
 use crate::codec::{self, read_ascending};
+use crate::contract::ContractOperation;
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{
     ActionId, BundleId, ChainId, ClaimId, ClientId, NettingId, PaymentId, PendingId, RelationId,
@@ -592,6 +594,16 @@ pub enum Operation {
         /// The operation.
         operation: Box<ZoneOperation>,
     },
+    /// Deploys or calls a smart contract (`docs/concepts/contracts.md`).
+    Contract {
+        /// The operation.
+        operation: Box<ContractOperation>,
+    },
+    /// Sets up or uses a bridge to an EVM chain (`docs/concepts/bridge.md`).
+    Bridge {
+        /// The operation.
+        operation: Box<BridgeOperation>,
+    },
 }
 
 crate::compiled_once!(Operation);
@@ -632,7 +644,8 @@ pub struct SignedTransaction {
     pub body: TransactionBody,
     /// Exactly as many signatures as the author's threshold, in ascending order of key position.
     /// With parties, key positions run through the author's keys and then each party's, and every
-    /// signer must meet its own threshold. Empty if the author is [`LEDGER`].
+    /// signer must meet its own threshold. Empty if the author is [`LEDGER`], and in the envelope
+    /// of an Ethereum transaction.
     pub signatures: Vec<KeySignature>,
 }
 
@@ -733,6 +746,8 @@ impl TransactionBody {
         }
         self.check_staging()?;
         self.check_zone_evidence()?;
+        self.check_envelope()?;
+        self.check_crossing()?;
         self.check_label_targets()?;
         // Each proof may require the header of a different block.
         if self.evidence_count() > ORIGINALS_MAX {

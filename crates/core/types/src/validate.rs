@@ -93,9 +93,8 @@ impl Operation {
                 check_payment(*from, *to, amount, reference)?;
                 Ok(check_schedule(*amount, every.as_ref(), *times, *on_insufficient_funds)?)
             }
-            Self::SetAttribute { name, .. } | Self::EraseAttribute { name, .. } => {
-                Ok(check_attribute_name(name)?)
-            }
+            Self::SetAttribute { name, .. }
+            | Self::EraseAttribute { name, .. } => Ok(check_attribute_name(name)?),
             Self::SetGuardians { grant, delay_ms } => check_guardians(grant, *delay_ms),
             Self::Action { request, evidence } => {
                 request.check().map_err(|error| error.within("request"))?;
@@ -144,7 +143,9 @@ impl Operation {
             Self::RelayPackets { evidence, .. } | Self::ReportMisbehaviour { evidence, .. } => {
                 Ok(check_zone_evidence(evidence)?)
             }
-            Self::Zone { operation } => operation.validate().map_err(|it| it.within("operation")),
+            Self::Zone { operation } => nested(operation.validate()),
+            Self::Contract { operation } => nested(operation.validate()),
+            Self::Bridge { operation } => nested(operation.validate()),
             Self::ExpirePending { .. }
             | Self::RunSchedule { .. }
             | Self::ApplyNotice { .. }
@@ -195,6 +196,10 @@ impl Operation {
             _ => Ok(()),
         }
     }
+}
+
+fn nested(result: ValidationResult) -> ValidationResult {
+    result.map_err(|error| error.within("operation"))
 }
 
 fn check_number(value: u64, field: &'static str) -> FieldResult {

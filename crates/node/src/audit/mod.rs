@@ -92,6 +92,9 @@ pub struct Report {
     /// The hash of the last verified header. Compare it with one obtained earlier or from another
     /// source.
     pub header_hash: Option<Hash>,
+    /// The hashes of all headers up to that one, by height.
+    #[serde(skip)]
+    pub header_hashes: Vec<Hash>,
     /// The height of that header. On a running member, it precedes any empty blocks at the end.
     pub height: Option<u64>,
     /// The snapshot from which execution started, if the log lacks the oldest blocks. The blocks up
@@ -229,6 +232,7 @@ fn audit(
     if report.ok {
         check_end((dir, live_end.is_some()), disk, next_height.min(end), &auditor, &mut report);
     }
+    report.header_hashes = auditor.headers;
     Ok(report)
 }
 
@@ -242,6 +246,7 @@ impl Report {
             first_error: None,
             chain,
             header_hash: None,
+            header_hashes: Vec::new(),
             height: None,
             snapshot: None,
             recoveries: Vec::new(),

@@ -66,15 +66,18 @@ pub(super) async fn check_conditions(
             tokio::task::yield_now().await;
         }
         let Ok(SignedTransaction { body, .. }) = codec::from_bytes(raw) else { continue };
-        let has_condition =
-            |it: &Operation| it.is_condition() || matches!(it, Operation::ProposeBundle { .. });
+        let has_condition = |it: &Operation| {
+            it.is_condition()
+                || matches!(it, Operation::ProposeBundle { .. } | Operation::Contract { .. })
+        };
         if body.operations.iter().any(has_condition)
             && let Some(operation) =
                 viewer.forbidden_condition(&LedgerRows(&api.reader.ledger.read()), &body)
         {
             return Err(forbidden(&format!(
                 "Operation {operation} of transaction {index} has a condition on something that \
-                 neither the client nor a signer may read. Nothing was submitted."
+                 neither the client nor a signer may read, or uses contracts without the scope \
+                 read-all. Nothing was submitted."
             )));
         }
     }

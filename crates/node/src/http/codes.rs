@@ -22,6 +22,8 @@ pub(super) const CODES: &[Code] = &[
     Code(404, "unknown_claim", NO_ROW),
     Code(404, "unknown_attribute", NO_ROW),
     Code(404, "unknown_netting", NO_ROW),
+    Code(404, "unknown_bridge", NO_ROW),
+    Code(404, "contracts_disabled", "The genesis does not enable contracts."),
     Code(404, "unknown_zone", "No registered zone has this name or client id."),
     Code(404, "unknown_order", "No final block holds the order, or the client may not read it."),
     Code(404, "no_such_relation", NO_ROW),

@@ -105,7 +105,8 @@ pub(super) async fn wait_reached(api: &Api, height: u64, field: &str) -> Result<
 }
 
 /// Limits concurrent disk reads, so that readers cannot take the CPU from payments.
-static READERS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::new(READERS_MAX));
+pub(super) static READERS: LazyLock<FairSemaphore> =
+    LazyLock::new(|| FairSemaphore::new(READERS_MAX));
 const READERS_MAX: usize = 4;
 
 /// Runs a disk read on a blocking thread, off the HTTP worker threads, when it is the client's

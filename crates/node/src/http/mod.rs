@@ -9,6 +9,7 @@ mod cluster;
 mod codes;
 mod coverage;
 mod error;
+mod eth;
 mod events;
 mod extract;
 mod feed;
@@ -99,6 +100,7 @@ pub(crate) struct Api {
     forwarder: Option<Forwarder>,
     gate: Arc<Gate>,
     event_blocks: BlockCache,
+    filters: eth::Filters,
     phones: passkey::Phones,
     web: WebApp,
     /// The data directory.
@@ -130,6 +132,7 @@ impl Api {
             limiter,
             forwarder,
             event_blocks: BlockCache::default(),
+            filters: eth::Filters::default(),
             phones: passkey::Phones::new(config.sponsor.clone()),
             web: config.web.clone(),
             data: config.data.clone(),
@@ -213,6 +216,7 @@ fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
         .route("/transactions/{id}", get(transaction::transaction))
         .route("/sql/plan", post(sql::plan))
         .route("/sql/query", post(sql::query))
+        .route("/eth", post(eth::serve))
         .route("/proposals", get(proposals::proposals))
         .route("/transactions/{id}/reversal-evidence", get(record::evidence_of))
         .route("/records/{table}", get(record::records))

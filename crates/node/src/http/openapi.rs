@@ -26,7 +26,7 @@ use utoipa::OpenApi;
     tags(
         (name = "transactions"), (name = "accounts"), (name = "journal"), (name = "tokens"),
         (name = "events"), (name = "ledger"), (name = "records"), (name = "proofs"),
-        (name = "zones")
+        (name = "zones"), (name = "contracts")
     ),
     paths(
         lookup::status,
@@ -39,6 +39,7 @@ use utoipa::OpenApi;
         transaction::transaction,
         sql::plan,
         sql::query,
+        super::eth::serve,
         super::proposals::proposals,
         record::evidence_of,
         record::records,

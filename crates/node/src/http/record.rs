@@ -27,8 +27,8 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
 use kanjo_types::{
-    ActionId, BundleId, ClaimId, ClientId, Hash, NettingId, PendingId, RelationId, ScheduleId,
-    TransactionId, UserId, WalletId,
+    ActionId, BridgeId, BundleId, ClaimId, ClientId, Hash, NettingId, PendingId, RelationId,
+    ScheduleId, TransactionId, UserId, WalletId,
 };
 use serde::Deserialize;
 use std::sync::Arc;
@@ -64,6 +64,11 @@ pub(super) fn parse_key(api: &Api, table: Table, text: &str) -> Result<RowKey, A
         Table::Actions => RowKey::item(parse::<ActionId>(text, "key")?.0),
         Table::Claims => RowKey::item(parse::<ClaimId>(text, "key")?.0),
         Table::Nettings => RowKey::item(parse::<NettingId>(text, "key")?.0),
+        Table::Bridges => RowKey::item(parse::<BridgeId>(text, "key")?.0),
+        Table::EvmAccounts => RowKey::evm_account(parse(text, "key")?),
+        Table::EvmCode | Table::EvmReceipts => {
+            RowKey(parse(text.strip_prefix("0x").unwrap_or(text), "key")?)
+        }
         Table::Memberships => RowKey::epoch(parse(text, "key")?),
         Table::Relations => RowKey::relation(RelationId(parse(text, "key")?)),
         Table::WalletStates
@@ -79,6 +84,9 @@ pub(super) fn parse_key(api: &Api, table: Table, text: &str) -> Result<RowKey, A
         | Table::ZoneReceipts
         | Table::ZonePermits
         | Table::Bindings
+        | Table::EvmStorage
+        | Table::BridgeTokens
+        | Table::BridgeTransfers
         | Table::NettingLimits => RowKey(parse::<Hash>(text, "key")?),
     })
 }
@@ -102,6 +110,7 @@ pub(super) fn unknown_row(table: Table) -> ApiError {
         Table::Relations => unknown(ResultCode::NoSuchRelation),
         Table::Nettings | Table::NettingAccounts => unknown(ResultCode::UnknownNetting),
         Table::ZoneClients => unknown(ResultCode::UnknownZone),
+        Table::Bridges => unknown(ResultCode::UnknownBridge),
         Table::Authorities
         | Table::Terms
         | Table::Freezes
@@ -120,6 +129,12 @@ pub(super) fn unknown_row(table: Table) -> ApiError {
         | Table::Bindings
         | Table::MirrorTokens
         | Table::Mirrors
+        | Table::EvmAccounts
+        | Table::EvmCode
+        | Table::EvmStorage
+        | Table::EvmReceipts
+        | Table::BridgeTokens
+        | Table::BridgeTransfers
         | Table::Suspensions => {
             let message = "There is no row with this key in the table.";
             ApiError::not_found("unknown_record", message, "key")
@@ -197,6 +212,17 @@ fn subject(api: &Api, caller: &Caller, table: Table, text: &str) -> Result<Subje
         let message = "This credential lists only the rows of its own users and their wallets.";
         is_permitted.then_some(subject).ok_or_else(|| forbidden(message))
     };
+    let is_readable =
+        caller.reads_ledger() || matches!(table, Table::Bridges | Table::BridgeTokens);
+    if text == "all" && matches!(table, Table::EvmAccounts | Table::EvmReceipts | Table::Bridges) {
+        return permitted(index_keys::all(), is_readable);
+    }
+    if text.starts_with("0x") {
+        return permitted(index_keys::address(parse(text, "of")?), is_readable);
+    }
+    if text.starts_with("kjg1") {
+        return permitted(index_keys::bridge(parse(text, "of")?), is_readable);
+    }
     if let Ok(token) = text.parse() {
         let is_permitted = caller.reads_ledger() || table == Table::Authorities;
         return permitted(index_keys::token(api.token(&token)?), is_permitted);
@@ -216,7 +242,8 @@ fn subject(api: &Api, caller: &Caller, table: Table, text: &str) -> Result<Subje
         let wallet: WalletId = parse(text, "of")?;
         return permitted(index_keys::wallet(wallet), caller.check_wallet(api, wallet).is_ok());
     }
-    let message = "Specify a user (kju1…), a wallet (kjw1…) or a token (its number or symbol).";
+    let message = "Specify a user (kju1…), a wallet (kjw1…), a bridge (kjg1…), an address (0x…) or a \
+        token (its number or symbol).";
     Err(ApiError::bad_request(message, "of"))
 }
 
@@ -244,10 +271,14 @@ pub(super) fn parse_row_cursor(text: &str) -> Result<RowLocation, ApiError> {
 /// `netting_limits`, `quotas`, `suspensions`. A page may be short; continue with its `next_cursor`.
 /// A node that lacks old blocks lists all rows of the state, but may lack retired ones: its last
 /// page is then `dropped`.
+///
+/// An address has `evm_storage` and `evm_receipts`, a bridge has `bridge_tokens` and
+/// `bridge_transfers`, and `all` lists `bridges`, `evm_receipts` or the contracts in
+/// `evm_accounts`.
 #[utoipa::path(get, path = "/v1/records/{table}", tag = "records", operation_id = "list_records",
     params(
         ("table" = schema::Table, Path, description = "The table."),
-        ("of" = String, Query, pattern = "^[0-9A-Za-z]+$", description = "A user id, a wallet id, or a token's number or symbol."),
+        ("of" = String, Query, pattern = "^[0-9A-Za-z]+$", description = "An id, an address, a token's number or symbol, or `all`."),
         ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+[.][0-9]+$", description = "The previous page's `next_cursor`."),
         ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: by default 50, and in effect at most 256.")),
     responses((status = 200, body = RecordPage, description = "A page of rows."), (status = 404), (status = 410)))]

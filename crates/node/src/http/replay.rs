@@ -7,6 +7,8 @@
 //! # Invariants
 //! - `expired` is reported only if the index lacks the id, and covers every final block in which
 //!   the transaction was valid.
+//! - `nonce_too_low` is reported only if the index lacks the id. An Ethereum transaction does not
+//!   expire, so that refusal does not exclude that it is in a gap of the index.
 //! - Anyone can resend, so these lookups use one thread of low priority, which clients share
 //!   fairly, and a request gets a bounded time and number of blocks.
 
@@ -63,7 +65,7 @@ pub(super) async fn resolve(api: &Api, raws: Vec<Bytes>, outcomes: &mut [SubmitO
     for (position, (raw, outcome)) in raws.into_iter().zip(outcomes.iter_mut()).enumerate() {
         match outcome {
             SubmitOutcome::Refused { refusal: Refusal::AlreadyUsed, .. } => {}
-            SubmitOutcome::Refused { refusal: Refusal::Expired, .. } => {
+            SubmitOutcome::Refused { refusal: Refusal::Expired | Refusal::NonceTooLow, .. } => {
                 let unknown = refused(Refusal::Overloaded, "index");
                 expired.insert(position, (std::mem::replace(outcome, unknown), raw.clone()));
             }
@@ -90,7 +92,9 @@ fn outside_gap(reader: &Reader, mut expired: Expirations) -> Result<Expirations,
         let gap_until_ms = reader.store.log.signed_header(first)?.header.time_ms;
         let valid_until_ms = gap_until_ms.saturating_add(reader.genesis.rules.replay_window_ms);
         expired.retain(|_, (_, raw)| {
-            decode_signed(raw).is_ok_and(|(signed, _)| signed.body.valid_until_ms > valid_until_ms)
+            decode_signed(raw).is_ok_and(|(signed, _)| {
+                signed.body.valid_until_ms > valid_until_ms || signed.body.ethereum().is_some()
+            })
         });
     }
     Ok(expired)

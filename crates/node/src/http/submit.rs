@@ -83,18 +83,25 @@ pub(super) async fn submit_own(
     client: &Principal,
     signed: &SignedTransaction,
 ) -> Result<(), ApiError> {
-    let is_follower = forward::should_forward(api, &HeaderMap::new());
-    check_health(api, is_follower)?;
-    let (raw, mut framed) = (Bytes::from(codec::to_bytes(signed)), Vec::new());
-    frames::append(&raw, &mut framed);
-    let transactions = Transactions { frames: framed.into(), raws: vec![raw], permit: None };
-    let mut outcomes = if is_follower {
-        forward::forward(api, client, transactions).await?
-    } else {
-        run(api, client, transactions.raws, None).await?
-    };
+    let mut outcomes = submit_raw(api, client, vec![codec::to_bytes(signed).into()]).await?;
     let outcome = outcomes.pop().ok_or_else(ApiError::stopped)?;
     answer(&signed.body, outcome).map(drop).map_err(ApiError::from)
+}
+
+/// Submits transactions that this node has encoded, and returns their final outcomes.
+pub(super) async fn submit_raw(
+    api: &Api,
+    client: &Principal,
+    raws: Vec<Bytes>,
+) -> Result<Vec<SubmitOutcome>, ApiError> {
+    let is_follower = forward::should_forward(api, &HeaderMap::new());
+    check_health(api, is_follower)?;
+    if !is_follower {
+        return run(api, client, raws, None).await;
+    }
+    let mut framed = Vec::new();
+    raws.iter().for_each(|raw| frames::append(raw, &mut framed));
+    forward::forward(api, client, Transactions { frames: framed.into(), raws, permit: None }).await
 }
 
 fn check_health(api: &Api, is_follower: bool) -> Result<(), ApiError> {

@@ -8,7 +8,7 @@ use kanjo_types::money::{AdminAction, FreezeTarget, Scope};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{Table, TransactionRecord, WalletStateRecord};
 use kanjo_types::stored::Location;
-use kanjo_types::{ClientId, OrderId, Record, TokenId, UserId, WalletId, codec};
+use kanjo_types::{Address, BridgeId, ClientId, OrderId, Record, TokenId, UserId, WalletId, codec};
 use sha2::{Digest as _, Sha256};
 
 const USER: u8 = 0;
@@ -19,6 +19,9 @@ const ORDER: u8 = 4;
 const ZONE: u8 = 5;
 const REFERENCE: u8 = 12;
 const PROPOSALS: u8 = 16;
+const ADDRESS: u8 = 20;
+const BRIDGE: u8 = 21;
+const ALL: u8 = 22;
 const GAP: u8 = 255;
 
 /// The versions of a wallet state whose numbers are multiples of this are indexed.
@@ -71,6 +74,19 @@ pub(crate) fn wallet(id: WalletId) -> Subject {
 
 pub(crate) fn token(id: TokenId) -> Subject {
     subject(TOKEN, &id.0.to_be_bytes())
+}
+
+pub(crate) fn address(address: Address) -> Subject {
+    subject(ADDRESS, &Sha256::digest(address.0))
+}
+
+pub(crate) fn bridge(id: BridgeId) -> Subject {
+    subject(BRIDGE, &id.0)
+}
+
+/// Returns the subject of all contracts, EVM receipts and bridges.
+pub(crate) fn all() -> Subject {
+    subject(ALL, &[])
 }
 
 /// Returns the subject of the actions that were not done at once: those on `token`, or all.
@@ -272,8 +288,23 @@ fn record_subjects(record: &Record) -> Vec<Subject> {
         Record::Binding(it) => {
             vec![user(it.owner), wallet(it.home), wallet(it.wallet), token(it.token)]
         }
+        Record::EvmAccount(account) => account.code_hash.iter().map(|_| all()).collect(),
+        Record::EvmStorage(slot) => vec![address(slot.address)],
+        Record::EvmReceipt(receipt) => {
+            let parties = receipt.calls.iter().flat_map(|it| [Some(it.from), it.to, it.created]);
+            let addresses = parties.flatten().chain(receipt.logs().map(|log| log.address));
+            addresses.map(address).chain([all()]).collect()
+        }
+        Record::Bridge(_) => vec![all()],
+        Record::BridgeToken(it) => vec![bridge(it.bridge), token(it.token)],
+        Record::BridgeTransfer(it) => [bridge(it.bridge)]
+            .into_iter()
+            .chain(it.wallet.map(wallet))
+            .chain(it.token.map(token))
+            .collect(),
         // These are looked up by epoch, name or key.
         Record::Membership(_)
+        | Record::EvmCode(_)
         | Record::ZoneClient(_)
         | Record::ZonePacket(_)
         | Record::ZoneReceipt(_)

@@ -1,5 +1,6 @@
 //! The read path: current rows, history and proofs. A query never returns data that is not final.
 
+pub(crate) mod ethereum;
 pub(crate) mod events;
 pub(crate) mod history;
 pub(crate) mod holders;

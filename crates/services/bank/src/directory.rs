@@ -15,7 +15,7 @@
 
 use crate::config::{Company, SettingError, Settings, check_name, require};
 use kanjo_auth::files::{private_dir, write_private};
-use kanjo_auth::{ApiKey, AuthDir, AuthError, Credential, Credentials, Scope, Scopes};
+use kanjo_auth::{ApiKey, AuthDir, AuthError, Scope, add_credential};
 use kanjo_client::keys::{KeyError, KeyFile, KeyStore};
 use kanjo_types::Genesis;
 use serde::Serialize;
@@ -212,17 +212,6 @@ pub(crate) fn create_empty(path: &Path) -> Result<(), DirectoryError> {
         return Err(DirectoryError::Exists(path.to_owned()));
     }
     Ok(AuthDir::create(path).map(drop)?)
-}
-
-pub(crate) fn add_credential(
-    dir: &Path,
-    name: &str,
-    scopes: &[Scope],
-) -> Result<ApiKey, AuthError> {
-    let (path, key) = (AuthDir::of(dir).credentials(), ApiKey::generate()?);
-    let mut credentials = Credentials::read(&path)?;
-    credentials.add(Credential::new(name, key.fingerprint(), Scopes::of(scopes)))?;
-    credentials.write(&path).map(|()| key)
 }
 
 pub(crate) fn io_error(path: &Path) -> impl FnOnce(std::io::Error) -> AuthError {

@@ -3,6 +3,7 @@
 //! A slow test is marked for the suite `apps` and can be in any module.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
+mod contracts;
 mod java;
 mod openapi;
 mod python;

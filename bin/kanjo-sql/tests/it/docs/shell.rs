@@ -16,6 +16,9 @@ use std::{env, thread};
 /// Bounds every wait, so that a hang fails the test instead of blocking it.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The Solidity examples, and Foundry's tools.
+const CONTRACTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contracts");
+
 static ADDRESS: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"127\.0\.0\.1:([0-9]+)").unwrap());
 
 /// Default addresses of servers. The test passes them explicitly so that it can map their ports.
@@ -132,6 +135,14 @@ impl Shell {
                 command += &format!(" {flag} {address}");
             }
         }
+        if command.starts_with("anvil") {
+            // The comment tells `has_started` the address.
+            let address = "127.0.0.1:8545";
+            command += &format!(
+                " --port {} # {address}",
+                self.map_ports(address).replace("127.0.0.1:", "")
+            );
+        }
         self.spawn(&format!("exec {command}"))
     }
 
@@ -140,11 +151,12 @@ impl Shell {
         self.commands += 1;
         let log = self.root.path().join(format!("{}.log", self.commands));
         let file = File::create(&log).unwrap();
-        let path = format!("{}:{}", binaries_dir().display(), env::var("PATH").unwrap());
+        let (binaries, rest) = (binaries_dir(), env::var("PATH").unwrap());
+        let path = format!("{}:{CONTRACTS}/node_modules/.bin:{rest}", binaries.display());
         let child = Command::new("bash")
             .args(["-e", "-o", "pipefail", "-c", &script])
             .env_clear()
-            .envs([("PATH", &*path), ("LANG", "C.UTF-8")])
+            .envs([("PATH", &*path), ("LANG", "C.UTF-8"), ("CONTRACTS", CONTRACTS)])
             .env("HOME", self.root.path())
             .stdin(Stdio::null())
             .stdout(file.try_clone().unwrap())

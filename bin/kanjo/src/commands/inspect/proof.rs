@@ -97,7 +97,9 @@ pub enum ProofCommand {
         kanjo proof record freezes JPY/alice --out frozen.proof\n\n\
         Keys: an id; WALLET/SYMBOL in wallet_states and terms; SYMBOL/ROLE or USER/guardian in\n\
         authorities; SYMBOL/WALLET, SYMBOL/USER or SYMBOL/* in freezes; TX/SYMBOL in reversals;\n\
-        USER/NAME in attributes; or 64 hexadecimal digits.")]
+        USER/NAME in attributes; ADDRESS in evm_accounts; ADDRESS/SLOT in evm_storage; a hash in\n\
+        evm_code and evm_receipts; NAME in bridges; NAME/SYMBOL in bridge_tokens; NAME/outbound/N or\n\
+        NAME/inbound/N in bridge_transfers; or 64 hexadecimal digits.")]
     Record {
         /// Table, such as pending_payments, actions, terms, freezes, claims.
         #[arg(value_parser = parse_table)]

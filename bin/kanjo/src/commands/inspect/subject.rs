@@ -1,11 +1,13 @@
 //! The command-line forms of row keys and of a proof's expected subject.
 
 use crate::args::{ArgError, parse_role};
+use crate::commands::contract::parse_address;
 use crate::error::{CliError, CliResult};
 use crate::home::AddressBook;
 use kanjo_api::journal::Period;
 use kanjo_client::table_name;
 use kanjo_proof::Subject;
+use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
 use kanjo_types::id::ParseIdError;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{FreezeTarget, Role, Scope};
@@ -107,6 +109,43 @@ fn freeze_target(Names { book, .. }: &Names<'_>, name: &str) -> CliResult<Freeze
     }
 }
 
+fn authority_key(names: &Names<'_>, (scope, role): (&str, &str)) -> CliResult<RowKey> {
+    if role == "guardian" {
+        return Ok(RowKey::authority(Scope::User(names.book.user(scope)?), Role::Guardian));
+    }
+    let role =
+        parse_role(role).ok_or_else(|| CliError::usage(format!("'{role}' is not a token role")))?;
+    Ok(RowKey::authority(Scope::Token((names.token)(scope)?), role))
+}
+
+/// Parses a key of the tables of contracts and bridges.
+fn evm_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<RowKey> {
+    let address = |text| parse_address(text).map_err(bad_id);
+    let word = |text: &str| text.parse().map(kanjo_evm::word).map_err(bad_id);
+    let bridge = |name: &str| names.book.bridge(name);
+    Ok(match (table, &text.split('/').collect::<Vec<_>>()[..]) {
+        (Table::EvmAccounts, [account]) => RowKey::evm_account(address(account)?),
+        (Table::EvmCode | Table::EvmReceipts, [hash]) => {
+            RowKey(hash.trim_start_matches("0x").parse().map_err(bad_id)?)
+        }
+        (Table::EvmStorage, [account, slot]) if !slot.is_empty() => {
+            RowKey::evm_storage(address(account)?, word(slot)?)
+        }
+        (Table::Bridges, [name]) => RowKey::item(bridge(name).0),
+        (Table::BridgeTokens, [name, token]) => {
+            RowKey::bridge_token(bridge(name), (names.token)(token)?)
+        }
+        (Table::BridgeTransfers, [name, way @ ("outbound" | "inbound"), sequence]) => {
+            let direction = if *way == "outbound" { Outbound } else { Inbound };
+            RowKey::bridge_transfer(bridge(name), direction, number(sequence)?)
+        }
+        _ => {
+            let error = CliError::usage(format!("'{text}' is not a key of {}", table_name(table)));
+            return Err(error.hint("the forms are listed in 'kanjo help proof record'"));
+        }
+    })
+}
+
 /// Parses the command-line form of a row key for `table`.
 pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<RowKey> {
     if text.len() == 64
@@ -137,6 +176,13 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
         Table::Actions => item(text.parse::<ActionId>().map(|id| id.0)),
         Table::Claims => item(text.parse::<ClaimId>().map(|id| id.0)),
         Table::Nettings => item(text.parse::<NettingId>().map(|id| id.0)),
+        Table::EvmAccounts
+        | Table::EvmCode
+        | Table::EvmStorage
+        | Table::EvmReceipts
+        | Table::Bridges
+        | Table::BridgeTokens
+        | Table::BridgeTransfers => evm_key(names, table, text),
         Table::NettingAccounts => {
             let (netting, member) = parts()?;
             let netting = netting.parse().map_err(bad_id)?;
@@ -164,16 +210,7 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
             let (wallet, symbol) = parts()?;
             Ok(RowKey::wallet_state(book.wallet(wallet)?, token(symbol)?))
         }
-        Table::Authorities => match parts()? {
-            (user, "guardian") => {
-                Ok(RowKey::authority(Scope::User(book.user(user)?), Role::Guardian))
-            }
-            (symbol, role) => {
-                let role = parse_role(role)
-                    .ok_or_else(|| CliError::usage(format!("'{role}' is not a token role")))?;
-                Ok(RowKey::authority(Scope::Token(token(symbol)?), role))
-            }
-        },
+        Table::Authorities => authority_key(names, parts()?),
         Table::Freezes => {
             let (symbol, target) = parts()?;
             Ok(RowKey::freeze(token(symbol)?, freeze_target(names, target)?))

@@ -1,5 +1,7 @@
 //! `kanjo verify`: re-executes and verifies a whole ledger from its genesis.
 
+use crate::commands::bridge::RpcArgs;
+use crate::commands::contract::parse_address;
 use crate::commands::operate::backup::{self, read_key};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
@@ -9,7 +11,9 @@ use crate::say;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use kanjo_backup::{Backup, Target};
+use kanjo_bridge::anchor::{self, Anchored};
 use kanjo_node::audit::{self, AuditError, Finding, Progress, Report};
+use kanjo_types::Address;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Instant;
@@ -17,10 +21,12 @@ use std::time::Instant;
 /// Options of `kanjo verify`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo verify --data ./kanjo-dev\n  \
+    kanjo verify --data ./bank --anchor 0xe7f1… --rpc https://ethereum.example\n  \
     kanjo verify --backup s3://backups/bank --key restore.key\n\n\
     Recomputes every hash, link, signature, execution result, tree and token supply from the\n\
     genesis, and reports the first invalid record. Nothing is modified, and the node may be\n\
     running. Exits with 0 if the ledger is valid and complete, and with 1 if it is not.")]
+#[command(mut_arg("rpc", |rpc| rpc.requires("anchor")))]
 pub struct VerifyArgs {
     /// Data directory of the node.
     #[arg(long, value_name = "DIR", required_unless_present = "backup")]
@@ -34,6 +40,12 @@ pub struct VerifyArgs {
     /// Directory with space for a temporary copy of the backup's blocks [default: $TMPDIR].
     #[arg(long, value_name = "DIR", requires = "backup")]
     scratch: Option<PathBuf>,
+    /// Also require the newest header in this anchor contract of a bridge. That catches a history
+    /// which was rewritten with the voters' own keys.
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
+    anchor: Option<Address>,
+    #[command(flatten)]
+    rpc: RpcArgs,
 }
 
 /// Runs the audit. For a backup, also returns the members that it lacks.
@@ -61,8 +73,35 @@ fn audit(
     })
 }
 
+fn read_anchor(args: &VerifyArgs) -> CliResult<Option<Anchored>> {
+    let Some(address) = args.anchor else { return Ok(None) };
+    let empty = || CliError::new("not_anchored", format!("{address} holds no header yet"));
+    anchor::latest(&args.rpc.client()?, address)?.ok_or_else(empty).map(Some)
+}
+
+/// Fails a successful audit unless its history contains the anchored header.
+pub(crate) fn compare_with_anchor(report: &mut Report, anchored: &Anchored) {
+    let own = usize::try_from(anchored.height).ok().and_then(|at| report.header_hashes.get(at));
+    let problem = match own {
+        _ if !report.ok => return,
+        _ if anchored.chain != report.chain => format!("it is for the ledger {}", anchored.chain),
+        Some(own) if *own == anchored.header => return,
+        Some(own) => {
+            format!("the history was rewritten: {} is anchored, not {own}", anchored.header)
+        }
+        None => {
+            "this data ends before the anchored block: it is out of date, or was cut".to_owned()
+        }
+    };
+    let (height, record) = (Some(anchored.height), "anchor".to_owned());
+    (report.ok, report.first_error) =
+        (false, Some(Finding { height, position: None, record, problem }));
+}
+
 /// Runs `kanjo verify`.
 pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
+    // First, so that a running node has every block that is anchored.
+    let anchored = read_anchor(args)?;
     let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
     let start = Instant::now();
     let report = audit(args, &mut |progress| {
@@ -72,10 +111,11 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
         bar.set_message(format!("{}, {transactions} transactions", progress.phase));
     });
     bar.finish_and_clear();
-    let (report, missing) = report?;
+    let (mut report, missing) = report?;
+    anchored.iter().for_each(|anchored| compare_with_anchor(&mut report, anchored));
     backup::warn_of_missing(missing.as_deref().unwrap_or_default());
     if ctx.json {
-        crate::context::print_json(&report_json(&report, missing.as_deref()));
+        crate::context::print_json(&report_json(&report, missing.as_deref(), anchored));
     }
     let took = format::seconds(start.elapsed());
     let counts = format!(
@@ -87,6 +127,9 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
         None if report.ok => {
             if !ctx.json {
                 show_scope(&report);
+                if let Some(Anchored { height, .. }) = anchored {
+                    say!("  Blocks 0 to {} match the anchor.", grouped(height));
+                }
                 for recovery in &report.recoveries {
                     let (height, by) =
                         (grouped(recovery.height), recovery.signers.signed_by.join(", "));
@@ -161,7 +204,11 @@ fn location(finding: &Finding) -> String {
     format!("first error: {location}{}: {}", finding.record, finding.problem)
 }
 
-fn report_json(report: &Report, missing_members: Option<&[String]>) -> Value {
+fn report_json(
+    report: &Report,
+    missing_members: Option<&[String]>,
+    anchor: Option<Anchored>,
+) -> Value {
     let first_error = report.first_error.as_ref().map(|finding| {
         json!({
             "height": finding.height,
@@ -182,6 +229,7 @@ fn report_json(report: &Report, missing_members: Option<&[String]>) -> Value {
         "snapshot": report.snapshot,
         "recoveries": report.recoveries,
         "missing_members": missing_members,
+        "anchor": anchor,
     })
 }
 

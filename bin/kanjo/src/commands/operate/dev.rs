@@ -148,6 +148,7 @@ fn announce(
         say!("  browser   not built; to add it, run 'cargo xtask web' and restart");
     }
     say!("  API       {api}/v1, described at {api}/v1/openapi.json");
+    say!("  Ethereum  {api}/v1/eth, the JSON-RPC URL for ethers, viem and Foundry");
     if let Some(DevWallets { server, key_file }) = wallets {
         let (url, key_file) = (server.url(), key_file.display());
         say!("  wallets   {url}/v1, described at {url}/docs; API key in {key_file}");

@@ -3,6 +3,7 @@
 use crate::args::millis;
 use crate::commands::accounts::key::new_key;
 use crate::commands::accounts::quota::{QuotaArg, parse_quota};
+use crate::commands::contract::parse_address;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::home::Home;
@@ -11,12 +12,13 @@ use crate::say;
 use clap::Args;
 use kanjo_client::keys::{KeyError, KeyFile, Protection};
 use kanjo_client::now_ms;
+use kanjo_types::contract::ContractRules;
 use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
 use kanjo_types::quota::Quotas;
 use kanjo_types::signature::{KeyKind, SecretKey};
-use kanjo_types::{Access, Amount, Genesis, Policy, PublicKey};
+use kanjo_types::{Access, Address, Amount, Genesis, Policy, PublicKey, hash};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -64,12 +66,21 @@ pub struct InitArgs {
     #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
     vsm_supply: String,
     #[command(flatten)]
-    windows: WindowArgs,
+    rules: RuleArgs,
 }
 
-/// The replay and idempotency windows of a new ledger.
+/// Who may deploy contracts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Deployment {
+    /// The operators, and the keys named with --deployer.
+    Operators,
+    /// Every user.
+    Open,
+}
+
+/// The rules of a new ledger that a single node and a cluster both have.
 #[derive(Debug, Args)]
-pub struct WindowArgs {
+pub struct RuleArgs {
     /// Maximum validity period of a transaction, and so how long its id is kept for deduplication:
     /// 1s to 7d.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "24h")]
@@ -78,13 +89,34 @@ pub struct WindowArgs {
     /// from a snapshot fetches the blocks of this window plus the replay window.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "24h")]
     idempotency_window: Duration,
+    /// Enable smart contracts, and say who may deploy them. This cannot be changed later.
+    #[arg(long, value_name = "WHO", value_enum)]
+    contracts: Option<Deployment>,
+    /// The address of an Ethereum key that may deploy. Can be repeated.
+    #[arg(long = "deployer", value_name = "ADDRESS", value_parser = parse_address)]
+    #[arg(requires = "contracts")]
+    deployers: Vec<Address>,
+    /// The EIP-155 chain id, which no other chain may have [default: random].
+    #[arg(long, value_name = "N", requires = "contracts")]
+    evm_chain_id: Option<u64>,
+    /// The gas limit of a transaction: 100000 to 16777216 [default: 8000000].
+    #[arg(long, value_name = "GAS", requires = "contracts")]
+    gas_limit: Option<u64>,
 }
 
-impl WindowArgs {
-    /// Sets the windows of `plan`.
+impl RuleArgs {
+    /// Sets the rules of `plan`.
     pub fn apply(&self, plan: &mut GenesisPlan) {
         plan.replay_window = self.replay_window;
         plan.idempotency_window = self.idempotency_window;
+        let default = plan.open_contracts();
+        plan.contracts = self.contracts.map(|deployment| ContractRules {
+            chain_id: self.evm_chain_id.unwrap_or(default.chain_id),
+            gas_limit: self.gas_limit.unwrap_or(default.gas_limit),
+            open_deployment: deployment == Deployment::Open,
+            deployers: self.deployers.clone(),
+            ..default
+        });
     }
 }
 
@@ -102,6 +134,8 @@ pub struct GenesisPlan {
     pub open_tokens: bool,
     /// Default limits per user.
     pub quotas: Quotas,
+    /// The rules of smart contracts, if the ledger runs any.
+    pub contracts: Option<ContractRules>,
     /// Maximum validity period of a transaction.
     pub replay_window: Duration,
     /// How long an idempotency key is remembered at least.
@@ -130,6 +164,7 @@ impl GenesisPlan {
             open_registration: false,
             open_tokens: false,
             quotas: Quotas::DEFAULT,
+            contracts: None,
             replay_window: Duration::from_secs(86_400),
             idempotency_window: Duration::from_secs(86_400),
             tokens: Vec::new(),
@@ -137,6 +172,13 @@ impl GenesisPlan {
             time_ms: now_ms(),
             vote_secret,
         })
+    }
+
+    /// Returns rules under which anyone may deploy. The chain id is as random as the vote key, and
+    /// from 2⁴⁰ to 2⁴¹, where public chains are rare.
+    pub fn open_contracts(&self) -> ContractRules {
+        let [a, b, c, d, e, ..] = hash::digest(hash::TAG_ITEM, &[&*self.vote_secret, b"EIP-155"]).0;
+        ContractRules::open(u64::from_be_bytes([0, 0, 1, a, b, c, d, e]))
     }
 
     /// Builds the genesis.
@@ -160,6 +202,7 @@ impl GenesisPlan {
                 idempotency_window_ms: millis(self.idempotency_window),
                 open_registration: self.open_registration,
                 open_tokens: self.open_tokens,
+                contracts: self.contracts.clone(),
                 operators: self.operators.iter().map(|(name, _)| name.clone()).collect(),
                 quotas: self.quotas,
             },
@@ -203,6 +246,7 @@ pub fn development_plan(ctx: &Context, name: &str) -> CliResult<GenesisPlan> {
         GenesisPlan::new(name, vec![(OPERATOR.to_owned(), Access::Single(key.public()))])?;
     plan.open_registration = true;
     plan.open_tokens = true;
+    plan.contracts = Some(plan.open_contracts());
     plan.tokens = vsm_and_jpy(OPERATOR);
     let supply = DEVELOPMENT_SUPPLY.checked_mul(10u128.pow(u32::from(VSM_DECIMALS)));
     let supply = supply.ok_or_else(|| CliError::usage("the initial supply is too large"))?;
@@ -248,7 +292,7 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     for QuotaArg { resource, limit } in &args.quotas {
         *plan.quotas.get_mut(*resource) = limit.unwrap_or_else(|| Quotas::DEFAULT.get(*resource));
     }
-    args.windows.apply(&mut plan);
+    args.rules.apply(&mut plan);
     plan.tokens = vsm_and_jpy(&first);
     plan.wallets = vec![wallet_with_vsm(&first, supply)];
     let genesis = plan.create(&args.dir)?;

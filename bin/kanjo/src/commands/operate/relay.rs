@@ -118,7 +118,7 @@ fn reach(client: &Client) -> CliResult {
 }
 
 /// Resolves a user and its key: the `given` one, else one that the ledger lists, else `fallback`.
-fn account(
+pub(crate) fn account(
     ctx: &Context,
     session: Session,
     (name, given, fallback): (&str, Option<&str>, &str),

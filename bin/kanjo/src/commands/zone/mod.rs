@@ -168,7 +168,7 @@ fn peer_session(ctx: &Context, chain: ChainId, given: Option<&str>) -> CliResult
 }
 
 /// Prints the outcome of a transaction that did `done`, with `json` and `sent` as its JSON form.
-fn print_sent(
+pub(super) fn print_sent(
     ctx: &Context,
     mut json: Value,
     sent: &SendOutcome,

@@ -46,6 +46,7 @@ pub(crate) fn genesis(kinds: &[MemberKind]) -> Genesis {
             idempotency_window_ms: 86_400_000,
             open_registration: false,
             open_tokens: false,
+            contracts: None,
             operators: Vec::new(),
             quotas: kanjo_types::quota::Quotas::DEFAULT,
         },

@@ -33,7 +33,9 @@ pub fn estimate_us(transaction: &SignedTransaction) -> u64 {
         Operation::Write { changes, .. } => 50 + 3 * changes.len() as u64,
         Operation::Refund { evidence, .. } => 50 + evidence.len() as u64 / 256,
         Operation::RelayPackets { evidence, .. } => 50 + evidence.len() as u64 / 64,
-        Operation::Stage { .. } => EXPENSIVE_US,
+        Operation::Stage { .. } | Operation::Contract { .. } | Operation::Bridge { .. } => {
+            EXPENSIVE_US
+        }
         _ => 50,
     };
     transaction.body.operations.iter().map(of).sum()

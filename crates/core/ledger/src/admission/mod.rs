@@ -5,6 +5,7 @@ pub(crate) mod resolved;
 
 use crate::Ledger;
 use crate::admission::resolved::{ResolvedReads, StateSlots};
+use crate::ops::contract::ethereum;
 use crate::ops::money::refund::evidence_height;
 use crate::ops::netting;
 use crate::ops::zone::evidence;
@@ -39,7 +40,7 @@ pub struct PreparedTransaction {
 
 impl PreparedTransaction {
     /// Returns roughly how many milliseconds it takes to verify the remaining proofs: those of
-    /// confidential amounts, and evidence about other zones.
+    /// confidential amounts, evidence about other zones, and an Ethereum signature.
     #[must_use]
     pub fn proofs(&self) -> usize {
         self.proofs
@@ -189,6 +190,7 @@ impl DecodedTransaction {
             netting::check_single_proof_operation(&transaction)?;
         }
         let proofs = proofs + evidence::cost_ms(&transaction);
+        let proofs = proofs + usize::from(transaction.body.ethereum().is_some());
         let fingerprint = Fingerprint::of(&transaction.body).map(Box::new);
         Ok(PreparedTransaction { raw, transaction, id, witness, proofs, fingerprint })
     }
@@ -302,7 +304,7 @@ impl AuthorKeys {
     #[must_use]
     pub fn cost(&self) -> usize {
         let weight = |key: &PublicKey| match key {
-            PublicKey::Ed25519(_) => 1,
+            PublicKey::Ed25519(_) | PublicKey::Address(_) => 1,
             PublicKey::Secp256k1(_) => 3,
             PublicKey::P256(_) | PublicKey::Passkey(_) => 7,
         };
@@ -398,6 +400,15 @@ impl Ledger {
         author: Option<Slot>,
     ) -> Option<AuthorKeys> {
         let body = &transaction.body;
+        // An envelope has no signatures. Its transaction's is verified with the proofs.
+        if let Some((sender, _)) = body.ethereum() {
+            return self.may_send(sender).then(|| AuthorKeys {
+                access: SmallVec::new(),
+                hint: KeyHint::default(),
+                signers: smallvec::smallvec![SignerRecord { record: Hash::ZERO, slot: None }],
+                resolved: self.empty_reads(),
+            });
+        }
         if let Some(slot) = author {
             let row = self.users().at(slot)?;
             let author = SignerRecord { record: row.hash, slot: Some(slot) };
@@ -593,6 +604,7 @@ fn check_proofs(prepared: &PreparedTransaction) -> Result<(), RefusalError> {
     if prepared.proofs == 0 {
         return Ok(());
     }
+    ethereum::check_signature(&prepared.transaction.body)?;
     evidence::check(&prepared.transaction)?;
     netting::check_proofs(&prepared.transaction)
 }

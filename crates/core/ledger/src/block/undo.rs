@@ -119,6 +119,7 @@ impl Ledger {
         self.clear_block_changes();
         self.generation = Generation::new();
         self.retirement_height = self.retirement_height.min(height);
+        self.executed_height = self.executed_height.min(height);
         touched.sort_unstable();
         touched.dedup();
         if touched.iter().any(|(table, _)| matches!(table, Table::Relations | Table::Rows)) {

@@ -2,7 +2,8 @@
 //!
 //! Operations run in order against a write set. If all succeed, the transaction record is created,
 //! then the new record versions, and then the tables are updated. If one fails, the write set is
-//! discarded and the failure is recorded under the transaction id.
+//! discarded and the failure is recorded under the transaction id. Only a failed
+//! [contract call](crate::ops::contract) leaves rows.
 
 pub(crate) mod batch;
 pub(crate) mod commit;
@@ -143,11 +144,14 @@ impl Ledger {
         if let Some(fingerprint) = prepared.fingerprint() {
             self.check_key_available(fingerprint, block.time_ms)?;
         }
-        let key = DedupKey::of(prepared);
-        self.dedup_window.insert(key);
-        if let Some(undo) = &mut self.undo {
-            undo.current().ids.push(key);
+        if body.ethereum().is_none() {
+            let key = DedupKey::of(prepared);
+            self.dedup_window.insert(key);
+            if let Some(undo) = &mut self.undo {
+                undo.current().ids.push(key);
+            }
         }
+        self.executed_height = block.height;
         self.write_set.clear();
         self.write_set.author = body.author;
         self.write_set.work.add(work::of_transaction(prepared.transaction(), prepared.raw().len()));
@@ -178,6 +182,9 @@ impl Ledger {
         }
         if failure.is_none() && !self.write_set.relations.is_untouched() {
             failure = self.finish_relations().err();
+        }
+        if let Some(trace) = self.write_set.trace.take() {
+            failure = self.finish_calls(*trace, failure);
         }
         self.block_work += self.transaction_work();
         if let Some(fingerprint) = prepared.fingerprint() {
@@ -216,7 +223,8 @@ impl Ledger {
             if failure.is_none() { self.spent(parts.operations) } else { Default::default() };
         let record = parts.record(block, position, spent);
         let hash = record.hash();
-        let (rows, stored_postings) = if failure.is_none() {
+        self.executed_height = block.height;
+        let (rows, stored_postings) = if failure.is_none() || self.write_set.survives_failure {
             self.stage_quota_records();
             (self.commit(&record, hash, &named), self.write_set.stored_postings())
         } else {
@@ -246,6 +254,7 @@ impl Ledger {
         }
         self.check_not_repeated(transaction, block.time_ms)?;
         self.check_validity(prepared, block.time_ms)?;
+        body.ethereum().map_or(Ok(()), |ethereum| self.check_ethereum(ethereum, false))?;
         if self.is_block_full() {
             return Err(RefusalError::new(
                 Refusal::Overloaded,
@@ -259,13 +268,18 @@ impl Ledger {
     ///
     /// # Errors
     /// The first of [`Refusal::Expired`], [`Refusal::ValidTooLong`], [`Refusal::AlreadyUsed`] and
-    /// [`Refusal::SignerSuspended`] that applies.
+    /// [`Refusal::SignerSuspended`] that applies. An Ethereum transaction has
+    /// [`Refusal::InvalidEthereum`] and [`Refusal::NonceTooLow`] in place of the first three.
     pub fn check_validity(
         &self,
         transaction: &PreparedTransaction,
         time_ms: u64,
     ) -> Result<(), RefusalError> {
         let body = &transaction.transaction().body;
+        if let Some(ethereum) = body.ethereum() {
+            self.check_ethereum(ethereum, true)?;
+            return self.check_not_suspended(body);
+        }
         if body.valid_until_ms < time_ms {
             return Err(RefusalError::new(Refusal::Expired, "body.valid_until_ms"));
         }
@@ -431,6 +445,8 @@ impl Ledger {
                 self.report_misbehaviour(ctx, *client, evidence)
             }
             Operation::Zone { operation } => self.apply_zone(ctx, operation),
+            Operation::Contract { operation } => self.apply_contract(ctx, operation),
+            Operation::Bridge { operation } => self.apply_bridge(ctx, operation),
             _ => self.apply_extended(ctx, operation),
         }
     }

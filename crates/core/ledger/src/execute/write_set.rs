@@ -7,6 +7,7 @@
 
 use crate::admission::resolved::{ResolvedWallet, StateSlots};
 use crate::execute::work::WorkBudget;
+use crate::ops::contract::ContractTrace;
 use crate::ops::tables::RelationWrites;
 use crate::state::table::Slot;
 use hashbrown::HashMap;
@@ -160,6 +161,8 @@ pub(crate) fn weight(record: &Record) -> usize {
         Record::ZoneReceipt(receipt) => codec::length(receipt.as_ref()) / 128,
         Record::Netting(netting) => codec::length(netting.as_ref()) / 128,
         Record::NettingAccount(account) => codec::length(account.as_ref()) / 128,
+        Record::EvmCode(code) => code.code.len() / 128,
+        Record::EvmReceipt(receipt) => codec::length(receipt.as_ref()) / 128,
         _ => 0,
     }
 }
@@ -271,6 +274,10 @@ pub(crate) struct WriteSet {
     pub author: UserId,
     /// The work done so far.
     pub work: WorkBudget,
+    /// What contracts have done, if any was called.
+    pub trace: Option<Box<ContractTrace>>,
+    /// Whether these are the rows that a failed contract call leaves.
+    pub survives_failure: bool,
     /// The open savepoints, outermost first.
     savepoints: Vec<SavedState>,
 }
@@ -301,6 +308,8 @@ impl WriteSet {
         self.is_over_quota = false;
         self.author = LEDGER;
         self.work = WorkBudget::default();
+        self.trace = None;
+        self.survives_failure = false;
         self.savepoints.clear();
     }
 
@@ -328,6 +337,8 @@ impl WriteSet {
             state_slots: _,
             author: _,
             work: _,
+            trace: _,
+            survives_failure: _,
             savepoints: _,
         } = self;
         [users, wallets, tokens, states, auxiliary, quotas]

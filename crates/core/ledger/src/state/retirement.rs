@@ -83,6 +83,10 @@ impl Ledger {
     /// Returns the time for which a finished row of `table` stays at least, in milliseconds. It
     /// covers every repeat of the transaction that finished it.
     fn retention_ms(&self, table: Table) -> u64 {
+        // No rule reads a receipt, and there is one for every call.
+        if table == Table::EvmReceipts {
+            return 0;
+        }
         let least_ms = if table == Table::Rows { DELETED_ROW_MIN_MS } else { 0 };
         self.replay_window_ms + self.idempotency_window_ms.max(least_ms)
     }

@@ -7,6 +7,7 @@
 mod batch;
 mod block_validation;
 pub mod common;
+mod contracts;
 mod language;
 mod leases;
 mod membership;

@@ -24,17 +24,32 @@ fn all_scenarios_pass_and_cover_every_result_code() {
     let seen: BTreeSet<String> = played.into_iter().flatten().flatten().collect();
     // Exempt from coverage: 4 billion tokens don't fit in a test, other limits have their own
     // tests, the refusals that follow `BadSignature` come from the node, netting needs proofs that
-    // tables cannot express, and zones need two ledgers (`testing/zones`).
+    // tables cannot express, zones need two ledgers (`testing/zones`), and contracts and bridges
+    // have their own module.
     let results = ResultCode::ALL.iter().filter(|code| !NOT_COVERED_BY_SCENARIOS.contains(code));
     let netting = ResultCode::UnknownNetting..ResultCode::QuotaExceeded;
-    let zones = ResultCode::ZoneNotAllowed..=ResultCode::PacketTimedOut;
+    let zones = ResultCode::ZoneNotAllowed..=ResultCode::ForeignRefusal;
     let results = results.filter(|code| !netting.contains(*code) && !zones.contains(*code));
     let of_node = Refusal::Overloaded..Refusal::SignerSuspended;
-    let of_zones = Refusal::InvalidZoneMoney..=Refusal::InvalidEvidence;
+    let of_zones = Refusal::InvalidZoneMoney..=Refusal::InvalidBridge;
     let in_tables =
         |code: &&Refusal| **code != Refusal::InvalidNetting && !of_zones.contains(*code);
     let refusals = Refusal::ALL.iter().filter(|code| !of_node.contains(*code)).filter(in_tables);
     let codes = results.map(|code| code.code()).chain(refusals.map(|code| code.code()));
     let missing: Vec<&str> = codes.filter(|code| !seen.contains(*code)).collect();
     assert!(missing.is_empty(), "no scenario covers {missing:?}");
+}
+
+#[test]
+fn all_scenarios_give_the_same_results_through_the_erc20_facade() {
+    let fails = |scenario: &&language::Scenario| {
+        std::panic::catch_unwind(|| {
+            let mut state = language::ScenarioState::new();
+            state.genesis.rules.contracts = Some(kanjo_types::contract::ContractRules::open(1));
+            state.pays_by_facade = true;
+            language::play_on(state, scenario)
+        })
+        .is_err()
+    };
+    assert_eq!(scenarios().iter().filter(|it| it.pays()).filter(fails).count(), 0, "see above");
 }

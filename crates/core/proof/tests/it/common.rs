@@ -47,6 +47,7 @@ pub fn genesis(voters: u8) -> Genesis {
             idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: true,
+            contracts: None,
             operators: vec![],
             quotas: kanjo_types::quota::Quotas::DEFAULT,
         },

@@ -24,7 +24,7 @@ use crate::amount::Amount;
 #[cfg(doc)]
 use crate::amount::SignedAmount;
 use crate::id::{ActionId, BundleId, ClaimId, NettingId, PendingId, ScheduleId, TokenId, WalletId};
-use crate::{Operation, OrderId, PaymentId};
+use crate::{Address, BridgeId, Operation, OrderId, PaymentId};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -130,6 +130,8 @@ pub enum PostingKind {
     Order,
     /// Mirror money that is issued or redeemed to follow a zone wallet.
     Sync,
+    /// Money that enters or leaves the escrow of a bridge, or a guest token that it issues.
+    Bridge,
 }
 
 impl PostingKind {
@@ -173,6 +175,7 @@ impl PostingKind {
             Self::Recall => "recall",
             Self::Order => "order",
             Self::Sync => "sync",
+            Self::Bridge => "bridge",
         }
     }
 }
@@ -197,6 +200,10 @@ pub enum Item {
     Payment(PaymentId),
     /// An order.
     Order(OrderId),
+    /// The contract that the operation called or deployed.
+    Contract(Address),
+    /// A bridge.
+    Bridge(BridgeId),
 }
 
 /// Displays the item's id.
@@ -210,6 +217,8 @@ impl fmt::Display for Item {
             Self::Claim(id) => id.fmt(f),
             Self::Payment(id) => id.fmt(f),
             Self::Order(id) => id.fmt(f),
+            Self::Contract(address) => address.fmt(f),
+            Self::Bridge(id) => id.fmt(f),
         }
     }
 }

@@ -18,7 +18,12 @@ impl Table {
     pub fn retires_items(self) -> bool {
         matches!(
             self,
-            Self::PendingPayments | Self::Bundles | Self::Schedules | Self::Actions | Self::Claims
+            Self::PendingPayments
+                | Self::Bundles
+                | Self::Schedules
+                | Self::Actions
+                | Self::Claims
+                | Self::EvmReceipts
         )
     }
 }
@@ -41,6 +46,7 @@ impl Record {
                 ActionStatus::Proposed | ActionStatus::Waiting(_) => false,
             },
             Self::Claim(claim) => claim.paid >= claim.amount,
+            Self::EvmReceipt(_) => true,
             // An aborted lease undoes a staged deletion.
             Self::Row(row) => {
                 row.values.is_none() && !matches!(row.origin, RowOrigin::Staged { .. })

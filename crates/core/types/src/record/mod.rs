@@ -10,6 +10,8 @@ mod finished;
 
 use crate::access::Access;
 use crate::amount::Amount;
+use crate::bridge::{BridgeRecord, BridgeTokenRecord, BridgeTransferRecord};
+use crate::contract::{EvmAccountRecord, EvmCodeRecord, EvmReceiptRecord, EvmStorageRecord};
 use crate::hash::{self, Hash, TAG_EXTERNAL_ID, TAG_ITEM, TAG_RECORD};
 use crate::id::{
     NettingId, PaymentId, RelationId, TokenId, TransactionId, UserId, WalletId, first_16,
@@ -117,11 +119,25 @@ pub enum Table {
     MirrorTokens = 31,
     /// Mirror users by user id.
     Mirrors = 32,
+    /// EVM accounts, by a digest of the address.
+    EvmAccounts = 33,
+    /// Code of contracts by its Keccak-256.
+    EvmCode = 34,
+    /// Storage of contracts, by digests of the address and the slot.
+    EvmStorage = 35,
+    /// Calls and logs, by Ethereum hash or transaction id.
+    EvmReceipts = 36,
+    /// Bridges by id.
+    Bridges = 37,
+    /// Tokens that may cross, by bridge id and token number.
+    BridgeTokens = 38,
+    /// Transfers by bridge id, direction and sequence.
+    BridgeTransfers = 39,
 }
 
 impl Table {
     /// Every table, in the order of the state root.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 40] = [
         Self::Users,
         Self::Wallets,
         Self::Tokens,
@@ -155,10 +171,17 @@ impl Table {
         Self::Bindings,
         Self::MirrorTokens,
         Self::Mirrors,
+        Self::EvmAccounts,
+        Self::EvmCode,
+        Self::EvmStorage,
+        Self::EvmReceipts,
+        Self::Bridges,
+        Self::BridgeTokens,
+        Self::BridgeTransfers,
     ];
 
     /// The auxiliary tables ([`crate::record::auxiliary`]), in the order of the state root.
-    pub const AUXILIARY: [Self; 29] = [
+    pub const AUXILIARY: [Self; 36] = [
         Self::PendingPayments,
         Self::Bundles,
         Self::Schedules,
@@ -188,6 +211,13 @@ impl Table {
         Self::Bindings,
         Self::MirrorTokens,
         Self::Mirrors,
+        Self::EvmAccounts,
+        Self::EvmCode,
+        Self::EvmStorage,
+        Self::EvmReceipts,
+        Self::Bridges,
+        Self::BridgeTokens,
+        Self::BridgeTransfers,
     ];
 }
 
@@ -593,6 +623,20 @@ pub enum Record {
     MirrorToken(Box<MirrorTokenRecord>),
     /// A row of `mirrors`.
     Mirror(Box<MirrorRecord>),
+    /// A row of `evm_accounts`.
+    EvmAccount(Box<EvmAccountRecord>),
+    /// A row of `evm_code`.
+    EvmCode(Box<EvmCodeRecord>),
+    /// A row of `evm_storage`.
+    EvmStorage(Box<EvmStorageRecord>),
+    /// A row of `evm_receipts`.
+    EvmReceipt(Box<EvmReceiptRecord>),
+    /// A row of `bridges`.
+    Bridge(Box<BridgeRecord>),
+    /// A row of `bridge_tokens`.
+    BridgeToken(Box<BridgeTokenRecord>),
+    /// A row of `bridge_transfers`.
+    BridgeTransfer(Box<BridgeTransferRecord>),
 }
 
 crate::compiled_once!(Record);
@@ -730,6 +774,18 @@ impl Record {
             }
             Self::MirrorToken(record) => (Table::MirrorTokens, RowKey::token(record.token)),
             Self::Mirror(record) => (Table::Mirrors, RowKey::user(record.user)),
+            Self::EvmAccount(it) => (Table::EvmAccounts, RowKey::evm_account(it.address)),
+            Self::EvmCode(it) => (Table::EvmCode, RowKey(it.code_hash)),
+            Self::EvmStorage(it) => (Table::EvmStorage, RowKey::evm_storage(it.address, it.slot)),
+            Self::EvmReceipt(it) => (Table::EvmReceipts, RowKey(it.hash)),
+            Self::Bridge(it) => (Table::Bridges, RowKey::item(it.id.0)),
+            Self::BridgeToken(it) => {
+                (Table::BridgeTokens, RowKey::bridge_token(it.bridge, it.token))
+            }
+            Self::BridgeTransfer(it) => (
+                Table::BridgeTransfers,
+                RowKey::bridge_transfer(it.bridge, it.direction, it.sequence),
+            ),
         })
     }
 
@@ -766,6 +822,13 @@ impl Record {
             Self::Binding(record) => &record.links,
             Self::MirrorToken(record) => &record.links,
             Self::Mirror(record) => &record.links,
+            Self::EvmAccount(record) => &record.links,
+            Self::EvmCode(record) => &record.links,
+            Self::EvmStorage(record) => &record.links,
+            Self::EvmReceipt(record) => &record.links,
+            Self::Bridge(record) => &record.links,
+            Self::BridgeToken(record) => &record.links,
+            Self::BridgeTransfer(record) => &record.links,
             Self::User(_)
             | Self::Wallet(_)
             | Self::Token(_)
@@ -806,6 +869,13 @@ impl Record {
             Self::Binding(record) => &mut record.links,
             Self::MirrorToken(record) => &mut record.links,
             Self::Mirror(record) => &mut record.links,
+            Self::EvmAccount(record) => &mut record.links,
+            Self::EvmCode(record) => &mut record.links,
+            Self::EvmStorage(record) => &mut record.links,
+            Self::EvmReceipt(record) => &mut record.links,
+            Self::Bridge(record) => &mut record.links,
+            Self::BridgeToken(record) => &mut record.links,
+            Self::BridgeTransfer(record) => &mut record.links,
             Self::User(_)
             | Self::Wallet(_)
             | Self::Token(_)

@@ -116,6 +116,7 @@ pub fn genesis(name: &str, accounts: u64, vote_secret: [u8; 32]) -> Genesis {
             idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
+            contracts: None,
             operators: vec!["u0".to_owned()],
             quotas: kanjo_types::quota::Quotas::DEFAULT,
         },

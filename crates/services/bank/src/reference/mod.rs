@@ -14,11 +14,11 @@ pub(crate) mod http;
 
 use crate::config::{CONTROL_ACCOUNT, SUSPENSE_ACCOUNT, SettingError};
 use crate::config::{check_account, check_currency, require};
-use crate::directory::{DirectoryError, add_credential, create_empty, read_json, write_json};
+use crate::directory::{DirectoryError, create_empty, read_json, write_json};
 use crate::journal::Journal;
 use crate::server::StartError;
 use accounts::Accounts;
-use kanjo_auth::{AccessConfig, ApiKey, Gate, Scope};
+use kanjo_auth::{AccessConfig, ApiKey, Gate, Scope, add_credential};
 use kanjo_bank_files::Decimal;
 use kanjo_gateway::HttpService;
 use kanjo_limits::{Limiter, Limits, raise_descriptor_limit};

@@ -51,6 +51,7 @@ fn node(dir: &TempDir) -> (Genesis, RunningNode) {
             idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
+            contracts: None,
             operators: vec!["bank".to_owned()],
             quotas: kanjo_types::quota::Quotas::DEFAULT,
         },

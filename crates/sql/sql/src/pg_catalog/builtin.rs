@@ -93,4 +93,12 @@ pub(crate) const BUILTIN_TABLES: &[BuiltinTable] = &[
     builtin("mirror_tokens", &["token"], &[CLIENT, ("token", "tokens")]),
     builtin("mirror_users", &["user_id"], &[CLIENT, ("user_id", "users"), ("wallet", "wallets")]),
     builtin("zone_orders", &[], &[CLIENT, ("transaction_id", "transactions")]),
+    builtin("evm_accounts", &["address"], &[("code_hash", "evm_code")]),
+    builtin("evm_code", &["code_hash"], &[]),
+    builtin("evm_storage", &["address", "slot"], &[]),
+    builtin("evm_receipts", &["hash"], &[]),
+    builtin("evm_logs", &["transaction_id", "number"], &[("transaction_id", "transactions")]),
+    builtin("bridges", &["id"], &[("escrow", "wallets")]),
+    builtin("bridge_tokens", &["bridge", "token"], &[("bridge", "bridges"), ("token", "tokens")]),
+    builtin("bridge_transfers", &["bridge", "direction", "sequence"], &[("bridge", "bridges")]),
 ];

@@ -2,10 +2,12 @@
 
 use kanjo_sql_engine::catalog::KeyRange;
 use kanjo_sql_types::Datum;
+use kanjo_types::bridge::BridgeDirection;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::record::RowKey;
 use kanjo_types::{
-    ActionId, BundleId, ClaimId, ClientId, Hash, NettingId, PendingId, ScheduleId, UserId, WalletId,
+    ActionId, Address, BridgeId, BundleId, ClaimId, ClientId, Hash, NettingId, PendingId,
+    ScheduleId, UserId, WalletId,
 };
 use std::ops::Bound;
 use std::str::FromStr;
@@ -34,6 +36,17 @@ pub(crate) enum KeyEncoding {
     /// A user or a wallet.
     LabelSubject,
     Payment,
+    Bridge,
+    /// The direction of a transfer over a bridge.
+    Direction,
+    /// An address, as the key of its EVM account.
+    Account,
+    /// An address, as the first half of a storage key.
+    Address,
+    /// A word, as the second half of a storage key.
+    Slot,
+    /// `0x` and 64 hexadecimal digits.
+    Word,
     /// 2 bytes, big-endian.
     Number16,
     /// 4 bytes, big-endian.
@@ -49,6 +62,10 @@ pub(crate) type Range = (RowKey, RowKey);
 pub(crate) fn id<T: FromStr + ToString>(value: &Datum) -> Option<T> {
     let Datum::Text(text) = value else { return None };
     text.parse::<T>().ok().filter(|id| id.to_string() == **text)
+}
+
+fn word(value: &Datum) -> Option<Hash> {
+    id(&Datum::Text(id::<String>(value)?.strip_prefix("0x")?.into()))
 }
 
 /// Returns the least and the greatest number up to `max` within two bounds, if there is any.
@@ -86,6 +103,16 @@ impl KeyEncoding {
             Self::Claim => id::<ClaimId>(value)?.0,
             Self::Netting => id::<NettingId>(value)?.0,
             Self::Client => id::<ClientId>(value)?.0,
+            Self::Bridge => id::<BridgeId>(value)?.0,
+            Self::Direction => {
+                let mut both = [BridgeDirection::Outbound, BridgeDirection::Inbound].into_iter();
+                let name = id::<String>(value)?;
+                return both.find(|it| it.name() == name).map(|it| vec![it as u8]);
+            }
+            Self::Account => return Some(RowKey::evm_account(id(value)?).0.0.to_vec()),
+            Self::Address => *RowKey::evm_account(id(value)?).0.0.first_chunk()?,
+            Self::Slot => *RowKey::evm_storage(Address::ZERO, word(value)?).0.0.last_chunk()?,
+            Self::Word => return Some(word(value)?.0.to_vec()),
             Self::ClientPrefix => {
                 return Some(id::<ClientId>(value)?.0.first_chunk::<12>()?.to_vec());
             }

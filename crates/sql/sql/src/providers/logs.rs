@@ -30,6 +30,8 @@ pub(crate) enum Granularity {
     Movement,
     /// A row version that holds an order.
     Order,
+    /// An event of a contract.
+    EvmLog,
 }
 
 /// A column of a log table.
@@ -160,7 +162,15 @@ fn failed_operation() -> LogColumn {
 
 /// Returns all log tables.
 pub(crate) fn tables() -> Vec<LogTable> {
-    vec![blocks(), certificates(), transactions(), transfers(), receipts(), super::orders::table()]
+    vec![
+        blocks(),
+        certificates(),
+        transactions(),
+        transfers(),
+        receipts(),
+        super::orders::table(),
+        super::evm_logs::table(),
+    ]
 }
 
 fn blocks() -> LogTable {

@@ -6,6 +6,7 @@
 
 mod access;
 pub(crate) mod cursor;
+mod evm_logs;
 mod journal;
 pub(crate) mod keys;
 mod logs;

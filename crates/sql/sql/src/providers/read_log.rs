@@ -204,13 +204,22 @@ fn rows(
         Granularity::Vote => {
             return (0..block.certificate.votes.len()).map(|vote| row(None, None, vote)).collect();
         }
-        Granularity::Transaction | Granularity::Movement | Granularity::Order => {}
+        Granularity::Transaction
+        | Granularity::Movement
+        | Granularity::Order
+        | Granularity::EvmLog => {}
     }
     let mut rows = Vec::new();
     for entry in block.entries.get(positions).unwrap_or_default() {
         if table.granularity == Granularity::Order {
             let orders = entry.rows.iter().enumerate();
             for (part, _) in orders.filter(|(_, row)| Order::of(&row.record).is_some()) {
+                rows.push(row(Some(entry), None, part)?);
+            }
+            continue;
+        }
+        if table.granularity == Granularity::EvmLog {
+            for part in 0..entry.evm_receipt().map_or(0, |receipt| receipt.logs().count()) {
                 rows.push(row(Some(entry), None, part)?);
             }
             continue;

@@ -127,6 +127,7 @@ macro_rules! of {
     };
 }
 
+mod contracts;
 mod labels;
 mod zones;
 
@@ -182,7 +183,7 @@ pub(crate) fn tables() -> Vec<RowTable> {
         labels::refunds(),
         labels::closures(),
     ];
-    others.into_iter().chain(zones::tables()).collect()
+    others.into_iter().chain(zones::tables()).chain(contracts::tables()).collect()
 }
 
 fn users() -> RowTable {

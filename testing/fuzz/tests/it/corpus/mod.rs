@@ -92,7 +92,29 @@ pub fn corpus() -> Corpus {
     netting::netting(&mut corpus);
     proofs::proofs(&mut corpus);
     zones(&mut corpus);
+    ethereum(&mut corpus);
     corpus
+}
+
+/// Adds the example transaction of EIP-155, and a batch with one item of each kind.
+fn ethereum(corpus: &mut Corpus) {
+    use kanjo_evm::bridge;
+    use kanjo_types::{ResultCode, bridge::BridgeDirection::Inbound};
+    let example = "f86c098504a817c800825208943535353535353535353535353535353535353535880de0b6b3a764\
+        00008025a028ef61340bd939bc2195fe537567866003e1a15d3c71ff63e1590620aa636276a067cbe9d8997f761a\
+        ecb703304b3800ccf555c9f3dc64214b297fb1966a3b6d83";
+    corpus.push(("ethereum_transaction", hex::decode(example).expect("hexadecimal")));
+    let batch = bridge::Batch {
+        packets: vec![bridge::Packet::new(
+            Inbound,
+            1,
+            2,
+            &bridge::FungibleTokenPacketData::default(),
+        )],
+        acknowledgements: vec![bridge::Acknowledgement::new(1, ResultCode::Ok)],
+        ..Default::default()
+    };
+    corpus.push(("bridge_batch", batch.encode()));
 }
 
 /// Adds the evidence and the payloads of the vectors.
@@ -184,7 +206,7 @@ fn signatures(corpus: &mut Corpus) {
             PublicKey::Ed25519(key) => item(0, &key, &digest.0, &signature),
             PublicKey::P256(key) => item(1, &key, &digest.0, &signature),
             PublicKey::Secp256k1(key) => item(2, &key, &digest.0, &signature),
-            PublicKey::Passkey(_) => panic!("no secret key is a passkey"),
+            PublicKey::Passkey(_) | PublicKey::Address(_) => panic!("no secret key is a passkey"),
         }
     });
     corpus.push(("verify_signatures", mixed.concat()));

@@ -219,6 +219,17 @@ impl GovernArgs {
         } else {
             governors(session)?
         };
+        self.send_as(ctx, session, candidates, operation)
+    }
+
+    /// Signs and submits, or drafts, an operation as a threshold of `candidates`.
+    pub fn send_as(
+        &self,
+        ctx: &Context,
+        session: &Session,
+        candidates: (Vec<kanjo_types::UserId>, u8),
+        operation: Operation,
+    ) -> CliResult<SendOutcome> {
         let signers = pick_signers(ctx, session, candidates, &self.signers, &self.sign)?;
         send_cosigned(ctx, session, &signers, vec![operation], &self.sign)
     }

@@ -4,7 +4,7 @@ use super::enroll::{enroll_founders, operator_key};
 use super::floor::{self, QuorumArgs};
 use crate::attestor::{AttestorArgs, AttestorChoice};
 use crate::commands::operate::init::{
-    GenesisPlan, OPERATOR, VSM_DECIMALS, WindowArgs, operators, save_genesis_names, vsm_and_jpy,
+    GenesisPlan, OPERATOR, RuleArgs, VSM_DECIMALS, operators, save_genesis_names, vsm_and_jpy,
     wallet_with_vsm,
 };
 use crate::context::{Context, shell_quote};
@@ -227,7 +227,7 @@ pub struct LedgerArgs {
     #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
     vsm_supply: String,
     #[command(flatten)]
-    windows: WindowArgs,
+    rules: RuleArgs,
     #[command(flatten)]
     quorum: QuorumArgs,
 }
@@ -240,7 +240,7 @@ impl LedgerArgs {
         let operators = operators(ctx, &self.operators, self.no_passphrase)?;
         let first = operators.first().map_or_else(|| OPERATOR.to_owned(), |(name, _)| name.clone());
         let mut ledger = GenesisPlan::new(&self.name, operators)?;
-        self.windows.apply(&mut ledger);
+        self.rules.apply(&mut ledger);
         ledger.tokens = vsm_and_jpy(&first);
         ledger.wallets = vec![wallet_with_vsm(&first, supply)];
         Ok(ClusterPlan {

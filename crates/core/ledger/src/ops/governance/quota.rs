@@ -32,6 +32,8 @@ const ROW_BYTES: usize = 512;
 const BALANCE_BYTES: u64 = 160;
 /// The storage that a relation id counts for, in bytes. Ids are few and are never used again.
 const RELATION_ID_BYTES: usize = 64 << 10;
+/// The size up to which an EVM receipt is free, in bytes. The next blocks reuse its slot.
+const FREE_RECEIPT_BYTES: usize = 4_096;
 
 /// The share of a user's quotas that a row holds until a later version releases it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,6 +50,9 @@ fn permanent_bytes(record: &Record) -> u64 {
     let bytes = match record {
         Record::Row(_) | Record::Label(_) => ROW_BYTES,
         Record::Relation(_) => RELATION_ID_BYTES,
+        // A wallet's nonce. Paying needs no storage, also through a facade.
+        Record::EvmAccount(account) if account.address.is_reserved() => 0,
+        Record::EvmReceipt(_) => codec::length(record).saturating_sub(FREE_RECEIPT_BYTES),
         _ => ROW_BYTES + codec::length(record),
     };
     bytes as u64

@@ -85,7 +85,12 @@ impl Ledger {
         }
     }
 
-    fn stage_closure(&mut self, ctx: &ExecutionContext<'_>, wallet: WalletId, closed: bool) {
+    pub(crate) fn stage_closure(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        wallet: WalletId,
+        closed: bool,
+    ) {
         let (links, since_ms) = (Links::default(), ctx.time_ms());
         let record = ClosureRecord { wallet, links, closed, since_ms };
         self.stage_auxiliary(Record::Closure(Box::new(record)));

@@ -480,8 +480,18 @@ impl Ledger {
         rules: Option<PaymentRules>,
         payment: &Payment,
     ) -> Result<Amount, ResultCode> {
-        let Payment { token, from, to, amount, .. } = *payment;
-        self.check_open(token, &[from, to])?;
+        self.check_open(payment.token, &[payment.from, payment.to])?;
+        self.charge_payer(ctx, rules, payment)
+    }
+
+    /// Like [`Ledger::charge_payment`], but does not check that the wallets are open.
+    pub(crate) fn charge_payer(
+        &mut self,
+        ctx: &ExecutionContext<'_>,
+        rules: Option<PaymentRules>,
+        payment: &Payment,
+    ) -> Result<Amount, ResultCode> {
+        let Payment { token, from, amount, .. } = *payment;
         let Some(rules) = rules else {
             self.debit(from, token, amount)?;
             return Ok(Amount::ZERO);

@@ -4,7 +4,6 @@ use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
 use crate::execute::work::OPERATION;
 use crate::ledger::Ledger;
-use kanjo_types::codec;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::zone::order::ZoneOperation;
@@ -12,6 +11,7 @@ use kanjo_types::zone::packet::{Packet, PacketRecord};
 use kanjo_types::zone::payload::{
     ORDER_PORT, OrderOutcome, SYNC_ACKNOWLEDGEMENT, SYNC_PORT, ZonePayload,
 };
+use kanjo_types::{OrderId, codec};
 
 impl Ledger {
     pub(crate) fn apply_zone(
@@ -44,7 +44,9 @@ impl Ledger {
                 (symbol, name, decimals),
                 wallets_max,
             ),
-            ZoneOperation::Order { .. } => self.accept_order(ctx, operation),
+            ZoneOperation::Order { .. } => {
+                self.accept_order(ctx, OrderId::derive(ctx.id, ctx.number, 0), operation)
+            }
         }
     }
 
@@ -79,7 +81,9 @@ impl Ledger {
             ZonePayload::Order(order) => {
                 let held = guaranteed(sent.reservation(), "an order has a reservation");
                 self.write_set.work.add(OPERATION * held.goods.len());
-                match guaranteed(order.outcome(&sent.status), "the packet is finished") {
+                let outcome = guaranteed(order.outcome(&sent.status), "the packet is finished");
+                self.publish_outcome(order.id, outcome);
+                match outcome {
                     OrderOutcome::Settled { fee } => self.deliver_order(ctx, (&order, &held), fee),
                     OrderOutcome::Refused(_) => self.return_order(ctx, (&order, &held)),
                 }

@@ -33,7 +33,7 @@ use kanjo_types::{Amount, ClientId, TokenId, UserId, WalletId};
 const FINANCIAL_ZONE: &str = "FINANCIAL_ZONE";
 
 impl Ledger {
-    pub(super) fn mirror_token(&self, token: TokenId) -> Option<&MirrorTokenRecord> {
+    pub(crate) fn mirror_token(&self, token: TokenId) -> Option<&MirrorTokenRecord> {
         self.auxiliary_record(Table::MirrorTokens, RowKey::token(token)).and_then(as_mirror_token)
     }
 
@@ -207,10 +207,10 @@ impl Ledger {
         self.credit(wallet, token, amount)
     }
 
-    /// Books mirror money that the caller has taken out of a wallet as redeemed.
-    pub(super) fn redeem_mirror_money(&mut self, ctx: &ExecutionContext<'_>, posting: Posting) {
+    /// Books money that the caller has taken out of a wallet as redeemed.
+    pub(crate) fn book_redemption(&mut self, ctx: &ExecutionContext<'_>, posting: Posting) {
         if posting.amount > Amount::ZERO {
-            let record = guaranteed(self.stage_token(posting.token), "a mirror token exists");
+            let record = guaranteed(self.stage_token(posting.token), "the token exists");
             let redeemed = record.redeemed.checked_add(posting.amount);
             record.redeemed = guaranteed(redeemed, "no more is redeemed than was issued");
             self.add_posting(ctx, posting);
@@ -230,7 +230,7 @@ impl Ledger {
             balance.shortfall.0 -= taken.0;
             self.stage_state(wallet, token).balance.0 -= taken.0;
             let accounts = (Account::Balance(wallet), Account::Issuance);
-            self.redeem_mirror_money(ctx, Posting::new(PostingKind::Sync, token, accounts, taken));
+            self.book_redemption(ctx, Posting::new(PostingKind::Sync, token, accounts, taken));
         }
     }
 

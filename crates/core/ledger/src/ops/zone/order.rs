@@ -46,9 +46,10 @@ fn reserved_sum(amount: Amount, fee: Amount) -> Amount {
 }
 
 impl Ledger {
-    pub(super) fn accept_order(
+    pub(crate) fn accept_order(
         &mut self,
         ctx: &ExecutionContext<'_>,
+        id: OrderId,
         operation: &ZoneOperation,
     ) -> OperationResult {
         let &ZoneOperation::Order {
@@ -78,7 +79,6 @@ impl Ledger {
         };
         let signer = self.users.get(&user).filter(|_| ctx.signed_by(&user));
         let payer_keys = keys_digest(&signer.ok_or(ResultCode::NotWalletOwner)?.access);
-        let id = OrderId::derive(ctx.id, ctx.number, 0);
         let total = amount.checked_add(max_fee).ok_or(ResultCode::InsufficientFunds)?;
         self.debit(wallet, token, total)?;
         let reserved = &mut self.stage_state(wallet, token).extra.reserved;
@@ -92,6 +92,10 @@ impl Ledger {
         let (token, reference) = (origin, reference.clone());
         let order =
             OrderPayload { id, token, payer, payer_keys, payee, amount, max_fee, reference };
+        // A contract's order has not passed stateless validation.
+        if !order.is_valid() {
+            return Err(ResultCode::InvalidPacket);
+        }
         let packet = OutgoingPacket {
             payload: ZonePayload::Order(order).encode(),
             context: codec::to_bytes(&held),
@@ -193,9 +197,9 @@ impl Ledger {
         guaranteed(self.mirror(user), "an order's mirror users exist").wallet
     }
 
-    fn unreserve(&mut self, wallet: WalletId, token: TokenId, amount: Amount) {
+    pub(crate) fn unreserve(&mut self, wallet: WalletId, token: TokenId, amount: Amount) {
         let reserved = &mut self.stage_state(wallet, token).extra.reserved;
-        *reserved = guaranteed(reserved.checked_sub(amount), "an order's funds stay reserved");
+        *reserved = guaranteed(reserved.checked_sub(amount), "funds stay reserved");
     }
 
     /// Moves reserved funds to a wallet's balance, whatever the token's rules now say.
@@ -223,6 +227,6 @@ impl Ledger {
         amount: Amount,
     ) {
         self.unreserve(from, entry.token, amount);
-        self.redeem_mirror_money(ctx, entry.posting(kind, (Reserved(from), Issuance), amount));
+        self.book_redemption(ctx, entry.posting(kind, (Reserved(from), Issuance), amount));
     }
 }

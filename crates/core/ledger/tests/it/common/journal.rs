@@ -41,7 +41,8 @@ impl Books {
                 );
             }
             for (payment, fee) in postings.iter().zip(postings.iter().skip(1)) {
-                let is_its_fee = payment.kind.is_payment() && payment.from == fee.from;
+                let is_charged = payment.kind.is_payment() || payment.kind == PostingKind::Bridge;
+                let is_its_fee = is_charged && payment.from == fee.from;
                 assert!(fee.kind != PostingKind::Fee || is_its_fee, "a fee follows its payment");
             }
         }

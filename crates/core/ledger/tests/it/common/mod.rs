@@ -103,6 +103,7 @@ pub fn empty_genesis() -> Genesis {
         idempotency_window_ms: 86_400_000,
         open_registration: false,
         open_tokens: false,
+        contracts: None,
         operators: Vec::new(),
         quotas: kanjo_types::quota::Quotas::DEFAULT,
     };
@@ -350,10 +351,16 @@ impl Chain {
             "links to the signers' previous records"
         );
         if entry.result != ResultCode::Ok {
-            assert!(
-                entry.rows.is_empty() && entry.record.spent.is_empty(),
-                "a failed transaction changes nothing"
-            );
+            let may_stay = |row: &Row| match row.record {
+                Record::EvmReceipt(_) => true,
+                Record::User(_) | Record::Wallet(_) | Record::EvmAccount(_) => {
+                    transaction.body.ethereum().is_some()
+                }
+                _ => false,
+            };
+            let is_clean = entry.rows.iter().all(may_stay) && entry.record.spent.is_empty();
+            assert!(is_clean, "a failed transaction leaves at most a receipt and a nonce");
+            self.check_rows(&entry.rows, entry.hash, at);
             let failed = entry.failed_operation.expect("the failed operation") as usize;
             assert!(failed < transaction.body.operations.len());
             return;
@@ -379,6 +386,9 @@ impl Chain {
             let latest = self.latest.get(&(Table::Users, RowKey::user(*user)));
             latest.map_or(Hash::ZERO, |latest| latest.hash)
         };
+        if body.ethereum().is_some() {
+            return Hash::ZERO;
+        }
         if body.author == LEDGER || body.parties().is_empty() {
             return record(&body.author);
         }

@@ -40,6 +40,21 @@ fn reserved(ledger: &Ledger) -> Sums {
         let sum = sums.entry((pending.from, pending.token)).or_default();
         *sum += pending.amount.0 + pending.fee.0;
     }
+    // An escrow holds what is in flight, and the ledger's own tokens that are abroad.
+    for record in records(ledger, Table::BridgeTransfers) {
+        let Record::BridgeTransfer(it) = record else { panic!("{record:?} among the transfers") };
+        let bridge = ledger.auxiliary(Table::Bridges).get(&RowKey::item(it.bridge.0)).unwrap();
+        let (Record::Bridge(bridge), Some(token)) = (&bridge.record, it.token) else { continue };
+        if it.result.is_none_or(|result| result.is_ok() && !bridge.guests.contains(&token)) {
+            let sum = sums.entry((bridge.escrow, token)).or_default();
+            let is_outbound = it.direction == kanjo_types::bridge::BridgeDirection::Outbound;
+            *sum = sum.wrapping_add(if is_outbound {
+                it.amount.0
+            } else {
+                it.amount.0.wrapping_neg()
+            });
+        }
+    }
     sums
 }
 
@@ -130,7 +145,12 @@ pub fn check(ledger: &Ledger) {
         assert_eq!(row.extra, extra.canonical(), "the extra fields are canonical");
         assert!(row.balance.0 == 0 || extra.overdraft.0 == 0, "no balance while overdrawn");
         let holds = [row.balance, extra.reserved, extra.overdraft].iter().any(|it| it.0 > 0);
-        assert!(!(holds && ledger.is_closed(row.wallet)), "a closed wallet holds nothing");
+        let is_escrow = |it: &Record| matches!(it, Record::Bridge(it) if it.escrow == row.wallet);
+        let is_escrowed = || row.balance.0 == 0 && records(ledger, Table::Bridges).any(is_escrow);
+        assert!(
+            !(holds && ledger.is_closed(row.wallet)) || is_escrowed(),
+            "a closed wallet holds nothing"
+        );
         assert_eq!(extra.reserved.0, reserved.remove(&key).unwrap_or(0), "open pendings");
         assert_eq!(extra.claims.0, owed.remove(&key).unwrap_or(0), "open claims");
     }

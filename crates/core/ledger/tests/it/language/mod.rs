@@ -12,7 +12,7 @@ mod state;
 mod tables;
 mod words;
 
-pub use state::ScenarioState;
+pub use state::{NamedTransaction, ScenarioState};
 pub use tables::NOT_COVERED_BY_SCENARIOS;
 
 use std::collections::BTreeSet;
@@ -22,6 +22,13 @@ pub struct Scenario {
     pub title: String,
     file: String,
     lines: Vec<(usize, String)>,
+}
+
+impl Scenario {
+    /// Returns whether it has a payment.
+    pub fn pays(&self) -> bool {
+        self.lines.iter().any(|(_, line)| line.contains(" pays "))
+    }
 }
 
 /// Loads all scenarios, in file order.
@@ -53,7 +60,11 @@ pub fn scenarios() -> Vec<Scenario> {
 
 /// Runs a scenario and returns the result codes that it covered.
 pub fn play(scenario: &Scenario) -> BTreeSet<String> {
-    let mut state = ScenarioState::new();
+    play_on(ScenarioState::new(), scenario)
+}
+
+/// Like [`play`], from a given state.
+pub fn play_on(mut state: ScenarioState, scenario: &Scenario) -> BTreeSet<String> {
     for (number, line) in &scenario.lines {
         state.location = format!("{}:{number} ({})", scenario.file, scenario.title);
         state.line(line);

@@ -4,10 +4,12 @@ use super::start::DeferredToken;
 use super::tables::Tables;
 use super::words::{seconds, wallet_ref};
 use crate::common::{self, Chain, KeySet, START_MS};
+use crate::contracts::{outcome, transfer_input};
 use kanjo_ledger::VerifiedTransaction;
+use kanjo_types::contract::ContractOperation;
 use kanjo_types::{
-    ChainId, Genesis, Hash, KeySignature, Operation, SignedTransaction, TokenId, TransactionId,
-    UserId, WalletId, codec,
+    Address, ChainId, Genesis, Hash, KeySignature, Operation, SignedTransaction, TokenId,
+    TransactionBody, TransactionId, UserId, WalletId, codec,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +33,8 @@ pub struct ScenarioState {
     pub location: String,
     pub covered_codes: BTreeSet<String>,
     pub tables: Tables,
+    /// Whether payments are calls of the ERC-20 facade instead of transfers.
+    pub pays_by_facade: bool,
 }
 
 impl ScenarioState {
@@ -48,6 +52,7 @@ impl ScenarioState {
             location: String::new(),
             covered_codes: BTreeSet::new(),
             tables: Tables::default(),
+            pays_by_facade: false,
         }
     }
 
@@ -170,6 +175,9 @@ impl ScenarioState {
         self.salt += 1;
         let (chain, author) = (self.chain_id(), self.user(name));
         let mut body = common::body(chain, author, self.time_ms + 30_000, self.salt, operations);
+        if self.pays_by_facade {
+            self.use_facade(&mut body);
+        }
         let mut altered = false;
         for part in parts {
             match part.split_whitespace().collect::<Vec<_>>()[..] {
@@ -190,6 +198,30 @@ impl ScenarioState {
         self.add_signatures(&mut signed, &parties, without, keys.access.keys().len());
         signed.body.salt += if altered { 1_000_000 } else { 0 };
         signed
+    }
+
+    /// Replaces transfers by calls. That excludes the transactions which the ledger refuses unseen,
+    /// those beyond the gas limit, labels, which name a transfer, and tokens that have no facade.
+    /// A call checks the payer's signature before the receiver, so one of them must be right.
+    fn use_facade(&mut self, body: &mut TransactionBody) {
+        let has_label = body.operations.iter().any(|it| matches!(it, Operation::Label { .. }));
+        if body.validate().is_err() || body.operations.len() > 100 || has_label {
+            return;
+        }
+        for operation in &mut body.operations {
+            if let Operation::Transfer { token, from, to, amount, .. } = *operation
+                && self.chain().ledger.tokens().get(&token).is_some()
+                && let wallets = self.chain().ledger.wallets()
+                && (wallets.get(&to).is_some()
+                    || wallets.get(&from).is_none_or(|it| it.owner == body.author))
+            {
+                // Comparing after every block would double the time of the scenarios.
+                self.chain().compared_every = 8;
+                let input = transfer_input(Address::of_wallet(to), amount.0);
+                *operation =
+                    ContractOperation::Call { from, to: Address::of_token(token), input }.into();
+            }
+        }
     }
 
     /// Adds the parties' signatures in ascending user order. Their key indexes continue after the
@@ -245,8 +277,8 @@ impl ScenarioState {
                 let both = [verified(first), verified(second)];
                 let time_ms = self.time_ms;
                 let outcomes = self.chain().block(time_ms, &both);
-                let codes = outcomes.into_iter().map(|one| one.unwrap().result.code());
-                self.covered_codes.extend(codes.clone().map(str::to_owned));
+                let codes = outcomes.into_iter().map(|one| outcome(&one.unwrap()));
+                self.covered_codes.extend(codes.clone());
                 codes.collect::<Vec<_>>().join("; ")
             }
             [named, "executes"] => {
@@ -302,10 +334,10 @@ impl ScenarioState {
             Err(error) => refused(&error),
             Ok(entry) => match entry.failed_operation {
                 None => entry.result.code().to_owned(),
-                Some(_) if is_single => entry.result.code().to_owned(),
+                Some(_) if is_single => outcome(&entry),
                 // Scenario tables number operations from 1 and do not count the `Parties`
                 // operation.
-                Some(number) => format!("{} in {}", entry.result.code(), number + 1 - parties),
+                Some(number) => format!("{} in {}", outcome(&entry), number + 1 - parties),
             },
         }
     }

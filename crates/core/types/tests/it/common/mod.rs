@@ -331,6 +331,7 @@ pub fn genesis() -> impl Strategy<Value = Genesis> {
             idempotency_window_ms: replay_window_ms / 2,
             open_registration,
             open_tokens,
+            contracts: None,
             operators,
             quotas,
         });

@@ -4,6 +4,7 @@
 pub mod accounts;
 pub mod auxiliary;
 pub mod cluster;
+pub mod contracts;
 pub mod money;
 pub mod netting;
 pub mod quota;
@@ -64,6 +65,7 @@ pub fn genesis() -> Genesis {
             idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: false,
+            contracts: Some(kanjo_types::contract::ContractRules::open(7_001)),
             operators: vec!["bank".to_owned()],
             quotas: kanjo_types::quota::Quotas::DEFAULT,
         },

@@ -29,7 +29,7 @@ fn trust() -> ClientTrust {
     ClientTrust::new(&Membership::from_genesis(&genesis()), 7)
 }
 
-fn links() -> Links {
+pub(super) fn links() -> Links {
     Links { version: 2, previous: filled(0x11), transaction: filled(0x22) }
 }
 

@@ -11,14 +11,14 @@ use kanjo_types::zone::packet::Packet;
 use kanjo_types::zone::payload::ZonePayload;
 
 const CLIENT: KeyPart = KeyPart { column: "client", encoding: KeyEncoding::Client };
-const TOKEN: KeyPart = KeyPart { column: "token", encoding: KeyEncoding::Number32 };
+pub(super) const TOKEN: KeyPart = KeyPart { column: "token", encoding: KeyEncoding::Number32 };
 const SLOT: KeyPart = KeyPart { column: "slot", encoding: KeyEncoding::Number32 };
 
-fn number(value: impl Into<u64>) -> Value {
+pub(super) fn number(value: impl Into<u64>) -> Value {
     Value::Bigint(value.into())
 }
 
-fn table(
+pub(super) fn table(
     (name, table): (&'static str, Table),
     key: &'static [KeyPart],
     columns: impl IntoIterator<Item = Column>,

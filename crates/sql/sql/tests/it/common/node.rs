@@ -53,6 +53,7 @@ fn genesis() -> Genesis {
             idempotency_window_ms: 86_400_000,
             open_registration: true,
             open_tokens: true,
+            contracts: None,
             operators: vec!["alice".to_owned()],
             quotas: kanjo_types::quota::Quotas::DEFAULT,
         },

@@ -94,6 +94,8 @@ pub(crate) struct ProvenEffects {
     /// Whether it settled several orders in this token. A relayer batches those of strangers, and
     /// the rows do not tell their effects apart.
     pub is_order_batch: bool,
+    /// Whether it moved money over a bridge, whose other side cannot be undone.
+    pub crosses_bridge: bool,
 }
 
 /// Verifies the proof of transaction `id` against the header hashes of earlier blocks (in ascending
@@ -132,6 +134,7 @@ pub(crate) fn check(
         refunds,
         is_reversal: rows.iter().any(|row| is_reversal_record(row, token)),
         is_order_batch: rows.iter().filter(|row| is_settled_order(row, token)).nth(1).is_some(),
+        crosses_bridge: rows.iter().any(|row| matches!(row, Record::BridgeTransfer(_))),
     })
 }
 

@@ -114,13 +114,14 @@ impl Ledger {
     }
 
     /// Checks that the transaction succeeded, has not been reversed or followed before, and is
-    /// neither a reversal nor a batch of orders.
+    /// not a reversal, a batch of orders or a transfer over a bridge.
     fn check_reversible(&self, token: TokenId, transaction: &ProvenEffects) -> OperationResult {
         let key = RowKey::reversal(transaction.id, token);
         if self.auxiliary_record(Table::Reversals, key).is_some() {
             return Err(ResultCode::AlreadyReversed);
         }
-        if !transaction.result.is_ok() || transaction.is_reversal || transaction.is_order_batch {
+        let is_permanent = transaction.is_order_batch || transaction.crosses_bridge;
+        if !transaction.result.is_ok() || transaction.is_reversal || is_permanent {
             return Err(ResultCode::NotReversible);
         }
         Ok(())

@@ -1,0 +1,164 @@
+//! `kanjo bridge`: sets up, uses and runs a bridge to an EVM chain.
+
+mod demo;
+mod processes;
+mod setup;
+mod testbed;
+#[cfg(test)]
+mod tests;
+mod transfers;
+
+use crate::commands::contract::not_ethereum;
+use crate::context::{Context, Session};
+use crate::error::{CliError, CliResult, EXIT_UNKNOWN};
+use clap::{Args, Subcommand};
+use kanjo_bridge::{BridgeError, EthereumAccount, EthereumAdapter, EthereumClient, LedgerAdapter};
+use kanjo_evm::bridge::Domain;
+use kanjo_evm::signature::EthereumKey;
+use kanjo_types::TokenId;
+use kanjo_types::bridge::{BridgeRecord, BridgeTokenRecord};
+use kanjo_types::record::{Record, RowKey, Table};
+
+/// Commands for bridges.
+#[derive(Debug, Subcommand)]
+pub enum BridgeCommand {
+    /// Show transfers, refunds, attacks and anchors between a temporary ledger and anvil.
+    Demo(demo::DemoArgs),
+    /// Send tokens from a wallet to the foreign chain.
+    Send(transfers::SendArgs),
+    /// Send tokens from the foreign chain to a wallet.
+    Deposit(transfers::DepositArgs),
+    /// List the bridges, or show one with its tokens and newest transfers.
+    Show(transfers::ShowArgs),
+    /// Check that the escrows cover what circulates. Exits with 1 if they do not.
+    Check(transfers::CheckArgs),
+    /// Have the anchor contract on the foreign chain verify a transaction's receipt.
+    Prove(transfers::ProveArgs),
+    /// Deploy this ledger's bridge and anchor contracts on the foreign chain.
+    Deploy(setup::DeployArgs),
+    /// Register a deployed contract as a bridge. The governors sign.
+    Register(setup::RegisterArgs),
+    /// Let a token cross, or change its limits on the ledger.
+    Allow(setup::AllowArgs),
+    /// Create the token that stands for a foreign ERC-20 or ERC-223 token. The governors sign.
+    Guest(setup::GuestArgs),
+    /// List a token in the contract, or change its limit there. The contract's owner signs.
+    ListToken(setup::ListTokenArgs),
+    /// Replace the signers that one side trusts.
+    Rotate(setup::RotateArgs),
+    /// Run a signer, which attests what its own nodes show to be final.
+    Sign(processes::SignArgs),
+    /// Run a relayer, which carries transfers and anchors in both directions.
+    Relay(processes::RelayArgs),
+}
+
+/// Runs `kanjo bridge`.
+pub fn bridge(ctx: &Context, command: &BridgeCommand) -> CliResult {
+    match command {
+        BridgeCommand::Demo(args) => demo::run(ctx, args),
+        BridgeCommand::Send(args) => transfers::send(ctx, args),
+        BridgeCommand::Deposit(args) => transfers::deposit(ctx, args),
+        BridgeCommand::Show(args) => transfers::show(ctx, args),
+        BridgeCommand::Check(args) => transfers::check(ctx, args),
+        BridgeCommand::Prove(args) => transfers::prove(ctx, args),
+        BridgeCommand::Deploy(args) => setup::deploy(ctx, args),
+        BridgeCommand::Register(args) => setup::register(ctx, args),
+        BridgeCommand::Allow(args) => setup::allow(ctx, args),
+        BridgeCommand::Guest(args) => setup::guest(ctx, args),
+        BridgeCommand::ListToken(args) => setup::list_token(ctx, args),
+        BridgeCommand::Rotate(args) => setup::rotate(ctx, args),
+        BridgeCommand::Sign(args) => processes::sign(ctx, args),
+        BridgeCommand::Relay(args) => processes::relay(ctx, args),
+    }
+}
+
+impl From<BridgeError> for CliError {
+    fn from(error: BridgeError) -> Self {
+        let plain = Self::new(error.code(), &error);
+        match error {
+            BridgeError::Client(error) => error.into(),
+            BridgeError::Auth(error) => error.into(),
+            BridgeError::UnknownBridge(_) => plain.hint("list the bridges: kanjo bridge show"),
+            BridgeError::Unreachable(_) | BridgeError::WrongChain { .. } => {
+                plain.hint("check --rpc")
+            }
+            BridgeError::Pending(_) => {
+                Self { exit: EXIT_UNKNOWN, ..plain }.hint("look it up there before you repeat this")
+            }
+            _ => plain,
+        }
+    }
+}
+
+/// The node of the foreign chain.
+#[derive(Debug, Args)]
+pub(crate) struct RpcArgs {
+    /// JSON-RPC URL of the foreign chain's node [env: KANJO_FOREIGN_RPC].
+    #[arg(long, value_name = "URL")]
+    rpc: Option<String>,
+}
+
+impl RpcArgs {
+    pub(crate) fn client(&self) -> CliResult<EthereumClient> {
+        let url = self.rpc.clone().or_else(|| std::env::var("KANJO_FOREIGN_RPC").ok());
+        let missing =
+            || CliError::usage("name the foreign chain's node with --rpc or KANJO_FOREIGN_RPC");
+        Ok(EthereumClient::new(&url.ok_or_else(missing)?)?)
+    }
+
+    fn connect(&self, session: &Session, bridge: &BridgeRecord) -> CliResult<EthereumAdapter> {
+        Ok(EthereumAdapter::connect(self.client()?, Domain::of(session.status.chain, bridge))?)
+    }
+}
+
+/// A key that acts on the foreign chain.
+#[derive(Debug, Args)]
+struct AccountArgs {
+    /// The secp256k1 key that signs and pays on the foreign chain, by name or path.
+    #[arg(long, value_name = "KEY")]
+    foreign_key: String,
+    #[command(flatten)]
+    rpc: RpcArgs,
+}
+
+impl AccountArgs {
+    fn open(&self, ctx: &Context) -> CliResult<EthereumAccount> {
+        Ok(EthereumAccount::new(self.rpc.client()?, ethereum_key(ctx, &self.foreign_key)?))
+    }
+}
+
+fn ethereum_key(ctx: &Context, name: &str) -> CliResult<EthereumKey> {
+    EthereumKey::new(&ctx.unlock(&ctx.key(name)?)?).ok_or_else(|| not_ethereum(name))
+}
+
+/// Opens a session, and returns it with the proven row of a bridge.
+fn find(ctx: &Context, name: &str) -> CliResult<(Session, BridgeRecord)> {
+    let session = ctx.session()?;
+    let id = session.book.bridge(name);
+    match session.proven.record(Table::Bridges, RowKey::item(id.0))? {
+        Some(Record::Bridge(bridge)) => Ok((session, *bridge)),
+        _ => {
+            let message = format!("the ledger has no bridge '{name}'");
+            Err(CliError { message, ..BridgeError::UnknownBridge(id).into() })
+        }
+    }
+}
+
+fn bridged(
+    session: &Session,
+    bridge: &BridgeRecord,
+    token: TokenId,
+) -> CliResult<BridgeTokenRecord> {
+    match session.proven.record(Table::BridgeTokens, RowKey::bridge_token(bridge.id, token))? {
+        Some(Record::BridgeToken(bridged)) => Ok(*bridged),
+        _ => {
+            Err(CliError::new("not_bridged", format!("the token may not cross '{}'", bridge.name))
+                .hint("its issuer can allow that: kanjo bridge allow --help"))
+        }
+    }
+}
+
+fn ledger_adapter(session: &Session, name: &str) -> CliResult<LedgerAdapter> {
+    let (genesis, policy) = (session.proven.genesis()?.clone(), crate::proven::policy()?);
+    Ok(LedgerAdapter::new(session.client.clone(), genesis, policy, name))
+}

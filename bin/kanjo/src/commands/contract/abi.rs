@@ -1,0 +1,102 @@
+//! Addresses, function signatures and arguments as the command line takes them.
+
+use crate::context::Session;
+use crate::error::{CliError, CliResult};
+use alloy_dyn_abi::{DynSolType, DynSolValue, JsonAbiExt as _, Specifier as _};
+use alloy_json_abi::{Function, Param};
+use alloy_primitives::hex;
+use kanjo_evm::{from_alloy, to_alloy};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::{Address, WalletId};
+use serde_json::{Value, json};
+
+/// An invalid address on the command line.
+#[derive(Debug, thiserror::Error)]
+pub enum AddressError {
+    #[error(transparent)]
+    Syntax(#[from] kanjo_types::contract::ParseAddressError),
+    #[error("the address has a wrong EIP-55 checksum (mistyped?)")]
+    Checksum,
+}
+
+/// Parses an address, and checks its EIP-55 checksum if it has capital letters.
+pub fn parse_address(text: &str) -> Result<Address, AddressError> {
+    let address: Address = text.parse()?;
+    if address.to_string() == text {
+        return Ok(address);
+    }
+    let checked = alloy_primitives::Address::parse_checksummed(text, None);
+    checked.map(from_alloy).or(Err(AddressError::Checksum))
+}
+
+fn address_of_wallet(session: &Session, wallet: WalletId) -> CliResult<Address> {
+    let Some(Record::Wallet(record)) =
+        session.proven.record(Table::Wallets, RowKey::wallet(wallet))?
+    else {
+        return Err(CliError::new("unknown_wallet", format!("there is no wallet {wallet}")));
+    };
+    Ok(match session.proven.record(Table::Users, RowKey::user(record.owner))? {
+        Some(Record::User(user)) => Address::of_owned(session.status.chain, wallet, &user.access),
+        _ => Address::of_wallet(wallet),
+    })
+}
+
+/// Resolves an address, a wallet's name or id, or a token's symbol.
+pub(super) fn resolve(session: &Session, text: &str) -> CliResult<Address> {
+    if text.starts_with("0x") {
+        return parse_address(text).map_err(|error| CliError::new("bad_id", error));
+    }
+    match session.book.wallet(text) {
+        Ok(wallet) => address_of_wallet(session, wallet),
+        // Only in capitals, or a mistyped name could mean a token that a stranger has created.
+        Err(_) if text.starts_with(char::is_uppercase) && text == text.to_uppercase() => {
+            Ok(Address::of_token(session.token(text)?.id))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+pub(super) fn parse_function(signature: &str) -> CliResult<Function> {
+    Function::parse(signature).map_err(|_| {
+        CliError::usage(format!("'{signature}' is not a function signature"))
+            .hint("write it like 'balanceOf(address)(uint256)'")
+    })
+}
+
+/// Encodes the arguments of a function, without its selector.
+pub(super) fn encode(
+    session: &Session,
+    function: &Function,
+    texts: &[String],
+) -> CliResult<Vec<u8>> {
+    let (wanted, given) = (function.inputs.len(), texts.len());
+    if wanted != given {
+        let name = function.signature();
+        return Err(CliError::usage(format!(
+            "{name} takes {wanted} arguments, but {given} were given"
+        )));
+    }
+    let value = |(param, text): (&Param, &String)| match param.resolve().map_err(CliError::usage)? {
+        DynSolType::Address => Ok(DynSolValue::Address(to_alloy(resolve(session, text)?))),
+        DynSolType::String => Ok(DynSolValue::String(text.clone())),
+        kind => {
+            kind.coerce_str(text).map_err(|_| CliError::usage(format!("'{text}' is not a {kind}")))
+        }
+    };
+    let values = function.inputs.iter().zip(texts).map(value).collect::<CliResult<Vec<_>>>()?;
+    function.abi_encode_input_raw(&values).map_err(CliError::usage)
+}
+
+/// Converts a returned value. Numbers are strings, since they can have 256 bits.
+pub(super) fn to_json(value: &DynSolValue) -> Value {
+    match value {
+        DynSolValue::Bool(flag) => json!(flag),
+        DynSolValue::Int(number, _) => json!(number.to_string()),
+        DynSolValue::Uint(number, _) => json!(number.to_string()),
+        DynSolValue::String(text) => json!(text),
+        DynSolValue::Array(items) | DynSolValue::FixedArray(items) | DynSolValue::Tuple(items) => {
+            items.iter().map(to_json).collect()
+        }
+        bytes => json!(hex::encode_prefixed(bytes.abi_encode_packed())),
+    }
+}

@@ -1,0 +1,71 @@
+//! The ERC-20 and ERC-223 facade that every token has at a fixed address.
+
+use crate::engine::stored_log;
+use crate::{to_alloy, word};
+use alloy_primitives::{Log, U256, hex};
+use alloy_sol_types::{SolEvent as _, sol};
+use kanjo_types::contract::{EvmLog, EvmStorageRecord};
+use kanjo_types::invariant::guaranteed;
+use kanjo_types::record::auxiliary::Links;
+use kanjo_types::zone::payload::OrderOutcome;
+use kanjo_types::{Address, Amount, Hash, OrderId, Record, ResultCode, TokenId};
+use revm::state::{AccountInfo, Bytecode};
+use std::sync::LazyLock;
+
+sol! {
+    /// The ERC-20 part of `contracts/src/IKanjoToken.sol`.
+    #[allow(missing_docs)]
+    interface IKanjoToken {
+        event Transfer(address indexed from, address indexed to, uint256 value);
+        error ERC20InsufficientBalance(address sender, uint256 balance, uint256 needed);
+        function name() view returns (string);
+        function symbol() view returns (string);
+        function decimals() view returns (uint8);
+        function totalSupply() view returns (uint256);
+        function balanceOf(address owner) view returns (uint256);
+        function approve(address spender, uint256 value) returns (bool);
+        function transfer(address to, uint256 value) returns (bool);
+        function transferFrom(address from, address to, uint256 value) returns (bool);
+    }
+}
+
+/// The account of every facade.
+pub(crate) static ACCOUNT: LazyLock<AccountInfo> = LazyLock::new(|| {
+    let code = Bytecode::new_legacy(code().into());
+    AccountInfo::new(U256::ZERO, 1, code.hash_slow(), code)
+});
+
+/// Returns the runtime code of every facade.
+#[must_use]
+pub fn code() -> Vec<u8> {
+    let digits = include_str!("../../../../contracts/artifacts/TokenFacade.runtime.hex");
+    guaranteed(hex::decode(digits.trim()).ok(), "the artifact is hexadecimal")
+}
+
+/// Returns the ERC-20 event of a transfer.
+#[must_use]
+pub fn transfer_log(token: TokenId, from: Address, to: Address, amount: Amount) -> EvmLog {
+    let (from, to, value) = (to_alloy(from), to_alloy(to), U256::from(amount.0));
+    let data = IKanjoToken::Transfer { from, to, value }.encode_log_data();
+    stored_log(&Log { address: to_alloy(Address::of_token(token)), data })
+}
+
+/// Returns the precompile's slot for the status of an order.
+#[must_use]
+pub fn order_slot(order: OrderId) -> Hash {
+    word(U256::from_be_slice(&order.0))
+}
+
+/// Returns the row from which contracts read an order's outcome, which is `None` while in flight.
+#[must_use]
+pub fn order_record(order: OrderId, outcome: Option<OrderOutcome>) -> Record {
+    let (status, code, fee) = match outcome {
+        None => (1, ResultCode::Ok, Amount::ZERO),
+        Some(OrderOutcome::Settled { fee }) => (2, ResultCode::Ok, fee),
+        Some(OrderOutcome::Refused(code)) => (3, code, Amount::ZERO),
+    };
+    let mut value = word(U256::from(fee.0));
+    (value.0[0], value.0[1]) = (status, code as u8);
+    let (address, slot, links) = (Address::LEDGER, order_slot(order), Links::default());
+    Record::EvmStorage(Box::new(EvmStorageRecord { address, slot, links, value }))
+}

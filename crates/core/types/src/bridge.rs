@@ -1,0 +1,391 @@
+//! Bridges to EVM chains: their operations and rows.
+//!
+//! `docs/concepts/bridge.md` explains the rules, and `spec/format-bridge.md` the messages.
+//! *Outbound* is from this ledger to the foreign chain, and *inbound* the other way.
+
+use crate::amount::Amount;
+use crate::contract::Address;
+use crate::hash::{self, Hash, TAG_ITEM};
+use crate::id::{BridgeId, ChainId, TokenId, UserId, WalletId, first_16};
+use crate::money::check_positive;
+use crate::outcome::{Refusal, ResultCode};
+use crate::record::RowKey;
+use crate::record::auxiliary::Links;
+use crate::transaction::{NUMBER_MAX, Operation, RefusalError, TransactionBody, check_token};
+use crate::validate::{ValidationError, ValidationResult};
+use crate::zone::client::is_zone_name;
+use borsh::{BorshDeserialize, BorshSerialize};
+use serde::{Deserialize, Serialize};
+
+/// Maximum number of bridges of one ledger.
+pub const BRIDGES_MAX: usize = 64;
+/// Maximum number of guest tokens of one bridge.
+pub const GUESTS_MAX: usize = 256;
+/// Maximum number of signers of one bridge.
+pub const SIGNERS_MAX: usize = 16;
+/// Length of a signer's signature, in bytes.
+pub const SIGNATURE_BYTES: usize = 65;
+/// Maximum size of an encoded batch, in bytes.
+pub const BATCH_BYTES_MAX: usize = 64 << 10;
+/// The longest timeout of a transfer: 7 days, in seconds.
+pub const TIMEOUT_MAX_S: u32 = 7 * 86_400;
+
+const DAY_MS: u128 = 86_400_000;
+
+impl BridgeId {
+    /// Derives the id of the bridge with this name.
+    #[must_use]
+    pub fn derive(chain: ChainId, name: &str) -> Self {
+        Self(first_16(hash::digest(TAG_ITEM, &[&chain.0.0, b"bridge", name.as_bytes()])))
+    }
+}
+
+/// Those whom a bridge trusts to say what happened on the other side.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BridgeSigners {
+    /// The Ethereum addresses of 1 to 16 keys, in ascending order.
+    pub addresses: Vec<Address>,
+    /// How many must sign: more than half.
+    pub threshold: u8,
+}
+
+impl BridgeSigners {
+    /// Returns whether the addresses and the threshold are as their fields require.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        let count = self.addresses.len();
+        count <= SIGNERS_MAX
+            && (count / 2 + 1..=count).contains(&usize::from(self.threshold))
+            && self.addresses.is_sorted_by(|a, b| a < b)
+            && !self.addresses.contains(&Address::ZERO)
+    }
+}
+
+/// The limits of one token on one bridge.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(deny_unknown_fields)]
+pub struct BridgeLimits {
+    /// What may cross in each direction at once, and then per day. Zero pauses the token.
+    pub daily: Amount,
+    /// The smallest outbound transfer. Each one costs a relayer gas.
+    #[serde(default)]
+    pub minimum: Amount,
+}
+
+/// An operation on a bridge.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(remote = "Self", tag = "type", rename_all = "snake_case", deny_unknown_fields)]
+pub enum BridgeOperation {
+    /// Creates a bridge. Signed by as many governors as the genesis requires, or by an operator if
+    /// there are no governors.
+    Register {
+        /// A unique name of 1 to 32 characters of `a`-`z`, `0`-`9` and `-`, starting with a letter.
+        name: String,
+        /// The EIP-155 id of the foreign chain.
+        chain_id: u64,
+        /// The bridge contract there.
+        contract: Address,
+        /// The signers.
+        signers: BridgeSigners,
+    },
+    /// Replaces the signers, and forgets the block that they attested. Signed like `register`.
+    SetSigners {
+        /// The bridge.
+        bridge: BridgeId,
+        /// The new signers.
+        signers: BridgeSigners,
+    },
+    /// Lets a token cross, or changes its limits. Signed by its issuer; for a guest token, like
+    /// `register`.
+    Allow {
+        /// The bridge.
+        bridge: BridgeId,
+        /// The token.
+        token: TokenId,
+        /// The limits.
+        limits: BridgeLimits,
+    },
+    /// Creates the token that stands for a foreign ERC-20 or ERC-223 token. Only the bridge issues
+    /// it. Signed like `register`.
+    ListGuest {
+        /// The bridge.
+        bridge: BridgeId,
+        /// The token's contract on the foreign chain.
+        contract: Address,
+        /// Short name that is unique in this ledger.
+        symbol: String,
+        /// Long name.
+        name: String,
+        /// Decimal places, which must be those of the original.
+        decimals: u8,
+        /// The limits.
+        limits: BridgeLimits,
+    },
+    /// Moves money into the escrow and sends it to the foreign chain. Signed by the owner of the
+    /// wallet.
+    Send {
+        /// The bridge.
+        bridge: BridgeId,
+        /// The token.
+        token: TokenId,
+        /// Paying wallet, which also gets any refund.
+        from: WalletId,
+        /// The receiver on the foreign chain.
+        to: Address,
+        /// The amount.
+        amount: Amount,
+        /// The transfer is refunded unless it arrives within this many seconds: 1 … 604,800.
+        timeout_s: u32,
+    },
+    /// Records a final block of the foreign chain, and handles its packets and acknowledgements.
+    /// Anyone may submit this, as the only operation of a transaction.
+    Relay {
+        /// The bridge.
+        bridge: BridgeId,
+        /// The ABI-encoded batch. JSON form: hexadecimal digits.
+        #[serde(with = "crate::row::hexadecimal")]
+        batch: Vec<u8>,
+        /// The signers' attestations, concatenated. JSON form: hexadecimal digits.
+        #[serde(with = "crate::row::hexadecimal")]
+        signatures: Vec<u8>,
+    },
+}
+
+crate::compiled_once!(BridgeOperation);
+
+impl From<BridgeOperation> for Operation {
+    fn from(operation: BridgeOperation) -> Self {
+        Self::Bridge { operation: Box::new(operation) }
+    }
+}
+
+impl BridgeOperation {
+    pub(crate) fn validate(&self) -> ValidationResult {
+        let field = match self {
+            Self::Register { name, .. } if !is_zone_name(name) => "name",
+            Self::Register { chain_id, .. } if !(1..=NUMBER_MAX).contains(chain_id) => "chain_id",
+            Self::Register { contract: Address::ZERO, .. }
+            | Self::ListGuest { contract: Address::ZERO, .. } => "contract",
+            Self::Register { signers, .. } | Self::SetSigners { signers, .. }
+                if !signers.is_valid() =>
+            {
+                "signers"
+            }
+            Self::ListGuest { symbol, name, decimals, .. } => {
+                return Ok(check_token(symbol, name, *decimals)?);
+            }
+            // Nobody on the foreign chain has the key of a wallet's address.
+            Self::Send { to, .. } if to.is_reserved() => "to",
+            Self::Send { timeout_s, .. } if !(1..=TIMEOUT_MAX_S).contains(timeout_s) => "timeout_s",
+            Self::Send { amount, .. } => return Ok(check_positive(amount)?),
+            Self::Relay { batch, .. } if batch.len() > BATCH_BYTES_MAX => "batch",
+            Self::Relay { signatures, .. } if signatures.len() > SIGNERS_MAX * SIGNATURE_BYTES => {
+                "signatures"
+            }
+            _ => return Ok(()),
+        };
+        Err(ValidationError::new(Refusal::InvalidBridge, field))
+    }
+}
+
+impl TransactionBody {
+    /// Verifies that a send or a relay stands alone. They cannot be reversed, and must not shield a
+    /// payment.
+    pub(crate) fn check_crossing(&self) -> Result<(), RefusalError> {
+        let crosses = |operation: &Operation| match operation {
+            Operation::Bridge { operation } => {
+                matches!(**operation, BridgeOperation::Send { .. } | BridgeOperation::Relay { .. })
+            }
+            _ => false,
+        };
+        if self.operations.len() > 1 && self.operations.iter().any(crosses) {
+            return Err(RefusalError::new(Refusal::InvalidBridge, "operations"));
+        }
+        Ok(())
+    }
+}
+
+/// A final block of a foreign chain.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+pub struct ForeignBlock {
+    /// The block number.
+    pub number: u64,
+    /// The block hash.
+    pub hash: Hash,
+    /// The state root.
+    pub state_root: Hash,
+    /// The block's time, in seconds since 1970-01-01 UTC.
+    pub time_s: u64,
+}
+
+/// How far one side of a bridge has got. Packets are handled in order.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    BorshSerialize,
+    BorshDeserialize,
+    Serialize,
+    Deserialize,
+)]
+pub struct BridgeCounters {
+    /// Number of packets sent.
+    pub sent: u64,
+    /// Number of the other side's packets that were received.
+    pub received: u64,
+    /// Number of sent packets whose acknowledgement has arrived.
+    pub finished: u64,
+}
+
+/// A bridge. Its versions are the attested history of the foreign chain.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct BridgeRecord {
+    /// The bridge id.
+    pub id: BridgeId,
+    /// Version and hash links.
+    pub links: Links,
+    /// The unique name.
+    pub name: String,
+    /// The EIP-155 id of the foreign chain.
+    pub chain_id: u64,
+    /// The bridge contract there.
+    pub contract: Address,
+    /// The wallet whose reserved funds are the escrow. Nobody has its key.
+    pub escrow: WalletId,
+    /// The current signers.
+    pub signers: BridgeSigners,
+    /// The newest block that they have attested.
+    pub head: Option<ForeignBlock>,
+    /// This side's counters.
+    pub counters: BridgeCounters,
+    /// The guest tokens, in order of listing.
+    pub guests: Vec<TokenId>,
+}
+
+/// Returns the owner of the escrow of the bridge to `contract` on the foreign chain `chain_id`.
+#[must_use]
+pub fn escrow_owner(chain: ChainId, chain_id: u64, contract: Address) -> UserId {
+    UserId::derive(chain, &contract.access(), chain_id)
+}
+
+/// The used part of a token bucket that refills by its daily limit per day.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    BorshSerialize,
+    BorshDeserialize,
+    Serialize,
+    Deserialize,
+)]
+pub struct BridgeUsage {
+    /// The amount that counted against the limit at `at_ms`.
+    pub used: Amount,
+    /// Ledger time of the last transfer.
+    pub at_ms: u64,
+}
+
+impl BridgeUsage {
+    /// Returns the usage after a transfer at `time_ms`, or `None` if that exceeds the limit.
+    #[must_use]
+    pub fn after(self, amount: Amount, daily: Amount, time_ms: u64) -> Option<Self> {
+        let elapsed = u128::from(time_ms.saturating_sub(self.at_ms)).min(DAY_MS);
+        let refill = daily.0 / DAY_MS * elapsed + daily.0 % DAY_MS * elapsed / DAY_MS;
+        // The limit may have been lowered below what was used.
+        let used = Amount(self.used.min(daily).0.saturating_sub(refill)).checked_add(amount)?;
+        (used <= daily).then_some(Self { used, at_ms: time_ms })
+    }
+}
+
+/// A token that may cross a bridge.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct BridgeTokenRecord {
+    /// The bridge.
+    pub bridge: BridgeId,
+    /// The token.
+    pub token: TokenId,
+    /// Version and hash links.
+    pub links: Links,
+    /// For a guest token, its contract on the foreign chain.
+    pub guest: Option<Address>,
+    /// The limits.
+    pub limits: BridgeLimits,
+    /// The use of the outbound limit.
+    pub outbound: BridgeUsage,
+    /// The use of the inbound limit.
+    pub inbound: BridgeUsage,
+    /// The part of the escrow that belongs to outbound transfers in flight.
+    pub in_flight: Amount,
+}
+
+/// The direction of a transfer.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum BridgeDirection {
+    /// From this ledger to the foreign chain.
+    Outbound,
+    /// From the foreign chain to this ledger.
+    Inbound,
+}
+
+impl BridgeDirection {
+    /// Returns the name that JSON uses.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        if self == Self::Outbound { "outbound" } else { "inbound" }
+    }
+}
+
+/// A transfer over a bridge. Of a refused inbound packet, it keeps what could be understood.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct BridgeTransferRecord {
+    /// The bridge.
+    pub bridge: BridgeId,
+    /// The direction.
+    pub direction: BridgeDirection,
+    /// The packet's number in its direction, starting at 1.
+    pub sequence: u64,
+    /// Version and hash links.
+    pub links: Links,
+    /// The packet's ICS-20 denomination.
+    pub denom: String,
+    /// The token.
+    pub token: Option<TokenId>,
+    /// The sender or receiver on this ledger.
+    pub wallet: Option<WalletId>,
+    /// The receiver or sender on the foreign chain.
+    pub address: Address,
+    /// The amount.
+    pub amount: Amount,
+    /// The receiving chain's time from which it is refused, in seconds since 1970-01-01 UTC.
+    pub timeout_s: u64,
+    /// Absent while in flight; then `ok`, or the reason why the sender is refunded.
+    pub result: Option<ResultCode>,
+}
+
+impl RowKey {
+    /// Returns the key of a token of a bridge.
+    #[must_use]
+    pub fn bridge_token(bridge: BridgeId, token: TokenId) -> Self {
+        Self::padded([&bridge.0, &token.0.to_be_bytes()])
+    }
+
+    /// Returns the key of a transfer. Those of one bridge and direction are adjacent and in order.
+    #[must_use]
+    pub fn bridge_transfer(bridge: BridgeId, direction: BridgeDirection, sequence: u64) -> Self {
+        Self::padded([&bridge.0, &[direction as u8], &sequence.to_be_bytes()])
+    }
+}

@@ -1,0 +1,431 @@
+//! Smart contracts: addresses, operations, and the rows that hold the state of the EVM.
+//!
+//! `docs/concepts/contracts.md` explains the rules, and `spec/format-contracts.md` the bytes.
+//!
+//! # Invariants
+//! - Money stays in wallet states. No row here holds a token balance.
+//! - An Ethereum transaction has exactly one envelope, and therefore one transaction id.
+
+use crate::access::{Access, PublicKey};
+use crate::hash::{self, Hash, TAG_EVM_KEY};
+use crate::id::{ChainId, TokenId, UserId, WalletId, deserialize_text, first_16};
+use crate::outcome::{Refusal, ResultCode};
+use crate::record::auxiliary::Links;
+use crate::record::{Record, RowKey};
+use crate::stored::Entry;
+use crate::transaction::{BODY_VERSION, NUMBER_MAX, Operation, RefusalError, TransactionBody};
+use crate::validate::{ValidationError, ValidationResult};
+use borsh::{BorshDeserialize, BorshSerialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::fmt;
+use std::str::FromStr;
+
+/// Maximum size of a call's input and of an Ethereum transaction, in bytes.
+pub const INPUT_BYTES_MAX: usize = 128 << 10;
+/// Maximum size of a contract's creation code, in bytes (EIP-3860).
+pub const CREATION_CODE_BYTES_MAX: usize = 49_152;
+/// Maximum number of bytes of a call's output that its receipt keeps.
+pub const OUTPUT_BYTES_MAX: usize = 2_048;
+/// Maximum encoded size of the logs and outputs in a receipt, in bytes.
+pub const RECEIPT_BYTES_MAX: usize = 256 << 10;
+/// The default gas limit of a transaction, which suffices to deploy a contract of maximum size.
+pub const GAS_LIMIT_DEFAULT: u64 = 8_000_000;
+/// The gas limits that a genesis may set. The highest is that of EIP-7825.
+pub const GAS_LIMITS: std::ops::RangeInclusive<u64> = 100_000..=1 << 24;
+
+const WALLET_PREFIX: [u8; 4] = *b"kjw1";
+const TOKEN_PREFIX: [u8; 4] = *b"kjt1";
+
+/// An EVM address. Text form: `0x` and 40 hexadecimal digits.
+#[derive(
+    Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
+)]
+pub struct Address(pub [u8; 20]);
+
+impl Address {
+    /// The zero address, which has no wallet.
+    pub const ZERO: Self = Self([0; 20]);
+    /// The address of the precompile through which facades reach the ledger.
+    pub const LEDGER: Self = Self::of_token(TokenId(0));
+
+    const fn prefixed(prefix: [u8; 4], id: [u8; 16]) -> Self {
+        let mut bytes = [0; 20];
+        let (head, tail) = bytes.split_at_mut(4);
+        head.copy_from_slice(&prefix);
+        tail.copy_from_slice(&id);
+        Self(bytes)
+    }
+
+    fn after(self, prefix: [u8; 4]) -> Option<[u8; 16]> {
+        self.0.strip_prefix(&prefix)?.try_into().ok()
+    }
+
+    /// Returns the address of a wallet whose owner has keys.
+    #[must_use]
+    pub const fn of_wallet(wallet: WalletId) -> Self {
+        Self::prefixed(WALLET_PREFIX, wallet.0)
+    }
+
+    /// Returns the address of any wallet, given the keys of its owner.
+    #[must_use]
+    pub fn of_owned(chain: ChainId, wallet: WalletId, owner: &Access) -> Self {
+        match *owner {
+            Access::Single(PublicKey::Address(it)) if Self(it).wallet(chain) == wallet => Self(it),
+            _ => Self::of_wallet(wallet),
+        }
+    }
+
+    /// Returns the address of a token's ERC-20 facade.
+    #[must_use]
+    pub const fn of_token(token: TokenId) -> Self {
+        Self::prefixed(TOKEN_PREFIX, (token.0 as u128).to_be_bytes())
+    }
+
+    /// Returns the token whose facade has this address, whether or not it exists.
+    #[must_use]
+    pub fn token(self) -> Option<TokenId> {
+        let number = u32::try_from(u128::from_be_bytes(self.after(TOKEN_PREFIX)?)).ok()?;
+        (number > 0).then_some(TokenId(number))
+    }
+
+    /// Returns whether no Ethereum key or contract may have this address.
+    #[must_use]
+    pub fn is_reserved(self) -> bool {
+        self == Self::ZERO
+            || self.0.starts_with(&WALLET_PREFIX)
+            || self.0.starts_with(&TOKEN_PREFIX)
+    }
+
+    /// Returns the keys of the user that stands for an Ethereum key or a contract.
+    #[must_use]
+    pub fn access(self) -> Access {
+        Access::Single(PublicKey::Address(self.0))
+    }
+
+    /// Returns the id of that user.
+    #[must_use]
+    pub fn user(self, chain: ChainId) -> UserId {
+        UserId::derive(chain, &self.access(), 0)
+    }
+
+    /// Returns the id of the wallet that holds this address's money, whether or not it exists.
+    #[must_use]
+    pub fn wallet(self, chain: ChainId) -> WalletId {
+        let derived = || WalletId::derive(chain, self.user(chain), 0);
+        self.after(WALLET_PREFIX).map_or_else(derived, WalletId)
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&format!("0x{}", hex::encode(self.0)))
+    }
+}
+
+impl fmt::Debug for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// An error in parsing an [`Address`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("'{0}' is not an address: expected 0x and 40 hexadecimal digits")]
+pub struct ParseAddressError(String);
+
+impl FromStr for Address {
+    type Err = ParseAddressError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let bytes = text.strip_prefix("0x").and_then(|digits| hex::FromHex::from_hex(digits).ok());
+        bytes.map(Self).ok_or_else(|| ParseAddressError(text.chars().take(80).collect()))
+    }
+}
+
+impl Serialize for Address {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Address {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserialize_text(deserializer)
+    }
+}
+
+/// The Ethereum hard fork whose rules contracts follow.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum EvmVersion {
+    /// Osaka (EIP-7607).
+    Osaka,
+}
+
+/// The rules of a ledger that runs contracts.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ContractRules {
+    /// The EIP-155 chain id. Ethereum transactions can be replayed on any chain with the same one.
+    pub chain_id: u64,
+    /// The EVM version.
+    pub version: EvmVersion,
+    /// The gas that all calls of one transaction may use.
+    pub gas_limit: u64,
+    /// Whether anyone may deploy contracts. Otherwise only operators and `deployers` may.
+    pub open_deployment: bool,
+    /// The Ethereum keys that may deploy, and that need no registration.
+    #[serde(default)]
+    pub deployers: Vec<Address>,
+}
+
+impl ContractRules {
+    /// Returns rules under which anyone may deploy, with the default gas limit.
+    #[must_use]
+    pub fn open(chain_id: u64) -> Self {
+        let (version, gas_limit) = (EvmVersion::Osaka, GAS_LIMIT_DEFAULT);
+        Self { chain_id, version, gas_limit, open_deployment: true, deployers: Vec::new() }
+    }
+
+    pub(crate) fn is_valid(&self) -> bool {
+        (1..=NUMBER_MAX).contains(&self.chain_id)
+            && GAS_LIMITS.contains(&self.gas_limit)
+            && self.deployers.len() <= 1_024
+            && !self.deployers.iter().any(|deployer| deployer.is_reserved())
+    }
+}
+
+/// An operation on contracts.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(remote = "Self", tag = "type", rename_all = "snake_case", deny_unknown_fields)]
+pub enum ContractOperation {
+    /// Deploys a contract. Signed by the owner of the wallet.
+    Deploy {
+        /// The wallet whose address is `msg.sender`.
+        from: WalletId,
+        /// The creation code with its arguments. JSON form: hexadecimal digits.
+        #[serde(with = "crate::row::hexadecimal")]
+        code: Vec<u8>,
+    },
+    /// Calls a contract. A revert fails the whole transaction. Signed by the owner of the wallet.
+    Call {
+        /// The wallet whose address is `msg.sender`.
+        from: WalletId,
+        /// The contract, or a token's facade.
+        to: Address,
+        /// The call data. JSON form: hexadecimal digits.
+        #[serde(with = "crate::row::hexadecimal")]
+        input: Vec<u8>,
+    },
+    /// Creates the user and the wallet of an address, unless they exist. Anyone may do so for a
+    /// contract, and those who may register users for any address.
+    Register {
+        /// The address of an Ethereum key or a contract.
+        address: Address,
+    },
+    /// A signed Ethereum transaction, as the only operation of its envelope.
+    Ethereum {
+        /// The address that signed it.
+        sender: Address,
+        /// Its EIP-2718 encoding. JSON form: hexadecimal digits.
+        #[serde(with = "crate::row::hexadecimal")]
+        raw: Vec<u8>,
+    },
+}
+
+crate::compiled_once!(ContractOperation);
+
+impl From<ContractOperation> for Operation {
+    fn from(operation: ContractOperation) -> Self {
+        Self::Contract { operation: Box::new(operation) }
+    }
+}
+
+impl ContractOperation {
+    pub(crate) fn validate(&self) -> ValidationResult {
+        let field = match self {
+            Self::Deploy { code, .. } if !(1..=CREATION_CODE_BYTES_MAX).contains(&code.len()) => {
+                "code"
+            }
+            Self::Call { input, .. } if input.len() > INPUT_BYTES_MAX => "input",
+            Self::Register { address } if address.is_reserved() => "address",
+            Self::Ethereum { sender, .. } if sender.is_reserved() => "sender",
+            Self::Ethereum { raw, .. } if raw.len() > INPUT_BYTES_MAX => "raw",
+            _ => return Ok(()),
+        };
+        Err(ValidationError::new(Refusal::InvalidContract, field))
+    }
+}
+
+impl Operation {
+    /// Returns the operation on contracts, if this is one.
+    #[must_use]
+    pub fn as_contract(&self) -> Option<&ContractOperation> {
+        if let Self::Contract { operation } = self { Some(operation) } else { None }
+    }
+
+    fn as_ethereum(&self) -> Option<(Address, &[u8])> {
+        match self.as_contract()? {
+            ContractOperation::Ethereum { sender, raw } => Some((*sender, raw)),
+            _ => None,
+        }
+    }
+}
+
+impl TransactionBody {
+    /// Returns the envelope of an Ethereum transaction. It is submitted without signatures.
+    #[must_use]
+    pub fn envelope(chain: ChainId, sender: Address, raw: Vec<u8>) -> Self {
+        Self {
+            version: BODY_VERSION,
+            chain,
+            author: sender.user(chain),
+            valid_until_ms: 0,
+            salt: 0,
+            operations: vec![ContractOperation::Ethereum { sender, raw }.into()],
+            idempotency_key: None,
+        }
+    }
+
+    /// Returns the sender and the bytes of the Ethereum transaction, if this is an envelope.
+    #[inline]
+    #[must_use]
+    pub fn ethereum(&self) -> Option<(Address, &[u8])> {
+        // Deciding by the time spares other transactions a read of their operations.
+        if self.valid_until_ms == 0 { self.operations.first()?.as_ethereum() } else { None }
+    }
+
+    /// Verifies that an Ethereum transaction is in its envelope, and nowhere else.
+    pub(crate) fn check_envelope(&self) -> Result<(), RefusalError> {
+        match self.operations.iter().find_map(Operation::as_ethereum) {
+            Some((sender, raw)) if *self != Self::envelope(self.chain, sender, raw.to_vec()) => {
+                Err(RefusalError::new(Refusal::InvalidEthereum, "operations: not its envelope"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// An account of the EVM: a contract, or an address that has called one.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct EvmAccountRecord {
+    /// The address.
+    pub address: Address,
+    /// Version and hash links.
+    pub links: Links,
+    /// The nonce.
+    pub nonce: u64,
+    /// Keccak-256 of the code; absent if there is none.
+    pub code_hash: Option<Hash>,
+    /// The ether balance as a big-endian word. Only Ethereum's conformance tests have any.
+    pub ether: Option<Hash>,
+}
+
+/// The code of one or more contracts.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct EvmCodeRecord {
+    /// Keccak-256 of the code.
+    pub code_hash: Hash,
+    /// Version and hash links.
+    pub links: Links,
+    /// The runtime code. JSON form: hexadecimal digits.
+    #[serde(with = "crate::row::hexadecimal")]
+    pub code: Vec<u8>,
+}
+
+/// A storage slot of a contract. A cleared slot keeps its row.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct EvmStorageRecord {
+    /// The contract.
+    pub address: Address,
+    /// The slot, as a big-endian word.
+    pub slot: Hash,
+    /// Version and hash links.
+    pub links: Links,
+    /// The value, as a big-endian word.
+    pub value: Hash,
+}
+
+/// An event that a contract emitted.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct EvmLog {
+    /// The contract.
+    pub address: Address,
+    /// Up to four topics.
+    pub topics: Vec<Hash>,
+    /// The data. JSON form: hexadecimal digits.
+    #[serde(with = "crate::row::hexadecimal")]
+    pub data: Vec<u8>,
+}
+
+/// A call or deployment that an operation made.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct EvmCall {
+    /// Zero-based index of the operation.
+    pub operation: u32,
+    /// The caller.
+    pub from: Address,
+    /// The caller's nonce before the call.
+    pub nonce: u64,
+    /// The contract that was called; absent for a deployment.
+    pub to: Option<Address>,
+    /// The contract that a successful deployment created.
+    pub created: Option<Address>,
+    /// The gas used, after refunds.
+    pub gas_used: u64,
+    /// The first 2,048 bytes of the return or revert data. JSON form: hexadecimal digits.
+    #[serde(with = "crate::row::hexadecimal")]
+    pub output: Vec<u8>,
+    /// The length of all that data, in bytes.
+    pub output_bytes: u32,
+    /// The events, in order.
+    pub logs: Vec<EvmLog>,
+}
+
+/// What the contracts of one transaction did.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct EvmReceiptRecord {
+    /// The hash of the Ethereum transaction; for any other transaction, its id.
+    pub hash: Hash,
+    /// Version and hash links.
+    pub links: Links,
+    /// The result of the transaction.
+    pub result: ResultCode,
+    /// All calls if it succeeded; otherwise only the call that failed, without events.
+    pub calls: Vec<EvmCall>,
+}
+
+impl EvmReceiptRecord {
+    /// Returns the events of all calls, in order.
+    pub fn logs(&self) -> impl Iterator<Item = &EvmLog> {
+        self.calls.iter().flat_map(|call| &call.logs)
+    }
+}
+
+impl Entry {
+    /// Returns the transaction's EVM receipt, if it has one.
+    #[must_use]
+    pub fn evm_receipt(&self) -> Option<&EvmReceiptRecord> {
+        self.rows.iter().rev().find_map(|row| match &row.record {
+            Record::EvmReceipt(receipt) => Some(receipt.as_ref()),
+            _ => None,
+        })
+    }
+}
+
+impl RowKey {
+    /// Returns the key of an EVM account.
+    #[must_use]
+    pub fn evm_account(address: Address) -> Self {
+        Self(hash::digest(TAG_EVM_KEY, &[&address.0]))
+    }
+
+    /// Returns the key of a storage slot. The keys of one contract are adjacent.
+    #[must_use]
+    pub fn evm_storage(address: Address, slot: Hash) -> Self {
+        let slot = hash::digest(TAG_EVM_KEY, &[&slot.0]);
+        Self::padded([&first_16(Self::evm_account(address).0), &first_16(slot)])
+    }
+}

@@ -1,0 +1,91 @@
+//! JSON-RPC errors, with the codes of EIP-1474 and the phrases that tools recognise.
+
+use crate::http::error::ApiError;
+use alloy_primitives::Bytes;
+use kanjo_evm::{EthereumError, Outcome, revert_reason};
+use kanjo_types::ResultCode;
+use serde::Serialize;
+use std::fmt::Display;
+
+/// Maximum length of a message, in characters. A message can quote the request.
+const MESSAGE_CHARS_MAX: usize = 1_024;
+const LIMIT_EXCEEDED: i32 = -32005;
+
+pub(super) type RpcResult<T = serde_json::Value> = Result<T, RpcError>;
+
+#[derive(Debug, Clone, Serialize)]
+pub(super) struct RpcError {
+    code: i32,
+    message: String,
+    /// The revert data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<Bytes>,
+}
+
+impl RpcError {
+    fn new(code: i32, message: impl Display) -> Self {
+        let message = message.to_string().chars().take(MESSAGE_CHARS_MAX).collect();
+        Self { code, message, data: None }
+    }
+
+    pub(super) fn parse(why: impl Display) -> Self {
+        Self::new(-32700, format_args!("parse error: {why}"))
+    }
+
+    pub(super) fn invalid_request(why: impl Display) -> Self {
+        Self::new(-32600, format_args!("invalid request: {why}"))
+    }
+
+    pub(super) fn unknown_method(name: &str) -> Self {
+        Self::new(-32601, format_args!("the method {name} does not exist/is not available"))
+    }
+
+    pub(super) fn invalid_params(why: impl Display) -> Self {
+        Self::new(-32602, format_args!("invalid params: {why}"))
+    }
+
+    pub(super) fn limit(why: impl Display) -> Self {
+        Self::new(LIMIT_EXCEEDED, why)
+    }
+
+    pub(super) fn is_limit(&self) -> bool {
+        self.code == LIMIT_EXCEEDED
+    }
+
+    /// Returns the error of a valid call that the ledger does not accept.
+    pub(super) fn refused(why: impl Display) -> Self {
+        Self::new(-32000, why)
+    }
+
+    /// Returns the error of a simulation that failed.
+    pub(super) fn failed(Outcome { result, output, .. }: Outcome) -> Self {
+        match result {
+            ResultCode::Reverted => {
+                let reason = revert_reason(&output).map_or(String::new(), |it| format!(": {it}"));
+                Self {
+                    data: Some(output),
+                    ..Self::new(3, format_args!("execution reverted{reason}"))
+                }
+            }
+            ResultCode::OutOfGas => Self::refused(format_args!("out of gas: {}", result.message())),
+            _ => Self::refused(result),
+        }
+    }
+}
+
+impl From<EthereumError> for RpcError {
+    fn from(error: EthereumError) -> Self {
+        Self::refused(error)
+    }
+}
+
+impl From<ApiError> for RpcError {
+    fn from(ApiError { body, .. }: ApiError) -> Self {
+        let code = match body.status {
+            429 => LIMIT_EXCEEDED,
+            410 | 500.. => -32002,
+            _ => -32000,
+        };
+        Self::new(code, format_args!("{}: {}", body.code, body.detail))
+    }
+}

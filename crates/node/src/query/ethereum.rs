@@ -1,0 +1,231 @@
+//! Blocks, transactions, receipts and logs in the shapes of Ethereum's JSON-RPC.
+//!
+//! Every transaction of a block appears, under its Ethereum hash if it has one and otherwise under
+//! its id.
+//!
+//! # Invariant
+//! A token's `Transfer` logs explain every change of a balance after the genesis. The facade emits
+//! those of payments in contracts, and all others are derived here from the postings.
+
+use crate::persist::blocks::HistoryError;
+use crate::query::reader::Reader;
+use alloy_primitives::{B256, Bloom, BloomInput, Bytes, U64};
+use kanjo_evm::{EthereumTransaction, facade};
+use kanjo_types::contract::{ContractOperation, EvmCall, EvmLog};
+use kanjo_types::invariant::guaranteed;
+use kanjo_types::journal::{Account, Item};
+use kanjo_types::stored::{Block, Entry, decode_signed};
+use kanjo_types::{Address, Hash, WalletId};
+use serde_json::{Value, json};
+
+/// The Keccak-256 of an empty RLP list.
+const NO_UNCLES: &str = "0x1dcc4de8dec75d7aab85b567b6ccd41ad312451b948a7413f0a142fd40d49347";
+
+/// Returns a block's hash for Ethereum tools: that of its header, with the height in place of the
+/// last eight bytes. A look-up by hash thus needs no index.
+fn block_hash(header: Hash, height: u64) -> B256 {
+    B256::from_slice(&[header.0.split_at(24).0, &height.to_be_bytes()].concat())
+}
+
+pub(crate) fn block_hashes(
+    reader: &Reader,
+    heights: std::ops::RangeInclusive<u64>,
+) -> Result<Vec<B256>, HistoryError> {
+    // Pruned heights would be omitted from the list; this makes them an error.
+    reader.store.log.read(*heights.start())?;
+    let headers = reader.store.log.header_hashes(*heights.start()..heights.end() + 1)?;
+    Ok(headers
+        .into_iter()
+        .zip(heights)
+        .map(|(header, height)| block_hash(Hash(header), height))
+        .collect())
+}
+
+/// Returns the height in a [`block_hash`].
+pub(crate) fn height_in(hash: B256) -> u64 {
+    u64::from_be_bytes(*guaranteed(hash.0.last_chunk(), "a hash has 32 bytes"))
+}
+
+fn calls(entry: &Entry) -> &[EvmCall] {
+    entry.evm_receipt().map_or(&[], |receipt| &receipt.calls)
+}
+
+fn gas_used(entry: &Entry) -> u64 {
+    calls(entry).iter().map(|call| call.gas_used).sum()
+}
+
+fn transaction_hash(entry: &Entry) -> B256 {
+    entry.evm_receipt().map_or(entry.record.id.0, |receipt| receipt.hash).0.into()
+}
+
+fn bloom<'a>(logs: impl Iterator<Item = &'a EvmLog>) -> Bloom {
+    let mut bloom = Bloom::ZERO;
+    for log in logs {
+        bloom.accrue(BloomInput::Raw(&log.address.0));
+        log.topics.iter().for_each(|topic| bloom.accrue(BloomInput::Raw(&topic.0)));
+    }
+    bloom
+}
+
+fn merged(mut object: Value, more: Value) -> Value {
+    if let (Some(object), Value::Object(more)) = (object.as_object_mut(), more) {
+        object.extend(more);
+    }
+    object
+}
+
+/// Returns the logs of a transaction, in order of its operations.
+fn logs_of(entry: &Entry, address_of: impl Fn(WalletId) -> Address) -> Vec<EvmLog> {
+    let holder = |account| match account {
+        Account::Balance(wallet) => address_of(wallet),
+        Account::Issuance => Address::ZERO,
+        Account::Reserved(_) | Account::Netting(_) | Account::Clearing => Address::LEDGER,
+    };
+    let postings = guaranteed(entry.postings().ok(), "a block that was read has valid entries");
+    let outside = postings.iter().filter(|it| !matches!(it.item, Some(Item::Contract(_))));
+    let derived = outside.map(|it| {
+        (it.operation, facade::transfer_log(it.token, holder(it.from), holder(it.to), it.amount))
+    });
+    let mut logs: Vec<_> = derived.collect();
+    for call in calls(entry) {
+        logs.extend(call.logs.iter().map(|log| (call.operation, log.clone())));
+    }
+    logs.sort_by_key(|(operation, _)| *operation);
+    logs.into_iter().map(|(_, log)| log).collect()
+}
+
+/// A log with its number in the block.
+pub(crate) type NumberedLog = (usize, EvmLog);
+
+/// A final block with its logs.
+pub(crate) struct EthereumBlock {
+    block: Block,
+    pub hash: B256,
+    /// For each transaction, its logs and the gas used up to its end.
+    effects: Vec<(Vec<NumberedLog>, u64)>,
+}
+
+impl EthereumBlock {
+    pub(crate) fn read(reader: &Reader, height: u64) -> Result<Self, HistoryError> {
+        let block = reader.store.log.read(height)?;
+        let address_of = |wallet| {
+            guaranteed(reader.ledger.read().address_of(wallet), "a final wallet is in the state")
+        };
+        let (mut count, mut gas, mut effects) = (0, 0, Vec::new());
+        for entry in &block.entries {
+            let logs: Vec<_> = (count..).zip(logs_of(entry, address_of)).collect();
+            (count, gas) = (count + logs.len(), gas + gas_used(entry));
+            effects.push((logs, gas));
+        }
+        Ok(Self { hash: block_hash(block.header.hash(), height), block, effects })
+    }
+
+    pub(crate) fn height(&self) -> u64 {
+        self.block.header.height
+    }
+
+    pub(crate) fn transaction_count(&self) -> usize {
+        self.effects.len()
+    }
+
+    pub(crate) fn gas_used(&self) -> u64 {
+        self.effects.last().map_or(0, |(_, gas)| *gas)
+    }
+
+    /// Returns all logs with their transactions.
+    pub(crate) fn logs(&self) -> impl Iterator<Item = (&Entry, &NumberedLog)> {
+        let entries = self.block.entries.iter().zip(&self.effects);
+        entries.flat_map(|(entry, (logs, _))| logs.iter().map(move |log| (entry, log)))
+    }
+
+    /// Returns the block, with its transactions in full or as hashes.
+    pub(crate) fn json(&self, gas_limit: u64, is_full: bool) -> Value {
+        let Block { header, entries, .. } = &self.block;
+        let transactions: Vec<Value> = match is_full {
+            true => (0..).map_while(|position| self.transaction(position)).collect(),
+            false => entries.iter().map(|entry| json!(transaction_hash(entry))).collect(),
+        };
+        let parent = header.parents.first().map(|parent| block_hash(*parent, header.height - 1));
+        json!({
+            "number": U64::from(header.height),
+            "hash": self.hash,
+            "parentHash": parent.unwrap_or_default(),
+            "timestamp": U64::from(header.time_ms / 1_000),
+            "stateRoot": B256::new(header.state_root.0),
+            "transactionsRoot": B256::new(header.transactions_root.0),
+            "receiptsRoot": B256::new(header.receipts_root.0),
+            "logsBloom": bloom(self.logs().map(|(_, (_, log))| log)),
+            "gasLimit": U64::from(gas_limit),
+            "gasUsed": U64::from(self.gas_used()),
+            "size": U64::from(entries.iter().map(|entry| entry.raw.len()).sum::<usize>()),
+            "transactions": transactions,
+            "baseFeePerGas": "0x0", "difficulty": "0x0", "extraData": "0x", "miner": Address::ZERO,
+            "mixHash": B256::ZERO, "nonce": "0x0000000000000000", "sha3Uncles": NO_UNCLES,
+            "uncles": [],
+        })
+    }
+
+    fn location(&self, entry: &Entry) -> Value {
+        let (number, index) = (U64::from(self.height()), U64::from(entry.record.position));
+        json!({ "blockHash": self.hash, "blockNumber": number, "transactionIndex": index })
+    }
+
+    pub(crate) fn log(&self, entry: &Entry, (number, log): &NumberedLog) -> Value {
+        let own = json!({
+            "address": log.address,
+            "topics": log.topics.iter().map(|topic| B256::new(topic.0)).collect::<Vec<_>>(),
+            "data": Bytes::copy_from_slice(&log.data),
+            "logIndex": U64::from(*number),
+            "transactionHash": transaction_hash(entry),
+            "removed": false,
+        });
+        merged(own, self.location(entry))
+    }
+
+    /// Returns a transaction. One that is not Ethereum's shows its first call, without a signature;
+    /// if it made none, it goes from and to the precompile's address.
+    pub(crate) fn transaction(&self, position: usize) -> Option<Value> {
+        let entry = self.block.entries.get(position)?;
+        let (body, call) = (decode_signed(&entry.raw).ok()?.0.body, calls(entry).first());
+        let operation = call.and_then(|call| body.operations.get(call.operation as usize));
+        let (input, signed) = match operation.and_then(|operation| operation.as_contract()) {
+            Some(ContractOperation::Ethereum { raw, .. }) => {
+                (&[][..], json!(EthereumTransaction::decode(raw).ok()?.0))
+            }
+            Some(ContractOperation::Call { input, .. }) => (&input[..], Value::Null),
+            Some(ContractOperation::Deploy { code, .. }) => (&code[..], Value::Null),
+            _ => (&[][..], Value::Null),
+        };
+        let unsigned = json!({
+            "hash": transaction_hash(entry),
+            "from": call.map_or(Address::LEDGER, |call| call.from),
+            "to": call.map_or(Some(Address::LEDGER), |call| call.to),
+            "nonce": U64::from(call.map_or(0, |call| call.nonce)),
+            "gas": U64::from(gas_used(entry)),
+            "input": Bytes::copy_from_slice(input),
+            "type": "0x0", "value": "0x0", "gasPrice": "0x0", "r": "0x0", "s": "0x0", "v": "0x1b",
+        });
+        Some(merged(merged(unsigned, signed), self.location(entry)))
+    }
+
+    pub(crate) fn receipt(&self, position: usize) -> Option<Value> {
+        let (entry, transaction) = (self.block.entries.get(position)?, self.transaction(position)?);
+        let (logs, gas_so_far) = self.effects.get(position)?;
+        let own = json!({
+            "transactionHash": transaction_hash(entry),
+            "type": transaction.get("type"),
+            "from": transaction.get("from"),
+            "to": transaction.get("to"),
+            "contractAddress": calls(entry).first().and_then(|call| call.created),
+            "status": U64::from(entry.result.is_ok()),
+            "gasUsed": U64::from(gas_used(entry)),
+            "cumulativeGasUsed": U64::from(*gas_so_far),
+            "effectiveGasPrice": "0x0",
+            "logs": logs.iter().map(|log| self.log(entry, log)).collect::<Vec<_>>(),
+            "logsBloom": bloom(logs.iter().map(|(_, log)| log)),
+            "kanjoTransaction": entry.record.id,
+            "kanjoResult": entry.result,
+        });
+        Some(merged(own, self.location(entry)))
+    }
+}

@@ -1,0 +1,121 @@
+//! The check that each side's escrow covers what circulates on the other.
+//!
+//! It compares proven rows of the ledger with one final block of the foreign chain, and is valid if
+//! the ledger's counters did not move meanwhile. It needs no signer, so it exposes forged batches.
+
+use crate::contracts::IBridge;
+use crate::ledger::wrong_proof;
+use crate::{BridgeError, EthereumAdapter, LedgerAdapter, Result, bridge_tokens};
+use alloy_primitives::U256;
+use kanjo_evm::bridge::Head;
+use kanjo_evm::facade::IKanjoToken;
+use kanjo_evm::to_alloy;
+use kanjo_types::bridge::BridgeRecord;
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::{Address, Amount, TokenId};
+use serde::Serialize;
+
+const ATTEMPTS: usize = 10;
+
+/// The result of the check.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Coverage {
+    /// Whether there is no problem.
+    pub ok: bool,
+    /// The final block of the foreign chain that was compared.
+    pub foreign_block: u64,
+    /// The tokens that the node lists for the bridge.
+    pub tokens: Vec<TokenCoverage>,
+    /// What is wrong.
+    pub problems: Vec<String>,
+}
+
+/// The two sides of one token, in its smallest unit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct TokenCoverage {
+    /// The token's symbol on the ledger.
+    pub symbol: String,
+    /// Its decimal places.
+    pub decimals: u8,
+    /// Whether its home is the foreign chain.
+    pub guest: bool,
+    /// Its contract there, if it has one yet.
+    pub contract: Option<Address>,
+    /// The escrow at its home.
+    pub escrow: Amount,
+    /// What circulates on the other side.
+    pub circulating: Amount,
+}
+
+fn token_coverage(
+    (ledger, bridge): (&LedgerAdapter, &BridgeRecord),
+    (foreign, head): (&EthereumAdapter, &Head),
+    id: TokenId,
+) -> Result<TokenCoverage> {
+    let row = |table, key| ledger.prover.record(table, key);
+    let rows = (
+        row(Table::Tokens, RowKey::token(id))?,
+        row(Table::BridgeTokens, RowKey::bridge_token(bridge.id, id))?,
+    );
+    let (Some(Record::Token(token)), Some(Record::BridgeToken(bridged))) = rows else {
+        return Err(wrong_proof());
+    };
+    // A contract that is not final yet, or a guest that does not tell the balance, holds nothing.
+    let amount = |read: Result<U256>| match read {
+        Err(BridgeError::NoContract(_) | BridgeError::Reverted(_)) => Ok(Amount::ZERO),
+        read => read.map(|number| Amount(number.saturating_to())),
+    };
+    let (contract, escrow, circulating) = if let Some(guest) = bridged.guest {
+        let call = IBridge::backingCall { guest: to_alloy(guest) };
+        let escrow = amount(foreign.client.call_at(bridge.contract, &call, Some(head)))?;
+        let supply = token.issued.0.saturating_sub(token.redeemed.0);
+        (Some(guest), escrow, Amount(supply.saturating_sub(bridged.in_flight.0)))
+    } else {
+        let escrow = match row(Table::WalletStates, RowKey::wallet_state(bridge.escrow, id))? {
+            Some(Record::WalletState(state)) => state.extra().reserved,
+            _ => Amount::ZERO,
+        };
+        let supply = |it| foreign.client.call_at(it, &IKanjoToken::totalSupplyCall, Some(head));
+        let wrapped = foreign.wrapped(&token.symbol)?;
+        (wrapped, escrow, amount(wrapped.map_or(Ok(U256::ZERO), supply))?)
+    };
+    let (symbol, decimals, guest) = (token.symbol, token.decimals, bridged.guest.is_some());
+    Ok(TokenCoverage { symbol, decimals, guest, contract, escrow, circulating })
+}
+
+/// Compares both sides of a bridge.
+///
+/// # Errors
+/// A side cannot be read. A shortfall is part of the result.
+pub fn check_coverage(ledger: &LedgerAdapter, foreign: &EthereumAdapter) -> Result<Coverage> {
+    for _ in 0..ATTEMPTS {
+        let (bridge, head) = (ledger.bridge()?, foreign.client.head("finalized")?);
+        let (here, there) = (bridge.counters, foreign.counters(Some(&head))?);
+        let read = |id| token_coverage((ledger, &bridge), (foreign, &head), id);
+        let listed = bridge_tokens(&ledger.client, bridge.id)?;
+        let tokens = listed.iter().map(|it| read(it.token)).collect::<Result<Vec<_>>>()?;
+        if ledger.bridge()?.counters != here {
+            continue;
+        }
+        let short = tokens.iter().filter(|it| it.escrow < it.circulating);
+        let mut problems: Vec<_> = short
+            .map(|it| format!("the escrow does not cover the {} that circulates", it.symbol))
+            .collect();
+        if here.received > there.sent || here.finished > there.received {
+            problems.push(
+                "the ledger has acted on something that is not final on the Ethereum node".into(),
+            );
+        }
+        if there.received > here.sent || there.finished > here.received {
+            problems
+                .push("the contract has acted on something that the ledger did not send".into());
+        }
+        return Ok(Coverage {
+            ok: problems.is_empty(),
+            foreign_block: head.number,
+            tokens,
+            problems,
+        });
+    }
+    Err(BridgeError::Busy)
+}

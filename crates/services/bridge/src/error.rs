@@ -1,0 +1,122 @@
+//! The errors of a bridge's processes.
+
+use alloy_primitives::{B256, Bytes};
+use kanjo_client::{BuildError, ClientError, ProveError};
+use kanjo_types::{Address, BridgeId};
+
+/// The result of a step of a bridge.
+pub type Result<T> = std::result::Result<T, BridgeError>;
+
+/// Why a step of a bridge failed.
+#[derive(Debug, thiserror::Error)]
+pub enum BridgeError {
+    /// A request to the ledger or to a signer failed.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The ledger's node did not prove its answer.
+    #[error(transparent)]
+    Proof(#[from] ProveError),
+    /// A transaction for the ledger cannot be built.
+    #[error(transparent)]
+    Build(#[from] BuildError),
+    /// TLS or credentials are unusable.
+    #[error(transparent)]
+    Auth(#[from] kanjo_auth::AuthError),
+    /// A server cannot start.
+    #[error("cannot start the server: {0}")]
+    Io(#[from] std::io::Error),
+    /// The ledger has no such bridge.
+    #[error("the ledger has no bridge {0}")]
+    UnknownBridge(BridgeId),
+    /// The Ethereum node is unreachable or gave an invalid answer.
+    #[error("no valid answer from the Ethereum node: {0}")]
+    Unreachable(String),
+    /// The Ethereum node refused a request.
+    #[error("the Ethereum node refused {method}: {message}")]
+    Refused {
+        /// The JSON-RPC method.
+        method: String,
+        /// The node's message.
+        message: String,
+    },
+    /// A contract reverted, with this data.
+    #[error("the contract reverted: {}", crate::contracts::revert_text(.0))]
+    Reverted(Bytes),
+    /// A call got no answer of the expected type.
+    #[error("there is no contract of the expected kind at {0}; check the address and the chain")]
+    NoContract(Address),
+    /// A transaction on the foreign chain was sent and has no receipt yet.
+    #[error("transaction {0} is not in a block yet, and may still be included")]
+    Pending(B256),
+    /// A transaction on the foreign chain was included and failed.
+    #[error("transaction {0} failed")]
+    Failed(B256),
+    /// The node or the contract belongs to another chain or ledger.
+    #[error("{what} is {found}, but must be {expected}")]
+    WrongChain {
+        /// What differs.
+        what: &'static str,
+        /// Its value.
+        found: String,
+        /// The value that the bridge has.
+        expected: String,
+    },
+    /// A block, packet or acknowledgement is not final, or does not exist.
+    #[error("what was asked for is not final on this node")]
+    NotFinal,
+    /// A request selects more than a batch holds.
+    #[error("a batch has at most 16 packets and 16 acknowledgements, numbered from 1")]
+    InvalidSelection,
+    /// An adapter without a key was asked to submit.
+    #[error("no key was given for this chain")]
+    ReadOnly,
+    /// Too few of the current signers attested a batch.
+    #[error("{found} of the {needed} required signers attested: {}", problems.join("; "))]
+    TooFewSigners {
+        /// The number of valid attestations.
+        found: usize,
+        /// The threshold.
+        needed: usize,
+        /// What was wrong with the others.
+        problems: Vec<String>,
+    },
+    /// Transfers kept completing while the two chains were compared.
+    #[error("the bridge was too busy to compare both sides; try again")]
+    Busy,
+}
+
+impl BridgeError {
+    /// Returns a stable name for the kind of error.
+    #[must_use]
+    pub fn code(&self) -> &str {
+        match self {
+            Self::Client(error) | Self::Proof(ProveError::Client(error)) => {
+                error.code().unwrap_or("unreachable")
+            }
+            Self::Proof(_) => "untrusted",
+            Self::Build(_) | Self::InvalidSelection | Self::ReadOnly => "bad_request",
+            Self::Auth(_) | Self::Io(_) => "start",
+            Self::UnknownBridge(_) => "unknown_bridge",
+            Self::Unreachable(_) => "unreachable",
+            Self::Refused { .. } => "refused",
+            Self::Reverted(_) | Self::Failed(_) => "reverted",
+            Self::NoContract(_) => "unknown_contract",
+            Self::Pending(_) => "outcome_unknown",
+            Self::WrongChain { .. } => "wrong_chain",
+            Self::NotFinal => "not_final",
+            Self::TooFewSigners { .. } => "too_few_signers",
+            Self::Busy => "busy",
+        }
+    }
+}
+
+pub(crate) fn check_same<T: PartialEq + ToString>(
+    what: &'static str,
+    found: T,
+    expected: T,
+) -> Result<()> {
+    if found == expected {
+        return Ok(());
+    }
+    Err(BridgeError::WrongChain { what, found: found.to_string(), expected: expected.to_string() })
+}

@@ -1,0 +1,68 @@
+//! The Solidity contracts, and unmodified Ethereum tools against a cluster.
+
+use kanjo_apps::{checkout, output};
+use kanjo_harness::Harness;
+use serde_json::{Value, json};
+use std::process::Command;
+
+/// The first development key of Foundry, and its address.
+const KEY: &str = "0xac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80";
+const ADDRESS: &str = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266";
+
+fn npm(script: &str) -> Command {
+    let mut npm = Command::new("npm");
+    npm.args(["run", script]).current_dir(checkout("contracts"));
+    npm
+}
+
+fn rpc(api: &str, method: &str, params: &Value) -> Value {
+    let call = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
+    let request = ureq::post(format!("{api}/v1/eth")).config().proxy(None).build();
+    let response = request.content_type("application/json").send(call.to_string()).unwrap();
+    serde_json::from_reader(response.into_body().into_reader()).unwrap()
+}
+
+#[test]
+fn the_artifacts_are_current_and_the_foreign_contracts_pass_their_tests() {
+    output(&mut npm("check"));
+    output(&mut npm("test:foreign"));
+}
+
+#[test]
+fn ethereum_tools_and_attacks_leave_the_replicas_identical() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut harness = Harness::new(dir.path());
+    let dev = harness.dev(&["--gateway", "127.0.0.1:0"]);
+    let gateway = dev.announcement["gateway"].as_str().unwrap();
+    let follower = &harness.apis[usize::from(harness.status(0)["leader"] == 0)];
+    harness.cli_at(gateway, &["contract", "register", ADDRESS]);
+    harness.cli_at(gateway, &["pay", "operator", ADDRESS, "100", "--token", "VSM"]);
+    let token = harness.cli_at(gateway, &["contract", "address", "VSM"]);
+    let blocks = json!([rpc(follower, "eth_newBlockFilter", &json!([]))["result"]]);
+
+    let mut tests = npm("test:ledger");
+    tests.env("KANJO_RPC_URL", format!("{follower}/v1/eth")).env("KANJO_ETH_KEY", KEY);
+    output(tests.env("KANJO_TOKEN", token["address"].as_str().unwrap()));
+
+    let hashes = rpc(follower, "eth_getFilterChanges", &blocks)["result"].take();
+    let second = rpc(gateway, "eth_getBlockByHash", &json!([hashes[1], false]));
+    assert_eq!(second["result"]["parentHash"].as_str().unwrap(), hashes[0]);
+    let code = |api, method, params| rpc(api, method, &params)["error"]["code"].as_i64();
+    assert_eq!(code(gateway, "eth_newBlockFilter", json!([])), Some(-32601));
+    assert_eq!(code(gateway, "eth_call", json!([{ "to": ADDRESS }, "latest", {}])), Some(-32602));
+    assert_eq!(code(gateway, "eth_call", json!([{ "to": ADDRESS, "vaule": 1 }])), Some(-32602));
+    assert_eq!((0..64).find_map(|_| code(follower, "eth_newFilter", json!([{}]))), Some(-32005));
+
+    harness.assert_identical(0, 3);
+    dev.stop();
+    harness.run(&["verify", "--data", harness.dir.join("node-1").to_str().unwrap()]);
+}
+
+#[test]
+fn the_bridge_demo_reports_success() {
+    let (dir, anvil) =
+        (tempfile::tempdir().unwrap(), checkout("contracts/node_modules/.bin/anvil"));
+    let report =
+        Harness::new(dir.path()).run(&["bridge", "demo", "--anvil", anvil.to_str().unwrap()]);
+    assert_eq!(report["ok"], true, "{report}");
+}
