@@ -17,7 +17,7 @@ const BUILT_IN = {
     string: "string",
     bytes: "string",
   },
-  ...{ Hash: "string", PublicKey: "string", PaymentId: "string", EventId: "string" },
+  ...{ Hash: "string", PublicKey: "string", PaymentId: "string", EventId: "string", Address: "string" },
 };
 /** Enums to which a newer node may add codes. */
 const CODES = ["ResultCode", "Refusal"];

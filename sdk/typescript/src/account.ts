@@ -143,6 +143,21 @@ export class Account {
   cancelSchedule({ idempotencyKey, signal, ...schedule }: Submit<{ schedule: ScheduleId }>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).cancelSchedule(schedule).submit();
   }
+
+  /** Deploys a contract. Its address is `created` in the receipt's `calls`. */
+  deployContract({ idempotencyKey, signal, ...contract }: Submit<args.DeployContract>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).deployContract(contract).submit();
+  }
+
+  /** Calls a contract. Its output and logs are in the receipt's `calls`. */
+  callContract({ idempotencyKey, signal, ...call }: Submit<args.CallContract>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).callContract(call).submit();
+  }
+
+  /** Sends money to a foreign chain. Its `sequence` is in the receipt's `transfers`. */
+  bridgeSend({ idempotencyKey, signal, ...transfer }: Submit<args.BridgeSend>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).bridgeSend(transfer).submit();
+  }
 }
 
 refuseSurplusArguments(Account);

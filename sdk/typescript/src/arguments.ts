@@ -5,6 +5,8 @@
  * References and labels are permanent and must not contain personal data.
  */
 
+import type { BytesInput } from "./contract.js";
+import type { Address, BridgeId } from "./ledger.js";
 import type { Access, Condition, Grant, OnInsufficientFunds, PendingId, Policy, UserId, WalletId } from "./ledger.js";
 import type { AmountInput, TokenInput } from "./money.js";
 
@@ -144,4 +146,30 @@ export interface SetGuardians {
   threshold: number;
   /** The time for a veto. */
   delayMs: number;
+}
+
+export interface DeployContract {
+  /** The wallet whose address is `msg.sender`. Default: the account's wallet. */
+  from?: WalletId;
+  /** The creation code, followed by the ABI-encoded arguments. */
+  code: BytesInput;
+}
+
+export interface CallContract extends Pick<DeployContract, "from"> {
+  to: Address;
+  /** The selector and the ABI-encoded arguments. */
+  input: BytesInput;
+}
+
+export interface ReadContract extends Omit<CallContract, "from">, Cancellable {
+  /** `msg.sender`. Default: the zero address. */
+  sender?: Address;
+}
+
+export interface BridgeSend extends Pick<Leg, "from" | "amount" | "token"> {
+  bridge: BridgeId;
+  /** The receiver on the foreign chain. */
+  to: Address;
+  /** The transfer is refunded unless it arrives within this many seconds. Default: 6 hours. */
+  timeoutS?: number;
 }

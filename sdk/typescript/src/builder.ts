@@ -5,6 +5,7 @@ import type { Account } from "./account.js";
 import type * as args from "./arguments.js";
 import type { Kanjo } from "./client.js";
 import { encode, parseField, publicKey, u64 } from "./codec.js";
+import { digitsOf } from "./contract.js";
 import { ApiError, InvalidArgumentError, refuseSurplusArguments, refuseUnknown } from "./errors.js";
 import { idBytes, userId, walletId } from "./ids.js";
 import { Access, KeySignature, type Operation, PendingId, TransactionBody, UserId } from "./ledger.js";
@@ -279,6 +280,30 @@ export class TransactionBuilder {
     return this.#labelled(label, async () => {
       const { id } = await this.#kanjo.prover.token(token, this.#signal);
       return { type: "pay_interest", token: id, from, to, rate_ppm: ratePpm, days, year };
+    });
+  }
+
+  deployContract({ from = this.#author.wallet, code, ...rest }: args.DeployContract): this {
+    return this.#step(() => {
+      refuseUnknown(rest);
+      return [{ type: "contract", operation: { type: "deploy", from, code: digitsOf("code", code) } }];
+    });
+  }
+
+  /** Calls a contract. A revert fails the whole transaction. */
+  callContract({ from = this.#author.wallet, to, input, ...rest }: args.CallContract): this {
+    return this.#step(() => {
+      refuseUnknown(rest);
+      return [{ type: "contract", operation: { type: "call", from, to, input: digitsOf("input", input) } }];
+    });
+  }
+
+  /** Moves money into a bridge's escrow, and sends it to the foreign chain. */
+  bridgeSend({ bridge, from = this.#author.wallet, to, amount, token, timeoutS, ...rest }: args.BridgeSend): this {
+    return this.#step(async () => {
+      refuseUnknown(rest);
+      const terms = { timeout_s: timeoutS ?? 21_600, ...(await this.#money(token, amount)) };
+      return [{ type: "bridge", operation: { type: "send", bridge, from, to, ...terms } }];
     });
   }
 

@@ -4,15 +4,18 @@ import { Account, type AccountOptions } from "./account.js";
 import type { Cancellable } from "./arguments.js";
 import { Batcher } from "./batcher.js";
 import { parseField, parseJson, u64 } from "./codec.js";
-import { InvalidArgumentError, refuseUnknown } from "./errors.js";
+import { type BytesInput, callsOf, decodeRevert, digitsOf, hasResult } from "./contract.js";
+import { ApiError, FailedError, InvalidArgumentError, refuseUnknown } from "./errors.js";
 import type { Signer } from "./key.js";
 import { type ChainId, Genesis, RowKey, Table, TransactionId, WalletId } from "./ledger.js";
+import { Address, BridgeDirection, BridgeId, Hash } from "./ledger.js";
 import type { Money, Token, TokenInput } from "./money.js";
 import { boundsOf } from "./period.js";
 import { chainId } from "./proof/light-client.js";
-import { tokenKey } from "./proof/row-key.js";
+import { storageKey, tokenKey, transferKey } from "./proof/row-key.js";
+import { ensure } from "./proof/rows.js";
 import { parsePolicy, type Verified } from "./proof/verify.js";
-import { type ClientTrust, pathOfRow, Prover } from "./prover.js";
+import { type ClientTrust, pathOfRow, Prover, recordOf } from "./prover.js";
 import { Reader, signalOf, type StatementOptions } from "./reader.js";
 import { Submitter } from "./submitter.js";
 import { type Receipt, SignedTransaction } from "./transaction.js";
@@ -125,7 +128,23 @@ export class Kanjo extends Reader {
   async submit(transaction: SignedTransaction, options?: Cancellable): Promise<Receipt> {
     if (!(transaction instanceof SignedTransaction))
       throw new InvalidArgumentError("transaction", "use SignedTransaction.fromJSON");
-    return this.#submitter.submit(transaction, signalOf(options));
+    const outcome = this.#submitter.submit(transaction, signalOf(options));
+    return transaction.body.operations.some(hasResult) ? this.#withResults(outcome, options) : outcome;
+  }
+
+  /** Adds the results of contracts and bridges. A failure to read them never changes the outcome. */
+  async #withResults(outcome: Promise<Receipt>, options?: Cancellable): Promise<Receipt> {
+    const rowsOf = async ({ id }: Receipt) => (await this.transaction(id, options).catch(() => null))?.rows;
+    const receipt = await outcome.catch(async (error: unknown) => {
+      if (!(error instanceof FailedError && error.code === "reverted")) throw error;
+      const [call] = callsOf((await rowsOf(error.receipt)) ?? []);
+      const revert = call && decodeRevert(call.output);
+      const message = revert?.reason ? `The contract reverted: ${JSON.stringify(revert.reason)}.` : error.message;
+      throw new FailedError(error.code, message, error.receipt, error.failedOperation, revert);
+    });
+    const rows = await rowsOf(receipt);
+    if (!rows) return receipt;
+    return { ...receipt, calls: callsOf(rows), transfers: rows.filter((row) => row.table === "bridge_transfer") };
   }
 
   /** Returns a token by symbol or number. Its decimals come from the genesis or from a proof. */
@@ -174,8 +193,8 @@ export class Kanjo extends Reader {
   }
 
   /**
-   * Like {@link proveRow}, but proves the last version of a hold, bundle, schedule, action or claim
-   * that is finished and has been retired from the state.
+   * Like {@link proveRow}, but proves the last version of a hold, bundle, schedule, action, claim
+   * or EVM receipt that is finished and has been retired from the state.
    */
   async proveItem(
     table: Table,
@@ -196,6 +215,45 @@ export class Kanjo extends Reader {
     const fee = (next && next.from_ms <= Math.max(at.time_ms, Date.now()) ? next : rules)?.policy.fee;
     const isDue = fee && fee.receiver !== parseField("from", WalletId, from);
     return token.units(isDue ? fee.flat + (units * BigInt(fee.basis_points)) / 10_000n : 0n);
+  }
+
+  /** Proves the `value` of a contract's storage slot, which is zero if it was never written. */
+  async proveStorage(contract: Address, slot: bigint, options?: Cancellable) {
+    if (typeof slot !== "bigint" || slot >> 256n)
+      throw new InvalidArgumentError("slot", "expected an unsigned 256-bit bigint");
+    const [address, word] = [parseField("contract", Address, contract), slot.toString(16).padStart(64, "0")];
+    const proof = await this.proveRow("evm_storage", storageKey(address, word), options);
+    const row = recordOf(proof, "evm_storage");
+    ensure(!row || (row.address === address && row.slot === word), "wrong_subject", "another slot has this key");
+    return { ...proof, value: BigInt(`0x${row?.value ?? 0}`) };
+  }
+
+  /**
+   * Proves the `result` and `calls` of a transaction, by its Ethereum hash if it has one, and
+   * otherwise by its id. Receipts are retired, so `unknown_record` does not prove that there was none.
+   */
+  async proveEvmReceipt(hash: BytesInput, options?: Cancellable) {
+    const proof = await this.proveItem("evm_receipts", parseField("hash", Hash, digitsOf("hash", hash)), options);
+    const row = recordOf(proof, "evm_receipt");
+    if (!row) throw new ApiError("unknown_record", "The state has no such EVM receipt.", 404);
+    return { ...proof, result: row.result, calls: callsOf([row]) };
+  }
+
+  /** Proves a `transfer`. Its `result` is `null` in flight, and then `ok` or the reason for its refund. */
+  async proveBridgeTransfer(
+    bridge: BridgeId,
+    sequence: number,
+    { direction = "outbound", ...options }: { direction?: BridgeDirection } & Cancellable = {},
+  ) {
+    const key = transferKey(
+      parseField("bridge", BridgeId, bridge),
+      parseField("direction", BridgeDirection, direction),
+      parseField("sequence", u64, sequence),
+    );
+    const proof = await this.proveRow("bridge_transfers", key, options);
+    const transfer = recordOf(proof, "bridge_transfer");
+    if (!transfer) throw new ApiError("unknown_record", "There is no such transfer.", 404);
+    return { ...proof, transfer };
   }
 
   /** Proves that a block is final. */

@@ -150,11 +150,15 @@ export function fixed(length: number): Codec<string> {
 
 export const hash = fixed(32);
 
+export const address = pattern(/^0x[\da-fA-F]{40}$/, "an address: 0x and 40 hexadecimal digits", (out, value) =>
+  append(out, hexToBytes(value.slice(2))),
+);
+
 /** The kinds of public key, by their number. */
-const KEY_KINDS = ["ed25519", "p256", "secp256k1", "passkey"];
+const KEY_KINDS = ["ed25519", "p256", "secp256k1", "passkey", "address"];
 
 export const publicKey = pattern(
-  /^((ed25519|passkey):[\da-fA-F]{64}|(p256|secp256k1):[\da-fA-F]{66})$/,
+  /^((ed25519|passkey):[\da-fA-F]{64}|(p256|secp256k1):[\da-fA-F]{66}|address:[\da-fA-F]{40})$/,
   "a public key such as ed25519:9f…",
   (out, value) => {
     const [kind = "", key = ""] = value.split(":");

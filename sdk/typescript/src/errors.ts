@@ -4,6 +4,7 @@
  * Of the errors of a submission, only {@link OutcomeUnknownError} may have moved money.
  */
 
+import type { Revert } from "./contract.js";
 import type { Receipt, SignedTransaction } from "./transaction.js";
 
 /** The base class of all errors of the SDK. */
@@ -87,8 +88,22 @@ export class FailedError extends KanjoError {
     readonly receipt: Receipt,
     /** The index of the operation that failed. None of the operations took effect. */
     readonly failedOperation: number | null,
+    /** Why a contract reverted, if the code is `reverted` and the node could be asked. */
+    readonly revert: Revert | null = null,
   ) {
     super(code, message);
+  }
+}
+
+/** A read-only call reverted. The code is `reverted`. */
+export class RevertedError extends KanjoError {
+  override name = "RevertedError";
+
+  constructor(
+    message: string,
+    readonly revert: Revert,
+  ) {
+    super("reverted", message);
   }
 }
 

@@ -3,8 +3,17 @@
 import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex, concatBytes, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import { bech32m } from "@scure/base";
-import { type Codec, encode, parseField, u32, wide_u64 } from "./codec.js";
-import { Access, ChainId, type ClientId, type TransactionId, UserId, type WalletId } from "./ledger.js";
+import { type Codec, encode, parseField, string, u32, wide_u64 } from "./codec.js";
+import {
+  Access,
+  Address,
+  type BridgeId,
+  ChainId,
+  type ClientId,
+  type TransactionId,
+  UserId,
+  WalletId,
+} from "./ledger.js";
 
 /** Returns `SHA-256(tag ‖ parts)` in hexadecimal. A part that is a string is hexadecimal too. */
 export function digest(tag: string, ...parts: (Uint8Array | string)[]): string {
@@ -60,4 +69,32 @@ export function clientId(host: ChainId, peer: ChainId): ClientId {
 export function mirrorUser(financial: ChainId, user: UserId): UserId {
   const hash = digest("kanjo/mirror/1", argument("financial", ChainId, financial), argument("user", UserId, user));
   return bech32m.encodeFromBytes("kju", hexToBytes(hash.slice(0, 32)));
+}
+
+/** Returns the id of the bridge with this name. */
+export function bridgeId(chain: ChainId, name: string): BridgeId {
+  const hash = digest(
+    "kanjo/item/1",
+    argument("chain", ChainId, chain),
+    utf8ToBytes(`bridge${parseField("name", string, name)}`),
+  );
+  return bech32m.encodeFromBytes("kjg", hexToBytes(hash.slice(0, 32)));
+}
+
+/** Returns the EVM address of a wallet, unless it belongs to a contract or an Ethereum key. */
+export function walletAddress(wallet: WalletId): `0x${string}` {
+  return `0x6b6a7731${bytesToHex(argument("wallet", WalletId, wallet))}`;
+}
+
+/** Returns the address at which the token with this number is an ERC-20 and ERC-223 contract. */
+export function tokenAddress(token: number): `0x${string}` {
+  return `0x6b6a7431${parseField("token", u32, token).toString(16).padStart(32, "0")}`;
+}
+
+/** Returns the wallet that holds the money of an address, whether or not it exists. */
+export function walletOfAddress(chain: ChainId, address: Address): WalletId {
+  const digits = parseField("address", Address, address).slice(2);
+  return digits.startsWith("6b6a7731")
+    ? bech32m.encodeFromBytes("kjw", hexToBytes(digits.slice(8)))
+    : walletId(chain, userId(chain, { single: `address:${digits}` }));
 }

@@ -7,6 +7,7 @@ export { accessOf, keysOf, parseAccess } from "./builder.js";
 export type { TransactionBuilder } from "./builder.js";
 export { type Balance, type ConnectOptions, Kanjo } from "./client.js";
 export { type Codec, stringify } from "./codec.js";
+export { type BytesInput, type ContractCall, decodeRevert, type Hex, type Revert } from "./contract.js";
 export {
   ApiError,
   FailedError,
@@ -15,10 +16,11 @@ export {
   OutcomeUnknownError,
   ProofError,
   RefusedError,
+  RevertedError,
   UnreachableError,
   WebhookError,
 } from "./errors.js";
-export { userId, walletId } from "./ids.js";
+export { bridgeId, tokenAddress, userId, walletAddress, walletId, walletOfAddress } from "./ids.js";
 export { Key, type Signer } from "./key.js";
 export * as ledger from "./ledger.js";
 export { type AmountInput, Money, Token, type TokenInput } from "./money.js";
@@ -27,7 +29,7 @@ export type { Period } from "./period.js";
 export { type BalanceChange, balanceChanges } from "./proof/effects.js";
 export type { Fact } from "./proof/facts.js";
 export { chainId, headerHash, type VerifiedHeader } from "./proof/light-client.js";
-export { balanceKey, guardiansKey, idKey, locate, tokenKey } from "./proof/row-key.js";
+export { addressKey, balanceKey, guardiansKey, idKey, locate, tokenKey } from "./proof/row-key.js";
 export { recordHash } from "./proof/rows.js";
 export type { Balances, JournalLine, VerifiedStatement } from "./proof/statement.js";
 export type { TrustReport } from "./proof/trust.js";

@@ -166,7 +166,23 @@ export const ResultCodeMessages = {
   future_header: "The header's time is more than a minute ahead of this ledger's; check the clocks of both zones.",
   invalid_packet: "The packet is malformed or does not match its commitment.",
   unknown_port: "No application of the receiving zone has this packet's port, version and encoding.",
-  packet_timed_out: "The other zone did not receive the packet before its timeout, and never will.",
+  packet_timed_out: "The other zone or chain did not receive the packet before its timeout, and never will.",
+  contracts_disabled: "This ledger's genesis does not enable contracts.",
+  unknown_contract: "There is no contract at this address.",
+  reverted: "The contract reverted; the output in the transaction's EVM receipt says why.",
+  out_of_gas: "The call ran out of gas, or its cryptographic precompiles used more than an eighth of the ledger's gas limit.",
+  contract_halted: "The contract executed an invalid instruction or jump, overflowed its stack, or deployed invalid or oversized code.",
+  address_collision: "An address or storage slot is reserved or has the same id as another; use a different one.",
+  unknown_bridge: "There is no such bridge.",
+  bridge_exists: "A bridge with this name or this contract exists, or the bridge already has this guest token.",
+  too_many_bridges: "A ledger can have 64 bridges, with 256 guest tokens each.",
+  not_bridged: "The token is not allowed on this bridge; ask its issuer.",
+  bridge_limit: "The amount is below the bridge's minimum or above what its daily limit now allows, or the token is paused.",
+  bad_attestation: "The batch is not signed by enough of the bridge's current signers, for this ledger, chain and contract.",
+  bridge_sequence: "The batch skips a packet or acknowledgement, or acknowledges a packet that was not sent.",
+  foreign_fork: "The signers have attested another block with this number; the governors must replace the signers.",
+  escrow_exceeded: "The packet returns more than has left over this bridge.",
+  foreign_refusal: "The foreign chain refused the transfer: the token is not listed there, is over its limit, or did not pay.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -221,6 +237,11 @@ export const RefusalMessages = {
   invalid_zone_money: "A sync must list 1 to 1,024 bindings, and an order may have at most 16 legs of goods.",
   invalid_zone: "A zone needs a name of 1 to 32 characters of a-z, 0-9 and -, starting with a letter; 1 to 65,536 slots; a quorum with an executor; and a trusting period of one second to 366 days.",
   invalid_evidence: "The evidence about another zone is malformed, forged or too large, or is not in the first operation; see the field.",
+  invalid_contract: "Creation code must have 1 to 49,152 bytes and input at most 131,072, and the address must not be zero or that of a wallet or token.",
+  invalid_ethereum: "This ledger does not accept this Ethereum transaction; see the field.",
+  nonce_too_low: "The sender has already used this nonce.",
+  nonce_too_high: "The sender's earlier nonces are not used yet; send those transactions first.",
+  invalid_bridge: "A bridge needs a name like a zone's, and 1 to 16 signers in ascending order of whom a majority must sign; a transfer needs a foreign address and a timeout of 1 second to 7 days; a send or a relay must be the only operation.",
 };
 /** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
 export type Refusal = keyof typeof RefusalMessages | (string & {});
@@ -238,7 +259,7 @@ export const ChainId: c.Codec<ChainId> = Hash;
 export type UserId = string;
 export const UserId: c.Codec<UserId> = c.id("kju");
 
-/** A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`, `passkey:<hex>`. */
+/** A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`, `passkey:<hex>`, `address:<hex>`. */
 export type PublicKey = string;
 export const PublicKey: c.Codec<PublicKey> = c.publicKey;
 
@@ -862,6 +883,74 @@ export const MirrorBalance: c.Codec<MirrorBalance> = c.struct({ token: TokenId, 
 export type MirrorRecord = { user: UserId; links: Links; client: ClientId; owner: UserId; wallet: WalletId; suspended: boolean; balances: MirrorBalance[] };
 export const MirrorRecord: c.Codec<MirrorRecord> = c.struct({ user: UserId, links: Links, client: ClientId, owner: UserId, wallet: WalletId, suspended: c.bool, balances: c.list(MirrorBalance) });
 
+/** An EVM address. Text form: `0x` and 40 hexadecimal digits. */
+export type Address = string;
+export const Address: c.Codec<Address> = c.address;
+
+/** An account of the EVM: a contract, or an address that has called one. */
+export type EvmAccountRecord = { address: Address; links: Links; nonce: number; code_hash: Hash | null; ether: Hash | null };
+export const EvmAccountRecord: c.Codec<EvmAccountRecord> = c.struct({ address: Address, links: Links, nonce: c.u64, code_hash: c.option(Hash), ether: c.option(Hash) });
+
+/** The code of one or more contracts. */
+export type EvmCodeRecord = { code_hash: Hash; links: Links; code: string };
+export const EvmCodeRecord: c.Codec<EvmCodeRecord> = c.struct({ code_hash: Hash, links: Links, code: c.bytes });
+
+/** A storage slot of a contract. A cleared slot keeps its row. */
+export type EvmStorageRecord = { address: Address; slot: Hash; links: Links; value: Hash };
+export const EvmStorageRecord: c.Codec<EvmStorageRecord> = c.struct({ address: Address, slot: Hash, links: Links, value: Hash });
+
+/** An event that a contract emitted. */
+export type EvmLog = { address: Address; topics: Hash[]; data: string };
+export const EvmLog: c.Codec<EvmLog> = c.struct({ address: Address, topics: c.list(Hash), data: c.bytes });
+
+/** A call or deployment that an operation made. */
+export type EvmCall = { operation: number; from: Address; nonce: number; to: Address | null; created: Address | null; gas_used: number; output: string; output_bytes: number; logs: EvmLog[] };
+export const EvmCall: c.Codec<EvmCall> = c.struct({ operation: c.u32, from: Address, nonce: c.u64, to: c.option(Address), created: c.option(Address), gas_used: c.u64, output: c.bytes, output_bytes: c.u32, logs: c.list(EvmLog) });
+
+/** What the contracts of one transaction did. */
+export type EvmReceiptRecord = { hash: Hash; links: Links; result: ResultCode; calls: EvmCall[] };
+export const EvmReceiptRecord: c.Codec<EvmReceiptRecord> = c.struct({ hash: Hash, links: Links, result: ResultCode, calls: c.list(EvmCall) });
+
+/** The id of a bridge to an EVM chain. Text form `kjg1…`. */
+export type BridgeId = string;
+export const BridgeId: c.Codec<BridgeId> = c.id("kjg");
+
+/** Those whom a bridge trusts to say what happened on the other side. */
+export type BridgeSigners = { addresses: Address[]; threshold: number };
+export const BridgeSigners: c.Codec<BridgeSigners> = c.strict({ addresses: c.list(Address), threshold: c.u8 });
+
+/** A final block of a foreign chain. */
+export type ForeignBlock = { number: number; hash: Hash; state_root: Hash; time_s: number };
+export const ForeignBlock: c.Codec<ForeignBlock> = c.struct({ number: c.u64, hash: Hash, state_root: Hash, time_s: c.u64 });
+
+/** How far one side of a bridge has got. Packets are handled in order. */
+export type BridgeCounters = { sent: number; received: number; finished: number };
+export const BridgeCounters: c.Codec<BridgeCounters> = c.struct({ sent: c.u64, received: c.u64, finished: c.u64 });
+
+/** A bridge. Its versions are the attested history of the foreign chain. */
+export type BridgeRecord = { id: BridgeId; links: Links; name: string; chain_id: number; contract: Address; escrow: WalletId; signers: BridgeSigners; head: ForeignBlock | null; counters: BridgeCounters; guests: TokenId[] };
+export const BridgeRecord: c.Codec<BridgeRecord> = c.struct({ id: BridgeId, links: Links, name: c.string, chain_id: c.u64, contract: Address, escrow: WalletId, signers: BridgeSigners, head: c.option(ForeignBlock), counters: BridgeCounters, guests: c.list(TokenId) });
+
+/** The limits of one token on one bridge. */
+export type BridgeLimits = { daily: Amount; minimum?: Amount };
+export const BridgeLimits: c.Codec<BridgeLimits> = c.strict({ daily: Amount, minimum: c.or(Amount, "0") });
+
+/** The used part of a token bucket that refills by its daily limit per day. */
+export type BridgeUsage = { used: Amount; at_ms: number };
+export const BridgeUsage: c.Codec<BridgeUsage> = c.struct({ used: Amount, at_ms: c.u64 });
+
+/** A token that may cross a bridge. */
+export type BridgeTokenRecord = { bridge: BridgeId; token: TokenId; links: Links; guest: Address | null; limits: BridgeLimits; outbound: BridgeUsage; inbound: BridgeUsage; in_flight: Amount };
+export const BridgeTokenRecord: c.Codec<BridgeTokenRecord> = c.struct({ bridge: BridgeId, token: TokenId, links: Links, guest: c.option(Address), limits: BridgeLimits, outbound: BridgeUsage, inbound: BridgeUsage, in_flight: Amount });
+
+/** The direction of a transfer. */
+export type BridgeDirection = "outbound" | "inbound";
+export const BridgeDirection: c.Codec<BridgeDirection> = c.union(["outbound", null], ["inbound", null]);
+
+/** A transfer over a bridge. Of a refused inbound packet, it keeps what could be understood. */
+export type BridgeTransferRecord = { bridge: BridgeId; direction: BridgeDirection; sequence: number; links: Links; denom: string; token: TokenId | null; wallet: WalletId | null; address: Address; amount: Amount; timeout_s: number; result: ResultCode | null };
+export const BridgeTransferRecord: c.Codec<BridgeTransferRecord> = c.struct({ bridge: BridgeId, direction: BridgeDirection, sequence: c.u64, links: Links, denom: c.string, token: c.option(TokenId), wallet: c.option(WalletId), address: Address, amount: Amount, timeout_s: c.u64, result: c.option(ResultCode) });
+
 /** A version of a row of any table. */
 export type Record =
   | ({ table: "user" } & UserRecord)
@@ -897,7 +986,14 @@ export type Record =
   | ({ table: "zone_permit" } & ZonePermitRecord)
   | ({ table: "binding" } & BindingRecord)
   | ({ table: "mirror_token" } & MirrorTokenRecord)
-  | ({ table: "mirror" } & MirrorRecord);
+  | ({ table: "mirror" } & MirrorRecord)
+  | ({ table: "evm_account" } & EvmAccountRecord)
+  | ({ table: "evm_code" } & EvmCodeRecord)
+  | ({ table: "evm_storage" } & EvmStorageRecord)
+  | ({ table: "evm_receipt" } & EvmReceiptRecord)
+  | ({ table: "bridge" } & BridgeRecord)
+  | ({ table: "bridge_token" } & BridgeTokenRecord)
+  | ({ table: "bridge_transfer" } & BridgeTransferRecord);
 export const Record: c.Codec<Record> = c.tagged("table",
   ["user", UserRecord],
   ["wallet", WalletRecord],
@@ -932,7 +1028,14 @@ export const Record: c.Codec<Record> = c.tagged("table",
   ["zone_permit", ZonePermitRecord],
   ["binding", BindingRecord],
   ["mirror_token", MirrorTokenRecord],
-  ["mirror", MirrorRecord]);
+  ["mirror", MirrorRecord],
+  ["evm_account", EvmAccountRecord],
+  ["evm_code", EvmCodeRecord],
+  ["evm_storage", EvmStorageRecord],
+  ["evm_receipt", EvmReceiptRecord],
+  ["bridge", BridgeRecord],
+  ["bridge_token", BridgeTokenRecord],
+  ["bridge_transfer", BridgeTransferRecord]);
 
 /** Inclusion proof of a transaction's effects, verifiable against its block's header hash. A reversal carries one for each transaction. */
 export type ReversalEvidence = { header: Header; record: TransactionRecord; receipt: Receipt; path: Hash[]; rows: Record[]; before: Record[] };
@@ -1034,6 +1137,34 @@ export const ZoneOperation: c.Codec<ZoneOperation> = c.tagged("type",
   ["mirror_token", c.strict({ client: ClientId, origin: TokenId, symbol: c.string, name: c.string, decimals: c.u8, wallets_max: c.u32 })],
   ["order", c.strict({ token: TokenId, payer: UserId, payee: Payee, amount: Amount, max_fee: c.or(Amount, "0"), reference: c.or(c.string, ""), goods: c.or(c.list(Leg), []) })]);
 
+/** An operation on contracts. */
+export type ContractOperation =
+  | { type: "deploy"; from: WalletId; code: string }
+  | { type: "call"; from: WalletId; to: Address; input: string }
+  | { type: "register"; address: Address }
+  | { type: "ethereum"; sender: Address; raw: string };
+export const ContractOperation: c.Codec<ContractOperation> = c.tagged("type",
+  ["deploy", c.strict({ from: WalletId, code: c.bytes })],
+  ["call", c.strict({ from: WalletId, to: Address, input: c.bytes })],
+  ["register", c.strict({ address: Address })],
+  ["ethereum", c.strict({ sender: Address, raw: c.bytes })]);
+
+/** An operation on a bridge. */
+export type BridgeOperation =
+  | { type: "register"; name: string; chain_id: number; contract: Address; signers: BridgeSigners }
+  | { type: "set_signers"; bridge: BridgeId; signers: BridgeSigners }
+  | { type: "allow"; bridge: BridgeId; token: TokenId; limits: BridgeLimits }
+  | { type: "list_guest"; bridge: BridgeId; contract: Address; symbol: string; name: string; decimals: number; limits: BridgeLimits }
+  | { type: "send"; bridge: BridgeId; token: TokenId; from: WalletId; to: Address; amount: Amount; timeout_s: number }
+  | { type: "relay"; bridge: BridgeId; batch: string; signatures: string };
+export const BridgeOperation: c.Codec<BridgeOperation> = c.tagged("type",
+  ["register", c.strict({ name: c.string, chain_id: c.u64, contract: Address, signers: BridgeSigners })],
+  ["set_signers", c.strict({ bridge: BridgeId, signers: BridgeSigners })],
+  ["allow", c.strict({ bridge: BridgeId, token: TokenId, limits: BridgeLimits })],
+  ["list_guest", c.strict({ bridge: BridgeId, contract: Address, symbol: c.string, name: c.string, decimals: c.u8, limits: BridgeLimits })],
+  ["send", c.strict({ bridge: BridgeId, token: TokenId, from: WalletId, to: Address, amount: Amount, timeout_s: c.u32 })],
+  ["relay", c.strict({ bridge: BridgeId, batch: c.bytes, signatures: c.bytes })]);
+
 /** One operation of a transaction. */
 export type Operation =
   | { type: "create_user"; access: Access; number: bigint }
@@ -1090,7 +1221,9 @@ export type Operation =
   | { type: "revive_zone"; client: ClientId; trust: ClientTrust }
   | { type: "relay_packets"; client: ClientId; evidence: string }
   | { type: "report_misbehaviour"; client: ClientId; evidence: string }
-  | { type: "zone"; operation: ZoneOperation };
+  | { type: "zone"; operation: ZoneOperation }
+  | { type: "contract"; operation: ContractOperation }
+  | { type: "bridge"; operation: BridgeOperation };
 export const Operation: c.Codec<Operation> = c.tagged("type",
   ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
   ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
@@ -1146,7 +1279,9 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["revive_zone", c.strict({ client: ClientId, trust: ClientTrust })],
   ["relay_packets", c.strict({ client: ClientId, evidence: c.bytes })],
   ["report_misbehaviour", c.strict({ client: ClientId, evidence: c.bytes })],
-  ["zone", c.strict({ operation: ZoneOperation })]);
+  ["zone", c.strict({ operation: ZoneOperation })],
+  ["contract", c.strict({ operation: ContractOperation })],
+  ["bridge", c.strict({ operation: BridgeOperation })]);
 
 /** The signed part of a transaction. */
 export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
@@ -1164,9 +1299,17 @@ export const KeySignature: c.Codec<KeySignature> = c.strict({ key: c.u8, asserti
 export type SignedTransaction = { body: TransactionBody; signatures: KeySignature[] };
 export const SignedTransaction: c.Codec<SignedTransaction> = c.strict({ body: TransactionBody, signatures: c.list(KeySignature) });
 
+/** The Ethereum hard fork whose rules contracts follow. */
+export type EvmVersion = "osaka";
+export const EvmVersion: c.Codec<EvmVersion> = c.union(["osaka", null]);
+
+/** The rules of a ledger that runs contracts. */
+export type ContractRules = { chain_id: number; version: EvmVersion; gas_limit: number; open_deployment: boolean; deployers: Address[] };
+export const ContractRules: c.Codec<ContractRules> = c.strict({ chain_id: c.u64, version: EvmVersion, gas_limit: c.u64, open_deployment: c.bool, deployers: c.or(c.list(Address), []) });
+
 /** Rules that are fixed for the lifetime of the ledger. */
-export type Rules = { replay_window_ms: number; idempotency_window_ms: number; open_registration: boolean; open_tokens: boolean; operators: string[]; quotas: Quotas };
-export const Rules: c.Codec<Rules> = c.strict({ replay_window_ms: c.u64, idempotency_window_ms: c.or(c.u64, 86400000), open_registration: c.bool, open_tokens: c.bool, operators: c.list(c.string), quotas: Quotas });
+export type Rules = { replay_window_ms: number; idempotency_window_ms: number; open_registration: boolean; open_tokens: boolean; operators: string[]; quotas: Quotas; contracts: ContractRules | null };
+export const Rules: c.Codec<Rules> = c.strict({ replay_window_ms: c.u64, idempotency_window_ms: c.or(c.u64, 86400000), open_registration: c.bool, open_tokens: c.bool, operators: c.list(c.string), quotas: Quotas, contracts: c.option(ContractRules) });
 
 /** The addresses and transport key of a voter, and the attestor of its sentinel. */
 export type VoterEndpoint = { key: string; address: string; api: string; attestor: Attestor | null };
@@ -1209,8 +1352,8 @@ export type MembershipProof = { at: SignedHeader; membership: Membership; index:
 export const MembershipProof: c.Codec<MembershipProof> = c.struct({ at: SignedHeader, membership: Membership, index: c.u32, path: c.list(Hash), receipt: ProvenReceipt });
 
 /** A table of the ledger that has a state tree. */
-export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors";
-export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null]);
+export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers";
+export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null]);
 
 /** The location of a leaf and the sibling digests on its path to the state root. */
 export type StatePath = { table: Table; partition: number; slot: number; leaves: number; siblings: Hash[]; partitions: Hash[] };
@@ -1299,8 +1442,8 @@ export const StatementAnchor: c.Codec<StatementAnchor> = c.tagged("kind",
   ["version", VersionProof]);
 
 /** The rule by which money moved. */
-export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync";
-export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null]);
+export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge";
+export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null]);
 
 /** An account of the journal, in one token. */
 export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing";
@@ -1311,8 +1454,8 @@ export type OrderId = string;
 export const OrderId: c.Codec<OrderId> = c.id("kjo");
 
 /** The object that caused a posting. */
-export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId };
-export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId]);
+export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId } | { contract: Address } | { bridge: BridgeId };
+export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId], ["contract", Address], ["bridge", BridgeId]);
 
 /** A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution. */
 export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount: Amount; reference: string; item: Item | null };

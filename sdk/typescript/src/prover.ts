@@ -27,6 +27,16 @@ type StatementRange = { wallet: WalletId; token: number; from_ms: number; to_ms:
 export const pathOfRow = (table: Table, key: RowKey) =>
   table === "tokens" ? `tokens/${parseInt(key.slice(0, 8), 16)}` : `records/${table}/${key}`;
 
+/** Returns the row that a proof shows, or `null` for an absence. A range must not pass as one. */
+export function recordOf<Name extends RecordView["record"]["table"]>(
+  { fact }: Pick<Verified<ItemFact>, "fact">,
+  table: Name,
+) {
+  if (fact.kind === "absence") return null;
+  ensure("record" in fact && fact.record.table === table, "wrong_subject", "it is not of one row");
+  return fact.record as Extract<RecordView["record"], { table: Name }>;
+}
+
 /** Returns whether this is the last version that an item can have. */
 function isFinished(record: RecordView["record"]): boolean {
   switch (record.table) {
@@ -39,6 +49,8 @@ function isFinished(record: RecordView["record"]): boolean {
       return record.status === "done" || record.status === "rejected";
     case "claim":
       return record.paid >= record.amount;
+    case "evm_receipt":
+      return true;
     default:
       return false;
   }

@@ -3,8 +3,9 @@
  * amounts as `bigint` in smallest units. They see every transaction that this client has submitted.
  */
 
-import type { Cancellable } from "./arguments.js";
+import type { Cancellable, ReadContract } from "./arguments.js";
 import { type Codec, parseField, string, stringify } from "./codec.js";
+import { CallResponse, digitsOf, type Hex, outputOf } from "./contract.js";
 import { Deadline } from "./deadline.js";
 import { ApiError, InvalidArgumentError, refuseUnknown } from "./errors.js";
 import { subscribe } from "./events.js";
@@ -223,6 +224,15 @@ export class Reader {
   /** Returns the balances of all accounts of a token, summed by category. */
   async trialBalance(token: TokenInput, options?: Cancellable): Promise<ledger.TrialBalance> {
     return this.#get(ledger.TrialBalance, "trial-balance", { token: tokenName(token) }, options);
+  }
+
+  /** Runs a call without recording it, and returns its output. A revert throws `RevertedError`. */
+  async readContract({ to, input, sender, ...options }: ReadContract): Promise<Hex> {
+    const from = sender === undefined ? null : parseField("sender", ledger.Address, sender);
+    const call = { from, to: parseField("to", ledger.Address, to), input: `0x${digitsOf("input", input)}` };
+    const request = { jsonrpc: "2.0", id: 1, method: "eth_call", params: [call] };
+    const text = await this.#transport.open("/v1/eth", {}, signalOf(options), readText, request);
+    return outputOf(parseResponse(CallResponse, text));
   }
 
   /** Returns the POSIX TZ rule of an IANA time zone, which is what a schedule stores. */

@@ -1,6 +1,7 @@
 /** Signed transactions and their receipts. */
 
 import { encode, parseJson, stringify } from "./codec.js";
+import type { ContractCall } from "./contract.js";
 import { digest, itemId, userId, walletId } from "./ids.js";
 import * as ledger from "./ledger.js";
 
@@ -19,6 +20,10 @@ export interface Receipt {
    * The users, wallets, holds, bundles, schedules, actions and orders that it created. Empty in a look-up.
    */
   created: ledger.Created[];
+  /** Its deployments and calls. Absent in a look-up, and if they could not be read afterwards. */
+  calls?: ContractCall[];
+  /** What it sent over bridges. Absent like `calls`. */
+  transfers?: ledger.BridgeTransferRecord[];
 }
 
 /** Returns the digest that the signers of a parsed body sign. */

@@ -150,8 +150,15 @@ export class Transport {
     }
   }
 
-  /** Sends a GET request with retries. Cancellation throws the reason of `signal`. */
-  async open<T>(path: string, query: Query, signal: AbortSignal | undefined, read: (response: Response) => Promise<T>) {
+  /** Reads with retries: a GET, or a POST of `json`. Cancellation throws the reason of `signal`. */
+  async open<T>(
+    path: string,
+    query: Query,
+    signal: AbortSignal | undefined,
+    read: (response: Response) => Promise<T>,
+    json?: object,
+  ) {
+    const post = json && { method: "POST", body: JSON.stringify(json) };
     const pairs = Object.entries(query).flatMap(([name, value]) => (value == null ? [] : [[name, `${value}`]]));
     const target = pairs.length > 0 ? `${path}?${new URLSearchParams(pairs)}` : path;
     const deadline = new Deadline(this.timeoutMs, signal);
@@ -160,8 +167,9 @@ export class Transport {
       for (let failures = 1; ; failures++) {
         const [attempt, failOver] = [new Deadline(this.attemptMs(this.timeoutMs), deadline.signal), this.failover()];
         const headers: Record<string, string> = this.#height > 0 ? { "kanjo-at-least": `${this.#height}` } : {};
+        if (post) headers["content-type"] = "application/json";
         try {
-          return await this.send(target, { headers, signal: attempt.signal }, read);
+          return await this.send(target, { ...post, headers, signal: attempt.signal }, read);
         } catch (error) {
           signal?.throwIfAborted();
           if (!isTemporary(error)) throw error;

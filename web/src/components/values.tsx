@@ -70,6 +70,7 @@ const ROUTES: Record<string, string> = {
   kjn1: "records/nettings",
   kjo1: "orders",
   kjz1: "records/zone_clients",
+  kjg1: "bridges",
 };
 
 /** Returns the explorer's route for an id with a prefix, such as a wallet's. */

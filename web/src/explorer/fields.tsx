@@ -18,18 +18,27 @@ import { useT, useTerm } from "./i18n";
 /** If it is set, nothing is read from the node: tokens are known only from this genesis. */
 export const OfflineGenesis = createContext<ledger.Genesis | null>(null);
 
+/** Within an operation or record of contracts or bridges: the chain that its addresses are on. */
+const EvmChain = createContext<"own" | "foreign" | null>(null);
+
 const names = (text: string) => new Set(text.split(/\s+/));
 
 const AMOUNTS = names(`amount balance balances claims credit fee flat floor given held issued max_amount max_balance
   max_day max_fee max_payment overdraft paid paid_today posted put_in redeemed refunded remaining reserved shortfall
   supply_cap taken taken_out`);
+const BRIDGE_AMOUNTS = names(`daily in_flight minimum used`);
+const EVM_BYTES = names(`batch code data input output raw signatures`);
 const DURATIONS = names(`after_ms delay_ms gathering_ms milliseconds notice_ms proving_ms round_ms
   trusting_period_ms window_ms`);
-const FREE_TEXT = names(`category code comment external_id idempotency_key metadata name note reason reference schema
+const FREE_TEXT =
+  names(`category code comment denom external_id idempotency_key metadata name note reason reference schema
   symbol text values`);
 const TERMS = names(`clawback direction kind on_insufficient_funds resource role side status table target type`);
 const TRANSACTIONS = names(`original originals trail transaction_id`);
 const ITEMS_SHOWN = 20;
+const DIGITS_SHOWN = 200;
+/** The longest timeout of a transfer. In a record, the field of the same name is a time. */
+const TIMEOUT_MAX_S = 604_800;
 
 interface ValueProps {
   name: string;
@@ -48,17 +57,40 @@ export function TokenLink({ id }: { id: number }) {
   return <Link to={`/tokens/${id}`}>{useToken(id).data?.symbol ?? `#${id}`}</Link>;
 }
 
+/** An address on this ledger. */
+export const AddressLink = ({ value }: { value: string }) => <Id value={value} to={`/addresses/${value}`} />;
+
+/** Code or ABI-encoded data, which is folded if it is long. */
+export function Bytes({ digits }: { digits: string }) {
+  const [t, text] = [useT(), <span className="mono safe-text">0x{digits}</span>];
+  if (digits.length <= DIGITS_SHOWN) return text;
+  return (
+    <details>
+      <summary>{t("fields.bytes", { number: formatNumber(digits.length / 2) })}</summary>
+      {text}
+    </details>
+  );
+}
+
 function NumberValue({ name, value }: { name: string; value: number }) {
   const [language, genesis] = [useLanguage(), use(OfflineGenesis)];
-  if (name === "token") return genesis ? (genesis.tokens[value - 1]?.symbol ?? `#${value}`) : <TokenLink id={value} />;
+  if (name === "token" || name === "guests")
+    return genesis ? (genesis.tokens[value - 1]?.symbol ?? `#${value}`) : <TokenLink id={value} />;
   if (DURATIONS.has(name)) return formatDuration(value, language);
+  if (name === "chain_id") return value;
+  if (name === "at_ms" && value === 0) return "—";
+  if (name === "timeout_s" && value <= TIMEOUT_MAX_S) return formatDuration(1000 * value, language);
+  if (name === "timeout_s" || name === "time_s") return <Time ms={1000 * value} style="full" />;
   if (name.endsWith("_ms")) return <Time ms={value} style="full" />;
   return name === "height" ? <Height value={value} /> : formatNumber(value);
 }
 
 function TextValue({ name, value }: { name: string; value: string }) {
-  const [term, isOffline] = [useTerm(), use(OfflineGenesis) !== null];
+  const [term, isOffline, chain] = [useTerm(), use(OfflineGenesis) !== null, use(EvmChain)];
+  if (chain && EVM_BYTES.has(name)) return <Bytes digits={value} />;
   if (FREE_TEXT.has(name)) return <SafeText>{value}</SafeText>;
+  if (chain && value.startsWith("0x"))
+    return chain === "own" && !isOffline ? <AddressLink value={value} /> : <Id value={value} full />;
   if (routeOf(value)) return isOffline ? <Id value={value} full /> : <Account id={value} />;
   if (name === "payment") return <Id value={value} to={`/transactions/${value.slice(0, 64)}`} />;
   if (/^(\w+:)?[\da-f]{32,}$/.test(value)) return <Id value={value} transaction={TRANSACTIONS.has(name)} />;
@@ -90,8 +122,9 @@ export function Items<Item>({
 }
 
 export function Value({ name, value, token }: ValueProps): ReactNode {
-  const t = useT();
-  if (typeof value === "bigint") return AMOUNTS.has(name) ? <Units units={value} token={token} /> : `${value}`;
+  const [t, chain] = [useT(), use(EvmChain)];
+  const isAmount = AMOUNTS.has(name) || (chain === "foreign" && BRIDGE_AMOUNTS.has(name));
+  if (typeof value === "bigint") return isAmount ? <Units units={value} token={token} /> : `${value}`;
   if (typeof value === "number") return <NumberValue name={name} value={value} />;
   if (typeof value === "string") return <TextValue name={name} value={value} />;
   if (typeof value === "boolean") return t(value ? "yes" : "no");
@@ -113,10 +146,21 @@ const isBlank = (value: unknown) =>
 /** The fields of an object that have a value, except those in `omit`. */
 export function Fields({ of, omit = [], token }: { of: object; omit?: string[]; token?: number }) {
   const term = useTerm();
-  const { table, id, token: named } = of as Record<string, unknown>;
+  const { table, type: kind = table, id, token: named } = of as Record<string, unknown>;
   const own = [table === "token" && id, named, token].find((it) => typeof it === "number");
   const fields = Object.entries(of).filter(([name, value]) => !omit.includes(name) && !isBlank(value));
-  return <Facts items={fields.map(([name, value]) => [term(name), <Value name={name} value={value} token={own} />])} />;
+  const chain = /^(contract|evm_)/.test(`${kind}`) ? "own" : /^bridge/.test(`${kind}`) ? "foreign" : use(EvmChain);
+  return (
+    <EvmChain value={chain}>
+      <Facts items={fields.map(([name, value]) => [term(name), <Value name={name} value={value} token={own} />])} />
+    </EvmChain>
+  );
+}
+
+/** The result of a transfer over a bridge. */
+export function TransferStatus({ result }: { result: ledger.ResultCode | null }) {
+  const term = useTerm();
+  return result ? <Outcome result={result} /> : <Badge color="gray">{term("in_flight")}</Badge>;
 }
 
 /** The result of a transaction. */

@@ -7,8 +7,10 @@ import { Shell } from "@/app/Shell";
 import { Empty, Page } from "@/components";
 import {
   Blocks as BlocksIcon,
+  Cable,
   Coins,
   FileCheck2,
+  FileCode2,
   LayoutDashboard,
   SearchX,
   UsersRound,
@@ -18,6 +20,8 @@ import { Link, Outlet, Route, Routes, useLocation } from "react-router";
 import { useT } from "./i18n";
 import { UserPage, UsersPage, WalletsPage } from "./pages/accounts";
 import { BlockPage, BlocksPage } from "./pages/blocks";
+import { BridgePage, BridgesPage } from "./pages/bridges";
+import { AddressPage, ContractsPage } from "./pages/contracts";
 import { OverviewPage } from "./pages/overview";
 import { OrderPage, RecordPage } from "./pages/record";
 import { SearchBox, SearchPage } from "./pages/search";
@@ -45,6 +49,8 @@ export default function Explorer() {
     { to: "/wallets", label: t("wallets.title"), icon: WalletCards },
     { to: "/users", label: t("users.title"), icon: UsersRound },
     { to: "/tokens", label: t("tokens.title"), icon: Coins },
+    { to: "/contracts", label: t("contracts.title"), icon: FileCode2 },
+    { to: "/bridges", label: t("bridges.title"), icon: Cable },
     { to: "/verify", label: t("verify.title"), icon: FileCheck2 },
   ];
   // The key keeps one item's choices, such as a page number, from carrying over to the next.
@@ -67,6 +73,10 @@ export default function Explorer() {
           <Route path="users/:id" element={<UserPage />} />
           <Route path="tokens" element={<TokensPage />} />
           <Route path="tokens/:id" element={<TokenPage />} />
+          <Route path="contracts" element={<ContractsPage />} />
+          <Route path="addresses/:id" element={<AddressPage />} />
+          <Route path="bridges" element={<BridgesPage />} />
+          <Route path="bridges/:id" element={<BridgePage />} />
           <Route path="records/:table/:key" element={<RecordPage />} />
           <Route path="orders/:id" element={<OrderPage />} />
           <Route path="search" element={<SearchPage />} />

@@ -4,14 +4,16 @@ import { Account, Amount, type Column, Id, PagedTable, Time } from "@/components
 import { ledger, locate } from "@kanjo/sdk";
 import { NativeSelect } from "@mantine/core";
 import { useState } from "react";
+import { AddressLink, TransferStatus } from "./fields";
 import { useT, useTerm } from "./i18n";
-import { Reported } from "./proven";
+import { Reported, type Row } from "./proven";
 
 /** Returns the route of a row's page. */
 export function routeOfRow(record: ledger.Record): string {
   if (record.table === "transaction") return `/transactions/${record.id}`;
-  if (record.table === "user" || record.table === "wallet" || record.table === "token")
+  if (record.table === "user" || record.table === "wallet" || record.table === "token" || record.table === "bridge")
     return `/${record.table}s/${record.id}`;
+  if (record.table === "evm_account") return `/addresses/${record.address}`;
   return record.table === "wallet_state"
     ? `/wallets/${record.wallet}?token=${record.token}`
     : `/records/${locate(record).join("/")}`;
@@ -20,6 +22,7 @@ export function routeOfRow(record: ledger.Record): string {
 export function RowLink({ record }: { record: ledger.Record }) {
   if (record.table === "transaction") return <Id value={record.id} transaction />;
   if (record.table === "wallet_state") return <Account id={record.wallet} to={routeOfRow(record)} />;
+  if (record.table === "evm_account") return <AddressLink value={record.address} />;
   const id = "id" in record && typeof record.id === "string" && record.id;
   return <Id value={id || locate(record)[1]} to={routeOfRow(record)} />;
 }
@@ -27,16 +30,50 @@ export function RowLink({ record }: { record: ledger.Record }) {
 /** Returns the name of an enum's variant: `"open"`, or `"posted"` for `{ posted: 5n }`. */
 const variantOf = (value: string | object) => (typeof value === "string" ? value : (Object.keys(value)[0] ?? ""));
 
+type Listed<Name> = ledger.RecordView & { record: Row<Name> };
+
+interface RowTableProps<Name> {
+  table: ledger.Table;
+  /** The name of the table's records. */
+  kind: Name;
+  of: string;
+  columns: Column<Listed<Name>>[];
+}
+
+/** The rows of one table that concern a subject, as the node reports them. */
+export function RowTable<Name extends ledger.Record["table"]>({ table, kind, of, columns }: RowTableProps<Name>) {
+  const [t, term] = [useT(), useTerm()];
+  return (
+    <PagedTable
+      label={term(table)}
+      queryKey={["rows", table, of]}
+      load={async (kanjo, cursor, options) => {
+        const page = await kanjo.get(ledger.RecordPage, `records/${table}`, { of, cursor, limit: 10 }, options);
+        return {
+          rows: page.records.filter((it): it is Listed<Name> => it.record.table === kind),
+          next: page.next_cursor,
+        };
+      }}
+      columns={columns}
+      rowKey={(it) => it.hash}
+      empty={<div className="panel-body dimmed">{t("related.none")}</div>}
+    />
+  );
+}
+
 export function RelatedRows({ of, tables }: { of: string | number; tables: [ledger.Table, ...ledger.Table[]] }) {
   const [t, term] = [useT(), useTerm()];
   const [table, setTable] = useState(tables[0]);
   const detail = ({ record }: ledger.RecordView) => {
     if (record.table === "action") return term(record.action.type);
     if (record.table === "authority") return term(record.role);
-    return "amount" in record && "token" in record && <Amount units={record.amount} token={record.token} />;
+    return (
+      "amount" in record && "token" in record && record.token && <Amount units={record.amount} token={record.token} />
+    );
   };
   const status = ({ record }: ledger.RecordView) => {
     if (record.table === "freeze") return term(record.freeze?.direction ?? "lifted");
+    if (record.table === "bridge_transfer") return <TransferStatus result={record.result} />;
     return "status" in record && term(variantOf(record.status));
   };
   const columns: Column<ledger.RecordView>[] = [

@@ -52,9 +52,8 @@ pub(crate) struct TestLedger {
 }
 
 impl TestLedger {
-    /// Creates the users with one wallet each, and the token with `policy`. `bank` holds all of its
-    /// roles.
-    pub(crate) fn new(names: &[&str], policy: Policy) -> Self {
+    /// Returns a genesis whose users have one wallet each.
+    pub(crate) fn genesis(names: &[&str]) -> Genesis {
         let user = |name: &&str| GenesisUser {
             name: (*name).to_owned(),
             access: Access::Single(key(name).public()),
@@ -84,7 +83,13 @@ impl TestLedger {
             wallets: names.iter().map(wallet).collect(),
         };
         genesis.check().expect("a good genesis");
-        let (block, ledger, _) = genesis_block(&genesis);
+        genesis
+    }
+
+    /// Creates the users with one wallet each, and the token with `policy`. `bank` holds all of its
+    /// roles.
+    pub(crate) fn new(names: &[&str], policy: Policy) -> Self {
+        let (block, ledger, _) = genesis_block(&Self::genesis(names));
         let (records, blocks) = (BTreeMap::new(), vec![block]);
         let mut bench = Self { ledger, time_ms: START_MS, blocks, records, salt: 0 };
         let create = Operation::CreateToken {

@@ -11,6 +11,8 @@ from .errors import (
     OutcomeUnknownError,
     ProofError,
     RefusedError,
+    Revert,
+    RevertedError,
     UnreachableError,
     WebhookError,
 )
@@ -39,6 +41,8 @@ __all__ = [
     "ProvenStatement",
     "Receipt",
     "RefusedError",
+    "Revert",
+    "RevertedError",
     "Signer",
     "Token",
     "Transaction",

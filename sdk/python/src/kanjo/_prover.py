@@ -23,11 +23,11 @@ from .errors import ApiError, InvalidArgumentError, ProofError
 from .money import Token
 from .operations import TokenRef, milliseconds
 from .proof import Fact, ProvenEntry, ProvenStatement, headers_of, parse_proof, verify_proof
-from .proof._rows import big_endian, padded
+from .proof._rows import big_endian, padded, storage_key, transfer_key
 from .proof._subject import TOKEN_MAX
 
 T = TypeVar("T")
-Item = TypeVar("Item", t.PendingRecord, t.BundleRecord)
+Item = TypeVar("Item", t.PendingRecord, t.BundleRecord, t.EvmReceiptRecord)
 _SYMBOL = re.compile("[A-Z][A-Z0-9]{0,11}")
 #: The end of a statement without a last date: the start of the year 10000.
 _END_OF_TIME_MS = 253_402_300_800_000
@@ -136,7 +136,7 @@ class Prover(Queries):
         subject = t.SubjectVersion(table=table, key=key, version=version)
         proof = _expect(t.VersionProof, self._prove(path, subject, {"version": version}), absence)
         record = _expect(kind, proof.record, absence)
-        if record.status == "open":
+        if not isinstance(record, t.EvmReceiptRecord) and record.status == "open":
             raise ProofError("wrong_subject", "the item can have a later version")
         return record
 
@@ -149,6 +149,36 @@ class Prover(Queries):
         """Returns a bundle with its legs and parties."""
         item = codec.to_bytes(bundle, "BundleId")
         return self._prove_item(t.BundleRecord, "bundles", item, "unknown_bundle")
+
+    def prove_storage(self, contract: t.Address, slot: int) -> int:
+        """Returns the value of a contract's storage slot, which is 0 if it was never written."""
+        if type(slot) is not int or slot >> 256:
+            raise InvalidArgumentError("a slot is an unsigned 256-bit integer")
+        asked = checked("Address", contract), f"{slot:064x}"
+        subject = t.SubjectRow(table="evm_storage", key=storage_key(*asked))
+        match self._prove(f"records/evm_storage/{subject.key}", subject):
+            case t.AbsenceProof():
+                return 0
+            case t.StateProof(row=t.ProvenRow(record=t.EvmStorageRecord() as row)):
+                if (row.address, row.slot) == asked:
+                    return int(row.value, 16)
+        raise ProofError("wrong_subject", "the proof is not of this slot")
+
+    def prove_evm_receipt(self, transaction: str) -> t.EvmReceiptRecord:
+        """Returns a transaction's calls, by its Ethereum hash if it has one, or else by its id.
+
+        Receipts are retired, so `unknown_record` does not prove that there was none.
+        """
+        key = codec.to_bytes(str(transaction).removeprefix("0x"), "Hash")
+        return self._prove_item(t.EvmReceiptRecord, "evm_receipts", key, "unknown_record")
+
+    def prove_bridge_transfer(
+        self, bridge: t.BridgeId, sequence: int, direction: t.BridgeDirection = "outbound"
+    ) -> t.BridgeTransferRecord:
+        """Returns a transfer. Its `result` is `None` in flight, then `ok` or why it is refunded."""
+        row = t.SubjectRow(table="bridge_transfers", key=transfer_key(bridge, direction, sequence))
+        path = f"records/{row.table}/{row.key}"
+        return self._prove_row(t.BridgeTransferRecord, path, row, "unknown_record")
 
     def prove_wallet(self, wallet: t.WalletId) -> dict[t.TokenId, t.WalletStateRecord]:
         """Returns a wallet's state in every token that it has held."""

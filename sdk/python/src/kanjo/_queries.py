@@ -5,8 +5,10 @@ from __future__ import annotations
 import csv
 import io
 import itertools
+import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 from datetime import date
 from typing import Protocol, TypeVar
@@ -15,8 +17,9 @@ from urllib.parse import quote
 from . import codec
 from . import types as t
 from ._submitter import receipt_of
+from ._text import parse_prefixed
 from ._transport import Query, Transport, decode, is_temporary
-from .errors import ApiError, InvalidArgumentError, KanjoError
+from .errors import ApiError, InvalidArgumentError, KanjoError, Revert, RevertedError
 from .money import Balance, Token
 from .operations import TokenRef
 from .transaction import Receipt
@@ -94,6 +97,27 @@ class Queries(ABC):
         """Returns a recorded transaction with its result and journal entries."""
         path = f"/v1/transactions/{checked('Hash', transaction)}"
         return self._transport.read(t.TransactionView, path)
+
+    def read_contract(
+        self, *, to: t.Address, input: bytes, sender: t.Address | None = None
+    ) -> bytes:
+        """Runs a call without recording it, and returns its output or raises `RevertedError`."""
+        call = {
+            "from": None if sender is None else checked("Address", sender),
+            "to": checked("Address", to),
+            "input": "0x" + codec.to_json(input, "bytes"),
+        }
+        request = {"jsonrpc": "2.0", "id": 1, "method": "eth_call", "params": [call]}
+        response = self._transport.get("/v1/eth", body=json.dumps(request))
+        with suppress(ValueError, RecursionError):
+            match json.loads(response):
+                case {"result": str(output)}:
+                    return parse_prefixed(output)
+                case {"error": {"message": str(message), "data": str(data)}}:
+                    raise RevertedError(message, Revert(parse_prefixed(data)))
+                case {"error": {"message": str(message)}}:
+                    raise ApiError(200, "call_failed", message)
+        raise ApiError(200, "invalid_response", "expected a JSON-RPC response")
 
     def outcome(self, transaction: t.TransactionId) -> Receipt | None:
         """Returns the receipt, without `created`, or raises `FailedError`.

@@ -8,7 +8,9 @@ from bech32 import CHARSET, bech32_hrp_expand, bech32_polymod, convertbits
 # BIP 350: bech32m is bech32 with another constant in the checksum.
 _BECH32M = 0x2BC830A3
 _HEX = re.compile("[0-9a-fA-F]*")
-_KEY_KINDS = {"ed25519": 0, "p256": 1, "secp256k1": 2, "passkey": 3}
+_KEY_KINDS = {"ed25519": 0, "p256": 1, "secp256k1": 2, "passkey": 3, "address": 4}
+#: The length of each kind of key, by its number.
+KEY_BYTES = (32, 33, 33, 32, 20)
 
 
 def parse_hex(text: str, length: int | None = None) -> bytes:
@@ -16,6 +18,13 @@ def parse_hex(text: str, length: int | None = None) -> bytes:
     if not _HEX.fullmatch(text) or (length is not None and len(text) != 2 * length):
         raise ValueError(f"expected {2 * length if length else 'only'} hexadecimal digits")
     return bytes.fromhex(text)
+
+
+def parse_prefixed(text: str, length: int | None = None) -> bytes:
+    """Decodes `0x` and hexadecimal digits."""
+    if not text.startswith("0x"):
+        raise ValueError("expected 0x and hexadecimal digits")
+    return parse_hex(text[2:], length)
 
 
 def format_id(prefix: str, raw: bytes) -> str:
@@ -48,5 +57,4 @@ def parse_key(text: str) -> bytes:
     kind, _, digits = text.partition(":")
     if kind not in _KEY_KINDS:
         raise ValueError("a public key starts with ed25519:, p256:, secp256k1: or passkey:")
-    length = 33 if kind in ("p256", "secp256k1") else 32
-    return bytes([_KEY_KINDS[kind]]) + parse_hex(digits, length)
+    return bytes([_KEY_KINDS[kind]]) + parse_hex(digits, KEY_BYTES[_KEY_KINDS[kind]])

@@ -146,8 +146,8 @@ class Transport:
         share_s = total_s / 3 if len(self.urls) > 1 else total_s
         return max(0.001, min(share_s, deadline - time.monotonic()))
 
-    def request(self, target: str, timeout_s: float, body: bytes | None = None) -> bytes:
-        """Sends one GET, or a POST of frames. If the node is at fault, the next one takes over."""
+    def request(self, target: str, timeout_s: float, body: bytes | str | None = None) -> bytes:
+        """Sends one GET, or a POST of frames or JSON text. The next node replaces a faulty one."""
         node = self._current
         try:
             return self._exchange(self.urls[node].url.rstrip("/") + target, timeout_s, body)
@@ -162,9 +162,11 @@ class Transport:
             if node in (None, self._current):
                 self._current = (self._current + 1) % len(self.urls)
 
-    def _exchange(self, url: str, timeout_s: float, body: bytes | None) -> bytes:
+    def _exchange(self, url: str, timeout_s: float, body: bytes | str | None) -> bytes:
         deadline, headers = time.monotonic() + timeout_s, dict(self._headers)
-        if body is not None:
+        if isinstance(body, str):
+            headers["content-type"] = "application/json"
+        if isinstance(body, bytes):
             headers["content-type"] = "application/octet-stream"
         elif self._height:
             headers["kanjo-at-least"] = str(self._height)
@@ -195,14 +197,14 @@ class Transport:
             raise _problem(response, bytes(content))
         return bytes(content)
 
-    def get(self, path: str, query: Query | None = None) -> bytes:
+    def get(self, path: str, query: Query | None = None, body: str | None = None) -> bytes:
         """Reads from any node that can answer, until the timeout. `None` values are left out."""
         given = {name: value for name, value in (query or {}).items() if value is not None}
         target = f"{path}?{urlencode(given)}" if given else path
         deadline, backoff = time.monotonic() + self._timeout_s, Backoff(len(self.urls))
         while not self.closed.is_set():
             try:
-                return self.request(target, self.attempt_timeout_s(self._timeout_s, deadline))
+                return self.request(target, self.attempt_timeout_s(self._timeout_s, deadline), body)
             except KanjoError as error:
                 pause_s = backoff.next_pause_s(error)
                 is_late = time.monotonic() + pause_s >= deadline

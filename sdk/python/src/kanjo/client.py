@@ -6,7 +6,8 @@ import asyncio
 import ssl
 from collections.abc import Iterator, Sequence
 from concurrent import futures
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from dataclasses import replace
 from os import PathLike
 from pathlib import Path
 
@@ -16,9 +17,9 @@ from ._prover import Prover
 from ._submitter import Submission, Submitter
 from ._transport import Transport
 from .account import Account
-from .errors import InvalidArgumentError, KanjoError
+from .errors import FailedError, InvalidArgumentError, KanjoError, Revert
 from .keys import Signer
-from .transaction import Receipt, Transaction
+from .transaction import Receipt, Transaction, has_results
 
 _BATCH_MAX = 65_536
 # A worker ends a submission at its deadline; the caller waits this much longer for its verdict.
@@ -124,6 +125,8 @@ class Kanjo(Prover):
         submission = self._submitter.submission(transaction)
         with _reporting_doubt(submission):
             self._submitter.enqueue(submission)
+            if has_results(transaction):
+                return self._wait_for_results(submission)
             return submission.future.result(self._wait_s)
 
     async def submit_async(self, transaction: Transaction) -> Receipt:
@@ -131,4 +134,29 @@ class Kanjo(Prover):
         submission = self._submitter.submission(transaction)
         with _reporting_doubt(submission):
             self._submitter.enqueue(submission)
-            return await asyncio.wait_for(asyncio.wrap_future(submission.future), self._wait_s)
+            outcome = asyncio.wait_for(asyncio.wrap_future(submission.future), self._wait_s)
+            if not has_results(transaction):
+                return await outcome
+            with suppress(FailedError):  # It is raised again below, with its reason.
+                await outcome
+            return await asyncio.to_thread(self._wait_for_results, submission)
+
+    def _wait_for_results(self, submission: Submission) -> Receipt:
+        try:
+            return self._with_results(submission.future.result(self._wait_s))
+        except FailedError as error:
+            if error.code != "reverted" or not (calls := self._with_results(error.receipt).calls):
+                raise
+            revert, operation = Revert(calls[0].output), error.failed_operation
+            detail = repr(revert.reason) if revert.reason else error.detail
+            raise FailedError(error.code, detail, error.receipt, operation, revert) from None
+
+    def _with_results(self, receipt: Receipt) -> Receipt:
+        """Adds the calls and transfers. A failure to read them never changes the outcome."""
+        try:
+            rows = self.transaction(receipt.id).rows
+        except KanjoError:
+            return receipt
+        calls = (call for it in rows if isinstance(it, t.EvmReceiptRecord) for call in it.calls)
+        transfers = (it for it in rows if isinstance(it, t.BridgeTransferRecord))
+        return replace(receipt, calls=tuple(calls), transfers=tuple(transfers))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -37,16 +38,47 @@ class RefusedError(KanjoError):
         self.transaction_id = transaction_id
 
 
+@dataclass(frozen=True)
+class Revert:
+    """Why a contract reverted, in its own words."""
+
+    data: bytes
+
+    @property
+    def reason(self) -> str | None:
+        """The message, if `data` is Solidity's `Error(string)`."""
+        end = 68 + int.from_bytes(self.data[36:68], "big")
+        is_message = self.data[:36].hex() == f"08c379a0{32:064x}" and end <= len(self.data)
+        return self.data[68:end].decode(errors="replace") if is_message else None
+
+
+class RevertedError(KanjoError):
+    """A read-only call reverted."""
+
+    def __init__(self, detail: str, revert: Revert) -> None:
+        super().__init__("reverted", detail)
+        self.revert = revert
+
+
 class FailedError(KanjoError):
     """The transaction is recorded as failed, for example with `insufficient_funds`.
 
     No money moved. A repeat with the same idempotency key fails in the same way.
     """
 
-    def __init__(self, code: str, detail: str, receipt: Receipt, operation: int | None) -> None:
+    def __init__(
+        self,
+        code: str,
+        detail: str,
+        receipt: Receipt,
+        operation: int | None,
+        revert: Revert | None = None,
+    ) -> None:
         super().__init__(code, detail)
         self.receipt = receipt
         self.failed_operation = operation
+        #: Why a contract reverted, if the code is `reverted` and the node could be asked.
+        self.revert = revert
 
 
 class OutcomeUnknownError(KanjoError):

@@ -55,3 +55,27 @@ def mirror_user(financial: t.ChainId, user: t.UserId) -> t.UserId:
     """Returns the id that a user of the `financial` zone has in every business zone."""
     raw = digest("kanjo/mirror/1", to_bytes(financial, "Hash"), to_bytes(user, "UserId"))
     return format_id("kju", raw[:16])
+
+
+def bridge_id(chain: t.ChainId, name: str) -> t.BridgeId:
+    """Returns the id of the bridge with this name."""
+    raw = digest("kanjo/item/1", to_bytes(chain, "Hash"), b"bridge", name.encode())
+    return format_id("kjg", raw[:16])
+
+
+def wallet_address(wallet: t.WalletId) -> t.Address:
+    """Returns the EVM address of a wallet, unless it belongs to a contract or an Ethereum key."""
+    return "0x" + (b"kjw1" + to_bytes(wallet, "WalletId")).hex()
+
+
+def token_address(token: t.TokenId) -> t.Address:
+    """Returns the address at which a token is an ERC-20 and ERC-223 contract."""
+    return "0x" + (b"kjt1" + bytes(12) + to_bytes(token, "u32")[::-1]).hex()
+
+
+def wallet_of_address(chain: t.ChainId, address: t.Address) -> t.WalletId:
+    """Returns the wallet that holds the money of an address, whether or not it exists."""
+    raw = to_bytes(address, "Address")
+    if raw.startswith(b"kjw1"):
+        return format_id("kjw", raw[4:])
+    return wallet_id(chain, user_id(chain, t.AccessSingle(value=f"address:{raw.hex()}")))

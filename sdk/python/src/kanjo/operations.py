@@ -306,5 +306,47 @@ class Operations(ABC, Generic[R]):
         )
         return self.add(operation, **options)
 
+    def deploy_contract(
+        self, *, code: bytes, from_: t.WalletId | None = None, **options: Unpack[Options]
+    ) -> R:
+        """Deploys creation code with its arguments. The address is in the receipt's `calls`."""
+        deploy = t.ContractOperationDeploy(from_=self._payer(from_), code=code)
+        return self.add(t.OperationContract(operation=deploy), **options)
+
+    def call_contract(
+        self,
+        *,
+        to: t.Address,
+        input: bytes,
+        from_: t.WalletId | None = None,
+        **options: Unpack[Options],
+    ) -> R:
+        """Calls a contract from the wallet's address. A revert fails the whole transaction."""
+        call = t.ContractOperationCall(from_=self._payer(from_), to=to, input=input)
+        return self.add(t.OperationContract(operation=call), **options)
+
+    def bridge_send(
+        self,
+        *,
+        bridge: t.BridgeId,
+        to: t.Address,
+        amount: Amount,
+        token: TokenRef,
+        timeout_s: int = 21_600,
+        from_: t.WalletId | None = None,
+        **options: Unpack[Options],
+    ) -> R:
+        """Sends money to a foreign chain. It is refunded unless it arrives within `timeout_s`."""
+        unit = self.kanjo.token(token)
+        send = t.BridgeOperationSend(
+            bridge=bridge,
+            token=unit.id,
+            from_=self._payer(from_),
+            to=to,
+            amount=unit.to_units(amount),
+            timeout_s=timeout_s,
+        )
+        return self.add(t.OperationBridge(operation=send), **options)
+
     def _payer(self, wallet: t.WalletId | None) -> t.WalletId:
         return self.wallet if wallet is None else wallet

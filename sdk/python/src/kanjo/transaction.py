@@ -45,6 +45,10 @@ class Receipt:
     #: Whether an earlier call recorded the transaction, so that this one changed nothing.
     replayed: bool
     created: tuple[t.Created, ...]
+    #: Its deployments and calls. Empty in a look-up, and if they could not be read afterwards.
+    calls: tuple[t.EvmCall, ...] = ()
+    #: What it sent over bridges. Empty like `calls`.
+    transfers: tuple[t.BridgeTransferRecord, ...] = ()
 
     def _created(self, kind: t.ItemKind) -> str:
         found = [item.id for item in self.created if item.kind == kind]
@@ -95,3 +99,12 @@ def created_items(body: t.TransactionBody, recorded_id: t.TransactionId) -> tupl
             continue
         created.append(t.Created(operation=index, kind=kind, id=item))
     return tuple(created)
+
+
+def has_results(transaction: Transaction) -> bool:
+    """Returns whether an operation has a result that only the transaction's rows hold."""
+    return any(
+        isinstance(it, t.OperationContract)
+        or (isinstance(it, t.OperationBridge) and isinstance(it.operation, t.BridgeOperationSend))
+        for it in transaction.signed.body.operations
+    )

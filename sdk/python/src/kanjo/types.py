@@ -14,13 +14,13 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out"]  # Result of a recorded transaction.
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal"]  # Result of a recorded transaction.
 
-Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
+Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
 Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
 ChainId: TypeAlias = Hash  # The digest of a genesis. It binds everything that is signed to one ledger.
 UserId: TypeAlias = str  # The id of a user: a person or company with keys and roles. Text form `kju1…`.
-PublicKey: TypeAlias = str  # A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`, `passkey:<hex>`.
+PublicKey: TypeAlias = str  # A public key of an account. Text form: `ed25519:<hex>`, `p256:<hex>`, `secp256k1:<hex>`, `passkey:<hex>`, `address:<hex>`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AccessSingle:
@@ -1411,8 +1411,138 @@ class MirrorRecord:
     wallet: WalletId  # The mirror wallet.
     suspended: bool  # Whether the user is suspended in the financial zone.
     balances: List[MirrorBalance]  # One entry per bound token, in order of first sync.
+Address: TypeAlias = str  # An EVM address. Text form: `0x` and 40 hexadecimal digits.
 
-Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord  # A version of a row of any table.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EvmAccountRecord:
+    "An account of the EVM: a contract, or an address that has called one."
+    address: Address  # The address.
+    links: Links  # Version and hash links.
+    nonce: int  # The nonce.
+    code_hash: Hash | None = None  # Keccak-256 of the code; absent if there is none.
+    ether: Hash | None = None  # The ether balance as a big-endian word. Only Ethereum's conformance tests have any.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EvmCodeRecord:
+    "The code of one or more contracts."
+    code_hash: Hash  # Keccak-256 of the code.
+    links: Links  # Version and hash links.
+    code: bytes  # The runtime code. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EvmStorageRecord:
+    "A storage slot of a contract. A cleared slot keeps its row."
+    address: Address  # The contract.
+    slot: Hash  # The slot, as a big-endian word.
+    links: Links  # Version and hash links.
+    value: Hash  # The value, as a big-endian word.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EvmLog:
+    "An event that a contract emitted."
+    address: Address  # The contract.
+    topics: List[Hash]  # Up to four topics.
+    data: bytes  # The data. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EvmCall:
+    "A call or deployment that an operation made."
+    operation: int  # Zero-based index of the operation.
+    from_: Address  # The caller.
+    nonce: int  # The caller's nonce before the call.
+    to: Address | None = None  # The contract that was called; absent for a deployment.
+    created: Address | None = None  # The contract that a successful deployment created.
+    gas_used: int  # The gas used, after refunds.
+    output: bytes  # The first 2,048 bytes of the return or revert data. JSON form: hexadecimal digits.
+    output_bytes: int  # The length of all that data, in bytes.
+    logs: List[EvmLog]  # The events, in order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EvmReceiptRecord:
+    "What the contracts of one transaction did."
+    hash: Hash  # The hash of the Ethereum transaction; for any other transaction, its id.
+    links: Links  # Version and hash links.
+    result: ResultCode  # The result of the transaction.
+    calls: List[EvmCall]  # All calls if it succeeded; otherwise only the call that failed, without events.
+BridgeId: TypeAlias = str  # The id of a bridge to an EVM chain. Text form `kjg1…`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeSigners:
+    "Those whom a bridge trusts to say what happened on the other side."
+    addresses: List[Address]  # The Ethereum addresses of 1 to 16 keys, in ascending order.
+    threshold: int  # How many must sign: more than half.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ForeignBlock:
+    "A final block of a foreign chain."
+    number: int  # The block number.
+    hash: Hash  # The block hash.
+    state_root: Hash  # The state root.
+    time_s: int  # The block's time, in seconds since 1970-01-01 UTC.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeCounters:
+    "How far one side of a bridge has got. Packets are handled in order."
+    sent: int  # Number of packets sent.
+    received: int  # Number of the other side's packets that were received.
+    finished: int  # Number of sent packets whose acknowledgement has arrived.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeRecord:
+    "A bridge. Its versions are the attested history of the foreign chain."
+    id: BridgeId  # The bridge id.
+    links: Links  # Version and hash links.
+    name: str  # The unique name.
+    chain_id: int  # The EIP-155 id of the foreign chain.
+    contract: Address  # The bridge contract there.
+    escrow: WalletId  # The wallet whose reserved funds are the escrow. Nobody has its key.
+    signers: BridgeSigners  # The current signers.
+    head: ForeignBlock | None = None  # The newest block that they have attested.
+    counters: BridgeCounters  # This side's counters.
+    guests: List[TokenId]  # The guest tokens, in order of listing.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeLimits:
+    "The limits of one token on one bridge."
+    daily: Amount  # What may cross in each direction at once, and then per day. Zero pauses the token.
+    minimum: Amount = 0  # The smallest outbound transfer. Each one costs a relayer gas.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeUsage:
+    "The used part of a token bucket that refills by its daily limit per day."
+    used: Amount  # The amount that counted against the limit at `at_ms`.
+    at_ms: int  # Ledger time of the last transfer.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeTokenRecord:
+    "A token that may cross a bridge."
+    bridge: BridgeId  # The bridge.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    guest: Address | None = None  # For a guest token, its contract on the foreign chain.
+    limits: BridgeLimits  # The limits.
+    outbound: BridgeUsage  # The use of the outbound limit.
+    inbound: BridgeUsage  # The use of the inbound limit.
+    in_flight: Amount  # The part of the escrow that belongs to outbound transfers in flight.
+
+BridgeDirection: TypeAlias = Literal["outbound", "inbound"]  # The direction of a transfer.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeTransferRecord:
+    "A transfer over a bridge. Of a refused inbound packet, it keeps what could be understood."
+    bridge: BridgeId  # The bridge.
+    direction: BridgeDirection  # The direction.
+    sequence: int  # The packet's number in its direction, starting at 1.
+    links: Links  # Version and hash links.
+    denom: str  # The packet's ICS-20 denomination.
+    token: TokenId | None = None  # The token.
+    wallet: WalletId | None = None  # The sender or receiver on this ledger.
+    address: Address  # The receiver or sender on the foreign chain.
+    amount: Amount  # The amount.
+    timeout_s: int  # The receiving chain's time from which it is refused, in seconds since 1970-01-01 UTC.
+    result: ResultCode | None = None  # Absent while in flight; then `ok`, or the reason why the sender is refunded.
+
+Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord  # A version of a row of any table.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReversalEvidence:
@@ -1712,6 +1842,82 @@ class ZoneOperationOrder:
     goods: List[Leg] = ()  # At most `GOODS_MAX` payments in this ledger's own tokens, which are made if and only if the financial zone pays.
 
 ZoneOperation: TypeAlias = ZoneOperationAllow | ZoneOperationBind | ZoneOperationCharge | ZoneOperationRecall | ZoneOperationSync | ZoneOperationMirrorToken | ZoneOperationOrder  # An operation on zone money. `mirror_token` and `order` are for a business zone, the others for the financial zone.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ContractOperationDeploy:
+    "Deploys a contract. Signed by the owner of the wallet."
+    from_: WalletId  # The wallet whose address is `msg.sender`.
+    code: bytes  # The creation code with its arguments. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ContractOperationCall:
+    "Calls a contract. A revert fails the whole transaction. Signed by the owner of the wallet."
+    from_: WalletId  # The wallet whose address is `msg.sender`.
+    to: Address  # The contract, or a token's facade.
+    input: bytes  # The call data. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ContractOperationRegister:
+    "Creates the user and the wallet of an address, unless they exist. Anyone may do so for a contract, and those who may register users for any address."
+    address: Address  # The address of an Ethereum key or a contract.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ContractOperationEthereum:
+    "A signed Ethereum transaction, as the only operation of its envelope."
+    sender: Address  # The address that signed it.
+    raw: bytes  # Its EIP-2718 encoding. JSON form: hexadecimal digits.
+
+ContractOperation: TypeAlias = ContractOperationDeploy | ContractOperationCall | ContractOperationRegister | ContractOperationEthereum  # An operation on contracts.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeOperationRegister:
+    "Creates a bridge. Signed by as many governors as the genesis requires, or by an operator if there are no governors."
+    name: str  # A unique name of 1 to 32 characters of `a`-`z`, `0`-`9` and `-`, starting with a letter.
+    chain_id: int  # The EIP-155 id of the foreign chain.
+    contract: Address  # The bridge contract there.
+    signers: BridgeSigners  # The signers.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeOperationSetSigners:
+    "Replaces the signers, and forgets the block that they attested. Signed like `register`."
+    bridge: BridgeId  # The bridge.
+    signers: BridgeSigners  # The new signers.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeOperationAllow:
+    "Lets a token cross, or changes its limits. Signed by its issuer; for a guest token, like `register`."
+    bridge: BridgeId  # The bridge.
+    token: TokenId  # The token.
+    limits: BridgeLimits  # The limits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeOperationListGuest:
+    "Creates the token that stands for a foreign ERC-20 or ERC-223 token. Only the bridge issues it. Signed like `register`."
+    bridge: BridgeId  # The bridge.
+    contract: Address  # The token's contract on the foreign chain.
+    symbol: str  # Short name that is unique in this ledger.
+    name: str  # Long name.
+    decimals: int  # Decimal places, which must be those of the original.
+    limits: BridgeLimits  # The limits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeOperationSend:
+    "Moves money into the escrow and sends it to the foreign chain. Signed by the owner of the wallet."
+    bridge: BridgeId  # The bridge.
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet, which also gets any refund.
+    to: Address  # The receiver on the foreign chain.
+    amount: Amount  # The amount.
+    timeout_s: int  # The transfer is refunded unless it arrives within this many seconds: 1 … 604,800.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeOperationRelay:
+    "Records a final block of the foreign chain, and handles its packets and acknowledgements. Anyone may submit this, as the only operation of a transaction."
+    bridge: BridgeId  # The bridge.
+    batch: bytes  # The ABI-encoded batch. JSON form: hexadecimal digits.
+    signatures: bytes  # The signers' attestations, concatenated. JSON form: hexadecimal digits.
+
+BridgeOperation: TypeAlias = BridgeOperationRegister | BridgeOperationSetSigners | BridgeOperationAllow | BridgeOperationListGuest | BridgeOperationSend | BridgeOperationRelay  # An operation on a bridge.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationCreateUser:
@@ -2082,7 +2288,17 @@ class OperationZone:
     "Binds, charges, recalls or pays money in zones (`docs/concepts/zones.md`)."
     operation: ZoneOperation  # The operation.
 
-Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabelVariant | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone  # One operation of a transaction.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationContract:
+    "Deploys or calls a smart contract (`docs/concepts/contracts.md`)."
+    operation: ContractOperation  # The operation.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationBridge:
+    "Sets up or uses a bridge to an EVM chain (`docs/concepts/bridge.md`)."
+    operation: BridgeOperation  # The operation.
+
+Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabelVariant | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge  # One operation of a transaction.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TransactionBody:
@@ -2113,7 +2329,18 @@ class KeySignature:
 class SignedTransaction:
     "A body with its author's signatures."
     body: TransactionBody  # The signed body.
-    signatures: List[KeySignature]  # Exactly as many signatures as the author's threshold, in ascending order of key position. With parties, key positions run through the author's keys and then each party's, and every signer must meet its own threshold. Empty if the author is `LEDGER`.
+    signatures: List[KeySignature]  # Exactly as many signatures as the author's threshold, in ascending order of key position. With parties, key positions run through the author's keys and then each party's, and every signer must meet its own threshold. Empty if the author is `LEDGER`, and in the envelope of an Ethereum transaction.
+
+EvmVersion: TypeAlias = Literal["osaka"]  # The Ethereum hard fork whose rules contracts follow.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ContractRules:
+    "The rules of a ledger that runs contracts."
+    chain_id: int  # The EIP-155 chain id. Ethereum transactions can be replayed on any chain with the same one.
+    version: EvmVersion  # The EVM version.
+    gas_limit: int  # The gas that all calls of one transaction may use.
+    open_deployment: bool  # Whether anyone may deploy contracts. Otherwise only operators and `deployers` may.
+    deployers: List[Address] = ()  # The Ethereum keys that may deploy, and that need no registration.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Rules:
@@ -2124,6 +2351,7 @@ class Rules:
     open_tokens: bool  # Whether any user may create tokens. Otherwise only operators may.
     operators: List[str]  # Names of the genesis users who may always register users and create tokens. They have no quotas, set those of others, and may suspend users.
     quotas: Quotas  # The limits of each user for whom no operator has set others.
+    contracts: ContractRules | None = None  # The rules of smart contracts; absent if the ledger runs none.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class VoterEndpoint:
@@ -2207,7 +2435,7 @@ class MembershipProof:
     path: List[Hash]  # RFC 6962 path to the receipt's rows root, lowest first.
     receipt: ProvenReceipt  # Receipt of the transaction that created the row.
 
-Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors"]  # A table of the ledger that has a state tree.
+Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers"]  # A table of the ledger that has a state tree.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StatePath:
@@ -2358,7 +2586,7 @@ class RangesProof:
 
 StatementAnchor: TypeAlias = StateProof | AbsenceProof | VersionProof  # The proof of the last version in a `StatementProof`.
 
-PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync"]  # The rule by which money moved.
+PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge"]  # The rule by which money moved.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AccountBalance:
@@ -2413,7 +2641,17 @@ class ItemOrder:
     "An order."
     value: OrderId
 
-Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder  # The object that caused a posting.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemContract:
+    "The contract that the operation called or deployed."
+    value: Address
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemBridge:
+    "A bridge."
+    value: BridgeId
+
+Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder | ItemContract | ItemBridge  # The object that caused a posting.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Posting:

@@ -6,6 +6,7 @@ import { utf8ToBytes } from "@noble/hashes/utils.js";
 import { encode } from "../codec.js";
 import { digest, idBytes } from "../ids.js";
 import { type LabelSubject, type Record, Role, type RowKey, type Table, type WalletId } from "../ledger.js";
+import type { Address, BridgeDirection, BridgeId, Hash } from "../ledger.js";
 import { bigEndian } from "./table-key.js";
 
 /** The rows of a table with `from` ≤ key ≤ `to`. */
@@ -27,6 +28,12 @@ export const balanceKey = (wallet: WalletId, token: number) => pad(idBytes(walle
 
 export const guardiansKey = (user: string) => pad(idBytes(user), "01", bigEndian(encode(Role, "guardian")[0]!, 1));
 
+export const addressKey = (address: Address) => digest("kanjo/evm-key/1", address.slice(2));
+export const storageKey = (address: Address, slot: Hash) =>
+  addressKey(address).slice(0, 32) + digest("kanjo/evm-key/1", slot).slice(0, 32);
+export const transferKey = (bridge: BridgeId, direction: BridgeDirection, sequence: number) =>
+  pad(idBytes(bridge), direction === "outbound" ? "00" : "01", bigEndian(sequence, 8));
+
 /** Returns the 16 bytes and the kind of something that has a label. */
 function subjectOf(subject: LabelSubject): [id: string, kind: string] {
   if ("payment" in subject) return [subject.payment.transaction.slice(0, 32), "02"];
@@ -44,6 +51,7 @@ export function locate(row: Exclude<Record, { table: "transaction" }>): [Table, 
     case "claim":
     case "netting":
     case "zone_client":
+    case "bridge":
       return [`${row.table}s`, idKey(row.id)];
     case "pending":
       return ["pending_payments", idKey(row.id)];
@@ -107,5 +115,17 @@ export function locate(row: Exclude<Record, { table: "transaction" }>): [Table, 
       return ["bindings", idBytes(row.client).slice(0, 24) + idBytes(row.owner) + bigEndian(row.token, 4)];
     case "mirror_token":
       return ["mirror_tokens", tokenKey(row.token)];
+    case "evm_account":
+      return ["evm_accounts", addressKey(row.address)];
+    case "evm_code":
+      return ["evm_code", row.code_hash];
+    case "evm_storage":
+      return ["evm_storage", storageKey(row.address, row.slot)];
+    case "evm_receipt":
+      return ["evm_receipts", row.hash];
+    case "bridge_token":
+      return ["bridge_tokens", pad(idBytes(row.bridge), bigEndian(row.token, 4))];
+    case "bridge_transfer":
+      return ["bridge_transfers", transferKey(row.bridge, row.direction, row.sequence)];
   }
 }

@@ -50,7 +50,7 @@ export function SearchBox() {
 }
 
 interface Hit {
-  kind: "block" | "token" | "transaction" | "user" | "wallet";
+  kind: "address" | "block" | "token" | "transaction" | "user" | "wallet";
   id: string;
   /** For an external id, the user who assigned it. */
   namespace?: string;
@@ -58,7 +58,7 @@ interface Hit {
 
 type Note = "ambiguous" | "restricted" | "truncated";
 
-const routeOfHit = ({ kind, id }: Hit) => `/${kind}s/${id}`;
+const routeOfHit = ({ kind, id }: Hit) => (kind === "address" ? `/addresses/${id}` : `/${kind}s/${id}`);
 
 /** Looks `text` up as everything that it can be. A trailing user id is the namespace of an external id. */
 async function lookUp(kanjo: Kanjo, text: string, options: { signal: AbortSignal }) {
@@ -84,7 +84,11 @@ async function lookUp(kanjo: Kanjo, text: string, options: { signal: AbortSignal
     get(ledger.WalletPage, "wallets", { ...label, limit: PAGE_SIZE }),
     get(ledger.JournalPage, "journal", { reference: text, limit: 1 }),
   ]);
-  const latest = hash && !transaction ? await get(ledger.BlockPage, "blocks", { limit: BLOCKS_SEARCHED }) : null;
+  const { contracts } = kanjo.genesis.rules;
+  const receipt =
+    contracts && hash && !transaction ? await get(ledger.RecordView, `records/evm_receipts/${hash}`) : null;
+  const latest =
+    hash && !transaction && !receipt ? await get(ledger.BlockPage, "blocks", { limit: BLOCKS_SEARCHED }) : null;
   const block = latest?.blocks.find((it) => it.hash === hash);
   if (users?.next_cursor || wallets?.next_cursor) notes.add("truncated");
   const founder = kanjo.genesis.users.find(({ name }) => name === text);
@@ -93,6 +97,8 @@ async function lookUp(kanjo: Kanjo, text: string, options: { signal: AbortSignal
     (block || hash === kanjo.chain) && { kind: "block", id: `${block?.height ?? 0}` },
     token && { kind: "token", id: token.symbol },
     transaction && { kind: "transaction", id: transaction.id },
+    receipt && { kind: "transaction", id: receipt.transaction_id },
+    contracts && /^0x[\da-f]{40}$/i.test(text) && { kind: "address", id: text.toLowerCase() },
     payment?.transaction_id && {
       kind: "transaction",
       id: payment.transaction_id,

@@ -1,14 +1,15 @@
 /** The list of tokens, and one token with its supply, policy, roles and holders. */
 
+import { useKanjo } from "@/app/connection";
 import { formatDuration, formatNumber } from "@/app/format";
 import { useLanguage } from "@/app/i18n";
 import { useLedger } from "@/app/queries";
 import { Account, Amount, Columns, Facts, Loaded, Page, PagedTable, Panel, SafeText, Time } from "@/components";
-import { type Kanjo, ledger, tokenKey, type Verified } from "@kanjo/sdk";
+import { type Kanjo, ledger, tokenAddress, tokenKey, type Verified } from "@kanjo/sdk";
 import { Badge, Stack } from "@mantine/core";
 import { useState } from "react";
 import { Link, useParams } from "react-router";
-import { Items, Value } from "../fields";
+import { AddressLink, Items, Value } from "../fields";
 import { LinkGraph } from "../graph/LinkGraph";
 import { useT, useTerm } from "../i18n";
 import { ensureSame, Proven, Reported, type Row, rowOf } from "../proven";
@@ -53,7 +54,7 @@ export function TokensPage() {
 }
 
 function Supply({ token }: { token: Row<"token"> }) {
-  const [t, term] = [useT(), useTerm()];
+  const [t, term, { contracts }] = [useT(), useTerm(), useKanjo().genesis.rules];
   return (
     <Stack>
       <div className="transfer">
@@ -68,6 +69,7 @@ function Supply({ token }: { token: Row<"token"> }) {
           [t("tokens.issuer"), <Account id={token.issuer} />],
           [term("decimals"), token.decimals],
           [term("number"), token.id],
+          contracts && [t("contracts.address"), <AddressLink value={tokenAddress(token.id)} />],
         ]}
       />
     </Stack>
@@ -228,7 +230,10 @@ export function TokenPage() {
             <Reported title={t("tokens.roles")}>
               <Loaded query={proof}>{(it) => <Roles view={it.view} />}</Loaded>
             </Reported>
-            <RelatedRows of={token.id} tables={["actions", "freezes", "pending_payments", "schedules", "reversals"]} />
+            <RelatedRows
+              of={token.id}
+              tables={["actions", "freezes", "pending_payments", "schedules", "reversals", "bridge_transfers"]}
+            />
           </Columns>
           <LinkGraph root={token} />
         </>

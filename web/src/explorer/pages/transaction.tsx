@@ -19,6 +19,7 @@ import {
 import { ApiError, type Kanjo, type ledger, type Verified } from "@kanjo/sdk";
 import { Badge, Group, Stack } from "@mantine/core";
 import { useParams } from "react-router";
+import { Calls } from "../calls";
 import { PostingTable } from "../entries";
 import { Fields, Items, Outcome } from "../fields";
 import { LinkGraph } from "../graph/LinkGraph";
@@ -98,8 +99,11 @@ function Transfer({
   );
 }
 
+const isNested = (it: ledger.Operation) => it.type === "contract" || it.type === "bridge";
+
 function Body({ signed, withheld = 0 }: { signed: Signed; withheld?: number }) {
   const [t, term, { body, signatures }] = [useT(), useTerm(), signed.transaction];
+  const isEnvelope = body.operations.some((it) => it.type === "contract" && it.operation.type === "ethereum");
   return (
     <Columns min={340}>
       <Stack gap="sm">
@@ -107,7 +111,10 @@ function Body({ signed, withheld = 0 }: { signed: Signed; withheld?: number }) {
           {(operation, index) => (
             <div className="operation">
               <Group gap="xs" mb={8}>
-                <h3>{term(operation.type)}</h3>
+                <h3>
+                  {term(operation.type)}
+                  {isNested(operation) && ` · ${term(operation.operation.type)}`}
+                </h3>
                 {withheld === 0 && index === signed.failed_operation && (
                   <Badge color="red">{t("transaction.failed")}</Badge>
                 )}
@@ -115,7 +122,10 @@ function Body({ signed, withheld = 0 }: { signed: Signed; withheld?: number }) {
               {operation.type === "transfer" ? (
                 <Transfer transfer={operation} hasFailed={signed.result !== "ok"} />
               ) : (
-                <Fields of={operation} omit={["type", "evidence"]} />
+                <Fields
+                  of={isNested(operation) ? { ...operation.operation, type: operation.type } : operation}
+                  omit={["type", "evidence"]}
+                />
               )}
             </div>
           )}
@@ -130,7 +140,7 @@ function Body({ signed, withheld = 0 }: { signed: Signed; withheld?: number }) {
             [t("columns.block"), <Height value={signed.height} />],
             [t("transaction.position"), formatNumber(signed.position)],
             [t("transaction.author"), <Account id={body.author} />],
-            [t("transaction.signatures"), formatNumber(signatures.length)],
+            [t("transaction.signatures"), isEnvelope ? t("contracts.envelope") : formatNumber(signatures.length)],
             body.idempotency_key && [term("idempotency_key"), <SafeText>{body.idempotency_key}</SafeText>],
           ]}
         />
@@ -172,6 +182,7 @@ export function TransactionPage() {
     enabled: isPartial,
   });
   const view = isPartial ? partial.data : proof.isSuccess && proof.data.view;
+  const receipt = proof.data?.view.rows.find((row) => row.table === "evm_receipt");
   return (
     <Page title={t("columns.transaction")} description={<Id value={id} full />}>
       {isPartial ? (
@@ -182,6 +193,9 @@ export function TransactionPage() {
         <Proven title={t("transaction.signed")} query={proof}>
           {(it) => <Body signed={provenOf(it)} />}
         </Proven>
+      )}
+      {proof.isSuccess && receipt && (
+        <Calls receipt={receipt} id={proof.data.fact.record.id} hash={proof.data.fact.hash} />
       )}
       {view && <Effects view={view} />}
       {proof.isSuccess && <LinkGraph root={{ table: "transaction", ...proof.data.fact.record }} />}

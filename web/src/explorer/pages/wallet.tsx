@@ -1,16 +1,17 @@
 /** One wallet: its proven balances, and its statement in one token. */
 
+import { useKanjo } from "@/app/connection";
 import { formatNumber } from "@/app/format";
 import { useLedger } from "@/app/queries";
 import { Account, Amount, Columns, Facts, Height, Id, Loaded, Page, SafeText, useName } from "@/components";
-import type { Kanjo, ledger, Verified } from "@kanjo/sdk";
+import { idKey, type Kanjo, type ledger, type Verified, walletAddress, walletOfAddress } from "@kanjo/sdk";
 import { Badge, Stack } from "@mantine/core";
 import { Snowflake } from "lucide-react";
 import { useParams, useSearchParams } from "react-router";
-import { Items } from "../fields";
+import { AddressLink, Items } from "../fields";
 import { LinkGraph } from "../graph/LinkGraph";
 import { useT, useTerm } from "../i18n";
-import { Absence, ensureSame, Proven, Reported, type Row } from "../proven";
+import { Absence, ensureSame, Proven, Reported, type Row, rowOf } from "../proven";
 import { RelatedRows } from "../related";
 import { LabelFields } from "./accounts";
 import { Statement } from "./statement";
@@ -29,6 +30,14 @@ async function prove(kanjo: Kanjo, id: string, options: { signal: AbortSignal })
     if (reported) ensureSame("a balance", [reported.balance, reported.reserved, reported.overdraft], proven);
   }
   return { ...proof, view };
+}
+
+/** Returns a wallet's only address, which is that of its owner if that is a contract or an Ethereum key. */
+export async function proveAddress(kanjo: Kanjo, { id, owner }: Row<"wallet">, options: { signal: AbortSignal }) {
+  const user = rowOf("user", await kanjo.proveRow("users", idKey(owner), options));
+  ensureSame("the owner", user?.id, owner);
+  const own = "single" in user!.access ? user!.access.single.replace("address:", "0x") : "";
+  return own.startsWith("0x") && walletOfAddress(kanjo.chain, own) === id ? own : walletAddress(id);
 }
 
 function Balance({
@@ -82,6 +91,12 @@ export function WalletPage() {
   const proof = useLedger(["wallet-proof", id], (kanjo, options) => prove(kanjo, id, options), { live: true });
   const name = useName(id);
   const fact = proof.data?.fact.kind === "wallet" ? proof.data.fact : null;
+  const enabled = !!useKanjo().genesis.rules.contracts && !!fact;
+  const { data: address } = useLedger(
+    ["wallet-address", id],
+    (kanjo, options) => proveAddress(kanjo, fact!.wallet, options),
+    { immutable: true, enabled },
+  );
   const busiest = fact?.states.toSorted((a, b) => b.version - a.version)[0];
   const chosen = fact?.states.find((it) => `${it.token}` === search.get("token")) ?? busiest;
   const balances = ({ fact, at }: WalletProof) =>
@@ -107,6 +122,7 @@ export function WalletPage() {
         <Facts
           items={[
             [t("columns.owner"), <Account id={fact.wallet.owner} />],
+            address && [t("contracts.address"), <AddressLink value={address} />],
             [t("proof.asOf"), <Height value={at.height} />],
           ]}
         />
@@ -132,7 +148,10 @@ export function WalletPage() {
       {chosen && <Statement key={chosen.token} state={chosen} />}
       {fact && <LinkGraph key={`graph-${chosen?.token}`} root={chosen ?? fact.wallet} />}
       {fact && (
-        <RelatedRows of={fact.wallet.id} tables={["pending_payments", "schedules", "freezes", "claims", "actions"]} />
+        <RelatedRows
+          of={fact.wallet.id}
+          tables={["pending_payments", "schedules", "freezes", "claims", "actions", "bridge_transfers"]}
+        />
       )}
     </Page>
   );

@@ -27,6 +27,9 @@ _KEYED_BY_ID: dict[type, tuple[t.Table, str, str]] = {
     t.ClosureRecord: ("closures", "wallet", "WalletId"),
     t.ClientRecord: ("zone_clients", "id", "ClientId"),
     t.MirrorRecord: ("mirrors", "user", "UserId"),
+    t.EvmCodeRecord: ("evm_code", "code_hash", "Hash"),
+    t.EvmReceiptRecord: ("evm_receipts", "hash", "Hash"),
+    t.BridgeRecord: ("bridges", "id", "BridgeId"),
 }
 
 
@@ -44,6 +47,19 @@ def wallet_row(wallet: t.WalletId) -> Row:
 
 def state_key(wallet: t.WalletId, token: t.TokenId) -> t.RowKey:
     return padded(to_bytes(wallet, "WalletId"), big_endian(token))
+
+
+def storage_key(address: t.Address, slot: t.Hash) -> t.RowKey:
+    return _evm_key(address, "Address")[:32] + _evm_key(slot, "Hash")[:32]
+
+
+def transfer_key(bridge: t.BridgeId, direction: t.BridgeDirection, sequence: int) -> t.RowKey:
+    prefix = to_bytes(bridge, "BridgeId") + to_bytes(direction, "BridgeDirection")
+    return padded(prefix, big_endian(sequence, "u64"))
+
+
+def _evm_key(value: str, kind: str) -> t.RowKey:
+    return digest("kanjo/evm-key/1", to_bytes(value, kind)).hex()
 
 
 def _zone_key(client: t.ClientId, number: int) -> t.RowKey:
@@ -111,6 +127,14 @@ def row_of(record: t.Record) -> Row:
             return "bindings", padded(client[:12], owner, big_endian(record.token))
         case t.MirrorTokenRecord():
             return "mirror_tokens", padded(big_endian(record.token))
+        case t.EvmAccountRecord():
+            return "evm_accounts", _evm_key(record.address, "Address")
+        case t.EvmStorageRecord():
+            return "evm_storage", storage_key(record.address, record.slot)
+        case t.BridgeTokenRecord(bridge=bridge):
+            return "bridge_tokens", padded(to_bytes(bridge, "BridgeId"), big_endian(record.token))
+        case t.BridgeTransferRecord(bridge=bridge):
+            return "bridge_transfers", transfer_key(bridge, record.direction, record.sequence)
     table, field, type_name = _KEYED_BY_ID[type(record)]
     return table, padded(to_bytes(getattr(record, field), type_name))
 

@@ -17,7 +17,7 @@ use kanjo_evm::{Environment, EthereumTransaction, GasBudget, Host, to_alloy, wor
 use kanjo_types::contract::{EvmAccountRecord, EvmCodeRecord, EvmStorageRecord};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{Address, Hash, Policy, Record, Table, TransactionId};
+use kanjo_types::{Address, Hash, Record, Table, TransactionId};
 use revm::context::{BlockEnv, CfgEnv, TxEnv};
 use revm::primitives::hardfork::SpecId;
 use serde_json::Value;
@@ -123,7 +123,7 @@ fn transaction(raw: &[u8]) -> Option<TxEnv> {
 }
 
 fn passes(test: &Value, spec: SpecId, expected: &Value) -> bool {
-    let ledger = &mut TestLedger::new(&["bank"], Policy::default()).ledger;
+    let ledger = &mut Ledger::new(&TestLedger::genesis(&["bank"]));
     commit(ledger, |host| load(host, &test["pre"]));
     let outcome = transaction(&parse::<Bytes>(&expected["txbytes"])).map(|transaction| {
         let (environment, budget) =

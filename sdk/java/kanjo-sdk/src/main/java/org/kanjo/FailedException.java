@@ -1,5 +1,6 @@
 package org.kanjo;
 
+import java.util.Optional;
 import java.util.OptionalInt;
 
 /**
@@ -9,11 +10,25 @@ import java.util.OptionalInt;
 public final class FailedException extends KanjoException {
   private final transient TransactionReceipt receipt;
   private final int failedOperation;
+  private final transient Revert revert;
 
   FailedException(String code, TransactionReceipt receipt, int failedOperation) {
     super(code, "transaction " + receipt.id() + " failed: " + code + (failedOperation < 0 ? "" : " in operation " + failedOperation), null);
     this.receipt = receipt;
     this.failedOperation = failedOperation;
+    revert = null;
+  }
+
+  FailedException(FailedException failure, Revert revert) {
+    super(failure.code(), failure.getMessage() + revert.reason().map(it -> ": " + it.replaceAll("\\p{C}", " ")).orElse(""), null);
+    receipt = failure.receipt;
+    failedOperation = failure.failedOperation;
+    this.revert = revert;
+  }
+
+  /** Returns why a contract reverted, if the code is {@code reverted} and the node could be asked. */
+  public Optional<Revert> revert() {
+    return Optional.ofNullable(revert);
   }
 
   /** Returns the id of the transaction and its place in the ledger. */

@@ -197,6 +197,15 @@ public final class Kanjo implements AutoCloseable {
     return transport.get("/v1/transactions/" + id, TransactionView.CODEC);
   }
 
+  /**
+   * Runs a call without recording it, and returns its output. {@code sender} may be null.
+   *
+   * @throws RevertedException if the contract reverts
+   */
+  public Bytes readContract(Address to, Bytes input, Address sender) {
+    return new ContractReader(transport).call(to, input, sender);
+  }
+
   /** Returns a payment. */
   public PaymentView payment(PaymentId id) {
     return payment(id.toString(), id::equals);

@@ -1,5 +1,6 @@
 package org.kanjo;
 
+import java.math.BigInteger;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -86,7 +87,8 @@ public final class Prover {
 
   /**
    * Proves the current version of any row; empty if it is not in the state. For a retired hold,
-   * bundle, schedule, action or claim, this is its last version, with the header of that block.
+   * bundle, schedule, action, claim or EVM receipt, this is its last version, with the header of
+   * that block.
    */
   public Proven<Optional<LedgerRecord>> record(RowId row) {
     try {
@@ -119,6 +121,8 @@ public final class Prover {
       return it.links().version();
     } else if (record instanceof ClaimRecord it && it.paid().compareTo(it.amount()) >= 0) {
       return it.links().version();
+    } else if (record instanceof EvmReceiptRecord it) {
+      return it.links().version();
     }
     throw new ProofException("wrong_subject", "the row can have a later version");
   }
@@ -143,6 +147,35 @@ public final class Prover {
   public Proven<PendingRecord> hold(PendingId hold) {
     return record(RowId.of(Table.PENDING_PAYMENTS, hold))
         .map(record -> (PendingRecord) record.orElseThrow(() -> new ApiException(404, "unknown_pending", "there is no hold " + hold, "")));
+  }
+
+  /** Proves the value of a contract's storage slot, which is zero if it was never written. */
+  public Proven<BigInteger> storage(Address contract, BigInteger slot) {
+    InvalidArgumentException.check(slot.signum() >= 0 && slot.bitLength() <= 256, "a slot is an unsigned 256-bit integer");
+    Hash word = Hash.parse("%064x".formatted(slot));
+    return current(RowId.storage(contract, word)).map(record -> record.map(EvmStorageRecord.class::cast).map(row -> {
+      if (!row.address().equals(contract) || !row.slot().equals(word)) {
+        throw new ProofException("wrong_subject", "another slot has this key");
+      }
+      return new BigInteger(1, row.value().toArray());
+    }).orElse(BigInteger.ZERO));
+  }
+
+  /**
+   * Proves a transaction's calls, by its Ethereum hash if it has one, and otherwise by its id.
+   * Receipts are retired, so {@code unknown_record} does not prove that there was none.
+   */
+  public Proven<EvmReceiptRecord> evmReceipt(Hash transaction) {
+    return existing(new RowId(Table.EVM_RECEIPTS, transaction), EvmReceiptRecord.class);
+  }
+
+  /** Proves a transfer. Its result is null in flight, and then OK or the reason for its refund. */
+  public Proven<BridgeTransferRecord> bridgeTransfer(BridgeId bridge, BridgeDirection direction, long sequence) {
+    return existing(RowId.bridgeTransfer(bridge, direction, sequence), BridgeTransferRecord.class);
+  }
+
+  private <T> Proven<T> existing(RowId row, Class<T> kind) {
+    return record(row).map(it -> kind.cast(it.orElseThrow(() -> new ApiException(404, "unknown_record", "the state has no " + row, ""))));
   }
 
   private Proven<Proof> fetch(String path, Subject subject) {

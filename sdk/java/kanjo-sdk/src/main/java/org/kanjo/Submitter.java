@@ -63,7 +63,7 @@ final class Submitter implements AutoCloseable {
   private static final Set<Refusal> CIRCUMSTANTIAL = EnumSet.of(Refusal.WRONG_CHAIN, Refusal.UNSUPPORTED_VERSION, Refusal.EXPIRED,
       Refusal.VALID_TOO_LONG, Refusal.UNKNOWN_AUTHOR, Refusal.SIGNATURE_COUNT, Refusal.SIGNATURE_ORDER, Refusal.UNKNOWN_KEY,
       Refusal.BAD_SIGNATURE, Refusal.SIGNER_SUSPENDED, Refusal.ALREADY_USED, Refusal.OVERLOADED, Refusal.STORAGE_FULL, Refusal.STOPPING,
-      Refusal.NO_LEADER, Refusal.IDEMPOTENCY_LIMIT);
+      Refusal.NO_LEADER, Refusal.IDEMPOTENCY_LIMIT, Refusal.NONCE_TOO_LOW, Refusal.NONCE_TOO_HIGH);
 
   private final Transport transport;
   private final Duration timeout;
@@ -91,7 +91,14 @@ final class Submitter implements AutoCloseable {
   }
 
   TransactionReceipt submit(SignedTransaction transaction) {
-    Submission submission = enqueue(transaction);
+    return resolve(enqueue(transaction));
+  }
+
+  private TransactionReceipt resolve(Submission submission) {
+    return new ContractReader(transport).withResults(submission.transaction, () -> await(submission));
+  }
+
+  private static TransactionReceipt await(Submission submission) {
     try {
       try {
         return submission.result.get();
@@ -123,7 +130,13 @@ final class Submitter implements AutoCloseable {
         }
       }
     };
-    submission.result.whenCompleteAsync(future::finish, callbacks);
+    submission.result.whenCompleteAsync((receipt, error) -> {
+      try {
+        future.complete(resolve(submission));
+      } catch (RuntimeException failure) {
+        future.completeExceptionally(failure);
+      }
+    }, callbacks);
     return future;
   }
 

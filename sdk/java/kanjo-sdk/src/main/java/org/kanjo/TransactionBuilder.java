@@ -1,6 +1,7 @@
 package org.kanjo;
 
 import java.security.SecureRandom;
+import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -224,6 +225,24 @@ public final class TransactionBuilder {
    */
   public TransactionBuilder payInterest(List<WalletId> to, Token token, long ratePpm, int days, int year) {
     return add(new Operation.PayInterest(token.id(), from, to, ratePpm, days, year));
+  }
+
+  /** Deploys creation code with its arguments. See {@link TransactionReceipt#calls()}. */
+  public TransactionBuilder deployContract(Bytes code) {
+    return add(new Operation.Contract(new ContractOperation.Deploy(from, code)));
+  }
+
+  /** Calls a contract from the paying wallet's address. A revert fails the whole transaction. */
+  public TransactionBuilder callContract(Address to, Bytes input) {
+    return add(new Operation.Contract(new ContractOperation.Call(from, to, input)));
+  }
+
+  /**
+   * Sends money to a foreign chain. It is refunded unless it arrives within {@code timeout}. See
+   * {@link TransactionReceipt#transfers()}.
+   */
+  public TransactionBuilder bridgeSend(BridgeId bridge, Address to, Money amount, Duration timeout) {
+    return add(new Operation.Bridge(new BridgeOperation.Send(bridge, amount.token().id(), from, to, amount.units(), timeout.toSeconds())));
   }
 
   /**

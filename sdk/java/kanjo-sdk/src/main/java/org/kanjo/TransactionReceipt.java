@@ -16,8 +16,12 @@ import org.kanjo.types.*;
  * @param replayed whether an earlier call had already recorded it, so that this one changed nothing
  * @param created the ids of the users, wallets, holds, bundles, schedules, actions and orders that it
  *     created, in order. Empty in the result of a look-up.
+ * @param calls its deployments and calls. Empty in the result of a look-up, and if they could not
+ *     be read afterwards.
+ * @param transfers what it sent over bridges. Empty like {@code calls}.
  */
-public record TransactionReceipt(Hash id, long height, long position, boolean replayed, List<Id> created) {
+public record TransactionReceipt(Hash id, long height, long position, boolean replayed, List<Id> created, List<EvmCall> calls,
+    List<BridgeTransferRecord> transfers) {
   /** Returns the id of the first hold that the transaction created. */
   public PendingId holdId() {
     return created(PendingId.class).get(0);
@@ -41,7 +45,7 @@ public record TransactionReceipt(Hash id, long height, long position, boolean re
     boolean isOk = outcome.result() == ResultCode.OK;
     int operations = isOk && body != null ? body.operations().size() : 0;
     List<Id> created = IntStream.range(0, operations).mapToObj(index -> item(body, outcome.id(), index)).filter(Objects::nonNull).toList();
-    var receipt = new TransactionReceipt(outcome.id(), outcome.height(), outcome.position(), replayed, created);
+    var receipt = new TransactionReceipt(outcome.id(), outcome.height(), outcome.position(), replayed, created, List.of(), List.of());
     if (!isOk) {
       throw new FailedException(outcome.result().toString(), receipt,
           Objects.requireNonNullElse(outcome.failedOperation(), -1L).intValue());

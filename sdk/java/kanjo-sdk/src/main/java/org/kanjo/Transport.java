@@ -138,8 +138,17 @@ final class Transport implements AutoCloseable {
   }
 
   byte[] get(String path) {
+    return read(path, null);
+  }
+
+  /** Reads with retries: a POST of {@code json}, or a GET if that is null. */
+  byte[] read(String path, String json) {
     return retry((node, deadline) -> {
-      Response response = finish(send(request(node, path, deadline)), deadline);
+      var request = request(node, path, deadline);
+      if (json != null) {
+        request.header("Content-Type", "application/json").POST(HttpRequest.BodyPublishers.ofString(json));
+      }
+      Response response = finish(send(request), deadline);
       return response.status == 200 ? new Attempt<>(response.body, null) : new Attempt<>(null, response);
     });
   }

@@ -27,6 +27,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.kanjo.api.Event;
 import org.kanjo.api.SubmitOutcome;
+import org.kanjo.types.Bytes;
 import org.kanjo.types.Hash;
 import org.kanjo.types.Ids;
 import org.kanjo.types.Refusal;
@@ -39,6 +40,16 @@ import org.kanjo.types.WalletId;
  */
 @Timeout(120)
 class FaultsTest {
+  @Test
+  void aDeploymentSucceedsThoughItsResultsCannotBeRead() throws Exception {
+    try (var node = new FaultyNode((exchange, ids) ->
+        FaultyNode.outcomes(exchange, ids.stream().map(id -> new SubmitOutcome.Recorded(id, 1, 0, ResultCode.OK, null, false))));
+        Kanjo kanjo = node.client().connect()) {
+      assertEquals(List.of(), kanjo.account(Key.generate()).transaction().deployContract(Bytes.parse("00")).submit().calls());
+      assertEquals(2, node.requests.size());
+    }
+  }
+
   /** Each row is the answers to successive attempts, the last of which repeats, and the result. */
   @ParameterizedTest
   @CsvSource({
@@ -55,6 +66,7 @@ class FaultsTest {
     "lost zero_amount, RefusedException zero_amount",
     "lost expired, OutcomeUnknownException outcome_unknown",
     "lost idempotency_limit ok, paid",
+    "lost nonce_too_high nonce_too_low ok, paid",
     "lost 401:unauthenticated, OutcomeUnknownException outcome_unknown",
     "html no_leader, OutcomeUnknownException outcome_unknown",
     "stranger, OutcomeUnknownException outcome_unknown",

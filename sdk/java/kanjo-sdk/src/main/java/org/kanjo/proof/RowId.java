@@ -16,6 +16,7 @@ import org.kanjo.types.*;
  */
 public record RowId(Table table, Hash key) {
   private static final String ITEM = "kanjo/item/1";
+  private static final String EVM_KEY = "kanjo/evm-key/1";
 
   /** Returns the row of a table whose key is an id, such as a wallet or a pending payment. */
   public static RowId of(Table table, Id id) {
@@ -30,6 +31,17 @@ public record RowId(Table table, Hash key) {
   /** Returns the row of a wallet's balance in a token. */
   public static RowId balance(WalletId wallet, long token) {
     return padded(Table.WALLET_STATES, wallet.toArray(), bigEndian(token, 4));
+  }
+
+  /** Returns the row of a contract's storage slot. */
+  public static RowId storage(Address contract, Hash slot) {
+    byte[] prefix = Arrays.copyOf(Hash.tagged(EVM_KEY, contract.toArray()).toArray(), 16);
+    return padded(Table.EVM_STORAGE, prefix, Hash.tagged(EVM_KEY, slot.toArray()).toArray());
+  }
+
+  /** Returns the row of a transfer over a bridge. */
+  public static RowId bridgeTransfer(BridgeId bridge, BridgeDirection direction, long sequence) {
+    return padded(Table.BRIDGE_TRANSFERS, bridge.toArray(), BridgeDirection.CODEC.encode(direction), bigEndian(sequence, 8));
   }
 
   /**
@@ -127,6 +139,20 @@ public record RowId(Table table, Hash key) {
       return new Version(padded(Table.MIRROR_TOKENS, bigEndian(it.token(), 4)), it.links());
     } else if (record instanceof MirrorRecord it) {
       return new Version(of(Table.MIRRORS, it.user()), it.links());
+    } else if (record instanceof EvmAccountRecord it) {
+      return new Version(new RowId(Table.EVM_ACCOUNTS, Hash.tagged(EVM_KEY, it.address().toArray())), it.links());
+    } else if (record instanceof EvmCodeRecord it) {
+      return new Version(new RowId(Table.EVM_CODE, it.codeHash()), it.links());
+    } else if (record instanceof EvmStorageRecord it) {
+      return new Version(storage(it.address(), it.slot()), it.links());
+    } else if (record instanceof EvmReceiptRecord it) {
+      return new Version(new RowId(Table.EVM_RECEIPTS, it.hash()), it.links());
+    } else if (record instanceof BridgeRecord it) {
+      return new Version(of(Table.BRIDGES, it.id()), it.links());
+    } else if (record instanceof BridgeTokenRecord it) {
+      return new Version(padded(Table.BRIDGE_TOKENS, it.bridge().toArray(), bigEndian(it.token(), 4)), it.links());
+    } else if (record instanceof BridgeTransferRecord it) {
+      return new Version(bridgeTransfer(it.bridge(), it.direction(), it.sequence()), it.links());
     }
     throw new ProofException("wrong_record", "the record is not a row of a table");
   }

@@ -57,6 +57,11 @@ public final class Ids {
     return new UserId(half(Hash.tagged("kanjo/mirror/1", financial.toArray(), user.toArray())));
   }
 
+  /** Returns the id of the bridge with this name. */
+  public static BridgeId bridge(Hash chain, String name) {
+    return new BridgeId(half(Hash.tagged("kanjo/item/1", chain.toArray(), ("bridge" + name).getBytes(StandardCharsets.UTF_8))));
+  }
+
   /** Returns the commitment to a personal attribute, for {@link Operation.SetAttribute}. */
   public static Hash attribute(Hash salt, String name, byte[] value) {
     byte[] text = name.getBytes(StandardCharsets.UTF_8);

@@ -18,7 +18,8 @@ import org.kanjo.codec.VariantCodec;
  * A public key. Its text form is its kind, a colon and hexadecimal digits.
  *
  * @param kind the signature scheme
- * @param bytes 32 bytes for Ed25519 or a passkey, and a compressed SEC1 point of 33 bytes for ECDSA
+ * @param bytes 32 bytes for Ed25519 or a passkey, 20 for an address, and a compressed SEC1 point
+ *     of 33 bytes for ECDSA
  */
 public record PublicKey(Kind kind, Bytes bytes) implements Comparable<PublicKey> {
   /** A signature scheme. */
@@ -26,7 +27,9 @@ public record PublicKey(Kind kind, Bytes bytes) implements Comparable<PublicKey>
     ED25519,
     P256,
     SECP256K1,
-    PASSKEY;
+    PASSKEY,
+    /** An Ethereum key or a contract, for which no signature is valid. */
+    ADDRESS;
 
     @Override
     public String toString() {
@@ -67,7 +70,7 @@ public record PublicKey(Kind kind, Bytes bytes) implements Comparable<PublicKey>
     if (kind == Kind.ED25519) {
       return Ed25519.verify(parts, 0, bytes.toArray(), 0, message, 0, message.length);
     }
-    if (kind == Kind.PASSKEY) {
+    if (kind == Kind.PASSKEY || kind == Kind.ADDRESS) {
       return false;
     }
     var curve = new ECDomainParameters(CustomNamedCurves.getByName(kind == Kind.P256 ? "secp256r1" : "secp256k1"));
@@ -94,6 +97,6 @@ public record PublicKey(Kind kind, Bytes bytes) implements Comparable<PublicKey>
   }
 
   private static int length(Kind kind) {
-    return kind == Kind.ED25519 || kind == Kind.PASSKEY ? 32 : 33;
+    return kind == Kind.ED25519 || kind == Kind.PASSKEY ? 32 : kind == Kind.ADDRESS ? 20 : 33;
   }
 }

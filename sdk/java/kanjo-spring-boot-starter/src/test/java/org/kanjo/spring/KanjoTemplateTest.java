@@ -4,6 +4,8 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import java.io.IOException;
+import java.math.BigInteger;
+import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDate;
 import java.time.ZoneId;
@@ -15,11 +17,13 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.kanjo.Account;
 import org.kanjo.DateRange;
+import org.kanjo.FailedException;
 import org.kanjo.InvalidArgumentException;
 import org.kanjo.Kanjo;
 import org.kanjo.KanjoBuilder;
 import org.kanjo.Key;
 import org.kanjo.Label;
+import org.kanjo.RevertedException;
 import org.kanjo.Token;
 import org.kanjo.api.UserSummary;
 import org.kanjo.proof.VerifiedHeader;
@@ -50,6 +54,51 @@ class KanjoTemplateTest {
         .pay(company.wallet(), template.money("20", "JPY")).label(Label.of("rebate 1/2 & more")).submit();
     assertThat(kanjo.findPayment(user, "rebate 1/2 & more").orElseThrow().amount()).isEqualTo(20);
     assertThatThrownBy(() -> kanjo.account(user, access, keys.subList(0, 1))).isInstanceOf(InvalidArgumentException.class);
+  }
+
+  @Test
+  void aContractIsDeployedCalledAndProven() {
+    Account payer = template.createUser(null, Key.generate(), Label.NONE);
+    template.issue(null, payer.wallet(), template.money("9", "JPY"));
+    Token yen = kanjo.token("JPY");
+    Address facade = Address.ofToken(yen.id());
+    // It stores its input in slot 0.
+    Address contract = payer.transaction().deployContract(Bytes.parse("645f355f55005f526005601bf3")).submit().calls().get(0).created();
+    var receipt = payer.transaction().callContract(contract, Bytes.parse("%064x".formatted(42)))
+        .callContract(facade, transfer(contract, 5)).submitAsync().join();
+    assertThat(receipt.calls().get(1).from().wallet(kanjo.chain())).isEqualTo(payer.wallet());
+    assertThat(kanjo.balance(contract.wallet(kanjo.chain()), yen).balance().units()).isEqualTo(5);
+    assertThat(kanjo.prove().storage(contract, BigInteger.ZERO).value()).isEqualTo(42);
+    assertThat(kanjo.prove().storage(contract, BigInteger.TWO.pow(255)).value()).isZero();
+    assertThat(kanjo.readContract(facade, transfer(contract, 1), contract)).isEqualTo(receipt.calls().get(1).output());
+
+    Bytes toNobody = transfer(Address.ofWallet(kanjo.account(Key.generate()).wallet()), 1);
+    assertThatThrownBy(payer.transaction().callContract(facade, toNobody).submitAsync()::join).cause()
+        .isInstanceOfSatisfying(FailedException.class, it -> assertThat(it.revert().get().reason()).contains("unknown_target_wallet"));
+    assertThatThrownBy(() -> kanjo.readContract(facade, toNobody, contract))
+        .isInstanceOfSatisfying(RevertedException.class, it -> assertThat(it.revert().reason()).contains("unknown_target_wallet"));
+
+    // Later receipts retire it.
+    Stream.generate(payer.transaction().callContract(contract, Bytes.parse(""))::submitAsync).limit(100).toList().forEach(it -> it.join());
+    assertThat(kanjo.prove().evmReceipt(receipt.id()).value().calls()).isEqualTo(receipt.calls());
+  }
+
+  private static Bytes transfer(Address to, int units) {
+    return Bytes.parse("a9059cbb%064x%064x".formatted(new BigInteger(1, to.toArray()), units));
+  }
+
+  @Test
+  void aTransferOverABridgeIsProvenToBeInFlight() {
+    Address to = Address.parse("0x" + "aB".repeat(20));
+    BridgeId bridge = Ids.bridge(kanjo.chain(), "test");
+    var money = template.money("7", "VSM");
+    template.account().transaction()
+        .add(new Operation.Bridge(new BridgeOperation.Register("test", 1, to, new BridgeSigners(List.of(to), 1))))
+        .add(new Operation.Bridge(new BridgeOperation.Allow(bridge, money.token().id(), new BridgeLimits(money.units(), BigInteger.ONE))))
+        .submit();
+    var sent = template.account().transaction().bridgeSend(bridge, to, money, Duration.ofHours(1)).submit().transfers().get(0);
+    assertThat(kanjo.prove().bridgeTransfer(bridge, BridgeDirection.OUTBOUND, sent.sequence()).value()).isEqualTo(sent);
+    assertThat(sent.result()).isNull();
   }
 
   @Test
