@@ -122,6 +122,7 @@ fn sending_obeys_the_rules_and_a_refund_ignores_them() {
     it.state.time_ms += 1_000_000;
     assert_eq!([11, 10].map(|amount| it.send(JPY, amount).result), [BridgeLimit, Ok]);
     it.state.time_ms += 1_000_000;
+    it.state.line("| | bank | sets bob in JPY approved | ok |");
     it.state.line("| | alice | pays 122 JPY to bob | ok |");
     it.state.line("| | bank | freezes wallet alice in JPY | ok |");
     assert_eq!(it.send(JPY, 5).result, SourceFrozen);
