@@ -23,8 +23,13 @@ fn rpc(api: &str, method: &str, params: &Value) -> Value {
 }
 
 #[test]
-fn the_artifacts_are_current_and_the_foreign_contracts_pass_their_tests() {
+fn the_artifacts_are_current() {
     output(&mut npm("check"));
+}
+
+#[test]
+#[ignore = "slow: cargo xtask e2e apps"]
+fn the_foreign_contracts_pass_their_tests() {
     output(&mut npm("test:foreign"));
 }
 

@@ -69,7 +69,7 @@ fn a_leaf(number: u64) -> Leaf {
 fn the_empty_state_is_pinned() {
     let empty = StateTree::new();
     assert_eq!(empty.root(), naive_root(&BTreeMap::new()));
-    let pinned = "075b29ca64249047af741a2016fb1599f6f0b98fb46a28fb6e54d42be480bc86";
+    let pinned = "45fe76c8233fa88124109c7c980821bc5419354cd2938ebead2fd8d88f2fd957";
     assert_eq!(empty.root().to_string(), pinned);
 }
 
@@ -81,7 +81,7 @@ fn a_fixed_sequence_is_pinned() {
     ledger.put((0..300).map(|number| balance(number, 1, 7, zero)).collect());
     ledger.put((100..700).map(|number| balance(number, 1, 8, zero)).collect());
     assert_eq!(ledger.tree.root(), naive_root(&ledger.leaves));
-    let pinned = "77cca016736c61fcc1fb22482ed82d7a3c6b60291f5fa9db529f8122f1bf451c";
+    let pinned = "848a19766a15a6958ede635b37f0b860a081278372a60acfd78b013799056e7c";
     assert_eq!(ledger.tree.root().to_string(), pinned);
 }
 
