@@ -196,7 +196,7 @@ fn rows_of_every_table_can_be_read_traced_listed_and_proven() {
     // The remaining tables are tested elsewhere: memberships in `cluster_api`, user tables and
     // netting limits in the ledger's tests, nettings in the terminal's, quotas and suspensions in
     // `quotas`, and the next four in `accounts` and `idempotency`. The zone tables are read, traced
-    // and proven in `zones`.
+    // and proven in `zones`, and those of contracts and bridges in the SDKs' tests and the guides.
     let mut tables: Vec<_> = sample_keys.iter().map(|(table, _, _)| *table).collect();
     tables.extend([Table::Memberships, Table::Relations, Table::Rows]);
     tables.extend([Table::Nettings, Table::NettingAccounts, Table::NettingLimits]);
@@ -204,6 +204,8 @@ fn rows_of_every_table_can_be_read_traced_listed_and_proven() {
     tables.extend([Table::Labels, Table::ExternalIds, Table::Refunds, Table::Closures]);
     tables.extend([Table::ZoneClients, Table::ZonePackets, Table::ZoneReceipts]);
     tables.extend([Table::ZonePermits, Table::Bindings, Table::MirrorTokens, Table::Mirrors]);
+    tables.extend([Table::EvmAccounts, Table::EvmCode, Table::EvmStorage, Table::EvmReceipts]);
+    tables.extend([Table::Bridges, Table::BridgeTokens, Table::BridgeTransfers]);
     assert_eq!(tables, Table::ALL);
     for (table, text, key) in &sample_keys {
         let table_name = name(*table);

@@ -11,7 +11,8 @@ const HASH_EXAMPLE: &str = "e21b6e4ddc8a24d9d823c68909899e329bd08294167108747c39
 const KEY_EXAMPLE: &str =
     "ed25519:8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c";
 /// An id for each prefix.
-const ID_EXAMPLES: [&str; 10] = [
+const ID_EXAMPLES: [&str; 11] = [
+    "kjg1ftxlfrzp6zrmrr4vu7r39qu90ctsjc2s",
     "kju1symhvn3juc2favnre6xqyms6fyxqm8a6",
     "kjw1spsqd7rcj9qm4wfmjwpmcs7uzy7v42e4",
     "kjp1hm0vgzfguhc2m92jv4v7rlwudul9pnsk",
@@ -60,13 +61,15 @@ fn primitive(name: &str) -> Value {
     const HEX: &str = "[0-9a-fA-F]";
     match name {
         "Hash" => text(&format!("{HEX}{{64}}"), HASH_EXAMPLE),
+        "Address" => text(&format!("0x{HEX}{{40}}"), "0x6b6a743100000000000000000000000000000001"),
         "Amount" => text("(0|[1-9][0-9]{0,38})", "1250"),
         "SignedAmount" => text("(0|-?[1-9][0-9]{0,38})", "1250"),
         "PaymentId" => {
             text(&format!("{HEX}{{64}}-(0|[1-9][0-9]{{0,9}})"), &format!("{HASH_EXAMPLE}-0"))
         }
         "PublicKey" => {
-            text(&format!("((ed25519|passkey):|(p256|secp256k1):0[23]){HEX}{{64}}"), KEY_EXAMPLE)
+            let key = format!("((ed25519|passkey):|(p256|secp256k1):0[23]){HEX}{{64}}");
+            text(&format!("({key}|address:{HEX}{{40}})"), KEY_EXAMPLE)
         }
         _ => json!({}),
     }

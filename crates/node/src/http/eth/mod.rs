@@ -79,6 +79,24 @@ impl<'a> Call<'a> {
     }
 }
 
+/// One JSON-RPC message, or a batch.
+#[derive(serde::Serialize, utoipa::ToSchema)]
+#[serde(untagged)]
+#[allow(dead_code, reason = "only a schema")]
+enum JsonRpcBody {
+    One(JsonRpcMessage),
+    Batch(Vec<JsonRpcMessage>),
+}
+
+/// A JSON-RPC 2.0 call or response. Ethereum's execution API defines `params` and `result`.
+#[derive(serde::Serialize, utoipa::ToSchema)]
+struct JsonRpcMessage {
+    /// Always `2.0`.
+    jsonrpc: String,
+    /// The method of a call.
+    method: Option<String>,
+}
+
 /// The state of one request.
 struct Rpc<'a> {
     api: &'a Arc<Api>,
@@ -93,9 +111,9 @@ struct Rpc<'a> {
 /// 200. `eth_sendRawTransaction` also needs the scope `submit`, and responds once the transaction
 /// is final.
 #[utoipa::path(post, path = "/v1/eth", tag = "contracts", operation_id = "call_ethereum",
-    request_body(content = Value, example = json!({ "jsonrpc": "2.0", "id": 1, "method": "eth_chainId" })),
+    request_body(content = JsonRpcBody, example = json!({ "jsonrpc": "2.0", "id": 1, "method": "eth_chainId" })),
     responses(
-        (status = 200, body = Value, description = "The response to each call.",
+        (status = 200, body = JsonRpcBody, description = "The response to each call.",
             example = json!({ "jsonrpc": "2.0", "id": 1, "result": "0x539" })),
         (status = 204, description = "All calls were notifications."), (status = 404)))]
 pub(super) async fn serve(
