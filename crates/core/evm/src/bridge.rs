@@ -12,15 +12,15 @@ use kanjo_types::{Address, ChainId, ResultCode};
 
 /// Maximum number of packets, and of acknowledgements, in a batch.
 pub const BATCH_ITEMS_MAX: usize = 16;
-/// What precedes the symbol of one of the ledger's tokens in an inbound denomination.
+/// The prefix of the symbol of one of the ledger's tokens in an inbound denomination.
 pub const RETURNING_PREFIX: &str = "transfer/kanjo-0/";
-/// What precedes the address of a guest token in an outbound denomination.
+/// The prefix of the address of a guest token in an outbound denomination.
 pub const GUEST_PREFIX: &str = "transfer/evm-0/";
 
 const SUCCESS: &[u8] = br#"{"result":"AQ=="}"#;
 
 sol! {
-    /// What one application sends to another.
+    /// An IBC v2 application payload.
     #[allow(missing_docs)]
     #[derive(Debug, PartialEq, Eq)]
     struct Payload { string sourcePort; string destPort; string version; string encoding; bytes value; }
@@ -45,7 +45,7 @@ sol! {
     #[derive(Debug, Default, PartialEq, Eq)]
     struct Head { uint64 number; bytes32 hash; bytes32 stateRoot; uint64 timestamp; }
 
-    /// What signers attest about one chain.
+    /// The attested message: one chain's head, packets and acknowledgements.
     #[allow(missing_docs)]
     #[derive(Debug, Default, PartialEq, Eq)]
     struct Batch { Head head; Packet[] packets; Acknowledgement[] acknowledgements; }

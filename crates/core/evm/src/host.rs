@@ -1,4 +1,4 @@
-//! What the EVM needs from a ledger.
+//! The host interface between the EVM and a ledger.
 
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
 use kanjo_types::{Address, Amount, OrderId, ResultCode, TokenId};

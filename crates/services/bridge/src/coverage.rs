@@ -26,7 +26,7 @@ pub struct Coverage {
     pub foreign_block: u64,
     /// The tokens that the node lists for the bridge.
     pub tokens: Vec<TokenCoverage>,
-    /// What is wrong.
+    /// A description of the problem.
     pub problems: Vec<String>,
 }
 
@@ -43,7 +43,7 @@ pub struct TokenCoverage {
     pub contract: Option<Address>,
     /// The escrow at its home.
     pub escrow: Amount,
-    /// What circulates on the other side.
+    /// The circulating supply on the other side.
     pub circulating: Amount,
 }
 

@@ -54,7 +54,7 @@ pub enum BridgeError {
     /// The node or the contract belongs to another chain or ledger.
     #[error("{what} is {found}, but must be {expected}")]
     WrongChain {
-        /// What differs.
+        /// A description of the mismatch.
         what: &'static str,
         /// Its value.
         found: String,
@@ -77,7 +77,7 @@ pub enum BridgeError {
         found: usize,
         /// The threshold.
         needed: usize,
-        /// What was wrong with the others.
+        /// The errors of the other signers.
         problems: Vec<String>,
     },
     /// Transfers kept completing while the two chains were compared.

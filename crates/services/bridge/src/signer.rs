@@ -32,7 +32,7 @@ const ROUTES: Routes =
 const LAG: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What a relayer asks a signer to attest.
+/// A relayer's request for an attestation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AttestationRequest {

@@ -46,7 +46,7 @@ impl SignerArgs {
 
 #[derive(Debug, Args)]
 struct LimitArgs {
-    /// What may cross in each direction at once, and then per day, in tokens. 0 pauses the token.
+    /// Rate limit per day and direction, and its burst size, in tokens. 0 pauses the token.
     #[arg(long, value_name = "AMOUNT")]
     daily: String,
     /// The smallest transfer to the foreign chain, in tokens. Each one costs a relayer gas.

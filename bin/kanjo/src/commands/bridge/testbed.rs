@@ -34,7 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const JPY: TokenId = TokenId(2);
-/// What the wallet starts with in yen, and the holder in each guest token.
+/// The initial balance of the wallet in yen, and of the holder in each guest token.
 pub(super) const FUNDS: u128 = 1_000_000;
 pub(super) const LIMITS: BridgeLimits = BridgeLimits { daily: Amount(100_000), minimum: Amount(0) };
 pub(super) const HOUR_S: u32 = 3_600;

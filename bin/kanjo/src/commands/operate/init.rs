@@ -69,7 +69,7 @@ pub struct InitArgs {
     rules: RuleArgs,
 }
 
-/// Who may deploy contracts.
+/// The deployment policy for contracts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Deployment {
     /// The operators, and the keys named with --deployer.

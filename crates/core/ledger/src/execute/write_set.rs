@@ -274,7 +274,7 @@ pub(crate) struct WriteSet {
     pub author: UserId,
     /// The work done so far.
     pub work: WorkBudget,
-    /// What contracts have done, if any was called.
+    /// The trace of contract calls, if there were any.
     pub trace: Option<Box<ContractTrace>>,
     /// Whether these are the rows that a failed contract call leaves.
     pub survives_failure: bool,

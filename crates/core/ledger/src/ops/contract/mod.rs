@@ -27,7 +27,7 @@ use kanjo_types::{Address, Hash, ResultCode, TransactionId, codec};
 /// The work of a unit of gas. A block takes no further transaction after about 4,000,000 gas.
 const GAS_WORK: u64 = 4;
 
-/// What the calls of the current transaction have done.
+/// The contract calls and gas usage of the current transaction.
 #[derive(Default)]
 pub(crate) struct ContractTrace {
     /// The key of the receipt.
