@@ -3,7 +3,9 @@
 use kanjo_auth::{AccessConfig, ApiKey};
 use kanjo_http::WebApp;
 use kanjo_limits::Limits;
+use kanjo_replica::pipeline::splitter::SplitPolicy;
 use kanjo_types::signature::SecretKey;
+use kanjo_types::sub_chain::SUB_CHAINS_MAX;
 use kanjo_types::{Amount, TokenId};
 use parking_lot::RwLock;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -51,6 +53,11 @@ pub struct Config {
     /// Number of signature verification threads; 0 for one per core. Half as many hash the state
     /// trees of a large block.
     pub verify_threads: usize,
+    /// Maximum number of sub-chains, from 1 (never split) to 16; 0 for one per two verification
+    /// threads, because signatures need the other cores.
+    pub sub_chains_max: usize,
+    /// The payments per second above which the chain, or a sub-chain, splits.
+    pub split_rate: u64,
     /// Whether to keep most user and wallet rows on disk once a table has about two million. This
     /// saves memory, but payments then wait for disk reads. Off by default.
     pub spill_rows: bool,
@@ -146,6 +153,8 @@ impl Config {
             block_bytes_max: 8 << 20,
             checkpoint_interval_s: 60,
             verify_threads: 0,
+            sub_chains_max: 0,
+            split_rate: 50_000,
             spill_rows: false,
             segment_bytes: 64 << 20,
             sql_planner: None,
@@ -159,6 +168,14 @@ impl Config {
             downtime_max_ms: 30 * 60_000,
             confirmed_time_ms: None,
         }
+    }
+
+    pub(crate) fn split_policy(&self) -> SplitPolicy {
+        let wanted = match self.sub_chains_max {
+            0 => self.verify_threads() / 2,
+            wanted => wanted,
+        };
+        SplitPolicy { sub_chains_max: wanted.clamp(1, SUB_CHAINS_MAX), split_rate: self.split_rate }
     }
 
     pub(crate) fn verify_threads(&self) -> usize {

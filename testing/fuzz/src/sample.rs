@@ -174,6 +174,7 @@ impl Sample {
             membership_hash: Hash::ZERO,
             fees: Vec::new(),
             supply: effects.supply,
+            sub_blocks: Vec::new(),
         };
         let certificate = sign(&header)?;
         let placed = |record: &Record| {

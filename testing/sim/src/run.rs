@@ -64,6 +64,8 @@ pub struct Report {
     pub hash: Hash,
     /// Number of final heights.
     pub heights: u64,
+    /// Number of final blocks that join sub-chains.
+    pub joins: usize,
     /// Number of acknowledged transactions.
     pub acknowledged: u64,
     /// For each kind of operation, how often it was part of a successful, final transaction.
@@ -98,6 +100,7 @@ impl Report {
             events: 0,
             hash: Hash::ZERO,
             heights: 0,
+            joins: 0,
             acknowledged: 0,
             operations: BTreeMap::new(),
             proofs: 0,
@@ -151,6 +154,7 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
     cluster.stop().await;
     let storage = *sim.storage.lock();
     let (acknowledged, proofs) = sim.checker.counts();
+    let blocks = sim.checker.blocks_from(0);
     Report {
         seed,
         violations: sim.checker.violations(),
@@ -158,7 +162,8 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
         hash: sim.trace.hash(),
         heights: sim.checker.next_final(),
         acknowledged,
-        operations: workload::count_successes(&sim.checker.blocks_from(0)),
+        operations: workload::count_successes(&blocks),
+        joins: blocks.iter().filter(|block| block.header.parents.len() > 1).count(),
         proofs,
         disks_lost: cluster.disks_lost(),
         storage,

@@ -485,6 +485,13 @@ pub struct BlockSummary {
     /// Hash of the header.
     #[schema(value_type = schema::Hash)]
     pub hash: Hash,
+    /// Hash of the previous header, followed by the hashes of its sub-blocks if this block joins
+    /// them.
+    #[schema(value_type = Vec<schema::Hash>)]
+    pub parents: Vec<Hash>,
+    /// The blocks of the sub-chains; none unless the chain is split.
+    #[schema(value_type = Vec<schema::SubBlock>)]
+    pub sub_blocks: Vec<kanjo_types::sub_chain::SubBlock>,
 }
 
 /// A page of blocks, newest first.

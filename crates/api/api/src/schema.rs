@@ -29,7 +29,7 @@ stand_ins! {
     PendingId Policy PostingKind ProofFile PublicKey QuorumRules Quotas Record Refusal ResultCode
     ReversalEvidence Role ScheduleId ScheduledPolicy Side SignedAmount SignedTransaction
     SuspensionRecord Table TokenAmount TokenId TransactionBody TransactionId UserId WalletId
-    ClientId ClientStatus ClientTrust Leg OrderId Payee
+    ClientId ClientStatus ClientTrust Leg OrderId Payee SubBlock
 }
 
 /// Binary data.

@@ -300,6 +300,7 @@ mod tests {
             membership_hash: Hash::ZERO,
             fees: vec![],
             supply: vec![],
+            sub_blocks: Vec::new(),
         };
         let record = TransactionRecord {
             id,

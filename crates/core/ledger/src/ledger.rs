@@ -307,6 +307,38 @@ impl Ledger {
         }
     }
 
+    /// Returns a ledger with a write set of its own that shares these tables, so that another
+    /// thread can run transfers. It cannot commit them.
+    pub(crate) fn transfer_view(&self) -> Self {
+        Self {
+            operators: self.operators.clone(),
+            contracts: self.contracts.clone(),
+            governors: self.governors.clone(),
+            genesis_membership: Arc::clone(&self.genesis_membership),
+            membership: Arc::clone(&self.membership),
+            users: self.users.share(),
+            wallets: self.wallets.share(),
+            tokens: self.tokens.share(),
+            states: self.states.share(),
+            auxiliary: self.auxiliary.iter().map(Table::share).collect(),
+            // The rules of a transfer read none of the following.
+            timers: TimerQueue::default(),
+            relation_index: RelationIndex::default(),
+            symbols: BTreeMap::new(),
+            dedup_window: DedupWindow::default(),
+            idempotency_window: IdempotencyWindow::default(),
+            circulating: Vec::new(),
+            dirty: Vec::new(),
+            supply_changed: BTreeSet::new(),
+            touched_tokens: Vec::new(),
+            fees: BTreeMap::new(),
+            write_set: WriteSet::default(),
+            undo: None,
+            spill: None,
+            ..*self
+        }
+    }
+
     /// Returns the chain id.
     #[must_use]
     pub fn chain(&self) -> ChainId {

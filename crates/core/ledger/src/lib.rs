@@ -42,6 +42,7 @@ pub use admission::{
     decode_all, prepare, prepare_value, verify, verify_one,
 };
 pub use block::undo::RollbackEffects;
+pub use execute::parallel::{PARALLEL_RUN_MAX, Parallelism, SubChainTask, SubChainThreads};
 pub use execute::work::{BLOCK_WORK_MAX, DUE_WORK_MAX, TRANSACTION_WORK_MAX};
 pub use genesis::genesis_rows;
 pub use ledger::{

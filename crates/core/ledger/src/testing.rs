@@ -198,6 +198,7 @@ impl TestLedger {
             membership_hash: Hash::ZERO,
             fees: effects.fees,
             supply: effects.supply,
+            sub_blocks: Vec::new(),
         };
         let certificate = Certificate::no_votes();
         self.blocks.push(Block { header, certificate, entries, genesis_rows: Vec::new() });

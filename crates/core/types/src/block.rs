@@ -7,6 +7,7 @@ use crate::hash::{
 };
 use crate::id::{ChainId, TokenId, TransactionId};
 use crate::outcome::ResultCode;
+use crate::sub_chain::{SubBlock, SubChains};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
@@ -46,8 +47,8 @@ pub struct Header {
     pub chain: ChainId,
     /// Block height; 0 for the genesis block.
     pub height: u64,
-    /// Hashes of the parent headers: normally one, several where sub-chains merge, none for the
-    /// genesis.
+    /// Hash of the previous header, followed by the hashes of its sub-blocks if this block joins
+    /// them. Empty for the genesis.
     pub parents: Vec<Hash>,
     /// Ledger time, in milliseconds since 1970-01-01 UTC. Never earlier than a parent's time.
     pub time_ms: u64,
@@ -70,6 +71,8 @@ pub struct Header {
     pub fees: Vec<TokenAmount>,
     /// The token supplies that the block changed, in ascending order of token id.
     pub supply: Vec<SupplyChange>,
+    /// The blocks of the sub-chains in order of their partitions; none unless the chain is split.
+    pub sub_blocks: Vec<SubBlock>,
 }
 
 impl Header {
@@ -106,7 +109,8 @@ pub struct Receipt {
 
 impl Header {
     /// Returns the header of an empty block, which every node derives identically. It fills the
-    /// height of a new leader's blank entry, a Raft membership change or a void proposal.
+    /// height of a new leader's blank entry, a Raft membership change or a void proposal, and
+    /// joins the sub-chains of an idle ledger.
     #[must_use]
     pub fn empty(parent: &Self, parent_hash: Hash, history_root: Hash, producer: u16) -> Self {
         let none = hash::EMPTY_ROOT;
@@ -114,7 +118,7 @@ impl Header {
             version: HEADER_VERSION,
             chain: parent.chain,
             height: parent.height + 1,
-            parents: vec![parent_hash],
+            parents: parent.parents_of_child(parent_hash, SubChains::default()),
             time_ms: parent.time_ms,
             producer,
             transactions: 0,
@@ -125,6 +129,7 @@ impl Header {
             membership_hash: parent.membership_hash,
             fees: Vec::new(),
             supply: Vec::new(),
+            sub_blocks: Vec::new(),
         }
     }
 }

@@ -84,6 +84,8 @@ pub const TAG_RECORD: Tag = Tag(b"kanjo/record/1\0\0");
 pub const TAG_JOURNAL: Tag = Tag(b"kanjo/journal/1\0");
 /// A block header.
 pub const TAG_HEADER: Tag = Tag(b"kanjo/header/1\0\0");
+/// Domain tag of a sub-block's hash.
+pub const TAG_SUB_BLOCK: Tag = Tag(b"kanjo/subblock/1");
 /// A vote for a header.
 pub const TAG_VOTE: Tag = Tag(b"kanjo/vote/1\0\0\0\0");
 /// A leader's block proposal, signed before any node appends it.

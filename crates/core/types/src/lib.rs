@@ -59,6 +59,7 @@ pub mod self_test;
 pub mod signature;
 pub mod sqlstate;
 pub mod stored;
+pub mod sub_chain;
 pub mod transaction;
 mod validate;
 pub mod wide_integer;

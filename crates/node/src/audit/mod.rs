@@ -22,7 +22,7 @@ use crate::persist::read_only::{FinalLogs, OPEN_ATTEMPTS, ReadOnlyDisk, is_clust
 use crate::persist::recovery::check_nothing_lost;
 use crate::persist::snapshot::SnapshotFiles;
 use crate::persist::watermark;
-use kanjo_ledger::block::{genesis_block, is_empty, roots_of};
+use kanjo_ledger::block::{genesis_block, is_empty, roots_of, sub_blocks};
 use kanjo_ledger::ops::governance::membership::{is_recovery, notice_of};
 use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare, verify_one};
 use kanjo_proof::light_client::{LightClient, SignedHeader, VerifiedHeader};
@@ -32,8 +32,10 @@ use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::Disk;
 use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError};
 use kanjo_types::block::{HEADER_VERSION, Header};
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::membership::Membership;
 use kanjo_types::stored::{Block, Entry, decode_block};
+use kanjo_types::sub_chain::SubChains;
 use kanjo_types::transaction::{LEDGER, RefusalError};
 use kanjo_types::{ChainId, Genesis, Hash, fast_path};
 use serde::Serialize;
@@ -401,6 +403,11 @@ fn check_end(
     }
 }
 
+fn sub_chains_of(header: &Header) -> Result<SubChains, Finding> {
+    let problem = "do not cover the partitions in order";
+    SubChains::of(header).ok_or_else(|| finding_for("header.sub_blocks", problem))
+}
+
 pub(crate) struct Auditor {
     light_client: LightClient,
     genesis_block: Option<Block>,
@@ -477,14 +484,18 @@ impl Auditor {
         Ok(())
     }
 
+    fn parent(&self) -> &(Hash, Header) {
+        guaranteed(self.last.as_ref(), "the genesis or a snapshot is checked first")
+    }
+
     fn check_links(&self, height: u64, header: &Header) -> Result<(), Finding> {
-        let (parent, time_ms) =
-            self.last.as_ref().map(|(hash, last)| (*hash, last.time_ms)).unwrap_or_default();
+        let (parent_hash, parent) = self.parent();
         compare("header.version", &header.version, &HEADER_VERSION)?;
         compare("header.height", &header.height, &height)?;
-        compare("header.parents", &header.parents, &vec![parent])?;
+        let parents = parent.parents_of_child(*parent_hash, sub_chains_of(header)?);
+        compare("header.parents", &header.parents, &parents)?;
         compare("header.history_root", &header.history_root, &self.history.root())?;
-        if header.time_ms < time_ms {
+        if header.time_ms < parent.time_ms {
             return Err(finding_for("header.time_ms", "is before the parent's"));
         }
         let membership = self.ledger.membership_at(height);
@@ -541,9 +552,11 @@ impl Auditor {
         compare("header.receipts_root", &header.receipts_root, &roots.receipts)?;
         compare("header.supply", &header.supply, &effects.supply)?;
         compare("header.fees", &header.fees, &effects.fees)?;
-        let last = self.last.as_ref().map(|(_, last)| last);
-        let voters = last.map(|last| last.next_membership_hash(self.ledger.membership()));
-        compare("header.membership_hash", &header.membership_hash, &voters.unwrap_or_default())?;
+        let (_, parent) = self.parent();
+        let expected = sub_blocks(parent, sub_chains_of(header)?, &block.entries);
+        compare("header.sub_blocks", &header.sub_blocks, &expected)?;
+        let voters = parent.next_membership_hash(self.ledger.membership());
+        compare("header.membership_hash", &header.membership_hash, &voters)?;
         self.trees.update(&effects.leaves);
         compare("header.state_root", &header.state_root, &self.trees.root())
     }

@@ -45,7 +45,8 @@ impl RecoveryPlan {
         }
         let follows = |parent: &SignedHeader, child: &SignedHeader| {
             let (parent, child) = (&parent.header, &child.header);
-            child.parents == [parent.hash()] && parent.height.checked_add(1) == Some(child.height)
+            child.is_linked_to(parent, parent.hash())
+                && parent.height.checked_add(1) == Some(child.height)
         };
         if !self.headers.is_sorted_by(follows) {
             return Err(malformed("its headers do not follow each other"));

@@ -517,6 +517,8 @@ fn producer_name(api: &Api, producer: u16) -> String {
 
 pub(super) fn summary(api: &Api, header: &Header) -> BlockSummary {
     BlockSummary {
+        parents: header.parents.clone(),
+        sub_blocks: header.sub_blocks.clone(),
         height: header.height,
         time_ms: header.time_ms,
         producer: header.producer,

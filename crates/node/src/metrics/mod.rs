@@ -59,6 +59,9 @@ pub(crate) struct Metrics {
     pub requests: AtomicU64,
     /// The work of the blocks that this node produced, in units.
     pub work: AtomicU64,
+    /// The number of sub-blocks in the newest final block.
+    pub sub_blocks: AtomicU64,
+    pub parallel_transactions: AtomicU64,
     /// The height up to which checkpoints cover every partition.
     pub checkpointed: AtomicU64,
     pub activity: ActivitySeries,
@@ -235,6 +238,7 @@ impl Metrics {
         let help = "Requests refused by access control";
         count(&mut registry, "access_denied", help, gauges.access_denied);
         self.render_cpu(&mut registry);
+        self.render_sub_chains(&mut registry);
         self.render_latencies(&mut registry);
         register_zones(&mut registry, &gauges.zones, gauges.clock.time_ms);
         kanjo_gateway::register_limit_metrics(&mut registry, limiter);
@@ -286,6 +290,19 @@ impl Metrics {
         let _ = encode(&mut text, &process);
         text.truncate(text.len() - "# EOF\n".len().min(text.len()));
         text + &own
+    }
+
+    fn render_sub_chains(&self, registry: &mut Registry) {
+        let help = "Sub-chains of the newest final block; 1 if the chain is not split";
+        register_gauge(
+            registry,
+            "sub_chains",
+            help,
+            self.sub_blocks.load(Ordering::Relaxed).max(1),
+        );
+        let help = "Transactions that sub-chains executed in parallel";
+        let count = self.parallel_transactions.load(Ordering::Relaxed);
+        register_counter(registry, "parallel_transactions", help, count);
     }
 
     fn render_latencies(&self, registry: &mut Registry) {

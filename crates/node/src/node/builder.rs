@@ -24,6 +24,7 @@ use crate::pipeline::admission::{Admission, AdmissionContext, Lane};
 use crate::pipeline::publish::{BlockStreams, Publisher, WriteBehind, WriteBehindQueues};
 use crate::pipeline::sealer::{CertifyMode, NextStage, SealerThread};
 use crate::pipeline::sequencer::{self, Batch, SequencerHandles, ToSequencer};
+use crate::pipeline::sub_chains::SubChainPool;
 use crate::priority::lower_priority;
 use crate::query::memberships::MembershipProofCache;
 use crate::query::reader::Reader;
@@ -186,7 +187,10 @@ impl NodeBuilder {
     ) -> Result<(), StartError> {
         let (store, health) = (&self.reader.store, &self.health);
         let pending = self.pending_headers.clone();
+        let split = self.config.split_policy();
+        let pool = SubChainPool::new(split.sub_chains_max, self.metrics.clone());
         let handles = SequencerHandles {
+            pool: pool.map_err(StartError::Thread)?,
             messages,
             sealer,
             store: store.clone(),
@@ -200,6 +204,7 @@ impl NodeBuilder {
             closes_early: self.config.closes_blocks_early,
             transactions_max: self.config.block_transactions_max,
             bytes_max: self.config.block_bytes_max,
+            split,
         };
         let bases = self.cluster.is_some().then(|| self.bases.clone());
         let machine =

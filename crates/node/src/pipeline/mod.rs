@@ -9,6 +9,7 @@ pub(crate) mod job_queue;
 pub(crate) mod publish;
 pub(crate) mod sealer;
 pub(crate) mod sequencer;
+pub(crate) mod sub_chains;
 pub(crate) mod writer;
 
 use crossbeam_channel::Sender;

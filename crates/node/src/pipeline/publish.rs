@@ -72,6 +72,7 @@ impl Publisher {
     ) {
         let header = &signed.header;
         self.store.advance_tip(header, header.hash());
+        self.metrics.sub_blocks.store(header.sub_blocks.len() as u64, Ordering::Relaxed);
         let is_empty = header.transactions == 0 && header.height > 0;
         let index = is_empty.then(|| (header.height, SealedSummary::default()));
         let transactions = self.store.tip().transactions;
@@ -95,6 +96,7 @@ impl Publisher {
         let SealedBlock { header, hash, summary, .. } = block;
         let metrics = &self.metrics;
         metrics.blocks.fetch_add(1, Ordering::Relaxed);
+        metrics.sub_blocks.store(header.sub_blocks.len() as u64, Ordering::Relaxed);
         metrics.transactions.fetch_add(u64::from(header.transactions), Ordering::Relaxed);
         metrics.activity.record_block(header.transactions, summary.payments);
         let height = header.height;

@@ -5,11 +5,12 @@ use crate::clock::NodeClock;
 use crate::health::HealthMonitor;
 use crate::metrics::{Metrics, Stage, thread_cpu_time};
 use crate::persist::store::BlockStore;
+use crate::pipeline::sub_chains::SubChainPool;
 use crate::query::proofs::{ProofQuery, ResolvedQuery};
 use crate::query::reversal_proof::HeaderSource;
 use crate::query::tables::TableQuery;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
-use kanjo_ledger::Ledger;
+use kanjo_ledger::{Ledger, SubChainThreads};
 use kanjo_replica::pipeline::sequencer::{self, Action, Environment, Message, Sequencer};
 use kanjo_types::Hash;
 use kanjo_types::transaction::RefusalError;
@@ -38,6 +39,7 @@ pub(crate) struct SequencerHandles {
     pub clock: Arc<NodeClock>,
     pub health: HealthMonitor,
     pub metrics: Arc<Metrics>,
+    pub pool: SubChainPool,
 }
 
 impl Environment for SequencerHandles {
@@ -81,6 +83,10 @@ impl Environment for SequencerHandles {
 
     fn is_sealer_busy(&self) -> bool {
         self.sealer.is_full()
+    }
+
+    fn threads(&self) -> &dyn SubChainThreads {
+        &self.pool
     }
 }
 

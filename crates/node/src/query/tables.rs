@@ -108,6 +108,7 @@ mod tests {
             membership_hash: Hash::ZERO,
             fees: vec![],
             supply: vec![],
+            sub_blocks: Vec::new(),
         };
         Header { height, ..first }
     }

@@ -290,7 +290,17 @@ fn a_changed_result_is_detected() {
 #[test]
 fn every_changed_header_field_is_detected() {
     type Change = fn(&mut kanjo_types::Header);
-    let changes: [(&str, Change); 12] = [
+    let changes: [(&str, Change); 13] = [
+        ("sub_blocks", |header| {
+            let half = |first_partition| kanjo_types::sub_chain::SubBlock {
+                first_partition,
+                last_partition: first_partition + 31,
+                parents: header.parents.clone(),
+                transactions: header.transactions,
+                transactions_root: header.transactions_root,
+            };
+            header.sub_blocks = vec![half(0), half(32)];
+        }),
         ("version", |header| header.version = 9),
         ("chain", |header| header.chain.0.0[0] ^= 1),
         ("height", |header| header.height += 1),

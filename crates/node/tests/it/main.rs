@@ -36,5 +36,6 @@ mod records;
 mod retirement;
 mod slow_lane;
 mod statistics;
+mod sub_chains;
 mod timers;
 mod zones;

@@ -5,12 +5,13 @@ use crate::time::{monotonic, ms, sleep, timeout};
 use bytes::Bytes;
 use kanjo_api::SubmitOutcome;
 use kanjo_ledger::admission::AuthorKeys;
-use kanjo_ledger::{Ledger, prepare, verify};
+use kanjo_ledger::{Ledger, SubChainTask, SubChainThreads, prepare, verify};
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck};
 use kanjo_replica::pipeline::schedule::estimate_us;
 use kanjo_replica::pipeline::sequencer::{
     Action, Batch, BlockLimits, Environment, Message, Sequencer,
 };
+use kanjo_replica::pipeline::splitter::SplitPolicy;
 use kanjo_replica::pipeline::submission::Submission;
 use kanjo_replica::storage::checkpoint::CheckpointBases;
 use kanjo_types::outcome::Refusal;
@@ -128,6 +129,20 @@ impl Environment for SequencerTask {
     fn is_sealer_busy(&self) -> bool {
         self.sealer.capacity() == 0
     }
+
+    fn threads(&self) -> &dyn SubChainThreads {
+        self
+    }
+}
+
+impl SubChainThreads for SequencerTask {
+    fn transfers_min(&self) -> usize {
+        1
+    }
+
+    fn run(&self, tasks: &mut [SubChainTask<'_>]) {
+        tasks.iter_mut().rev().for_each(SubChainTask::run);
+    }
 }
 
 /// Runs the sequencer until it stops or the member dies.
@@ -143,6 +158,8 @@ pub(super) async fn run(
         // Small, so that blocks fill up and follow each other closely.
         transactions_max: member.rng.pick(&[2, 16, 16, 16]).unwrap_or(16),
         bytes_max: 8 << 20,
+        // Members differ, and the rate is low enough for the simulated load.
+        split: SplitPolicy { sub_chains_max: 4 - usize::from(member.me % 4), split_rate: 2 },
     };
     let task = SequencerTask { member: member.clone(), messages, sealer, cpu_time: Duration::ZERO };
     let mut sequencer =

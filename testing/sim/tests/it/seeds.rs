@@ -36,7 +36,7 @@ fn show(report: &Report) -> String {
 fn invariants_hold_for_all_seeds() {
     // The default seeds run unoptimised, so they are short.
     let options = Options { faults_ms: (seeds() <= SEEDS).then_some(2_000), ..Options::default() };
-    let (mut acknowledged, mut rollbacks, mut recoveries) = (0, 0, 0);
+    let (mut acknowledged, mut rollbacks, mut recoveries, mut joins) = (0, 0, 0, 0);
     let mut operations = BTreeMap::<String, u64>::new();
     let seeds = seeds();
     for seed in 0..seeds {
@@ -44,6 +44,7 @@ fn invariants_hold_for_all_seeds() {
         assert!(report.violations.is_empty(), "{}", show(&report));
         assert!(report.proofs > 0, "seed {seed}: no proof was checked");
         acknowledged += report.acknowledged;
+        joins += report.joins as u64;
         for (kind, count) in &report.operations {
             *operations.entry(kind.clone()).or_default() += count;
         }
@@ -57,6 +58,7 @@ fn invariants_hold_for_all_seeds() {
             kinds.split_whitespace().filter(|kind| !operations.contains_key(*kind)).collect();
         assert!(missing.is_empty() || seeds < within, "never succeeded: {missing:?}");
     }
+    assert!(joins >= seeds / 18, "only {joins} joins of sub-chains");
     assert!(rollbacks >= seeds / 18, "only {rollbacks} rollbacks in memory");
     assert!(recoveries >= seeds / 18, "only {recoveries} recoveries from checkpoints");
 }

@@ -5,6 +5,7 @@ use crate::commands::operate::init::{development_plan, save_genesis_names};
 use crate::commands::operate::node::{
     ListenArgs, ShutdownSignal, log_to_stderr, run_until_shutdown, start, wait,
 };
+use crate::commands::operate::split::SplitArgs;
 use crate::commands::operate::wallets_manager::{DevWallets, DevWalletsArgs};
 use crate::commands::operate::web::browser_url;
 use crate::connect::admin_client;
@@ -48,6 +49,8 @@ pub struct DevArgs {
     #[command(flatten)]
     listen: ListenArgs,
     #[command(flatten)]
+    split: SplitArgs,
+    #[command(flatten)]
     sql: DevServeArgs,
     #[command(flatten)]
     wallets: DevWalletsArgs,
@@ -58,6 +61,7 @@ pub struct DevArgs {
 /// Runs `kanjo dev`.
 pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     let mut config = args.listen.config(&args.data, args.listen.listen)?;
+    args.split.for_development().apply(&mut config);
     let mut sql = args.sql.listen(ctx, &args.data)?;
     let wallets = args.wallets.listen()?;
     let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.data.join("home")) };

@@ -17,6 +17,7 @@ pub(crate) mod node_member;
 pub(crate) mod provision;
 pub(crate) mod relay;
 pub(crate) mod sign_up;
+mod split;
 pub(crate) mod tls;
 pub(crate) mod upgrade;
 pub(crate) mod wallets_manager;

@@ -11,6 +11,7 @@ use super::sign_up::SignUpArgs;
 use super::tls::AccessArgs;
 use super::web::WebArgs;
 use crate::args::{millis, parse_listen};
+use crate::commands::operate::split::SplitArgs;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim, parse_duration, parse_time};
@@ -67,6 +68,8 @@ pub struct NodeArgs {
     limits: LimitArgs,
     #[command(flatten)]
     sign_up: SignUpArgs,
+    #[command(flatten)]
+    split: SplitArgs,
     /// Close a block at most this many milliseconds after its first transaction.
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(..=60_000))]
     block_interval_ms: Option<u64>,
@@ -238,6 +241,7 @@ impl NodeArgs {
 
     fn apply_overrides(&self, config: &mut Config) {
         let args = self;
+        args.split.apply(config);
         if let Some(interval) = args.block_interval_ms {
             config.block_interval_ms = interval;
         }

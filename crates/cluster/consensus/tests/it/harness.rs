@@ -378,6 +378,7 @@ pub fn header(height: u64, number: u64) -> Header {
         membership_hash: Hash::ZERO,
         fees: Vec::new(),
         supply: Vec::new(),
+        sub_blocks: Vec::new(),
     }
 }
 

@@ -103,6 +103,7 @@ fn block(height: u64) -> Proposal {
         membership_hash: Hash::ZERO,
         fees: Vec::new(),
         supply: Vec::new(),
+        sub_blocks: Vec::new(),
     };
     let hash = header.hash();
     let certificate = Certificate { epoch: 0, votes: Vec::new() };

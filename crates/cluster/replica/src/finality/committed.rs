@@ -36,7 +36,8 @@ impl<B: Batch, P> Finality<B, P> {
         }
         let is_mine = self.uncommitted.get(&height).is_some_and(|made| *made == assigned.hash);
         let block = match &entry.content {
-            Content::Block(bytes) if assigned.void.is_none() => Some(bytes.clone()),
+            // A block without transactions is an empty height, at which no timer fires.
+            Content::Block(bytes) if assigned.header.transactions > 0 => Some(bytes.clone()),
             _ => None,
         };
         let (chain, term) = (assigned.header.chain, entry.term);

@@ -157,7 +157,7 @@ impl Fixture {
     /// Appends a block to the leader's chain.
     pub(super) fn next_block(&mut self, by: u16) -> TestBlock {
         let mut header = self.chain.empty(by);
-        header.state_root = Hash([by as u8 + 0x40; 32]);
+        (header.transactions, header.state_root) = (1, Hash([by as u8 + 0x40; 32]));
         self.put(by, header, Vec::new())
     }
 

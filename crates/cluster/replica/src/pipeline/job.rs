@@ -1,5 +1,6 @@
 //! Jobs: the parts of a request, as admission hands them to the sequencer.
 
+use crate::pipeline::schedule::TRANSFER_US;
 use crate::pipeline::submission::Submission;
 use kanjo_ledger::admission::AuthorKeys;
 use kanjo_ledger::{
@@ -22,6 +23,13 @@ pub struct CheckedJob {
     pub items: std::vec::IntoIter<Item>,
     /// The [estimated](super::schedule::estimate_us) execution time of the most expensive one.
     pub estimate_us: u64,
+}
+
+impl CheckedJob {
+    /// Returns whether no transaction is more than a single transfer.
+    pub(crate) fn is_all_transfers(&self) -> bool {
+        self.estimate_us <= TRANSFER_US
+    }
 }
 
 /// A transaction after signature verification.

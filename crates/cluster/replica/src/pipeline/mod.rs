@@ -14,6 +14,7 @@ pub mod job;
 pub mod schedule;
 pub mod sealer;
 pub mod sequencer;
+pub mod splitter;
 pub mod submission;
 pub mod verifier;
 

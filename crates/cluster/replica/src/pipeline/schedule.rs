@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 
 /// The approximate time after which a job yields to others that are waiting, in microseconds.
 const TIME_SLICE_US: u64 = 2_000;
+/// The estimated cost of a transfer, in microseconds. No operation is cheaper.
+pub(crate) const TRANSFER_US: u64 = 3;
 /// Cost from which a transaction is expensive, in microseconds.
 const EXPENSIVE_US: u64 = 1_000;
 /// After an expensive turn, that queue pauses for this many times as long.
@@ -29,7 +31,7 @@ const CONTENTION: Duration = Duration::from_secs(1);
 /// depends on the state. What a connection's transactions really cost corrects it upwards.
 pub fn estimate_us(transaction: &SignedTransaction) -> u64 {
     let of = |operation: &Operation| match operation {
-        Operation::Transfer { .. } => 3,
+        Operation::Transfer { .. } => TRANSFER_US,
         Operation::Write { changes, .. } => 50 + 3 * changes.len() as u64,
         Operation::Refund { evidence, .. } => 50 + evidence.len() as u64 / 256,
         Operation::RelayPackets { evidence, .. } => 50 + evidence.len() as u64 / 64,
@@ -96,6 +98,16 @@ impl Schedule {
         if may_run && let Some(job) = self.expensive.pop() {
             return Some(Turn { job, is_expensive: true });
         }
+        self.next_cheap(now)
+    }
+
+    /// Returns the next cheap job, if it consists of single transfers.
+    pub(crate) fn next_transfers(&mut self, now: Instant) -> Option<Turn> {
+        self.cheap.peek().filter(|job| job.is_all_transfers())?;
+        self.next_cheap(now)
+    }
+
+    fn next_cheap(&mut self, now: Instant) -> Option<Turn> {
         let job = self.cheap.pop()?;
         self.last_cheap = Some(now);
         Some(Turn { job, is_expensive: false })

@@ -8,8 +8,8 @@ use crate::pipeline::sequencer::{Batch, Origin, UnsealedBlock};
 use crate::pipeline::submission::Reply;
 use crate::storage::checkpoint::PartitionCheckpoint;
 use bytes::Bytes;
-use kanjo_ledger::block::Roots;
 use kanjo_ledger::block::validate::BlockMismatch;
+use kanjo_ledger::block::{Roots, sub_blocks};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::{LeafUpdate, StateTree};
@@ -196,13 +196,14 @@ impl Sealer {
         producer: u16,
         env: &impl Environment,
     ) -> Header {
-        let UnsealedBlock { context, entries, effects, membership, .. } = block;
+        let UnsealedBlock { context, entries, effects, membership, sub_chains, .. } = block;
+        let parent = &self.last.header;
         let state_root = env.update_trees(&mut self.trees, &effects.leaves);
         Header {
             version: HEADER_VERSION,
-            chain: self.last.header.chain,
+            chain: parent.chain,
             height: context.height,
-            parents: vec![self.last.header.hash()],
+            parents: parent.parents_of_child(parent.hash(), *sub_chains),
             time_ms: context.time_ms,
             producer,
             transactions: narrow(entries.len(), "blocks are bounded"),
@@ -210,9 +211,10 @@ impl Sealer {
             receipts_root: roots.receipts,
             state_root,
             history_root: self.history.read().root(),
-            membership_hash: self.last.header.next_membership_hash(membership),
+            membership_hash: parent.next_membership_hash(membership),
             fees: effects.fees.clone(),
             supply: effects.supply.clone(),
+            sub_blocks: sub_blocks(parent, *sub_chains, entries),
         }
     }
 }

@@ -6,6 +6,9 @@
 //! waits to join it and all earlier blocks are final (group commit), because waiting would only add
 //! latency.
 //!
+//! While the [splitter](super::splitter) has split the chain, consecutive turns of transfers are
+//! executed together, on the threads of their sub-chains.
+//!
 //! The driver performs the [actions](Sequencer::next_action) in a loop. It answers each
 //! [`Action::Receive`] with [`Sequencer::on_message`] or [`Sequencer::on_timeout`].
 //!
@@ -18,6 +21,7 @@
 use crate::pipeline::entry_pool::{Entries, EntryPool};
 use crate::pipeline::job::{CheckedJob, Item};
 use crate::pipeline::schedule::{Schedule, Turn};
+use crate::pipeline::splitter::{SplitPolicy, Splitter};
 use crate::pipeline::submission::{Reply, recorded, replayed};
 use crate::production::{Mode, ProductionState};
 use crate::storage::Tip;
@@ -27,12 +31,16 @@ use kanjo_api::SubmitOutcome;
 use kanjo_ledger::block::chain::CommittedHeader;
 use kanjo_ledger::block::estimated_bytes;
 use kanjo_ledger::block::validate::{BlockMismatch, CheckedBlock, Reexecution};
-use kanjo_ledger::{BlockContext, BlockEffects, FirstOutcome, Ledger, VerifiedTransaction};
+use kanjo_ledger::{
+    BlockContext, BlockEffects, FirstOutcome, Ledger, PARALLEL_RUN_MAX, Parallelism,
+    SubChainThreads, VerifiedTransaction,
+};
 use kanjo_types::Hash;
-use kanjo_types::invariant::narrow;
+use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::membership::{Membership, Notice, NoticeSignature};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
+use kanjo_types::sub_chain::SubChains;
 use kanjo_types::transaction::RefusalError;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use std::collections::VecDeque;
@@ -128,6 +136,8 @@ pub struct UnsealedBlock {
     pub work: u64,
     /// The membership after the block.
     pub membership: Arc<Membership>,
+    /// The sub-chains into which the block is split.
+    pub sub_chains: SubChains,
 }
 
 /// The origin of a block.
@@ -150,7 +160,7 @@ pub struct CommittedBlock {
     pub leads_after: bool,
 }
 
-/// The limits at which the open block is closed.
+/// The limits at which the open block is closed, and at which the chain is split.
 pub struct BlockLimits {
     /// Time since the block's first transaction.
     pub interval: Duration,
@@ -160,6 +170,8 @@ pub struct BlockLimits {
     pub transactions_max: usize,
     /// Approximate size, in bytes.
     pub bytes_max: usize,
+    /// The settings for sub-chains.
+    pub split: SplitPolicy,
 }
 
 /// An action for the driver. `R` is the type of [resolved queries](Environment::Resolved).
@@ -220,6 +232,8 @@ pub trait Environment {
     fn has_messages(&self) -> bool;
     /// Returns whether the sealer's queue is full.
     fn is_sealer_busy(&self) -> bool;
+    /// Returns the threads on which sub-chains execute.
+    fn threads(&self) -> &dyn SubChainThreads;
 }
 
 /// The sequencer state machine; see the [module](self).
@@ -238,6 +252,9 @@ pub struct Sequencer<E: Environment> {
     /// The time of the earliest timer, as of the last block.
     due_ms: Option<u64>,
     schedule: Schedule,
+    splitter: Splitter,
+    /// Whether the last block was produced here and is split.
+    is_last_split: bool,
     open: OpenBlock<E::Query>,
     /// The end of the open block's interval; `None` between blocks.
     close_at: Option<Instant>,
@@ -308,6 +325,16 @@ impl<Q> OpenBlock<Q> {
             }
         }
     }
+
+    /// Adds the reply to a job's next transactions, whose entries start at index `before`.
+    fn reply(&mut self, job: &mut CheckedJob, outcomes: Vec<SubmitOutcome>, before: usize) {
+        let outcomes: Vec<_> = (job.first..).zip(outcomes).collect();
+        job.first += outcomes.len();
+        job.submission.detach(self.entries.get_mut(before..).unwrap_or_default());
+        // Refusals and replayed outcomes also wait until everything before them is final, because
+        // they may depend on a block that is later rolled back.
+        self.replies.push(Reply { submission: job.submission.clone(), outcomes });
+    }
 }
 
 /// Refuses the rest of a job immediately.
@@ -329,6 +356,8 @@ impl<E: Environment> Sequencer<E> {
         let production = ProductionState { leads: bases.is_none(), paused: false };
         let due_ms = ledger.read().next_due_ms();
         Self {
+            splitter: Splitter::new(limits.split, env.now()),
+            is_last_split: false,
             env,
             ledger,
             bases,
@@ -363,7 +392,7 @@ impl<E: Environment> Sequencer<E> {
                 && !self.env.has_messages()
                 && let Some(turn) = self.schedule.next(self.env.now())
             {
-                self.take_turn(turn);
+                self.take_turns(turn);
                 self.review_block(false);
                 continue;
             }
@@ -392,6 +421,9 @@ impl<E: Environment> Sequencer<E> {
     /// follows each message or turn, so that a backlog of timers keeps nothing waiting. The
     /// interval ends a block only `after_timeout`, when no work is ready to join it.
     fn review_block(&mut self, after_timeout: bool) {
+        if self.close_at.is_none() && self.open.is_empty() && !self.must_stop {
+            self.join_if_idle();
+        }
         if self.close_at.is_none() && !self.must_stop && self.is_due() {
             self.context();
         }
@@ -408,7 +440,9 @@ impl<E: Environment> Sequencer<E> {
 
     /// Returns the time at which the open block or the timers must be looked at again.
     fn deadline(&self) -> Option<Instant> {
-        let Some(close_at) = self.close_at else { return self.next_timer_check() };
+        let Some(close_at) = self.close_at else {
+            return self.next_timer_check().into_iter().chain(self.next_join_check()).min();
+        };
         let now = self.env.now();
         Some(if now >= close_at && self.env.is_sealer_busy() {
             now + SEALER_POLL
@@ -417,6 +451,26 @@ impl<E: Environment> Sequencer<E> {
         } else {
             close_at
         })
+    }
+
+    /// Returns the time at which to check whether the sub-chains can be joined, if there are any.
+    fn next_join_check(&self) -> Option<Instant> {
+        let leads = self.stop_by.is_none() && self.production.mode() == Mode::Leading;
+        (leads && self.is_last_split).then(|| self.splitter.window_end())
+    }
+
+    /// Joins the sub-chains in an empty block once the load has gone. No other block may come.
+    fn join_if_idle(&mut self) {
+        if self.next_join_check().is_none() {
+            return;
+        }
+        self.splitter.update(self.env.now());
+        if !self.splitter.sub_chains().is_split() {
+            self.open.context = None;
+            let context = BlockContext { height: self.next_height, time_ms: self.last_time_ms };
+            let (entries, effects, sub_chains) = Default::default();
+            self.seal_alone(context, entries, effects, Origin::Local, sub_chains);
+        }
     }
 
     /// Returns whether the open block may close early.
@@ -500,6 +554,62 @@ impl<E: Environment> Sequencer<E> {
         }
     }
 
+    /// Takes a turn. While the chain is split, the next turns join it if all consist of transfers,
+    /// so that small requests are executed in parallel too.
+    fn take_turns(&mut self, first: Turn) {
+        let is_parallel = self.splitter.sub_chains().is_split()
+            && self.production.mode() == Mode::Leading
+            && self.stop_by.is_none()
+            && !first.is_expensive
+            && first.job.is_all_transfers();
+        let Some(context) = is_parallel.then(|| self.context()).flatten() else {
+            return self.take_turn(first);
+        };
+        let room = self.limits.transactions_max.saturating_sub(self.open.entries.len());
+        let (mut count, mut turns) = (first.job.items.len(), vec![first]);
+        // Stop at half of a run, so that the last job still fits.
+        while count < room.min(PARALLEL_RUN_MAX / 2)
+            && let Some(turn) = self.schedule.next_transfers(self.env.now())
+        {
+            count += turn.job.items.len();
+            turns.push(turn);
+        }
+        self.open.entries.reserve_pooled(count, &self.entry_pool);
+        let before = self.env.cpu_time();
+        self.execute_in_parallel(context, &mut turns);
+        self.open.expensive_time += self.env.cpu_time().saturating_sub(before) / CHEAP_DISCOUNT;
+        for turn in turns {
+            if turn.job.items.as_slice().is_empty() {
+                self.schedule.finish(turn, Duration::ZERO, self.env.now());
+            } else {
+                self.take_turn(turn);
+            }
+        }
+    }
+
+    /// Executes as many of the turns' leading transfers as can run in parallel.
+    fn execute_in_parallel(&mut self, context: BlockContext, turns: &mut [Turn]) {
+        let mut ledger = self.ledger.write();
+        let position = narrow(self.open.entries.len(), "blocks are bounded");
+        let run = turns.iter().flat_map(|turn| turn.job.items.as_slice()).map_while(Item::verified);
+        let parallelism =
+            Parallelism { sub_chains: self.splitter.sub_chains(), threads: self.env.threads() };
+        let mut results = ledger.execute_parallel(context, position, run, parallelism).into_iter();
+        let ledger = RwLockWriteGuard::downgrade(ledger);
+        self.open.is_out_of_work = ledger.is_block_full();
+        for Turn { job, .. } in turns {
+            let before = self.open.entries.len();
+            let outcomes = job.items.as_slice().iter().zip(&mut results).map(|(item, entry)| {
+                let first = || ledger.first_outcome(item.verified()?.prepared(), context.time_ms);
+                self.open.record(entry, first)
+            });
+            let outcomes: Vec<_> = outcomes.collect();
+            let Some(last) = outcomes.len().checked_sub(1) else { break };
+            job.items.nth(last);
+            self.open.reply(job, outcomes, before);
+        }
+    }
+
     /// Executes a job for one time slice, or refuses it, and charges the time to its connection.
     fn take_turn(&mut self, mut turn: Turn) {
         let mut took = Duration::ZERO;
@@ -580,33 +690,58 @@ impl<E: Environment> Sequencer<E> {
         }
         self.flush();
         let context = BlockContext { height, time_ms: assigned.header.time_ms };
+        let sub_chains = guaranteed(SubChains::of(&assigned.header), "the chain has checked them");
         let (assigned, mut entries) = (Box::new(assigned), Entries::default());
         let (effects, origin) = match block {
             None => (BlockEffects::default(), Origin::Empty(assigned)),
-            Some((checked, content)) => match self.reexecute(context, checked, &mut entries) {
-                Ok(effects) => (effects, Origin::Remote(assigned, content)),
-                Err(error) => {
-                    let is_void = matches!(error, ReexecutionError::Mismatch(_));
-                    let void = is_void.then_some((height, assigned.hash));
-                    return self.diverge(error.to_string(), void);
+            Some((checked, content)) => {
+                match self.reexecute(context, sub_chains, checked, &mut entries) {
+                    Ok(effects) => (effects, Origin::Remote(assigned, content)),
+                    Err(error) => {
+                        let is_void = matches!(error, ReexecutionError::Mismatch(_));
+                        let void = is_void.then_some((height, assigned.hash));
+                        return self.diverge(error.to_string(), void);
+                    }
                 }
-            },
+            }
         };
-        self.next_height = height + 1;
+        self.seal_alone(context, entries, effects, origin, sub_chains);
+        self.production.leads |= leads_after;
+    }
+
+    /// Passes a block to the sealer that no reply or query waits for.
+    fn seal_alone(
+        &mut self,
+        context: BlockContext,
+        entries: Entries,
+        effects: BlockEffects,
+        origin: Origin,
+        sub_chains: SubChains,
+    ) {
+        self.is_last_split = false;
+        self.next_height = context.height + 1;
         self.transactions += entries.len() as u64;
         self.last_time_ms = context.time_ms;
         let membership = self.ledger.read().membership().clone();
-        let block = Some(UnsealedBlock { context, entries, effects, origin, work: 0, membership });
+        let block = Some(UnsealedBlock {
+            context,
+            entries,
+            effects,
+            origin,
+            work: 0,
+            membership,
+            sub_chains,
+        });
         let (replies, queries, checkpoints, barriers) = Default::default();
         let batch = Batch { block, replies, queries, checkpoints, barriers };
         self.actions.push_back(Action::Seal(batch));
-        self.production.leads |= leads_after;
     }
 
     /// Executes another leader's transactions, and collects the results in `entries`.
     fn reexecute(
         &mut self,
         context: BlockContext,
+        sub_chains: SubChains,
         transactions: CheckedBlock,
         entries: &mut Entries,
     ) -> Result<BlockEffects, ReexecutionError> {
@@ -619,7 +754,8 @@ impl<E: Environment> Sequencer<E> {
         };
         entries.reserve_pooled(transactions.count(), &self.entry_pool);
         let mut work = Reexecution::begin(&mut ledger, context, transactions, entries)?;
-        while work.step(&mut ledger, YIELD_INTERVAL, &mut headers)? {
+        let parallelism = Some(Parallelism { sub_chains, threads: self.env.threads() });
+        while work.step(&mut ledger, YIELD_INTERVAL, parallelism, &mut headers)? {
             RwLockWriteGuard::bump(&mut ledger);
         }
         let effects = ledger.end_block();
@@ -658,6 +794,7 @@ impl<E: Environment> Sequencer<E> {
         }
         let context = BlockContext { height: self.next_height, time_ms: self.now_ms()? };
         self.open.context = Some(context);
+        self.splitter.update(self.env.now());
         if self.due_ms.is_some_and(|due_ms| due_ms <= context.time_ms) {
             let due = self.ledger.write().run_timers(context);
             #[allow(clippy::expect_used)]
@@ -732,12 +869,7 @@ impl<E: Environment> Sequencer<E> {
         }
         self.open.is_out_of_work = ledger.is_block_full();
         drop(ledger);
-        let outcomes: Vec<_> = (job.first..).zip(outcomes).collect();
-        job.first += outcomes.len();
-        job.submission.detach(self.open.entries.get_mut(before..).unwrap_or_default());
-        // Refusals and replayed outcomes also wait until everything before them is final, because
-        // they may depend on a block that is later rolled back.
-        self.open.replies.push(Reply { submission: job.submission.clone(), outcomes });
+        self.open.reply(job, outcomes, before);
     }
 
     /// Closes the open block.
@@ -765,7 +897,18 @@ impl<E: Environment> Sequencer<E> {
                 self.transactions += open.entries.len() as u64;
                 self.last_time_ms = context.time_ms;
                 let (entries, origin) = (open.entries, Origin::Local);
-                Some(UnsealedBlock { context, entries, effects, origin, work, membership })
+                self.splitter.count(&entries);
+                let sub_chains = self.splitter.sub_chains();
+                self.is_last_split = sub_chains.is_split();
+                Some(UnsealedBlock {
+                    context,
+                    entries,
+                    effects,
+                    origin,
+                    work,
+                    membership,
+                    sub_chains,
+                })
             }
             _ => None,
         };

@@ -111,14 +111,20 @@ impl Chain {
         if block.height != self.last.height + 1 {
             return Some("its height does not match its position in the log");
         }
-        if block.parents.as_slice() != [self.last_hash] {
+        if block.parents.first() != Some(&self.last_hash) {
             return Some("its parent is not the previous block");
+        }
+        if !block.is_linked_to(&self.last, self.last_hash) {
+            return Some("it does not continue or join the previous block's sub-chains");
         }
         if block.history_root != self.history.root() {
             return Some("its history root does not match the chain");
         }
         if block.time_ms < self.last.time_ms {
             return Some("its time is before that of the previous block");
+        }
+        if block.transactions == 0 && *block != self.empty(block.producer) {
+            return Some("it has no transactions, but is not an empty block");
         }
         None
     }
@@ -146,6 +152,7 @@ mod tests {
             membership_hash: Hash::ZERO,
             fees: Vec::new(),
             supply: Vec::new(),
+            sub_blocks: Vec::new(),
         }
     }
 
@@ -179,7 +186,9 @@ mod tests {
         assert!(committed.void.is_some());
         assert_eq!((committed.header.height, committed.header.transactions), (2, 0));
         assert_eq!(committed.header.parents, [good.hash()]);
-        let broken: [fn(&mut Header); 5] = [
+        let broken: [fn(&mut Header); 7] = [
+            |header| header.transactions = 0,
+            |header| header.parents.push(Hash::ZERO),
             |header| header.parents = vec![Hash::ZERO],
             |header| header.history_root = Hash::ZERO,
             |header| header.time_ms = 1,

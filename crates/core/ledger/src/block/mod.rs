@@ -11,8 +11,10 @@ use kanjo_proof::merkle;
 use kanjo_proof::proof::{MembershipProof, ProvenReceipt};
 use kanjo_proof::state::StateTree;
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header, Receipt, SupplyChange};
+use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{Record, Table};
 use kanjo_types::stored::{Block, Entry, Row, genesis_receipt};
+use kanjo_types::sub_chain::{SubBlock, SubChains};
 use kanjo_types::{Genesis, Hash, Membership};
 
 /// Estimated bytes per unit of write weight: one auxiliary record part and the wallet states that
@@ -82,6 +84,28 @@ pub fn roots_with_visitor(entries: &[Entry], mut visit: impl FnMut(&[Entry])) ->
         receipts.extend(receipt_hashes(chunk));
     }
     Roots { transactions: merkle::root(&transactions), receipts: merkle::root(&receipts) }
+}
+
+/// Builds the sub-blocks of the child of `parent` that has these entries; none if it is not split.
+#[must_use]
+pub fn sub_blocks(parent: &Header, sub_chains: SubChains, entries: &[Entry]) -> Vec<SubBlock> {
+    if !sub_chains.is_split() {
+        return Vec::new();
+    }
+    let mut hashes = vec![Vec::new(); sub_chains.count()];
+    for entry in entries {
+        let own = hashes.get_mut(sub_chains.index_of(entry.author_partition()));
+        guaranteed(own, "the sub-chains cover all partitions").push(entry.hash);
+    }
+    let parent_hash = parent.hash();
+    let blocks = sub_chains.ranges().zip(hashes).map(|(range, hashes)| SubBlock {
+        first_partition: *range.start(),
+        last_partition: *range.end(),
+        parents: parent.parents_of_sub_block(parent_hash, &range),
+        transactions: narrow(hashes.len(), "a header counts transactions in 32 bits"),
+        transactions_root: merkle::root(&hashes),
+    });
+    blocks.collect()
 }
 
 /// Computes the Merkle roots of any block, including the genesis block.
@@ -167,6 +191,7 @@ pub fn genesis_block(genesis: &Genesis) -> (Block, Ledger, StateTree) {
         membership_hash: Membership::from_genesis(genesis).hash(),
         fees: Vec::new(),
         supply: supply.collect(),
+        sub_blocks: Vec::new(),
     };
     let mut block = Block { header, certificate, entries: Vec::new(), genesis_rows: rows };
     let roots = roots_of(&block);

@@ -8,6 +8,7 @@ use crate::admission::{
     AuthorKeys, DecodedTransaction, PreparedTransaction, SignatureMismatch, VerificationBatch,
     VerifiedTransaction, decode_all, verify_lists, verify_one,
 };
+use crate::execute::parallel::Parallelism;
 use crate::ledger::{BlockContext, Ledger};
 use bytes::Bytes;
 use kanjo_types::Hash;
@@ -108,9 +109,11 @@ impl CheckedBlock {
         self.chunks.front().map_or(&[], std::vec::IntoIter::as_slice)
     }
 
-    /// Removes and returns the transaction at index `number` of the [first chunk](Self::first),
-    /// dropping those before it in place.
-    fn take(&mut self, number: usize) -> Option<CheckedTransaction> {
+    /// Removes and returns the transaction at index `number`, dropping those before it in place.
+    fn take(&mut self, mut number: usize) -> Option<CheckedTransaction> {
+        while number >= self.first().len() {
+            number -= self.chunks.pop_front()?.len();
+        }
         let taken = self.chunks.front_mut()?.nth(number);
         if self.first().is_empty() {
             self.chunks.pop_front();
@@ -229,7 +232,7 @@ pub fn reexecute(
 ) -> Result<Vec<Entry>, BlockMismatch> {
     let mut entries = Vec::with_capacity(transactions.count());
     let mut work = Reexecution::begin(ledger, block, transactions, &mut entries)?;
-    while work.step::<BlockMismatch>(ledger, usize::MAX, &mut |it| Ok(headers(it)))? {}
+    while work.step::<BlockMismatch>(ledger, usize::MAX, None, &mut |it| Ok(headers(it)))? {}
     Ok(entries)
 }
 
@@ -268,7 +271,8 @@ impl<'a> Reexecution<'a> {
         Ok(Self { block, transactions, entries })
     }
 
-    /// Executes up to `count` more transactions. Returns `false` when none are left.
+    /// Executes up to `count` more transactions, or a run of transfers in parallel. Returns `false`
+    /// when none are left.
     ///
     /// # Errors
     /// The first [`BlockMismatch`], or the error of `headers`, which says nothing about the block.
@@ -276,21 +280,23 @@ impl<'a> Reexecution<'a> {
         &mut self,
         ledger: &mut Ledger,
         count: usize,
+        parallelism: Option<Parallelism<'_>>,
         headers: &mut HeaderSource<'_, E>,
     ) -> Result<bool, E> {
         let mut left = count;
         while left > 0 {
             let position: u32 =
                 narrow(self.entries.len(), "a header counts transactions in 32 bits");
-            let next = self
-                .transactions
-                .first()
-                .iter()
-                .take(left)
-                .map_while(CheckedTransaction::as_verified);
-            let batch = ledger.execute_batch(self.block, position, next);
+            let next = || self.transactions.iter().map_while(CheckedTransaction::as_verified);
+            let in_parallel = |it| ledger.execute_parallel(self.block, position, next(), it);
+            // Only at the start of a step, so that a short run is not scanned again and again.
+            let mut batch =
+                parallelism.filter(|_| left == count).map_or_else(Vec::new, in_parallel);
+            if batch.is_empty() {
+                batch = ledger.execute_batch(self.block, position, next().take(left));
+            }
             if !batch.is_empty() {
-                left -= batch.len();
+                left = left.saturating_sub(batch.len());
                 self.transactions.take(batch.len() - 1);
                 for (position, entry) in (position..).zip(batch) {
                     self.entries.push(entry.map_err(|refused| invalid(position, refused))?);

@@ -19,6 +19,7 @@ use crate::execute::{Attempt, TransactionParts, result_of};
 use crate::ledger::{BlockContext, Ledger};
 use crate::state::table::{Row as _, Slot};
 use kanjo_types::fast_path::FastPath;
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Posting, shared_hashes};
 use kanjo_types::record::{Record, TransactionRecord};
 use kanjo_types::stored::{Entry, Location};
@@ -27,12 +28,52 @@ use kanjo_types::{Hash, Operation, WalletId};
 use smallvec::SmallVec;
 
 /// Maximum batch size. This many hashes fill the widest SIMD registers.
-const BATCH_MAX: usize = 16;
+pub(super) const BATCH_MAX: usize = 16;
 
 type Payments<'a> = SmallVec<[&'a VerifiedTransaction; BATCH_MAX]>;
 
-/// For each new wallet state, its slots and the location of its transaction.
-type StateLocations = SmallVec<[(StateLocation, Location); 2 * BATCH_MAX]>;
+/// Conflict-free transfers that are executed but not installed.
+pub(super) struct TransferBatch {
+    entries: Vec<Entry>,
+    /// The posting of each successful transfer.
+    postings: Vec<Posting>,
+    /// The slots of each new wallet state.
+    locations: Vec<StateLocation>,
+}
+
+impl TransferBatch {
+    pub(super) fn with_capacity(transfers: usize) -> Self {
+        Self {
+            entries: Vec::with_capacity(transfers),
+            postings: Vec::with_capacity(transfers),
+            locations: Vec::with_capacity(2 * transfers),
+        }
+    }
+
+    /// Hashes the transaction records and journals, then the wallet states that link to them.
+    pub(super) fn hash(&mut self) {
+        let Self { entries, postings, .. } = self;
+        let paid = entries.iter().filter(|entry| entry.result.is_ok());
+        let journals = shared_hashes(paid.map(|entry| &entry.record).zip(&*postings));
+        let paid = entries.iter_mut().filter(|entry| entry.result.is_ok());
+        for (entry, journal) in paid.zip(journals) {
+            entry.rows.iter_mut().for_each(|row| row.set_journal(journal));
+        }
+        let hashes = TransactionRecord::hashes(entries.iter().map(|entry| &entry.record));
+        for (entry, hash) in entries.iter_mut().zip(hashes) {
+            entry.hash = hash;
+            for row in &mut entry.rows {
+                if let Record::WalletState(state) = &mut row.record {
+                    state.transaction = hash;
+                }
+            }
+        }
+        let rows = entries.iter().flat_map(|entry| &entry.rows);
+        let hashes = Record::hashes(rows.map(|row| &row.record));
+        let rows = entries.iter_mut().flat_map(|entry| &mut entry.rows);
+        rows.zip(hashes).for_each(|(row, hash)| row.hash = hash);
+    }
+}
 
 impl Ledger {
     /// Executes the longest prefix of `transactions`, up to the batch size, that consists of simple
@@ -47,28 +88,26 @@ impl Ledger {
         position: u32,
         transactions: impl Iterator<Item = &'a VerifiedTransaction>,
     ) -> Vec<Result<Entry, RefusalError>> {
-        let batch = self.conflict_free_transfers(transactions);
-        if batch.len() < 2 || !FastPath::SimpleTransfers.enter() {
+        let transfers = self.conflict_free_transfers(transactions);
+        if transfers.len() < 2 || !FastPath::SimpleTransfers.enter() {
             return Vec::new();
         }
-        let mut entries = Vec::with_capacity(batch.len());
-        let mut locations = SmallVec::new();
-        let mut postings = SmallVec::<[Posting; BATCH_MAX]>::new();
+        let mut batch = TransferBatch::with_capacity(transfers.len());
+        let mut admissions = SmallVec::<[_; BATCH_MAX]>::new();
         let mut next = position;
-        for transaction in batch {
+        for transaction in transfers {
             if self.is_block_full() {
                 break;
             }
-            entries.push(self.attempt(block, next, transaction).map(|attempt| {
-                let at = Location { height: block.height, position: next };
+            admissions.push(self.attempt(block, next, transaction).map(|attempt| {
+                self.add_to_batch(&mut batch, block, next, transaction, &attempt);
                 next = next.saturating_add(1);
-                let entry = self.unhashed_entry(block, at, transaction, &attempt, &mut locations);
-                postings.extend(self.write_set.postings.pop().filter(|_| entry.result.is_ok()));
-                entry
             }));
         }
-        self.finish_batch(&mut entries, &postings, locations);
-        entries
+        batch.hash();
+        let mut entries = self.install_batch(batch).into_iter();
+        let mut entry = |()| guaranteed(entries.next(), "an admitted transfer has an entry");
+        admissions.into_iter().map(|admission| admission.map(&mut entry)).collect()
     }
 
     /// Returns the leading simple transfers of `transactions` that have no wallet state in common.
@@ -116,15 +155,15 @@ impl Ledger {
             && self.are_signers_current(transaction)
     }
 
-    /// Builds the entry of the transfer in the write set, with its hashes left at zero.
-    fn unhashed_entry(
-        &self,
+    /// Adds the transfer in the write set to `batch`, with its hashes left at zero.
+    pub(super) fn add_to_batch(
+        &mut self,
+        batch: &mut TransferBatch,
         block: BlockContext,
-        at: Location,
+        position: u32,
         transaction: &VerifiedTransaction,
         attempt: &Attempt,
-        locations: &mut StateLocations,
-    ) -> Entry {
+    ) {
         let parts = TransactionParts::from_verified(transaction, attempt.author_record);
         let (mut spent, mut rows) = (Vec::new(), Vec::with_capacity(2));
         if attempt.failure.is_none() {
@@ -134,60 +173,42 @@ impl Ledger {
                 let wallet = self.write_set.resolved_wallets.get(&key.0).copied();
                 let (row, location) = self.state_row(*key, write, wallet, Hash::ZERO, named);
                 rows.push(row);
-                locations.push((location, at));
+                batch.locations.push(location);
             }
             self.write_set.assert_postings_explain_states();
             let is_plain = rows.len() == 2
                 && self.write_set.postings.len() == 1
                 && rows.iter().all(|row| row.implied)
+                && self.write_set.order.is_empty()
                 && self.write_set.quotas.is_empty();
             assert!(is_plain, "a simple transfer changes exactly its two wallet states");
+            batch.postings.extend(self.write_set.postings.pop());
         }
-        let record = parts.record(block, at.position, spent);
+        let record = parts.record(block, position, spent);
         let (result, failed_operation) = result_of(attempt.failure);
         let raw = parts.raw.clone();
-        Entry {
+        let (hash, stored_postings) = (Hash::ZERO, Vec::new());
+        batch.entries.push(Entry {
             raw,
             record,
-            hash: Hash::ZERO,
+            hash,
             result,
             failed_operation,
             rows,
-            stored_postings: Vec::new(),
-        }
+            stored_postings,
+        });
     }
 
-    /// Hashes the transaction records and journals, then the wallet states that link to them, and
-    /// installs those states. `postings` holds the posting of each successful transfer.
-    fn finish_batch(
-        &mut self,
-        entries: &mut [Result<Entry, RefusalError>],
-        postings: &[Posting],
-        locations: StateLocations,
-    ) {
-        let paid = entries.iter().flatten().filter(|entry| entry.result.is_ok());
-        let journals = shared_hashes(paid.map(|entry| &entry.record).zip(postings));
-        let paid = entries.iter_mut().flatten().filter(|entry| entry.result.is_ok());
-        for (entry, journal) in paid.zip(journals) {
-            entry.rows.iter_mut().for_each(|row| row.set_journal(journal));
-        }
-        let records = entries.iter().flatten().map(|entry| &entry.record);
-        let hashes = TransactionRecord::hashes(records);
-        for (entry, hash) in entries.iter_mut().flatten().zip(hashes) {
-            entry.hash = hash;
-            for row in &mut entry.rows {
-                if let Record::WalletState(state) = &mut row.record {
-                    state.transaction = hash;
-                }
+    /// Installs the wallet states of a hashed batch, and returns its entries.
+    pub(super) fn install_batch(&mut self, batch: TransferBatch) -> Vec<Entry> {
+        let mut locations = batch.locations.into_iter();
+        for Entry { record, rows, .. } in &batch.entries {
+            let at = Location { height: record.height, position: record.position };
+            for row in rows {
+                let location = guaranteed(locations.next(), "every state has a location");
+                self.install_state_row(row, location, at);
             }
         }
-        let rows = entries.iter().flatten().flat_map(|entry| &entry.rows);
-        let hashes = Record::hashes(rows.map(|row| &row.record));
-        assert_eq!(hashes.len(), locations.len(), "every state has a location");
-        let rows = entries.iter_mut().flatten().flat_map(|entry| &mut entry.rows);
-        for ((row, hash), (location, at)) in rows.zip(hashes).zip(locations) {
-            row.hash = hash;
-            self.install_state_row(row, location, at);
-        }
+        batch.entries
     }
 }

@@ -10,6 +10,7 @@ pub(crate) mod commit;
 pub(crate) mod context;
 mod idempotency;
 pub(crate) mod journal;
+pub(crate) mod parallel;
 pub(crate) mod prefetch;
 pub(crate) mod work;
 pub(crate) mod write_set;
@@ -135,6 +136,20 @@ impl Ledger {
         position: u32,
         transaction: &VerifiedTransaction,
     ) -> Result<Attempt, RefusalError> {
+        let author_record = self.admit(block, transaction)?;
+        let failure = self.run_operations(block, transaction);
+        self.block_work += self.transaction_work();
+        self.remember_outcome(block, position, transaction.prepared(), failure);
+        Ok(Attempt { author_record, failure })
+    }
+
+    /// Runs every check that can refuse the transaction, and marks its id as used. Returns the hash
+    /// of its signers' records.
+    fn admit(
+        &mut self,
+        block: BlockContext,
+        transaction: &VerifiedTransaction,
+    ) -> Result<Hash, RefusalError> {
         let prepared = transaction.prepared();
         self.check_admissible(block, transaction)?;
         // A leader executes transactions before `begin_block` is called.
@@ -152,6 +167,18 @@ impl Ledger {
             }
         }
         self.executed_height = block.height;
+        Ok(author_record)
+    }
+
+    /// Runs the operations against a new write set. Returns the failure code and the index of the
+    /// failed operation, if there is one.
+    fn run_operations(
+        &mut self,
+        block: BlockContext,
+        transaction: &VerifiedTransaction,
+    ) -> Option<(ResultCode, u32)> {
+        let prepared = transaction.prepared();
+        let body = &prepared.transaction().body;
         self.write_set.clear();
         self.write_set.author = body.author;
         self.write_set.work.add(work::of_transaction(prepared.transaction(), prepared.raw().len()));
@@ -186,14 +213,23 @@ impl Ledger {
         if let Some(trace) = self.write_set.trace.take() {
             failure = self.finish_calls(*trace, failure);
         }
-        self.block_work += self.transaction_work();
+        failure
+    }
+
+    /// Remembers the outcome of a transaction under its idempotency key, if it has one.
+    fn remember_outcome(
+        &mut self,
+        block: BlockContext,
+        position: u32,
+        prepared: &PreparedTransaction,
+        failure: Option<(ResultCode, u32)>,
+    ) {
         if let Some(fingerprint) = prepared.fingerprint() {
             let (result, failed_operation) = result_of(failure);
             let at = Location { height: block.height, position };
             let outcome = FirstOutcome { id: prepared.id(), at, result, failed_operation };
             self.remember_key(*fingerprint, outcome, block.time_ms);
         }
-        Ok(Attempt { author_record, failure })
     }
 
     /// Looks up the wallet-state slots of the next operations, in reverse order. The look-ups are

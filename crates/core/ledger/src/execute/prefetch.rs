@@ -44,13 +44,21 @@ impl Ledger {
     /// reads](crate::admission::resolved): their wallet states and their entries in the
     /// deduplication window.
     pub(crate) fn prefetch_payments(&self, payments: &[&VerifiedTransaction]) {
-        let states = payments.iter().flat_map(|payment| payment.state_slots()).flatten();
-        // A state spans two cache lines, and each of them holds one of these fields.
-        let rows = states.filter_map(|slot| self.states.at(slot));
-        touch(rows.map(|row| [&row.hash.0[0], &row.transaction.0[0], &row.wallet.0[0]]));
+        self.prefetch_states(payments.iter().copied());
         // During catch-up the reads were resolved long ago and have left the cache.
         black_box(payments.iter().fold(0, |all, payment| all ^ payment.resolved().touch()));
         self.dedup_window.prefetch(payments.iter().map(|payment| payment.prepared()));
+    }
+
+    /// Prefetches the wallet states of these payments.
+    pub(crate) fn prefetch_states<'a>(
+        &self,
+        payments: impl Iterator<Item = &'a VerifiedTransaction>,
+    ) {
+        let states = payments.flat_map(VerifiedTransaction::state_slots).flatten();
+        // A state spans two cache lines, and each of them holds one of these fields.
+        let rows = states.filter_map(|slot| self.states.at(slot));
+        touch(rows.map(|row| [&row.hash.0[0], &row.transaction.0[0], &row.wallet.0[0]]));
     }
 
     /// Prefetches those wallets that are in memory.

@@ -9,6 +9,7 @@
 //! - Failed transactions and work that was rolled back count in full.
 //! - A transaction starts only while its block has used less than [`BLOCK_WORK_MAX`].
 
+use crate::admission::PreparedTransaction;
 use crate::ledger::Ledger;
 use kanjo_types::invariant::narrow;
 use kanjo_types::outcome::ResultCode;
@@ -90,6 +91,11 @@ impl WorkBudget {
 /// Returns the price of recording a transaction of `bytes` bytes, whatever its result.
 pub(crate) fn of_transaction(transaction: &SignedTransaction, bytes: usize) -> usize {
     TRANSACTION + SIGNATURE * transaction.signatures.len() + bytes / 8
+}
+
+/// Returns the whole price of a single transfer between existing balances without a fee.
+pub(crate) fn of_transfer(transfer: &PreparedTransaction) -> u64 {
+    (of_transaction(transfer.transaction(), transfer.raw().len()) + OPERATION) as u64
 }
 
 /// Returns the price of writing a record of `bytes` bytes.

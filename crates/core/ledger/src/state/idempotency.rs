@@ -15,7 +15,7 @@ use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 use kanjo_types::idempotency::{ShortDigest, key_digest};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::record::{PARTITIONS, RowKey};
-use kanjo_types::stored::Location;
+use kanjo_types::stored::{Entry, Location};
 use kanjo_types::{ResultCode, TransactionBody, TransactionId, UserId};
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
@@ -193,6 +193,14 @@ impl IdempotencyWindow {
     /// Returns the record of a key that is remembered at `time_ms`.
     pub(crate) fn find(&self, key: &ShortDigest, time_ms: u64) -> Option<&KeyRecord> {
         self.queue(partition_of(key)).find(key, time_ms)
+    }
+
+    /// Sets the result of a single operation whose key was remembered before it failed.
+    pub(crate) fn set_failure(&mut self, fingerprint: &Fingerprint, entry: &Entry) {
+        let records = self.queue_mut(fingerprint.partition()).records.iter_mut();
+        let record = records.rev().find(|record| record.id == entry.record.id);
+        let record = guaranteed(record, "the key was remembered");
+        (record.result, record.failed_operation) = (entry.result, Some(0));
     }
 
     /// Returns whether fewer than `limit` of an author's keys are remembered at `time_ms`.

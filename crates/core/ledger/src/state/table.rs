@@ -118,7 +118,7 @@ pub type LeafGroup = SmallVec<[Leaf; LEAF_GROUP_MAX]>;
 pub type RowRef<'a, R> = <<R as Row>::Rows as Rows<R>>::RowRef<'a>;
 
 /// The address of a row in a table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot {
     /// The partition number.
     pub partition: u16,
@@ -348,7 +348,8 @@ impl<R> TableUndo<R> {
 
 /// A table of the ledger, holding the latest version of each row.
 pub struct Table<R: Row> {
-    partitions: Vec<Partition<R>>,
+    /// [Shared](Table::share) only while sub-chains execute.
+    partitions: Arc<[Partition<R>]>,
     count: usize,
 }
 
@@ -366,9 +367,15 @@ impl<R: Row> Table<R> {
     }
 
     fn partition_mut(&mut self, partition: u16) -> &mut Partition<R> {
-        let found = self.partitions.get_mut(usize::from(partition));
+        let all = guaranteed(Arc::get_mut(&mut self.partitions), "a shared table is read-only");
+        let found = all.get_mut(usize::from(partition));
         #[allow(clippy::expect_used)] // Partition numbers come from six bits of a key.
         found.expect("a partition number is below 64")
+    }
+
+    /// Returns a second handle to the same rows. Neither may modify them while both exist.
+    pub(crate) fn share(&self) -> Self {
+        Self { partitions: Arc::clone(&self.partitions), count: self.count }
     }
 
     /// Replaces a partition.

@@ -7,18 +7,18 @@ use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare_value, ver
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Amount, Operation, TokenId, UserId, WalletId};
+use kanjo_types::{Amount, Operation, TokenId, TransactionBody, UserId, WalletId};
 
-const USERS: usize = 9;
+pub const USERS: usize = 9;
 
-struct Fixture {
-    chain: Chain,
-    keys: Vec<KeySet>,
+pub struct Fixture {
+    pub chain: Chain,
+    pub keys: Vec<KeySet>,
 }
 
 impl Fixture {
     /// Creates the users, each with a wallet that holds 10.
-    fn new() -> Self {
+    pub fn new() -> Self {
         let keys: Vec<KeySet> =
             (0..USERS).map(|user| KeySet::single(&format!("user {user}"))).collect();
         let mut genesis = common::empty_genesis();
@@ -30,7 +30,13 @@ impl Fixture {
         Self { chain: Chain::new(genesis), keys }
     }
 
-    fn pay(&self, from: usize, to: usize, amount: u128, salt: u64) -> VerifiedTransaction {
+    pub fn pay(&self, from: usize, to: usize, amount: u128, salt: u64) -> VerifiedTransaction {
+        self.chain
+            .admit(&self.keys[from].sign(self.body(from, to, amount, salt)))
+            .expect("a good payment")
+    }
+
+    pub fn body(&self, from: usize, to: usize, amount: u128, salt: u64) -> TransactionBody {
         let user = |user: usize| UserId::derive(self.chain.chain(), &self.keys[user].access, 0);
         let wallet = |of: usize| WalletId::derive(self.chain.chain(), user(of), 0);
         let operation = Operation::Transfer {
@@ -41,17 +47,16 @@ impl Fixture {
             reference: String::new(),
         };
         let until = START_MS + 30_000 + salt;
-        let body = common::body(self.chain.chain(), user(from), until, salt, vec![operation]);
-        self.chain.admit(&self.keys[from].sign(body)).expect("a good payment")
+        common::body(self.chain.chain(), user(from), until, salt, vec![operation])
     }
 
-    fn ledger(&self) -> Ledger {
+    pub fn ledger(&self) -> Ledger {
         let (_, ledger, _) = genesis_block(&self.chain.genesis);
         ledger
     }
 }
 
-const BLOCK: BlockContext = BlockContext { height: 1, time_ms: START_MS + 1 };
+pub const BLOCK: BlockContext = BlockContext { height: 1, time_ms: START_MS + 1 };
 
 fn execute_batch(
     ledger: &mut Ledger,

@@ -17,5 +17,6 @@ mod random;
 mod retirement;
 mod rules;
 mod scenarios;
+mod sub_chains;
 mod tables;
 mod work;

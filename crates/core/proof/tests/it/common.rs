@@ -309,6 +309,7 @@ impl Ledger {
             membership_hash: self.membership.hash(),
             fees: vec![],
             supply: vec![],
+            sub_blocks: Vec::new(),
         };
         self.history.push(header.hash());
         let signed = sign(header, epoch, &voters);

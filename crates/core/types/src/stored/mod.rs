@@ -28,8 +28,8 @@ use crate::amount::Amount;
 use crate::block::{Certificate, Header, Receipt};
 use crate::codec::{self, Compact, DecodeError};
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
-use crate::id::{ChainId, TokenId, TransactionId, WalletId};
-use crate::invariant::narrow;
+use crate::id::{ChainId, TokenId, TransactionId, UserId, WalletId};
+use crate::invariant::{guaranteed, narrow};
 use crate::journal::{self, JournalError, Posting, Postings};
 use crate::outcome::ResultCode;
 use crate::record::{Record, RowKey, SpentState, StateExtra, TransactionRecord, WalletStateRecord};
@@ -142,6 +142,16 @@ impl Entry {
         let signed: SignedTransaction =
             codec::from_bytes(&self.raw).map_err(|_| JournalError(self.record.id))?;
         Ok(journal::all_postings(&signed.body.operations, &self.stored_postings))
+    }
+
+    /// Returns the partition of the transaction's author.
+    ///
+    /// # Panics
+    /// Panics if `raw` is too short to be a transaction.
+    #[must_use]
+    pub fn author_partition(&self) -> u16 {
+        let author = self.raw.get(CHAIN_END..).and_then(<[u8]>::first_chunk);
+        RowKey::user(UserId(*guaranteed(author, "the author follows the chain id"))).partition()
     }
 
     /// Returns the receipt, given the Merkle root over the hashes of `rows`.

@@ -217,6 +217,7 @@ impl Ledger {
             membership_hash: Hash::ZERO,
             fees: vec![TokenAmount { token: TokenId(1), amount: Amount(height.into()) }],
             supply: if height.is_multiple_of(2) { vec![] } else { vec![change] },
+            sub_blocks: Vec::new(),
         };
         let votes = (0..3)
             .map(|voter| Vote { voter, answer: Hash([5; 32]), signature: [0x55; 64] })

@@ -207,6 +207,7 @@ mod tests {
             membership_hash: Hash::ZERO,
             fees: Vec::new(),
             supply: Vec::new(),
+            sub_blocks: Vec::new(),
         };
         let vote = |voter| Vote { voter, answer: Hash::ZERO, signature: [0; 64] };
         SignedHeader {

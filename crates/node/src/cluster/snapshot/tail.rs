@@ -69,7 +69,7 @@ impl TailVerifier {
         let entry = Entry::decode(height, bytes::Bytes::from(item).slice(start..));
         let (entry, header) = (entry.map_err(|error| self.wrong(error))?, &signed.header);
         self.light_client.check(&signed).map_err(|error| self.wrong(error))?;
-        if header.height != height || header.parents != [self.last_hash] {
+        if header.height != height || header.parents.first() != Some(&self.last_hash) {
             return Err(self.wrong("it does not follow the previous block"));
         }
         if entry.term() < self.last.term {

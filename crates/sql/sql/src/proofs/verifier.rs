@@ -239,6 +239,7 @@ fn synthetic_block(genesis_rows: Vec<Row>) -> Arc<Block> {
         membership_hash: Hash::ZERO,
         fees: Vec::new(),
         supply: Vec::new(),
+        sub_blocks: Vec::new(),
     };
     let certificate = Certificate::no_votes();
     Arc::new(Block { header, certificate, entries: Vec::new(), genesis_rows })

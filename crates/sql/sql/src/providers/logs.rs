@@ -200,6 +200,7 @@ fn blocks() -> LogTable {
         }),
         column("fees", Kind::Text, |cell| Ok(Value::json(&cell.block.header.fees))),
         column("supply", Kind::Text, |cell| Ok(Value::json(&cell.block.header.supply))),
+        column("sub_blocks", Kind::Text, |cell| Ok(Value::json(&cell.block.header.sub_blocks))),
     ];
     LogTable { name: "blocks", granularity: Granularity::Block, id: None, columns }
 }

@@ -98,6 +98,7 @@ pub fn header_parts(header: &Header) -> Parts {
     builder.push("header: membership hash", length(&header.membership_hash));
     builder.push("header: fees", length(&header.fees));
     builder.push("header: supply changes", length(&header.supply));
+    builder.push("header: sub-blocks", length(&header.sub_blocks));
     builder.parts
 }
 
@@ -158,6 +159,7 @@ mod tests {
             membership_hash: Hash::ZERO,
             fees: Vec::new(),
             supply: Vec::new(),
+            sub_blocks: Vec::new(),
         };
         let vote = Vote { voter: 0, answer: Hash::ZERO, signature: [6; 64] };
         let certificate = Certificate { epoch: 0, votes: vec![vote] };

@@ -14,6 +14,7 @@ use crate::args::parse_listen;
 use crate::attestor::AttestorArgs;
 use crate::commands::operate::init::{development_plan, save_genesis_names};
 use crate::commands::operate::node::ShutdownSignal;
+use crate::commands::operate::split::SplitArgs;
 use crate::context::{Context, NODE_DEFAULT};
 use crate::error::{CliError, CliResult};
 use crate::home::Home;
@@ -68,6 +69,8 @@ pub struct DevArgs {
     #[command(flatten)]
     quorum: QuorumArgs,
     #[command(flatten)]
+    split: SplitArgs,
+    #[command(flatten)]
     attestors: AttestorArgs,
     /// Stop when standard input closes. For programs that run the cluster as a child process.
     #[arg(long, hide = true)]
@@ -91,6 +94,7 @@ pub fn run(ctx: &Context, args: &DevArgs) -> CliResult {
     let sql = sql_options(ctx, args, &cluster.members)?;
     for member in cluster.members.iter_mut().filter(|member| member.is_executor()) {
         member.node_args.clone_from(&sql);
+        member.node_args.extend(args.split.for_development().options());
     }
     cluster.start()?;
     let mut gateway = start_gateway(args, &binaries.kanjo, &cluster.apis())?;

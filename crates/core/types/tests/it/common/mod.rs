@@ -295,6 +295,7 @@ pub fn header() -> impl Strategy<Value = Header> {
                 membership_hash,
                 fees,
                 supply,
+                sub_blocks: Vec::new(),
             }
         },
     )

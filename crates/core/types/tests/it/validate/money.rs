@@ -375,6 +375,7 @@ pub fn evidence() -> ReversalEvidence {
         membership_hash: Hash::ZERO,
         fees: vec![],
         supply: vec![],
+        sub_blocks: Vec::new(),
     };
     let record = TransactionRecord {
         id: TransactionId(zero),

@@ -28,6 +28,7 @@ use kanjo_types::record::{
 };
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::stored::genesis_receipt;
+use kanjo_types::sub_chain::SubBlock;
 use kanjo_types::transaction::{Operation, SignedTransaction, TransactionBody};
 use kanjo_types::{Amount, ChainId, Hash, ResultCode, TokenId, TransactionId, UserId, WalletId};
 use std::collections::BTreeMap;
@@ -281,6 +282,11 @@ pub fn journal() -> StateJournal {
     StateJournal { transaction, height: 7, position: 3, time_ms: 1_767_225_601_500, postings }
 }
 
+fn sub_block(first_partition: u16, last_partition: u16) -> SubBlock {
+    let (parents, transactions_root) = (vec![filled(0x99)], filled(0xa6));
+    SubBlock { first_partition, last_partition, parents, transactions: 2, transactions_root }
+}
+
 pub fn header() -> Header {
     let (chain, ..) = ids();
     let (token, issued, redeemed) = (TokenId(1), Amount(1_000_000), Amount(1_250));
@@ -299,6 +305,7 @@ pub fn header() -> Header {
         membership_hash: filled(0xa5),
         fees: vec![TokenAmount { token, amount: Amount(5) }],
         supply: vec![SupplyChange { token, issued, redeemed }],
+        sub_blocks: vec![sub_block(0, 23), sub_block(24, 63)],
     }
 }
 

@@ -125,6 +125,7 @@ fn block(height: u64, records: &[Record]) -> Block {
         membership_hash: Hash::ZERO,
         fees: vec![],
         supply: vec![],
+        sub_blocks: Vec::new(),
     };
     let genesis_rows = if height == 0 { rows.collect() } else { Vec::new() };
     let certificate = Certificate { epoch: 0, votes: vec![] };

@@ -1,0 +1,235 @@
+//! Parallel execution: each [sub-chain](kanjo_types::sub_chain) executes its payers' transfers on a
+//! thread of its own.
+//!
+//! ```text
+//!  run:  a→b  c→d  b→e  f→g         1. admit in order, which fixes the positions
+//!  wave 1:  a→b │ c→d  f→g          2. each sub-chain applies the rules and hashes the records
+//!  wave 2:      │ b→e               3. install the wave's rows, and go on with the next wave
+//! ```
+//! A transfer names the only two rows that it can change, so its conflicts are known in advance, as
+//! in Calvin (Thomson et al., SIGMOD 2012). Its *wave* is the first after those of all earlier
+//! transfers that share a row with it. Nothing is locked, aborted or reordered.
+//!
+//! Transfers with a fee are excluded. The record of each contains the hash of the fee receiver's
+//! previous state, so they form one serial chain.
+//!
+//! # Invariants
+//! - The results equal those of calling [`Ledger::execute`] on the same transactions one by one,
+//!   for every split and every interleaving of the threads.
+//! - Tasks only read the tables. Debit and credit are installed together, by the caller's thread.
+
+use crate::admission::VerifiedTransaction;
+use crate::execute::batch::{BATCH_MAX, TransferBatch};
+use crate::execute::{Attempt, work};
+use crate::ledger::{BlockContext, Ledger};
+use crate::state::table::Slot;
+use hashbrown::HashMap;
+use kanjo_types::fast_path::FastPath;
+use kanjo_types::invariant::guaranteed;
+use kanjo_types::record::RowKey;
+use kanjo_types::stored::Entry;
+use kanjo_types::sub_chain::SubChains;
+use kanjo_types::transaction::RefusalError;
+use kanjo_types::{Hash, Operation};
+
+/// Maximum length of a run. Readers of the ledger wait for it, about a millisecond.
+pub const PARALLEL_RUN_MAX: usize = 1_024;
+
+/// The threads on which sub-chains execute.
+pub trait SubChainThreads {
+    /// Returns the smallest number of transfers that is worth waking other threads for.
+    fn transfers_min(&self) -> usize;
+    /// [Runs](SubChainTask::run) every task, in any order or concurrently, and waits for all.
+    fn run(&self, tasks: &mut [SubChainTask<'_>]);
+}
+
+/// The sub-chains of a block, and their threads.
+#[derive(Clone, Copy)]
+pub struct Parallelism<'a> {
+    /// The sub-chains.
+    pub sub_chains: SubChains,
+    /// The threads.
+    pub threads: &'a dyn SubChainThreads,
+}
+
+/// A transfer that has been admitted.
+struct ScheduledTransfer<'a> {
+    transaction: &'a VerifiedTransaction,
+    position: u32,
+    author_record: Hash,
+    wave: usize,
+    sub_chain: usize,
+}
+
+/// One sub-chain's transfers of one wave.
+pub struct SubChainTask<'a> {
+    ledger: &'a Ledger,
+    block: BlockContext,
+    transfers: &'a [ScheduledTransfer<'a>],
+    results: Vec<TransferBatch>,
+}
+
+impl SubChainTask<'_> {
+    /// Returns the number of transfers.
+    #[must_use]
+    pub fn transfers(&self) -> usize {
+        self.transfers.len()
+    }
+
+    /// Executes the transfers.
+    pub fn run(&mut self) {
+        let mut view = self.ledger.transfer_view();
+        let batches = self.transfers.chunks(BATCH_MAX);
+        self.results = batches.map(|batch| view.run_transfers(self.block, batch)).collect();
+    }
+}
+
+impl Ledger {
+    /// Executes the longest prefix of `transactions` that consists of single transfers between
+    /// existing balances without a fee, up to [`PARALLEL_RUN_MAX`]. It ends early if the block
+    /// becomes full.
+    ///
+    /// Returns the result of [`Ledger::execute`] for each. Positions are assigned from `position`
+    /// onwards, skipping refused transactions. Returns an empty list if the chain is not split or
+    /// the prefix is too short.
+    pub fn execute_parallel<'a>(
+        &mut self,
+        block: BlockContext,
+        position: u32,
+        transactions: impl Iterator<Item = &'a VerifiedTransaction>,
+        Parallelism { sub_chains, threads }: Parallelism<'_>,
+    ) -> Vec<Result<Entry, RefusalError>> {
+        if !sub_chains.is_split() || !FastPath::SimpleTransfers.enter() {
+            return Vec::new();
+        }
+        let with_slots = |it| Some((it, self.parallel_slots(it, block.time_ms)?));
+        let run: Vec<_> = transactions.take(PARALLEL_RUN_MAX).map_while(with_slots).collect();
+        if run.len() < threads.transfers_min() {
+            return Vec::new();
+        }
+        let (admissions, mut transfers) = self.admit_run(block, position, &run, sub_chains);
+        transfers.sort_unstable_by_key(|it| (it.wave, it.sub_chain, it.position));
+        let mut entries: Vec<Option<Entry>> = vec![None; transfers.len()];
+        let mut keep = |entry: Entry| {
+            let place = entries.get_mut((entry.record.position - position) as usize);
+            *guaranteed(place, "positions are consecutive") = Some(entry);
+        };
+        for wave in transfers.chunk_by(|a, b| a.wave == b.wave) {
+            for batch in self.run_wave(block, wave, threads) {
+                self.install_batch(batch).into_iter().for_each(&mut keep);
+            }
+        }
+        let mut entries = entries.into_iter();
+        let result =
+            |(admission, (transaction, _)): (Result<(), _>, &(&VerifiedTransaction, _))| {
+                admission?;
+                let entry = guaranteed(entries.next().flatten(), "every task was run");
+                if let (Some(key), false) =
+                    (transaction.prepared().fingerprint(), entry.result.is_ok())
+                {
+                    self.idempotency_window.set_failure(key, &entry);
+                }
+                Ok(entry)
+            };
+        admissions.into_iter().zip(&run).map(result).collect()
+    }
+
+    /// Returns the slots of the only two rows that a transaction can change, if there are such.
+    fn parallel_slots(&self, transaction: &VerifiedTransaction, time_ms: u64) -> Option<[Slot; 2]> {
+        let operations = &transaction.prepared().transaction().body.operations;
+        let [Operation::Transfer { token, from, to, .. }] = operations.as_slice() else {
+            return None;
+        };
+        let has_fee = self.rules(*token, time_ms).is_some_and(|rules| rules.fee.is_some());
+        if has_fee || from == to || !self.are_signers_current(transaction) {
+            return None;
+        }
+        match transaction.state_slots() {
+            // A state keeps its slot until a rollback, which starts a new generation.
+            [Some(payer), Some(payee)] if self.is_current(transaction.resolved()) => {
+                Some([payer, payee])
+            }
+            _ => Some([self.states.find(&(*from, *token))?, self.states.find(&(*to, *token))?]),
+        }
+    }
+
+    /// Admits a run in order and assigns the waves. No check here depends on a balance, so none
+    /// depends on the result of an earlier transfer.
+    fn admit_run<'a>(
+        &mut self,
+        block: BlockContext,
+        mut position: u32,
+        run: &[(&'a VerifiedTransaction, [Slot; 2])],
+        sub_chains: SubChains,
+    ) -> (Vec<Result<(), RefusalError>>, Vec<ScheduledTransfer<'a>>) {
+        let mut admissions = Vec::with_capacity(run.len());
+        let mut transfers = Vec::with_capacity(run.len());
+        let mut last_waves: HashMap<Slot, usize> = HashMap::with_capacity(2 * run.len());
+        self.dedup_window.prefetch(run.iter().map(|(transaction, _)| transaction.prepared()));
+        for (transaction, slots) in run {
+            if self.is_block_full() {
+                break;
+            }
+            admissions.push(self.admit(block, transaction).map(|author_record| {
+                let prepared = transaction.prepared();
+                self.block_work += work::of_transfer(prepared);
+                // A repeat later in the run must find the key. A failure is filled in afterwards.
+                self.remember_outcome(block, position, prepared, None);
+                let earlier = slots.iter().filter_map(|slot| last_waves.get(slot));
+                let wave = earlier.max().map_or(0, |last| last + 1);
+                last_waves.extend(slots.map(|slot| (slot, wave)));
+                let author = RowKey::user(prepared.transaction().body.author);
+                let sub_chain = sub_chains.index_of(author.partition());
+                transfers.push(ScheduledTransfer {
+                    transaction,
+                    position,
+                    author_record,
+                    wave,
+                    sub_chain,
+                });
+                position += 1;
+            }));
+        }
+        (admissions, transfers)
+    }
+
+    /// Executes a wave, which is sorted by sub-chain, without changing a table.
+    fn run_wave(
+        &mut self,
+        block: BlockContext,
+        wave: &[ScheduledTransfer<'_>],
+        threads: &dyn SubChainThreads,
+    ) -> Vec<TransferBatch> {
+        if wave.len() < threads.transfers_min() {
+            return wave.chunks(BATCH_MAX).map(|batch| self.run_transfers(block, batch)).collect();
+        }
+        let task = |transfers| SubChainTask { ledger: self, block, transfers, results: Vec::new() };
+        let mut tasks: Vec<_> =
+            wave.chunk_by(|a, b| a.sub_chain == b.sub_chain).map(task).collect();
+        threads.run(&mut tasks);
+        tasks.into_iter().flat_map(|task| task.results).collect()
+    }
+
+    fn run_transfers(
+        &mut self,
+        block: BlockContext,
+        transfers: &[ScheduledTransfer<'_>],
+    ) -> TransferBatch {
+        self.prefetch_states(transfers.iter().map(|it| it.transaction));
+        let mut batch = TransferBatch::with_capacity(transfers.len());
+        for &ScheduledTransfer { transaction, position, author_record, .. } in transfers {
+            let failure = self.run_operations(block, transaction);
+            let charged = work::of_transfer(transaction.prepared());
+            assert_eq!(self.transaction_work(), charged, "a transfer's work is known in advance");
+            self.add_to_batch(
+                &mut batch,
+                block,
+                position,
+                transaction,
+                &Attempt { author_record, failure },
+            );
+        }
+        batch.hash();
+        batch
+    }
+}
