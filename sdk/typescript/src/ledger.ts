@@ -415,9 +415,13 @@ export const TokenAmount: c.Codec<TokenAmount> = c.struct({ token: TokenId, amou
 export type SupplyChange = { token: TokenId; issued: Amount; redeemed: Amount };
 export const SupplyChange: c.Codec<SupplyChange> = c.struct({ token: TokenId, issued: Amount, redeemed: Amount });
 
+/** The block of one sub-chain at one height. */
+export type SubBlock = { first_partition: number; last_partition: number; parents: Hash[]; transactions: number; transactions_root: Hash };
+export const SubBlock: c.Codec<SubBlock> = c.struct({ first_partition: c.u16, last_partition: c.u16, parents: c.list(Hash), transactions: c.u32, transactions_root: Hash });
+
 /** A block header. Voters sign its hash. */
-export type Header = { version: number; chain: ChainId; height: number; parents: Hash[]; time_ms: number; producer: number; transactions: number; transactions_root: Hash; receipts_root: Hash; state_root: Hash; history_root: Hash; membership_hash: Hash; fees: TokenAmount[]; supply: SupplyChange[] };
-export const Header: c.Codec<Header> = c.struct({ version: c.u8, chain: ChainId, height: c.u64, parents: c.list(Hash), time_ms: c.u64, producer: c.u16, transactions: c.u32, transactions_root: Hash, receipts_root: Hash, state_root: Hash, history_root: Hash, membership_hash: Hash, fees: c.list(TokenAmount), supply: c.list(SupplyChange) });
+export type Header = { version: number; chain: ChainId; height: number; parents: Hash[]; time_ms: number; producer: number; transactions: number; transactions_root: Hash; receipts_root: Hash; state_root: Hash; history_root: Hash; membership_hash: Hash; fees: TokenAmount[]; supply: SupplyChange[]; sub_blocks: SubBlock[] };
+export const Header: c.Codec<Header> = c.struct({ version: c.u8, chain: ChainId, height: c.u64, parents: c.list(Hash), time_ms: c.u64, producer: c.u16, transactions: c.u32, transactions_root: Hash, receipts_root: Hash, state_root: Hash, history_root: Hash, membership_hash: Hash, fees: c.list(TokenAmount), supply: c.list(SupplyChange), sub_blocks: c.list(SubBlock) });
 
 /** Hash links to a wallet state that a transaction spends and to the transaction that created that state. */
 export type SpentState = { state: Hash; transaction: Hash };
@@ -1320,8 +1324,8 @@ export type Voter = { name: string; key: string; kind: MemberKind; endpoint: Vot
 export const Voter: c.Codec<Voter> = c.strict({ name: c.string, key: c.fixed(32), kind: c.or(MemberKind, "executor"), endpoint: c.option(VoterEndpoint) });
 
 /** The governance settings of the cluster. */
-export type Cluster = { governors: string[]; threshold: number; measurements: Measurement[]; finality: FinalityMode; floor: Quorum | null };
-export const Cluster: c.Codec<Cluster> = c.strict({ governors: c.or(c.list(c.string), []), threshold: c.or(c.u8, 0), measurements: c.or(c.list(Measurement), []), finality: c.or(FinalityMode, "majority"), floor: c.option(Quorum) });
+export type Cluster = { governors: string[]; threshold: number; measurements: Measurement[]; finality: FinalityMode; floor: Quorum | null; copies: number | null };
+export const Cluster: c.Codec<Cluster> = c.strict({ governors: c.or(c.list(c.string), []), threshold: c.or(c.u8, 0), measurements: c.or(c.list(Measurement), []), finality: c.or(FinalityMode, "majority"), floor: c.option(Quorum), copies: c.option(c.u16) });
 
 /** A user created by the genesis. */
 export type GenesisUser = { name: string; access: Access };
@@ -2060,8 +2064,12 @@ export type BlockSummary = {
   fees: TokenAmount[];
   /** Hash of the header. */
   hash: Hash;
+  /** Hash of the previous header, followed by the hashes of its sub-blocks if this block joins them. */
+  parents: Hash[];
+  /** The blocks of the sub-chains; none unless the chain is split. */
+  sub_blocks: SubBlock[];
 };
-export const BlockSummary: c.Codec<BlockSummary> = c.struct({ height: c.u64, time_ms: c.u64, producer: c.u16, producer_name: c.string, transactions: c.u32, fees: c.list(TokenAmount), hash: Hash });
+export const BlockSummary: c.Codec<BlockSummary> = c.struct({ height: c.u64, time_ms: c.u64, producer: c.u16, producer_name: c.string, transactions: c.u32, fees: c.list(TokenAmount), hash: Hash, parents: c.list(Hash), sub_blocks: c.list(SubBlock) });
 
 /** A page of blocks, newest first. */
 export type BlockPage = {
@@ -2469,6 +2477,36 @@ export type RoleView = {
 };
 export const RoleView: c.Codec<RoleView> = c.struct({ role: NodeRole, node: c.u16, name: c.string, reason: c.string });
 
+/** The partitions of one executor. */
+export type HolderView = {
+  /** Member number. */
+  node: number;
+  /** Name of the member. */
+  name: string;
+  /** The partitions that it holds, in ascending order. */
+  held: number[];
+  /** The partitions that the leader has assigned to it. */
+  assigned: number[];
+  /** The users, wallets and balances that it holds. */
+  rows: number;
+};
+export const HolderView: c.Codec<HolderView> = c.struct({ node: c.u16, name: c.string, held: c.list(c.u16), assigned: c.list(c.u16), rows: c.u64 });
+
+/** The placement of a sharded ledger's 64 partitions, as one executor sees it. */
+export type ShardsView = {
+  /** The number of copies that the genesis asks for. */
+  copies: number;
+  /** The number of holders that each partition needs for blocks to be made. */
+  copies_needed: number;
+  /** The number of live holders of the partition that has the fewest. */
+  copies_min: number;
+  /** Whether every executor holds exactly what it is assigned, so that nothing is moving. */
+  settled: boolean;
+  /** The executors that are alive. */
+  holders: HolderView[];
+};
+export const ShardsView: c.Codec<ShardsView> = c.struct({ copies: c.u16, copies_needed: c.u16, copies_min: c.u16, settled: c.bool, holders: c.list(HolderView) });
+
 /** The cluster as seen by one of its nodes. */
 export type ClusterStatus = {
   /** Name of the ledger. */
@@ -2519,8 +2557,10 @@ export type ClusterStatus = {
   suspicions: SuspicionView[];
   /** Role assignments, which this node computes from the telemetry of all members. */
   roles: RoleView[];
+  /** The holders of the partitions. Absent if the ledger is not sharded, or this is a witness. */
+  shards: ShardsView | null;
 };
-export const ClusterStatus: c.Codec<ClusterStatus> = c.struct({ ledger: c.string, chain: ChainId, member: c.u16, name: c.string, role: RaftRole, stopped: c.option(c.string), recovery: c.option(RecoveryView), not_ready: c.option(Problem), clock: ClockStatus, term: c.u64, leader: c.option(c.u16), epoch: c.u64, epoch_height: c.u64, quorum: c.u64, quorum_executors: c.u64, quorum_rules: QuorumRules, heights: Heights, raft_voters: c.list(c.list(c.u16)), learners: c.list(c.u16), nodes: c.list(NodeView), sentinel: SentinelView, measurements: c.list(Measurement), suspicions: c.list(SuspicionView), roles: c.list(RoleView) });
+export const ClusterStatus: c.Codec<ClusterStatus> = c.struct({ ledger: c.string, chain: ChainId, member: c.u16, name: c.string, role: RaftRole, stopped: c.option(c.string), recovery: c.option(RecoveryView), not_ready: c.option(Problem), clock: ClockStatus, term: c.u64, leader: c.option(c.u16), epoch: c.u64, epoch_height: c.u64, quorum: c.u64, quorum_executors: c.u64, quorum_rules: QuorumRules, heights: Heights, raft_voters: c.list(c.list(c.u16)), learners: c.list(c.u16), nodes: c.list(NodeView), sentinel: SentinelView, measurements: c.list(Measurement), suspicions: c.list(SuspicionView), roles: c.list(RoleView), shards: c.option(ShardsView) });
 
 /** A client that a server is refusing repeatedly. */
 export type Alert = {

@@ -31,3 +31,11 @@ pub fn free_port() -> u16 {
         }
     }
 }
+
+/// Returns the number of copies with which a harness shards a cluster of this many executors.
+/// `KANJO_TEST_COPIES` sets it, so that any cluster test can also run on a sharded ledger.
+#[must_use]
+pub fn shard_copies(executors: usize) -> Option<u16> {
+    let copies: u16 = std::env::var("KANJO_TEST_COPIES").ok()?.parse().ok()?;
+    (usize::from(copies) < executors).then_some(copies)
+}

@@ -68,6 +68,39 @@ pub struct ClusterStatus {
     pub suspicions: Vec<SuspicionView>,
     /// Role assignments, which this node computes from the telemetry of all members.
     pub roles: Vec<RoleView>,
+    /// The holders of the partitions. Absent if the ledger is not sharded, or this is a witness.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shards: Option<ShardsView>,
+}
+
+/// The placement of a sharded ledger's 64 partitions, as one executor sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ShardsView {
+    /// The number of copies that the genesis asks for.
+    pub copies: u16,
+    /// The number of holders that each partition needs for blocks to be made.
+    pub copies_needed: u16,
+    /// The number of live holders of the partition that has the fewest.
+    pub copies_min: u16,
+    /// Whether every executor holds exactly what it is assigned, so that nothing is moving.
+    pub settled: bool,
+    /// The executors that are alive.
+    pub holders: Vec<HolderView>,
+}
+
+/// The partitions of one executor.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HolderView {
+    /// Member number.
+    pub node: u16,
+    /// Name of the member.
+    pub name: String,
+    /// The partitions that it holds, in ascending order.
+    pub held: Vec<u16>,
+    /// The partitions that the leader has assigned to it.
+    pub assigned: Vec<u16>,
+    /// The users, wallets and balances that it holds.
+    pub rows: u64,
 }
 
 impl ClusterStatus {

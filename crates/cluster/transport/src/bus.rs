@@ -62,11 +62,17 @@ pub enum Topic {
     Recovery = 13,
     /// Keys and confirmations of the routes through a message broker.
     Broker = 14,
+    /// The partitions that each executor holds.
+    Placement = 15,
+    /// Drafts and borrowed rows.
+    Shards = 16,
+    /// Proofs and scans of partitions that the caller does not hold.
+    ShardQueries = 17,
 }
 
 impl Topic {
     /// All topics, indexed by number.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 18] = [
         Self::Append,
         Self::Elect,
         Self::Transfer,
@@ -82,6 +88,9 @@ impl Topic {
         Self::Ping,
         Self::Recovery,
         Self::Broker,
+        Self::Placement,
+        Self::Shards,
+        Self::ShardQueries,
     ];
 
     /// Returns the topic's name, as used in metrics.
@@ -103,6 +112,9 @@ impl Topic {
             Self::Ping => "ping",
             Self::Recovery => "recovery",
             Self::Broker => "broker",
+            Self::Placement => "placement",
+            Self::Shards => "shards",
+            Self::ShardQueries => "shard-queries",
         }
     }
 
@@ -213,6 +225,6 @@ mod tests {
             assert_eq!(Topic::from_number(number), Some(topic));
             assert_eq!(Topic::ALL.iter().filter(|other| other.name() == topic.name()).count(), 1);
         }
-        assert_eq!(Topic::from_number(15), None);
+        assert_eq!(Topic::from_number(18), None);
     }
 }

@@ -201,7 +201,13 @@ impl TestLedger {
             sub_blocks: Vec::new(),
         };
         let certificate = Certificate::no_votes();
-        self.blocks.push(Block { header, certificate, entries, genesis_rows: Vec::new() });
+        self.blocks.push(Block {
+            header,
+            certificate,
+            entries,
+            genesis_rows: Vec::new(),
+            shards: None,
+        });
     }
 
     /// Like [`TestLedger::run`], but asserts success and returns the transaction id.

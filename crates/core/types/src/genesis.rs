@@ -136,6 +136,10 @@ pub struct Cluster {
     /// The [quorum floor](crate::quorum), if it is not the default for the finality mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub floor: Option<Quorum>,
+    /// The number of executors that hold each partition of the users, wallets and balances. Without
+    /// it, every executor holds everything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<u16>,
 }
 
 impl Cluster {
@@ -275,6 +279,19 @@ pub enum GenesisError {
         bytes"
     )]
     Measurements,
+    /// The number of copies does not suit the voters.
+    #[error(
+        "cluster.copies is {copies}; it must be at least {least}, so that each partition has \
+        enough endorsers, and at most the number of executors, {executors}"
+    )]
+    Copies {
+        /// The number in the genesis.
+        copies: u16,
+        /// The executors that a certificate needs, and at least 2.
+        least: u16,
+        /// The number of executors.
+        executors: u16,
+    },
     /// The floor is out of the voters' reach, or too low for the finality mode.
     #[error(
         "cluster.floor is {floor}; it must be at least {least} and at most {most}, with no more \
@@ -431,6 +448,14 @@ impl Genesis {
         };
         if measurements.len() > MEASUREMENTS_MAX || !measurements.iter().all(is_valid) {
             return Err(GenesisError::Measurements);
+        }
+        if let Some(copies) = self.cluster.copies {
+            let membership = crate::Membership::from_genesis(self);
+            let (least, executors) =
+                (membership.quorum().executors.max(2), membership.size().executors);
+            if !(least..=executors).contains(&copies) {
+                return Err(GenesisError::Copies { copies, least, executors });
+            }
         }
         Ok(())
     }

@@ -26,6 +26,8 @@ pub(crate) enum RequestError {
     #[error("this node has no snapshot of block {0}")]
     NoSnapshot(u64),
     #[error(transparent)]
+    Shard(#[from] kanjo_replica::shard::ShardError),
+    #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
     Manager(#[from] ManagerError),

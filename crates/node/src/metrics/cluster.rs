@@ -46,6 +46,7 @@ pub(super) fn register(registry: &mut Registry, member: &MemberGauges, events: &
     let voters = status.nodes.iter().filter(|node| node.status == MemberStatus::Voting);
     let connected = voters.filter(is_connected).count() as u64;
     let is_leader = status.role == RaftRole::Leader;
+    let missing = status.shards.as_ref().map_or(0, |it| it.copies.saturating_sub(it.copies_min));
     for (name, help, value) in [
         ("is_leader", "1 while this member is the Raft leader", is_leader.into()),
         ("has_leader", "1 while this member knows a live leader", status.leader.is_some().into()),
@@ -56,6 +57,7 @@ pub(super) fn register(registry: &mut Registry, member: &MemberGauges, events: &
         ("lag_blocks", "Blocks committed or final elsewhere and not final here", lag),
         ("sentinel_up", "1 while the sentinel signs", (sentinel.state == "available").into()),
         ("binary_allowed", "1 if this binary may vote", (sentinel.allowed == Some(true)).into()),
+        ("shard_copies_missing", "Copies that the worst partition lacks", missing.into()),
         ("suspicions", "Observations of misbehaving members", status.suspicions.len() as u64),
     ] {
         register_gauge(registry, name, help, value);

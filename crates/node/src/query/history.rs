@@ -4,7 +4,6 @@
 
 use crate::persist::blocks::{BlockReader, HistoryError};
 use crate::query::reader::Reader;
-use crate::query::rows::slot_of;
 use kanjo_api::RecordView;
 use kanjo_store::log::ReadError;
 use kanjo_types::record::RowKey;
@@ -76,8 +75,8 @@ fn snapshot_version(
     at: Location,
 ) -> Option<RecordView> {
     let base = reader.store.snapshots.base()?;
-    let slot = slot_of(&reader.ledger.read_recursive(), table, key)?;
-    let version = base.version(table, slot.partition, slot.slot);
+    let slot = reader.tree_slot(table, key)?;
+    let version = base.version(table, key.partition(), slot);
     let version = version.inspect_err(|error| tracing::error!(%error, "cannot read the snapshot"));
     let version = version.ok()?.filter(|version| {
         version.location() == at && version.record.table_and_key() == Some((table, key))

@@ -33,7 +33,7 @@ pub(crate) fn rank_holders(
 ) -> (HolderPage, u64) {
     let mut best = BinaryHeap::<Rank>::with_capacity(limit);
     let (mut total, mut remaining, mut height) = (0, 0, 0);
-    scan(reader, Ledger::states, |_, _, state| {
+    scan(reader, (kanjo_types::Table::WalletStates, Ledger::states), |_, _, state| {
         if state.token != token {
             return;
         }

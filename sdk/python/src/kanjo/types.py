@@ -296,12 +296,21 @@ class SupplyChange:
     redeemed: Amount  # Total ever redeemed.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class SubBlock:
+    "The block of one sub-chain at one height."
+    first_partition: int  # First partition of the sub-chain, from 0.
+    last_partition: int  # Last partition of the sub-chain, at most 63.
+    parents: List[Hash]  # Hashes of the previous height's sub-blocks that share a partition with this one, or of its header if the chain was not split.
+    transactions: int  # Number of the block's transactions whose authors are in these partitions.
+    transactions_root: Hash  # RFC 6962 root over the hashes of their transaction records, in block order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Header:
     "A block header. Voters sign its hash."
     version: int  # `HEADER_VERSION`.
     chain: ChainId  # Chain id of the ledger.
     height: int  # Block height; 0 for the genesis block.
-    parents: List[Hash]  # Hashes of the parent headers: normally one, several where sub-chains merge, none for the genesis.
+    parents: List[Hash]  # Hash of the previous header, followed by the hashes of its sub-blocks if this block joins them. Empty for the genesis.
     time_ms: int  # Ledger time, in milliseconds since 1970-01-01 UTC. Never earlier than a parent's time.
     producer: int  # Member number of the block's proposer.
     transactions: int  # Number of transactions, including failed ones.
@@ -312,6 +321,7 @@ class Header:
     membership_hash: Hash  # [Hash](crate::Membership::hash) of the membership that certifies the next block. It lets a light client start from this header instead of the genesis.
     fees: List[TokenAmount]  # Fees collected in the block.
     supply: List[SupplyChange]  # The token supplies that the block changed, in ascending order of token id.
+    sub_blocks: List[SubBlock]  # The blocks of the sub-chains in order of their partitions; none unless the chain is split.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SpentState:
@@ -2377,6 +2387,7 @@ class Cluster:
     measurements: List[Measurement] = ()  # The binaries that nodes may run. If empty, binaries are not checked.
     finality: FinalityMode = 'majority'  # The fault model of certificates.
     floor: Quorum | None = None  # The [quorum floor](crate::quorum), if it is not the default for the finality mode.
+    copies: int | None = None  # The number of executors that hold each partition of the users, wallets and balances. Without it, every executor holds everything.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class GenesisUser:
@@ -3125,6 +3136,8 @@ class BlockSummary:
     transactions: int  # Number of transactions.
     fees: List[TokenAmount]  # Fees by token.
     hash: Hash  # Hash of the header.
+    parents: List[Hash]  # Hash of the previous header, followed by the hashes of its sub-blocks if this block joins them.
+    sub_blocks: List[SubBlock]  # The blocks of the sub-chains; none unless the chain is split.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BlockPage:
@@ -3362,6 +3375,24 @@ class RoleView:
     reason: str  # The reason why the node was chosen.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class HolderView:
+    "The partitions of one executor."
+    node: int  # Member number.
+    name: str  # Name of the member.
+    held: List[int]  # The partitions that it holds, in ascending order.
+    assigned: List[int]  # The partitions that the leader has assigned to it.
+    rows: int  # The users, wallets and balances that it holds.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ShardsView:
+    "The placement of a sharded ledger's 64 partitions, as one executor sees it."
+    copies: int  # The number of copies that the genesis asks for.
+    copies_needed: int  # The number of holders that each partition needs for blocks to be made.
+    copies_min: int  # The number of live holders of the partition that has the fewest.
+    settled: bool  # Whether every executor holds exactly what it is assigned, so that nothing is moving.
+    holders: List[HolderView]  # The executors that are alive.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class ClusterStatus:
     "The cluster as seen by one of its nodes."
     ledger: str  # Name of the ledger.
@@ -3388,6 +3419,7 @@ class ClusterStatus:
     measurements: List[Measurement]  # The binaries that nodes may run. If empty, binaries are not checked.
     suspicions: List[SuspicionView]  # Suspected misbehaviour of other members that this node has observed.
     roles: List[RoleView]  # Role assignments, which this node computes from the telemetry of all members.
+    shards: ShardsView | None = None  # The holders of the partitions. Absent if the ledger is not sharded, or this is a witness.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Alert:

@@ -5,3 +5,4 @@
 mod collusion;
 mod failover;
 mod seeds;
+mod shards;

@@ -27,7 +27,7 @@ fn seeds() -> u64 {
     configured.and_then(|seeds| seeds.parse().ok()).unwrap_or(SEEDS)
 }
 
-fn show(report: &Report) -> String {
+pub fn show(report: &Report) -> String {
     let tail = report.tail.join("\n  ");
     format!("seed {}: {:?}\n  {:?}\n  {tail}", report.seed, report.violations, report.plan)
 }

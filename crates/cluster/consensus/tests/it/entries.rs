@@ -46,7 +46,8 @@ fn block() -> Proposal {
     };
     let hash = header.hash();
     let certificate = Certificate { epoch: 0, votes: Vec::new() };
-    let block = Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() };
+    let block =
+        Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new(), shards: None };
     Proposal { header: hash, bytes: encode_block(&block).into() }
 }
 

@@ -387,7 +387,8 @@ pub fn block(height: u64, number: u64) -> Proposal {
     let header = header(height, number);
     let hash = header.hash();
     let certificate = Certificate { epoch: 0, votes: Vec::new() };
-    let block = Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() };
+    let block =
+        Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new(), shards: None };
     Proposal { header: hash, bytes: encode_block(&block).into() }
 }
 

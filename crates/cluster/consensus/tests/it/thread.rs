@@ -107,7 +107,8 @@ fn block(height: u64) -> Proposal {
     };
     let hash = header.hash();
     let certificate = Certificate { epoch: 0, votes: Vec::new() };
-    let block = Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() };
+    let block =
+        Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new(), shards: None };
     Proposal { header: hash, bytes: encode_block(&block).into() }
 }
 

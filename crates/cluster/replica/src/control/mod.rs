@@ -150,12 +150,12 @@ pub trait Host: Send + Sync + 'static {
         W: FnOnce() -> T + Send + 'static;
 }
 
-async fn sleep<H: Host>(time: Duration) {
+pub(crate) async fn sleep<H: Host>(time: Duration) {
     H::Runtime::sleep(time).await;
 }
 
 /// Awaits `future` for at most `time`.
-async fn timeout<H: Host, F: Future>(time: Duration, future: F) -> Option<F::Output> {
+pub(crate) async fn timeout<H: Host, F: Future>(time: Duration, future: F) -> Option<F::Output> {
     tokio::select! {
         biased;
         output = future => Some(output),

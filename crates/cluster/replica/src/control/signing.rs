@@ -86,6 +86,8 @@ pub enum ToSign {
         /// Receives its signature.
         reply: oneshot::Sender<Result<NoticeSignature, SignerError>>,
     },
+    /// A statement about a draft, and the receiver of its signature.
+    Endorsement(Hash, oneshot::Sender<Result<[u8; 64], SignerError>>),
     /// The sentinel's attestation report.
     Attestation {
         /// The nonce of the member that asks.
@@ -159,6 +161,9 @@ impl Signing {
                 }
                 ToSign::Notice { epoch, notice, reply } => {
                     let _ = reply.send(self.sentinel.notice(state.me, epoch, &notice));
+                }
+                ToSign::Endorsement(statement, reply) => {
+                    let _ = reply.send(self.sentinel.endorsement(statement));
                 }
                 ToSign::Attestation { nonce, reply } => {
                     let _ = reply.send(self.sentinel.evidence(&nonce));

@@ -59,7 +59,7 @@ const LISTEN_BACKLOG: i32 = 4_096;
 pub enum TrafficClass {
     /// Small, latency-sensitive messages.
     Control = 0,
-    /// Raft log entries, in order.
+    /// Raft log entries, in order, and the drafts that precede them.
     Append = 1,
     /// Large transfers that tolerate latency.
     Bulk = 2,
@@ -73,8 +73,10 @@ impl TrafficClass {
     #[must_use]
     pub const fn of(topic: Topic) -> Self {
         match topic {
-            Topic::Append => Self::Append,
-            Topic::Snapshot | Topic::Fetch | Topic::Netting | Topic::Ring => Self::Bulk,
+            Topic::Append | Topic::Shards => Self::Append,
+            Topic::Snapshot | Topic::Fetch | Topic::Netting | Topic::Ring | Topic::ShardQueries => {
+                Self::Bulk
+            }
             Topic::Elect
             | Topic::Transfer
             | Topic::Votes
@@ -83,6 +85,7 @@ impl TrafficClass {
             | Topic::Telemetry
             | Topic::Attestation
             | Topic::Ping
+            | Topic::Placement
             | Topic::Recovery
             | Topic::Broker => Self::Control,
         }

@@ -158,7 +158,8 @@ pub fn membership_proof(block: &Block) -> Option<MembershipProof> {
 pub fn build_trees(ledger: &Ledger) -> StateTree {
     let mut trees = StateTree::new();
     for table in Table::ALL {
-        for partition in crate::ledger::partitions() {
+        // Most partitions of most tables are empty, as they are in new trees.
+        for partition in crate::ledger::partitions().filter(|it| ledger.rows_in(table, *it) > 0) {
             trees.load_partition(table, partition, ledger.leaves(table, partition));
         }
     }
@@ -193,7 +194,8 @@ pub fn genesis_block(genesis: &Genesis) -> (Block, Ledger, StateTree) {
         supply: supply.collect(),
         sub_blocks: Vec::new(),
     };
-    let mut block = Block { header, certificate, entries: Vec::new(), genesis_rows: rows };
+    let mut block =
+        Block { header, certificate, entries: Vec::new(), genesis_rows: rows, shards: None };
     let roots = roots_of(&block);
     let mut ledger = Ledger::new(genesis);
     ledger.redo(&block, |_| true);

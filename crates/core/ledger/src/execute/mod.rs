@@ -117,6 +117,9 @@ impl Ledger {
         position: u32,
         transaction: &VerifiedTransaction,
     ) -> Result<Entry, RefusalError> {
+        if self.is_sharded {
+            return self.execute_sharded(block, position, transaction);
+        }
         let Attempt { author_record, failure } = self.attempt(block, position, transaction)?;
         Ok(self.conclude(
             block,
@@ -145,7 +148,7 @@ impl Ledger {
 
     /// Runs every check that can refuse the transaction, and marks its id as used. Returns the hash
     /// of its signers' records.
-    fn admit(
+    pub(crate) fn admit(
         &mut self,
         block: BlockContext,
         transaction: &VerifiedTransaction,
@@ -172,7 +175,7 @@ impl Ledger {
 
     /// Runs the operations against a new write set. Returns the failure code and the index of the
     /// failed operation, if there is one.
-    fn run_operations(
+    pub(crate) fn run_operations(
         &mut self,
         block: BlockContext,
         transaction: &VerifiedTransaction,
@@ -217,7 +220,7 @@ impl Ledger {
     }
 
     /// Remembers the outcome of a transaction under its idempotency key, if it has one.
-    fn remember_outcome(
+    pub(crate) fn remember_outcome(
         &mut self,
         block: BlockContext,
         position: u32,

@@ -224,7 +224,13 @@ impl Ledger {
             .collect();
         self.last_header = header.hash();
         self.height += 1;
-        Block { header, certificate: Certificate { epoch: 0, votes }, entries, genesis_rows }
+        Block {
+            header,
+            certificate: Certificate { epoch: 0, votes },
+            entries,
+            genesis_rows,
+            shards: None,
+        }
     }
 
     /// Skips ahead to a greater height.

@@ -40,10 +40,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Options of `kanjo cluster dev`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  kanjo cluster dev --nodes 3\n\n\
+#[command(
+    after_help = "Example:\n  kanjo cluster dev --nodes 3\n  kanjo cluster dev --nodes 3 --copies 2\n\n\
     The first run creates a cluster with open registration and an unencrypted operator key.\n\
     Later runs resume it. Keys and names are stored in DIR/home, node logs in\n\
-    DIR/NODE/node.log. Ctrl-C stops all processes cleanly.")]
+    DIR/NODE/node.log. Ctrl-C stops all processes cleanly."
+)]
 pub struct DevArgs {
     /// Number of executor nodes.
     #[arg(long, value_name = "N", default_value_t = 3)]
@@ -164,6 +166,7 @@ fn create(ctx: &Context, args: &DevArgs, binaries: &Binaries) -> CliResult<Clust
     let mut plan = ClusterPlan::local(ledger, args.nodes, args.witnesses, &binaries.kanjo)?;
     assign_attestors(&mut plan.nodes, &args.attestors)?;
     (plan.finality, plan.floor) = (args.quorum.finality(), args.quorum.floor());
+    plan.copies = args.quorum.copies;
     let (cluster, genesis) = Cluster::create(&plan, &args.dir, binaries)?;
     floor::warn_about(&Membership::from_genesis(&genesis));
     save_genesis_names(ctx, &genesis)?;
@@ -177,6 +180,10 @@ fn check_genesis(args: &DevArgs, members: &[Member]) -> CliResult {
     let genesis: Genesis = kanjo_node::persist::data::load_genesis(&first.dir)
         .map_err(|error| CliError::new("data", error))?;
     args.quorum.check_unchanged(Membership::from_genesis(&genesis).rules)?;
+    if args.quorum.copies.is_some_and(|copies| Some(copies) != genesis.cluster.copies) {
+        let error = CliError::usage("this cluster was created with another number of copies");
+        return Err(error.hint("omit --copies, or create a new cluster with --dir"));
+    }
     let allowed = &genesis.cluster.measurements;
     let own = own_measurement()?.binary_hash;
     if allowed.is_empty() || allowed.iter().any(|allowed| allowed.binary_hash == own) {

@@ -33,6 +33,11 @@ pub struct QuorumArgs {
     /// The minimum number of executors among those signers.
     #[arg(long, value_name = "N", requires = "floor_signers")]
     floor_executors: Option<u16>,
+    /// Shard the users, wallets and balances: keep each on this many executors instead of on all.
+    /// With 2, payments pause while a lost node's share is rebuilt; with 3 they go on. It cannot be
+    /// changed later.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(2..))]
+    pub copies: Option<u16>,
 }
 
 impl QuorumArgs {
@@ -65,6 +70,19 @@ impl QuorumArgs {
 pub fn rules_text(rules: QuorumRules) -> String {
     let fixed = if rules.base.is_none() { "fixed " } else { "" };
     format!("{} finality and a {fixed}floor of {}", rules.finality.name(), rules.floor)
+}
+
+/// Checks the number of copies like [`check_genesis_floor`].
+pub fn check_copies(plan: &super::init::ClusterPlan) -> CliResult {
+    let size = count(plan.nodes.iter().map(|node| node.kind));
+    let least = plan.floor.unwrap_or(plan.finality.default_floor(size)).executors.max(2);
+    let Some(copies) = plan.copies.filter(|it| !(least..=size.executors).contains(it)) else {
+        return Ok(());
+    };
+    let hint = format!(
+        "it must be at least {least}, and at most the number of executors; omit it for full replication"
+    );
+    Err(CliError::usage(format!("--copies {copies} is not possible for {size}")).hint(hint))
 }
 
 /// Checks a floor for members of these kinds, so that a bad one fails before any key is created.

@@ -49,6 +49,8 @@ pub struct ClusterPlan {
     pub finality: FinalityMode,
     /// The quorum floor, if it is not the default.
     pub floor: Option<Quorum>,
+    /// The number of copies of each partition, if the ledger is sharded.
+    pub copies: Option<u16>,
 }
 
 /// Returns the measurement (hash) of the running binary, for the allow list.
@@ -117,6 +119,7 @@ impl ClusterPlan {
             threshold: 1,
             finality: FinalityMode::Majority,
             floor: None,
+            copies: None,
         })
     }
 
@@ -126,6 +129,7 @@ impl ClusterPlan {
         self.ledger.genesis()?.check().map_err(|error| CliError::new("genesis", error))?;
         let kinds = self.nodes.iter().map(|node| node.kind);
         floor::check_genesis_floor(self.finality, self.floor, kinds)?;
+        floor::check_copies(self)?;
         let mut created: Vec<(PathBuf, NewMember)> = Vec::new();
         for node in &self.nodes {
             let node_dir = dir.join(&node.name);
@@ -153,6 +157,7 @@ impl ClusterPlan {
             measurements: self.measurements.clone(),
             finality: self.finality,
             floor: self.floor,
+            copies: self.copies,
         };
         genesis.check().map_err(|error| CliError::new("genesis", error))?;
         Ok(genesis)
@@ -250,6 +255,7 @@ impl LedgerArgs {
             threshold: self.threshold,
             finality: self.quorum.finality(),
             floor: self.quorum.floor(),
+            copies: self.quorum.copies,
         })
     }
 }

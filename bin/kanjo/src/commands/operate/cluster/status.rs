@@ -6,10 +6,13 @@ use crate::error::{CliError, CliResult};
 use crate::output::text::{Align, Table, bold, dim, green, grouped, red};
 use crate::say;
 use clap::Args;
-use kanjo_api::cluster::{AttestationView, ClusterStatus, NodeRole, NodeView, RaftRole, RoleView};
+use kanjo_api::cluster::{
+    AttestationView, ClusterStatus, NodeRole, NodeView, RaftRole, RoleView, ShardsView,
+};
 use kanjo_client::Client;
 use kanjo_types::Hash;
 use kanjo_types::membership::{MemberKind, MemberStatus};
+use kanjo_types::shard::Partitions;
 use std::time::{Duration, Instant};
 
 /// Timeout for a cluster to elect a leader and finalise its first block.
@@ -62,7 +65,10 @@ pub fn wait_ready(clients: &[Client]) -> CliResult {
                 let is_certified = status.heights.committed.is_some_and(|committed| {
                     committed > 0 && status.heights.certified >= committed
                 });
-                status.leader.is_some() && is_certified && status.not_ready.is_none()
+                status.leader.is_some()
+                    && status.shards.is_none_or(|it| it.copies_min >= it.copies_needed)
+                    && is_certified
+                    && status.not_ready.is_none()
             })
         });
         if is_ready {
@@ -96,6 +102,45 @@ pub fn print_short(status: &ClusterStatus) {
             status_label(node.status).to_owned(),
             raft_role_label(status, node).to_owned(),
             node.api.clone(),
+        ]);
+    }
+    table.print();
+    status.shards.iter().for_each(print_shards);
+}
+
+/// Prints who holds which partitions: one character for each of the 64.
+fn print_shards(shards: &ShardsView) {
+    let ShardsView { copies, copies_needed, copies_min, .. } = *shards;
+    let state = match () {
+        () if copies_min < copies_needed => format!(
+            "PAUSED until every partition has {copies_needed} holders; some have {copies_min}"
+        ),
+        () if copies_min < copies => format!("some partitions have only {copies_min}"),
+        () if shards.settled => "all in place".to_owned(),
+        () => "moving (+ is being rebuilt, - will be released)".to_owned(),
+    };
+    say!();
+    say!("{}  {copies} copies; {state}", bold("Shards"));
+    let mut table = Table::new(&[
+        ("node", Align::Left),
+        ("partitions", Align::Left),
+        ("rows", Align::Right),
+        ("map", Align::Left),
+    ])
+    .indented(2);
+    for holder in &shards.holders {
+        let cell = |it| match (holder.held.contains(&it), holder.assigned.contains(&it)) {
+            (true, true) => '█',
+            (true, false) => '-',
+            (false, true) => '+',
+            (false, false) => '·',
+        };
+        let held: Partitions = holder.held.iter().copied().collect();
+        table.row([
+            holder.name.clone(),
+            held.to_string(),
+            grouped(holder.rows),
+            Partitions::ALL.iter().map(cell).collect(),
         ]);
     }
     table.print();
@@ -146,6 +191,7 @@ fn print(client: &Client, status: &ClusterStatus, why: bool) {
     print_self(status);
     say!();
     print_nodes(status);
+    status.shards.iter().for_each(print_shards);
     print_roles(status, why);
     print_binaries(status);
     for suspicion in &status.suspicions {

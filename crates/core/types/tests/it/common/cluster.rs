@@ -34,7 +34,14 @@ fn attestor() -> impl Strategy<Value = Option<Attestor>> {
 pub fn cluster() -> impl Strategy<Value = Cluster> {
     let lists = (vec(text(8), 0..3), vec(measurement(), 0..3));
     (lists, any::<u8>(), rules()).prop_map(|((governors, measurements), threshold, rules)| {
-        Cluster { governors, threshold, measurements, finality: rules.finality, floor: rules.base }
+        Cluster {
+            governors,
+            threshold,
+            measurements,
+            finality: rules.finality,
+            floor: rules.base,
+            copies: rules.base.map(|it| it.signers),
+        }
     })
 }
 
