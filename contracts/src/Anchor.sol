@@ -150,7 +150,7 @@ contract Anchor {
         require(header.length >= 45 && header[0] == 0x01, MalformedHeader());
         require(bytes32(header[1:]) == ledger, WrongLedger());
         uint256 offset = 45 + 32 * _integer(header[41:45]);
-        // Then: time 8, producer 2, transactions 4, five hashes, and two lists.
+        // Then: time 8, producer 2, transactions 4, five hashes, and lists that are not read.
         require(header.length >= offset + 182, MalformedHeader());
         bytes calldata rest = header[offset:];
         h.hash = _digest("kanjo/header/1", header);

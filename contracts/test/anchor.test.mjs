@@ -125,6 +125,17 @@ test("the specification's consistency proofs get their verdicts", async () => {
   }
 });
 
+test("receipts verify in a block that is split, and in one that joins", async () => {
+  const [parent] = sample.at.header.parents;
+  const half = { parents: [parent], transactions: 1, transactions_root: parent };
+  const sub_blocks = [0, 32].map((first) => ({ ...half, first_partition: first, last_partition: first + 31 }));
+  for (const change of [{ sub_blocks }, { parents: [parent, parent, parent] }]) {
+    const header = { ...sample.at.header, ...change };
+    const [id] = await (await anchoredAt(header)).verifyReceipt(receiptProof({ ...sample, at: { header } }));
+    assert.equal(id, hex(sample.receipt.receipt.id));
+  }
+});
+
 test("the specification's receipts and records verify, and changed ones do not", async () => {
   for (const version of ["version", "version without transaction", "genesis version"].map(vector)) {
     const [anchor, proof] = [await anchoredAt(version.at.header), receiptProof(version)];

@@ -1,10 +1,12 @@
 """Contracts and bridges against a real node."""
 
 import asyncio
+import json
 import secrets
+from collections.abc import Callable
 
 import pytest
-from conftest import Ledger, Proxy, Request
+from conftest import Ledger, Proxy, Request, Response
 
 from kanjo import ApiError, FailedError, Key, Revert, RevertedError, codec, ids
 from kanjo import types as t
@@ -48,6 +50,25 @@ def test_a_revert_has_its_data_and_reason(ledger: Ledger) -> None:
         kanjo.read_contract(to=yen, input=data, sender=ids.wallet_address(payer.wallet))
     assert read.value.revert == failure.value.revert
     assert Revert(read.value.revert.data[:70]).reason is None
+
+
+def test_only_temporary_errors_are_retried(ledger: Ledger, proxy: Proxy) -> None:
+    def rpc(code: int, message: str) -> Callable[[Request], Response]:
+        return lambda _: (200, json.dumps({"error": {"code": code, "message": message}}).encode())
+
+    def unavailable(_: Request) -> Response:
+        return 503, b'{"code": "shard_unavailable", "detail": ""}'
+
+    payer, yen = ledger.connect(proxy.url), ids.token_address(ledger.kanjo.token("JPY").id)
+    decimals = bytes.fromhex("313ce567")
+    proxy.faults = [unavailable, rpc(-32002, "behind: Retry."), rpc(-32005, "rate_limited: Wait.")]
+    assert payer.kanjo.read_contract(to=yen, input=decimals) == bytes(32)
+    for error in (-32002, "dropped: Gone."), (-32005, "too large"), (-32000, "forbidden: No."):
+        proxy.faults = [rpc(*error)]
+        with pytest.raises(ApiError, match="call_failed"):
+            payer.kanjo.read_contract(to=yen, input=decimals)
+    proxy.faults = [unavailable]
+    assert payer.deploy_contract(code=CODE).calls
 
 
 def test_an_outcome_stands_if_its_results_cannot_be_read(ledger: Ledger, proxy: Proxy) -> None:

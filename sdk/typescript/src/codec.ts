@@ -6,6 +6,7 @@
  * and unknown members dropped, so equal values compare equal and nothing unhashed remains in them.
  */
 
+import { keccak_256 } from "@noble/hashes/sha3.js";
 import { bytesToHex, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import { bech32m } from "@scure/base";
 import { InvalidArgumentError } from "./errors.js";
@@ -150,9 +151,27 @@ export function fixed(length: number): Codec<string> {
 
 export const hash = fixed(32);
 
-export const address = pattern(/^0x[\da-fA-F]{40}$/, "an address: 0x and 40 hexadecimal digits", (out, value) =>
+const uncheckedAddress = pattern(/^0x[\da-fA-F]{40}$/, "an address: 0x and 40 hexadecimal digits", (out, value) =>
   append(out, hexToBytes(value.slice(2))),
 );
+
+/** Returns whether the digits of an address follow EIP-55. Those in one case have no checksum. */
+function passesChecksum(digits: string): boolean {
+  const lower = digits.toLowerCase();
+  if (digits === lower || digits === digits.toUpperCase()) return true;
+  const hashed = bytesToHex(keccak_256(utf8ToBytes(lower)));
+  return digits === lower.replace(/[a-f]/g, (letter, index) => (hashed[index]! >= "8" ? letter.toUpperCase() : letter));
+}
+
+export const address: Codec<string> = {
+  ...uncheckedAddress,
+  parse(json) {
+    const value = uncheckedAddress.parse(json);
+    return passesChecksum(`${json}`.slice(2))
+      ? value
+      : expected("an address with a correct EIP-55 checksum (mistyped?)");
+  },
+};
 
 /** The kinds of public key, by their number. */
 const KEY_KINDS = ["ed25519", "p256", "secp256k1", "passkey", "address"];

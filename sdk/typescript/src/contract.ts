@@ -56,12 +56,24 @@ export function callsOf(rows: Record[]): ContractCall[] {
     }));
 }
 
-type CallResponse = { result: string | null; error: { message: string; data: string | null } | null };
+type CallResponse = { result: string | null; error: { code: number; message: string; data: string | null } | null };
 const data = c.option({ ...c.bytes, parse: (json) => digitsOf("bytes", json) });
 export const CallResponse: c.Codec<CallResponse> = c.struct({
   result: data,
-  error: c.option(c.struct({ message: c.string, data })),
+  error: c.option(c.struct({ code: c.i32, message: c.string, data })),
 });
+
+/** The codes of EIP-1474 in which a node wraps an HTTP error, as `CODE: DETAIL`. */
+const [RESOURCE_UNAVAILABLE, LIMIT_EXCEEDED] = [-32002, -32005];
+
+/** Throws a temporary JSON-RPC error as the HTTP error that it wraps, so that it is retried. */
+export function throwIfTemporary(response: CallResponse): CallResponse {
+  const [, code, detail = ""] = /^([a-z_]+): (.*)$/s.exec(response.error?.message ?? "") ?? [];
+  if (!code || code === "dropped" || code === "retired") return response;
+  if (response.error?.code === RESOURCE_UNAVAILABLE) throw new ApiError(code, detail, 503);
+  if (response.error?.code === LIMIT_EXCEEDED) throw new ApiError(code, detail, 429);
+  return response;
+}
 
 /** Returns the output of an `eth_call`, or throws its error. */
 export function outputOf({ result, error }: CallResponse): Hex {

@@ -28,7 +28,7 @@ export { Passkey, PasskeyError } from "./passkey.js";
 export type { Period } from "./period.js";
 export { type BalanceChange, balanceChanges } from "./proof/effects.js";
 export type { Fact } from "./proof/facts.js";
-export { chainId, headerHash, type VerifiedHeader } from "./proof/light-client.js";
+export { chainId, headerHash, subBlockHash, type VerifiedHeader } from "./proof/light-client.js";
 export { addressKey, balanceKey, guardiansKey, idKey, locate, tokenKey } from "./proof/row-key.js";
 export { recordHash } from "./proof/rows.js";
 export type { Balances, JournalLine, VerifiedStatement } from "./proof/statement.js";

@@ -5,7 +5,7 @@
 
 import type { Cancellable, ReadContract } from "./arguments.js";
 import { type Codec, parseField, string, stringify } from "./codec.js";
-import { CallResponse, digitsOf, type Hex, outputOf } from "./contract.js";
+import { CallResponse, digitsOf, type Hex, outputOf, throwIfTemporary } from "./contract.js";
 import { Deadline } from "./deadline.js";
 import { ApiError, InvalidArgumentError, refuseUnknown } from "./errors.js";
 import { subscribe } from "./events.js";
@@ -231,8 +231,8 @@ export class Reader {
     const from = sender === undefined ? null : parseField("sender", ledger.Address, sender);
     const call = { from, to: parseField("to", ledger.Address, to), input: `0x${digitsOf("input", input)}` };
     const request = { jsonrpc: "2.0", id: 1, method: "eth_call", params: [call] };
-    const text = await this.#transport.open("/v1/eth", {}, signalOf(options), readText, request);
-    return outputOf(parseResponse(CallResponse, text));
+    const read = async (response: Response) => throwIfTemporary(parseResponse(CallResponse, await readText(response)));
+    return outputOf(await this.#transport.open("/v1/eth", {}, signalOf(options), read, request));
   }
 
   /** Returns the POSIX TZ rule of an IANA time zone, which is what a schedule stores. */

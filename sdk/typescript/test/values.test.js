@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { Webhook } from "standardwebhooks";
-import { InvalidArgumentError, Key, Token, verifyWebhook, WebhookError } from "../dist/index.js";
+import { InvalidArgumentError, Key, ledger, Token, verifyWebhook, WebhookError } from "../dist/index.js";
 import { boundsOf } from "../dist/period.js";
 import { verifySignature } from "../dist/proof/light-client.js";
 
@@ -81,4 +81,12 @@ test("a webhook request must be signed, unchanged and recent", () => {
   assert.throws(() => verifyWebhook(secret, headersAt(Date.now() - 600_000), body), WebhookError);
   assert.throws(() => verifyWebhook(secret, {}, body), WebhookError);
   assert.throws(() => verifyWebhook(undefined, headers, body), InvalidArgumentError);
+});
+
+test("an address in mixed case must have its EIP-55 checksum", () => {
+  const digits = "5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
+  for (const right of [digits, digits.toLowerCase(), digits.toUpperCase()])
+    assert.equal(ledger.Address.parse(`0x${right}`), `0x${digits.toLowerCase()}`);
+  for (const wrong of [digits.replace("aA", "aa"), digits.replace("60", "06")])
+    assert.throws(() => ledger.Address.parse(`0x${wrong}`), /EIP-55/);
 });

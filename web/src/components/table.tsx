@@ -15,6 +15,8 @@ export interface Column<Row> {
   align?: "end";
   /** Whether to leave the column out on a phone. */
   wide?: boolean;
+  /** If it is set, the column is shown only if it holds for some row. */
+  appliesTo?: (row: Row) => boolean;
 }
 
 interface TableProps<Row> {
@@ -29,13 +31,14 @@ interface TableProps<Row> {
 export function DataTable<Row>({ label, columns, rows, rowKey, empty }: TableProps<Row> & { rows: readonly Row[] }) {
   const t = useCommon();
   if (rows.length === 0) return typeof empty === "object" ? empty : <Empty title={`${empty ?? t("states.empty")}`} />;
+  const shown = columns.filter(({ appliesTo }) => !appliesTo || rows.some(appliesTo));
   const layout = ({ align, wide }: Column<Row>) => ({ "data-align": align, className: wide ? "wide-only" : undefined });
   return (
     <div className="table-scroll" tabIndex={0} role="group" aria-label={label}>
       <table className="data-table" aria-label={label}>
         <thead>
           <tr>
-            {columns.map((column, index) => (
+            {shown.map((column, index) => (
               <th key={index} scope="col" {...layout(column)}>
                 {column.header}
               </th>
@@ -45,7 +48,7 @@ export function DataTable<Row>({ label, columns, rows, rowKey, empty }: TablePro
         <tbody>
           {rows.map((row, index) => (
             <tr key={rowKey(row, index)}>
-              {columns.map((column, index) => (
+              {shown.map((column, index) => (
                 <td key={index} {...layout(column)}>
                   {column.cell(row)}
                 </td>

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
-import { test as base, expect, inspect } from "../support";
+import { test as base, expect, inspect, tamper } from "../support";
 import { BINARY, WEB } from "../support/node";
 import { runSql, switchToJapanese } from "./helpers";
 
@@ -36,24 +36,43 @@ test.setTimeout(300_000);
 
 const consoleAt = (api: string, route = "") => `${api.replace("127.0.0.1", "localhost")}/#/console${route}`;
 
-test("through a gateway, the picture follows a failover and SQL still runs", async ({ page, launch }) => {
-  const { gateway, nodes } = await launch("cluster", "dev", "--gateway", "127.0.0.1:0", "--sql");
+test("through a gateway, the picture and the shards follow a failover and SQL still runs", async ({ page, launch }) => {
+  const { gateway, nodes } = await launch("cluster", "dev", "--gateway", "127.0.0.1:0", "--sql", "--copies", "2");
   await page.goto(consoleAt(gateway));
   await expect(page.getByText("Through a gateway")).toBeVisible();
   await expect(page.getByRole("group", { name: "Voters available" })).toContainText("3 / 3");
   await expect(page.getByText("Attested")).toHaveCount(2, { timeout: 90_000 });
+  const [shards, alerts] = [page.getByRole("region", { name: "Shards" }), page.getByRole("region", { name: "Alerts" })];
+  await expect(shards).toContainText("All in place");
+  await expect(shards.getByRole("img")).toHaveCount(3);
+  await expect(shards.locator("td [data-placement=held]")).toHaveCount(2 * 64);
   await inspect(page, "console-cluster");
 
   const leader = page.locator("[data-leader] strong");
   const name = await leader.innerText();
   process.kill(nodes.find((it: { name: string }) => it.name === name).pid, "SIGKILL");
-  await expect(page.getByRole("region", { name: "Alerts" })).toContainText(`${name}: Unreachable`);
+  await expect(alerts).toContainText(`${name}: Unreachable`);
   await expect(leader).not.toHaveText(name);
+  await expect(shards.getByRole("img", { name: "Held: 0–63", exact: true })).toHaveCount(2, { timeout: 90_000 });
   await page.getByRole("link", { name: "SQL" }).click();
   await runSql(page, "SELECT symbol FROM tokens");
   await expect(page.getByRole("table", { name: "Result" })).toContainText("VSM");
+
+  // So small a ledger is rebuilt too quickly for the page to be sure to see a shortage.
+  const shortage = { copies: 3, copies_min: 2, settled: false };
+  await tamper(page, /\/v1\/cluster$/, ({ shards }) => {
+    if (!shards) return;
+    Object.assign(shards, shortage);
+    Object.assign(shards.holders[0], { held: [0, 1, 2, 5, 9], assigned: [0, 1, 2, 5, 6, 7] });
+  });
+  await page.getByRole("link", { name: "Cluster" }).click();
+  await expect(alerts).toContainText(/Copies are missing.*2 of 3/);
+  await expect(shards.getByRole("img").first()).toHaveAccessibleName(
+    "Held: 0–2, 5; Being rebuilt: 6–7; To be released: 9",
+  );
+  shortage.copies_min = 1;
+  await expect(alerts).toContainText(/Payments are paused.*1 of 3/);
   await switchToJapanese(page);
-  await page.getByRole("link", { name: "クラスター" }).click();
   await inspect(page, "console-failover-ja");
 });
 

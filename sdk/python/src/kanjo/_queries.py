@@ -18,7 +18,7 @@ from . import codec
 from . import types as t
 from ._submitter import receipt_of
 from ._text import parse_prefixed
-from ._transport import Query, Transport, decode, is_temporary
+from ._transport import JSON_RPC_PATH, Query, Transport, decode, is_temporary
 from .errors import ApiError, InvalidArgumentError, KanjoError, Revert, RevertedError
 from .money import Balance, Token
 from .operations import TokenRef
@@ -108,7 +108,7 @@ class Queries(ABC):
             "input": "0x" + codec.to_json(input, "bytes"),
         }
         request = {"jsonrpc": "2.0", "id": 1, "method": "eth_call", "params": [call]}
-        response = self._transport.get("/v1/eth", body=json.dumps(request))
+        response = self._transport.get(JSON_RPC_PATH, body=json.dumps(request))
         with suppress(ValueError, RecursionError):
             match json.loads(response):
                 case {"result": str(output)}:

@@ -14,6 +14,7 @@ import ssl
 import threading
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from http.client import HTTPException
 from typing import TypeVar
 from urllib.parse import urlencode
@@ -34,6 +35,9 @@ _BACKOFF_INITIAL_S = 0.05
 _BACKOFF_MAX_S = 2.0
 # The start of the code of an error response that is not a problem.
 _FOREIGN = "http_"
+JSON_RPC_PATH = "/v1/eth"
+# The codes of EIP-1474 in which a node wraps an HTTP error, as `CODE: DETAIL`.
+_STATUS_OF_RPC_CODE = {-32002: 503, -32005: 429}
 
 
 class UnsentError(UnreachableError):
@@ -86,6 +90,18 @@ def _problem(response: urllib3.BaseHTTPResponse, body: bytes) -> ApiError:
     if response.status == 429 and re.fullmatch("[0-9]{1,4}", wait):
         error.retry_after_s = int(wait)
     return error
+
+
+def _raise_if_temporary(body: bytes) -> None:
+    """Raises a temporary JSON-RPC error as the HTTP error that it wraps, so that it is retried."""
+    with suppress(ValueError, RecursionError):
+        match json.loads(body):
+            case {"error": {"code": int(code), "message": str(text)}} if (
+                code in _STATUS_OF_RPC_CODE
+            ):
+                problem = re.fullmatch("([a-z_]+): (.*)", text, re.DOTALL)
+                if problem and problem[1] not in ("dropped", "retired"):
+                    raise ApiError(_STATUS_OF_RPC_CODE[code], problem[1], problem[2])
 
 
 def decode(kind: type[T] | str, body: bytes) -> T:
@@ -195,6 +211,8 @@ class Transport:
             raise (UnsentError if is_unsent else UnreachableError)(f"{url}: {error}") from None
         if response.status != 200:
             raise _problem(response, bytes(content))
+        if url.endswith(JSON_RPC_PATH):
+            _raise_if_temporary(bytes(content))
         return bytes(content)
 
     def get(self, path: str, query: Query | None = None, body: str | None = None) -> bytes:

@@ -10,7 +10,7 @@ import { ed25519 } from "@noble/curves/ed25519.js";
 import { hexToBytes } from "@noble/hashes/utils.js";
 import { encode, stringify, u64 } from "../codec.js";
 import { digest } from "../ids.js";
-import { type ChainId, Genesis, type Hash, Header } from "../ledger.js";
+import { type ChainId, Genesis, type Hash, Header, SubBlock } from "../ledger.js";
 import type { FinalityMode, Member, Membership, MembershipProof, Quorum, SignedHeader, Vote } from "../ledger.js";
 import { checkCreation, ensure } from "./rows.js";
 
@@ -36,6 +36,7 @@ const GOVERNOR_KEY_FIRST = 0x8000;
 
 export const chainId = (genesis: Genesis): ChainId => digest("kanjo/genesis/1", encode(Genesis, genesis));
 export const headerHash = (header: Header): Hash => digest("kanjo/header/1", encode(Header, header));
+export const subBlockHash = (block: SubBlock): Hash => digest("kanjo/subblock/1", encode(SubBlock, block));
 export const meets = (have: Quorum, need: Quorum) => have.signers >= need.signers && have.executors >= need.executors;
 
 /** Verifies an Ed25519 signature by the rules of ZIP 215. All arguments are hexadecimal. */

@@ -67,6 +67,22 @@ test("a revert has its data and reason, in a transaction and in a read", async (
     assert.equal(decodeRevert(data).reason, null);
 });
 
+test("temporary errors are retried, in HTTP and in JSON-RPC, and others are not", async () => {
+  const faults = [];
+  const client = await connectThrough((_, forward) => faults.shift() ?? forward());
+  const rpc = (code, message) => Response.json({ error: { code, message } });
+  const unavailable = () => Response.json({ code: "shard_unavailable", detail: "" }, { status: 503 });
+  const read = () => client.readContract({ to: yen, input: `70a08231${word(nobody)}` });
+  faults.push(unavailable(), rpc(-32002, "shard_unavailable: Retry."), rpc(-32005, "rate_limited: Wait."));
+  assert.equal(BigInt(await read()), 0n);
+  for (const fault of [rpc(-32002, "dropped: Gone."), rpc(-32005, "too large"), rpc(-32000, "forbidden: No.")]) {
+    faults.push(fault);
+    await assert.rejects(read(), { code: "call_failed" });
+  }
+  faults.push(unavailable());
+  assert.ok((await client.account(await fundedKey()).deployContract({ code })).calls);
+});
+
 test("an outcome stands if its results cannot be read", async () => {
   const blind = await connectThrough((_, forward, { method }) => (method === "POST" ? forward() : new Response("?")));
   const payer = blind.account(await fundedKey());
@@ -75,7 +91,7 @@ test("an outcome stands if its results cannot be read", async () => {
 });
 
 test("a transfer over a bridge is proven to be in flight", async () => {
-  const [name, to] = [`b${Date.now()}`, `0x${"aB".repeat(20)}`];
+  const [name, to] = [`b${Date.now()}`, "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"];
   const [bridge, signers] = [bridgeId(kanjo.chain, name), { addresses: [to], threshold: 1 }];
   const { id: token } = await kanjo.token("JPY");
   await operator
@@ -83,6 +99,10 @@ test("a transfer over a bridge is proven to be in flight", async () => {
     .add({ type: "bridge", operation: { type: "register", name, chain_id: Date.now(), contract: to, signers } })
     .add({ type: "bridge", operation: { type: "allow", bridge, token, limits: { daily: 100n } } })
     .submit();
+  await assert.rejects(
+    async () => operator.bridgeSend({ bridge, to: to.replace("5a", "6a"), amount: "7", token }),
+    /EIP-55/,
+  );
   const { transfers } = await kanjo.account(await fundedKey()).bridgeSend({ bridge, to, amount: "7", token });
   const { transfer } = await kanjo.proveBridgeTransfer(bridge, transfers[0].sequence);
   assert.deepEqual([transfer.amount, transfer.result], [7n, null]);

@@ -24,6 +24,7 @@ import { useT } from "../messages";
 import { listOf } from "../shared";
 import { Backup } from "./Backup";
 import { COLORS, type Condition, conditionsOf, type Member, membersOf } from "./health";
+import { Shards } from "./Shards";
 import { Topology } from "./Topology";
 
 type Props = { cluster: ledger.ClusterStatus };
@@ -174,6 +175,7 @@ function Overview({ cluster, staleSinceMs }: ViewProps) {
         </Panel>
         <Alerts {...{ cluster, staleSinceMs }} />
       </div>
+      {cluster.shards && <Shards shards={cluster.shards} />}
       <Members cluster={cluster} members={members} />
       <Backup />
     </>

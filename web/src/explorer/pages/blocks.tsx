@@ -3,14 +3,29 @@
 import { useKanjo, useStatus } from "@/app/connection";
 import { formatNumber } from "@/app/format";
 import { useLedger } from "@/app/queries";
-import { Amount, type Column, Columns, Facts, Height, Id, Page, PagedTable, Panel, SafeText, Time } from "@/components";
-import { headerHash, ledger, type Verified } from "@kanjo/sdk";
+import {
+  Amount,
+  type Column,
+  Columns,
+  DataTable,
+  Facts,
+  Height,
+  Id,
+  Page,
+  PagedTable,
+  Panel,
+  SafeText,
+  Time,
+} from "@/components";
+import { headerHash, ledger, subBlockHash, type Verified } from "@kanjo/sdk";
 import { Button, Switch } from "@mantine/core";
 import { ChevronLeft, ChevronRight } from "lucide-react";
 import { useState } from "react";
 import { Link, useParams } from "react-router";
 import { isFirstPart, useEventColumns } from "../entries";
 import { Fields, Value } from "../fields";
+import { ChainGraph } from "../graph/ChainGraph";
+import { findChanges, type GraphRow, listBlocks } from "../graph/sub-chains";
 import { useT } from "../i18n";
 import { Proven, Reported } from "../proven";
 
@@ -52,25 +67,75 @@ export function useBlockColumns(): Column<ledger.BlockSummary>[] {
 export function BlocksPage() {
   const [t, columns] = [useT(), useBlockColumns()];
   const [isLive, setLive] = useState(true);
-  const toggle = (
-    <Switch label={t("blocks.follow")} checked={isLive} onChange={(event) => setLive(event.target.checked)} />
+  const [onlyChanges, setOnlyChanges] = useState(false);
+  // A search reads thousands of blocks, which is too much to repeat every few seconds.
+  const follows = isLive && !onlyChanges;
+  const toggles = (
+    <>
+      <Switch
+        label={t("subChains.only")}
+        checked={onlyChanges}
+        onChange={(event) => setOnlyChanges(event.target.checked)}
+      />
+      <Switch
+        label={t("blocks.follow")}
+        checked={follows}
+        disabled={onlyChanges}
+        onChange={(event) => setLive(event.target.checked)}
+      />
+    </>
   );
+  const graph: Column<GraphRow> = {
+    header: t("subChains.title"),
+    cell: (it) => <ChainGraph row={it} />,
+    appliesTo: (it) => it.lanes > 1,
+  };
   return (
-    <Page title={t("blocks.title")} description={t("blocks.hint")} actions={toggle}>
+    <Page title={t("blocks.title")} description={t("blocks.hint")} actions={toggles}>
       <Panel flush>
         <PagedTable
           label={t("blocks.title")}
-          queryKey={["blocks"]}
-          load={async (kanjo, before, options) => {
-            const page = await kanjo.get(ledger.BlockPage, "blocks", { before, limit: PAGE_SIZE }, options);
-            return { rows: page.blocks, next: page.next_before };
+          queryKey={["blocks", onlyChanges]}
+          load={(kanjo, before, options) => {
+            const list = onlyChanges ? findChanges : listBlocks;
+            return list((query) => kanjo.get(ledger.BlockPage, "blocks", query, options), before, PAGE_SIZE);
           }}
-          live={isLive && LIVE_MS}
-          columns={columns}
+          live={follows && LIVE_MS}
+          columns={[...columns.slice(0, 1), graph, ...columns.slice(1)]}
+          empty={onlyChanges ? t("subChains.none") : undefined}
           rowKey={(it) => it.hash}
         />
       </Panel>
     </Page>
+  );
+}
+
+/** Hashes of the header or of sub-blocks at the height before `child`. */
+function Parents({ hashes, child }: { hashes: string[]; child: ledger.Header }) {
+  return (
+    <span className="inline-list">
+      {hashes.map((hash) => (
+        <Id key={hash} value={hash} to={`/blocks/${child.height - 1}`} />
+      ))}
+    </span>
+  );
+}
+
+function SubBlocks({ block }: { block: ledger.Header }) {
+  const t = useT();
+  const columns: Column<ledger.SubBlock>[] = [
+    { header: t("subChains.partitions"), cell: (it) => `${it.first_partition}–${it.last_partition}` },
+    { header: t("columns.transactions"), cell: (it) => formatNumber(it.transactions), align: "end" },
+    { header: t("columns.hash"), cell: (it) => <Id value={subBlockHash(it)} /> },
+    { header: t("terms.parents"), cell: (it) => <Parents hashes={it.parents} child={block} /> },
+  ];
+  return (
+    <DataTable
+      label={t("subChains.subBlocks")}
+      columns={columns}
+      rows={block.sub_blocks}
+      rowKey={(it) => it.first_partition}
+    />
   );
 }
 
@@ -90,13 +155,17 @@ function Header({ proof: { fact, at, file } }: { proof: Verified<"block"> }) {
           [t("columns.transactions"), formatNumber(block.transactions)],
           [t("columns.fees"), <Fees fees={block.fees} />],
           block.supply.length > 0 && [t("blocks.supply"), <Value name="supply" value={block.supply} />],
+          block.parents.length > 1 && [
+            t("subChains.joined"),
+            <Parents hashes={block.parents.slice(1)} child={block} />,
+          ],
         ]}
       />
       <div>
         <Fields
           of={{
             hash: headerHash(block),
-            parents: block.parents,
+            parents: block.parents.slice(0, 1),
             transactions_root,
             receipts_root,
             state_root,
@@ -174,6 +243,11 @@ export function BlockPage() {
       <Proven title={t("blocks.header")} query={proof}>
         {(it) => <Header proof={it} />}
       </Proven>
+      {!!proof.data?.fact.block.sub_blocks.length && (
+        <Proven title={t("subChains.subBlocks")} description={t("subChains.hint")} query={proof} flush>
+          {(it) => <SubBlocks block={it.fact.block} />}
+        </Proven>
+      )}
       {!!proof.data?.fact.block.transactions && <Transactions height={height} />}
     </Page>
   );

@@ -19,6 +19,7 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.UnaryOperator;
 import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLException;
@@ -138,17 +139,20 @@ final class Transport implements AutoCloseable {
   }
 
   byte[] get(String path) {
-    return read(path, null);
+    return read(path, null, UnaryOperator.identity());
   }
 
-  /** Reads with retries: a POST of {@code json}, or a GET if that is null. */
-  byte[] read(String path, String json) {
+  /**
+   * Reads with retries: a POST of {@code json}, or a GET if that is null. {@code unwrap} can turn a
+   * response into the error that its body reports.
+   */
+  byte[] read(String path, String json, UnaryOperator<Response> unwrap) {
     return retry((node, deadline) -> {
       var request = request(node, path, deadline);
       if (json != null) {
         request.header("Content-Type", "application/json").POST(HttpRequest.BodyPublishers.ofString(json));
       }
-      Response response = finish(send(request), deadline);
+      Response response = unwrap.apply(finish(send(request), deadline));
       return response.status == 200 ? new Attempt<>(response.body, null) : new Attempt<>(null, response);
     });
   }

@@ -19,6 +19,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.kanjo.codec.CodecException;
 import org.kanjo.codec.Codecs;
+import org.kanjo.types.Address;
 import org.kanjo.types.Bytes;
 import org.kanjo.types.Operation;
 import org.kanjo.types.Quorum;
@@ -98,5 +99,16 @@ class ArgumentsTest {
   private static Map<String, String> headers(String secret, String body, Instant sent) throws Exception {
     String signature = new Webhook(secret).sign("1-0-0", sent.getEpochSecond(), body);
     return Map.of("webhook-id", "1-0-0", "webhook-timestamp", Long.toString(sent.getEpochSecond()), "webhook-signature", signature);
+  }
+
+  @Test
+  void anAddressInMixedCaseMustHaveItsChecksum() {
+    String digits = "5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
+    for (String unchecked : List.of(digits.toLowerCase(Locale.ROOT), digits.toUpperCase(Locale.ROOT))) {
+      assertEquals(Address.parse("0x" + digits), Address.parse("0x" + unchecked));
+    }
+    for (String wrong : List.of(digits.replace("aA", "aa"), digits.replace("60", "06"))) {
+      assertThrows(CodecException.class, () -> Address.parse("0x" + wrong));
+    }
   }
 }

@@ -18,6 +18,7 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
@@ -27,6 +28,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.kanjo.api.Event;
 import org.kanjo.api.SubmitOutcome;
+import org.kanjo.types.Address;
 import org.kanjo.types.Bytes;
 import org.kanjo.types.Hash;
 import org.kanjo.types.Ids;
@@ -50,6 +52,28 @@ class FaultsTest {
     }
   }
 
+  @ParameterizedTest
+  @CsvSource({
+    "-32002, shard_unavailable: Retry., true",
+    "-32005, rate_limited: Wait., true",
+    "-32002, dropped: Gone., false",
+    "-32005, too large, false",
+    "-32000, forbidden: No., false",
+  })
+  void onlyTemporaryJsonRpcErrorsAreRetried(String code, String message, boolean isRetried) throws Exception {
+    String error = "{\"error\":{\"code\":%s,\"message\":\"%s\"}}".formatted(code, message);
+    var answers = new ConcurrentLinkedQueue<>(List.of(error, "{\"result\":\"0x2a\"}"));
+    try (var node = new FaultyNode((exchange, ids) -> FaultyNode.respond(exchange, 200, answers.remove()));
+        Kanjo kanjo = node.client().connect()) {
+      Supplier<Bytes> read = () -> kanjo.readContract(Address.ofToken(1), Bytes.parse("00"), null);
+      if (isRetried) {
+        assertEquals(Bytes.parse("2a"), read.get());
+      } else {
+        assertEquals("call_failed", assertThrows(ApiException.class, read::get).code());
+      }
+    }
+  }
+
   /** Each row is the answers to successive attempts, the last of which repeats, and the result. */
   @ParameterizedTest
   @CsvSource({
@@ -59,6 +83,7 @@ class FaultsTest {
     "already_used replayed, paid",
     "no_leader overloaded 429:rate_limited 421:witness ok, paid",
     "504:outcome_unknown expired ok, paid",
+    "503:shard_unavailable ok, paid",
     "failed, FailedException insufficient_funds",
     "expired, RefusedException expired",
     "no_leader expired, RefusedException expired",

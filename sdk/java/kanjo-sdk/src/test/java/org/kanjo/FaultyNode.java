@@ -49,7 +49,8 @@ final class FaultyNode implements AutoCloseable {
       try (exchange) {
         var frames = ByteBuffer.wrap(exchange.getRequestBody().readAllBytes()).order(ByteOrder.LITTLE_ENDIAN);
         List<Hash> ids = new ArrayList<>();
-        while (frames.hasRemaining()) {
+        boolean isSubmission = exchange.getRequestURI().getPath().equals("/v1/transactions");
+        while (isSubmission && frames.hasRemaining()) {
           byte[] frame = new byte[frames.getInt()];
           frames.get(frame);
           ids.add(Ids.transaction(SignedTransaction.CODEC.decode(frame).body()));

@@ -2,7 +2,12 @@ package org.kanjo.types;
 
 import com.fasterxml.jackson.annotation.JsonCreator;
 import java.nio.ByteBuffer;
+import java.nio.charset.StandardCharsets;
 import java.util.Arrays;
+import java.util.HexFormat;
+import java.util.Locale;
+import java.util.stream.IntStream;
+import org.bouncycastle.jcajce.provider.digest.Keccak;
 import org.kanjo.codec.Codec;
 import org.kanjo.codec.CodecException;
 import org.kanjo.codec.Codecs;
@@ -18,13 +23,27 @@ public final class Address extends Bytes {
     super(bytes, 20);
   }
 
-  /** Parses the text form. */
+  /** Parses the text form. If it is in mixed case, it must have its EIP-55 checksum. */
   @JsonCreator
   public static Address parse(String text) {
     if (!text.startsWith("0x")) {
       throw new CodecException("an address must start with 0x");
     }
-    return new Address(Bytes.parse(text.substring(2)).toArray());
+    var address = new Address(Bytes.parse(text.substring(2)).toArray());
+    if (!passesChecksum(text.substring(2))) {
+      throw new CodecException("the address has a wrong EIP-55 checksum (mistyped?)");
+    }
+    return address;
+  }
+
+  private static boolean passesChecksum(String digits) {
+    String lower = digits.toLowerCase(Locale.ROOT);
+    String upper = digits.toUpperCase(Locale.ROOT);
+    if (digits.equals(lower) || digits.equals(upper)) {
+      return true;
+    }
+    String hash = HexFormat.of().formatHex(new Keccak.Digest256().digest(lower.getBytes(StandardCharsets.US_ASCII)));
+    return IntStream.range(0, digits.length()).allMatch(at -> digits.charAt(at) == (hash.charAt(at) >= '8' ? upper : lower).charAt(at));
   }
 
   /** Returns the address of a wallet, unless it belongs to a contract or an Ethereum key. */
