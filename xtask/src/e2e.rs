@@ -41,6 +41,8 @@ pub enum Suite {
     SecurityModules,
     /// All browser tests of the explorer, console and wallet.
     Web,
+    /// The cluster tests of the SDKs, contracts, SQL, backups and snapshots, on sharded ledgers.
+    Shards,
     /// 300 seeds of the deterministic simulator.
     Sim,
     /// The ledger's property tests and the fuzz targets, with all their cases.
@@ -83,10 +85,29 @@ impl Suite {
             | Self::Kubernetes
             | Self::SecurityModules
             | Self::Web
+            | Self::Shards
             | Self::Sim
             | Self::Properties => None,
         }
     }
+}
+
+/// Runs tests that were written for full replication, with every cluster sharded.
+fn test_on_shards() -> Result<()> {
+    const TESTS: [(&str, &str); 4] = [
+        ("node", "cluster:: cluster_snapshots:: forward::"),
+        ("sql_server", "cluster_sql::"),
+        ("apps", "conformance ethereum_tools"),
+        ("cli", "cluster:: cluster_join:: survivor_of_three security::a_cluster runs_on_shards"),
+    ];
+    tools::install_test_tools()?;
+    run(&mut cargo(&["build", "--release", "--workspace"]))?;
+    TESTS.into_iter().try_for_each(|(program, filters)| {
+        run(cargo(&["test", "--release", "--workspace", "--test", program, "--"])
+            .args(["--include-ignored", "--test-threads", "1"])
+            .args(filters.split(' '))
+            .envs([("KANJO_TEST_COPIES", "2"), ("KANJO_PREBUILT", "1")]))
+    })
 }
 
 /// Runs one suite, or all of them.
@@ -102,6 +123,10 @@ pub fn run_suites(only: Option<Suite>) -> Result<()> {
         }
         if matches!(suite, Suite::SecurityModules) {
             containers::test_security_modules()?;
+            continue;
+        }
+        if matches!(suite, Suite::Shards) {
+            test_on_shards()?;
             continue;
         }
         if matches!(suite, Suite::Sql) {

@@ -117,8 +117,8 @@ pub struct Sponsor {
 pub struct RetentionPolicy {
     /// The minimum age of a block, in milliseconds.
     pub older_than_ms: u64,
-    /// The absolute path of the archive directory. If `None`, the blocks are deleted; on a cluster
-    /// member, only those that a snapshot replaces.
+    /// The absolute path of the archive directory, or an `s3://` URL. If `None`, the blocks are
+    /// deleted; on a cluster member, only those that a snapshot replaces.
     pub to: Option<PathBuf>,
 }
 

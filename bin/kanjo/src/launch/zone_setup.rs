@@ -84,6 +84,7 @@ pub(super) fn create_ledger(plan: &ZonePlan, name: &str, endpoints: Vec<Endpoint
     }
     let mut cluster = ClusterPlan::local(ledger, endpoints.len(), 0, &plan.binaries.kanjo)?;
     cluster.nodes.iter_mut().zip(endpoints).for_each(|(node, free)| node.endpoints = free);
+    cluster.copies = plan.copies;
     cluster.create(&dir)?;
     // One key for all nodes, so that the relayers and the bank link can fail over between them.
     let admin = ApiKey::generate()?;

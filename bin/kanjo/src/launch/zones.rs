@@ -57,6 +57,8 @@ pub struct ZonePlan {
     pub financial_nodes: usize,
     /// Number of nodes of each business zone.
     pub business_nodes: usize,
+    /// Number of copies of each partition, if the zones that are clusters are sharded.
+    pub copies: Option<u16>,
     /// Number of business zones: `retail`, and as the second `energy`.
     pub business_zones: usize,
     /// Number of relayers per business zone. The sample needs at least one.
@@ -82,6 +84,7 @@ impl ZonePlan {
             binaries: binaries.clone(),
             financial_nodes: 1,
             business_nodes: 1,
+            copies: None,
             business_zones: BUSINESS_ZONES.len(),
             relayers: 2,
             bank: true,

@@ -488,10 +488,8 @@ fn a_site_is_rebuilt_with_the_members_that_its_ledger_names() {
     nodes.into_iter().for_each(RunningProcess::stop);
 }
 
-#[test]
-#[ignore = "slow: cargo xtask e2e recovery"]
-fn a_node_backs_up_continuously_to_a_real_s3_server() {
-    let mut site = Site::new();
+/// Starts an S3 server with the bucket `backups`, and gives the site its credentials.
+fn start_s3(site: &mut Site) -> kanjo::launch::Process {
     site.shell(
         r#"mkdir weed; echo '{"identities": [{"name": "k", "actions": ["Admin", "Read", "Write", "List"],
             "credentials": [{"accessKey": "kanjo", "secretKey": "secret"}]}]}' > s3.json"#,
@@ -512,7 +510,7 @@ fn a_node_backs_up_continuously_to_a_real_s3_server() {
         weed.args(["port", "port.grpc"].map(|kind| format!("-{part}.{kind}={}", free_port())));
     }
     let log = site.dir.path().join("weed.log");
-    let mut weed = kanjo::launch::Process::spawn("SeaweedFS", weed, Some(&log)).unwrap();
+    let weed = kanjo::launch::Process::spawn("SeaweedFS", weed, Some(&log)).unwrap();
     let endpoint = format!("http://127.0.0.1:{port}");
     wait("the bucket is created", || {
         let mut curl = Command::new("curl");
@@ -526,6 +524,46 @@ fn a_node_backs_up_continuously_to_a_real_s3_server() {
         ("AWS_ACCESS_KEY_ID", "kanjo".to_owned()),
         ("AWS_SECRET_ACCESS_KEY", "secret".to_owned()),
     ];
+    weed
+}
+
+#[test]
+#[ignore = "slow: cargo xtask e2e recovery"]
+fn old_blocks_move_to_a_real_s3_server_and_stay_provable() {
+    let mut site = Site::new();
+    let mut weed = start_s3(&mut site);
+    site.ok("init bank --no-passphrase");
+    let options = "--data bank --checkpoint-interval-s 1 --keep 1s --archive s3://backups/log";
+    let node = site.start(options);
+    site.ok(REGISTER);
+    let paid = site.ok("pay operator alice 1 --token VSM");
+    let id = kanjo_harness::find(&paid, "id").and_then(Value::as_str).unwrap();
+    let prove = |out: &str| format!("proof tx {id} --out {out}");
+    let first_segment = site.dir.path().join(format!("bank/log/{:020}.seg", 0));
+    assert!(first_segment.exists());
+    wait("the first segment has left the disk", || {
+        site.harness.pay(0, "1");
+        !first_segment.exists()
+    });
+    node.stop();
+    site.ok("verify --data bank");
+    let node = site.start(options);
+    site.ok(&prove("old.proof"));
+    site.ok("proof check old.proof --genesis bank/genesis.json");
+    node.stop();
+
+    weed.kill();
+    let node = site.start(options);
+    site.harness.pay(0, "1");
+    site.fails(&prove("none.proof"), "archive");
+    node.stop();
+}
+
+#[test]
+#[ignore = "slow: cargo xtask e2e recovery"]
+fn a_node_backs_up_continuously_to_a_real_s3_server() {
+    let mut site = Site::new();
+    let mut weed = start_s3(&mut site);
     let target = "s3://backups/bank";
     site.ok("init bank --no-passphrase");
     let options = format!("--backup-to {target} --backup-key keys/backup.key --backup-interval 1s");

@@ -123,6 +123,12 @@ fn the_development_network_runs_on_clusters() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask e2e zones"]
+fn the_development_network_runs_on_shards() {
+    run_dev_twice(&["--nodes", "3", "--copies", "2"]);
+}
+
+#[test]
 fn a_payment_is_delivered_returned_with_the_banks_reason_or_reported_as_unknown() {
     let dir = tempfile::tempdir().unwrap();
     let (mut network, shell) = network(dir.path());

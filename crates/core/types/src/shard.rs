@@ -1,7 +1,7 @@
 //! Shards: sets of partitions, and the endorsements that a block of a sharded ledger carries.
 //!
-//! On a sharded ledger an executor holds the users, wallets and balances of only some partitions, so
-//! it cannot check a whole block. Before the leader proposes one, it sends a *draft* to the
+//! On a sharded ledger an executor holds the users, wallets and balances of only some partitions,
+//! so it cannot check a whole block. Before the leader proposes one, it sends a *draft* to the
 //! executors. Each checks what concerns its partitions, and *endorses* the draft and their new
 //! roots. Everyone computes the state root from those roots.
 //!

@@ -176,10 +176,11 @@ impl Handler for Router {
                 respond(attestation::answer(cluster, signer, from, body))
             }
             Topic::Shards | Topic::ShardQueries => {
+                let raft = routes.raft.clone();
                 let shards = routes.shards.clone().ok_or(RequestError::WrongTopic(topic));
                 respond(async move {
                     Ok(match topic {
-                        Topic::Shards => shard::serve(&shards?, from, &body).await?,
+                        Topic::Shards => shard::serve(&shards?, &raft, from, &body).await?,
                         _ => shards?.serve_query(&body).await?,
                     })
                 })

@@ -80,7 +80,7 @@ pub(super) async fn query_state(api: &Api, target: ProofTarget) -> Result<ProofA
     let permit = queries.acquire(&caller()).await;
     let (reply, answer) = oneshot::channel();
     if let Some(holders) = api.reader.holders.get().filter(|_| !target.partitions().is_empty()) {
-        let _ = reply.send(super::shards::prove(api, &**holders, &target).await?);
+        let _ = reply.send(super::shards::prove(&**holders, &target).await?);
     } else {
         let query = ToSequencer::Query(StateQuery::Proof(ProofQuery { target, reply }));
         api.pipeline.sequencer.try_send(query).map_err(|error| match error {

@@ -10,7 +10,6 @@
 
 use super::Api;
 use super::error::ApiError;
-use super::lookup::wait_tip;
 use crate::query::proofs::{KeyRange, ProofAnswer, ProofTarget};
 use crate::query::shards::{HolderQuery, Holders, READ_TIMEOUT, RETRY_DELAY};
 use axum::body::Body;
@@ -86,7 +85,6 @@ pub(super) async fn serve<F: Future<Output = Response>>(
 
 /// Gets the leaves and paths of a proof from the holders. The records are in this node's log.
 pub(super) async fn prove(
-    api: &Api,
     holders: &dyn Holders,
     target: &ProofTarget,
 ) -> Result<ProofAnswer, ApiError> {
@@ -98,10 +96,6 @@ pub(super) async fn prove(
             responses.into_iter().map(|it| codec::from_bytes(&it?).ok()).collect();
         let newest = answers.iter().flatten().map(|it| it.at.header.height).max();
         if let Some(answer) = answers.and_then(|answers| merge(target, answers)) {
-            let is_final = wait_tip(api, answer.at.header.height);
-            tokio::time::timeout_at(deadline.into(), is_final)
-                .await
-                .map_err(|_| unavailable())??;
             return Ok(answer);
         }
         // The holders answered at different heights, so blocks are being made: meet at a later one.

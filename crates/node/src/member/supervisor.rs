@@ -18,6 +18,7 @@ use crate::member::{MemberError, MemberFile, directory};
 use crate::node::{Carryover, RunningNode, StopReason, start_member};
 use crate::persist::data;
 use kanjo_auth::{AuthDir, ClientAuth};
+use kanjo_backup::archive::WithObjectStore;
 use kanjo_proof::LightClient;
 use kanjo_sentinel::client::Signer;
 use kanjo_store::disk::{Disk, RealDisk};
@@ -78,7 +79,7 @@ impl Supervisor {
         let (chain, contact) = (genesis.chain_id(), file.contact.clone());
         let environment = Environment {
             signer: Box::new(move || file.signer(&dir, chain)),
-            disk: Arc::new(RealDisk),
+            disk: Arc::new(WithObjectStore::new(RealDisk)),
             clock: Arc::new(SystemClock),
             contact,
         };

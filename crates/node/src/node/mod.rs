@@ -22,6 +22,7 @@ use crate::pipeline::writer::Writer;
 use builder::NodeBuilder;
 use crossbeam_channel::bounded;
 use kanjo_auth::{AuthError, Gate};
+use kanjo_backup::archive::WithObjectStore;
 use kanjo_consensus::raft::ConsensusError;
 use kanjo_replica::pipeline::STAGE_QUEUE;
 use kanjo_sentinel::client::SignerError;
@@ -137,7 +138,7 @@ fn open_gate(config: &Config, listener: &TcpListener) -> Result<Gate, StartError
 /// # Errors
 /// Returns [`StartError`]; nothing is left running.
 pub fn start(config: Config) -> Result<RunningNode, StartError> {
-    start_with(config, Arc::new(RealDisk), Arc::new(SystemClock))
+    start_with(config, Arc::new(WithObjectStore::new(RealDisk)), Arc::new(SystemClock))
 }
 
 /// Runs [`start`] with the given disk and clock, for fault-injection tests.

@@ -11,6 +11,7 @@ use crate::health::HealthMonitor;
 use crate::persist::blocks::{BlockReader, HistoryError, MemberLogs};
 use crate::persist::data::{self, DataError};
 use crate::persist::store::BlockStore;
+use kanjo_backup::archive::WithObjectStore;
 use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_store::index::{Index, IndexError};
@@ -59,7 +60,7 @@ pub fn archive(
     archiving: &RetentionPolicy,
     now_ms: u64,
 ) -> Result<ArchiveReport, ArchiveLedgerError> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let disk: Arc<dyn Disk> = Arc::new(WithObjectStore::new(RealDisk));
     let chain = data::load_genesis(dir)?.chain_id();
     let options = LogOptions { first_height: 0, ..LogOptions::default() };
     let (log, _) = BlockLog::open(disk.clone(), &data::log_path(dir), chain.0.0, options)?;
@@ -115,6 +116,8 @@ pub(crate) fn archivable_below(
 
 /// Interval at which a running node checks for blocks to archive.
 const POLL_INTERVAL: Duration = Duration::from_secs(600);
+/// A shorter retention time shortens the interval, down to this.
+const POLL_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 /// The thread that applies the retention policy while the node runs.
 pub(crate) struct Archiver {
@@ -142,7 +145,9 @@ impl Archiver {
                 Ok(_) => {}
                 Err(error) => tracing::warn!(%error, "old blocks could not be archived"),
             }
-            let next = Instant::now() + POLL_INTERVAL;
+            let next = Instant::now()
+                + Duration::from_millis(self.policy.older_than_ms)
+                    .clamp(POLL_INTERVAL_MIN, POLL_INTERVAL);
             while Instant::now() < next && !self.health.stopping() {
                 std::thread::sleep(Duration::from_millis(50));
             }

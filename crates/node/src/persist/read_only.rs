@@ -56,6 +56,9 @@ impl Disk for ReadOnlyDisk {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        if kanjo_store::disk::is_object_url(path) {
+            return kanjo_backup::archive::open_object(path);
+        }
         Ok(Arc::new(ReadOnlyFile(Some(File::open(path)?))))
     }
 

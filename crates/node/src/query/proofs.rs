@@ -124,6 +124,23 @@ pub(crate) struct ProofAnswer {
     pub lists: Vec<RangeLeaves>,
 }
 
+impl ProofAnswer {
+    /// Returns whether every path leads to the header's state root, and the floor is that of `key`.
+    pub(crate) fn is_sound(&self, key: Option<RowKey>) -> bool {
+        let lists = self.lists.iter().flat_map(|list| list.rows.iter().chain([&list.low]));
+        let mut leaves =
+            lists.chain(&self.states).chain(&self.low).chain(&self.action).chain([&self.floor]);
+        let LeafWithPath { leaf, path, .. } = &self.floor;
+        let is_floor = |key: RowKey| {
+            (self.key, path.table, path.partition) == (key, self.table, key.partition())
+                && (leaf.key..leaf.next).contains(&key)
+        };
+        key.is_none_or(is_floor)
+            && leaves
+                .all(|it| it.path.root(&it.leaf.blind()).ok() == Some(self.at.header.state_root))
+    }
+}
+
 pub(crate) struct ProofQuery {
     pub target: ProofTarget,
     pub reply: oneshot::Sender<ProofAnswer>,

@@ -1,8 +1,9 @@
 //! Reads on a sharded ledger: rows are [borrowed](kanjo_ledger::shard), and a holder is asked for
 //! the keys and proofs of a foreign partition. On any other ledger these are plain reads.
 //!
-//! The methods block, and must be called without the ledger's lock. If the holders stay unavailable,
-//! they unwind with [`NotHeld::Partition`], which the HTTP server reports as temporary.
+//! The methods block, and must be called without the ledger's lock. If the holders stay
+//! unavailable, they unwind with [`NotHeld::Partition`], which the HTTP server reports as
+//! temporary.
 
 use crate::query::proofs::ProofTarget;
 use crate::query::reader::Reader;
@@ -19,6 +20,7 @@ use kanjo_types::record::{RowKey, Table};
 use kanjo_types::shard::{Partitions, SHARDED_TABLES};
 use kanjo_types::{UserId, WalletId, codec};
 use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
+use std::collections::BTreeSet;
 use std::iter::successors;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
@@ -55,6 +57,17 @@ impl KeyScan {
     pub(crate) fn partition(self) -> u16 {
         let (Self::BySlot(_, partition, _) | Self::ByKey(_, partition, _)) = self;
         partition
+    }
+
+    /// Returns whether a holder of a partition with about this many rows could return `keys`.
+    pub(crate) fn may_give(self, keys: &[ShardKey], rows: u64) -> bool {
+        let is_within = match self {
+            Self::BySlot(.., first) => keys.is_empty() || u64::from(first) <= rows + 1,
+            Self::ByKey(..) => keys.is_sorted(),
+        };
+        let distinct: BTreeSet<_> =
+            keys.iter().filter(|it| it.partition() == self.partition()).collect();
+        is_within && distinct.len() == keys.len() && keys.len() <= CHUNK_ROWS as usize
     }
 
     /// Returns the keys, or `None` if `ledger` does not hold them.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// The target is neither a directory nor an S3 URL.
-    #[error("'{0}' is not a backup target; give a directory or s3://BUCKET/PREFIX")]
+    #[error("'{0}' is not a backup target or an archive; give a directory or s3://BUCKET/PREFIX")]
     InvalidTarget(String),
     /// The directory or the S3 server failed.
     #[error("backup storage: {0}")]

@@ -17,6 +17,7 @@
 //! - A node cannot decrypt another node's files. Only the [`RestoreKey`] can.
 #![forbid(unsafe_code)]
 
+pub mod archive;
 mod carryover;
 mod error;
 mod format;

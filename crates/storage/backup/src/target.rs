@@ -12,9 +12,11 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 
 /// Maximum size of an object. A segment is much smaller unless a single block is this large.
-const OBJECT_BYTES_MAX: u64 = 512 << 20;
+pub(crate) const OBJECT_BYTES_MAX: u64 = 512 << 20;
 /// Timeout of one operation, including its retries.
 const TIMEOUT: Duration = Duration::from_secs(300);
+/// Timeout of a read that a client may be waiting for.
+const RANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The location of a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,7 +91,15 @@ impl Store {
         &self,
         operation: impl Future<Output = object_store::Result<T>>,
     ) -> object_store::Result<T> {
-        let timed = self.runtime.block_on(async { tokio::time::timeout(TIMEOUT, operation).await });
+        self.run_within(TIMEOUT, operation)
+    }
+
+    fn run_within<T>(
+        &self,
+        timeout: Duration,
+        operation: impl Future<Output = object_store::Result<T>>,
+    ) -> object_store::Result<T> {
+        let timed = self.runtime.block_on(async { tokio::time::timeout(timeout, operation).await });
         timed
             .map_err(|late| object_store::Error::Generic { store: "backup", source: late.into() })?
     }
@@ -102,6 +112,23 @@ impl Store {
             Err(object_store::Error::NotFound { .. }) => Err(Damage::Missing.of(name)),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Returns the size of an object that must exist, in bytes.
+    pub(crate) fn size(&self, name: &str) -> Result<u64, BackupError> {
+        let (path, head) = (self.path(name), GetOptions::default().with_head(true));
+        Ok(self.run_within(RANGE_TIMEOUT, self.objects.get_opts(&path, head))?.meta.size)
+    }
+
+    /// Reads a range of an object that must exist.
+    pub(crate) fn get_range(
+        &self,
+        name: &str,
+        range: std::ops::Range<u64>,
+    ) -> Result<Vec<u8>, BackupError> {
+        let (path, options) = (self.path(name), GetOptions::default().with_range(Some(range)));
+        let read = async { self.objects.get_opts(&path, options).await?.bytes().await };
+        Ok(self.run_within(RANGE_TIMEOUT, read)?.into())
     }
 
     /// Returns whether an object exists, without reading it.

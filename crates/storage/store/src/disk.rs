@@ -262,6 +262,12 @@ pub fn create_dir_durably(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     }
 }
 
+/// Returns whether a path is the URL of an object, which only some [`Disk`]s can open.
+#[must_use]
+pub fn is_object_url(path: &Path) -> bool {
+    path.to_str().is_some_and(|path| path.starts_with("s3://"))
+}
+
 /// Returns whether the error means that the disk is full or the quota is exceeded.
 pub(crate) fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)

@@ -75,7 +75,8 @@ impl Member {
         from: u16,
         body: Bytes,
     ) -> Result<Bytes, RequestError> {
-        let response = shard::serve(&self, from, &body).await?;
+        let response =
+            shard::serve(&self, &self.raft().ok_or(RequestError::Starting)?, from, &body).await?;
         if self.behaves_as(ByzantineBehaviour::LyingHolder)
             && let Ok(ShardRequest::Rows { .. }) = codec::from_bytes(&body)
             && let Ok(mut rows) = codec::from_bytes::<Vec<ShardRow>>(&response)

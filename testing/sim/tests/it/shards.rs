@@ -1,5 +1,5 @@
-//! Simulator tests of sharded ledgers. The checker executes every final block again, serially and on
-//! the whole state.
+//! Simulator tests of sharded ledgers. The checker executes every final block again, serially and
+//! on the whole state.
 
 use kanjo_sim::shards::{MoveStep, Script, run};
 use kanjo_sim::{Options, simulate};

@@ -6,11 +6,12 @@ use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, green, grouped, parse_duration};
 use crate::say;
 use clap::Args;
+use kanjo_backup::Target;
 use kanjo_node::persist::archive::ArchiveLedgerError;
 use kanjo_node::{RetentionPolicy, SnapshotPolicy};
 use serde_json::json;
 use std::num::NonZeroU64;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Options of `kanjo archive`.
@@ -29,9 +30,9 @@ pub struct ArchiveArgs {
     /// Minimum age of the blocks, such as 90d.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     older_than: Duration,
-    /// Archive directory; created if it does not exist.
+    /// Archive directory, which is created if it does not exist, or s3://BUCKET/PREFIX.
     #[arg(long, value_name = "DIR", required_unless_present = "drop")]
-    to: Option<PathBuf>,
+    to: Option<Target>,
     /// Delete the blocks instead. This node can then no longer serve them.
     #[arg(long, conflicts_with = "to")]
     drop: bool,
@@ -43,9 +44,9 @@ pub struct RetentionArgs {
     /// How long to keep blocks in the data directory before archiving or pruning them, such as 90d.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "old_blocks")]
     keep: Option<Duration>,
-    /// Archive directory for older blocks.
+    /// Archive for older blocks: a directory, or s3://BUCKET/PREFIX. Give each node its own.
     #[arg(long, value_name = "DIR", requires = "keep", group = "old_blocks")]
-    pub(super) archive: Option<PathBuf>,
+    pub(super) archive: Option<Target>,
     /// Delete older blocks; on a cluster member, only those that a snapshot replaces.
     #[arg(long, requires = "keep", group = "old_blocks")]
     prune: bool,
@@ -64,7 +65,7 @@ impl RetentionArgs {
         let Some(keep) = self.keep.filter(|_| self.prune || self.archive.is_some()) else {
             return Ok(None);
         };
-        let to = self.archive.as_deref().map(absolute_path).transpose()?;
+        let to = self.archive.as_ref().map(location).transpose()?;
         Ok(Some(RetentionPolicy { older_than_ms: millis(keep), to }))
     }
 
@@ -75,13 +76,18 @@ impl RetentionArgs {
     }
 }
 
-fn absolute_path(path: &Path) -> CliResult<PathBuf> {
-    std::path::absolute(path).map_err(|error| CliError::file(path, error))
+fn location(archive: &Target) -> CliResult<PathBuf> {
+    match archive {
+        Target::Directory(dir) => {
+            std::path::absolute(dir).map_err(|error| CliError::file(dir, error))
+        }
+        Target::S3 { .. } => Ok(archive.to_string().into()),
+    }
 }
 
 /// Runs `kanjo archive`.
 pub fn archive(ctx: &Context, args: &ArchiveArgs) -> CliResult {
-    let to = args.to.as_deref().map(absolute_path).transpose()?;
+    let to = args.to.as_ref().map(location).transpose()?;
     let archiving = RetentionPolicy { older_than_ms: millis(args.older_than), to };
     let now_ms = kanjo_node::clock::offline_time_ms(&args.data);
     let done =

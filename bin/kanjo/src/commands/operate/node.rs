@@ -182,11 +182,12 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
         .data
         .as_ref()
         .ok_or_else(|| CliError::usage("no data directory specified; pass --data DIR"))?;
-    let backup = match &args.backup.backup_to {
-        Some(Target::Directory(dir)) => Some(dir),
-        _ => None,
-    };
-    let outputs: Vec<&PathBuf> = args.keep.archive.iter().chain(backup).collect();
+    let targets = args.keep.archive.iter().chain(&args.backup.backup_to);
+    let outputs = targets.filter_map(|target| match target {
+        Target::Directory(dir) => Some(dir),
+        Target::S3 { .. } => None,
+    });
+    let outputs: Vec<&PathBuf> = outputs.collect();
     args.confinement.apply(data, &outputs, args.member.provisioned.as_ref())?;
     run(ctx, data, args).map_err(|error| args.confinement.explain(error))
 }

@@ -36,6 +36,9 @@ pub struct DevArgs {
     /// Number of nodes per business zone, if it differs.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     business_nodes: Option<u8>,
+    /// Shard the zones that are clusters, with this many copies of each partition.
+    #[arg(long, value_name = "N")]
+    copies: Option<u16>,
     /// Number of relayers per business zone.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=9))]
     relayers: u8,
@@ -62,10 +65,13 @@ pub fn run(ctx: &Context, args: &DevArgs) -> CliResult {
     let business_nodes = args.business_nodes.or(args.nodes);
     if args.nodes.max(business_nodes) > Some(1) {
         Binary::Sentinel.path()?;
+    } else if args.copies.is_some() {
+        return Err(CliError::usage("only a cluster can be sharded").hint("add --nodes 3"));
     }
     let mut plan = ZonePlan {
         financial_nodes: args.nodes.unwrap_or(1).into(),
         business_nodes: business_nodes.unwrap_or(1).into(),
+        copies: args.copies,
         relayers: args.relayers.into(),
         sample: !args.empty,
         sql: args.sql,
@@ -82,6 +88,8 @@ pub fn run(ctx: &Context, args: &DevArgs) -> CliResult {
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let differs = |zone: &Zone, nodes: Option<u8>| {
         nodes.is_some_and(|it| zone.nodes.len() != usize::from(it))
+            || zone.nodes.len() > 1
+                && args.copies.is_some_and(|it| zone.genesis.cluster.copies != Some(it))
     };
     if differs(&network.financial, args.nodes)
         || network.business.iter().any(|zone| differs(zone, business_nodes))

@@ -73,7 +73,7 @@ async fn broadcast<H: ShardHost>(host: &H, raft: RaftNode<<H::Control as Host>::
                 || executors.all(|(it, _)| view.held_by(it).is_some() || !reachable.contains(&it));
             match leader {
                 Some(leader) if leader != state.me => view.follow(leader),
-                Some(_) if has_heard => view.lead(membership.endorsers_needed()),
+                Some(_) if has_heard => view.lead(membership.endorsers_needed(), now),
                 _ => {}
             }
             view.own.clone()
@@ -126,6 +126,8 @@ async fn move_partitions<H: ShardHost>(host: &Arc<H>) {
         failures = 0;
         // If the message was dropped, the next round repeats the move.
         let _ = is_done.await;
+        let shared = Arc::clone(host);
+        H::Control::run_blocking(move || shared.ledger().write().unpin()).await;
     }
 }
 

@@ -1,4 +1,5 @@
-//! The executor of a sharded ledger: wraps the sequencer, and adds borrowing, endorsement and moves.
+//! The executor of a sharded ledger: wraps the sequencer, and adds borrowing, endorsement and
+//! moves.
 //!
 //! The driver uses it like the sequencer, but seals each batch before it asks for the next action.
 //! Rows and trees are therefore at the same height whenever this code changes them.

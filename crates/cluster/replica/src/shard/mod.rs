@@ -29,6 +29,7 @@ use crate::control::Host;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use executor::ShardMessage;
+use kanjo_consensus::raft::RaftNode;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::shard::{BorrowError, DraftError, PartitionRebuild, ShardKey};
 use kanjo_types::codec::{self, DecodeError};
@@ -114,7 +115,7 @@ pub enum ShardError {
     /// This member does not hold the partition.
     #[error("this node does not hold the partition")]
     NotHeld,
-    /// The request is too large, or the sender is no executor.
+    /// The request is too large, the sender is no executor, or a draft is not the leader's.
     #[error("the request is not permitted")]
     NotPermitted,
     /// The rows cannot be read or cached.
@@ -134,15 +135,18 @@ pub enum ShardError {
 /// Returns the reason for refusing it.
 pub async fn serve<H: ShardHost>(
     host: &std::sync::Arc<H>,
+    raft: &RaftNode<<H::Control as Host>::Runtime>,
     from: u16,
     body: &[u8],
 ) -> Result<Bytes, ShardError> {
     let membership = host.control().state().membership();
-    let sender =
-        membership.member(from).filter(|it| it.executes()).ok_or(ShardError::NotPermitted)?;
+
+    membership.member(from).filter(|it| it.executes()).ok_or(ShardError::NotPermitted)?;
     Ok(Bytes::from(match codec::from_bytes(body)? {
         ShardRequest::Rows { height, keys } => borrow::lend(host, height, keys).await?,
-        ShardRequest::Draft { .. } if !sender.votes() => return Err(ShardError::NotPermitted),
+        ShardRequest::Draft { .. } if raft.status().leader != Some(from) => {
+            return Err(ShardError::NotPermitted);
+        }
         ShardRequest::Draft { block, rows } => {
             codec::to_bytes(&endorse::respond(&**host, from, block, rows).await?)
         }

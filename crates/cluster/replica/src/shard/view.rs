@@ -2,6 +2,7 @@
 //!
 //! Two holders that disagree cannot say which is right. After such a *dispute* the leader places
 //! one more copy. Once enough holders agree, those that differ lose their partitions for a time.
+//! So does an executor that does not rebuild what it is assigned.
 
 use super::endorse;
 use super::placement::{Capacities, Loads, Placement, revise};
@@ -19,6 +20,11 @@ pub(super) const SILENT_AFTER: Duration = Duration::from_secs(3);
 const DISTRUST: Duration = Duration::from_secs(600);
 /// Time for which failures must go on to be a dispute. By then a silent holder counts as lost.
 const DISPUTE_AFTER: Duration = SILENT_AFTER;
+/// Limit on the copies that disputes add, which take memory.
+const EXTRA_COPIES_MAX: usize = 2;
+/// Time in which an executor must rebuild its partitions, and the addition per row of the ledger.
+const REBUILD_TIMEOUT: Duration = Duration::from_secs(30);
+const REBUILD_US_PER_ROW: u64 = 50;
 /// Half-life of the measured load.
 const LOAD_HALF_LIFE: Duration = Duration::from_secs(10);
 /// The load of an empty, idle partition, in rows. It keeps small ledgers evenly divided.
@@ -31,6 +37,8 @@ pub struct ShardStatus {
     pub held: Partitions,
     /// Its capacity in cores, or 0 while it cannot endorse.
     pub capacity: u16,
+    /// Whether it has seen a dispute recently. A holder may lie to some members only.
+    pub has_dispute: bool,
     /// The placement that it follows. Only the leader's is adopted.
     pub placement: Placement,
 }
@@ -50,15 +58,28 @@ pub struct ShardView {
     /// The copies that disputes have added, and the time of the last.
     extra_copies: (usize, Duration),
     distrusted: BTreeMap<u16, Duration>,
+    /// Since when each executor has lacked partitions that are assigned to it.
+    lacking_since: BTreeMap<u16, Duration>,
     /// The first and the last of the recent failures that no move explains.
     failing: Option<(Duration, Duration)>,
 }
 
 impl ShardView {
     pub(super) fn new(me: u16, copies: u16) -> Self {
-        let (own, peers, extra_copies, distrusted, failing) = Default::default();
+        let (own, peers, extra_copies, distrusted, lacking_since, failing) = Default::default();
         let (rows, writes) = ([[0; PARTITIONS]; 3], ([0; PARTITIONS], Duration::ZERO));
-        Self { me, copies, own, peers, rows, writes, extra_copies, distrusted, failing }
+        Self {
+            me,
+            copies,
+            own,
+            peers,
+            rows,
+            writes,
+            extra_copies,
+            distrusted,
+            lacking_since,
+            failing,
+        }
     }
 
     /// Records another executor's status.
@@ -112,13 +133,13 @@ impl ShardView {
         !self.own.placement.is_empty() && self.incomplete().is_empty()
     }
 
+    fn lacking(&self, member: u16) -> Partitions {
+        self.assigned_to(member) - self.held_by(member).unwrap_or_default()
+    }
+
     /// Returns the partitions that an executor is to hold but does not.
     fn incomplete(&self) -> Partitions {
-        let lacking = self
-            .own
-            .placement
-            .iter()
-            .map(|(member, assigned)| *assigned - self.held_by(*member).unwrap_or_default());
+        let lacking = self.own.placement.keys().map(|member| self.lacking(*member));
         lacking.fold(Partitions::NONE, |all, some| all | some)
     }
 
@@ -154,9 +175,16 @@ impl ShardView {
     pub(super) fn expire(&mut self, reachable: &BTreeSet<u16>, now: Duration) {
         self.peers.retain(|member, (_, at)| reachable.contains(member) && now < *at + SILENT_AFTER);
         self.failing = self.failing.filter(|_| self.is_complete());
+        let lacking = self
+            .own
+            .placement
+            .keys()
+            .filter(|it| self.held_by(**it).is_some() && !self.lacking(**it).is_empty());
+        self.lacking_since =
+            lacking.map(|it| (*it, *self.lacking_since.get(it).unwrap_or(&now))).collect();
         self.distrusted.retain(|_, at| now < *at + DISTRUST);
         if now >= self.extra_copies.1 + DISTRUST {
-            self.extra_copies.0 = 0;
+            (self.extra_copies.0, self.own.has_dispute) = (0, false);
         }
         if now >= self.writes.1 + LOAD_HALF_LIFE {
             self.writes = (self.writes.0.map(|count| count / 2), now);
@@ -175,7 +203,9 @@ impl ShardView {
         let copies = usize::from(self.copies) + self.extra_copies.0;
         let is_tried =
             Partitions::covered(self.holders().map(|(_, held)| held), copies) == Partitions::ALL;
-        self.extra_copies = (self.extra_copies.0 + usize::from(is_tried), now);
+        self.extra_copies =
+            (EXTRA_COPIES_MAX.min(self.extra_copies.0 + usize::from(is_tried)), now);
+        self.own.has_dispute = true;
     }
 
     /// Records that `member` has contradicted enough other holders.
@@ -194,12 +224,19 @@ impl ShardView {
     }
 
     /// Revises the placement, as the leader.
-    pub(super) fn lead(&mut self, endorsers_needed: usize) {
+    pub(super) fn lead(&mut self, endorsers_needed: usize, now: Duration) {
+        let rows: u64 = self.rows(Partitions::ALL).iter().sum();
+        let timeout = REBUILD_TIMEOUT + Duration::from_micros(rows * REBUILD_US_PER_ROW);
+        let late = self.lacking_since.iter().filter(|(_, since)| now >= **since + timeout);
+        self.distrusted.extend(late.map(|(member, _)| (*member, now)));
+        let is_disputed =
+            self.distrusted.is_empty() && self.statuses().any(|(_, it)| it.has_dispute);
         let able = self.statuses().filter(|(_, status)| status.capacity > 0);
         let all: Capacities = able.map(|(member, it)| (member, it.capacity.into())).collect();
         let mut trusted = all.clone();
         trusted.retain(|member, _| !self.distrusted.contains_key(member));
-        let copies = usize::from(self.copies).max(endorsers_needed) + self.extra_copies.0;
+        let copies = usize::from(self.copies).max(endorsers_needed)
+            + self.extra_copies.0.max(is_disputed.into());
         let executors = if trusted.len() >= copies { trusted } else { all };
         let mut loads = self.writes.0;
         for (partition, load) in (0..).zip(&mut loads) {
@@ -210,5 +247,36 @@ impl ShardView {
         if executors.len() >= endorsers_needed {
             self.own.placement = revise(&self.own.placement, &executors, &loads, copies);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a tick of leader 0 of three executors, of which member 2 reports `status`.
+    fn tick(view: &mut ShardView, status: ShardStatus, now: Duration) -> [u32; 3] {
+        (view.own.held, view.own.capacity) = (Partitions::ALL, 1);
+        view.receive(1, view.own.clone(), now);
+        view.receive(2, ShardStatus { capacity: 1, ..status }, now);
+        view.expire(&[1, 2].into(), now);
+        view.lead(2, now);
+        [0, 1, 2].map(|member| view.assigned_to(member).0.count_ones())
+    }
+
+    #[test]
+    fn an_executor_that_never_rebuilds_is_replaced_and_nothing_is_released_for_it() {
+        let view = &mut ShardView::new(0, 2);
+        for _ in 0..2 {
+            assert_eq!(tick(view, ShardStatus::default(), Duration::ZERO), [43, 43, 42]);
+        }
+        assert!(view.surplus().is_empty());
+        assert_eq!(tick(view, ShardStatus::default(), REBUILD_TIMEOUT), [64, 64, 0]);
+    }
+
+    #[test]
+    fn a_followers_dispute_adds_a_copy() {
+        let status = ShardStatus { held: Partitions::ALL, has_dispute: true, ..Default::default() };
+        assert_eq!(tick(&mut ShardView::new(0, 2), status, Duration::ZERO), [64; 3]);
     }
 }

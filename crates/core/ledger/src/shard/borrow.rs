@@ -126,8 +126,8 @@ impl Ledger {
         Ok(rows)
     }
 
-    /// Caches rows that were read at `height`, which this ledger has executed, and brings them up to
-    /// date. Keys that are already held or cached are left as they are.
+    /// Caches rows that were read at `height`, which this ledger has executed, and brings them up
+    /// to date. Keys that are already held or cached are left as they are.
     ///
     /// # Errors
     /// Returns [`BorrowError`], and caches nothing.

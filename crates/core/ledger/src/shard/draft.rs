@@ -1,8 +1,8 @@
 //! An endorser's check of a draft.
 //!
 //! A successful transfer between existing balances is *divisible*: each of its checks concerns one
-//! wallet, so the holders of payer, payee and fee receiver each check their side and need no foreign
-//! row. Only the payer's holders verify the signature.
+//! wallet, so the holders of payer, payee and fee receiver each check their side and need no
+//! foreign row. Only the payer's holders verify the signature.
 //!
 //! Every endorser executes all other transactions in full, on the rows that come with the draft,
 //! and compares those of its own partitions with its tables.
@@ -111,6 +111,10 @@ impl Ledger {
         let is_stale =
             |row: &&ShardRow| borrowed.contains(row.key().partition()) && self.is_known(row.key());
         for row in self.shard.writes_above(parent).filter(is_stale).cloned().collect::<Vec<_>>() {
+            if matches!(&row, ShardRow::State(it) if self.wallets.find_local(&it.wallet).is_none())
+            {
+                return Err(DraftError::Inconsistent);
+            }
             self.store_row(row);
         }
         if effects.fees == block.header.fees { Ok(effects) } else { Err(DraftError::Fees) }

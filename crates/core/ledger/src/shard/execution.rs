@@ -11,6 +11,8 @@ use crate::state::dedup::DedupKey;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::money::Leg;
 use kanjo_types::record::RowKey;
+use kanjo_types::relation::StagingStep;
+use kanjo_types::row::{RowChange, Value};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{
@@ -35,6 +37,19 @@ fn touched_keys(operation: &Operation) -> impl Iterator<Item = ShardKey> {
 
 fn leg_keys(legs: &[Leg]) -> impl Iterator<Item = ShardKey> {
     legs.iter().flat_map(|leg| [leg.from, leg.to].map(|wallet| ShardKey::State(wallet, leg.token)))
+}
+
+/// Returns the users and wallets that rows of a user table may refer to.
+fn linked_keys(changes: &[RowChange]) -> impl Iterator<Item = ShardKey> {
+    let values = changes.iter().flat_map(|change| match change {
+        RowChange::Insert { values } | RowChange::Update { values, .. } => values.as_slice(),
+        RowChange::Delete { .. } => &[],
+    });
+    values.filter_map(|value| {
+        let Value::Text(text) = value else { return None };
+        let id = text.starts_with("kj").then_some(text)?;
+        id.parse().map(ShardKey::Wallet).or_else(|_| id.parse().map(ShardKey::User)).ok()
+    })
 }
 
 /// Runs `work` like [`catch_rows`], and also returns the keys that it read.
@@ -69,6 +84,12 @@ impl Ledger {
                         to.iter().chain([from]).map(|wallet| ShardKey::State(*wallet, *token)),
                     );
                 }
+                Operation::Write { changes, .. } => keys.extend(linked_keys(changes)),
+                Operation::Stage { step } => {
+                    if let StagingStep::Write { changes, .. } = &**step {
+                        keys.extend(linked_keys(changes));
+                    }
+                }
                 Operation::ProposeBundle { legs, .. } => keys.extend(leg_keys(legs)),
                 Operation::AgreeBundle { bundle } => {
                     self.predict_item(Table::Bundles, RowKey::item(bundle.0), keys)
@@ -101,7 +122,10 @@ impl Ledger {
             }
             _ => return,
         };
-        keys.extend(wallets.map(|wallet| ShardKey::State(wallet, token)));
+        let fee_receiver = self.rules(token, u64::MAX).and_then(|rules| rules.fee_receiver());
+        keys.extend(
+            wallets.into_iter().chain(fee_receiver).map(|wallet| ShardKey::State(wallet, token)),
+        );
     }
 
     /// [`Ledger::execute`] on a sharded ledger.
@@ -111,7 +135,7 @@ impl Ledger {
         position: u32,
         transaction: &VerifiedTransaction,
     ) -> Result<Entry, RefusalError> {
-        let (prepared, executed_height) = (transaction.prepared(), self.executed_height);
+        let (prepared, before) = (transaction.prepared(), (self.executed_height, self.block_work));
         let author_record = self.admit(block, transaction)?;
         let attempt = with_reads(|| {
             let failure = self.run_operations(block, transaction);
@@ -120,7 +144,7 @@ impl Ledger {
         });
         let (failure, reads) = attempt.unwrap_or_else(|missing| {
             self.dedup_window.remove(DedupKey::of(prepared));
-            self.executed_height = executed_height;
+            (self.executed_height, self.block_work) = before;
             self.write_set.clear();
             NotHeld::Rows(missing).unwind()
         });

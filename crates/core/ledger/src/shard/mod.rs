@@ -176,8 +176,8 @@ impl ShardRow {
 #[derive(Default)]
 pub(crate) struct ShardState {
     pub foreign: Partitions,
-    /// The writes to foreign partitions above `recent_after`, in order. They bring borrowed rows and
-    /// rebuilt partitions up to date.
+    /// The writes to foreign partitions above `recent_after`, in order. They bring borrowed rows
+    /// and rebuilt partitions up to date.
     recent: VecDeque<ShardRow>,
     recent_after: u64,
     /// The height of a rebuild in progress, above which `recent` is kept.

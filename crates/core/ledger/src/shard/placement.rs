@@ -128,6 +128,11 @@ impl Ledger {
         self.shard.pinned.is_some()
     }
 
+    /// Ends a [pin](Self::pin) whose rebuild was not acquired.
+    pub fn unpin(&mut self) {
+        self.shard.pinned = None;
+    }
+
     /// Holds rebuilt foreign partitions from now on, between blocks. The caller must check that the
     /// root of `trees` is unchanged, which proves every row.
     ///
@@ -158,8 +163,8 @@ impl Ledger {
     }
 
     /// Sets the circulating totals of `tokens`, or of all, to their supplies. A ledger with foreign
-    /// partitions cannot add up the balances, so it checks that each block which it executes changes
-    /// them by as much as the supply.
+    /// partitions cannot add up the balances, so it checks that each block which it executes
+    /// changes them by as much as the supply.
     pub(crate) fn rebase_supply(&mut self, tokens: Option<Vec<TokenId>>) {
         for token in tokens.unwrap_or_else(|| {
             (1..).take(self.tokens.len().max(self.symbols.len())).map(TokenId).collect()

@@ -17,6 +17,7 @@ mod random;
 mod retirement;
 mod rules;
 mod scenarios;
+mod shards;
 mod sub_chains;
 mod tables;
 mod work;

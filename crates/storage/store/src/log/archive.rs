@@ -202,13 +202,17 @@ impl Preparer {
 
 /// Creates and locks the archive directory. The lock excludes other nodes' archives and all log
 /// directories, including this log's own.
-fn lock_archive(shared: &Shared, to: &Path) -> Result<Box<dyn DiskLock>, ArchiveError> {
+fn lock_archive(shared: &Shared, to: &Path) -> Result<Option<Box<dyn DiskLock>>, ArchiveError> {
+    // Objects are never replaced, so they need no lock.
+    if crate::disk::is_object_url(to) {
+        return Ok(None);
+    }
     if to.to_str().is_none() || !to.is_absolute() {
         return Err(ArchiveError::Path(to.to_owned()));
     }
     create_dir_durably(&*shared.disk, to).map_err(failed("create", to))?;
     let path = to.join(LOCK_NAME);
-    shared.disk.lock(&path).map_err(|source| match source.kind() {
+    shared.disk.lock(&path).map(Some).map_err(|source| match source.kind() {
         io::ErrorKind::WouldBlock => ArchiveError::InUse(to.to_owned()),
         _ => ArchiveError::Io { what: "lock", path, source },
     })

@@ -557,9 +557,10 @@ impl Ledger {
         self.pay_under(ctx, rules, &Payment { token, from, from_owner, to, to_owner, amount })
     }
 
-    /// Runs the steps of [`Ledger::transfer`] that concern the wallets which are [held](crate::shard)
-    /// here. A transfer succeeds exactly if this does on the holders of all its wallets, provided
-    /// that those are distinct. Returns the receiver of the fee, if there is a fee.
+    /// Runs the steps of [`Ledger::transfer`] that concern the wallets which are
+    /// [held](crate::shard) here. A transfer succeeds exactly if this does on the holders of all
+    /// its wallets, provided that those are distinct. Returns the receiver of the fee, if there is
+    /// a fee.
     pub(crate) fn transfer_held_sides(
         &mut self,
         ctx: &ExecutionContext<'_>,

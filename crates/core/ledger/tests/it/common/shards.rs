@@ -141,6 +141,7 @@ impl ShardPair {
                 let rows = self.endorser.rows_at(&keys, height).unwrap();
                 self.leader.cache_rows(BorrowedRows { keys, rows }, height).unwrap();
             }
+            let work = self.leader.block_work();
             match attempt(&mut self.leader) {
                 Ok(done) => return done,
                 Err(missing) => {
@@ -148,6 +149,7 @@ impl ShardPair {
                         !missing.iter().all(|key| wanted.contains(key)),
                         "each attempt gets on"
                     );
+                    assert_eq!(self.leader.block_work(), work, "a miss changes nothing");
                     wanted.extend(missing);
                 }
             }
@@ -170,7 +172,8 @@ impl ShardPair {
         assert!(may_pass || !passes, "no holder checks for {:?}", entry.result);
     }
 
-    /// Asserts that a changed bit in a result, or in a row that came with it, is noticed by a holder.
+    /// Asserts that a changed bit in a result, or in a row that came with it, is noticed by a
+    /// holder.
     fn assert_forgeries_fail(&mut self, block: &Block, rows: &BorrowedRows) {
         let mut forgeries = Vec::new();
         let (bytes, seed) = (encode_block(block), block.header.receipts_root.0);
