@@ -79,10 +79,11 @@ impl KeyScan {
                 .collect()
         }
         fn after<R: Row>(table: &RowTable<R>, partition: u16, key: &R::Key) -> Vec<ShardKey> {
-            keys(
-                table,
-                successors(Some(table.floor(partition, key)), |it| table.successor(*it)).skip(1),
-            )
+            // The index is valid only for keys of its partition. Slot 0 is the lower bound.
+            let is_within = R::row_key(key).partition() == partition;
+            let floor =
+                if is_within { table.floor(partition, key) } else { Slot { partition, slot: 0 } };
+            keys(table, successors(Some(floor), |it| table.successor(*it)).skip(1))
         }
         let partition = Some(self.partition()).filter(|it| ledger.held().contains(*it))?;
         Some(match self {

@@ -20,7 +20,7 @@ use crate::pipeline::sealer::Sealer;
 use crate::pipeline::sequencer::{
     Action, Batch, CommittedBlock, Environment, Message, Origin, Sequencer, UnsealedBlock,
 };
-use kanjo_ledger::shard::{DraftError, RebuiltPartitions, ShardKey};
+use kanjo_ledger::shard::{BorrowError, DraftError, RebuiltPartitions, ShardKey};
 use kanjo_ledger::{BlockEffects, VerifiedTransaction};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
@@ -40,6 +40,8 @@ const TENTATIVE_MAX: Duration = Duration::from_secs(3);
 const IDLE_POLL: Duration = Duration::from_millis(500);
 /// Delay after a failure to borrow or to get endorsements, so that due timers do not spin.
 const FAILURE_DELAY: Duration = Duration::from_millis(10);
+/// Time for the blocks before a release to become final. Until then nothing can be borrowed.
+const RELEASE_WAIT: Duration = Duration::from_secs(1);
 /// Number of queries for later heights, beyond which the oldest is dropped.
 const SCHEDULED_MAX: usize = 256;
 
@@ -266,9 +268,17 @@ impl<H: ShardHost, E: Environment> ShardExecutor<H, E> {
     // ---- The leader ----
 
     async fn borrow(&mut self, keys: Vec<ShardKey>) -> bool {
-        let borrowed = borrow(&*self.host, keys).await;
-        let cached = borrowed
-            .and_then(|(rows, height)| Ok(self.host.ledger().write().cache_rows(rows, height)?));
+        let deadline = self.sequencer.env.now() + RELEASE_WAIT;
+        let cached = loop {
+            let borrowed = borrow(&*self.host, keys.clone()).await;
+            match borrowed.map(|(rows, height)| self.host.ledger().write().cache_rows(rows, height))
+            {
+                Ok(Err(BorrowError::TooOld(_))) if self.sequencer.env.now() < deadline => {
+                    sleep::<H::Control>(FAILURE_DELAY).await
+                }
+                cached => break cached.and_then(|it| Ok(it?)),
+            }
+        };
         if let Err(error) = &cached {
             self.sequencer.refuse_blocked();
             self.on_failure(error).await;

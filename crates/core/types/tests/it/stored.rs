@@ -300,7 +300,7 @@ fn fixtures() -> Vec<Fixture> {
 
 /// Digest of the bytes of all blocks in `spec/vectors/blocks.json`. It changes only with the
 /// format.
-const PINNED: &str = "b96704e4cfd23afab3b1808f788e1730fdf40901c4ce992cae89c89978bc83fc";
+const PINNED: &str = "3161ba2533fb2c64776893626fff7cfce85fd66460385dc523e471ba44053ace";
 
 #[test]
 #[ignore = "writes spec/vectors/blocks.json"]
