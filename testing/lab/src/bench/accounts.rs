@@ -123,6 +123,21 @@ pub fn plan(operator: &SecretKey) -> CliResult<GenesisPlan> {
     Ok(plan)
 }
 
+/// Returns one frame with a transaction of the operator.
+pub fn operator_frame(
+    genesis: &Genesis,
+    operations: impl IntoIterator<Item = Operation>,
+) -> CliResult<Vec<u8>> {
+    let draft = TransactionBuilder::new(genesis.chain_id(), operator_id(genesis)?);
+    let body = draft.operations(operations).valid_for(VALID_FOR).body_with_salt(0);
+    Ok(PreparedRequest::of(&[body.sign(&operator()?)]).bytes)
+}
+
+/// Returns the operator's user id.
+pub fn operator_id(genesis: &Genesis) -> CliResult<UserId> {
+    genesis.user_id("operator").ok_or_else(|| CliError::new("genesis", "no operator"))
+}
+
 /// Generates the transactions of a benchmark.
 pub struct Workload {
     /// Chain id of the ledger.
@@ -149,8 +164,7 @@ pub struct Chunk {
 impl Workload {
     /// Creates the generator for the ledger defined by `genesis`.
     pub fn new(genesis: &Genesis, operator: SecretKey, config: &WorkloadConfig) -> CliResult<Self> {
-        let operator_id =
-            genesis.user_id("operator").ok_or_else(|| CliError::new("genesis", "no operator"))?;
+        let operator_id = operator_id(genesis)?;
         let config = config.clone();
         Ok(Self { chain: genesis.chain_id(), config, round: 0, operator, operator_id })
     }

@@ -9,10 +9,12 @@ use kanjo_api::cluster::{TableRoots, TablesResponse};
 use kanjo_client::{Client, Limits};
 use kanjo_types::Genesis;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Timeout for a process to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(300);
+/// Polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of attempts to read table roots from all nodes at the same height.
 const COMPARISONS_MAX: u32 = 20;
 
@@ -46,6 +48,18 @@ pub struct CpuUsage {
     pub certificate: f64,
     /// CPU seconds of the sentinel.
     pub sentinel: f64,
+}
+
+/// Polls until `condition` holds. Returns false after `timeout`.
+pub fn wait_until(timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
+    let start = Instant::now();
+    while !condition() {
+        if start.elapsed() > timeout {
+            return false;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    true
 }
 
 /// Returns the member number for an index.

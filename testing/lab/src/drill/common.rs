@@ -1,5 +1,6 @@
 //! Steps shared by all drills: verifying the ledger, writing the report and printing the result.
 
+use kanjo::ShutdownSignal;
 use kanjo::context::{Context, print_json};
 use kanjo::error::{ALREADY_REPORTED, CliError, CliResult};
 use kanjo::external::Binary;
@@ -7,7 +8,9 @@ use kanjo_client::Limits;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The result of a drill.
 pub trait DrillReport {
@@ -67,4 +70,37 @@ pub fn verify(ctx: &Context, dirs: &[PathBuf]) -> CliResult<bool> {
 /// with `submit` as the timeout.
 pub fn retrying_limits(submit: Duration) -> Limits {
     Limits { submit, attempts: 200, backoff_max: Duration::from_secs(1), ..Limits::default() }
+}
+
+/// Returns a duration in whole milliseconds.
+pub fn ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Fails if the drill has been interrupted.
+pub fn check_interrupt(shutdown: &ShutdownSignal) -> CliResult {
+    if shutdown.is_requested() {
+        return Err(CliError::new("interrupted", "the drill was interrupted"));
+    }
+    Ok(())
+}
+
+/// Polls until `probe` returns a value or an error. Fails after `timeout`, or on an interrupt.
+pub fn wait<T>(
+    shutdown: &ShutdownSignal,
+    what: &str,
+    timeout: Duration,
+    mut probe: impl FnMut() -> CliResult<Option<T>>,
+) -> CliResult<T> {
+    let start = Instant::now();
+    loop {
+        check_interrupt(shutdown)?;
+        if let Some(value) = probe()? {
+            return Ok(value);
+        }
+        if start.elapsed() > timeout {
+            return Err(CliError::new("drill", format!("timed out waiting until {what}")));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }

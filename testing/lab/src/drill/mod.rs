@@ -6,8 +6,10 @@ mod plot;
 mod recorder;
 mod regions;
 mod report;
+mod responses;
 mod sakura;
 mod schedule;
+mod shards;
 mod tamper;
 
 use clap::Subcommand;
@@ -31,6 +33,9 @@ pub enum DrillCommand {
     /// Cut off each of two regions and a witness site in turn, under load and with network delay.
     #[command(after_help = regions::HELP)]
     Regions(regions::RegionsArgs),
+    /// Split and join the chain of a sharded cluster, then add and kill nodes under load.
+    #[command(after_help = shards::HELP)]
+    Shards(shards::ShardsArgs),
     /// Test tamper detection by modifying every kind of byte in a stopped node's data and in
     /// proofs.
     #[command(after_help = tamper::HELP)]
@@ -46,6 +51,7 @@ pub fn run(ctx: &Context, command: &DrillCommand) -> CliResult {
     match command {
         DrillCommand::Sakura(args) => sakura::run(ctx, args),
         DrillCommand::Regions(args) => regions::run(ctx, args),
+        DrillCommand::Shards(args) => shards::run(ctx, args),
         DrillCommand::Tamper(args) => tamper::run(ctx, args),
         DrillCommand::Attack(args) => attack::run(ctx, args),
     }

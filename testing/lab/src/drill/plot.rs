@@ -1,8 +1,9 @@
-//! Renders a run as an SVG chart: throughput above, latency below, and events as vertical lines
-//! across both.
+//! SVG pictures: charts of a run, with events as vertical lines, and maps of partitions.
 
 use super::recorder::{Event, SecondStats};
 use kanjo::output::text::grouped;
+use kanjo_api::cluster::ShardsView;
+use kanjo_types::shard::Partitions;
 use std::fmt::Write as _;
 
 /// Width and height of a panel's plot area, in pixels.
@@ -31,7 +32,8 @@ fn round_up(number: u64) -> u64 {
 
 /// Draws one panel. `last` is the second at its right edge.
 fn panel(out: &mut String, title: &str, top: u64, last: u64, values: &[u64]) {
-    let axis_max = round_up(values.iter().copied().max().unwrap_or(1).max(1));
+    // The label of the middle line must be an integer.
+    let axis_max = round_up(values.iter().copied().max().unwrap_or(1)).next_multiple_of(2);
     // Writing to a `String` cannot fail.
     let _ = write!(out, "<text class=\"t\" x=\"{LEFT}\" y=\"{}\">{title}</text>", top - 8);
     for part in 0..=2 {
@@ -56,22 +58,67 @@ fn panel(out: &mut String, title: &str, top: u64, last: u64, values: &[u64]) {
     let _ = write!(out, "<polyline points=\"{}\"/>", points.collect::<Vec<_>>().join(" "));
 }
 
-/// Renders the chart of a run.
-pub fn svg(title: &str, seconds: &[SecondStats], events: &[Event]) -> String {
-    let (first, second) = (GAP + 20, 2 * GAP + PANEL_HEIGHT + 20);
-    let (width, height) = (LEFT + PANEL_WIDTH + 20, second + PANEL_HEIGHT + 40);
-    let mut out = format!(
+/// Opens a picture with a white background.
+fn canvas(title: &str, height: u64) -> String {
+    let width = LEFT + PANEL_WIDTH + 20;
+    format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" role=\"img\" \
          aria-label=\"{title}\"><style>{STYLE}</style>\
          <rect width=\"{width}\" height=\"{height}\" fill=\"#fff\"/>"
-    );
-    // Nodes may finish recovering after the last payment.
-    let last = (seconds.len() as u64).saturating_sub(1).max(1);
-    let last = events.iter().map(|event| event.at.as_secs()).fold(last, u64::max);
+    )
+}
+
+/// Renders one row of partitions per node, and highlights those that it lacked in `previous`.
+pub fn placement(view: &ShardsView, previous: Option<&ShardsView>) -> String {
+    const CELL_WIDTH: u64 = 13;
+    const ROW_HEIGHT: u64 = 22;
+    let bottom = ROW_HEIGHT * (view.holders.len() as u64 + 1);
+    let mut out = canvas("the partitions of each node", bottom + ROW_HEIGHT);
+    let x = |partition: u16| LEFT + CELL_WIDTH * u64::from(partition);
+    for partition in Partitions::ALL.iter().step_by(8) {
+        let _ = write!(out, "<text x=\"{}\" y=\"16\">{partition}</text>", x(partition));
+    }
+    for (y, holder) in (1..).map(|row| row * ROW_HEIGHT).zip(&view.holders) {
+        let _ = write!(out, "<text class=\"t\" x=\"20\" y=\"{}\">{}</text>", y + 14, holder.name);
+        let before = previous.unwrap_or(view).holders.iter().find(|it| it.node == holder.node);
+        for partition in Partitions::ALL.iter() {
+            let was_held = before.is_some_and(|it| it.held.contains(&partition));
+            let fill = match (holder.held.contains(&partition), was_held) {
+                (true, true) => "#2266aa",
+                (true, false) => "#ee9922",
+                (false, _) => "#eee",
+            };
+            let (x, width, height) = (x(partition), CELL_WIDTH - 1, ROW_HEIGHT - 3);
+            let _ = write!(
+                out,
+                "<rect x=\"{x}\" y=\"{y}\" width=\"{width}\" height=\"{height}\" fill=\"{fill}\"/>"
+            );
+        }
+    }
+    let legend = if previous.is_some() { "blue: kept; orange: gained" } else { "blue: held" };
+    let _ = writeln!(out, "<text x=\"{LEFT}\" y=\"{}\">{legend}</text></svg>", bottom + 14);
+    out
+}
+
+/// Renders the chart of a run: throughput above, and latency below.
+pub fn svg(title: &str, seconds: &[SecondStats], events: &[Event]) -> String {
     let payments: Vec<u64> = seconds.iter().map(|second| second.payments).collect();
-    panel(&mut out, "payments per second", first, last, &payments);
     let latency: Vec<u64> = seconds.iter().map(|second| second.p99_us / 1_000).collect();
-    panel(&mut out, "time to finality, p99, ms", second, last, &latency);
+    let panels = [("payments per second", &*payments), ("time to finality, p99, ms", &*latency)];
+    chart(title, panels, events)
+}
+
+/// Renders two panels, each with a title and one value per second.
+pub fn chart(title: &str, panels: [(&str, &[u64]); 2], events: &[Event]) -> String {
+    let (first, second) = (GAP + 20, 2 * GAP + PANEL_HEIGHT + 20);
+    let height = second + PANEL_HEIGHT + 40;
+    let mut out = canvas(title, height);
+    // Nodes may finish recovering after the last payment.
+    let last = panels.iter().map(|(_, values)| values.len() as u64).fold(2, u64::max) - 1;
+    let last = events.iter().map(|event| event.at.as_secs()).fold(last, u64::max);
+    for ((title, values), top) in panels.into_iter().zip([first, second]) {
+        panel(&mut out, title, top, last, values);
+    }
     for (number, event) in (1u64..).zip(events) {
         let x = LEFT + PANEL_WIDTH * event.at.as_secs() / last;
         let _ = write!(

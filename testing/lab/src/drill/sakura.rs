@@ -18,7 +18,7 @@ use super::report::{PassResult, Report};
 use super::schedule::{ACCOUNTS, Schedule, ScheduleArgs};
 use crate::bench::accounts::{self, Workload, WorkloadConfig};
 use crate::bench::growth::disk_bytes;
-use crate::bench::members::TestCluster;
+use crate::bench::members::{TestCluster, wait_until};
 use crate::bench::metrics::MetricsSample;
 use crate::bench::{bar, prepare, print_above_bar};
 use clap::{Args, ValueEnum};
@@ -55,8 +55,6 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(1_800);
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// Request timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
-/// Polling interval.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Disk bytes per account and its payment, summed over all members: logs, two checkpoints, the
 /// index and the signed-payment file. Measured and rounded up.
@@ -383,15 +381,4 @@ pub struct Outage {
     pub to: Duration,
     /// Time from the restart until both were voting and caught up.
     pub recovery_time: Duration,
-}
-
-fn wait_until(timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
-    let start = Instant::now();
-    while !condition() {
-        if start.elapsed() > timeout {
-            return false;
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    true
 }

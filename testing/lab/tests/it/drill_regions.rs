@@ -13,7 +13,7 @@ fn drill(dir: &Path) -> Command {
     command
 }
 
-fn assert_nothing_remains(dir: &Path) {
+pub(crate) fn assert_nothing_remains(dir: &Path) {
     assert_eq!(std::fs::read_dir(dir).unwrap().count(), 0, "files remain");
     let found = Command::new("pgrep").arg("-af").arg(dir).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&found.stdout), "", "processes remain");
@@ -40,15 +40,19 @@ fn nothing_is_lost_while_each_site_is_cut_off() {
 #[ignore = "slow: cargo xtask e2e drills"]
 fn an_interrupted_drill_cleans_up() {
     let temporary = tempfile::tempdir().unwrap();
-    let mut command = drill(temporary.path());
+    assert_interrupt_cleans_up(drill(temporary.path()), temporary.path(), "Cutting off");
+}
+
+/// Interrupts a drill whose temporary files are in `dir`, once it has printed `step`.
+pub(crate) fn assert_interrupt_cleans_up(mut command: Command, dir: &Path, step: &str) {
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut progress = BufReader::new(child.stderr.take().unwrap()).lines();
-    assert!(progress.any(|line| line.unwrap().contains("Cutting off")));
+    assert!(progress.any(|line| line.unwrap().contains(step)));
     assert!(
         Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success()
     );
     let output = child.wait_with_output().unwrap();
     assert!(String::from_utf8_lossy(&output.stdout).contains("interrupted"), "{output:?}");
     assert!(!output.status.success());
-    assert_nothing_remains(temporary.path());
+    assert_nothing_remains(dir);
 }

@@ -7,6 +7,7 @@ mod cluster_join;
 mod drill_attack;
 mod drill_regions;
 mod drill_sakura;
+mod drill_shards;
 mod drill_tamper;
 
 use kanjo_testing::binaries;

@@ -3,7 +3,7 @@
 
 mod http;
 mod manager;
-mod payments;
+pub mod payments;
 
 use super::members::TestCluster;
 use super::{accounts, count, node};

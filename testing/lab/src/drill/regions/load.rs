@@ -1,12 +1,12 @@
-//! The drill's clients, and the check of their responses against a ledger.
+//! The drill's clients.
 
+use crate::drill::responses::{Payment, Response};
 use kanjo::error::{CliError, CliResult};
 use kanjo::load::{Pace, drive};
 use kanjo_api::SubmitOutcome;
 use kanjo_client::{Client, ClientError, TransactionBuilder};
 use kanjo_types::signature::SecretKey;
-use kanjo_types::{Amount, Genesis, Operation, ResultCode, TokenId, TransactionId};
-use std::collections::{HashMap, HashSet};
+use kanjo_types::{Amount, Genesis, Operation, ResultCode, TokenId};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,33 +18,6 @@ pub const OPERATOR: &str = "operator";
 const TOKEN: TokenId = TokenId(1);
 /// A payment that is this far behind its schedule is skipped, so that no burst follows an outage.
 const LATENESS_MAX: Duration = Duration::from_secs(1);
-
-/// What a client was told.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Response {
-    /// The payment is final at this height.
-    Acknowledged(u64),
-    /// The payment has had no effect.
-    Refused,
-    /// The payment may or may not be recorded.
-    Unknown,
-}
-
-/// One payment, as its client saw it.
-pub struct Payment {
-    pub id: TransactionId,
-    /// The site of the client and of the nodes that it calls.
-    pub site: u8,
-    pub sent_at: Instant,
-    pub answered_at: Instant,
-    pub response: Response,
-}
-
-impl Payment {
-    pub fn is_acknowledged(&self) -> bool {
-        matches!(self.response, Response::Acknowledged(_))
-    }
-}
 
 /// The state that all clients share.
 #[derive(Default)]
@@ -98,61 +71,5 @@ impl Load {
             Ok(ControlFlow::Continue(()))
         });
         finished.map(drop)
-    }
-}
-
-/// The payments whose response some executor's ledger contradicts.
-#[derive(Debug, Default)]
-pub struct Findings {
-    /// Acknowledged, but not in the block that the acknowledgement named.
-    pub lost: HashSet<TransactionId>,
-    /// Recorded more than once.
-    pub duplicated: HashSet<TransactionId>,
-    /// Recorded although the client was told that it had no effect.
-    pub refused_but_recorded: HashSet<TransactionId>,
-}
-
-impl Findings {
-    /// Compares every response with `ledger`: one executor's transactions and their heights.
-    pub fn check(&mut self, payments: &[Payment], ledger: &[(TransactionId, u64)]) {
-        let mut heights = HashMap::new();
-        for &(id, height) in ledger {
-            if heights.insert(id, height).is_some() {
-                self.duplicated.insert(id);
-            }
-        }
-        for Payment { id, response, .. } in payments {
-            match (response, heights.get(id)) {
-                (Response::Acknowledged(at), found) if found != Some(at) => self.lost.insert(*id),
-                (Response::Refused, Some(_)) => self.refused_but_recorded.insert(*id),
-                _ => continue,
-            };
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use kanjo_types::Hash;
-
-    #[test]
-    fn every_contradiction_of_a_response_is_found() {
-        let (id, now) = (|n| TransactionId(Hash([n; 32])), Instant::now());
-        let paid = Response::Acknowledged(1);
-        let responses = [paid, paid, paid, Response::Refused, Response::Unknown];
-        let payment = |(n, response)| Payment {
-            id: id(n),
-            site: 0,
-            sent_at: now,
-            answered_at: now,
-            response,
-        };
-        let payments: Vec<_> = (0..).zip(responses).map(payment).collect();
-        let mut findings = Findings::default();
-        findings.check(&payments, &[(id(0), 1), (id(2), 2), (id(3), 2), (id(4), 2), (id(4), 3)]);
-        assert_eq!(findings.lost, [id(1), id(2)].into());
-        assert_eq!(findings.refused_but_recorded, [id(3)].into());
-        assert_eq!(findings.duplicated, [id(4)].into());
     }
 }

@@ -12,7 +12,8 @@ mod load;
 mod network;
 mod report;
 
-use super::common::{finish, retrying_limits, verify};
+use super::common::{finish, ms, retrying_limits, verify, wait};
+use super::responses::Findings;
 use crate::bench::accounts;
 use clap::Args;
 use kanjo::context::Context;
@@ -26,9 +27,9 @@ use kanjo_testing::netns::UNPRIVILEGED;
 use kanjo_types::genesis::GenesisWallet;
 use kanjo_types::signature::SecretKey;
 use kanjo_types::{Access, Amount, Genesis};
-use load::{Findings, Load, OPERATOR};
+use load::{Load, OPERATOR};
 use network::{Network, address};
-use report::{Cut, Latency, Report, ms};
+use report::{Cut, Latency, Report};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -63,7 +64,6 @@ const ISOLATED: &str = "KANJO_DRILL_ISOLATED";
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the cluster to recover, and for a member to stop.
 const TIMEOUT: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 fn site_name(site: u8) -> &'static str {
     match site {
@@ -190,17 +190,7 @@ impl Drill<'_> {
         timeout: Duration,
         probe: impl Fn() -> Option<T>,
     ) -> CliResult<T> {
-        let start = Instant::now();
-        while !self.shutdown.is_requested() {
-            if let Some(value) = probe() {
-                return Ok(value);
-            }
-            if start.elapsed() > timeout {
-                return Err(CliError::new("drill", format!("timed out waiting until {what}")));
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Err(CliError::new("interrupted", "the drill was interrupted"))
+        wait(&self.shutdown, what, timeout, || Ok(probe()))
     }
 
     /// Lets the load run for the configured time.

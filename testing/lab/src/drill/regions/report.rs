@@ -1,18 +1,13 @@
 //! The result of the regions drill, as text, JSON and Markdown.
 
-use super::load::{Findings, Payment};
-use crate::drill::common::DrillReport;
+use crate::drill::common::{DrillReport, ms};
+use crate::drill::responses::{Findings, Payment};
 use kanjo::error::{CliError, CliResult};
 use kanjo::say;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
-
-/// Returns a duration in whole milliseconds.
-pub fn ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
 
 /// The time from sending a payment to its acknowledgement. The times are absent without payments.
 #[derive(Serialize)]
