@@ -1,9 +1,7 @@
 //! Sharded clusters: any node answers for any wallet, and payments survive losses and restarts.
 
 use crate::common::cluster::Cluster;
-use crate::common::{
-    GENESIS_BALANCE, VSM, access, admin, get, key, submit_all, succeeded, transfer,
-};
+use crate::common::{GENESIS_BALANCE, VSM, access, admin, framed, get, key, succeeded, transfer};
 use kanjo_api::cluster::ShardsView;
 use kanjo_proof::ProofFile;
 use kanjo_types::record::RowKey;
@@ -59,7 +57,9 @@ fn pay_round(cluster: &mut Cluster, expected: &mut [u128]) {
     }
     assert_eq!(record(cluster, &payments[0]), ResultCode::Ok);
     eventually(cluster, "payments", |it| {
-        submit_all(&it.client(it.running()[0]), &payments).iter().all(succeeded).then_some(())
+        // An election leaves the outcomes unknown.
+        let response = it.client(it.running()[0]).submit_frames(&framed(&payments)).ok()?;
+        response.outcomes.iter().all(succeeded).then_some(())
     });
 }
 
@@ -101,6 +101,17 @@ fn transact_across_shards(cluster: &mut Cluster) -> WalletId {
         |it: &Cluster| it.client(0).wallet(wallets[0]).ok().map(|it| it.balances[0].balance.0);
     eventually(cluster, "the expiry", |it| (balance(it) == Some(before)).then_some(()));
     wallet
+}
+
+/// The members stop one by one, and the last ones may still add blocks of their own.
+fn stop_and_audit(mut cluster: Cluster) {
+    cluster.assert_agree(TIMEOUT);
+    let agreed = cluster.running().into_iter().map(|at| cluster.tip(at).0).min();
+    cluster.stop_all();
+    let mut tips = cluster.audited_tips();
+    tips.sort();
+    tips.dedup();
+    assert!(tips[0].0 >= agreed && tips.is_sorted_by(|a, b| a.0 < b.0), "{agreed:?}, {tips:?}");
 }
 
 fn assert_proves(cluster: &Cluster, at: usize, path: &str) {
@@ -173,9 +184,7 @@ fn three_nodes_hold_two_thirds_each_and_all_answer_for_everything() {
         (0..3).for_each(|at| assert_proves(&cluster, at, &ranges));
         is_done.store(true, Ordering::Relaxed);
     });
-    cluster.assert_agree(TIMEOUT);
-    cluster.stop_all();
-    cluster.assert_audits_clean();
+    stop_and_audit(cluster);
 }
 
 #[test]
@@ -209,6 +218,5 @@ fn partitions_that_lose_all_holders_are_rebuilt_from_a_snapshot_and_the_log() {
     pay_round(&mut cluster, &mut expected);
     cluster.assert_agree(TIMEOUT);
     assert_eq!(cluster.balances(lost[0]), expected);
-    cluster.stop_all();
-    cluster.assert_audits_clean();
+    stop_and_audit(cluster);
 }

@@ -520,16 +520,21 @@ impl Cluster {
         self.members[n].node.take().expect("running").stop().expect("stops cleanly");
     }
 
-    /// Asserts that every stopped member passes the audit, with the same last header.
-    pub fn assert_audits_clean(&self) {
+    /// Asserts that every stopped member passes the audit. Returns their last heights and headers.
+    pub fn audited_tips(&self) -> Vec<(Option<u64>, Option<Hash>)> {
         let audited = |member: &Member| {
             let report = audit::verify(&member.dir, &mut |_| {}).expect("audited");
             assert!(report.ok, "the audit found {:?}", report.first_error);
             assert!(report.transactions > 0);
-            report.header_hash
+            (report.height, report.header_hash)
         };
-        let hashes: Vec<_> = self.members.iter().map(audited).collect();
-        assert!(hashes.windows(2).all(|pair| pair[0] == pair[1]), "{hashes:?}");
+        self.members.iter().map(audited).collect()
+    }
+
+    /// Asserts that every stopped member passes the audit, with the same last header.
+    pub fn assert_audits_clean(&self) {
+        let tips = self.audited_tips();
+        assert!(tips.windows(2).all(|pair| pair[0] == pair[1]), "{tips:?}");
     }
 
     /// Stops all members, the leader last. Otherwise a new leader would be elected at once, and its
