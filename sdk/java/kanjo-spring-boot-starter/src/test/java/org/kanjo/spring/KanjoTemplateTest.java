@@ -89,7 +89,7 @@ class KanjoTemplateTest {
 
   @Test
   void aTransferOverABridgeIsProvenToBeInFlight() {
-    Address to = Address.parse("0x" + "aB".repeat(20));
+    Address to = Address.parse("0x" + "AB".repeat(20));
     BridgeId bridge = Ids.bridge(kanjo.chain(), "test");
     var money = template.money("7", "VSM");
     template.account().transaction()
