@@ -186,14 +186,7 @@ impl Ledger {
         self.write_set.author = body.author;
         self.write_set.work.add(work::of_transaction(prepared.transaction(), prepared.raw().len()));
         self.load_resolved_reads(transaction);
-        let mut ctx = ExecutionContext {
-            block,
-            id: prepared.id(),
-            number: 0,
-            author: body.author,
-            parties: body.parties(),
-            headers: transaction.headers(),
-        };
+        let mut ctx = ExecutionContext::of(block, transaction);
         let mut failure = None;
         let mut ahead = LookAhead::new();
         for (number, operation) in (0u32..).zip(&body.operations) {
@@ -422,7 +415,7 @@ impl Ledger {
     }
 
     /// Charges for an operation, applies it, and checks the transaction's limits.
-    fn apply_within_limits(
+    pub(crate) fn apply_within_limits(
         &mut self,
         ctx: &ExecutionContext<'_>,
         operation: &Operation,

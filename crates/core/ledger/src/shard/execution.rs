@@ -5,6 +5,7 @@ use super::draft::is_divisible;
 use super::{BorrowedRows, NotHeld, READS, ShardKey, catch_rows};
 use crate::admission::VerifiedTransaction;
 use crate::execute::TransactionParts;
+use crate::execute::context::ExecutionContext;
 use crate::execute::write_set::WriteKey;
 use crate::ledger::{BlockContext, Ledger};
 use crate::state::dedup::DedupKey;
@@ -16,7 +17,8 @@ use kanjo_types::row::{RowChange, Value};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{
-    Operation, Record, SignedTransaction, Table, TransactionBody, UserId, WalletId, codec,
+    Operation, Record, ResultCode, SignedTransaction, Table, TokenId, TransactionBody, UserId,
+    WalletId, codec,
 };
 
 /// The number of keys after which a draft takes no further transaction: about 8 MB of rows.
@@ -61,13 +63,14 @@ fn with_reads<T>(work: impl FnOnce() -> T) -> Result<(T, Vec<ShardKey>), Vec<Sha
 }
 
 impl Ledger {
-    /// Appends the keys that a transaction will probably read. Each one that is missing here costs
-    /// a round trip and another attempt.
+    /// Appends the keys that a transaction will probably read. Reading any other costs a round trip
+    /// and another attempt.
     pub fn predict_reads(&self, body: &TransactionBody, keys: &mut Vec<ShardKey>) {
         keys.extend(signer_keys(body));
         for operation in &body.operations {
             keys.extend(touched_keys(operation));
             match operation {
+                Operation::Transfer { token, .. } => keys.extend(self.fee_key(*token)),
                 Operation::CreateUser { access, number } => {
                     keys.push(ShardKey::User(UserId::derive(body.chain, access, *number)))
                 }
@@ -122,10 +125,12 @@ impl Ledger {
             }
             _ => return,
         };
-        let fee_receiver = self.rules(token, u64::MAX).and_then(|rules| rules.fee_receiver());
-        keys.extend(
-            wallets.into_iter().chain(fee_receiver).map(|wallet| ShardKey::State(wallet, token)),
-        );
+        keys.extend(wallets.map(|wallet| ShardKey::State(wallet, token)));
+        keys.extend(self.fee_key(token));
+    }
+
+    fn fee_key(&self, token: TokenId) -> Option<ShardKey> {
+        Some(ShardKey::State(self.rules(token, u64::MAX)?.fee_receiver()?, token))
     }
 
     /// [`Ledger::execute`] on a sharded ledger.
@@ -142,7 +147,8 @@ impl Ledger {
             self.read_link_targets();
             failure
         });
-        let (failure, reads) = attempt.unwrap_or_else(|missing| {
+        let (failure, reads) = attempt.unwrap_or_else(|mut missing| {
+            missing.extend(self.probe_operations(block, transaction));
             self.dedup_window.remove(DedupKey::of(prepared));
             (self.executed_height, self.block_work) = before;
             self.write_set.clear();
@@ -159,6 +165,34 @@ impl Ledger {
             self.shard.reads.extend(reads.into_iter().chain(signer_keys(body)));
         }
         Ok(entry)
+    }
+
+    /// Tries all operations of a batch within one budget of work and gas, and returns the keys that
+    /// they lack. Otherwise a batch of n operations could be executed n times.
+    fn probe_operations(
+        &mut self,
+        block: BlockContext,
+        transaction: &VerifiedTransaction,
+    ) -> Vec<ShardKey> {
+        let operations = &transaction.prepared().transaction().body.operations;
+        let (ctx, mut missing) = (ExecutionContext::of(block, transaction), Vec::new());
+        self.write_set.clear();
+        for (number, operation) in (0..).zip(operations).filter(|_| operations.len() > 1) {
+            self.write_set.author = ctx.author;
+            let ctx = ExecutionContext { number, ..ctx };
+            match catch_rows(|| self.apply_within_limits(&ctx, operation)) {
+                Ok(Ok(())) => continue,
+                Ok(Err(ResultCode::WorkLimit | ResultCode::OutOfGas)) => break,
+                Ok(Err(_)) => {}
+                Err(keys) => missing.extend(keys),
+            }
+            // The operation may be half applied.
+            let writes = &mut self.write_set;
+            let budgets = (std::mem::take(&mut writes.work), writes.trace.take());
+            writes.clear();
+            (writes.work, writes.trace) = budgets;
+        }
+        missing
     }
 
     /// Reads the rows that a commit of the write set will link to, because it cannot be taken back.

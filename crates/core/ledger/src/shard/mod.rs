@@ -196,5 +196,9 @@ impl ShardState {
         let height = height.min(self.pinned.unwrap_or(height)).max(self.recent_after);
         self.recent.drain(..self.recent.partition_point(|row| row.height() <= height));
         self.recent_after = height;
+        // A bulk load or a rebuild leaves tens of megabytes.
+        if self.recent.capacity() > 4 * self.recent.len() {
+            self.recent.shrink_to(2 * self.recent.len());
+        }
     }
 }

@@ -161,7 +161,7 @@ pub struct Chain {
     pub ledger: Ledger,
     pub tree: StateTree,
     pub redone: Ledger,
-    shards: shards::ShardPair,
+    pub shards: shards::ShardPair,
     pub blocks: Vec<Block>,
     /// The number of timer transactions in the last block.
     pub due: usize,

@@ -17,6 +17,8 @@ pub type Submitted<'a> = (&'a [VerifiedTransaction], &'a [Result<Entry, RefusalE
 pub struct ShardPair {
     leader: Ledger,
     endorser: Ledger,
+    /// The number of attempts that have lacked rows.
+    misses: usize,
 }
 
 fn is_transfer(transaction: &VerifiedTransaction) -> bool {
@@ -46,7 +48,14 @@ impl ShardPair {
             ledger.enable_undo(0);
             ledger
         });
-        Self { leader, endorser }
+        Self { leader, endorser, misses: 0 }
+    }
+
+    /// Empties the caches, and returns the number of attempts that lacked rows since the last call.
+    pub fn take_misses(&mut self) -> usize {
+        self.leader.clear_cache();
+        self.endorser.clear_cache();
+        std::mem::take(&mut self.misses)
     }
 
     /// Repeats the next block, which changed `leaves`. Without transactions, both only apply it.
@@ -151,6 +160,7 @@ impl ShardPair {
                     );
                     assert_eq!(self.leader.block_work(), work, "a miss changes nothing");
                     wanted.extend(missing);
+                    self.misses += 1;
                 }
             }
         }
