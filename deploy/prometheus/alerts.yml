@@ -52,6 +52,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no working sentinel, or its binary is not allowed"
           runbook: docs/operating/alerts.md#kanjocannotvote
+      - alert: KanjoShardCopiesMissing
+        expr: kanjo_shard_copies_missing > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} sees too few copies of a partition"
+          runbook: docs/operating/alerts.md#kanjoshardcopiesmissing
       - alert: KanjoFrequentLeaderChanges
         expr: max by (job) (increase(kanjo_leader_changes_total[15m])) > 3
         labels: { severity: warning }

@@ -115,6 +115,19 @@ tests:
           - { labels: '{alertname="KanjoCannotVote", instance="a"}', value: 1 }
           - { labels: '{alertname="KanjoCannotVote", instance="b"}', value: 1 }
 
+  - name: a short rebuild is normal, and a copy that stays missing is not
+    interval: 1m
+    input_series:
+      - *scraped
+      - series: 'kanjo_shard_copies_missing{job="kanjo", instance="a"}'
+        values: 0 1 1 0 1x4
+    promql_expr_test:
+      - { eval_time: 2m, expr: *firing, exp_samples: [] }
+      - eval_time: 7m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="KanjoShardCopiesMissing", instance="a"}', value: 1 }
+
   - name: one failover is normal, and one per minute is not
     interval: 1m
     input_series:

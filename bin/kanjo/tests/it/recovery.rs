@@ -554,7 +554,9 @@ fn old_blocks_move_to_a_real_s3_server_and_stay_provable() {
 
     weed.kill();
     let node = site.start(options);
-    site.harness.pay(0, "1");
+    site.ok("wallet show alice");
+    // The command proves the token before it signs, and a standalone node has no snapshot of it.
+    site.fails("pay operator alice 1 --token VSM", "archive");
     site.fails(&prove("none.proof"), "archive");
     node.stop();
 }

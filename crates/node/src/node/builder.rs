@@ -272,6 +272,7 @@ impl NodeBuilder {
         if let Some(policy) = self.config.archiving.clone().filter(is_applicable) {
             let archiver = Archiver {
                 policy,
+                is_sharded: self.reader.genesis.cluster.copies.is_some(),
                 log: log.preparer(),
                 checkpoints: self.checkpoints.clone(),
                 store: self.reader.store.clone(),

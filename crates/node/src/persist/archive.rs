@@ -4,12 +4,16 @@
 //! Only whole log segments are removed, and only those that recovery does not need because the
 //! checkpoints of all partitions and the index cover them. Balances, proofs of the current state
 //! and the header history do not depend on them.
+//!
+//! A member of a sharded ledger also keeps the blocks after its newest snapshot. It rebuilds
+//! partitions from those, which must not depend on the archive.
 
 use crate::clock::NodeClock;
-use crate::config::RetentionPolicy;
+use crate::config::{Config, RetentionPolicy};
 use crate::health::HealthMonitor;
 use crate::persist::blocks::{BlockReader, HistoryError, MemberLogs};
 use crate::persist::data::{self, DataError};
+use crate::persist::snapshot::{SnapshotError, SnapshotFiles};
 use crate::persist::store::BlockStore;
 use kanjo_backup::archive::WithObjectStore;
 use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
@@ -43,6 +47,9 @@ pub enum ArchiveLedgerError {
     /// A block's timestamp could not be read.
     #[error(transparent)]
     History(#[from] HistoryError),
+    /// The newest snapshot could not be opened.
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
     /// A stopped cluster member must not delete blocks: only a running one builds the snapshot that
     /// replaces them.
     #[error(
@@ -61,7 +68,8 @@ pub fn archive(
     now_ms: u64,
 ) -> Result<ArchiveReport, ArchiveLedgerError> {
     let disk: Arc<dyn Disk> = Arc::new(WithObjectStore::new(RealDisk));
-    let chain = data::load_genesis(dir)?.chain_id();
+    let genesis = data::load_genesis(dir)?;
+    let chain = genesis.chain_id();
     let options = LogOptions { first_height: 0, ..LogOptions::default() };
     let (log, _) = BlockLog::open(disk.clone(), &data::log_path(dir), chain.0.0, options)?;
     let member = match data::has_certificate_log(dir) {
@@ -73,14 +81,18 @@ pub fn archive(
         Some(member) => member.blocks().clone(),
         None => BlockReader::new(chain, log.reader(), None),
     };
-    let checkpoints = CheckpointStore::open(disk, &data::checkpoints_path(dir), chain.0.0)?;
+    let checkpoints = CheckpointStore::open(disk.clone(), &data::checkpoints_path(dir), chain.0.0)?;
     let indexed = Index::open(&data::index_path(dir))?.indexed_height();
     let before_ms = now_ms.saturating_sub(archiving.older_than_ms);
-    let archivable_below = archivable_below(&blocks, &checkpoints, indexed, before_ms)?;
+    let mut below = archivable_below(&blocks, &checkpoints, indexed, before_ms)?;
+    if genesis.cluster.copies.is_some() {
+        let snapshot = SnapshotFiles::new(&Config::new(dir), disk, chain).newest()?;
+        below = below.min(snapshot.map_or(0, |it| it.height()));
+    }
     if let Some(to) = &archiving.to {
         log.preparer().relocate_archive(to)?;
     }
-    Ok(log.preparer().archive(archivable_below, archiving.to.as_deref(), &|| true)?)
+    Ok(log.preparer().archive(below, archiving.to.as_deref(), &|| true)?)
 }
 
 /// Returns the height below which blocks are older than `before_ms` and not needed for recovery.
@@ -122,6 +134,7 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// The thread that applies the retention policy while the node runs.
 pub(crate) struct Archiver {
     pub policy: RetentionPolicy,
+    pub is_sharded: bool,
     pub log: Preparer,
     pub checkpoints: Arc<CheckpointStore>,
     pub store: Arc<BlockStore>,
@@ -136,6 +149,9 @@ impl Archiver {
             && let Err(error) = self.log.relocate_archive(to)
         {
             tracing::warn!(%error, "the archive can't be used");
+        }
+        if self.is_sharded {
+            tracing::info!("the ledger is sharded, so only blocks below a snapshot are archived");
         }
         while !self.health.stopping() {
             match self.archive_once() {
@@ -157,7 +173,14 @@ impl Archiver {
     fn archive_once(&self) -> Result<ArchiveReport, ArchiveLedgerError> {
         let before_ms = self.store.time_ms(&self.clock).saturating_sub(self.policy.older_than_ms);
         let indexed = self.store.index.indexed_height();
-        let below = archivable_below(&self.store.log, &self.checkpoints, indexed, before_ms)?;
+        let mut below = archivable_below(&self.store.log, &self.checkpoints, indexed, before_ms)?;
+        if self.is_sharded {
+            below = below.min(self.store.snapshots.newest().map_or(0, |it| it.height()));
+        }
+        if below > self.store.log.first_local_height() {
+            // After a crash, the blocks of buffered index entries are read again.
+            self.store.index.flush()?;
+        }
         Ok(self.log.archive(below, self.policy.to.as_deref(), &|| !self.health.stopping())?)
     }
 }

@@ -202,7 +202,7 @@ impl BlockReader {
 
     /// Returns whether the block at `height` has been pruned.
     pub(crate) fn is_pruned(&self, height: u64) -> bool {
-        matches!(self.log.location(height), Err(ReadError::Dropped { .. }))
+        self.log.is_dropped(height)
     }
 
     /// Returns whether the blocks are stored in the cluster layout.

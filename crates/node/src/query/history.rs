@@ -54,7 +54,11 @@ pub(crate) fn version_at(
 ) -> Result<(RecordView, Location), HistoryError> {
     let snapshot = cursor.snapshot;
     let block = match cursor.block(at.height) {
-        Err(dropped @ HistoryError::Read(ReadError::Dropped { .. })) => {
+        Err(
+            dropped @ HistoryError::Read(
+                ReadError::Dropped { .. } | ReadError::ArchiveUnavailable { .. },
+            ),
+        ) => {
             let view = snapshot.and_then(|reader| snapshot_version(reader, table, key, at));
             // The previous version is not held either, so any other place in this block will do.
             return Ok((view.ok_or(dropped)?, Location { position: u32::MAX, ..at }));
@@ -74,7 +78,7 @@ fn snapshot_version(
     key: RowKey,
     at: Location,
 ) -> Option<RecordView> {
-    let base = reader.store.snapshots.base()?;
+    let base = reader.store.snapshots.newest()?;
     let slot = reader.tree_slot(table, key)?;
     let version = base.version(table, key.partition(), slot);
     let version = version.inspect_err(|error| tracing::error!(%error, "cannot read the snapshot"));

@@ -27,7 +27,7 @@ impl MembershipProofCache {
     ) -> Result<Vec<MembershipProof>, HistoryError> {
         let tip = store.tip().height;
         let mut cached = self.0.lock();
-        if let Some(base) = store.snapshots.base() {
+        if let Some(base) = store.snapshots.newest() {
             let known = cached.len();
             cached.extend(base.manifest.memberships.iter().skip(known).cloned());
         }

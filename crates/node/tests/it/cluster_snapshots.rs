@@ -526,3 +526,37 @@ fn a_joiner_leaves_a_peer_that_trickles_for_another() {
     assert!(is_slow.load(Ordering::Acquire), "it asked the slow peer");
     cluster.stop_all();
 }
+
+#[test]
+fn shards_restart_and_survive_a_loss_while_the_archive_is_unavailable() {
+    let mut cluster = Cluster::with(3, 0, 6, |genesis| genesis.cluster.copies = Some(2));
+    cluster.configure = |config| {
+        frequent_snapshots(config);
+        let to = Some(config.data.join("archive"));
+        config.archiving = Some(RetentionPolicy { older_than_ms: 0, to });
+    };
+    cluster.start_all();
+    let old = cluster.transaction(4, 5, 1);
+    submit(&mut cluster, 0, &old);
+    pay(&mut cluster, 0, 45);
+    skip_days(&mut cluster, 0, 3);
+    let dirs: Vec<PathBuf> = cluster.members.iter().map(|it| it.dir.clone()).collect();
+    wait(&mut cluster, "the first segment is archived", |cluster| {
+        pay(cluster, 0, 1);
+        dirs.iter().all(|dir| !dir.join(format!("log/{:020}.seg", 0)).exists())
+    });
+    assert_eq!(status_of(&cluster, 0, "/v1/proofs/blocks/1").0, 200);
+    cluster.assert_agree(TIMEOUT);
+    cluster.stop_all();
+
+    dirs.iter().for_each(|dir| std::fs::rename(dir.join("archive"), dir.join("gone")).unwrap());
+    cluster.configure = frequent_snapshots;
+    cluster.start_all();
+    pay(&mut cluster, 0, 1);
+    cluster.stop(2);
+    pay(&mut cluster, 0, 4);
+    assert_eq!(cluster.balances(0).iter().sum::<u128>(), 6 * GENESIS_BALANCE);
+    let path = format!("/v1/proofs/wallets/{}", cluster.wallets[5]);
+    assert_proves(&cluster, &get(cluster.members[0].api, &path).text());
+    cluster.stop_all();
+}

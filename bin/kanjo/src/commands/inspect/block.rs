@@ -76,7 +76,13 @@ fn splits_and_joins(client: &Client, limit: usize, before: Option<u64>) -> CliRe
     let mut found = BlockPage { blocks: Vec::new(), next_before: before };
     let (mut searched, mut child, mut origin) = (0, None::<BlockSummary>, None);
     loop {
-        let page = client.blocks(Page { before: found.next_before, limit: Some(500) })?;
+        let page = match client.blocks(Page { before: found.next_before, limit: Some(500) }) {
+            Err(error) if searched > 0 && error.code() == Some("dropped") => {
+                found.blocks.extend(origin);
+                return Ok(found);
+            }
+            page => page?,
+        };
         for block in page.blocks {
             let newer = child.replace(block.clone());
             let is_change = newer.as_ref().is_some_and(|newer| starts(newer) != starts(&block));

@@ -163,7 +163,11 @@ impl Signing {
                     let _ = reply.send(self.sentinel.notice(state.me, epoch, &notice));
                 }
                 ToSign::Endorsement(statement, reply) => {
-                    let _ = reply.send(self.sentinel.endorsement(statement));
+                    let signed = self.sentinel.endorsement(statement);
+                    if let Some(error) = signed.as_ref().err().filter(|it| is_transient(it)) {
+                        mark_unreachable(state, error);
+                    }
+                    let _ = reply.send(signed);
                 }
                 ToSign::Attestation { nonce, reply } => {
                     let _ = reply.send(self.sentinel.evidence(&nonce));

@@ -60,13 +60,14 @@ async fn broadcast<H: ShardHost>(host: &H, raft: RaftNode<<H::Control as Host>::
             (state.membership(), state.uptime(), control.reachable());
         let leader = state.leader_if_live(&raft.status());
         let can_endorse = has_vote(&membership, state.me, &control.binary_hash())
-            && !state.is_sentinel_unreachable()
+            && state.is_sentinel_responsive()
             && !raft.is_disk_full()
             && control.tip().0 + BEHIND_MAX >= state.committed.load(Ordering::Relaxed);
         let status = {
             let mut view = host.shards().view.lock();
             view.own.capacity = if can_endorse { host.capacity() } else { 0 };
             view.expire(&reachable, now);
+            view.check_coverage(membership.endorsers_needed(), now);
             let mut executors = membership.voters().filter(|(_, voter)| voter.executes());
             // A leader that has just started would take those it has not heard yet for lost.
             let has_heard = now >= SILENT_AFTER

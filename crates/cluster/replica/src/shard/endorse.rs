@@ -100,7 +100,7 @@ pub(super) async fn collect<H: ShardHost>(
         let call = control.bus().call(to, Topic::Shards, request.clone(), TIMEOUT);
         calls.push(Box::pin(call.map(move |response| {
             let response = response
-                .inspect_err(|error| tracing::info!(to, %error, "a draft was not endorsed"));
+                .inspect_err(|error| tracing::debug!(to, %error, "a draft was not endorsed"));
             (to, response.ok().and_then(|bytes| codec::from_bytes(&bytes).ok()))
         })));
     }

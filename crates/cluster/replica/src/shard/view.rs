@@ -20,6 +20,8 @@ pub(super) const SILENT_AFTER: Duration = Duration::from_secs(3);
 const DISTRUST: Duration = Duration::from_secs(600);
 /// Time for which failures must go on to be a dispute. By then a silent holder counts as lost.
 const DISPUTE_AFTER: Duration = SILENT_AFTER;
+/// Length of a pause from which a member is not ready. Clients retry through a shorter one.
+const PAUSE_GRACE: Duration = Duration::from_secs(3);
 /// Limit on the copies that disputes add, which take memory.
 const EXTRA_COPIES_MAX: usize = 2;
 /// Time in which an executor must rebuild its partitions, and the addition per row of the ledger.
@@ -62,6 +64,8 @@ pub struct ShardView {
     lacking_since: BTreeMap<u16, Duration>,
     /// The first and the last of the recent failures that no move explains.
     failing: Option<(Duration, Duration)>,
+    /// Since when a partition has had too few holders for a block.
+    paused_since: Option<Duration>,
 }
 
 impl ShardView {
@@ -79,6 +83,7 @@ impl ShardView {
             distrusted,
             lacking_since,
             failing,
+            paused_since: None,
         }
     }
 
@@ -191,6 +196,18 @@ impl ShardView {
         }
     }
 
+    /// Records whether every partition has enough holders for a block.
+    pub(super) fn check_coverage(&mut self, endorsers_needed: usize, now: Duration) {
+        let covered = Partitions::covered(self.holders().map(|(_, held)| held), endorsers_needed);
+        self.paused_since = (covered != Partitions::ALL).then(|| self.paused_since.unwrap_or(now));
+    }
+
+    /// Returns whether a lack of holders has prevented blocks for several seconds.
+    #[must_use]
+    pub fn is_paused(&self, now: Duration) -> bool {
+        self.paused_since.is_some_and(|since| now >= since + PAUSE_GRACE)
+    }
+
     /// Records a failure to get rows or endorsements. Failures that go on although all holders are
     /// in place are a dispute.
     pub(super) fn note_failure(&mut self, now: Duration) {
@@ -272,6 +289,18 @@ mod tests {
         }
         assert!(view.surplus().is_empty());
         assert_eq!(tick(view, ShardStatus::default(), REBUILD_TIMEOUT), [64, 64, 0]);
+    }
+
+    #[test]
+    fn only_a_lasting_lack_of_holders_is_a_pause() {
+        let view = &mut ShardView::new(0, 2);
+        tick(view, ShardStatus::default(), Duration::ZERO);
+        for (needed, now, is_paused) in
+            [(3, Duration::ZERO, false), (3, PAUSE_GRACE, true), (2, PAUSE_GRACE, false)]
+        {
+            view.check_coverage(needed, now);
+            assert_eq!(view.is_paused(now), is_paused);
+        }
     }
 
     #[test]

@@ -310,18 +310,23 @@ fn relocate_segment(
     Ok(true)
 }
 
-/// An archived segment's file, or the reason it is unavailable.
-type ArchivedFile = Result<Arc<dyn DiskFile>, ScanError>;
+/// Returns an archived segment's directory, unless it was dropped, and its frame table. It does not
+/// access the archive.
+pub(crate) fn read_stub(
+    shared: &Shared,
+    height: u64,
+) -> Result<(Option<PathBuf>, FrameTable), ScanError> {
+    let stub = ArchiveStub::read(&*shared.disk, &shared.dir, &shared.chain_id, height)?;
+    Ok((stub.archive, stub.table))
+}
 
-/// Opens an archived segment. The frame table is returned even if the file is unavailable.
+/// Opens an archived segment.
 pub(crate) fn open_archived(
     shared: &Shared,
     height: u64,
-) -> Result<(ArchivedFile, FrameTable), ScanError> {
-    let stub = ArchiveStub::read(&*shared.disk, &shared.dir, &shared.chain_id, height)?;
-    let ArchiveStub { archive, table, .. } = stub;
-    let Some(archive) = archive else { return Ok((Err(ScanError::Dropped { height }), table)) };
-    let path = archive.join(segment_name(height));
+) -> Result<(Arc<dyn DiskFile>, FrameTable), ScanError> {
+    let (archive, table) = read_stub(shared, height)?;
+    let path = archive.ok_or(ScanError::Dropped { height })?.join(segment_name(height));
     let file = shared.disk.open(&path);
-    Ok((file.map_err(|source| ScanError::ArchiveUnavailable { path, height, source }), table))
+    Ok((file.map_err(|source| ScanError::ArchiveUnavailable { path, height, source })?, table))
 }

@@ -218,7 +218,7 @@ impl Shared {
         }
         if sealed.tier == Tier::Archived {
             let (file, table) = archive::open_archived(self, start.height)?;
-            let open = Arc::new(OpenSegment { file: file?, table: Arc::new(table) });
+            let open = Arc::new(OpenSegment { file, table: Arc::new(table) });
             self.segments.lock().put(key, open.clone());
             return Ok(open);
         }
@@ -246,7 +246,7 @@ impl Shared {
             Tier::Local => Ok(self.open_sealed(sealed)?.table.clone()),
             Tier::Archived => {
                 let height = sealed.header.start.height;
-                Ok(Arc::new(archive::open_archived(self, height)?.1))
+                Ok(Arc::new(archive::read_stub(self, height)?.1))
             }
         }
     }
@@ -298,6 +298,17 @@ impl LogReader {
         let local = local.map(|sealed| sealed.header.start.height);
         let active = || index.active.as_ref().map(|active| active.header.start.height);
         local.or_else(active).unwrap_or(index.first_height)
+    }
+
+    /// Returns whether the block at `height` was deleted. It does not access the archive.
+    pub fn is_dropped(&self, height: u64) -> bool {
+        let index = self.shared.index.read();
+        let sealed = index.sealed.get(index.sealed.partition_point(|it| it.end.height <= height));
+        let start = sealed.filter(|it| it.tier == Tier::Archived).map(|it| it.header.start.height);
+        drop(index);
+        start.is_some_and(|it| {
+            it <= height && matches!(archive::read_stub(&self.shared, it), Ok((None, _)))
+        })
     }
 
     /// Returns the height after the last synced block.

@@ -294,7 +294,7 @@ fn suggestions(
     if let Some(last) = executors.last().filter(|_| executors.len() > 2)
         && let Some(node) = &last.node
     {
-        list.push(("kill a node; payments continue", format!("kill -9 {}", node.id())));
+        list.push(("kill a node; the others take over", format!("kill -9 {}", node.id())));
         list.push((
             "restart it; it catches up automatically",
             restart_command(&ctx.program(), last),

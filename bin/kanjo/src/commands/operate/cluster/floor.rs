@@ -80,7 +80,8 @@ pub fn check_copies(plan: &super::init::ClusterPlan) -> CliResult {
         return Ok(());
     };
     let hint = format!(
-        "it must be at least {least}, and at most the number of executors; omit it for full replication"
+        "this finality mode and floor need at least {least} copies, each on its own executor; \
+         omit --copies for full replication"
     );
     Err(CliError::usage(format!("--copies {copies} is not possible for {size}")).hint(hint))
 }

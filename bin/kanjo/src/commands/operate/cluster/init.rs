@@ -308,6 +308,9 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
         say!("Created cluster {} in {}.", bold(&genesis.name), dir.display());
         say!("  chain  {chain}");
         say!("  rules  {}", floor::rules_text(membership.rules));
+        if let Some(copies) = plan.copies {
+            say!("  shards {copies} copies of each wallet; this cannot be changed");
+        }
         for (dir, file) in &files {
             let certificate = &file.certificate;
             say!(

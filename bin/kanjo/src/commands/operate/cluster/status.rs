@@ -116,6 +116,9 @@ fn print_shards(shards: &ShardsView) {
             "PAUSED until every partition has {copies_needed} holders; some have {copies_min}"
         ),
         () if copies_min < copies => format!("some partitions have only {copies_min}"),
+        () if shards.settled && copies_min > copies => format!(
+            "all in place, and {copies_min} for now because of the quorum or a faulty holder"
+        ),
         () if shards.settled => "all in place".to_owned(),
         () => "moving (+ is being rebuilt, - will be released)".to_owned(),
     };
