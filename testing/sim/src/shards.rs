@@ -21,6 +21,8 @@ use std::time::Duration;
 const DEADLINE: Duration = ms(30_000);
 /// The member whose return starts the move.
 const RETURNING: u16 = 4;
+/// The stage at which a run ends if its liar is elected.
+const LIAR_LEADS: &str = "the election of an honest leader";
 
 /// A step of a move, which is reached when the first member reaches it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +47,8 @@ impl MoveStep {
 pub enum Script {
     /// These members lose power for good at a step of a move.
     Kill(Vec<u16>, MoveStep),
-    /// This member lends wrong balances for as long as it is asked.
+    /// This member lends wrong balances for as long as it is asked. Nobody asks the leader, so if
+    /// it leads, the run is repeated with the next member.
     Lie(u16),
 }
 
@@ -63,6 +66,17 @@ pub struct ScriptError {
 /// # Errors
 /// Fails if they do not, or if an invariant is violated.
 pub fn run(seed: u64, copies: u16, script: &Script) -> Result<(), ScriptError> {
+    match (run_once(seed, copies, script), script) {
+        (Err(it), Script::Lie(liar))
+            if it.stage == Some(LIAR_LEADS) && it.violations.is_empty() =>
+        {
+            run_once(seed, copies, &Script::Lie((liar + 1) % 5))
+        }
+        (result, _) => result,
+    }
+}
+
+fn run_once(seed: u64, copies: u16, script: &Script) -> Result<(), ScriptError> {
     Rt::with_seed(seed).block_on(async move {
         let rng = SimRng::new(seed);
         let liar = if let Script::Lie(liar) = script { Some(*liar) } else { None };
@@ -108,6 +122,13 @@ impl ScriptRun<'_> {
                 self.wait("re-partitioning", |it| it.is_settled(5 - victims.len())).await?;
             }
             Script::Lie(liar) => {
+                if self
+                    .cluster
+                    .running()
+                    .any(|it| it.raft().is_some_and(|raft| raft.status().leader == Some(*liar)))
+                {
+                    return Err(LIAR_LEADS);
+                }
                 let is_excluded = |it: &Self| {
                     it.is_settled(4) && it.any_view(|view| view.assigned_to(*liar).is_empty())
                 };
