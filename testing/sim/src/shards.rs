@@ -49,7 +49,16 @@ pub enum Script {
     Kill(Vec<u16>, MoveStep),
     /// This member lends wrong balances for as long as it is asked. Nobody asks the leader, so if
     /// it leads, the run is repeated with the next member.
-    Lie(u16),
+    Lie(u16, LiarOutcome),
+}
+
+/// The state that a run with a lying holder must reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LiarOutcome {
+    /// Further copies make its responses unnecessary, or it is excluded.
+    Outvoted,
+    /// It has lost its partitions. That takes a wrong response which precedes two right ones.
+    Excluded,
 }
 
 /// A run violated an invariant or did not finish.
@@ -67,10 +76,10 @@ pub struct ScriptError {
 /// Fails if they do not, or if an invariant is violated.
 pub fn run(seed: u64, copies: u16, script: &Script) -> Result<(), ScriptError> {
     match (run_once(seed, copies, script), script) {
-        (Err(it), Script::Lie(liar))
+        (Err(it), Script::Lie(liar, outcome))
             if it.stage == Some(LIAR_LEADS) && it.violations.is_empty() =>
         {
-            run_once(seed, copies, &Script::Lie((liar + 1) % 5))
+            run_once(seed, copies, &Script::Lie((liar + 1) % 5, *outcome))
         }
         (result, _) => result,
     }
@@ -79,7 +88,7 @@ pub fn run(seed: u64, copies: u16, script: &Script) -> Result<(), ScriptError> {
 fn run_once(seed: u64, copies: u16, script: &Script) -> Result<(), ScriptError> {
     Rt::with_seed(seed).block_on(async move {
         let rng = SimRng::new(seed);
-        let liar = if let Script::Lie(liar) = script { Some(*liar) } else { None };
+        let liar = if let Script::Lie(liar, _) = script { Some(*liar) } else { None };
         let plan = Plan {
             executors: 5,
             witnesses: 0,
@@ -114,14 +123,17 @@ struct ScriptRun<'a> {
 impl ScriptRun<'_> {
     /// Returns the stage that timed out.
     async fn play(&mut self, script: &Script) -> Result<(), &'static str> {
-        self.wait("the first placement", |it| it.is_settled(5)).await?;
+        // All members start with everything, so a liar can be excluded before they settle.
+        let has_liar = matches!(script, Script::Lie(..));
+        let is_placed = |it: &Self| it.is_settled(5) || (has_liar && it.is_settled(4));
+        self.wait("the first placement", is_placed).await?;
         match script {
             Script::Kill(victims, step) => {
                 self.start_move(*step).await?;
                 victims.iter().for_each(|victim| self.cluster.crash(usize::from(*victim), None));
                 self.wait("re-partitioning", |it| it.is_settled(5 - victims.len())).await?;
             }
-            Script::Lie(liar) => {
+            Script::Lie(liar, outcome) => {
                 if self
                     .cluster
                     .running()
@@ -132,7 +144,12 @@ impl ScriptRun<'_> {
                 let is_excluded = |it: &Self| {
                     it.is_settled(4) && it.any_view(|view| view.assigned_to(*liar).is_empty())
                 };
-                self.wait("the liar's exclusion", is_excluded).await?;
+                let is_outvoted = |it: &Self| {
+                    let copies = usize::from(it.copies) + 1;
+                    *outcome == LiarOutcome::Outvoted
+                        && Partitions::covered(it.held().iter().copied(), copies) == Partitions::ALL
+                };
+                self.wait("the dispute's end", |it| is_excluded(it) || is_outvoted(it)).await?;
             }
         }
         let paid = self.sim.checker.counts().0;

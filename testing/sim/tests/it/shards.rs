@@ -1,7 +1,7 @@
 //! Simulator tests of sharded ledgers. The checker executes every final block again, serially and
 //! on the whole state.
 
-use kanjo_sim::shards::{MoveStep, Script, run};
+use kanjo_sim::shards::{LiarOutcome, MoveStep, Script, run};
 use kanjo_sim::{Options, simulate};
 
 /// `cargo xtask e2e sim` sets this, and runs all cases.
@@ -25,9 +25,10 @@ fn every_minority_of_five_can_be_lost_at_every_step_of_a_move() {
 }
 
 #[test]
-fn a_lying_holder_changes_nothing_and_loses_its_partitions() {
+fn a_lying_holder_changes_nothing_and_is_outvoted() {
     for seed in 0..configured_seeds().map_or(1, |_| 8) {
-        let result = run(seed, 2, &Script::Lie(3)).map_err(|error| println!("{error}"));
+        let outcome = if seed < 3 { LiarOutcome::Excluded } else { LiarOutcome::Outvoted };
+        let result = run(seed, 2, &Script::Lie(3, outcome)).map_err(|error| println!("{error}"));
         assert!(result.is_ok(), "seed {seed}");
     }
 }
