@@ -83,6 +83,7 @@ pub fn register_limit_metrics(registry: &mut Registry, limiter: &Limiter) {
         ("connections_max", "Limit on open connections", limiter.limits.connections),
         ("streams", "Open event streams", limiter.streams.used()),
         ("streams_max", "Limit on open event streams", limiter.limits.streams),
+        ("body_bytes", "Bytes of request bodies in memory", limiter.bodies.used()),
     ] {
         let gauge: Gauge = Gauge::default();
         gauge.set(signed(value));

@@ -116,7 +116,8 @@ pub struct Limiter {
     /// The transactions between admission and finality.
     pub transactions: Quota,
     requests: Quota,
-    bodies: Quota,
+    /// Bytes of request bodies in memory.
+    pub bodies: Quota,
     plans: Quota,
     remembered: Mutex<Remembered>,
 }

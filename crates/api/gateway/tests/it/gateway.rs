@@ -329,15 +329,18 @@ async fn stalled_bodies_hold_back_large_submissions_but_not_payments() {
     let head =
         "POST /v1/transactions HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2000000\r\n\r\n";
     let mut stalled = std::net::TcpStream::connect(gateway.address()).expect("connected");
-    stalled.write_all(&[head.as_bytes(), &vec![0; (1 << 20) - 9_000]].concat()).expect("sent");
-    // The gateway may still be reading, so try until its memory is full.
+    let sent = (1 << 20) - 9_000;
+    stalled.write_all(&[head.as_bytes(), &vec![0; sent]].concat()).expect("sent");
+    // A submission that arrived before the last of these bytes would get them refused instead.
+    let (http, gauge) = (Http::new(), format!("kanjo_gateway_body_bytes {sent}\n"));
+    let is_read = async {
+        while !http.get(format!("{url}/metrics")).await.1.contains(&gauge) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), is_read).await.expect("the body is read");
     let large = framed(&(0..100).map(|_| payment()).collect::<Vec<_>>());
-    let (http, path) = (Http::new(), format!("{url}/v1/transactions"));
-    let mut tries = 0;
-    while http.call("POST", path.clone(), FRAMES, large.clone()).await.0 != 429 {
-        tries += 1;
-        assert!(tries < 1_000, "large submissions are never refused");
-    }
+    assert_eq!(http.call("POST", format!("{url}/v1/transactions"), FRAMES, large).await.0, 429);
     assert_eq!(pay_all(&url, &[payment()]).await.len(), 1);
 }
 
