@@ -252,6 +252,7 @@ impl fmt::Display for SignersLine<'_> {
             return write!(f, " ({votes} of {voters} governors, in a disaster recovery)");
         }
         let word = if *voters == 1 { "voter" } else { "voters" };
-        write!(f, " ({votes} of {voters} {word}; {executors} of them executed it)")
+        let kind = if *executors == 1 { "executor" } else { "executors" };
+        write!(f, " ({votes} of {voters} {word}, including {executors} {kind})")
     }
 }

@@ -301,7 +301,7 @@ fn a_proof_carries_the_memberships_it_needs() {
         check_bytes(&codec::to_bytes(&carried), &chain.genesis)
     };
     let text = carried(&memberships).expect("checks").to_string();
-    let words = "by node-1, node-2, node-3, node-4, node-5 (5 of 5 voters; 4 of them executed it)";
+    let words = "by node-1, node-2, node-3, node-4, node-5 (5 of 5 voters, including 4 executors)";
     assert!(text.contains(words), "{text}");
     let unknown = ProofError::Epoch { found: 3, known: 2 };
     assert_eq!(carried(&memberships[..2]), Err(unknown));

@@ -32,7 +32,7 @@ fn every_kind_of_proof_verifies() {
         assert_eq!(statement.at.signers.signed_by, ["voter-0", "voter-1", "voter-2"]);
         let text = statement.to_string();
         assert!(
-            text.contains("by voter-0, voter-1, voter-2 (3 of 3 voters; 3 of them executed it)"),
+            text.contains("by voter-0, voter-1, voter-2 (3 of 3 voters, including 3 executors)"),
             "{text}"
         );
         let json = serde_json::to_string(&statement).expect("json");
