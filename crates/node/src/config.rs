@@ -78,7 +78,7 @@ pub struct Config {
     /// The retention policy applied while the node runs. If `None`, all blocks stay in the data
     /// directory.
     pub archiving: Option<RetentionPolicy>,
-    /// How a cluster member builds and uses snapshots.
+    /// How a node builds and uses snapshots.
     pub snapshots: SnapshotPolicy,
     /// The longest downtime across a reboot that the wall clock may claim without a confirmation,
     /// in milliseconds. The default is below the smallest error of a time zone.
@@ -122,7 +122,7 @@ pub struct RetentionPolicy {
     pub to: Option<PathBuf>,
 }
 
-/// How a cluster member builds and uses snapshots.
+/// How a node builds and uses snapshots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotPolicy {
     /// The minimum number of transactions and blocks between two snapshots. It grows with the

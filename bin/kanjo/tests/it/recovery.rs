@@ -555,8 +555,7 @@ fn old_blocks_move_to_a_real_s3_server_and_stay_provable() {
     weed.kill();
     let node = site.start(options);
     site.ok("wallet show alice");
-    // The command proves the token before it signs, and a standalone node has no snapshot of it.
-    site.fails("pay operator alice 1 --token VSM", "archive");
+    site.ok("pay operator alice 1 --token VSM");
     site.fails(&prove("none.proof"), "archive");
     node.stop();
 }

@@ -16,7 +16,7 @@ mod snapshot;
 mod uncertified;
 
 use crate::parallel::read_ahead;
-use crate::persist::blocks::MemberLogs;
+use crate::persist::blocks::{BlockReader, MemberLogs};
 use crate::persist::data::{self, DataError};
 use crate::persist::read_only::{FinalLogs, OPEN_ATTEMPTS, ReadOnlyDisk, is_cluster, is_running};
 use crate::persist::recovery::check_nothing_lost;
@@ -209,6 +209,8 @@ fn audit(
     if is_cluster(&genesis) && !report.has_member_logs(dir, &*disk) {
         return Ok(report);
     }
+    let (data, segment_bytes) = (dir.to_owned(), options.segment_bytes);
+    let files = SnapshotFiles { disk: disk.clone(), data, chain, segment_bytes };
     let next_height = if data::has_certificate_log(dir) {
         let logs = match MemberLogs::open(dir, &disk, chain, reader) {
             Ok(logs) => logs,
@@ -218,14 +220,12 @@ fn audit(
             }
             Err(error) => return Err(AuditError::Log(error)),
         };
-        let (data, segment_bytes) = (dir.to_owned(), options.segment_bytes);
-        let files = SnapshotFiles { disk: disk.clone(), data, chain, segment_bytes };
         logs.check_blocks((&files, &genesis), end, &mut auditor, &mut report, progress);
         report.is_incomplete =
             report.first_error.as_ref().and_then(|it| it.height) >= Some(log_end);
         logs.next_height()
     } else {
-        check_blocks(&reader, end, &mut auditor, &mut report, progress);
+        check_blocks(&reader, (&files, &genesis), end, &mut auditor, &mut report, progress);
         reader.next_height()
     };
     report.recoveries = std::mem::take(&mut auditor.recoveries);
@@ -315,6 +315,7 @@ fn check_signatures_parallel(
 
 fn check_blocks(
     reader: &LogReader,
+    (files, genesis): (&SnapshotFiles, &Genesis),
     end: u64,
     auditor: &mut Auditor,
     report: &mut Report,
@@ -325,6 +326,15 @@ fn check_blocks(
         report.fail(None, finding_for("block log", "holds no block, not even the genesis"));
     }
     let chain = auditor.light_client.chain();
+    if reader.first_held() > 0 {
+        let base = files.standalone(&BlockReader::new(chain, reader.clone(), None));
+        let start = |base| auditor.start_from(&base, genesis, progress);
+        match base.and_then(|base| base.map(start).transpose()) {
+            Ok(snapshot) => report.snapshot = snapshot,
+            Err(error) => return report.fail(None, finding_for("snapshot", error.to_string())),
+        }
+    }
+    let first = report.snapshot.map_or(0, |snapshot| snapshot.height + 1);
     let read = |height| {
         let read = reader.read_block(height);
         let found = read.map_err(|error| finding_for("block", error.to_string()))?;
@@ -345,7 +355,7 @@ fn check_blocks(
         compare("header hash in the log's sidecar", &stored, &vec![hash.0])?;
         Ok(transactions)
     };
-    check_all(0..total, &read, check, report, progress);
+    check_all(first..total, &read, check, report, progress);
 }
 
 /// Checks `heights` in order, while other threads read ahead.

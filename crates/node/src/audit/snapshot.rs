@@ -1,4 +1,4 @@
-//! Offline audit of the snapshot that stands in for a member's oldest blocks.
+//! Offline audit of the snapshot that stands in for a node's oldest blocks.
 
 use crate::audit::{Auditor, Progress, SnapshotReport};
 use crate::persist::snapshot::{InvalidSnapshot, Snapshot, SnapshotError};

@@ -10,10 +10,9 @@
 //! - The cursors of a client that reads only its own users name only its own accounts.
 
 use super::access::Caller;
-use super::coverage::wait_rows_indexed;
 use super::error::ApiError;
 use super::extract::Query;
-use super::lookup::{blocking, index_error, page_limit, unknown_cursor, wait_final};
+use super::lookup::{blocking, index_error, page_limit, unknown_cursor, wait_final, wait_indexed};
 use super::responses::TrackedReader;
 use super::{Api, ApiResult};
 use crate::persist::index_keys::Group;
@@ -229,7 +228,7 @@ async fn list<T: Summary>(
         hex::decode_to_slice(cursor, &mut after).map_err(|_| unknown_cursor())?;
     }
     if matches!(Source::choose(T::KIND, &query, &caller), Source::Groups(_)) {
-        wait_rows_indexed(&api).await?;
+        wait_indexed(&api).await?;
     }
     let shared = api.clone();
     let (page, newest) = blocking(move || {

@@ -11,7 +11,7 @@
 
 use super::Api;
 use super::error::ApiError;
-use super::lookup::{index_error, wait_indexed};
+use super::lookup::index_error;
 use crate::persist::index_keys;
 use crate::query::reader::Reader;
 use axum::http::StatusCode;
@@ -58,15 +58,5 @@ pub(super) fn end_of_list(
         0 => Ok(None),
         _ if after == Some(NOT_HELD) => Err(dropped(first, what)),
         _ => Ok(Some(NOT_HELD)),
-    }
-}
-
-/// Waits briefly until the index lists every row of the state. A member fills a gap from its
-/// snapshot, but a standalone node cannot.
-pub(super) async fn wait_rows_indexed(api: &Api) -> Result<(), ApiError> {
-    wait_indexed(api).await?;
-    match api.cluster {
-        Some(_) => Ok(()),
-        None => require_full_history(api, "rows of this list"),
     }
 }

@@ -441,7 +441,7 @@ pub(super) async fn user(
         (at, label, reader.quotas(id), reader.suspension(id), reader.newest)
     };
     wait_final(&api, newest).await?;
-    super::coverage::wait_rows_indexed(&api).await?;
+    wait_indexed(&api).await?;
     let view = blocking(move || {
         let mut block_cursor = api.reader.cursor();
         let (current, _) =

@@ -4,10 +4,9 @@
 //! - Only actions that were not done at once are indexed, so the others do not slow a listing.
 //! - An action is left out as closed only once the version that closed it is final.
 
-use super::coverage::wait_rows_indexed;
 use super::error::ApiError;
 use super::extract::Query;
-use super::lookup::{PAGE_BLOCKS_MAX, blocking, index_error, page_limit, wait_final};
+use super::lookup::{PAGE_BLOCKS_MAX, blocking, index_error, page_limit, wait_final, wait_indexed};
 use super::record::{newest_versions, parse_row_cursor};
 use super::{Api, ApiResult};
 use crate::persist::index_keys;
@@ -57,7 +56,7 @@ pub(super) async fn proposals(
     let subject = index_keys::proposals(query.token.map(|token| api.token(&token)).transpose()?);
     let after = query.cursor.as_deref().map(parse_row_cursor).transpose()?;
     let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
-    wait_rows_indexed(&api).await?;
+    wait_indexed(&api).await?;
     let reader = Arc::clone(&api.reader);
     let examine = move || -> Result<_, ApiError> {
         let found = reader.store.index.rows_of(&subject, Table::Actions as u8, EXAMINED_MAX, after);

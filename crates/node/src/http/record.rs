@@ -2,12 +2,12 @@
 //! user, wallet or token.
 
 use super::access::{Caller, forbidden, no_select};
-use super::coverage::{end_of_list, wait_rows_indexed};
+use super::coverage::end_of_list;
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{
     HistoryQuery, PAGE_BLOCKS_MAX, blocking, history_page, index_error, page_limit, parse,
-    unknown_cursor, unknown_state, unknown_wallet,
+    unknown_cursor, unknown_state, unknown_wallet, wait_indexed,
 };
 use super::retired::{locate_row, newest_locations};
 use super::{Api, ApiResult};
@@ -298,7 +298,7 @@ pub(super) async fn records(
     let after = query.cursor.as_deref().map(parse_row_cursor).transpose()?;
     // Each row costs at most one block read.
     let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
-    wait_rows_indexed(&api).await?;
+    wait_indexed(&api).await?;
     let (api_, number) = (api.clone(), table as u8);
     let found = blocking(move || {
         let found = api_.reader.store.index.rows_of(&subject, number, limit + 1, after);

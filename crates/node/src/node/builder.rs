@@ -18,6 +18,7 @@ use crate::persist::checkpointer::{
 use crate::persist::indexer::Indexer;
 use crate::persist::pacing::{Pacing, Unpaced};
 use crate::persist::recovery::RecoveredLedger;
+use crate::persist::snapshot::SnapshotFiles;
 use crate::persist::store::BlockStore;
 use crate::persist::watermark::WatermarkFile;
 use crate::pipeline::PipelineHandle;
@@ -244,6 +245,7 @@ impl NodeBuilder {
     pub(super) fn start_write_behind(
         &mut self,
         log: &BlockLog,
+        files: SnapshotFiles,
     ) -> Result<WriteBehindQueues, StartError> {
         self.prepare_segments_of(log.preparer())?;
         self.start_clock_monitor()?;
@@ -272,14 +274,14 @@ impl NodeBuilder {
         if let Some(policy) = self.config.archiving.clone().filter(is_applicable) {
             let archiver = Archiver {
                 policy,
-                is_sharded: self.reader.genesis.cluster.copies.is_some(),
+                snapshot_interval: self.config.snapshots.interval_transactions.get(),
                 log: log.preparer(),
                 checkpoints: self.checkpoints.clone(),
-                store: self.reader.store.clone(),
-                clock: self.reader.clock.clone(),
-                health: self.health.clone(),
+                files,
             };
-            self.threads.spawn(Group::Background, "archive", move || archiver.run())?;
+            let (reader, health) = (self.reader.clone(), self.health.clone());
+            self.threads
+                .spawn(Group::Background, "archive", move || archiver.run(&reader, &health))?;
         }
         if !self.is_witness() {
             let scheduler = CheckpointScheduler {

@@ -140,8 +140,9 @@ pub(crate) fn start_member(
     let next = Box::new(move |batch| to_finality.send(Event::Sealed(Box::new(batch))).is_ok());
     let mut builder =
         NodeBuilder::new(config, clock, opened, Some(cluster.clone()), certify_mode, next)?;
+    let files = snapshots.files.clone();
     snapshots.start(&mut builder, &cluster, &log, transport.runtime.handle())?;
-    let queues = builder.start_write_behind(&log)?;
+    let queues = builder.start_write_behind(&log, files)?;
     let write_behind =
         commit.start_certificate_writer(&mut builder, &cluster, certificates, queues)?;
     commit.start_signing(&mut builder, &cluster, signer, requests)?;

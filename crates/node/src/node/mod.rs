@@ -15,6 +15,7 @@ use crate::binary_hash::measurement;
 use crate::clock::{Clock, SystemClock};
 use crate::config::Config;
 use crate::persist::recovery::{self, OpenLedgerError};
+use crate::persist::snapshot::SnapshotFiles;
 use crate::persist::watermark;
 use crate::pipeline::publish::WriteBehind;
 use crate::pipeline::sealer::CertifyMode;
@@ -151,7 +152,8 @@ pub fn start_with(
     clock: Arc<dyn Clock>,
 ) -> Result<RunningNode, StartError> {
     let listener = bind(&config)?;
-    let (opened, log, voter) = recovery::open(&config, disk)?;
+    let (opened, log, voter) = recovery::open(&config, disk.clone())?;
+    let files = SnapshotFiles::new(&config, disk, opened.genesis.chain_id());
     let height = opened.tip.height;
     let watermark = watermark::open_original(&config.data, height);
     let watermark =
@@ -161,7 +163,9 @@ pub fn start_with(
     let (to_writer, sealed) = bounded(STAGE_QUEUE);
     let next = Box::new(move |batch| to_writer.send(batch).is_ok());
     let mut builder = NodeBuilder::new(config, clock, opened, None, certify_mode, next)?;
-    let queues = builder.start_write_behind(&log)?;
+    let store = &builder.reader.store;
+    store.snapshots.open_standalone(&files, &store.log).map_err(OpenLedgerError::from)?;
+    let queues = builder.start_write_behind(&log, files)?;
     builder.start_watermark(watermark)?;
     let writer = Writer {
         log,

@@ -11,15 +11,14 @@ use crate::node::{Carryover, StartError};
 use crate::persist::data;
 use crate::persist::recovery::OpenLedgerError;
 use crate::persist::snapshot::{Snapshot, SnapshotFiles};
-use kanjo_consensus::log::first_held;
 use kanjo_store::disk::Disk;
-use kanjo_store::log::{BlockLog, LogReader, Preparer};
+use kanjo_store::log::BlockLog;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 
 /// A starting member's snapshots.
 pub(super) struct SnapshotStartup {
-    files: SnapshotFiles,
+    pub files: SnapshotFiles,
     pub newest: Option<Snapshot>,
 }
 
@@ -38,10 +37,7 @@ impl SnapshotStartup {
             files.install()?;
         }
         // Recovery refuses to start if the log needs it.
-        let newest = files.newest().unwrap_or_else(|error| {
-            tracing::warn!(%error, "the newest snapshot cannot be opened");
-            None
-        });
+        let newest = files.newest_or_warn();
         Ok(Self { files, newest })
     }
 
@@ -55,9 +51,8 @@ impl SnapshotStartup {
     ) -> Result<(), StartError> {
         let Self { files, newest } = self;
         let (config, reader) = (&builder.config, &builder.reader);
-        let log: (LogReader, Preparer) = (log.reader(), log.preparer());
         let height = newest.map(|newest| reader.store.snapshots.push(newest));
-        reader.store.snapshots.raise_first_held(first_held(&log.0));
+        reader.store.snapshots.raise_first_held(reader.store.log.first_held());
         files.retain(|kept| Some(kept) == height).map_err(OpenLedgerError::from)?;
         let pruning = config.archiving.as_ref().filter(|policy| policy.to.is_none());
         let client = SnapshotClient {
@@ -76,7 +71,7 @@ impl SnapshotStartup {
             health: builder.health.clone(),
             files,
             checkpoints: builder.checkpoints.clone(),
-            log,
+            log: log.preparer(),
             runtime: runtime.clone(),
             interval_transactions: config.snapshots.interval_transactions.get(),
             prune_after_ms: pruning.map(|policy| policy.older_than_ms),

@@ -2,24 +2,28 @@
 //! stay readable, or deletes them.
 //!
 //! Only whole log segments are removed, and only those that recovery does not need because the
-//! checkpoints of all partitions and the index cover them. Balances, proofs of the current state
-//! and the header history do not depend on them.
+//! checkpoints of all partitions and the index cover them.
 //!
-//! A member of a sharded ledger also keeps the blocks after its newest snapshot. It rebuilds
-//! partitions from those, which must not depend on the archive.
+//! # Invariants
+//! - A standalone node deletes a block only once a snapshot holds the current rows that it wrote.
+//!   Users, wallets and balances are not complete in memory, so lookups and proofs need those.
+//! - A member of a sharded ledger keeps the blocks after its newest snapshot. It rebuilds
+//!   partitions from those, which must not depend on the archive.
 
-use crate::clock::NodeClock;
 use crate::config::{Config, RetentionPolicy};
 use crate::health::HealthMonitor;
 use crate::persist::blocks::{BlockReader, HistoryError, MemberLogs};
 use crate::persist::data::{self, DataError};
-use crate::persist::snapshot::{SnapshotError, SnapshotFiles};
-use crate::persist::store::BlockStore;
+use crate::persist::snapshot::build::{Backlog, Compaction};
+use crate::persist::snapshot::{SnapshotError, SnapshotFiles, Snapshots};
+use crate::priority::lower_priority;
+use crate::query::reader::Reader;
 use kanjo_backup::archive::WithObjectStore;
 use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_store::index::{Index, IndexError};
 use kanjo_store::log::{ArchiveError, ArchiveReport, BlockLog, LogOptions, OpenError, Preparer};
+use kanjo_types::Genesis;
 use kanjo_types::record::PARTITIONS;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -47,8 +51,8 @@ pub enum ArchiveLedgerError {
     /// A block's timestamp could not be read.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// The newest snapshot could not be opened.
-    #[error(transparent)]
+    /// A snapshot could not be opened or built.
+    #[error("snapshot: {0}")]
     Snapshot(#[from] SnapshotError),
     /// A stopped cluster member must not delete blocks: only a running one builds the snapshot that
     /// replaces them.
@@ -82,24 +86,35 @@ pub fn archive(
         None => BlockReader::new(chain, log.reader(), None),
     };
     let checkpoints = CheckpointStore::open(disk.clone(), &data::checkpoints_path(dir), chain.0.0)?;
-    let indexed = Index::open(&data::index_path(dir))?.indexed_height();
-    let before_ms = now_ms.saturating_sub(archiving.older_than_ms);
-    let mut below = archivable_below(&blocks, &checkpoints, indexed, before_ms)?;
-    if genesis.cluster.copies.is_some() {
-        let snapshot = SnapshotFiles::new(&Config::new(dir), disk, chain).newest()?;
-        below = below.min(snapshot.map_or(0, |it| it.height()));
-    }
+    let index = Index::open(&data::index_path(dir))?;
+    let (config, snapshots) = (Config::new(dir), Snapshots::default());
+    let files = SnapshotFiles::new(&config, disk, chain);
     if let Some(to) = &archiving.to {
         log.preparer().relocate_archive(to)?;
     }
-    Ok(log.preparer().archive(below, archiving.to.as_deref(), &|| true)?)
+    if member.is_none() {
+        snapshots.open_standalone(&files, &blocks)?;
+    } else if let Some(newest) = files.newest_or_warn() {
+        snapshots.push(newest);
+    }
+    let archiver = Archiver {
+        policy: archiving.clone(),
+        snapshot_interval: config.snapshots.interval_transactions.get(),
+        log: log.preparer(),
+        checkpoints: Arc::new(checkpoints),
+        files,
+    };
+    let chain =
+        StoredChain { genesis: &genesis, blocks: &blocks, index: &index, snapshots: &snapshots };
+    archiver.archive_once(&chain, now_ms, &|| false)
 }
 
-/// Returns the height below which blocks are older than `before_ms` and not needed for recovery.
+/// Returns the start of the first segment that must stay. The local blocks before it are below
+/// height `limit`, older than `before_ms` and covered by the checkpoints.
 pub(crate) fn archivable_below(
     blocks: &BlockReader,
     checkpoints: &CheckpointStore,
-    indexed: Option<u64>,
+    limit: u64,
     before_ms: u64,
 ) -> Result<u64, HistoryError> {
     // Use the older of the two retained checkpoints, in case the newer one is damaged.
@@ -110,7 +125,7 @@ pub(crate) fn archivable_below(
     }
     let is_complete = oldest.len() == PARTITIONS || blocks.is_clustered();
     let checkpointed = oldest.into_values().min().filter(|_| is_complete);
-    let not_needed = checkpointed.min(indexed).map_or(0, |height| height + 1);
+    let not_needed = checkpointed.map_or(0, |height| height + 1).min(limit);
     // Recovery reads the last block, however old it is.
     let last = blocks.next_height().saturating_sub(1);
     // Block times are monotonic, so binary search finds the first block that is recent enough.
@@ -123,7 +138,7 @@ pub(crate) fn archivable_below(
             high = middle;
         }
     }
-    Ok(low)
+    Ok(blocks.segment_start(low)?.unwrap_or(low))
 }
 
 /// Interval at which a running node checks for blocks to archive.
@@ -131,56 +146,115 @@ const POLL_INTERVAL: Duration = Duration::from_secs(600);
 /// A shorter retention time shortens the interval, down to this.
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
-/// The thread that applies the retention policy while the node runs.
+/// The stored data of a running or a stopped node.
+struct StoredChain<'a> {
+    genesis: &'a Genesis,
+    blocks: &'a BlockReader,
+    index: &'a Index,
+    snapshots: &'a Snapshots,
+}
+
+/// Applies a retention policy.
 pub(crate) struct Archiver {
     pub policy: RetentionPolicy,
-    pub is_sharded: bool,
+    /// See [`SnapshotPolicy::interval_transactions`](crate::SnapshotPolicy::interval_transactions).
+    pub snapshot_interval: u64,
     pub log: Preparer,
     pub checkpoints: Arc<CheckpointStore>,
-    pub store: Arc<BlockStore>,
-    pub clock: Arc<NodeClock>,
-    pub health: HealthMonitor,
+    pub files: SnapshotFiles,
 }
 
 impl Archiver {
     /// Archives old blocks periodically until the node stops.
-    pub(crate) fn run(self) {
+    pub(crate) fn run(self, reader: &Reader, health: &HealthMonitor) {
+        lower_priority();
+        let Reader { genesis, store, .. } = reader;
+        let chain = StoredChain {
+            genesis,
+            blocks: &store.log,
+            index: &store.index,
+            snapshots: &store.snapshots,
+        };
         if let Some(to) = &self.policy.to
             && let Err(error) = self.log.relocate_archive(to)
         {
             tracing::warn!(%error, "the archive can't be used");
         }
-        if self.is_sharded {
+        if genesis.cluster.copies.is_some() {
             tracing::info!("the ledger is sharded, so only blocks below a snapshot are archived");
         }
-        while !self.health.stopping() {
-            match self.archive_once() {
+        while !health.stopping() {
+            match self.archive_once(&chain, reader.time_ms(), &|| health.stopping()) {
                 Ok(done) if done.segments > 0 => {
                     tracing::info!(done.segments, done.bytes, done.below, "old blocks archived");
                 }
-                Ok(_) => {}
+                Ok(_) | Err(ArchiveLedgerError::Snapshot(SnapshotError::Stopping)) => {}
                 Err(error) => tracing::warn!(%error, "old blocks could not be archived"),
             }
             let next = Instant::now()
                 + Duration::from_millis(self.policy.older_than_ms)
                     .clamp(POLL_INTERVAL_MIN, POLL_INTERVAL);
-            while Instant::now() < next && !self.health.stopping() {
+            while Instant::now() < next && !health.stopping() {
                 std::thread::sleep(Duration::from_millis(50));
             }
         }
     }
 
-    fn archive_once(&self) -> Result<ArchiveReport, ArchiveLedgerError> {
-        let before_ms = self.store.time_ms(&self.clock).saturating_sub(self.policy.older_than_ms);
-        let indexed = self.store.index.indexed_height();
-        let mut below = archivable_below(&self.store.log, &self.checkpoints, indexed, before_ms)?;
-        if self.is_sharded {
-            below = below.min(self.store.snapshots.newest().map_or(0, |it| it.height()));
+    fn archive_once(
+        &self,
+        chain: &StoredChain<'_>,
+        now_ms: u64,
+        is_stopping: &dyn Fn() -> bool,
+    ) -> Result<ArchiveReport, ArchiveLedgerError> {
+        let mut limit = chain.index.indexed_height().unwrap_or(0);
+        if chain.genesis.cluster.copies.is_some() {
+            limit = limit.min(chain.snapshots.height());
         }
-        if below > self.store.log.first_local_height() {
+        let before_ms = now_ms.saturating_sub(self.policy.older_than_ms);
+        let below = archivable_below(chain.blocks, &self.checkpoints, limit, before_ms)?;
+        if below > chain.blocks.first_local_height() {
             // After a crash, the blocks of buffered index entries are read again.
-            self.store.index.flush()?;
+            chain.index.flush()?;
         }
-        Ok(self.log.archive(below, self.policy.to.as_deref(), &|| !self.health.stopping())?)
+        let remove = || self.log.archive(below, self.policy.to.as_deref(), &|| !is_stopping());
+        if chain.blocks.is_clustered() {
+            return Ok(remove()?);
+        }
+        match self.snapshot_up_to(chain, below, is_stopping) {
+            Ok(()) => Ok(remove()?),
+            // The disk may be full. Moving blocks frees space, and they stay readable.
+            Err(_) if self.policy.to.is_some() => {
+                let report = remove()?;
+                self.snapshot_up_to(chain, below, is_stopping)?;
+                Ok(report)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Advances a standalone node's snapshot to at least `height`. Each step covers an interval, or
+    /// the rest of the log, which bounds both the temporary files and the number of rewrites.
+    fn snapshot_up_to(
+        &self,
+        chain: &StoredChain<'_>,
+        height: u64,
+        is_stopping: &dyn Fn() -> bool,
+    ) -> Result<(), SnapshotError> {
+        let StoredChain { genesis, blocks, snapshots, .. } = *chain;
+        while snapshots.height() < height {
+            let previous = snapshots.newest();
+            let compaction = Compaction {
+                files: &self.files,
+                genesis,
+                blocks,
+                previous: previous.as_deref(),
+                is_stopping,
+            };
+            let mut backlog = Backlog::after(snapshots.height());
+            compaction.count(&mut backlog, self.snapshot_interval, u64::MAX)?;
+            let oldest = snapshots.push(compaction.build(backlog.height)?);
+            self.files.retain(|height| height >= oldest)?;
+        }
+        Ok(())
     }
 }

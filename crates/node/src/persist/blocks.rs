@@ -195,14 +195,14 @@ impl BlockReader {
         self.log.first_local_height()
     }
 
-    /// Returns the height from which every block is held, here or in an archive. Reads the disk.
+    /// Returns the height from which every block is held, here or in an archive.
     pub(crate) fn first_held(&self) -> u64 {
-        kanjo_consensus::log::first_held(&self.log)
+        self.log.first_held()
     }
 
-    /// Returns whether the block at `height` has been pruned.
-    pub(crate) fn is_pruned(&self, height: u64) -> bool {
-        self.log.is_dropped(height)
+    /// Returns the first height of the segment that holds block `height`, if the log has it.
+    pub(crate) fn segment_start(&self, height: u64) -> Result<Option<u64>, HistoryError> {
+        Ok(self.log.location(height)?.map(|location| location.segment))
     }
 
     /// Returns whether the blocks are stored in the cluster layout.

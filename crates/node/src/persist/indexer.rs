@@ -189,10 +189,6 @@ impl Indexer {
                 let since = Instant::now();
                 let index_items = match self.index_entries_at(next) {
                     Ok(index_items) => index_items,
-                    Err(HistoryError::Read(ReadError::Dropped { .. })) => {
-                        let ends_gap = !self.store.log.is_pruned(next + 1);
-                        Vec::from_iter(ends_gap.then(index_keys::gap_entry))
-                    }
                     Err(error @ HistoryError::Read(ReadError::ArchiveUnavailable { .. })) => {
                         tracing::error!(%error, "indexing is stalled until the archive is available");
                         std::thread::sleep(INDEX_RETRY);

@@ -210,7 +210,7 @@ pub(crate) fn open_member(
     };
     let mut blocks = BlockReader::new(chain, log.reader(), Some(logs));
     let is_witness = is_witness(&genesis);
-    let first = (kanjo_consensus::log::first_held(&log.reader()), certificates.first_height());
+    let first = (blocks.first_held(), certificates.first_height());
     if first != (0, 0) {
         let base;
         (base, blocks) = Snapshot::complete_log(snapshot, &genesis, blocks, first)?;

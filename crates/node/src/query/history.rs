@@ -1,5 +1,5 @@
 //! History reads: blocks from the log, record versions from blocks, and a row's earlier versions by
-//! following its back-pointers. Below the start of a member's log, only the versions in its
+//! following its back-pointers. Below the start of a node's log, only the versions in its
 //! snapshot are held.
 
 use crate::persist::blocks::{BlockReader, HistoryError};
@@ -85,14 +85,18 @@ fn snapshot_version(
     let version = version.ok()?.filter(|version| {
         version.location() == at && version.record.table_and_key() == Some((table, key))
     })?;
-    let by = version.transaction?;
+    let genesis = &base.manifest.genesis.header;
+    let (time_ms, transaction_id) = match version.transaction {
+        Some(by) => (by.time_ms, by.id),
+        None => (genesis.time_ms, TransactionId(genesis.chain.0)),
+    };
     Some(RecordView {
         hash: version.record.hash(),
         record: version.record,
         height: at.height,
         position: at.position,
-        time_ms: by.time_ms,
-        transaction_id: by.id,
+        time_ms,
+        transaction_id,
     })
 }
 

@@ -42,6 +42,16 @@ fn proof_of(node: &RunningNode, id: TransactionId) -> common::HttpResponse {
     get(node.address(), &format!("/v1/proofs/transactions/{id}"))
 }
 
+/// Asserts that rows of the genesis, which a client reads before it signs, are served and proven.
+fn assert_serves_old_rows(ledger: &TestLedger, node: &RunningNode) {
+    let (user, wallet) = (ledger.users[0], ledger.wallets[0]);
+    assert_eq!(client(node).user(user).expect("the user").wallets, [wallet]);
+    for row in [format!("users/{user}"), format!("wallets/{wallet}"), "tokens/1".to_owned()] {
+        let proof = get(node.address(), &format!("/v1/proofs/{row}")).text();
+        ProofFile::from_json(&proof).expect(&proof).check(&ledger.genesis).expect("it holds");
+    }
+}
+
 #[test]
 fn a_payment_in_the_archive_is_shown_and_proven_as_before() {
     let (ledger, first) = ledger_with_history(5);
@@ -66,6 +76,7 @@ fn a_payment_in_the_archive_is_shown_and_proven_as_before() {
     assert_eq!(ledger.balances(&client(&node)), balances);
     let answer = proof_of(&node, first);
     assert_eq!((answer.status, answer.code().as_str()), (503, "archive_unavailable"));
+    assert_serves_old_rows(&ledger, &node);
     client(&node).submit(&ledger.pay(0, 1, 1)).expect("payments still work");
     stop(node);
     let relocated = RetentionPolicy { older_than_ms: 0, to: Some(moved) };
@@ -92,6 +103,36 @@ fn pruning_removes_only_old_payments() {
     client(&node).submit(&paid).expect("payments still work");
     let file = ProofFile::from_json(&proof_of(&node, paid.body.id()).text()).expect("a proof");
     file.check(&ledger.genesis).expect("new payments are proven from the genesis");
+    assert_serves_old_rows(&ledger, &node);
+    stop(node);
+    ledger.assert_audit_clean(Arc::new(RealDisk));
+
+    // The second snapshot is built from the first.
+    prune(&ledger);
+    let node = ledger.start();
+    assert_serves_old_rows(&ledger, &node);
+    stop(node);
+    std::fs::remove_dir_all(ledger.data().join("snapshots")).unwrap();
+    let refusal = kanjo_node::start(ledger.config()).err().expect("it lacks rows").to_string();
+    assert!(refusal.contains("the snapshot that replaces them is missing"), "{refusal}");
+}
+
+#[test]
+fn without_a_snapshot_blocks_are_moved_but_never_deleted() {
+    let (ledger, _) = ledger_with_history(4);
+    let obstacle = ledger.data().join("snapshots/building");
+    std::fs::create_dir_all(obstacle.parent().unwrap()).unwrap();
+    std::fs::write(&obstacle, "").unwrap();
+    let run = |to| archive(&ledger.data(), &RetentionPolicy { older_than_ms: 0, to }, u64::MAX);
+    let to = ledger.dir.path().join("archive");
+    assert!(run(None).is_err() && files_in(&ledger.log_dir(), ".arc").is_empty());
+    assert!(run(Some(to.clone())).is_err() && !files_in(&to, ".seg").is_empty());
+
+    std::fs::remove_file(obstacle).unwrap();
+    run(Some(to.clone())).expect("the snapshot is built from the archive");
+    std::fs::remove_dir_all(to).unwrap();
+    let node = ledger.start();
+    assert_serves_old_rows(&ledger, &node);
     stop(node);
 }
 
@@ -111,13 +152,16 @@ fn an_index_that_is_rebuilt_after_pruning_denies_nothing_that_it_lacks() {
         format!("/v1/wallets?owner={}", ledger.users[0]),
         "/v1/proposals".to_owned(),
     ];
-    for (is_rebuilt, expected) in [(false, [404, 200, 200, 200, 200]), (true, [410; 5])] {
+    for (is_rebuilt, expected) in
+        [(false, [404, 200, 200, 200, 200]), (true, [410, 410, 410, 200, 200])]
+    {
         if is_rebuilt {
             std::fs::remove_dir_all(ledger.data().join("index")).unwrap();
         }
         let node = ledger.start_with_clock(clock.clone());
         wait_until("the index has caught up", || get(node.address(), &paths[0]).status != 503);
         assert_eq!(paths.each_ref().map(|path| get(node.address(), path).status), expected);
+        assert_serves_old_rows(&ledger, &node);
         let outcome = get(node.address(), &kanjo_api::outcomes_path(&[old.body.id()]));
         assert_eq!(outcome.code(), "dropped");
         let resent =

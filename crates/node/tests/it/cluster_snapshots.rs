@@ -2,7 +2,7 @@
 //! so that old blocks leave the idempotency window.
 
 use crate::common::cluster::Cluster;
-use crate::common::{GENESIS_BALANCE, JPY, VSM, as_replayed, get, key, transfer};
+use crate::common::{GENESIS_BALANCE, JPY, VSM, as_replayed, files_in, get, key, transfer};
 use crate::retirement::{MANY, assert_retired};
 use kanjo_api::SubmitOutcome;
 use kanjo_client::Page;
@@ -32,6 +32,12 @@ fn frequent_snapshots(config: &mut Config) {
 fn pruning(config: &mut Config) {
     frequent_snapshots(config);
     config.archiving = Some(RetentionPolicy { older_than_ms: 0, to: None });
+}
+
+fn archiving(config: &mut Config) {
+    frequent_snapshots(config);
+    let to = Some(config.data.join("archive"));
+    config.archiving = Some(RetentionPolicy { older_than_ms: 0, to });
 }
 
 /// Runs `step` until it returns `true`, and restarts the members that ask for it.
@@ -530,11 +536,7 @@ fn a_joiner_leaves_a_peer_that_trickles_for_another() {
 #[test]
 fn shards_restart_and_survive_a_loss_while_the_archive_is_unavailable() {
     let mut cluster = Cluster::with(3, 0, 6, |genesis| genesis.cluster.copies = Some(2));
-    cluster.configure = |config| {
-        frequent_snapshots(config);
-        let to = Some(config.data.join("archive"));
-        config.archiving = Some(RetentionPolicy { older_than_ms: 0, to });
-    };
+    cluster.configure = archiving;
     cluster.start_all();
     let old = cluster.transaction(4, 5, 1);
     submit(&mut cluster, 0, &old);
@@ -558,5 +560,36 @@ fn shards_restart_and_survive_a_loss_while_the_archive_is_unavailable() {
     assert_eq!(cluster.balances(0).iter().sum::<u128>(), 6 * GENESIS_BALANCE);
     let path = format!("/v1/proofs/wallets/{}", cluster.wallets[5]);
     assert_proves(&cluster, &get(cluster.members[0].api, &path).text());
+    cluster.stop_all();
+}
+
+#[test]
+fn a_leader_goes_on_while_a_follower_needs_blocks_from_an_unavailable_archive() {
+    let mut cluster = Cluster::with(3, 0, 6, |_| {});
+    cluster.configure = archiving;
+    cluster.start_all();
+    pay(&mut cluster, 0, 1);
+    cluster.assert_agree(TIMEOUT);
+    cluster.stop(2);
+    let archives = [0, 1].map(|n| cluster.members[n].dir.join("archive"));
+    wait(&mut cluster, "many segments are archived", |cluster| {
+        pay(cluster, 0, 5);
+        archives.iter().all(|it| it.exists() && files_in(it, ".seg").len() > 30)
+    });
+    // A restart empties the caches of entries and of open segments.
+    cluster.stop_all();
+    cluster.configure = frequent_snapshots;
+    cluster.start(0);
+    cluster.start(1);
+    pay(&mut cluster, 0, 1);
+    let missed = cluster.tip(0).0;
+
+    archives.iter().for_each(|it| std::fs::rename(it, it.with_extension("gone")).unwrap());
+    cluster.start(2);
+    wait(&mut cluster, "it follows", |it| it.client(2).cluster().unwrap().leader.is_some());
+    pay(&mut cluster, 0, 100);
+    assert!(cluster.tip(2).0 < missed, "the test must make the leader read the archive");
+    archives.iter().for_each(|it| std::fs::rename(it.with_extension("gone"), it).unwrap());
+    cluster.assert_agree(TIMEOUT);
     cluster.stop_all();
 }

@@ -20,8 +20,8 @@ use std::time::Duration;
     after_help = "Example:\n  kanjo archive --data ./bank --older-than 90d --to /archive/bank\n\n\
     Moves old blocks, with their payments, receipts and past balances, out of a stopped node's\n\
     data directory. Only whole segments that every checkpoint covers are moved. Archived blocks\n\
-    and their proofs remain readable. For dropped blocks, only the header hashes are kept. A\n\
-    running node can archive automatically: kanjo node --keep 90d --archive DIR."
+    and their proofs remain readable. Of dropped blocks, the header hashes and the current rows\n\
+    are kept. A running node can archive automatically: kanjo node --keep 90d --archive DIR."
 )]
 pub struct ArchiveArgs {
     /// Data directory of the node.
@@ -47,10 +47,11 @@ pub struct RetentionArgs {
     /// Archive for older blocks: a directory, or s3://BUCKET/PREFIX. Give each node its own.
     #[arg(long, value_name = "DIR", requires = "keep", group = "old_blocks")]
     pub(super) archive: Option<Target>,
-    /// Delete older blocks; on a cluster member, only those that a snapshot replaces.
+    /// Delete older blocks, once a snapshot replaces them.
     #[arg(long, requires = "keep", group = "old_blocks")]
     prune: bool,
-    /// Minimum number of transactions between a cluster member's snapshots.
+    /// Minimum number of transactions between snapshots. A standalone node builds one sooner if it
+    /// needs it to remove blocks.
     #[arg(long, value_name = "N",
         default_value_t = SnapshotPolicy::default().interval_transactions)]
     snapshot_interval: NonZeroU64,
@@ -69,7 +70,7 @@ impl RetentionArgs {
         Ok(Some(RetentionPolicy { older_than_ms: millis(keep), to }))
     }
 
-    /// Returns a cluster member's snapshot settings.
+    /// Returns the snapshot settings.
     pub fn snapshots(&self) -> SnapshotPolicy {
         let (interval_transactions, full_history) = (self.snapshot_interval, self.full_history);
         SnapshotPolicy { interval_transactions, full_history }

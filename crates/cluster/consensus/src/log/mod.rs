@@ -20,7 +20,6 @@ mod tests;
 mod voters;
 mod writer;
 
-pub use purge::first_held;
 pub(crate) use voters::VoterHistory;
 pub use voters::reset_voters;
 pub use writer::WriteMode;
@@ -55,6 +54,8 @@ use writer::{Backend, Group, Writer};
 pub const UNFLUSHED_BYTES_MAX: usize = 64 << 20;
 /// Maximum total size of the entries read for one replication request.
 const READ_BYTES_MAX: usize = 4 << 20;
+/// Delay before replication reads from an archive again after a failure.
+const ARCHIVE_RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(1);
 
 const _: () =
     assert!(ENTRY_BYTES_MAX <= UNFLUSHED_BYTES_MAX, "every entry must fit in the write queue");
@@ -242,15 +243,25 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let (WriteMode::Thread, Some(old)) =
-            (self.shared.write_mode, self.uncached_committed_end(start))
-        else {
-            return self.entries(start, end, READ_BYTES_MAX);
+        let read = match (self.shared.write_mode, self.uncached_committed_end(start)) {
+            // Catch-up read for a lagging replica. On the Raft thread, this disk I/O would delay
+            // new blocks.
+            (WriteMode::Thread, Some(old)) => {
+                let reader = self.clone();
+                spawn_blocking(move || reader.entries(start, end.min(old), READ_BYTES_MAX)).await?
+            }
+            _ => self.entries(start, end, READ_BYTES_MAX),
         };
-        // Catch-up read for a lagging replica. On the Raft thread, this disk I/O would delay new
-        // blocks.
-        let reader = self.clone();
-        spawn_blocking(move || reader.entries(start, end.min(old), READ_BYTES_MAX)).await?
+        match read {
+            // An error would stop this leader, and then each of its successors. Given no entries,
+            // openraft sends a heartbeat and reads again.
+            Err(error) if start < self.shared.disk.first_local_height() => {
+                tracing::warn!(%error, "a follower cannot catch up until the archive is readable");
+                R::sleep(ARCHIVE_RETRY_DELAY).await;
+                Ok(Vec::new())
+            }
+            read => read,
+        }
     }
 
     // Streams entries one at a time, so that a long catch-up is never held in memory at once.

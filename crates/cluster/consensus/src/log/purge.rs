@@ -9,25 +9,10 @@ use crate::types::EntryId;
 use kanjo_store::log::ReadError;
 use std::io;
 
-/// Returns the height from which `log` holds every entry, on its own disk or in an archive.
-#[must_use]
-pub fn first_held(log: &kanjo_store::log::LogReader) -> u64 {
-    let (mut low, mut high) = (log.first_height(), log.first_local_height());
-    // Older segments may be in an archive although newer ones were deleted.
-    if low < high && log.is_dropped(high - 1) {
-        return high;
-    }
-    while low < high {
-        let middle = low.midpoint(high);
-        if log.is_dropped(middle) { low = middle + 1 } else { high = middle }
-    }
-    low
-}
-
 impl LogReader {
     /// Sets the purge point of a log that was just opened, and returns whether it has one.
     pub(super) fn restore_purged(&self) -> io::Result<bool> {
-        let mut first = first_held(&self.shared.disk);
+        let mut first = self.shared.disk.first_held();
         // Raft reads its oldest entries when it starts, and stops if that fails.
         if let Err(error @ ReadError::ArchiveUnavailable { .. }) = self.shared.disk.location(first)
         {

@@ -196,10 +196,15 @@ impl ShardView {
         }
     }
 
+    /// Returns whether every partition has at least `copies` holders.
+    fn has_copies(&self, copies: usize) -> bool {
+        Partitions::covered(self.holders().map(|(_, held)| held), copies) == Partitions::ALL
+    }
+
     /// Records whether every partition has enough holders for a block.
     pub(super) fn check_coverage(&mut self, endorsers_needed: usize, now: Duration) {
-        let covered = Partitions::covered(self.holders().map(|(_, held)| held), endorsers_needed);
-        self.paused_since = (covered != Partitions::ALL).then(|| self.paused_since.unwrap_or(now));
+        self.paused_since =
+            (!self.has_copies(endorsers_needed)).then(|| self.paused_since.unwrap_or(now));
     }
 
     /// Returns whether a lack of holders has prevented blocks for several seconds.
@@ -217,9 +222,7 @@ impl ShardView {
         if self.failing.take_if(|(first, _)| now >= *first + DISPUTE_AFTER).is_none() {
             return;
         }
-        let copies = usize::from(self.copies) + self.extra_copies.0;
-        let is_tried =
-            Partitions::covered(self.holders().map(|(_, held)| held), copies) == Partitions::ALL;
+        let is_tried = self.has_copies(usize::from(self.copies) + self.extra_copies.0);
         self.extra_copies =
             (EXTRA_COPIES_MAX.min(self.extra_copies.0 + usize::from(is_tried)), now);
         self.own.has_dispute = true;

@@ -11,12 +11,12 @@ use crate::cluster::ClusterState;
 use crate::health::HealthMonitor;
 use crate::persist::archive::{ArchiveLedgerError, archivable_below};
 use crate::persist::blocks::HistoryError;
-use crate::persist::snapshot::build::Compaction;
-use crate::persist::snapshot::{Snapshot, SnapshotError, SnapshotFiles, window_ms};
+use crate::persist::snapshot::build::{Backlog, Compaction};
+use crate::persist::snapshot::{SnapshotError, SnapshotFiles, window_ms};
 use crate::priority::lower_priority;
 use crate::query::reader::Reader;
 use kanjo_store::checkpoint::CheckpointStore;
-use kanjo_store::log::{LogReader, Preparer};
+use kanjo_store::log::Preparer;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -26,8 +26,6 @@ use tokio::runtime::Handle;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay after a failure, such as a full disk.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
-/// Number of header hashes that cost a snapshot about as much as one row.
-const HASHES_PER_ROW: u64 = 16;
 
 /// The compactor thread.
 pub(crate) struct Compactor {
@@ -36,7 +34,7 @@ pub(crate) struct Compactor {
     pub health: HealthMonitor,
     pub files: SnapshotFiles,
     pub checkpoints: Arc<CheckpointStore>,
-    pub log: (LogReader, Preparer),
+    pub log: Preparer,
     pub runtime: Handle,
     /// See [`SnapshotPolicy::interval_transactions`](crate::SnapshotPolicy::interval_transactions).
     pub interval_transactions: u64,
@@ -44,21 +42,11 @@ pub(crate) struct Compactor {
     pub prune_after_ms: Option<u64>,
 }
 
-/// How far the blocks after the newest snapshot have been counted.
-#[derive(Default)]
-struct Backlog {
-    /// The last block counted.
-    height: u64,
-    /// Transactions and blocks since the snapshot.
-    weight: u64,
-}
-
 impl Compactor {
     /// Runs until the node stops.
     pub(crate) fn run(self) {
         lower_priority();
-        let newest = self.reader.store.snapshots.newest();
-        let mut backlog = Backlog { height: newest.map_or(0, |it| it.height()), weight: 0 };
+        let mut backlog = Backlog::after(self.reader.store.snapshots.height());
         while !self.health.stopping() {
             let mut pause = match self.build_next(&mut backlog) {
                 Ok(true) => Duration::ZERO,
@@ -92,20 +80,6 @@ impl Compactor {
     fn build_next(&self, backlog: &mut Backlog) -> Result<bool, SnapshotError> {
         let (store, before_ms) = (&self.reader.store, self.expired_before_ms()?);
         let previous = store.snapshots.newest();
-        // Each snapshot rewrites the whole state, so a large one is rewritten less often.
-        let size = |it: &Snapshot| it.manifest.rows() + it.height() / HASHES_PER_ROW;
-        let due = self.interval_transactions.max(previous.as_deref().map_or(0, size));
-        while backlog.weight < due {
-            if self.health.stopping() || backlog.height + 1 >= store.log.next_height() {
-                return Ok(false);
-            }
-            let header = store.log.signed_header(backlog.height + 1)?.header;
-            if header.time_ms >= before_ms {
-                return Ok(false);
-            }
-            backlog.height += 1;
-            backlog.weight += u64::from(header.transactions) + 1;
-        }
         let compaction = Compaction {
             files: &self.files,
             genesis: &self.reader.genesis,
@@ -113,17 +87,17 @@ impl Compactor {
             previous: previous.as_deref(),
             is_stopping: &|| self.health.stopping(),
         };
-        let snapshot = compaction.build(backlog.height)?;
-        let (rows, chunks) = (snapshot.manifest.rows(), snapshot.manifest.chunks());
-        tracing::info!(height = backlog.height, rows, chunks, "built a snapshot");
-        backlog.weight = 0;
-        let oldest = store.snapshots.push(snapshot);
+        if !compaction.count(backlog, self.interval_transactions, before_ms)? {
+            return Ok(false);
+        }
+        let oldest = store.snapshots.push(compaction.build(backlog.height)?);
+        *backlog = Backlog::after(backlog.height);
         self.files.retain(|height| height >= oldest)?;
         Ok(true)
     }
 
     fn prune(&self) -> Result<(), ArchiveLedgerError> {
-        let (store, (log, preparer)) = (&self.reader.store, &self.log);
+        let store = &self.reader.store;
         let (Some(age_ms), Some(raft), Some(oldest)) =
             (self.prune_after_ms, self.cluster.raft(), store.snapshots.all().into_iter().next())
         else {
@@ -133,24 +107,22 @@ impl Compactor {
             return Ok(());
         }
         let before_ms = self.reader.time_ms().saturating_sub(age_ms);
-        let indexed = store.index.indexed_height();
-        let below = archivable_below(&store.log, &self.checkpoints, indexed, before_ms)?;
-        let (below, first) = (below.min(oldest.height()), log.first_local_height());
+        let limit = store.index.indexed_height().unwrap_or(0).min(oldest.height());
+        // The start of a segment, so Raft's log starts where the files do, also after a restart.
+        let below = archivable_below(&store.log, &self.checkpoints, limit, before_ms)?;
+        let first = store.log.first_local_height();
         if below <= first {
             return Ok(());
         }
-        // Raft's log must start where the files do, also after a restart.
-        let location = log.location(below).map_err(HistoryError::from)?;
-        let below = location.map_or(first, |location| location.segment);
         let purged_below = raft.log().purged_below();
-        if below > purged_below.max(first) {
+        if below > purged_below {
             store.snapshots.raise_first_held(below);
             let raft = raft.clone();
             self.runtime.spawn(async move { raft.purge(below).await });
         }
         if purged_below > first {
             store.index.flush()?;
-            let done = preparer.archive(purged_below, None, &|| !self.health.stopping())?;
+            let done = self.log.archive(purged_below, None, &|| !self.health.stopping())?;
             tracing::info!(done.segments, done.bytes, done.below, "pruned old blocks");
         }
         Ok(())

@@ -31,6 +31,8 @@ use std::sync::Arc;
 const CHUNK_BYTES_TARGET: usize = 1 << 20;
 /// Size of the encoded chunks that are collected before they are written.
 const PENDING_BYTES_MAX: usize = 4 << 20;
+/// Number of header hashes that cost a snapshot about as much as one row.
+const HASHES_PER_ROW: u64 = 16;
 
 /// The rows of one partition by table, in slot order.
 pub(super) type Tables = BTreeMap<Table, Vec<Version>>;
@@ -43,6 +45,21 @@ fn key_of(record: &Record) -> (Table, RowKey) {
     guaranteed(record.table_and_key(), "a decoded block and a verified chunk hold only rows")
 }
 
+/// How far the blocks after the newest snapshot have been counted.
+pub(crate) struct Backlog {
+    /// The last block counted.
+    pub height: u64,
+    /// Transactions and blocks since the snapshot.
+    weight: u64,
+}
+
+impl Backlog {
+    /// Starts counting after the snapshot at `height`, or after the genesis.
+    pub(crate) fn after(height: u64) -> Self {
+        Self { height, weight: 0 }
+    }
+}
+
 /// The inputs of a snapshot.
 pub(crate) struct Compaction<'a> {
     pub files: &'a SnapshotFiles,
@@ -53,6 +70,29 @@ pub(crate) struct Compaction<'a> {
 }
 
 impl Compaction<'_> {
+    /// Counts the blocks older than `before_ms` until a snapshot is due, which takes at least
+    /// `interval` transactions and blocks. Returns whether one is.
+    pub(crate) fn count(
+        &self,
+        backlog: &mut Backlog,
+        interval: u64,
+        before_ms: u64,
+    ) -> Result<bool, SnapshotError> {
+        // Each snapshot rewrites the whole state, so a large one is rewritten less often.
+        let size = |it: &Snapshot| it.manifest.rows() + it.height() / HASHES_PER_ROW;
+        let due = interval.max(self.previous.map_or(0, size));
+        while backlog.weight < due && backlog.height + 1 < self.blocks.next_height() {
+            self.check_running()?;
+            let header = self.blocks.signed_header(backlog.height + 1)?.header;
+            if header.time_ms >= before_ms {
+                break;
+            }
+            backlog.height += 1;
+            backlog.weight += u64::from(header.transactions) + 1;
+        }
+        Ok(backlog.weight >= due)
+    }
+
     /// Builds the snapshot at `height`, and checks its manifest against the certified header.
     pub(crate) fn build(&self, height: u64) -> Result<Snapshot, SnapshotError> {
         let dir = self.files.root().join("building");
@@ -61,7 +101,10 @@ impl Compaction<'_> {
         // A failed attempt must not keep a full disk full.
         remove_dir(&dir)?;
         built?;
-        self.files.open(height)
+        let snapshot = self.files.open(height)?;
+        let (rows, chunks) = (snapshot.manifest.rows(), snapshot.manifest.chunks());
+        tracing::info!(height, rows, chunks, "built a snapshot");
+        Ok(snapshot)
     }
 
     fn build_in(&self, dir: &Path, height: u64) -> Result<(), SnapshotError> {
@@ -69,7 +112,10 @@ impl Compaction<'_> {
         let mut manifest = Manifest {
             format: FORMAT,
             at: self.blocks.signed_header(height)?,
-            genesis: self.blocks.signed_header(0)?,
+            genesis: match self.previous {
+                Some(previous) => previous.manifest.genesis.clone(),
+                None => self.blocks.signed_header(0)?,
+            },
             memberships: Vec::new(),
             voters: StoredEntry { height: 0, bytes: Vec::new() },
             transactions: 0,
@@ -124,7 +170,7 @@ impl Compaction<'_> {
             let block = self.blocks.read(height)?;
             manifest.transactions += u64::from(block.header.transactions);
             manifest.memberships.extend(membership_proof(&block));
-            if block.entries.is_empty() {
+            if block.entries.is_empty() && self.blocks.is_clustered() {
                 let entry = self.blocks.entry(height)?;
                 if matches!(entry.content(), Content::Voters(_)) {
                     manifest.voters = StoredEntry::of(&entry);

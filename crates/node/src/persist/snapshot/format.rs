@@ -9,6 +9,7 @@
 //! - Once the manifest has verified, each chunk verifies on its own.
 //! - The chunks of a manifest that all verify hold every header hash and every row, in slot order.
 
+use crate::persist::read_only::is_cluster;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_consensus::entry::{Content, Entry};
 use kanjo_proof::ProofError;
@@ -225,7 +226,7 @@ impl Manifest {
             "its history does not match the certified history root",
         )?;
         ensure(
-            self.voters.voters()?.index() <= header.height
+            (!is_cluster(genesis) || self.voters.voters()?.index() <= header.height)
                 && self.transactions / header.height <= u64::from(u32::MAX),
             "its Raft configuration or its transaction count is beyond its height",
         )?;

@@ -11,8 +11,11 @@
 //! and is only ever used with a tail so long that all of them have expired: crash recovery then
 //! fills both windows from the tail's certified blocks.
 //!
+//! A standalone node never recovers from its snapshot, and needs no such tail. It only reads the
+//! rows whose blocks it has [removed](super::archive).
+//!
 //! # Invariants
-//! - The durable certified tip is more than [`window_ms`] younger than every snapshot.
+//! - A member's durable certified tip is more than [`window_ms`] younger than every snapshot.
 //! - The log holds every block from the newest snapshot's height on, including that one.
 //! - A snapshot's directory is complete once it has its name, and never changes.
 
@@ -64,6 +67,12 @@ pub enum SnapshotError {
         directory; the member then recovers from the others"
     )]
     Missing(u64),
+    /// The same on a standalone node, which has no peers.
+    #[error(
+        "blocks below {0} were pruned, and the snapshot that replaces them is missing or damaged. \
+        Put 'snapshots' back into the data directory, or restore the node from a backup"
+    )]
+    Lost(u64),
     /// One of its logs could not be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
@@ -97,7 +106,7 @@ pub(crate) fn window_ms(genesis: &Genesis) -> u64 {
     genesis.rules.replay_window_ms + genesis.rules.idempotency_window_ms
 }
 
-/// The place of a member's snapshots.
+/// The place of a node's snapshots.
 #[derive(Clone)]
 pub(crate) struct SnapshotFiles {
     pub disk: Arc<dyn Disk>,
@@ -138,6 +147,32 @@ impl SnapshotFiles {
     /// Opens the newest snapshot, if there is one.
     pub(crate) fn newest(&self) -> Result<Option<Snapshot>, SnapshotError> {
         self.heights()?.last().map(|height| self.open(*height)).transpose()
+    }
+
+    /// Works like [`Self::newest`], for a caller that fails only if it needs the snapshot.
+    pub(crate) fn newest_or_warn(&self) -> Option<Snapshot> {
+        self.newest()
+            .inspect_err(|error| tracing::warn!(%error, "the newest snapshot cannot be opened"))
+            .ok()?
+    }
+
+    /// Opens the newest snapshot that a standalone node's `blocks` continue. It may lack one only
+    /// if it has pruned nothing.
+    pub(crate) fn standalone(
+        &self,
+        blocks: &BlockReader,
+    ) -> Result<Option<Snapshot>, SnapshotError> {
+        // In a copy of a running node, a snapshot may be ahead of the log.
+        let held = blocks.first_held()..blocks.next_height();
+        for height in self.heights()?.into_iter().rev().filter(|height| held.contains(height)) {
+            let logged = blocks.header_hashes(height..height + 1)?;
+            match self.open(height) {
+                Ok(it) if logged == [it.manifest.at.header.hash().0] => return Ok(Some(it)),
+                Ok(_) => tracing::warn!(height, "a snapshot is of another history"),
+                Err(error) => tracing::warn!(height, %error, "a snapshot cannot be opened"),
+            }
+        }
+        if held.start == 0 { Ok(None) } else { Err(SnapshotError::Lost(held.start)) }
     }
 
     fn open(&self, height: u64) -> Result<Snapshot, SnapshotError> {
@@ -306,6 +341,22 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
+    /// Adds a standalone node's [usable snapshot](SnapshotFiles::standalone), and deletes the rest.
+    pub(crate) fn open_standalone(
+        &self,
+        files: &SnapshotFiles,
+        blocks: &BlockReader,
+    ) -> Result<(), SnapshotError> {
+        let height = files.standalone(blocks)?.map(|newest| self.push(newest));
+        self.raise_first_held(blocks.first_held());
+        files.retain(|kept| Some(kept) == height)
+    }
+
+    /// Returns the height of the newest snapshot; 0 if there is none.
+    pub(crate) fn height(&self) -> u64 {
+        self.newest().map_or(0, |newest| newest.height())
+    }
+
     pub(crate) fn newest(&self) -> Option<Arc<Snapshot>> {
         self.kept.read().last().cloned()
     }
@@ -323,7 +374,7 @@ impl Snapshots {
         kept.first().map_or(0, |oldest| oldest.height())
     }
 
-    /// Returns the height from which a member holds every block; 0 if it has all of them.
+    /// Returns the height from which the node holds every block; 0 if it has all of them.
     pub(crate) fn first_held(&self) -> u64 {
         self.first_held.load(Ordering::Acquire)
     }

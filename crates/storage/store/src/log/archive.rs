@@ -66,6 +66,10 @@ pub(crate) struct ArchiveStub {
 }
 
 impl ArchiveStub {
+    pub(crate) fn tier(&self) -> Tier {
+        if self.archive.is_some() { Tier::Archived } else { Tier::Dropped }
+    }
+
     fn encode(&self, chain_id: &ChainId) -> Vec<u8> {
         let path = self.archive.as_deref().map(Path::as_os_str).unwrap_or_default();
         let path = path.as_encoded_bytes();
@@ -190,7 +194,7 @@ impl Preparer {
         let _lock = lock_archive(shared, to)?;
         let archived: Vec<SealedSegment> = {
             let index = shared.index.read();
-            index.sealed.iter().filter(|sealed| sealed.tier == Tier::Archived).copied().collect()
+            index.sealed.iter().filter(|sealed| sealed.tier != Tier::Local).copied().collect()
         };
         let mut found = 0;
         for sealed in &archived {
@@ -235,7 +239,7 @@ fn archive_segment(
     };
     let stub = ArchiveStub { header: sealed.header, archive: to.map(Path::to_owned), table };
     stub.write(shared).map_err(failed("write the stub of", &segment))?;
-    if !shared.mark_archived(sealed) {
+    if !shared.set_tier(sealed, stub.tier()) {
         // The log was truncated concurrently, so the segment stays.
         let path = shared.dir.join(stub_name(height));
         return shared.disk.remove(&path).map_err(failed("remove", &path));
@@ -306,8 +310,7 @@ fn relocate_segment(
     ArchiveStub { archive: Some(to.to_owned()), ..stub }
         .write(shared)
         .map_err(failed("write the stub of", &path))?;
-    shared.evict_sealed(sealed);
-    Ok(true)
+    Ok(shared.set_tier(sealed, Tier::Archived))
 }
 
 /// Returns an archived segment's directory, unless it was dropped, and its frame table. It does not

@@ -12,7 +12,6 @@ use crate::log::segment::{
     SEGMENT_HEADER_BYTES, SEGMENT_VERSION, SegmentHeader, SegmentHeaderError, parse_name,
     segment_name, sidecar_name,
 };
-use crate::log::table::Position;
 use std::collections::HashSet;
 use std::io;
 use std::ops::Range;
@@ -73,8 +72,10 @@ pub(crate) fn open(
     check_chain_of_segments(dir, &segments)?;
     report.segments = segments.len();
     let active = match segments.pop() {
-        Some((header, Some(file))) => Some(recover_last_segment(dir, header, file, &mut report)?),
-        Some((header, None)) => {
+        Some((header, _, Some(file))) => {
+            Some(recover_last_segment(dir, header, file, &mut report)?)
+        }
+        Some((header, _, None)) => {
             let (dir, found) = (dir.to_owned(), header.start.height);
             return Err(OpenError::MissingLastSegment { dir, found });
         }
@@ -109,8 +110,8 @@ fn take_lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn DiskLock>, OpenError
     })
 }
 
-/// Each segment's header, with its file unless it is archived.
-type Segments = Vec<(SegmentHeader, Option<Arc<dyn DiskFile>>)>;
+/// Each segment's header and tier, with its file if it is local.
+type Segments = Vec<(SegmentHeader, Tier, Option<Arc<dyn DiskFile>>)>;
 
 /// Reads and validates all segment headers. Returns them in height order.
 fn read_headers(
@@ -132,7 +133,8 @@ fn read_headers(
         let mut sector = vec![0; SEGMENT_HEADER_BYTES.min(file_bytes as usize)];
         file.read_exact_at(&mut sector, 0).map_err(io)?;
         let header = SegmentHeader::decode(&sector);
-        segments.push((check_header(path, height, chain_id, header, file_bytes)?, Some(file)));
+        let header = check_header(path, height, chain_id, header, file_bytes)?;
+        segments.push((header, Tier::Local, Some(file)));
     }
     for name in names.iter().filter(|name| name.ends_with(".arc")) {
         let Some(height) = parse_name(name, ".arc") else { continue };
@@ -142,9 +144,10 @@ fn read_headers(
             disk.remove(&path).map_err(|source| OpenError::Io { what: "remove", path, source })?;
             continue;
         }
-        segments.push((ArchiveStub::read(disk, dir, chain_id, height)?.header, None));
+        let stub = ArchiveStub::read(disk, dir, chain_id, height)?;
+        segments.push((stub.header, stub.tier(), None));
     }
-    segments.sort_by_key(|(header, _)| header.start.height);
+    segments.sort_by_key(|(header, ..)| header.start.height);
     Ok(segments)
 }
 
@@ -180,7 +183,7 @@ fn check_header(
 
 fn check_chain_of_segments(dir: &Path, segments: &Segments) -> Result<(), OpenError> {
     let mut before: Option<u64> = None;
-    for (header, _) in segments {
+    for (header, ..) in segments {
         let start = header.start.height;
         match (before, header.previous_first_height) {
             (None, Some(missing)) => {
@@ -200,13 +203,13 @@ fn check_chain_of_segments(dir: &Path, segments: &Segments) -> Result<(), OpenEr
 
 /// Pairs each sealed segment with its end position, which is the next segment's start.
 fn pair_with_ends(segments: &Segments, active: Option<&ActiveSegment>) -> Vec<SealedSegment> {
-    let starts = segments.iter().skip(1).map(|(header, _)| header.start);
+    let starts = segments.iter().skip(1).map(|(header, ..)| header.start);
     let ends = starts.chain(active.map(|active| active.header.start));
-    let sealed = |((header, file), end): (&(SegmentHeader, Option<_>), Position)| {
-        let home = if file.is_some() { Tier::Local } else { Tier::Archived };
-        SealedSegment { header: *header, end, tier: home }
-    };
-    segments.iter().zip(ends).map(sealed).collect()
+    segments
+        .iter()
+        .zip(ends)
+        .map(|(&(header, tier, _), end)| SealedSegment { header, end, tier })
+        .collect()
 }
 
 /// Scans the last segment, discards a torn write, and makes the last frame durable.

@@ -46,8 +46,10 @@ pub struct Location {
 pub(crate) enum Tier {
     /// In the log's directory.
     Local,
-    /// Archived or dropped, as recorded in its stub.
+    /// In the archive that its stub names.
     Archived,
+    /// Deleted. Only its stub remains.
+    Dropped,
 }
 
 /// An immutable segment: any segment but the last.
@@ -181,16 +183,16 @@ impl Shared {
         self.pending_sidecars.lock().retain(|table| table.start.height != start);
     }
 
-    /// Marks a segment as archived. Returns `false` if it has changed or left the log in the
+    /// Records a segment's new tier. Returns `false` if it has changed or left the log in the
     /// meantime.
-    pub(crate) fn mark_archived(&self, sealed: &SealedSegment) -> bool {
+    pub(crate) fn set_tier(&self, sealed: &SealedSegment, tier: Tier) -> bool {
         {
             let mut index = self.index.write();
             let same = |other: &&mut SealedSegment| {
                 (other.header, other.end, other.tier) == (sealed.header, sealed.end, sealed.tier)
             };
             let Some(found) = index.sealed.iter_mut().find(same) else { return false };
-            found.tier = Tier::Archived;
+            found.tier = tier;
             index.generation += 1;
         }
         self.evict_sealed(sealed);
@@ -216,7 +218,7 @@ impl Shared {
         if let Some(open) = self.segments.lock().get(&key) {
             return Ok(open);
         }
-        if sealed.tier == Tier::Archived {
+        if sealed.tier != Tier::Local {
             let (file, table) = archive::open_archived(self, start.height)?;
             let open = Arc::new(OpenSegment { file, table: Arc::new(table) });
             self.segments.lock().put(key, open.clone());
@@ -244,7 +246,7 @@ impl Shared {
     fn table(&self, sealed: &SealedSegment) -> Result<Arc<FrameTable>, ScanError> {
         match sealed.tier {
             Tier::Local => Ok(self.open_sealed(sealed)?.table.clone()),
-            Tier::Archived => {
+            Tier::Archived | Tier::Dropped => {
                 let height = sealed.header.start.height;
                 Ok(Arc::new(archive::read_stub(self, height)?.1))
             }
@@ -300,15 +302,11 @@ impl LogReader {
         local.or_else(active).unwrap_or(index.first_height)
     }
 
-    /// Returns whether the block at `height` was deleted. It does not access the archive.
-    pub fn is_dropped(&self, height: u64) -> bool {
+    /// Returns the height from which every block is held, locally or in an archive.
+    pub fn first_held(&self) -> u64 {
         let index = self.shared.index.read();
-        let sealed = index.sealed.get(index.sealed.partition_point(|it| it.end.height <= height));
-        let start = sealed.filter(|it| it.tier == Tier::Archived).map(|it| it.header.start.height);
-        drop(index);
-        start.is_some_and(|it| {
-            it <= height && matches!(archive::read_stub(&self.shared, it), Ok((None, _)))
-        })
+        let dropped = index.sealed.iter().rfind(|sealed| sealed.tier == Tier::Dropped);
+        dropped.map_or(index.first_height, |sealed| sealed.end.height)
     }
 
     /// Returns the height after the last synced block.

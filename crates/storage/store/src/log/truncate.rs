@@ -94,7 +94,7 @@ impl BlockLog {
     fn reopen(&self, sealed: &SealedSegment, end: u64) -> Result<ActiveSegment, ScanError> {
         let header = sealed.header;
         let path = self.path(segment_name(header.start.height));
-        if sealed.tier == Tier::Archived {
+        if sealed.tier != Tier::Local {
             // Only final blocks are archived, and final blocks are never truncated.
             let (offset, height) = (0, header.start.height);
             let what = "an archived segment cannot be truncated".to_owned();

@@ -65,6 +65,7 @@ fn archived_blocks_are_read_from_the_archive_and_hashes_without_it() {
         "{:?}",
         log.read(5)
     );
+    assert_eq!(log.reader().first_held(), 0);
     let all = [blocks, group(120, 2, 3)].concat();
     assert_hashes(&log, &all);
     let found = log.preparer().relocate_archive(Path::new(NEW_LOCATION)).expect("told");
@@ -79,6 +80,7 @@ fn dropped_blocks_are_reported_and_their_hashes_remain() {
     let done = log.preparer().archive(60, None, &|| true).expect("dropped");
     let check = |log: &BlockLog| {
         assert!(matches!(log.read(7), Err(ReadError::Dropped { height: 7 })), "{:?}", log.read(7));
+        assert_eq!(log.reader().first_held(), done.below);
         let first = log.read(done.below).expect("read");
         assert_eq!(first.as_ref(), Some(&blocks[done.below as usize].bytes));
         assert_hashes(log, &blocks);
@@ -86,6 +88,16 @@ fn dropped_blocks_are_reported_and_their_hashes_remain() {
     check(&log);
     drop(log);
     check(&open(&disk, SEGMENT_BYTES).expect("opens").0);
+}
+
+#[test]
+fn a_gap_between_archived_segments_is_found() {
+    let (log, _) = filled(&FaultyDisk::new(2));
+    let remove = |below, to| log.preparer().archive(below, to, &|| true).expect("removed").below;
+    let archive = Some(Path::new(ARCHIVE));
+    let ends = [remove(70, archive), remove(95, None), remove(120, archive)];
+    assert!(ends[0] < ends[1] && ends[1] < ends[2], "{ends:?}");
+    assert_eq!(log.reader().first_held(), ends[1]);
 }
 
 #[test]
