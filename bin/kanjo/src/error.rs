@@ -338,9 +338,9 @@ impl From<MemberError> for CliError {
                      catch up without that entry",
                 ),
                 StartError::Forked(_) => new("forked").hint(FORK_HINT),
-                StartError::Open(_) | StartError::Watermark(_) => new("start"),
-                _ => new("start")
+                StartError::Listen { .. } | StartError::Transport(_) => new("start")
                     .hint("check whether another node is using the addresses in kanjo.toml"),
+                _ => new("start"),
             },
             MemberError::Removed { .. } => new("removed").hint(
                 "after 'kanjo node rotate-keys', start it again; otherwise its number and keys \
