@@ -9,7 +9,6 @@
 //! ```
 //! Ids are specific to one chain, so each ledger has its own address book.
 
-use crate::commands::contract::parse_address;
 use crate::connect::Connection;
 use crate::error::{CliError, CliResult};
 use crate::proven::TokenPins;
@@ -208,7 +207,9 @@ impl AddressBook {
             return text.parse().map_err(|error| CliError::new("bad_id", error));
         }
         if text.starts_with("0x") {
-            let address = parse_address(text).map_err(|error| CliError::new("bad_id", error))?;
+            let address = text
+                .parse::<kanjo_types::Address>()
+                .map_err(|error| CliError::new("bad_id", error))?;
             return Ok(address.user(self.chain));
         }
         Err(unknown_name("user", text, self.users.keys()))
@@ -223,7 +224,9 @@ impl AddressBook {
             return text.parse().map_err(|error| CliError::new("bad_id", error));
         }
         if text.starts_with("0x") {
-            let address = parse_address(text).map_err(|error| CliError::new("bad_id", error))?;
+            let address = text
+                .parse::<kanjo_types::Address>()
+                .map_err(|error| CliError::new("bad_id", error))?;
             return Ok(address.wallet(self.chain));
         }
         Err(unknown_name("wallet", text, self.wallets.keys()))

@@ -21,6 +21,7 @@ from kanjo import (
     verify_webhook,
 )
 from kanjo import types as t
+from kanjo.ids import wallet_of_address
 
 EURO = Token(3, "EUR", 2)
 WALLET = "kjw1lml0alh7lml0alh7lml0alh7lceewzk9"
@@ -132,3 +133,12 @@ def test_only_a_recent_authentic_webhook_passes() -> None:
     ):
         with pytest.raises(WebhookError):
             verify_webhook(secret, sent, content)
+
+
+def test_an_address_in_mixed_case_must_have_its_checksum() -> None:
+    chain, digits = "00" * 32, "5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"  # From EIP-55.
+    spellings = digits, digits.lower(), digits.upper()
+    assert len({wallet_of_address(chain, f"0x{it}") for it in spellings}) == 1
+    for right, wrong in ("5aA", "5AA"), ("Aed", "aed"), ("605", "606"):
+        with pytest.raises(InvalidArgumentError, match="EIP-55"):
+            wallet_of_address(chain, f"0x{digits.replace(right, wrong)}")

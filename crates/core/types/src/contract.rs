@@ -17,6 +17,7 @@ use crate::transaction::{BODY_VERSION, NUMBER_MAX, Operation, RefusalError, Tran
 use crate::validate::{ValidationError, ValidationResult};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use sha3::{Digest as _, Keccak256};
 use std::fmt;
 use std::str::FromStr;
 
@@ -36,7 +37,7 @@ pub const GAS_LIMITS: std::ops::RangeInclusive<u64> = 100_000..=1 << 24;
 const WALLET_PREFIX: [u8; 4] = *b"kjw1";
 const TOKEN_PREFIX: [u8; 4] = *b"kjt1";
 
-/// An EVM address. Text form: `0x` and 40 hexadecimal digits.
+/// An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55.
 #[derive(
     Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
@@ -130,15 +131,34 @@ impl fmt::Debug for Address {
 
 /// An error in parsing an [`Address`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is not an address: expected 0x and 40 hexadecimal digits")]
-pub struct ParseAddressError(String);
+pub enum ParseAddressError {
+    /// The text, of which this is the start, is malformed.
+    #[error("'{0}' is not an address: expected 0x and 40 hexadecimal digits")]
+    Syntax(String),
+    /// The digits are in mixed case, but not as EIP-55 prescribes.
+    #[error("the address has a wrong EIP-55 checksum (mistyped?)")]
+    Checksum,
+}
+
+/// Returns whether hexadecimal digits follow EIP-55. Those in one case have no checksum.
+fn passes_checksum(digits: &str) -> bool {
+    let lower = digits.to_ascii_lowercase();
+    if digits == lower || digits == digits.to_ascii_uppercase() {
+        return true;
+    }
+    let nibbles = Keccak256::digest(lower).into_iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    let mut letters = digits.bytes().zip(nibbles).filter(|(digit, _)| digit.is_ascii_alphabetic());
+    letters.all(|(letter, nibble)| letter.is_ascii_uppercase() == (nibble >= 8))
+}
 
 impl FromStr for Address {
     type Err = ParseAddressError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let bytes = text.strip_prefix("0x").and_then(|digits| hex::FromHex::from_hex(digits).ok());
-        bytes.map(Self).ok_or_else(|| ParseAddressError(text.chars().take(80).collect()))
+        let syntax = || ParseAddressError::Syntax(text.chars().take(80).collect());
+        let digits = text.strip_prefix("0x").ok_or_else(syntax)?;
+        let bytes = hex::FromHex::from_hex(digits).map_err(|_| syntax())?;
+        passes_checksum(digits).then_some(Self(bytes)).ok_or(ParseAddressError::Checksum)
     }
 }
 
@@ -427,5 +447,23 @@ impl RowKey {
     pub fn evm_storage(address: Address, slot: Hash) -> Self {
         let slot = hash::digest(TAG_EVM_KEY, &[&slot.0]);
         Self::padded([&first_16(Self::evm_account(address).0), &first_16(slot)])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_in_mixed_case_must_have_its_checksum() {
+        // An example from EIP-55.
+        let digits = "5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
+        let parse = |digits: &str| format!("0x{digits}").parse::<Address>();
+        assert!(parse(digits).is_ok());
+        assert_eq!(parse(&digits.to_lowercase()), parse(digits));
+        assert_eq!(parse(&digits.to_uppercase()), parse(digits));
+        for (right, wrong) in [("5aA", "5AA"), ("Aed", "aed"), ("605", "606")] {
+            assert_eq!(parse(&digits.replace(right, wrong)), Err(ParseAddressError::Checksum));
+        }
     }
 }

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, TypeVar
 
-from ._text import KEY_BYTES, format_key, parse_hex, parse_key, parse_prefixed
+from ._text import KEY_BYTES, format_key, parse_address, parse_hex, parse_key
 
 T = TypeVar("T")
 JSON_NUMBER_MAX = 2**53 - 1
@@ -182,7 +182,7 @@ PRIMITIVES: dict[str, Codec] = {
     "Amount": Integer(16, wide=True),
     "SignedAmount": Integer(17, signed=True, wide=True),
     "Hash": Text(lambda text: parse_hex(text, 32), lambda reader: reader.take(32).hex()),
-    "Address": Text(lambda text: parse_prefixed(text, 20), lambda it: f"0x{it.take(20).hex()}"),
+    "Address": Text(parse_address, lambda it: f"0x{it.take(20).hex()}"),
     "PublicKey": Text(parse_key, _read_key),
     "PaymentId": Text(_parse_payment, lambda reader: f"{reader.take(32).hex()}-{reader.count()}"),
     "EventId": STRING,

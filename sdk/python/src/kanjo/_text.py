@@ -4,6 +4,7 @@ import re
 from functools import lru_cache
 
 from bech32 import CHARSET, bech32_hrp_expand, bech32_polymod, convertbits
+from Cryptodome.Hash import keccak
 
 # BIP 350: bech32m is bech32 with another constant in the checksum.
 _BECH32M = 0x2BC830A3
@@ -25,6 +26,17 @@ def parse_prefixed(text: str, length: int | None = None) -> bytes:
     if not text.startswith("0x"):
         raise ValueError("expected 0x and hexadecimal digits")
     return parse_hex(text[2:], length)
+
+
+def parse_address(text: str) -> bytes:
+    """Decodes an EVM address. If it is in mixed case, it must have its EIP-55 checksum."""
+    raw, digits = parse_prefixed(text, 20), text[2:]
+    lower = digits.lower()
+    if digits not in (lower, digits.upper()):
+        nibbles = keccak.new(data=lower.encode(), digest_bits=256).hexdigest()
+        if digits != "".join(it.upper() if nibbles[i] >= "8" else it for i, it in enumerate(lower)):
+            raise ValueError("the address has a wrong EIP-55 checksum (mistyped?)")
+    return raw
 
 
 def format_id(prefix: str, raw: bytes) -> str:

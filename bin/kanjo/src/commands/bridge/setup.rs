@@ -3,7 +3,6 @@
 
 use super::{AccountArgs, RpcArgs, bridged, ethereum_key, find};
 use crate::args::parse_amount_or_zero;
-use crate::commands::contract::parse_address;
 use crate::commands::money::token::issuers;
 use crate::commands::operate::cluster::GovernArgs;
 use crate::commands::zone::print_sent;
@@ -27,7 +26,6 @@ const LIST_NEXT: &str = "The contract's owner must list it too: kanjo bridge lis
 struct SignerArgs {
     /// The addresses of 1 to 16 signers, separated by commas.
     #[arg(long = "signers", value_name = "ADDRESSES", required = true, value_delimiter = ',')]
-    #[arg(value_parser = parse_address)]
     addresses: Vec<Address>,
     /// How many of them must sign: more than half. That many can take all that the limits allow.
     #[arg(long, value_name = "M")]
@@ -96,7 +94,6 @@ pub struct RegisterArgs {
     /// The bridge's name: 1 to 32 of a-z, 0-9 and '-', starting with a letter.
     name: String,
     /// The address of its contract.
-    #[arg(value_parser = parse_address)]
     contract: Address,
     #[command(flatten)]
     trusted: SignerArgs,
@@ -171,7 +168,6 @@ pub struct GuestArgs {
     /// The bridge.
     bridge: String,
     /// The token's contract on the foreign chain, which gives the decimal places.
-    #[arg(value_parser = parse_address)]
     contract: Address,
     /// Its symbol on this ledger.
     #[arg(long)]

@@ -2,7 +2,6 @@
 
 use super::{AccountArgs, RpcArgs, bridged, find, ledger_adapter};
 use crate::commands::accounts::wallet;
-use crate::commands::contract::parse_address;
 use crate::commands::money::token::parse_amount;
 use crate::commands::zone::print_sent;
 use crate::context::{Context, Session};
@@ -59,7 +58,6 @@ pub struct SendArgs {
     /// Paying wallet: id or local name.
     from: String,
     /// The receiver on the foreign chain.
-    #[arg(value_parser = parse_address)]
     to: Address,
     #[command(flatten)]
     money: MoneyArgs,

@@ -5,29 +5,10 @@ use crate::error::{CliError, CliResult};
 use alloy_dyn_abi::{DynSolType, DynSolValue, JsonAbiExt as _, Specifier as _};
 use alloy_json_abi::{Function, Param};
 use alloy_primitives::hex;
-use kanjo_evm::{from_alloy, to_alloy};
+use kanjo_evm::to_alloy;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Address, WalletId};
 use serde_json::{Value, json};
-
-/// An invalid address on the command line.
-#[derive(Debug, thiserror::Error)]
-pub enum AddressError {
-    #[error(transparent)]
-    Syntax(#[from] kanjo_types::contract::ParseAddressError),
-    #[error("the address has a wrong EIP-55 checksum (mistyped?)")]
-    Checksum,
-}
-
-/// Parses an address, and checks its EIP-55 checksum if it has capital letters.
-pub fn parse_address(text: &str) -> Result<Address, AddressError> {
-    let address: Address = text.parse()?;
-    if address.to_string() == text {
-        return Ok(address);
-    }
-    let checked = alloy_primitives::Address::parse_checksummed(text, None);
-    checked.map(from_alloy).or(Err(AddressError::Checksum))
-}
 
 fn address_of_wallet(session: &Session, wallet: WalletId) -> CliResult<Address> {
     let Some(Record::Wallet(record)) =
@@ -44,7 +25,7 @@ fn address_of_wallet(session: &Session, wallet: WalletId) -> CliResult<Address> 
 /// Resolves an address, a wallet's name or id, or a token's symbol.
 pub(super) fn resolve(session: &Session, text: &str) -> CliResult<Address> {
     if text.starts_with("0x") {
-        return parse_address(text).map_err(|error| CliError::new("bad_id", error));
+        return text.parse::<Address>().map_err(|error| CliError::new("bad_id", error));
     }
     match session.book.wallet(text) {
         Ok(wallet) => address_of_wallet(session, wallet),

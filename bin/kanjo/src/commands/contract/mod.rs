@@ -2,8 +2,6 @@
 
 mod abi;
 
-pub(crate) use abi::parse_address;
-
 use crate::commands::accounts::wallet;
 use crate::commands::zone::print_sent;
 use crate::context::{Context, Session};
@@ -86,7 +84,6 @@ pub enum ContractCommand {
         kanjo contract register 0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266")]
     Register {
         /// The address.
-        #[arg(value_parser = parse_address)]
         address: Address,
         /// The user who signs [default: an operator].
         #[arg(long = "as", value_name = "USER")]

@@ -1,7 +1,6 @@
 //! The command-line forms of row keys and of a proof's expected subject.
 
 use crate::args::{ArgError, parse_role};
-use crate::commands::contract::parse_address;
 use crate::error::{CliError, CliResult};
 use crate::home::AddressBook;
 use kanjo_api::journal::Period;
@@ -120,7 +119,7 @@ fn authority_key(names: &Names<'_>, (scope, role): (&str, &str)) -> CliResult<Ro
 
 /// Parses a key of the tables of contracts and bridges.
 fn evm_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<RowKey> {
-    let address = |text| parse_address(text).map_err(bad_id);
+    let address = |text: &str| text.parse::<kanjo_types::Address>().map_err(bad_id);
     let word = |text: &str| text.parse().map(kanjo_evm::word).map_err(bad_id);
     let bridge = |name: &str| names.book.bridge(name);
     Ok(match (table, &text.split('/').collect::<Vec<_>>()[..]) {

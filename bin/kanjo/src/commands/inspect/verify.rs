@@ -1,7 +1,6 @@
 //! `kanjo verify`: re-executes and verifies a whole ledger from its genesis.
 
 use crate::commands::bridge::RpcArgs;
-use crate::commands::contract::parse_address;
 use crate::commands::operate::backup::{self, read_key};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
@@ -42,7 +41,7 @@ pub struct VerifyArgs {
     scratch: Option<PathBuf>,
     /// Also require the newest header in this anchor contract of a bridge. That catches a history
     /// which was rewritten with the voters' own keys.
-    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
+    #[arg(long, value_name = "ADDRESS")]
     anchor: Option<Address>,
     #[command(flatten)]
     rpc: RpcArgs,

@@ -3,7 +3,6 @@
 use crate::args::millis;
 use crate::commands::accounts::key::new_key;
 use crate::commands::accounts::quota::{QuotaArg, parse_quota};
-use crate::commands::contract::parse_address;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::home::Home;
@@ -93,7 +92,7 @@ pub struct RuleArgs {
     #[arg(long, value_name = "WHO", value_enum)]
     contracts: Option<Deployment>,
     /// The address of an Ethereum key that may deploy. Can be repeated.
-    #[arg(long = "deployer", value_name = "ADDRESS", value_parser = parse_address)]
+    #[arg(long = "deployer", value_name = "ADDRESS")]
     #[arg(requires = "contracts")]
     deployers: Vec<Address>,
     /// The EIP-155 chain id, which no other chain may have [default: random].
