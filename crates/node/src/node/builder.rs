@@ -280,8 +280,8 @@ impl NodeBuilder {
                 files,
             };
             let (reader, health) = (self.reader.clone(), self.health.clone());
-            self.threads
-                .spawn(Group::Background, "archive", move || archiver.run(&reader, &health))?;
+            let work = move || archiver.run(&reader.genesis, &reader.store, &reader.clock, &health);
+            self.threads.spawn(Group::Background, "archive", work)?;
         }
         if !self.is_witness() {
             let scheduler = CheckpointScheduler {

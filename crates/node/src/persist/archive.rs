@@ -10,14 +10,15 @@
 //! - A member of a sharded ledger keeps the blocks after its newest snapshot. It rebuilds
 //!   partitions from those, which must not depend on the archive.
 
+use crate::clock::NodeClock;
 use crate::config::{Config, RetentionPolicy};
 use crate::health::HealthMonitor;
 use crate::persist::blocks::{BlockReader, HistoryError, MemberLogs};
 use crate::persist::data::{self, DataError};
 use crate::persist::snapshot::build::{Backlog, Compaction};
 use crate::persist::snapshot::{SnapshotError, SnapshotFiles, Snapshots};
+use crate::persist::store::BlockStore;
 use crate::priority::lower_priority;
-use crate::query::reader::Reader;
 use kanjo_backup::archive::WithObjectStore;
 use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
 use kanjo_store::disk::{Disk, RealDisk};
@@ -166,9 +167,14 @@ pub(crate) struct Archiver {
 
 impl Archiver {
     /// Archives old blocks periodically until the node stops.
-    pub(crate) fn run(self, reader: &Reader, health: &HealthMonitor) {
+    pub(crate) fn run(
+        self,
+        genesis: &Genesis,
+        store: &BlockStore,
+        clock: &NodeClock,
+        health: &HealthMonitor,
+    ) {
         lower_priority();
-        let Reader { genesis, store, .. } = reader;
         let chain = StoredChain {
             genesis,
             blocks: &store.log,
@@ -184,9 +190,10 @@ impl Archiver {
             tracing::info!("the ledger is sharded, so only blocks below a snapshot are archived");
         }
         while !health.stopping() {
-            match self.archive_once(&chain, reader.time_ms(), &|| health.stopping()) {
+            match self.archive_once(&chain, store.time_ms(clock), &|| health.stopping()) {
                 Ok(done) if done.segments > 0 => {
-                    tracing::info!(done.segments, done.bytes, done.below, "old blocks archived");
+                    let verb = if self.policy.to.is_some() { "archived" } else { "pruned" };
+                    tracing::info!(done.segments, done.bytes, done.below, "old blocks {verb}");
                 }
                 Ok(_) | Err(ArchiveLedgerError::Snapshot(SnapshotError::Stopping)) => {}
                 Err(error) => tracing::warn!(%error, "old blocks could not be archived"),
