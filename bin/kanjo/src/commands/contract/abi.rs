@@ -44,6 +44,27 @@ pub(super) fn parse_function(signature: &str) -> CliResult<Function> {
     })
 }
 
+fn contains_address(value: &DynSolValue, address: alloy_primitives::Address) -> bool {
+    match value.as_array().or_else(|| value.as_fixed_seq()) {
+        Some(items) => items.iter().any(|item| contains_address(item, address)),
+        None => value.as_address() == Some(address),
+    }
+}
+
+/// Parses a value, and checks the EIP-55 checksums of the addresses in it, which alloy ignores.
+fn parse_value(kind: &DynSolType, text: &str) -> CliResult<DynSolValue> {
+    let value =
+        kind.coerce_str(text).map_err(|_| CliError::usage(format!("'{text}' is not a {kind}")))?;
+    for digits in text.split(|it: char| !it.is_ascii_hexdigit()) {
+        if digits.parse().is_ok_and(|address| contains_address(&value, address)) {
+            let text = format!("0x{digits}");
+            text.parse::<Address>()
+                .map_err(|error| CliError::new("bad_id", format!("{text}: {error}")))?;
+        }
+    }
+    Ok(value)
+}
+
 /// Encodes the arguments of a function, without its selector.
 pub(super) fn encode(
     session: &Session,
@@ -60,9 +81,7 @@ pub(super) fn encode(
     let value = |(param, text): (&Param, &String)| match param.resolve().map_err(CliError::usage)? {
         DynSolType::Address => Ok(DynSolValue::Address(to_alloy(resolve(session, text)?))),
         DynSolType::String => Ok(DynSolValue::String(text.clone())),
-        kind => {
-            kind.coerce_str(text).map_err(|_| CliError::usage(format!("'{text}' is not a {kind}")))
-        }
+        kind => parse_value(&kind, text),
     };
     let values = function.inputs.iter().zip(texts).map(value).collect::<CliResult<Vec<_>>>()?;
     function.abi_encode_input_raw(&values).map_err(CliError::usage)
@@ -79,5 +98,28 @@ pub(super) fn to_json(value: &DynSolValue) -> Value {
             items.iter().map(to_json).collect()
         }
         bytes => json!(hex::encode_prefixed(bytes.abi_encode_packed())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nested_addresses_need_a_right_checksum_but_bytes_do_not() {
+        // From EIP-55.
+        let right = "5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
+        let mistyped = right.replace('6', "7");
+        for (kind, pattern, is_address) in [
+            ("address[]", "[0x#]", true),
+            ("(uint8,address[1])[]", "[(1, [#])]", true),
+            ("bytes20[]", "[0x#]", false),
+        ] {
+            let parses = |digits: &str| {
+                parse_value(&kind.parse().unwrap(), &pattern.replace('#', digits)).is_ok()
+            };
+            assert!(parses(right) && parses(&mistyped.to_lowercase()), "{kind}");
+            assert_eq!(parses(&mistyped), !is_address, "{kind}");
+        }
     }
 }
