@@ -2037,7 +2037,7 @@ export type Holder = {
 };
 export const Holder: c.Codec<Holder> = c.struct({ wallet: WalletId, amount: Amount });
 
-/** A page of the holders of a token. The amounts are final, but not all of one height. */
+/** A page of the holders of a token. Its amounts are all of one final height. */
 export type HolderPage = {
   /** Holders, largest first, and then by id. */
   holders: Holder[];

@@ -47,7 +47,7 @@ pub struct Holder {
     pub amount: Amount,
 }
 
-/// A page of the holders of a token. The amounts are final, but not all of one height.
+/// A page of the holders of a token. Its amounts are all of one final height.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HolderPage {
     /// Holders, largest first, and then by id.

@@ -4,10 +4,10 @@ use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::journal::{STATE_SCANS, unit_of};
 use super::limits::run_blocking;
-use super::lookup::{page_limit, parse, unknown_cursor, wait_final};
+use super::lookup::{blocking, page_limit, parse, unknown_cursor, wait_final};
 use super::{Api, ApiResult};
 use crate::activity::INTERVAL_MAX_S;
-use crate::query::holders::{parse_rank, rank_holders};
+use crate::query::holders::{HolderScan, parse_rank};
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::TokenRef;
@@ -61,8 +61,8 @@ pub(super) async fn holders(
     let after =
         query.cursor.map(|text| parse_rank(&text).ok_or_else(unknown_cursor)).transpose()?;
     let (reader, limit) = (api.reader.clone(), page_limit(query.limit));
-    let rank = move || Ok(rank_holders(&reader, token, after, limit));
-    let (page, height) = run_blocking(&STATE_SCANS, rank).await?;
-    wait_final(&api, height).await?;
-    Ok(Json(page))
+    let scan = move || Ok(HolderScan::new(&reader, token, after, limit));
+    let scan = run_blocking(&STATE_SCANS, scan).await?;
+    wait_final(&api, scan.newest_height).await?;
+    blocking(move || Ok(Json(scan.finish(&api.reader)?))).await
 }

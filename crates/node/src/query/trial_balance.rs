@@ -20,8 +20,9 @@ use kanjo_types::journal::{Account, Balances, JournalLine, Side, block_lines};
 use kanjo_types::label::LabelSubject;
 use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::stored::Location;
-use kanjo_types::{Amount, NettingId, Record, SignedAmount, Table, WalletId};
+use kanjo_types::{Amount, NettingId, Record, SignedAmount, Table, TokenId, WalletId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// Number of categories that get lines of their own. Users choose categories, so there is no other
@@ -77,6 +78,29 @@ pub(super) fn scan<R: Row>(
             }
         }
     }
+}
+
+/// Calls `visit` for the journal lines of a token in the final blocks at `heights`, in order. It
+/// returns `None` if a line is inconsistent.
+pub(super) fn visit_lines(
+    reader: &Reader,
+    token: TokenId,
+    heights: RangeInclusive<u64>,
+    mut visit: impl FnMut(&JournalLine) -> Option<()>,
+) -> Result<(), HistoryError> {
+    for height in heights {
+        let lines = block_lines(&reader.store.log.read(height)?).ok();
+        let visit_all = |lines: Vec<JournalLine>| {
+            lines.iter().filter(|it| it.posting.token == token).try_for_each(&mut visit)
+        };
+        lines.and_then(visit_all).ok_or(HistoryError::NoSuchVersion { height })?;
+    }
+    Ok(())
+}
+
+/// Returns the balances of a line's wallet before the line.
+pub(super) fn balances_before(line: &JournalLine) -> Option<Balances> {
+    line.after?.apply(line.account(), line.side.opposite(), line.posting.amount)
 }
 
 impl TrialScan {
@@ -173,10 +197,7 @@ impl TrialScan {
             Account::Balance(wallet) | Account::Reserved(wallet) => {
                 // A wallet's first later line shows its balances before all of them.
                 if let Some((category, _)) = self.changed.remove(&wallet) {
-                    self.add_wallet(
-                        category,
-                        line.after?.apply(account, line.side.opposite(), amount)?,
-                    );
+                    self.add_wallet(category, balances_before(line)?);
                 }
                 return Some(());
             }
@@ -192,15 +213,9 @@ impl TrialScan {
 
     /// Undoes the blocks after the chosen height, as far as the scan has seen them.
     pub(crate) fn rewind(&mut self, reader: &Reader) -> Result<(), HistoryError> {
-        let token = self.unit.id;
-        for height in self.at.height + 1..=self.newest_height {
-            let lines = block_lines(&reader.store.log.read(height)?).ok();
-            let undo = |lines: Vec<JournalLine>| {
-                lines.iter().filter(|it| it.posting.token == token).try_for_each(|it| self.undo(it))
-            };
-            lines.and_then(undo).ok_or(HistoryError::NoSuchVersion { height })?;
-        }
-        Ok(())
+        visit_lines(reader, self.unit.id, self.at.height + 1..=self.newest_height, |line| {
+            self.undo(line)
+        })
     }
 
     /// Returns the trial balance. Call [`TrialScan::rewind`] first.

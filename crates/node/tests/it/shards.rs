@@ -1,8 +1,10 @@
 //! Sharded clusters: any node answers for any wallet, and payments survive losses and restarts.
 
 use crate::common::cluster::Cluster;
+use crate::common::money::read;
 use crate::common::{GENESIS_BALANCE, VSM, access, admin, framed, get, key, succeeded, transfer};
 use kanjo_api::cluster::ShardsView;
+use kanjo_api::statistics::HolderPage;
 use kanjo_proof::ProofFile;
 use kanjo_types::record::RowKey;
 use kanjo_types::{Amount, Operation, ResultCode, SignedTransaction, UserId, WalletId};
@@ -172,7 +174,8 @@ fn three_nodes_hold_two_thirds_each_and_all_answer_for_everything() {
         assert_proves(&cluster, at, &ranges);
     }
     // No node holds all ranges, so under load their holders must meet at one height.
-    let payments: Vec<_> = (0..200).map(|_| cluster.transaction(0, 1, 1)).collect();
+    let payments: Vec<_> =
+        (0..200).map(|n| cluster.transaction(n % ACCOUNTS, (n + 7) % ACCOUNTS, 1)).collect();
     let (client, is_done) = (cluster.client(0), AtomicBool::new(false));
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -182,6 +185,11 @@ fn three_nodes_hold_two_thirds_each_and_all_answer_for_everything() {
                 .for_each(|it| drop(client.submit(it)))
         });
         (0..3).for_each(|at| assert_proves(&cluster, at, &ranges));
+        for member in cluster.members.iter().cycle().take(30) {
+            let page: HolderPage = read(member.api, "/v1/tokens/1/holders");
+            let sum: u128 = page.holders.iter().map(|it| it.amount.0).sum();
+            assert_eq!(sum, ACCOUNTS as u128 * GENESIS_BALANCE + 5);
+        }
         is_done.store(true, Ordering::Relaxed);
     });
     stop_and_audit(cluster);

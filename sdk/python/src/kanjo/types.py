@@ -3121,7 +3121,7 @@ class Holder:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class HolderPage:
-    "A page of the holders of a token. The amounts are final, but not all of one height."
+    "A page of the holders of a token. Its amounts are all of one final height."
     holders: List[Holder]  # Holders, largest first, and then by id.
     total: int  # Number of holders on all pages.
     next_cursor: str | None = None  # Pass as `cursor` to get the next page; null on the last page.
