@@ -30,7 +30,7 @@ use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::Disk;
-use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError};
+use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError, ReadError};
 use kanjo_types::block::{HEADER_VERSION, Header};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::membership::Membership;
@@ -125,6 +125,9 @@ pub enum AuditError {
     /// The log is in use or can't be opened at all.
     #[error("block log: {0}")]
     Log(OpenError),
+    /// An archived block is unreachable, which says nothing about whether it is right.
+    #[error(transparent)]
+    Archive(ReadError),
 }
 
 pub(crate) fn finding_for(record: impl Into<String>, problem: impl Into<String>) -> Finding {
@@ -228,6 +231,11 @@ fn audit(
         check_blocks(&reader, (&files, &genesis), end, &mut auditor, &mut report, progress);
         reader.next_height()
     };
+    if let Some(height) = report.first_error.as_ref().and_then(|finding| finding.height)
+        && let Err(error @ ReadError::ArchiveUnavailable { .. }) = log.read(height)
+    {
+        return Err(AuditError::Archive(error));
+    }
     report.recoveries = std::mem::take(&mut auditor.recoveries);
     report.header_hash = auditor.last.as_ref().map(|(hash, _)| *hash);
     report.height = auditor.last.as_ref().map(|(_, header)| header.height);
@@ -327,7 +335,7 @@ fn check_blocks(
     }
     let chain = auditor.light_client.chain();
     if reader.first_held() > 0 {
-        let base = files.standalone(&BlockReader::new(chain, reader.clone(), None));
+        let base = files.standalone(genesis, &BlockReader::new(chain, reader.clone(), None));
         let start = |base| auditor.start_from(&base, genesis, progress);
         match base.and_then(|base| base.map(start).transpose()) {
             Ok(snapshot) => report.snapshot = snapshot,

@@ -548,15 +548,18 @@ pub(super) async fn blocks(
     let page = blocking(move || {
         let end = (api.reader.tip().height + 1).min(query.before.unwrap_or(u64::MAX));
         let start = end.saturating_sub(limit as u64);
-        // A page ends where the held blocks do. The next one then says so.
+        // A page ends where the available blocks do. The next one then says why.
         let first_held = api.reader.store.log.first_held();
         let start = if first_held < end { start.max(first_held) } else { start };
         let mut blocks = Vec::with_capacity(limit);
         for height in (start..end).rev() {
-            let at = api.reader.store.log.signed_header(height)?;
-            blocks.push(summary(&api, &at.header));
+            match api.reader.store.log.signed_header(height) {
+                Err(error) if error.is_not_held() && !blocks.is_empty() => break,
+                at => blocks.push(summary(&api, &at?.header)),
+            }
         }
-        Ok(BlockPage { blocks, next_before: (start > 0).then_some(start) })
+        let next_before = Some(end - blocks.len() as u64).filter(|oldest| *oldest > 0);
+        Ok(BlockPage { blocks, next_before })
     });
     Ok(Json(page.await?))
 }

@@ -11,7 +11,6 @@ use kanjo_proof::file::ProofFile;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::proof::{Proof, ProvenReceipt, ProvenTransaction, TransactionProof};
-use kanjo_store::log::ReadError;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::{Block, decode_signed};
 use kanjo_types::transaction::RefusalError;
@@ -104,9 +103,7 @@ impl<'a> Prover<'a> {
             None => None,
             Some((height, position)) => match self.prove(height, position).await {
                 // A repeated transaction may be older than the blocks that this node keeps.
-                Err(HistoryError::Read(
-                    ReadError::Dropped { .. } | ReadError::ArchiveUnavailable { .. },
-                )) => None,
+                Err(error) if error.is_not_held() => None,
                 proof => Some(proof?),
             },
         };

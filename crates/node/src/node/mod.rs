@@ -163,8 +163,8 @@ pub fn start_with(
     let (to_writer, sealed) = bounded(STAGE_QUEUE);
     let next = Box::new(move |batch| to_writer.send(batch).is_ok());
     let mut builder = NodeBuilder::new(config, clock, opened, None, certify_mode, next)?;
-    let store = &builder.reader.store;
-    store.snapshots.open_standalone(&files, &store.log).map_err(OpenLedgerError::from)?;
+    let (store, genesis) = (&builder.reader.store, &builder.reader.genesis);
+    store.snapshots.open_standalone(&files, genesis, &store.log).map_err(OpenLedgerError::from)?;
     let queues = builder.start_write_behind(&log, files)?;
     builder.start_watermark(watermark)?;
     let writer = Writer {

@@ -61,6 +61,42 @@ pub enum ArchiveLedgerError {
         "a member of a cluster deletes old blocks only while it runs, once a snapshot replaces them"
     )]
     MemberNeedsAll,
+    /// A cluster member does not detach its archive, since it can recover from its peers.
+    #[error("only a standalone node can detach its archive")]
+    NotStandalone,
+    /// Current rows may exist only in the archive.
+    #[error("no snapshot replaces the archived blocks, so the node still needs them")]
+    ArchiveNeeded,
+}
+
+/// Opens the block log of the stopped node in `dir`.
+fn open_stopped(dir: &Path) -> Result<(Arc<dyn Disk>, Genesis, BlockLog), ArchiveLedgerError> {
+    let disk: Arc<dyn Disk> = Arc::new(WithObjectStore::new(RealDisk));
+    let genesis = data::load_genesis(dir)?;
+    let options = LogOptions { first_height: 0, ..LogOptions::default() };
+    let chain = genesis.chain_id().0.0;
+    let (log, _) = BlockLog::open(disk.clone(), &data::log_path(dir), chain, options)?;
+    Ok((disk, genesis, log))
+}
+
+/// Makes the stopped standalone node in `dir` treat its archived blocks as pruned, so that it no
+/// longer waits for a lost archive. Returns the number of their segments. [`archive`] attaches the
+/// archive again.
+///
+/// # Errors
+/// Returns [`ArchiveLedgerError::ArchiveNeeded`] unless a snapshot replaces those blocks.
+pub fn detach(dir: &Path) -> Result<usize, ArchiveLedgerError> {
+    let (disk, genesis, log) = open_stopped(dir)?;
+    if data::has_certificate_log(dir) {
+        return Err(ArchiveLedgerError::NotStandalone);
+    }
+    let blocks = BlockReader::new(genesis.chain_id(), log.reader(), None);
+    let files = SnapshotFiles::new(&Config::new(dir), disk, blocks.chain());
+    let covered = files.standalone(&genesis, &blocks)?.map_or(0, |snapshot| snapshot.height());
+    if covered < blocks.first_local_height() {
+        return Err(ArchiveLedgerError::ArchiveNeeded);
+    }
+    Ok(log.preparer().detach_archive()?)
 }
 
 /// Archives the old blocks of the stopped node in `dir`. Their age is measured at `now_ms`.
@@ -72,11 +108,8 @@ pub fn archive(
     archiving: &RetentionPolicy,
     now_ms: u64,
 ) -> Result<ArchiveReport, ArchiveLedgerError> {
-    let disk: Arc<dyn Disk> = Arc::new(WithObjectStore::new(RealDisk));
-    let genesis = data::load_genesis(dir)?;
+    let (disk, genesis, log) = open_stopped(dir)?;
     let chain = genesis.chain_id();
-    let options = LogOptions { first_height: 0, ..LogOptions::default() };
-    let (log, _) = BlockLog::open(disk.clone(), &data::log_path(dir), chain.0.0, options)?;
     let member = match data::has_certificate_log(dir) {
         true if archiving.to.is_none() => return Err(ArchiveLedgerError::MemberNeedsAll),
         true => Some(MemberLogs::open(dir, &disk, chain, log.reader())?),
@@ -94,7 +127,7 @@ pub fn archive(
         log.preparer().relocate_archive(to)?;
     }
     if member.is_none() {
-        snapshots.open_standalone(&files, &blocks)?;
+        snapshots.open_standalone(&files, &genesis, &blocks)?;
     } else if let Some(newest) = files.newest_or_warn() {
         snapshots.push(newest);
     }

@@ -50,12 +50,22 @@ pub enum HistoryError {
         /// The cause.
         source: kanjo_consensus::DecodeError,
     },
+    /// The snapshot that replaces a block cannot be read.
+    #[error("snapshot: {0}")]
+    Snapshot(Box<super::snapshot::SnapshotError>),
     /// A pointer to a row version leads to a block that does not hold it.
     #[error("block {height} does not hold the row version that is referenced there")]
     NoSuchVersion {
         /// The block's height.
         height: u64,
     },
+}
+
+impl HistoryError {
+    /// Returns whether the block was pruned, or is in an archive that is unavailable.
+    pub(crate) fn is_not_held(&self) -> bool {
+        matches!(self, Self::Read(ReadError::Dropped { .. } | ReadError::ArchiveUnavailable { .. }))
+    }
 }
 
 /// A reader of final blocks. Cheap to clone.

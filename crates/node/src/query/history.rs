@@ -54,12 +54,9 @@ pub(crate) fn version_at(
 ) -> Result<(RecordView, Location), HistoryError> {
     let snapshot = cursor.snapshot;
     let block = match cursor.block(at.height) {
-        Err(
-            dropped @ HistoryError::Read(
-                ReadError::Dropped { .. } | ReadError::ArchiveUnavailable { .. },
-            ),
-        ) => {
-            let view = snapshot.and_then(|reader| snapshot_version(reader, table, key, at));
+        Err(dropped) if dropped.is_not_held() => {
+            let view =
+                snapshot.map_or(Ok(None), |reader| snapshot_version(reader, table, key, at))?;
             // The previous version is not held either, so any other place in this block will do.
             return Ok((view.ok_or(dropped)?, Location { position: u32::MAX, ..at }));
         }
@@ -77,27 +74,28 @@ fn snapshot_version(
     table: Table,
     key: RowKey,
     at: Location,
-) -> Option<RecordView> {
-    let base = reader.store.snapshots.newest()?;
-    let slot = reader.tree_slot(table, key)?;
+) -> Result<Option<RecordView>, HistoryError> {
+    let Some(base) = reader.store.snapshots.newest() else { return Ok(None) };
+    let Some(slot) = reader.tree_slot(table, key) else { return Ok(None) };
     let version = base.version(table, key.partition(), slot);
-    let version = version.inspect_err(|error| tracing::error!(%error, "cannot read the snapshot"));
-    let version = version.ok()?.filter(|version| {
-        version.location() == at && version.record.table_and_key() == Some((table, key))
-    })?;
+    let version =
+        version.map_err(|error| HistoryError::Snapshot(error.into()))?.filter(|version| {
+            version.location() == at && version.record.table_and_key() == Some((table, key))
+        });
+    let Some(version) = version else { return Ok(None) };
     let genesis = &base.manifest.genesis.header;
     let (time_ms, transaction_id) = match version.transaction {
         Some(by) => (by.time_ms, by.id),
         None => (genesis.time_ms, TransactionId(genesis.chain.0)),
     };
-    Some(RecordView {
+    Ok(Some(RecordView {
         hash: version.record.hash(),
         record: version.record,
         height: at.height,
         position: at.position,
         time_ms,
         transaction_id,
-    })
+    }))
 }
 
 /// Converts a row version to its API form.

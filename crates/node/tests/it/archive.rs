@@ -9,7 +9,7 @@ use common::{TestLedger, client, files_in, get, load, wait_until, with_timeout};
 use kanjo_api::{BatchSubmitResponse, SubmitOutcome};
 use kanjo_node::RetentionPolicy;
 use kanjo_node::RunningNode;
-use kanjo_node::persist::archive::archive;
+use kanjo_node::persist::archive::{ArchiveLedgerError, archive, detach};
 use kanjo_proof::ProofFile;
 use kanjo_store::disk::RealDisk;
 use kanjo_types::{Refusal, TransactionId};
@@ -88,6 +88,41 @@ fn a_payment_in_the_archive_is_shown_and_proven_as_before() {
 }
 
 #[test]
+fn a_lost_archive_is_detached_and_can_be_attached_again() {
+    let (ledger, first) = ledger_with_history(4);
+    let [to, found] = ["archive", "found"].map(|name| ledger.dir.path().join(name));
+    let run = |to: &PathBuf| {
+        archive(
+            &ledger.data(),
+            &RetentionPolicy { older_than_ms: 0, to: Some(to.clone()) },
+            u64::MAX,
+        )
+    };
+    let done = run(&to).expect("archived");
+    std::fs::rename(&to, &found).unwrap();
+    assert!(run(&to).is_err() && !to.exists());
+    let audit = kanjo_node::audit::verify(&ledger.data(), &mut |_| {});
+    assert!(matches!(audit, Err(kanjo_node::audit::AuditError::Archive(_))), "{audit:?}");
+    let node = ledger.start();
+    assert_eq!(get(node.address(), "/v1/blocks?limit=1000").json()["next_before"], done.below);
+    stop(node);
+
+    std::fs::remove_dir_all(ledger.data().join("index")).unwrap();
+    assert_eq!(detach(&ledger.data()).expect("detached"), done.segments);
+    let node = ledger.start();
+    wait_until("the index is rebuilt", || proof_of(&node, first).status == 410);
+    assert_serves_old_rows(&ledger, &node);
+    stop(node);
+    ledger.assert_audit_clean(Arc::new(RealDisk));
+
+    run(&found).expect("attached");
+    std::fs::remove_dir_all(ledger.data().join("index")).unwrap();
+    let node = ledger.start();
+    wait_until("old payments are proven again", || proof_of(&node, first).status == 200);
+    stop(node);
+}
+
+#[test]
 fn pruning_removes_only_old_payments() {
     let (ledger, first) = ledger_with_history(4);
     let drop = RetentionPolicy { older_than_ms: 0, to: None };
@@ -127,6 +162,7 @@ fn without_a_snapshot_blocks_are_moved_but_never_deleted() {
     let to = ledger.dir.path().join("archive");
     assert!(run(None).is_err() && files_in(&ledger.log_dir(), ".arc").is_empty());
     assert!(run(Some(to.clone())).is_err() && !files_in(&to, ".seg").is_empty());
+    assert!(matches!(detach(&ledger.data()), Err(ArchiveLedgerError::ArchiveNeeded)));
 
     std::fs::remove_file(obstacle).unwrap();
     run(Some(to.clone())).expect("the snapshot is built from the archive");

@@ -77,7 +77,10 @@ fn splits_and_joins(client: &Client, limit: usize, before: Option<u64>) -> CliRe
     let (mut searched, mut child, mut origin) = (0, None::<BlockSummary>, None);
     loop {
         let page = match client.blocks(Page { before: found.next_before, limit: Some(500) }) {
-            Err(error) if searched > 0 && error.code() == Some("dropped") => {
+            Err(error)
+                if searched > 0
+                    && matches!(error.code(), Some("dropped" | "archive_unavailable")) =>
+            {
                 found.blocks.extend(origin);
                 return Ok(found);
             }

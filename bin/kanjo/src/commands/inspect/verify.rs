@@ -66,6 +66,7 @@ fn audit(
     report.map(|report| (report, None)).map_err(|error| {
         let hint = match error {
             AuditError::Data(_) => "pass a node's data directory: kanjo verify --data DIR",
+            AuditError::Archive(_) => "verify again once the archive is available",
             AuditError::Log(_) => "check that the directory is complete and readable",
         };
         CliError::new("verify", error).hint(hint)

@@ -11,7 +11,7 @@ use kanjo_node::persist::archive::ArchiveLedgerError;
 use kanjo_node::{RetentionPolicy, SnapshotPolicy};
 use serde_json::json;
 use std::num::NonZeroU64;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Options of `kanjo archive`.
@@ -28,14 +28,17 @@ pub struct ArchiveArgs {
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
     /// Minimum age of the blocks, such as 90d.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    older_than: Duration,
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, required_unless_present = "detach")]
+    older_than: Option<Duration>,
     /// Archive directory, which is created if it does not exist, or s3://BUCKET/PREFIX.
-    #[arg(long, value_name = "DIR", required_unless_present = "drop")]
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["drop", "detach"])]
     to: Option<Target>,
     /// Delete the blocks instead. This node can then no longer serve them.
     #[arg(long, conflicts_with = "to")]
     drop: bool,
+    /// Treat the archived blocks as deleted, because the archive is lost. --to reverses this.
+    #[arg(long, conflicts_with_all = ["to", "drop", "older_than"])]
+    detach: bool,
 }
 
 /// Block retention options of a running node.
@@ -86,24 +89,40 @@ fn location(archive: &Target) -> CliResult<PathBuf> {
     }
 }
 
+fn to_cli_error(error: ArchiveLedgerError) -> CliError {
+    let next = match &error {
+        ArchiveLedgerError::Log(_) => {
+            "stop the node first, or let it archive automatically: kanjo node --keep"
+        }
+        ArchiveLedgerError::MemberNeedsAll => {
+            "use --to DIR, or run the member with --keep DURATION --prune"
+        }
+        ArchiveLedgerError::NotStandalone => "replace the member, or restore it from a backup",
+        ArchiveLedgerError::ArchiveNeeded => "make the archive available, or restore a backup",
+        _ => "no blocks were lost; fix the cause and run the command again",
+    };
+    CliError::new("archive", error).hint(next)
+}
+
+fn detach(ctx: &Context, data: &Path) -> CliResult {
+    let segments = kanjo_node::persist::archive::detach(data).map_err(to_cli_error)?;
+    match segments {
+        _ if ctx.json => print_json(&json!({ "segments": segments })),
+        0 => say!("Nothing to do: no segment is archived."),
+        _ => say!("{} {segments} archived log segments are now treated as deleted", green("✓")),
+    }
+    Ok(())
+}
+
 /// Runs `kanjo archive`.
 pub fn archive(ctx: &Context, args: &ArchiveArgs) -> CliResult {
+    // The parser requires exactly one of --older-than and --detach.
+    let Some(older_than) = args.older_than else { return detach(ctx, &args.data) };
     let to = args.to.as_ref().map(location).transpose()?;
-    let archiving = RetentionPolicy { older_than_ms: millis(args.older_than), to };
+    let archiving = RetentionPolicy { older_than_ms: millis(older_than), to };
     let now_ms = kanjo_node::clock::offline_time_ms(&args.data);
-    let done =
-        kanjo_node::persist::archive::archive(&args.data, &archiving, now_ms).map_err(|error| {
-            let next = match &error {
-                ArchiveLedgerError::Log(_) => {
-                    "stop the node first, or let it archive automatically: kanjo node --keep"
-                }
-                ArchiveLedgerError::MemberNeedsAll => {
-                    "use --to DIR, or run the member with --keep DURATION --prune"
-                }
-                _ => "no blocks were lost; fix the cause and run the command again",
-            };
-            CliError::new("archive", error).hint(next)
-        })?;
+    let done = kanjo_node::persist::archive::archive(&args.data, &archiving, now_ms)
+        .map_err(to_cli_error)?;
     if ctx.json {
         print_json(&json!({
             "segments": done.segments,

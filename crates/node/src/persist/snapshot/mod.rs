@@ -160,13 +160,18 @@ impl SnapshotFiles {
     /// if it has pruned nothing.
     pub(crate) fn standalone(
         &self,
+        genesis: &Genesis,
         blocks: &BlockReader,
     ) -> Result<Option<Snapshot>, SnapshotError> {
         // In a copy of a running node, a snapshot may be ahead of the log.
         let held = blocks.first_held()..blocks.next_height();
         for height in self.heights()?.into_iter().rev().filter(|height| held.contains(height)) {
             let logged = blocks.header_hashes(height..height + 1)?;
-            match self.open(height) {
+            let verified = self.open(height).and_then(|it| {
+                it.manifest.verify(genesis)?;
+                Ok(it)
+            });
+            match verified {
                 Ok(it) if logged == [it.manifest.at.header.hash().0] => return Ok(Some(it)),
                 Ok(_) => tracing::warn!(height, "a snapshot is of another history"),
                 Err(error) => tracing::warn!(height, %error, "a snapshot cannot be opened"),
@@ -345,9 +350,10 @@ impl Snapshots {
     pub(crate) fn open_standalone(
         &self,
         files: &SnapshotFiles,
+        genesis: &Genesis,
         blocks: &BlockReader,
     ) -> Result<(), SnapshotError> {
-        let height = files.standalone(blocks)?.map(|newest| self.push(newest));
+        let height = files.standalone(genesis, blocks)?.map(|newest| self.push(newest));
         self.raise_first_held(blocks.first_held());
         files.retain(|kept| Some(kept) == height)
     }

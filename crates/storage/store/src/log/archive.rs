@@ -27,7 +27,7 @@ use crate::bytes::{checksum, verified_body};
 use crate::disk::{Disk, DiskFile, DiskLock, create_dir_durably};
 use crate::log::error::{ArchiveError, ReadError, ScanError};
 use crate::log::prepare::Preparer;
-use crate::log::read::{SealedSegment, Shared, Tier};
+use crate::log::read::{OpenSegment, SealedSegment, Shared, Tier};
 use crate::log::recover::Scan;
 use crate::log::segment::{SEGMENT_HEADER_BYTES, SegmentHeader, segment_name, sidecar_name};
 use crate::log::sidecar::{self, read_whole};
@@ -192,16 +192,48 @@ impl Preparer {
     pub fn relocate_archive(&self, to: &Path) -> Result<usize, ArchiveError> {
         let shared = self.shared();
         let _lock = lock_archive(shared, to)?;
-        let archived: Vec<SealedSegment> = {
-            let index = shared.index.read();
-            index.sealed.iter().filter(|sealed| sealed.tier != Tier::Local).copied().collect()
-        };
         let mut found = 0;
-        for sealed in &archived {
+        for sealed in &segments_in(shared, &[Tier::Archived, Tier::Dropped]) {
             found += usize::from(relocate_segment(shared, sealed, to)?);
         }
         Ok(found)
     }
+
+    /// Records all archived segments as dropped, and returns their number. It does not access the
+    /// archive, and [`relocate_archive`](Self::relocate_archive) reverses it.
+    ///
+    /// # Errors
+    /// Fails if a stub cannot be read or written.
+    pub fn detach_archive(&self) -> Result<usize, ArchiveError> {
+        let shared = self.shared();
+        let archived = segments_in(shared, &[Tier::Archived]);
+        for sealed in &archived {
+            let (_, table) =
+                read_stub(shared, sealed.header.start.height).map_err(ReadError::from)?;
+            let stub = ArchiveStub { header: sealed.header, archive: None, table };
+            stub.write(shared).map_err(failed("write a stub in", &shared.dir))?;
+            shared.set_tier(sealed, Tier::Dropped);
+        }
+        Ok(archived.len())
+    }
+}
+
+fn segments_in(shared: &Shared, tiers: &[Tier]) -> Vec<SealedSegment> {
+    let index = shared.index.read();
+    index.sealed.iter().filter(|sealed| tiers.contains(&sealed.tier)).copied().collect()
+}
+
+/// Fails if `to` lacks the newest segment that was moved there. Writing under a mount point whose
+/// volume is absent would fill the wrong disk, and the next mount would hide those segments.
+fn check_mounted(shared: &Shared, to: &Path) -> Result<(), ArchiveError> {
+    let Some(newest) = segments_in(shared, &[Tier::Archived]).pop() else { return Ok(()) };
+    let height = newest.header.start.height;
+    let (archive, _) = read_stub(shared, height).map_err(ReadError::from)?;
+    if archive.as_deref() == Some(to) {
+        let path = to.join(segment_name(height));
+        shared.disk.open(&path).map_err(|source| ArchiveError::Missing { path, source })?;
+    }
+    Ok(())
 }
 
 /// Creates and locks the archive directory. The lock excludes other nodes' archives and all log
@@ -214,6 +246,7 @@ fn lock_archive(shared: &Shared, to: &Path) -> Result<Option<Box<dyn DiskLock>>,
     if to.to_str().is_none() || !to.is_absolute() {
         return Err(ArchiveError::Path(to.to_owned()));
     }
+    check_mounted(shared, to)?;
     create_dir_durably(&*shared.disk, to).map_err(failed("create", to))?;
     let path = to.join(LOCK_NAME);
     shared.disk.lock(&path).map(Some).map_err(|source| match source.kind() {
@@ -324,12 +357,10 @@ pub(crate) fn read_stub(
 }
 
 /// Opens an archived segment.
-pub(crate) fn open_archived(
-    shared: &Shared,
-    height: u64,
-) -> Result<(Arc<dyn DiskFile>, FrameTable), ScanError> {
+pub(crate) fn open_archived(shared: &Shared, height: u64) -> Result<OpenSegment, ScanError> {
     let (archive, table) = read_stub(shared, height)?;
-    let path = archive.ok_or(ScanError::Dropped { height })?.join(segment_name(height));
+    let path = archive.as_ref().ok_or(ScanError::Dropped { height })?.join(segment_name(height));
     let file = shared.disk.open(&path);
-    Ok((file.map_err(|source| ScanError::ArchiveUnavailable { path, height, source })?, table))
+    let file = file.map_err(|source| ScanError::ArchiveUnavailable { path, height, source })?;
+    Ok(OpenSegment { archive, file, table: Arc::new(table) })
 }

@@ -214,6 +214,15 @@ pub enum ArchiveError {
     #[error("{path} belongs to another log, or is damaged; every node needs an archive of its own",
         path = .0.display())]
     SegmentMismatch(PathBuf),
+    /// The archive lacks the last segment that was moved there.
+    #[error("{path} was archived, but cannot be opened ({source}); mount the archive there, or give \
+        its new location", path = path.display())]
+    Missing {
+        /// The expected path of the segment.
+        path: PathBuf,
+        /// The underlying error.
+        source: io::Error,
+    },
     /// A segment is unreadable, or its copy failed verification.
     #[error("the segment was not archived: {0}")]
     Read(#[from] ReadError),
@@ -260,7 +269,7 @@ pub enum ReadError {
         what: String,
     },
     /// The block is archived and the archive is unavailable.
-    #[error("block {height} is in the archive, but {path} cannot be opened ({source}): make the \
+    #[error("block {height} is in the archive, but {path} cannot be read ({source}): make the \
         archive available there, or run 'kanjo archive' with its new location", path = path.display())]
     ArchiveUnavailable {
         /// The expected path of the archived segment.

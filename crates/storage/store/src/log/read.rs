@@ -89,6 +89,8 @@ pub(crate) struct LogIndex {
 
 /// An open sealed segment.
 pub(crate) struct OpenSegment {
+    /// The directory of the file, if it is not the log's.
+    pub(crate) archive: Option<PathBuf>,
     pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) table: Arc<FrameTable>,
 }
@@ -162,7 +164,7 @@ impl Shared {
 
     /// Caches a sealed segment and queues its sidecar for the preparer to write.
     pub(crate) fn cache_sealed(&self, file: Arc<dyn DiskFile>, table: Arc<FrameTable>) {
-        let open = OpenSegment { file, table: table.clone() };
+        let open = OpenSegment { archive: None, file, table: table.clone() };
         self.segments.lock().put((table.start.height, table.next), Arc::new(open));
         let mut waiting = self.pending_sidecars.lock();
         if waiting.len() < SIDECARS_PENDING_MAX {
@@ -219,8 +221,7 @@ impl Shared {
             return Ok(open);
         }
         if sealed.tier != Tier::Local {
-            let (file, table) = archive::open_archived(self, start.height)?;
-            let open = Arc::new(OpenSegment { file, table: Arc::new(table) });
+            let open = Arc::new(archive::open_archived(self, start.height)?);
             self.segments.lock().put(key, open.clone());
             return Ok(open);
         }
@@ -232,14 +233,14 @@ impl Shared {
         })?;
         let end = sealed.end;
         if let Some(table) = sidecar::read(&*self.disk, &self.dir, &self.chain_id, start, end) {
-            let open = Arc::new(OpenSegment { file, table: Arc::new(table) });
+            let open = Arc::new(OpenSegment { archive: None, file, table: Arc::new(table) });
             self.segments.lock().put(key, open.clone());
             return Ok(open);
         }
         let table = Scan::run(&*file, &path, &sealed.header)?.expect_sealed(end)?;
         let table = Arc::new(table);
         self.cache_sealed(file.clone(), table.clone());
-        Ok(Arc::new(OpenSegment { file, table }))
+        Ok(Arc::new(OpenSegment { archive: None, file, table }))
     }
 
     /// Returns a sealed segment's frame table, even if the segment's file is unavailable.
@@ -279,6 +280,7 @@ fn not_in_frame(path: PathBuf, offset: u64, height: u64) -> ReadError {
 struct FrameLookup {
     generation: u64,
     segment: u64,
+    archive: Option<PathBuf>,
     file: Arc<dyn DiskFile>,
     frame: FrameEntry,
 }
@@ -415,7 +417,7 @@ impl LogReader {
             {
                 let segment = active.header.start.height;
                 let file = active.file.clone();
-                return Ok(Some(FrameLookup { generation, segment, file, frame }));
+                return Ok(Some(FrameLookup { generation, segment, archive: None, file, frame }));
             }
             let after = index.sealed.partition_point(|s| s.header.start.height <= height);
             (after.checked_sub(1).and_then(|at| index.sealed.get(at)).copied(), generation)
@@ -426,6 +428,7 @@ impl LogReader {
         Ok(open.table.frame_of(height).map(|frame| FrameLookup {
             generation,
             segment,
+            archive: open.archive.clone(),
             file: open.file.clone(),
             frame,
         }))
@@ -439,15 +442,28 @@ impl LogReader {
 
     fn frame_at_once(&self, height: u64) -> Result<Option<FrameAt>, ReadError> {
         let Some(found) = self.find(height)? else { return Ok(None) };
-        let path = self.shared.dir.join(segment_name(found.segment));
+        let frame = self.read_frame(&found, height);
+        if frame.is_err() {
+            // The next read opens the file again, in case an operator has replaced it.
+            self.shared.segments.lock().retain(|(start, _)| *start != found.segment);
+        }
+        frame.map(Some)
+    }
+
+    fn read_frame(&self, found: &FrameLookup, height: u64) -> Result<FrameAt, ReadError> {
+        let dir = found.archive.as_ref().unwrap_or(&self.shared.dir);
+        let path = dir.join(segment_name(found.segment));
         let offset = u64::from(found.frame.start_sector) * SECTOR_BYTES as u64;
         let key = (found.generation, found.segment, found.frame.start_sector);
         if let Some(frame) = self.shared.frames.lock().get(&key) {
-            return Ok(Some((frame, offset, path)));
+            return Ok((frame, offset, path));
         }
         let mut bytes = vec![0; found.frame.sectors as usize * SECTOR_BYTES];
         if let Err(source) = found.file.read_exact_at(&mut bytes, offset) {
-            return Err(ReadError::Io { what: "read", path, height, source });
+            return Err(match found.archive {
+                Some(_) => ReadError::ArchiveUnavailable { path, height, source },
+                None => ReadError::Io { what: "read", path, height, source },
+            });
         }
         let corrupt =
             |what: String| ReadError::Corrupt { path: path.clone(), offset, height, what };
@@ -464,7 +480,7 @@ impl LogReader {
         if frame.memory_bytes() <= FRAME_CACHED_BYTES_MAX {
             self.shared.frames.lock().put(key, frame.clone());
         }
-        Ok(Some((frame, offset, path)))
+        Ok((frame, offset, path))
     }
 }
 

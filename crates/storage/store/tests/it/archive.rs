@@ -66,11 +66,30 @@ fn archived_blocks_are_read_from_the_archive_and_hashes_without_it() {
         log.read(5)
     );
     assert_eq!(log.reader().first_held(), 0);
+    let unmounted = log.preparer().archive(120, Some(Path::new(ARCHIVE)), &|| true);
+    assert!(matches!(unmounted, Err(ArchiveError::Missing { .. })), "{unmounted:?}");
+    assert!(names(&disk, ARCHIVE).is_empty());
     let all = [blocks, group(120, 2, 3)].concat();
     assert_hashes(&log, &all);
     let found = log.preparer().relocate_archive(Path::new(NEW_LOCATION)).expect("told");
     assert_eq!(found, done.segments);
     assert_holds(&log, &all, "from the new location");
+}
+
+#[test]
+fn a_damaged_archived_segment_is_named_and_its_replacement_is_read() {
+    let disk = FaultyDisk::new(1);
+    let (log, blocks) = filled(&disk);
+    log.preparer().archive(100, Some(Path::new(ARCHIVE)), &|| true).expect("archived");
+    let segment = Path::new(ARCHIVE).join(segment_path(0).file_name().unwrap());
+    disk.rename(&segment, Path::new("/intact")).unwrap();
+    let damaged = disk.create(&segment).unwrap();
+    let short = log.read(0);
+    assert!(matches!(short, Err(ReadError::ArchiveUnavailable { .. })), "{short:?}");
+    damaged.write_all_at(&[7; SEGMENT_BYTES as usize], 0).unwrap();
+    assert!(matches!(log.read(0), Err(ReadError::Corrupt { path, .. }) if path == segment));
+    disk.rename(Path::new("/intact"), &segment).unwrap();
+    assert_holds(&log, &blocks, "after the repair");
 }
 
 #[test]
