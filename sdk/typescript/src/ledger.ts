@@ -887,7 +887,7 @@ export const MirrorBalance: c.Codec<MirrorBalance> = c.struct({ token: TokenId, 
 export type MirrorRecord = { user: UserId; links: Links; client: ClientId; owner: UserId; wallet: WalletId; suspended: boolean; balances: MirrorBalance[] };
 export const MirrorRecord: c.Codec<MirrorRecord> = c.struct({ user: UserId, links: Links, client: ClientId, owner: UserId, wallet: WalletId, suspended: c.bool, balances: c.list(MirrorBalance) });
 
-/** An EVM address. Text form: `0x` and 40 hexadecimal digits. */
+/** An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55. */
 export type Address = string;
 export const Address: c.Codec<Address> = c.address;
 

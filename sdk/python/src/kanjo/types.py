@@ -1421,7 +1421,7 @@ class MirrorRecord:
     wallet: WalletId  # The mirror wallet.
     suspended: bool  # Whether the user is suspended in the financial zone.
     balances: List[MirrorBalance]  # One entry per bound token, in order of first sync.
-Address: TypeAlias = str  # An EVM address. Text form: `0x` and 40 hexadecimal digits.
+Address: TypeAlias = str  # An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EvmAccountRecord:
