@@ -69,7 +69,7 @@ fn pay(cluster: &mut Cluster, at: usize, count: usize) {
 }
 
 fn skip_days(cluster: &mut Cluster, at: usize, days: u64) {
-    cluster.clock.0.fetch_add(days * DAY_MS, Ordering::Relaxed);
+    cluster.advance_clock(days * DAY_MS);
     pay(cluster, at, 1);
 }
 

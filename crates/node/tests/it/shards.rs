@@ -98,7 +98,7 @@ fn transact_across_shards(cluster: &mut Cluster) -> WalletId {
         );
     }
     assert_eq!(cluster.balances(0)[0], before - 9);
-    cluster.clock.0.store(3_700_000, Ordering::Relaxed);
+    cluster.advance_clock(3_700_000);
     let balance =
         |it: &Cluster| it.client(0).wallet(wallets[0]).ok().map(|it| it.balances[0].balance.0);
     eventually(cluster, "the expiry", |it| (balance(it) == Some(before)).then_some(()));

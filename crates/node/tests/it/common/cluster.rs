@@ -181,7 +181,7 @@ fn open_signer(dir: &Path, vote_seed: [u8; 32], genesis: &Genesis, n: usize) -> 
 
 /// The system's clocks, ahead by a number of milliseconds.
 #[derive(Default)]
-pub struct ShiftedClock(pub AtomicU64);
+pub struct ShiftedClock(AtomicU64);
 
 impl Clock for ShiftedClock {
     fn read(&self) -> Reading {
@@ -407,6 +407,24 @@ impl Cluster {
 
     pub fn now_ms(&self) -> u64 {
         self.clock.read().wall_ms
+    }
+
+    /// Advances all clocks. The members take that for a suspension, and refuse reads until they
+    /// have heard from the leader, so this waits until they are ready again.
+    pub fn advance_clock(&mut self, by_ms: u64) {
+        self.clock.0.fetch_add(by_ms, Ordering::Relaxed);
+        let mut timer = StallTimer::new(Duration::from_secs(120));
+        for n in self.running() {
+            loop {
+                self.supervise();
+                let probe = get(self.members[n].api, "/health/ready");
+                if probe.status == 200 {
+                    break;
+                }
+                assert!(!timer.has_expired(self), "member {n} is not ready: {}", probe.text());
+                std::thread::sleep(Duration::from_millis(50));
+            }
+        }
     }
 
     pub fn draft(&self, author: usize) -> TransactionBuilder {
