@@ -153,6 +153,30 @@ fn pruning_removes_only_old_payments() {
 }
 
 #[test]
+fn a_damaged_snapshot_is_reported_as_damage_and_not_as_pruning() {
+    let ledger = TestLedger::new(4);
+    prune(&ledger);
+    let snapshot = files_in(&ledger.data().join("snapshots"), "").pop().expect("a snapshot");
+    let manifest = snapshot.join("manifest");
+    let intact = std::fs::read(&manifest).unwrap();
+    let mut damaged = intact.clone();
+    // The middle lies in the tree roots, so the manifest still decodes.
+    damaged[intact.len() / 2] ^= 1;
+    std::fs::write(&manifest, damaged).unwrap();
+    let refusal = kanjo_node::start(ledger.config()).err().expect("a wrong root").to_string();
+    assert!(refusal.contains("missing or damaged"), "{refusal}");
+
+    std::fs::write(&manifest, intact).unwrap();
+    let node = ledger.start();
+    for segment in files_in(&snapshot.join("chunks"), ".seg") {
+        std::fs::write(&segment, vec![0xff; segment.metadata().unwrap().len() as usize]).unwrap();
+    }
+    let response = get(node.address(), &format!("/v1/proofs/users/{}", ledger.users[0]));
+    assert_eq!((response.status, response.code().as_str()), (500, "damaged_data"));
+    stop(node);
+}
+
+#[test]
 fn without_a_snapshot_blocks_are_moved_but_never_deleted() {
     let (ledger, _) = ledger_with_history(4);
     let obstacle = ledger.data().join("snapshots/building");
