@@ -565,7 +565,8 @@ fn shards_restart_and_survive_a_loss_while_the_archive_is_unavailable() {
 
 #[test]
 fn a_leader_goes_on_while_a_follower_needs_blocks_from_an_unavailable_archive() {
-    let mut cluster = Cluster::with(3, 0, 6, |_| {});
+    // This ledger has no snapshot, without which a sharded member would archive nothing.
+    let mut cluster = Cluster::with(3, 0, 6, |genesis| genesis.cluster.copies = None);
     cluster.configure = archiving;
     cluster.start_all();
     pay(&mut cluster, 0, 1);
