@@ -122,3 +122,22 @@ impl IntoResponse for ApiError {
         response
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn a_problem_has_the_headers_that_its_status_requires() {
+        let wait = Duration::from_millis(300);
+        let limited = ApiError::from(LimitError::Client { limit: "reads", wait }).into_response();
+        assert_eq!(limited.status(), 429);
+        assert_eq!(limited.headers()["content-type"], "application/problem+json");
+        assert_eq!(limited.headers()["retry-after"], "1");
+
+        let anonymous = ApiError::new(StatusCode::UNAUTHORIZED, "code", "").into_response();
+        assert_eq!(anonymous.headers()["www-authenticate"], "Bearer");
+        assert!(!anonymous.headers().contains_key("retry-after"));
+    }
+}

@@ -145,3 +145,40 @@ pub async fn read_body(body: Body, bytes_max: usize) -> Result<Bytes, ApiError> 
     let field = || format!("body: at most {} KiB", bytes_max >> 10);
     read.map_err(|_| RefusalError::new(Refusal::TooLarge, field()).into())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn a_json_error_names_the_field() {
+        let parse = |text: &str| parse_json::<BTreeMap<String, Vec<u8>>>(text.as_bytes());
+        assert_eq!(parse(r#" {"items": [1, 2]} "#).unwrap()["items"], [1, 2]);
+        for (text, field) in
+            [(r#"{"items": [1, 256]}"#, "items[1]"), ("{} {}", "body"), ("", "body")]
+        {
+            assert_eq!(parse(text).unwrap_err().body.field.as_deref(), Some(field), "{text}");
+        }
+        assert!(parse_json::<serde_json::Value>(b"[]").is_err());
+    }
+
+    #[test]
+    fn an_idempotency_key_is_one_visible_value_of_bounded_length() {
+        let length = |values: &[&str]| {
+            let pair = |value: &&str| (KEY_HEADER.parse().unwrap(), value.parse().unwrap());
+            idempotency_key(&values.iter().map(pair).collect()).map(|key| key.map(str::len))
+        };
+        assert_eq!(length(&[]).unwrap(), None);
+        assert_eq!(length(&[&"k".repeat(255)]).unwrap(), Some(255));
+        for values in [&[""][..], &["a b"], &["é"], &["a", "a"], &[&"k".repeat(256)]] {
+            assert_eq!(length(values).unwrap_err().body.status, 400, "{values:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_body_over_the_limit_is_refused() {
+        assert_eq!(read_body(vec![0; 1024].into(), 1024).await.unwrap().len(), 1024);
+        assert_eq!(read_body(vec![0; 1025].into(), 1024).await.unwrap_err().body.status, 413);
+    }
+}

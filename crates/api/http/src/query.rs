@@ -155,3 +155,38 @@ pub fn refuse_unknown_parameters<S: Clone + Send + Sync + 'static>(
     }
     router.layer(middleware::from_fn_with_state(Arc::new(QueryRules::of(document)), guard))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_refusal_names_the_parameter_and_its_fault() {
+        let schemas = [
+            ("limit", json!({"type": "integer", "minimum": 1, "maximum": 10})),
+            ("proof", json!({"type": "boolean"})),
+            ("label", json!({"type": "string"})),
+        ];
+        let accepted = schemas.map(|(name, schema)| Parameter {
+            name: name.to_owned(),
+            is_required: name == "limit",
+            values: Values::of(&schema),
+        });
+        check(&accepted, "limit=10&proof=true&label=%EF%BF%BD").unwrap();
+        for (query, fault) in [
+            ("", "'limit' is missing"),
+            ("limit=1&limt=2", "'limt' is unknown. This path accepts: limit, proof, label."),
+            ("limit=1&%6Cimit=1", "'limit' is repeated"),
+            ("limit=0", "'limit' must be an integer from 1 to 10"),
+            ("limit=11", "'limit' must be an integer"),
+            ("limit=%2B1", "'limit' must be an integer"),
+            ("limit=1&proof=1", "'proof' must be true or false"),
+            ("limit=1&label=", "'label' must be omitted instead of empty"),
+            ("limit=1&label=%FF", "'label' must be UTF-8"),
+        ] {
+            let problem = check(&accepted, query).unwrap_err().body;
+            assert!(problem.detail.contains(fault), "{query}: {problem:?}");
+        }
+    }
+}

@@ -160,3 +160,25 @@ fn placeholder() -> Bytes {
     } };
     page.into_string().into()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_files_of_the_application_are_served() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(matches!(WebApp::load(dir.path()), Err(WebError::NotBuilt(_))));
+        fs::create_dir(dir.path().join("assets")).unwrap();
+        for name in ["index.html", "assets/app.js", "tls.key"] {
+            fs::write(dir.path().join(name), name).unwrap();
+        }
+        let app = WebApp::load(dir.path()).unwrap();
+        let get = |path| app.respond(&Request::get(path).body(().into()).unwrap());
+
+        assert_eq!(get("/").unwrap().headers()["content-security-policy"], POLICY);
+        assert_eq!(get("/assets/app.js").unwrap().status(), 200);
+        assert_eq!(get("/tls.key").unwrap().status(), 404);
+        assert!(get("/assets/../tls.key").is_none() && get("/v1/status").is_none());
+    }
+}
