@@ -10,6 +10,10 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
+/// The command that builds every [`Binary`] in the profile of the running one.
+pub const BUILD_COMMAND: &str =
+    if cfg!(debug_assertions) { "cargo build" } else { "cargo build --release" };
+
 /// A binary of a Kanjo installation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Binary {
@@ -35,14 +39,6 @@ impl Binary {
         }
     }
 
-    /// Returns the command that builds this binary in the profile of the running one.
-    #[must_use]
-    pub fn build_command(self) -> String {
-        let package = if self == Self::Sql { "kanjo-sql-server" } else { self.name() };
-        let profile = if cfg!(debug_assertions) { "" } else { " --release" };
-        format!("cargo build{profile} --package={package}")
-    }
-
     /// Returns the path of this binary, next to the running one.
     ///
     /// # Errors
@@ -54,7 +50,7 @@ impl Binary {
             return Ok(path);
         }
         Err(CliError::new("not_built", format!("{} does not exist", path.display()))
-            .hint(format!("build it: {}", self.build_command())))
+            .hint(format!("build it: {BUILD_COMMAND}")))
     }
 
     /// Replaces this process with the binary, passing on the whole command line.

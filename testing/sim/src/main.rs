@@ -4,6 +4,8 @@ use clap::Parser;
 use kanjo_sim::{InjectedBug, Options, Report, simulate};
 use std::process::ExitCode;
 use std::time::Instant;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
 
 /// Simulate whole clusters deterministically and check their invariants.
 #[derive(Parser)]
@@ -88,10 +90,16 @@ fn show(report: &Report, arguments: &Arguments, millis: u128) {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     // Enable openraft's own logs on request: RUST_LOG=openraft=debug … --live
-    if std::env::var_os("RUST_LOG").is_some() {
-        let filter = tracing_subscriber::EnvFilter::from_default_env();
-        let show = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-        show.without_time().with_ansi(false).init();
+    if let Ok(filter) = std::env::var("RUST_LOG") {
+        let Ok(filter) = filter.parse::<Targets>() else {
+            eprintln!("RUST_LOG is invalid; use levels by module, such as openraft=debug");
+            return ExitCode::FAILURE;
+        };
+        let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+        tracing_subscriber::registry()
+            .with(filter)
+            .with(lines.without_time().with_ansi(false))
+            .init();
     }
     let injected_bug = match &arguments.inject_bug {
         None => None,

@@ -248,7 +248,7 @@ fn without_the_sql_binary_dev_runs_on_and_prints_the_build_command() {
     };
     let dev = RunningProcess::start(command(&["dev"]));
     assert_eq!(dev.announcement["sql"], Value::Null);
-    assert!(announced(&dev, "sql_build_command").ends_with("--package=kanjo-sql-server"));
+    assert_eq!(announced(&dev, "sql_build_command").trim_end_matches(" --release"), "cargo build");
     let wallet = ledger.harness.cli_at(&announced(&dev, "api"), &["wallet", "show", "alice"]);
     assert_eq!(balance(&wallet), "1000000");
     dev.terminate();

@@ -19,7 +19,7 @@ pub use args::{
 
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
-use crate::external::Binary;
+use crate::external::{BUILD_COMMAND, Binary};
 use crate::home::Home;
 use control::{WorkerConfig, WorkerRole};
 use kanjo_auth::{AuthDir, LocalApi};
@@ -105,8 +105,8 @@ impl Sql {
 
     /// Returns the command that builds the SQL server, if only that is missing.
     #[must_use]
-    pub fn build_command(&self) -> Option<String> {
-        self.is_not_built.then(|| Binary::Sql.build_command())
+    pub fn build_command(&self) -> Option<&'static str> {
+        self.is_not_built.then_some(BUILD_COMMAND)
     }
 
     /// Returns the node's handle for relaying planning requests, if SQL is enabled.

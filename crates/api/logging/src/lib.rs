@@ -9,8 +9,7 @@ mod rate_limit;
 use rate_limit::{RateLimiter, SUMMARY_TARGET, WINDOW};
 use std::io::{self, IsTerminal as _};
 use tracing::Dispatch;
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::filter::{LevelFilter, ParseError};
+use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 
@@ -83,34 +82,41 @@ fn parse_format(name: String) -> Result<Format, InitError> {
 /// Parses a filter. openraft warns about every retry to an unreachable member, twenty times a
 /// second, whereas the node logs the loss once. It therefore logs only errors unless it is named.
 ///
-/// `EnvFilter` takes any other word than a level for a module, and silences the modules that it
+/// `Targets` takes any other word than a level for a module, and silences the modules that it
 /// does not name. So that a typo cannot silence a service, such a word is refused, and modules that
 /// are not named log warnings.
-fn parse_filter(directives: &str) -> Result<EnvFilter, InitError> {
+fn parse_filter(directives: &str) -> Result<Targets, InitError> {
+    let mut all: Vec<&str> =
+        directives.split(',').map(str::trim).filter(|it| !it.is_empty()).collect();
+    // A filter by span or field, such as `[request]=debug`, is refused like an unknown level.
     let levels: Vec<&str> =
-        directives.split(',').filter(|it| !it.is_empty() && !it.contains('=')).collect();
+        all.iter().copied().filter(|it| !it.contains('=') || it.contains('[')).collect();
     if let Some(word) = levels.iter().find(|word| word.parse::<LevelFilter>().is_err()) {
         return Err(InitError::Level((*word).to_owned()));
     }
-    let others = if levels.is_empty() { "warn," } else { "" };
-    let is_untouched = directives.contains("openraft") || directives == "off";
-    let raft = if is_untouched { "" } else { ",openraft=error" };
-    Ok(EnvFilter::builder().parse(format!("{others}{directives}{raft},{SUMMARY_TARGET}=warn"))?)
+    if levels.is_empty() {
+        all.push("warn");
+    }
+    if !directives.contains("openraft") && directives != "off" {
+        all.push("openraft=error");
+    }
+    Ok(all.join(",").parse::<Targets>()?.with_target(SUMMARY_TARGET, LevelFilter::WARN))
 }
 
 fn dispatch(
-    filter: EnvFilter,
+    filter: Targets,
     format: Format,
     has_colour: bool,
     limiter: RateLimiter,
     writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static,
 ) -> Dispatch {
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
+    let filtered = tracing_subscriber::registry().with(filter).with(limiter);
+    let lines = tracing_subscriber::fmt::layer().with_writer(writer);
     match format {
         Format::Text => {
-            Dispatch::new(builder.with_ansi(has_colour).with_target(false).finish().with(limiter))
+            Dispatch::new(filtered.with(lines.with_ansi(has_colour).with_target(false)))
         }
-        Format::Json => Dispatch::new(builder.with_ansi(false).json().finish().with(limiter)),
+        Format::Json => Dispatch::new(filtered.with(lines.with_ansi(false).json())),
     }
 }
 
@@ -181,7 +187,9 @@ mod tests {
             tracing::warn!(target: "openraft::replication", "retry");
             tracing::error!(target: "openraft::core", "fatal");
         };
-        for (filter, retries, errors) in [("info", 0, 1), ("openraft=warn", 1, 1), ("off", 0, 0)] {
+        for (filter, retries, errors) in
+            [("info", 0, 1), ("openraft=warn", 1, 1), ("off", 0, 0), ("info, openraft=warn,", 1, 1)]
+        {
             let lines = capture(filter, work);
             assert_eq!((count(&lines, "retry"), count(&lines, "fatal")), (retries, errors));
         }
@@ -191,7 +199,7 @@ mod tests {
     fn invalid_settings_are_refused() {
         assert!(matches!(parse_format("yaml".to_owned()), Err(InitError::Format(_))));
         assert!(parse_filter("kanjo_node=loud").is_err());
-        for filter in ["verbose", "warning", "info,kanjo_node"] {
+        for filter in ["verbose", "warning", "info,kanjo_node", "app[span]=debug"] {
             assert!(matches!(parse_filter(filter), Err(InitError::Level(_))), "{filter}");
         }
     }

@@ -42,7 +42,6 @@ pub mod bus;
 pub mod channel;
 pub mod frame;
 pub mod keys;
-#[cfg(feature = "mesh")]
 pub mod mesh;
 pub mod session;
 pub mod wire;
@@ -50,6 +49,5 @@ pub mod wire;
 pub use bus::{BoxFuture, Bus, BusError, Handler, Rejection, Topic};
 pub use channel::BlockingChannel;
 pub use keys::{TransportKey, TransportPublicKey};
-#[cfg(feature = "mesh")]
 pub use mesh::{Mesh, MeshConfig, Peer};
 pub use session::{ConnectionError, Identity};

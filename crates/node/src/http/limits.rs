@@ -13,6 +13,8 @@ use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 use kanjo_api::Alert;
 use kanjo_limits::{Caller, FairSemaphore};
+use kanjo_types::invariant::guaranteed;
+use std::any::Any;
 use std::io;
 use std::sync::Arc;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -99,6 +101,18 @@ async fn run_on<T: Send + 'static>(
     permits: &FairSemaphore,
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
+    let result = run_boxed(runtime, permits, Box::new(|| Ok(Box::new(work()?)))).await?;
+    Ok(*guaranteed(result.downcast().ok(), "the job returns a `T`"))
+}
+
+/// A job whose types are erased. Tokio's task code would otherwise be compiled for every handler.
+type BoxedJob = Box<dyn FnOnce() -> Result<Box<dyn Any + Send>, ApiError> + Send>;
+
+async fn run_boxed(
+    runtime: Handle,
+    permits: &FairSemaphore,
+    work: BoxedJob,
+) -> Result<Box<dyn Any + Send>, ApiError> {
     let permit = permits.acquire(&caller()).await;
     // The job owns the permit, because it keeps running when a disconnect drops this future.
     let work = move || {

@@ -1,7 +1,7 @@
 //! Runs the commands that `README.md` and the pages under `docs/` show, each page in an empty
 //! directory, and checks their exit status and output. `CONTRIBUTING.md` describes the convention.
 //!
-//! `KANJO_PAGE=guides/sql` selects the pages whose path contains that text, and with `--nocapture`
+//! `KANJO_PAGE=guides/sql` selects the pages whose path contains that text, and with `--no-capture`
 //! prints their transcript to copy output from.
 
 mod output;

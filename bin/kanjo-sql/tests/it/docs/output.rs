@@ -1,6 +1,6 @@
 //! Compares the output that a page shows with the real one.
 
-use regex::Regex;
+use regex_lite::Regex;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -56,7 +56,7 @@ fn pattern_of(line: &str) -> (Regex, Vec<String>) {
     let (mut pattern, mut ids, mut end) = ("^".to_owned(), Vec::new(), 0);
     for part in VARIABLE.captures_iter(line) {
         let whole = part.get(0).unwrap();
-        pattern += &regex::escape(&line[end..whole.start()]);
+        pattern += &regex_lite::escape(&line[end..whole.start()]);
         end = whole.end();
         if let Some(id) = part.name("id").map(|it| it.as_str()) {
             let kind = if id.starts_with("kj") { &id[..4] } else { "" };
@@ -66,7 +66,7 @@ fn pattern_of(line: &str) -> (Regex, Vec<String>) {
             pattern += if part.name("time").is_some() { TIME } else { ".*" };
         }
     }
-    (Regex::new(&format!("{pattern}{}$", regex::escape(&line[end..]))).unwrap(), ids)
+    (Regex::new(&format!("{pattern}{}$", regex_lite::escape(&line[end..]))).unwrap(), ids)
 }
 
 #[test]

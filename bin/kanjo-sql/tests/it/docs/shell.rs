@@ -2,7 +2,7 @@
 //! commands.
 
 use kanjo_testing::binaries;
-use regex::{Captures, Regex};
+use regex_lite::{Captures, Regex};
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::net::TcpStream;

@@ -6,12 +6,12 @@ mod socket;
 use crate::session::{ReadTask, WINDOW};
 use crate::{Address, BrokerError, Delivery, Login, Message, SettingError, Subscription};
 use async_rs::traits::Reactor as _;
+use futures_rustls::TlsConnector;
 use futures_util::StreamExt as _;
 use lapin::options::{
     BasicConsumeOptions, BasicPublishOptions, ExchangeDeclareOptions, QueueDeclareOptions,
 };
 use lapin::protocol::constants::REPLY_SUCCESS;
-use lapin::tcp::RustlsConnector;
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::uri::{AMQPUri, AMQPUserInfo};
 use lapin::{AsyncTcpStream, BasicProperties, Channel, Confirmation, Consumer};
@@ -37,7 +37,7 @@ const FRAMING_BYTES: (usize, usize) = (46, 8);
 /// The settings of a connection.
 pub struct Connector {
     uri: AMQPUri,
-    tls: Option<RustlsConnector>,
+    tls: Option<TlsConnector>,
 }
 
 /// A connection with one channel. Dropping it closes the socket, whatever the broker does.
@@ -67,7 +67,7 @@ impl Connector {
             let (username, password) = (login.user.clone(), login.password.to_string());
             uri.authority.userinfo = AMQPUserInfo { username, password };
         }
-        Ok(Self { uri, tls: address.is_tls.then(|| address.tls.into()) })
+        Ok(Self { uri, tls: address.is_tls.then(|| Arc::new(address.tls).into()) })
     }
 
     /// Connects as the application `name`, and declares a durable topic exchange.

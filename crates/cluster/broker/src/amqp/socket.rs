@@ -10,10 +10,10 @@ use async_rs::util::RuntimeParts;
 use async_rs::{Runtime, Tokio};
 use bytes::BytesMut;
 use futures_io::{AsyncRead, AsyncWrite};
+use futures_rustls::TlsConnector;
+use futures_rustls::pki_types::ServerName;
 use futures_util::Stream;
 use futures_util::task::AtomicWaker;
-use lapin::AsyncTcpStream;
-use lapin::tcp::RustlsConnector;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -85,14 +85,19 @@ impl Reactor for GuardedReactor {
     ) -> impl Future<Output = io::Result<Socket>> + Send + 'static {
         let Self { tokio, state } = self.clone();
         async move {
-            let stream = AsyncTcpStream::Plain(tokio.tcp_connect_addr(address).await?);
+            let stream = Box::new(tokio.tcp_connect_addr(address).await?);
             Ok(Socket { stream, state, input: BytesMut::new(), frame: BytesMut::new() })
         }
     }
 }
 
+/// A TCP connection, with or without TLS.
+trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
+
 pub(super) struct Socket {
-    stream: AsyncTcpStream<<Tokio as Reactor>::TcpStream>,
+    stream: Box<dyn ByteStream>,
     state: Arc<State>,
     /// Received bytes that have not been split into frames.
     input: BytesMut,
@@ -102,8 +107,9 @@ pub(super) struct Socket {
 
 impl Socket {
     /// Starts TLS here instead of in the library, because repairs need the plaintext.
-    pub(super) async fn with_tls(self, tls: &RustlsConnector, host: &str) -> io::Result<Self> {
-        Ok(Self { stream: self.stream.into_rustls(tls, host).await?, ..self })
+    pub(super) async fn with_tls(self, tls: &TlsConnector, host: &str) -> io::Result<Self> {
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        Ok(Self { stream: Box::new(tls.connect(name, self.stream).await?), ..self })
     }
 }
 

@@ -246,10 +246,7 @@ impl Cluster {
         accounts: u64,
         change: impl FnOnce(&mut Genesis),
     ) -> Self {
-        let _ = tracing_subscriber::fmt()
-            .with_env_filter(std::env::var("KANJO_LOG").unwrap_or_else(|_| "warn".to_owned()))
-            .with_test_writer()
-            .try_init();
+        kanjo_logging::init("warn", kanjo_logging::Format::Text).expect("valid log settings");
         let temp_dir = tempfile::tempdir().expect("a directory");
         let mut genesis = genesis("Test cluster", accounts, VOTE_SECRET);
         genesis.voters.clear();
