@@ -11,7 +11,8 @@
 //!   rejected.
 
 use kanjo_types::Hash;
-use sha2::{Digest, Sha256};
+use kanjo_types::invariant::guaranteed;
+use ring::digest::{Context, SHA256};
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
 use std::os::fd::AsFd;
@@ -192,16 +193,18 @@ fn hash_process_binary(pid: i32) -> HashResult {
 }
 
 fn digest(mut content: impl Read) -> io::Result<Hash> {
-    let mut hasher = Sha256::new();
+    // Every start waits for this. On a CPU without SHA instructions, ring is faster than `sha2`.
+    let mut hasher = Context::new(&SHA256);
     let mut chunk = vec![0; READ_BYTES];
     loop {
         match content.read(&mut chunk) {
-            Ok(0) => return Ok(Hash(hasher.finalize().into())),
+            Ok(0) => break,
             Ok(count) => hasher.update(chunk.get(..count).unwrap_or_default()),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
     }
+    Ok(Hash(guaranteed(hasher.finish().as_ref().try_into().ok(), "a digest has 32 bytes")))
 }
 
 /// Returns the SHA-256 of the binary at `path`, as it appears in a measurement.
