@@ -21,15 +21,12 @@ jobs:
       image: rust:1.95.0-bookworm
       options: --init
     timeout-minutes: 120
-    env:
-      CARGO_INCREMENTAL: "0"
-      CARGO_PROFILE_DEV_DEBUG: "0"
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: ./.github/actions/setup
         with:
-          node-version: 20.20.2
-      - run: rustup component add clippy rustfmt
+          cache: dev
+          save: ${{ github.ref == 'refs/heads/main' }}
       - run: .ci/run

@@ -11,6 +11,9 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
 
+  e2e:
+    uses: ./.github/workflows/e2e.yml
+
   build:
     runs-on: ubuntu-24.04
     container: rust:1.95.0-bookworm
@@ -39,7 +42,7 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: [test, build]
+    needs: [test, e2e, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:

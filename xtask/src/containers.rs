@@ -1,7 +1,8 @@
 //! The suites that run the images: installs their tools and starts a script of
 //! `testing/containers`.
 
-use crate::process::{binary, cargo, run};
+use crate::compile::Profile;
+use crate::process::run;
 use crate::{dist, tools, web};
 use anyhow::{Context, Result};
 use std::path::{Path, absolute};
@@ -79,12 +80,12 @@ pub fn test_security_modules() -> Result<()> {
         ("qemu-system-x86_64", "qemu-system-x86"),
         ("systemctl", "systemd"),
     ];
-    DEBIAN_PACKAGES.into_iter().chain(own).try_for_each(tools::install_package)?;
+    tools::install_packages(&[&DEBIAN_PACKAGES[..], &own].concat())?;
     run(&mut script("security-modules.sh")?)
 }
 
 fn install(packages: &[(&str, &str)]) -> Result<()> {
-    DEBIAN_PACKAGES.iter().chain(packages).copied().try_for_each(tools::install_package)?;
+    tools::install_packages(&[&DEBIAN_PACKAGES, packages].concat())?;
     if Path::new(PREFIX).join("bin/kubelet").is_file() {
         return Ok(());
     }
@@ -100,9 +101,8 @@ fn run_script(name: &str) -> Result<()> {
 /// Builds the release binaries, and returns a script that has them on its `PATH`.
 fn script(name: &str) -> Result<Command> {
     web::install()?;
-    run(cargo(&["build", "--release"]).args(dist::PACKAGES))?;
     let inherited = env::var_os("PATH").unwrap_or_default();
-    let own = [absolute(binary("release", "")?)?, absolute(PREFIX)?.join("bin")];
+    let own = [Profile::Release.build(&dist::BINARIES)?, absolute(PREFIX)?.join("bin")];
     let path = env::join_paths(own.into_iter().chain(env::split_paths(&inherited)))?;
     let mut script = Command::new(absolute(SCRIPTS)?.join(name));
     script.env("PATH", path);

@@ -17,9 +17,10 @@ use std::{env, fs};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The packages that ship.
-pub const PACKAGES: [&str; 3] =
+const PACKAGES: [&str; 3] =
     ["--package=kanjo", "--package=kanjo-sentinel", "--package=kanjo-sql-server"];
-const BINARIES: [&str; 3] = ["kanjo", "kanjo-sentinel", "kanjo-sql"];
+/// Their binaries.
+pub const BINARIES: [&str; 3] = ["kanjo", "kanjo-sentinel", "kanjo-sql"];
 /// The parts of the source tree that ship.
 const SOURCES: [&str; 8] =
     ["CHANGELOG.md", "LICENSE", "README.md", "SECURITY.md", "contracts", "deploy", "docs", "spec"];
@@ -42,8 +43,8 @@ pub struct Options {
 
 /// Builds and packages a release.
 pub fn dist(options: &Options) -> Result<()> {
-    tools::install_conda_package("syft", "1.44.0")?;
-    tools::install_package(("umoci", "umoci"))?;
+    let syft = tools::conda_tool("syft", "syft=1.44.0")?;
+    tools::install_packages(&[("umoci", "umoci")])?;
     let commit_time_s = output(Command::new("git").args(["log", "-1", "--format=%ct"]))?;
     let (binaries, web) = match &options.binaries {
         Some(dir) => (dir.clone(), dir.join("web")),
@@ -64,7 +65,7 @@ pub fn dist(options: &Options) -> Result<()> {
     tar.args(["--owner=0", "--group=0", "--numeric-owner", "--use-compress-program=gzip -n"]);
     tar.arg(format!("--mtime=@{commit_time_s}")).args(["--file", &archive, &name]);
     run(tar.current_dir(&staging).env_remove("TAR_OPTIONS").env_remove("GZIP"))?;
-    fs::write(path(&sbom_file), sbom(&path("locks"))?)?;
+    fs::write(path(&sbom_file), sbom(&syft, &path("locks"))?)?;
     let mut images = Command::new("deploy/images/build.sh");
     images.arg(path(&name).join("bin")).arg(VERSION).arg(staging.path());
     run(images.env("SOURCE_DATE_EPOCH", &commit_time_s))?;
@@ -148,14 +149,14 @@ fn stage(binaries: &Path, web: &Path, root: &Path) -> Result<()> {
 }
 
 /// Returns the CycloneDX document of the release. `scratch` is created for Syft's input.
-fn sbom(scratch: &Path) -> Result<String> {
+fn sbom(syft: &Path, scratch: &Path) -> Result<String> {
     let tree = ["tree", "--locked", "--edges=normal,build", "--prefix=none"];
     let tree = output(cargo(&tree).args(PACKAGES))?;
     fs::create_dir(scratch)?;
     fs::write(scratch.join("Cargo.lock"), prune_lock(&fs::read_to_string("Cargo.lock")?, &tree))?;
     fs::copy("web/package-lock.json", scratch.join("package-lock.json"))?;
 
-    let mut syft = Command::new(tools::conda_binary("syft")?);
+    let mut syft = Command::new(syft);
     syft.args(["scan", "dir:.", "--output=cyclonedx-json", "--source-name=kanjo"]);
     syft.args(["--source-version", VERSION]).current_dir(scratch);
     syft.env("SYFT_CHECK_FOR_APP_UPDATE", "false").env("SYFT_FILE_METADATA_SELECTION", "none");

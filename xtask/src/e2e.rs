@@ -1,14 +1,16 @@
 //! The slow test suites, run on the release build.
 //!
 //! A slow test is marked `#[ignore = "slow: cargo xtask e2e SUITE"]` and lives in a module whose
-//! name starts with the prefix of its suite, or in a package of the suites `sql` and `apps`; a test
-//! checks that. The simulator and property suites instead run ordinary tests with more cases,
-//! and the container suites run scripts.
+//! name starts with the prefix of its suite, in one of that suite's test programs; a test checks
+//! that. The simulator and property suites instead run ordinary tests with more cases, and the
+//! container suites run scripts.
 
-use crate::process::{binary, cargo, run};
-use crate::{containers, tools};
-use anyhow::Result;
+use crate::compile::{PROGRAMS, Profile};
+use crate::report::{Report, Results};
+use crate::{containers, nextest, sdks, tools, web};
+use anyhow::{Context, Result};
 use clap::ValueEnum;
+use std::process::Command;
 
 /// A slow test suite.
 #[derive(Clone, Copy, ValueEnum)]
@@ -31,7 +33,7 @@ pub enum Suite {
     Apps,
     /// Zones: thousands of simulator seeds, every process killed in turn, and the ibc-go check.
     Zones,
-    /// Alerting rules, dashboard, release archive, systemd units and workflows. Needs root.
+    /// Alerting rules, dashboard, release archive and systemd units. Needs root.
     Deploy,
     /// The images and the Compose file, on Podman. Needs root.
     Containers,
@@ -49,38 +51,46 @@ pub enum Suite {
     Properties,
 }
 
-/// The packages whose binaries and tests the process suites use. Selecting all of them for every
-/// suite resolves features the same way each time, so nothing is compiled twice.
-const PROCESS_PACKAGES: [&str; 4] = ["kanjo", "kanjo-sentinel", "kanjo-lab", "kanjo-chaos"];
+/// Tests that were written for full replication, and also run with every cluster sharded.
+const SHARDED_TESTS: &str = "binary(node) & test(/cluster::|cluster_snapshots::|forward::/) \
+    | binary(sql_server) & test(cluster_sql::) \
+    | binary(apps) & test(/conformance|ethereum_tools/) \
+    | binary(cli) & test(/cluster::|cluster_join::|survivor_of_three|security::a_cluster|runs_on_shards/)";
 
-const SQL_PACKAGES: [&str; 2] = ["kanjo-sql", "kanjo-sql-server"];
+/// Returns a command that runs the test programs with these names.
+fn test_programs(names: &[&str]) -> Result<Command> {
+    let mut command = nextest::command(Profile::Release, "run")?;
+    command.arg("--workspace").args(names.iter().map(|name| format!("--test={name}")));
+    Ok(command)
+}
 
-const ZONE_PACKAGES: [&str; 5] =
-    ["kanjo", "kanjo-sentinel", "kanjo-lab", "kanjo-relay", "kanjo-zone-sim"];
+/// Like [`test_programs`], for the tests of a filter expression, which start Kanjo's programs.
+fn process_tests(names: &[&str], filter: &str) -> Result<Command> {
+    Profile::Release.build(&PROGRAMS)?;
+    let mut command = test_programs(names)?;
+    // Each test loads the whole machine.
+    command.args(["--test-threads=1", "--filterset", filter]);
+    Ok(command)
+}
 
 impl Suite {
-    /// Returns the packages that hold the suite's ignored tests.
-    fn packages(self) -> &'static [&'static str] {
-        match self {
-            Self::Sql => &SQL_PACKAGES,
-            Self::Apps => &["kanjo-apps"],
-            Self::Zones => &ZONE_PACKAGES,
-            _ => &PROCESS_PACKAGES,
-        }
+    fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// Returns the name prefix of the suite's ignored tests, if it has any.
-    fn prefix(self) -> Option<&'static str> {
+    /// Returns the test programs and the name prefix of the suite's ignored tests, if it has any.
+    fn slow_tests(self) -> Option<(&'static [&'static str], &'static str)> {
         match self {
-            Self::Crash => Some("crash::"),
-            Self::Cluster => Some("cluster_"),
-            Self::Recovery => Some("recovery"),
-            Self::Upgrade => Some("upgrade::"),
-            Self::Chaos => Some("chaos::"),
-            Self::Deploy => Some("deploy::"),
-            Self::Drills => Some("drill_"),
-            Self::Sql | Self::Apps => Some(""),
-            Self::Zones => Some("zone_"),
+            Self::Crash => Some((&["cli"], "crash::")),
+            Self::Cluster => Some((&["cli", "lab"], "cluster_")),
+            Self::Recovery => Some((&["cli"], "recovery")),
+            Self::Upgrade => Some((&["cli"], "upgrade::")),
+            Self::Chaos => Some((&["chaos"], "chaos::")),
+            Self::Deploy => Some((&["cli"], "deploy::")),
+            Self::Drills => Some((&["lab"], "drill_")),
+            Self::Sql => Some((&["sql", "sql_server"], "")),
+            Self::Apps => Some((&["apps"], "")),
+            Self::Zones => Some((&["cli", "relay", "zones"], "zone_")),
             Self::Containers
             | Self::Kubernetes
             | Self::SecurityModules
@@ -90,100 +100,97 @@ impl Suite {
             | Self::Properties => None,
         }
     }
-}
 
-/// Runs tests that were written for full replication, with every cluster sharded.
-fn test_on_shards() -> Result<()> {
-    const TESTS: [(&str, &str); 4] = [
-        ("node", "cluster:: cluster_snapshots:: forward::"),
-        ("sql_server", "cluster_sql::"),
-        ("apps", "conformance ethereum_tools"),
-        ("cli", "cluster:: cluster_join:: survivor_of_three security::a_cluster runs_on_shards"),
-    ];
-    tools::install_test_tools()?;
-    run(&mut cargo(&["build", "--release", "--workspace"]))?;
-    TESTS.into_iter().try_for_each(|(program, filters)| {
-        run(cargo(&["test", "--release", "--workspace", "--test", program, "--"])
-            .args(["--include-ignored", "--test-threads", "1"])
-            .args(filters.split(' '))
-            .envs([("KANJO_TEST_COPIES", "2"), ("KANJO_PREBUILT", "1")]))
-    })
-}
-
-/// Runs one suite, or all of them.
-pub fn run_suites(only: Option<Suite>) -> Result<()> {
-    for suite in only.as_ref().map_or(Suite::value_variants(), std::slice::from_ref) {
-        if matches!(suite, Suite::Containers) {
-            containers::test_compose()?;
-            continue;
+    /// Installs the suite's tools, apart from those that its script installs.
+    fn install(self) -> Result<()> {
+        if self.slow_tests().is_some() {
+            tools::install_system_tools()?;
+            tools::install_packages(&[("ip", "iproute2"), ("pgrep", "procps")])?;
         }
-        if matches!(suite, Suite::Kubernetes) {
-            containers::test_kubernetes()?;
-            continue;
-        }
-        if matches!(suite, Suite::SecurityModules) {
-            containers::test_security_modules()?;
-            continue;
-        }
-        if matches!(suite, Suite::Shards) {
-            test_on_shards()?;
-            continue;
-        }
-        if matches!(suite, Suite::Sql) {
-            tools::install_sql_suite_tools()?;
-        }
-        if matches!(suite, Suite::Cluster | Suite::Drills) {
-            [("ip", "iproute2"), ("pgrep", "procps")]
-                .into_iter()
-                .try_for_each(tools::install_package)?;
-        }
-        if matches!(suite, Suite::Apps) {
-            tools::install_test_tools()?;
-            crate::sdks::install_javascript_runtimes()?;
-            run(&mut cargo(&["build", "--release", "-p", "kanjo", "-p", "kanjo-sentinel"]))?;
-        }
-        if matches!(suite, Suite::Deploy) {
-            tools::install_deploy_suite_tools()?;
-            crate::web::install()?;
-        }
-        if matches!(suite, Suite::Recovery) {
-            tools::install_seaweedfs()?;
-        }
-        if matches!(suite, Suite::Zones) {
-            tools::install_go_modules("testing/ibc-go")?;
-        }
-        if matches!(suite, Suite::Web) {
-            let packages = ["-p", "kanjo", "-p", "kanjo-sentinel", "-p", "kanjo-sql-server"];
-            run(cargo(&["build", "--release"]).args(packages))?;
-            crate::web::test("release", &[])?;
-            continue;
-        }
-        // The attack drill guesses SQL passwords.
-        if matches!(suite, Suite::Deploy | Suite::Drills | Suite::Sql) {
-            run(&mut cargo(&["build", "--release", "-p", "kanjo", "-p", "kanjo-sql-server"]))?;
-        }
-        let mut test = cargo(&["test", "--release", "--no-fail-fast", "--test", "*"]);
-        if matches!(suite, Suite::Upgrade) {
-            tools::install_package(("minisign", "minisign"))?;
-            run(&mut cargo(&["build", "-p", "kanjo", "-p", "kanjo-sentinel"]))?;
-            test.env("KANJO_OLD_BUILD", std::path::absolute(binary("debug", "")?)?);
-        }
-        match suite {
-            Suite::Sim => test.args(["--package", "kanjo-sim"]).env("KANJO_SIM_SEEDS", "300"),
-            Suite::Properties => {
-                test.args(["--package", "kanjo-ledger", "--package", "kanjo-fuzz"])
+        match self {
+            Self::Sql => tools::install_sql_suite_tools(),
+            Self::Apps => {
+                tools::install_test_tools().and_then(|()| sdks::install_javascript_runtimes())
             }
-            _ => test
-                .args(suite.packages().iter().flat_map(|package| ["--package", package]))
-                .args(suite.prefix())
-                // Each test loads the whole machine.
-                .args(["--", "--ignored", "--test-threads", "1"])
-                // Cargo builds the selected packages' binaries first.
-                .env("KANJO_PREBUILT", "1"),
-        };
-        run(&mut test)?;
+            Self::Shards => tools::install_test_tools(),
+            Self::Recovery => tools::conda_tool("weed", "seaweedfs").map(drop),
+            Self::Zones => tools::install_go_modules("testing/ibc-go"),
+            Self::Web => web::prepare_tests(),
+            Self::Deploy => {
+                tools::install_packages(&[("podman", "podman"), ("systemd-analyze", "systemd")])?;
+                web::install()
+            }
+            Self::Crash
+            | Self::Cluster
+            | Self::Upgrade
+            | Self::Chaos
+            | Self::Drills
+            | Self::Containers
+            | Self::Kubernetes
+            | Self::SecurityModules
+            | Self::Sim
+            | Self::Properties => Ok(()),
+        }
     }
-    Ok(())
+
+    /// Returns a command that runs the suite's ignored tests, except those of a filter expression.
+    fn slow_tests_except(self, excluded: &str) -> Result<Command> {
+        let (programs, prefix) = self.slow_tests().context("the suite has no ignored tests")?;
+        let mut command = process_tests(programs, &format!("test(/^{prefix}/) - {excluded}"))?;
+        command.arg("--run-ignored=only");
+        Ok(command)
+    }
+
+    fn run(self, results: &mut Results) -> Result<()> {
+        self.install()?;
+        match self {
+            Self::Containers => results.count(containers::test_compose()),
+            Self::Kubernetes => results.count(containers::test_kubernetes()),
+            Self::SecurityModules => results.count(containers::test_security_modules()),
+            Self::Web => {
+                Profile::Release.build(&PROGRAMS)?;
+                web::test(Profile::Release, &[], results)
+            }
+            Self::Shards => {
+                let mut tests =
+                    process_tests(&["node", "sql_server", "apps", "cli"], SHARDED_TESTS)?;
+                nextest::run(tests.arg("--run-ignored=all").env("KANJO_TEST_COPIES", "2"), results)
+            }
+            Self::Sim => {
+                nextest::run(test_programs(&["sim"])?.env("KANJO_SIM_SEEDS", "300"), results)
+            }
+            Self::Properties => nextest::run(&mut test_programs(&["ledger", "fuzz"])?, results),
+            Self::Upgrade => {
+                let old_build = Profile::Dev.build(&["kanjo", "kanjo-sentinel"])?;
+                nextest::run(
+                    self.slow_tests_except("none()")?.env("KANJO_OLD_BUILD", old_build),
+                    results,
+                )
+            }
+            Self::Sql if std::env::var_os("KANJO_SQL_SAMPLES").is_none() => {
+                results.skip(1, "Chinook and Northwind need KANJO_SQL_SAMPLES");
+                nextest::run(&mut self.slow_tests_except("test(chinook_and_northwind)")?, results)
+            }
+            Self::Crash
+            | Self::Cluster
+            | Self::Recovery
+            | Self::Chaos
+            | Self::Drills
+            | Self::Sql
+            | Self::Apps
+            | Self::Zones
+            | Self::Deploy => nextest::run(&mut self.slow_tests_except("none()")?, results),
+        }
+    }
+}
+
+/// Runs these suites, or all of them, and prints a summary.
+pub fn run_suites(suites: &[Suite]) -> Result<()> {
+    let mut report = Report::start();
+    for suite in if suites.is_empty() { Suite::value_variants() } else { suites } {
+        report.run(&suite.name(), |results| suite.run(results));
+    }
+    report.finish()
 }
 
 #[cfg(test)]
@@ -191,34 +198,44 @@ mod tests {
     use super::*;
     use crate::lint::rust_files;
     use crate::process::workspace_root;
+    use crate::workspace::Workspace;
+    use std::collections::BTreeSet;
+    use std::fs::read_to_string;
 
     #[test]
     fn every_slow_test_is_selected_by_its_suite() {
-        let mut files = Vec::new();
-        for dir in ["bin", "crates", "testing"] {
-            files.extend(rust_files(&workspace_root().join(dir)).unwrap());
-        }
-        let mut selected = Vec::new();
-        for file in files {
-            for marked in std::fs::read_to_string(&file).unwrap().split("#[ignore = \"slow").skip(1)
-            {
-                let name =
-                    marked.split('"').next().unwrap().trim_start_matches(": cargo xtask e2e ");
-                let suite = Suite::from_str(name, false).expect("the name of a suite");
-                // A test's name starts with its top-level module, which is a file or a directory.
-                let top = file.ancestors().find(|it| it.parent().unwrap().ends_with("tests/it"));
-                let module = format!("{}::", top.unwrap().file_stem().unwrap().display());
-                let prefix = suite.prefix().expect("a suite of ignored tests");
-                assert!(module.starts_with(prefix), "{file:?} is not in suite {name}");
-                let tests = file.ancestors().find(|dir| dir.ends_with("tests")).unwrap();
-                let manifest = std::fs::read_to_string(tests.with_file_name("Cargo.toml")).unwrap();
-                let is_built = |package| manifest.contains(&format!("name = \"{package}\""));
-                assert!(suite.packages().iter().any(is_built), "no suite builds {file:?}");
-                selected.push(name.to_owned());
+        let mut with_tests = BTreeSet::new();
+        for package in Workspace::load().unwrap().packages.iter().filter(|it| it.name != "xtask") {
+            for file in rust_files(package.manifest_path.parent().unwrap()).unwrap() {
+                for marked in read_to_string(&file).unwrap().split("#[ignore").skip(1) {
+                    let reason = marked.lines().next().unwrap().split('"').nth(1).unwrap_or("");
+                    let Some((_, name)) = reason.split_once(": cargo xtask e2e ") else {
+                        let is_known =
+                            ["writes ", "prints ", "needs "].map(|it| reason.starts_with(it));
+                        assert!(is_known.contains(&true), "nothing runs a test of {file:?}");
+                        continue;
+                    };
+                    let suite = Suite::from_str(name, false).expect("the name of a suite");
+                    let (programs, prefix) = suite.slow_tests().expect("a suite of ignored tests");
+                    // A test's name starts with its top-level module: a file or a directory.
+                    let top =
+                        file.ancestors().find(|it| it.parent().unwrap().ends_with("tests/it"));
+                    let module = format!("{}::", top.unwrap().file_stem().unwrap().display());
+                    let is_built = package.targets.iter().any(|it| programs.contains(&&*it.name));
+                    assert!(is_built && module.starts_with(prefix), "{file:?} is not in {name}");
+                    with_tests.insert(name.to_owned());
+                }
             }
         }
-        for suite in ["crash", "cluster", "chaos", "drills", "sql"] {
-            assert!(selected.iter().any(|name| name == suite), "suite {suite} has no test");
-        }
+        let suites = Suite::value_variants().iter().filter(|it| it.slow_tests().is_some());
+        assert_eq!(with_tests, suites.map(|it| it.name()).collect());
+    }
+
+    #[test]
+    fn the_scheduled_workflow_runs_every_suite() {
+        let workflow = read_to_string(workspace_root().join(".github/workflows/e2e.yml")).unwrap();
+        let listed: Vec<_> =
+            workflow.lines().filter_map(|it| it.trim().strip_prefix("- e2e ")).collect();
+        assert_eq!(listed, Vec::from_iter(Suite::value_variants().iter().map(|it| it.name())));
     }
 }

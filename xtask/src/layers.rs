@@ -3,10 +3,8 @@
 //! A crate's layer is the directory that it lives in. Normal and build dependencies may point only
 //! to the layers listed in [`LAYERS`]; dev-dependencies are free, because they do not ship.
 
-use crate::process::{cargo, output};
-use anyhow::{Context, Result, ensure};
-use serde::Deserialize;
-use std::path::PathBuf;
+use crate::workspace::{Package, Workspace};
+use anyhow::{Result, ensure};
 
 /// Each layer, and the other layers that it may depend on.
 const LAYERS: &[(&str, &[&str])] = &[
@@ -34,43 +32,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("kanjo-gateway", "kanjo-ledger", "a gateway does not execute transactions"),
 ];
 
-#[derive(Deserialize)]
-struct Workspace {
-    packages: Vec<Package>,
-    workspace_root: PathBuf,
-}
-
-#[derive(Deserialize)]
-struct Package {
-    name: String,
-    manifest_path: PathBuf,
-    dependencies: Vec<Dependency>,
-}
-
-#[derive(Deserialize)]
-struct Dependency {
-    name: String,
-    /// `dev`, `build`, or none for a normal dependency.
-    kind: Option<String>,
-}
-
-impl Package {
-    fn shipped_dependencies(&self) -> impl Iterator<Item = &str> {
-        let shipped = self.dependencies.iter().filter(|it| it.kind.as_deref() != Some("dev"));
-        shipped.map(|it| it.name.as_str())
-    }
-}
-
 impl Workspace {
-    fn load() -> Result<Self> {
-        let json = output(&mut cargo(&["metadata", "--no-deps", "--format-version", "1"]))?;
-        serde_json::from_str(&json).context("cannot parse the output of cargo metadata")
-    }
-
-    fn package(&self, name: &str) -> Option<&Package> {
-        self.packages.iter().find(|package| package.name == name)
-    }
-
     fn layer<'a>(&self, package: &'a Package) -> &'a str {
         let path = package.manifest_path.strip_prefix(&self.workspace_root).ok();
         let mut directories = path.into_iter().flatten().filter_map(|name| name.to_str());
@@ -114,25 +76,17 @@ pub fn check() -> Result<()> {
     Ok(())
 }
 
-/// Resolves `ledger` or `kanjo-ledger` to the name of a workspace package.
-pub fn package_name(name: &str) -> Result<String> {
-    let workspace = Workspace::load()?;
-    let package = workspace.package(name).or_else(|| workspace.package(&format!("kanjo-{name}")));
-    package.map(|package| package.name.clone()).with_context(|| {
-        let names: Vec<&str> = workspace.packages.iter().map(|it| it.name.as_str()).collect();
-        format!("there is no crate '{name}'; choose one of {}", names.join(", "))
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::workspace::Dependency;
 
     fn violations(packages: &[(&str, &str, &str, Option<&str>)]) -> Vec<String> {
         let packages = packages.iter().map(|&(name, dir, dependency, kind)| Package {
             name: name.into(),
             manifest_path: format!("/w/{dir}/Cargo.toml").into(),
             dependencies: vec![Dependency { name: dependency.into(), kind: kind.map(Into::into) }],
+            targets: Vec::new(),
         });
         Workspace { packages: packages.collect(), workspace_root: "/w".into() }.violations()
     }

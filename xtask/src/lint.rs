@@ -1,29 +1,60 @@
 //! Source checks that need no compilation.
 
 use crate::process::{cargo, run};
-use crate::{layers, modules, tools};
+use crate::report::Results;
+use crate::workspace::Package;
+use crate::{compile, layers, modules, tools};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Column limits. rustfmt wraps neither comments nor string literals.
 const COMMENT_COLUMNS_MAX: usize = 100;
 const CODE_COLUMNS_MAX: usize = 140;
 
 /// Checks formatting, the direction of dependencies between crates and between the node's modules,
-/// and the licenses and sources of dependencies.
-pub fn without_clippy() -> Result<()> {
-    modules::check()?;
-    layers::check()?;
-    format()?;
-    tools::install_cargo_deny()?;
+/// the features, licenses and sources of dependencies, and the workflows.
+pub fn without_clippy(results: &mut Results) -> Result<()> {
+    results.count(modules::check())?;
+    results.count(layers::check())?;
+    results.count(format(None))?;
+    results.count(compile::check_features())?;
     // `advisories` is left out: it downloads a database, and its verdict changes without a commit.
-    run(&mut cargo(&["deny", "check", "bans", "licenses", "sources"]))
+    results.count(dependencies(&["bans", "licenses", "sources"]))?;
+    if tools::is_installed("actionlint") || tools::is_installed("micromamba") {
+        return results.count(workflows());
+    }
+    results.skip(1, "the check of the workflows needs actionlint or micromamba on the PATH");
+    Ok(())
 }
 
-/// Checks rustfmt's formatting and the line lengths.
-pub fn format() -> Result<()> {
-    run(&mut cargo(&["fmt", "--all", "--check"]))?;
+/// Runs checks of cargo-deny, which `deny.toml` configures.
+pub fn dependencies(checks: &[&str]) -> Result<()> {
+    run(Command::new(tools::cargo_deny()?).args(["--workspace", "check"]).args(checks))
+}
+
+fn workflows() -> Result<()> {
+    // actionlint silently skips the scripts if it cannot start ShellCheck.
+    let shellcheck = tools::conda_tool("shellcheck", "shellcheck=0.11.0")?;
+    let mut lint = Command::new(tools::conda_tool("actionlint", "actionlint=1.7.12")?);
+    lint.arg("-shellcheck").arg(shellcheck);
+    // Without arguments, it works only in a git repository.
+    for workflow in fs::read_dir(".github/workflows")? {
+        lint.arg(workflow?.path());
+    }
+    run(&mut lint)
+}
+
+/// Checks rustfmt's formatting of one package or of all, and the line lengths.
+pub fn format(package: Option<&Package>) -> Result<()> {
+    let selection = package.map_or("--all".to_owned(), |it| format!("--package={}", it.name));
+    run(&mut cargo(&["fmt", &selection, "--check"]))?;
+    line_lengths()
+}
+
+/// Reports lines that are too long.
+pub fn line_lengths() -> Result<()> {
     let mut long_lines = Vec::new();
     for dir in ["bin", "crates", "testing", "xtask"] {
         for path in rust_files(Path::new(dir))? {

@@ -5,10 +5,12 @@
 //! a time. The scenarios are the ordinary ones: the simulator does not know which bug is enabled.
 //!
 //! # Invariants
-//! - The checkout is never modified, and the copy has a target directory of its own.
+//! - The checkout is never modified, and no binary with a bug replaces one of its own.
+//!   The copy shares only the compiled dependencies.
 //! - A control run with no bug enabled must find nothing, or the counts would mean nothing.
 
-use crate::process::{cargo, output, run};
+use crate::compile::Profile;
+use crate::process::{output, run, target_dir};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde::Deserialize;
@@ -129,6 +131,13 @@ fn copy_sources() -> Result<()> {
         for bug in BUGS.iter().filter(|bug| bug.file == file) {
             content = bug.plant(str::from_utf8(&content)?)?.into_bytes();
         }
+        if file == "Cargo.toml" {
+            // With the same version, cargo would take the copy's crates for those of the checkout.
+            let version = concat!("\nversion = \"", env!("CARGO_PKG_VERSION"));
+            let manifest = str::from_utf8(&content)?;
+            ensure!(manifest.contains(version), "cannot find the workspace's version");
+            content = manifest.replace(version, &format!("{version}-planted")).into_bytes();
+        }
         let copy = Path::new(COPY).join(file);
         if !fs::read(&copy).is_ok_and(|copied| copied == content) {
             copy.parent().map_or(Ok(()), fs::create_dir_all)?;
@@ -155,8 +164,11 @@ fn failing_seeds(bug: &str, seeds: u64) -> Result<Vec<SeedReport>> {
 /// Prints for each bug how many seeds find it. Fails if none does.
 pub fn measure(Arguments { seeds, bugs }: Arguments) -> Result<()> {
     copy_sources()?;
-    let mut build = cargo(&["build", "--release", "--package", "kanjo-sim", "--target-dir=target"]);
-    run(build.current_dir(COPY))?;
+    let build = ["build", "--workspace", "--bin=kanjo-sim", "--target-dir=target"];
+    run(Profile::Release
+        .cargo(&build)
+        .env("CARGO_BUILD_BUILD_DIR", target_dir()?)
+        .current_dir(COPY))?;
     eprintln!("\n▸ {seeds} seeds without a bug, then with each bug");
     if let Some(SeedReport { seed, violations }) = failing_seeds("none", seeds)?.first() {
         anyhow::bail!("seed {seed} fails without a planted bug: {violations:?}");

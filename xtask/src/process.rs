@@ -10,8 +10,12 @@ use std::time::Instant;
 pub fn cargo(args: &[&str]) -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(args);
-    // Cargo sets these for xtask itself. Some build scripts watch them, so passing them on would
-    // rebuild those crates whenever xtask and plain cargo calls alternate.
+    without_package_variables(command)
+}
+
+/// Removes the variables that cargo sets for xtask itself. Some build scripts watch them, so
+/// passing them on would rebuild those crates whenever xtask and plain cargo calls alternate.
+pub fn without_package_variables(mut command: Command) -> Command {
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
@@ -53,9 +57,8 @@ pub fn workspace_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// Returns the path of a binary in the directory of a build profile (`debug` or `release`).
-pub fn binary(profile_dir: &str, name: &str) -> Result<PathBuf> {
+/// Returns cargo's target directory.
+pub fn target_dir() -> Result<PathBuf> {
     let xtask = env::current_exe()?;
-    let target = xtask.ancestors().nth(2).context("xtask is not in a target directory")?;
-    Ok(target.join(profile_dir).join(name))
+    Ok(xtask.ancestors().nth(2).context("xtask is not in a target directory")?.to_owned())
 }

@@ -3,7 +3,7 @@
 //! Only these steps use the network. Their output is under `target/sdks` or ignored by git.
 
 use crate::process::run;
-use crate::tools::{install_package, unless_installed};
+use crate::tools::{install_packages, unless_installed};
 use anyhow::Result;
 use std::process::Command;
 
@@ -43,7 +43,7 @@ fn install_typescript() -> Result<()> {
 
 /// Installs a browser and a serverless runtime, for the slow tests of the TypeScript SDK.
 pub fn install_javascript_runtimes() -> Result<()> {
-    install_package(("chromium", "chromium"))?;
+    install_packages(&[("chromium", "chromium")])?;
     install_npm_packages("sdk/typescript/test/runtimes")
 }
 

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-const CARGO_DENY: &str = "cargo-deny@0.19.0";
 const CLIENTS: &str = "testing/pg-clients";
 const MAVEN_DOWNLOAD: [&str; 4] = ["--batch-mode", "--quiet", "test", "-DskipTests"];
 
@@ -37,29 +36,67 @@ const TEST_TOOLS: &[(&str, &str)] = &[
     ("/usr/lib/python3/dist-packages/prometheus_client/parser.py", "python3-prometheus-client"),
 ];
 
-fn is_installed(binary: &str) -> bool {
+/// Returns whether a program is on the `PATH`.
+pub fn is_installed(binary: &str) -> bool {
     let path = env::var_os("PATH").unwrap_or_default();
     env::split_paths(&path).any(|dir| dir.join(binary).is_file())
 }
 
-/// Installs `cargo deny` unless it is on the `PATH`.
-pub fn install_cargo_deny() -> Result<()> {
-    if is_installed("cargo-deny") {
-        return Ok(());
+/// Returns the path of cargo-deny, after installing it if necessary.
+pub fn cargo_deny() -> Result<PathBuf> {
+    cargo_tool("cargo-deny", "0.19.0")
+}
+
+/// Returns the path of cargo-nextest, after installing it if necessary.
+pub fn cargo_nextest() -> Result<PathBuf> {
+    cargo_tool("cargo-nextest", "0.9.132")
+}
+
+/// Like [`conda_tool`], but compiles the tool if no prebuilt one can be installed.
+fn cargo_tool(name: &str, version: &str) -> Result<PathBuf> {
+    conda_tool(name, &format!("{name}={version}")).or_else(|error| {
+        eprintln!("\n{error:#}\nCompiling {name} instead, which takes a few minutes once.");
+        let mut install = cargo(&["install", "--locked", "--debug", name, "--version", version]);
+        // Unoptimised and without debug information, it compiles in a fraction of the time.
+        install.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_PROFILE_DEV_OPT_LEVEL", "0");
+        run(install.arg("--root").arg(prefix(name)?))?;
+        Ok(prefix(name)?.join("bin").join(name))
+    })
+}
+
+fn prefix(binary: &str) -> Result<PathBuf> {
+    Ok(std::path::absolute("target/tools")?.join(binary))
+}
+
+/// Returns the path of a program. Unless it is on the `PATH`, it is installed in `target/tools`
+/// from conda-forge's `package`, such as `syft=1.44.0`.
+pub fn conda_tool(binary: &str, package: &str) -> Result<PathBuf> {
+    if is_installed(binary) {
+        return Ok(binary.into());
     }
-    eprintln!("\ncargo-deny is missing; installing it once, which takes a few minutes");
-    let mut install = cargo(&["install", "--locked", "--debug", CARGO_DENY]);
-    // Unoptimised and without debug information: it compiles in a fraction of the time.
-    run(install.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_PROFILE_DEV_OPT_LEVEL", "0"))
+    let path = prefix(binary)?.join("bin").join(binary);
+    if !path.is_file() {
+        let mut create = Command::new("micromamba");
+        create.args(["create", "--quiet", "--yes", "--channel", "conda-forge", package]);
+        run(create.arg("--prefix").arg(prefix(binary)?)).with_context(|| {
+            format!("{binary} is not on the PATH, and micromamba could not install it")
+        })?;
+    }
+    Ok(path)
+}
+
+/// Installs the missing programs that tests start, with apt-get.
+pub fn install_system_tools() -> Result<()> {
+    install_packages(TEST_TOOLS)
 }
 
 /// Installs missing test tools with apt-get and downloads the PostgreSQL clients and the SDKs'
 /// dependencies, so that the tests themselves need no network.
 pub fn install_test_tools() -> Result<()> {
-    TEST_TOOLS.iter().copied().try_for_each(install_package)?;
+    install_system_tools()?;
     // Debian ships `venv` without the module that it needs to install pip.
     if output(Command::new("python3").args(["-c", "import ensurepip"])).is_err() {
-        install_package(("ensurepip", "python3-venv"))?;
+        install_packages(&[("ensurepip", "python3-venv")])?;
     }
     sdks::install()?;
     install_schemas()?;
@@ -97,72 +134,26 @@ pub fn install_sql_suite_tools() -> Result<()> {
     fetch("spring-boot", "mvn", &MAVEN_DOWNLOAD)
 }
 
-/// Installs SeaweedFS, an S3 server, unless it is on the `PATH`. Debian has no package of it.
-pub fn install_seaweedfs() -> Result<()> {
-    install_package(("curl", "curl"))?;
-    if is_installed("weed") || Path::new("target/seaweedfs/bin/weed").is_file() {
-        return Ok(());
-    }
-    eprintln!("\nweed is missing; installing SeaweedFS with micromamba");
-    let mut create = Command::new("micromamba");
-    create.args(["create", "--yes", "--channel", "conda-forge", "seaweedfs", "--prefix"]);
-    run(create.arg(std::path::absolute("target/seaweedfs")?))
-        .context("tests need SeaweedFS: put 'weed' or 'micromamba' on the PATH and try again")
-}
-
-/// Returns the path of a tool that [`install_conda_package`] has installed, or else its name.
-pub fn conda_binary(name: &str) -> Result<PathBuf> {
-    let installed = std::path::absolute(format!("target/tools/{name}/bin/{name}"))?;
-    Ok(if installed.is_file() { installed } else { name.into() })
-}
-
-/// Installs a tool from conda-forge in `target/tools`, unless it is there or on the `PATH`.
-pub fn install_conda_package(name: &str, version: &str) -> Result<()> {
-    if is_installed(name) || conda_binary(name)?.is_absolute() {
-        return Ok(());
-    }
-    eprintln!("\n{name} is missing; installing it with micromamba");
-    let mut create = Command::new("micromamba");
-    create.args(["create", "--yes", "--channel", "conda-forge", &format!("{name}={version}")]);
-    run(create.arg("--prefix").arg(std::path::absolute("target/tools")?.join(name)))
-        .with_context(|| format!("put '{name}' or 'micromamba' on the PATH and try again"))
-}
-
-/// Installs what the slow suite `deploy` needs.
-pub fn install_deploy_suite_tools() -> Result<()> {
-    [
-        ("curl", "curl"),
-        ("jq", "jq"),
-        ("prometheus", "prometheus"),
-        ("minisign", "minisign"),
-        ("podman", "podman"),
-        ("systemd-analyze", "systemd"),
-    ]
-    .into_iter()
-    .try_for_each(install_package)?;
-    install_conda_package("actionlint", "1.7.12")?;
-    install_conda_package("shellcheck", "0.11.0")
-}
-
 /// Installs Go and downloads the dependencies of a module.
 pub fn install_go_modules(module: &str) -> Result<()> {
-    install_package(("go", "golang-go"))?;
+    install_packages(&[("go", "golang-go")])?;
     run(Command::new("go").args(["mod", "download"]).current_dir(module))
         .with_context(|| format!("{module}/go.mod says which version of Go is needed"))
 }
 
-/// Installs a Debian package unless its binary is on the `PATH`.
-pub fn install_package((binary, package): (&str, &str)) -> Result<()> {
-    if is_installed(binary) {
+/// Installs the Debian package of each pair `(binary, package)` whose binary is not on the `PATH`.
+pub fn install_packages(tools: &[(&str, &str)]) -> Result<()> {
+    let missing = tools.iter().filter(|(binary, _)| !is_installed(binary));
+    let packages: Vec<&str> = missing.map(|(_, package)| *package).collect();
+    if packages.is_empty() {
         return Ok(());
     }
-    eprintln!("\n{binary} is missing; installing the package {package}");
     let apt = |args: &[&str]| run(Command::new("apt-get").args(args));
-    let install = ["install", "--yes", "--no-install-recommends", package];
+    let install = [&["install", "--yes", "--no-install-recommends"], &packages[..]].concat();
     // A fresh machine has no package lists yet.
     apt(&install)
         .or_else(|_| apt(&["update"]).and_then(|()| apt(&install)))
-        .with_context(|| format!("tests need {binary}: install {package} and try again"))
+        .with_context(|| format!("install {} and try again", packages.join(", ")))
 }
 
 /// Runs a package manager in the directory of a client suite.

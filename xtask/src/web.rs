@@ -1,6 +1,8 @@
 //! Builds, installs and tests the web application.
 
-use crate::process::{binary, run, workspace_root};
+use crate::compile::Profile;
+use crate::process::{run, target_dir, workspace_root};
+use crate::report::Results;
 use crate::{sdks, tools};
 use anyhow::{Context, Result};
 use std::fs;
@@ -18,8 +20,7 @@ fn npm(args: &[&str]) -> Command {
 
 /// Builds the application in [`OUTPUT`].
 pub fn build() -> Result<()> {
-    tools::install_package(("node", "nodejs"))?;
-    tools::install_package(("npm", "npm"))?;
+    tools::install_packages(&[("node", "nodejs"), ("npm", "npm")])?;
     sdks::install_npm_packages("sdk/typescript")?;
     sdks::install_npm_packages(PROJECT)?;
     run(&mut npm(&["build"]))
@@ -29,9 +30,9 @@ pub fn build() -> Result<()> {
 /// gateways look for it.
 pub fn install() -> Result<()> {
     build()?;
-    for profile in ["debug", "release"] {
-        let link = binary(profile, "web")?;
-        fs::create_dir_all(link.parent().context("the target directory")?)?;
+    for profile in [Profile::Dev, Profile::Release] {
+        fs::create_dir_all(profile.dir()?)?;
+        let link = profile.dir()?.join("web");
         if link.is_symlink() {
             fs::remove_file(&link)?;
         }
@@ -44,14 +45,19 @@ pub fn install() -> Result<()> {
     Ok(())
 }
 
-/// Checks and builds the application, and runs its browser tests against the binaries of `profile`.
-/// `args` select the tests.
-pub fn test(profile: &str, args: &[&str]) -> Result<()> {
-    tools::install_package(("chromium", "chromium"))?;
-    build()?;
-    run(&mut npm(&["check"]))?;
-    let mut test = npm(&[&["test", "--"], args].concat());
-    run(test
-        .env("KANJO_BIN", binary(profile, "kanjo")?)
-        .env("KANJO_WEB", workspace_root().join(OUTPUT)))
+/// Installs a browser, and builds the application.
+pub fn prepare_tests() -> Result<()> {
+    tools::install_packages(&[("chromium", "chromium")])?;
+    build()
+}
+
+/// Checks the application, and runs the browser tests that `args` select against the binaries of
+/// `profile`. Call [`prepare_tests`] first.
+pub fn test(profile: Profile, args: &[&str], results: &mut Results) -> Result<()> {
+    results.count(run(&mut npm(&["check"])))?;
+    let mut test = npm(&[&["test", "--", "--reporter=list,junit"], args].concat());
+    let junit = target_dir()?.join("web-junit.xml");
+    test.env("KANJO_BIN", profile.dir()?.join("kanjo"))
+        .env("KANJO_WEB", workspace_root().join(OUTPUT));
+    results.run(test.env("PLAYWRIGHT_JUNIT_OUTPUT_FILE", &junit), &junit)
 }

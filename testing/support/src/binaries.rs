@@ -7,8 +7,7 @@
 //! # Invariants
 //! - A test never runs a stale binary.
 //! - With `KANJO_PREBUILT=1`, the caller guarantees that all binaries are current, and nothing is
-//!   built. `cargo xtask` sets it: building one package may resolve features differently than
-//!   building the workspace did, and would replace a binary that other tests are running.
+//!   built. `cargo xtask` sets it, because nextest runs each test in a process of its own.
 #![expect(clippy::expect_used, reason = "a test cannot continue without its binaries")]
 
 use std::collections::BTreeSet;

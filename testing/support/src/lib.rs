@@ -14,28 +14,33 @@ mod swtpm;
 pub use swtpm::Swtpm;
 
 use std::net::{Ipv4Addr, TcpListener};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 /// Returns a free loopback port below the kernel's ephemeral range. An ephemeral port could be
 /// taken by an outgoing connection before the caller binds it.
+///
+/// No other test gets the same port while this process runs, even while nothing listens on it.
 #[must_use]
+#[expect(clippy::expect_used, reason = "a test cannot continue without a port")]
 pub fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Concurrent test processes start at different ports.
-    let [low, high, ..] = std::process::id().wrapping_mul(97).to_le_bytes();
-    let first = u16::from_le_bytes([low, high]);
-    loop {
-        let port = 10_000 + NEXT.fetch_add(1, Ordering::Relaxed).wrapping_add(first) % 20_000;
-        if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            return port;
-        }
-    }
+    let reserve = |port: u16| {
+        // An abstract socket is a lock that the kernel releases when the process ends.
+        let name = SocketAddr::from_abstract_name(format!("kanjo-test-port-{port}")).ok()?;
+        std::mem::forget(UnixDatagram::bind_addr(&name).ok()?);
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok().map(|_| port)
+    };
+    // `kanjo cluster dev` picks ports below this range. The offset avoids recently used ones.
+    let ports = 30_000..32_768;
+    let offset = std::process::id() as usize % ports.len();
+    ports.clone().skip(offset).chain(ports).find_map(reserve).expect("a free port")
 }
 
 /// Returns the number of copies with which a harness shards a cluster of this many executors.
 /// `KANJO_TEST_COPIES` sets it, so that any cluster test can also run on a sharded ledger.
 #[must_use]
+#[expect(clippy::expect_used, reason = "a typo must not run the tests unsharded")]
 pub fn shard_copies(executors: usize) -> Option<u16> {
-    let copies: u16 = std::env::var("KANJO_TEST_COPIES").ok()?.parse().ok()?;
+    let copies: u16 = std::env::var("KANJO_TEST_COPIES").ok()?.parse().expect("a number");
     (usize::from(copies) < executors).then_some(copies)
 }

@@ -495,7 +495,7 @@ fn start_s3(site: &mut Site) -> kanjo::launch::Process {
             "credentials": [{"accessKey": "kanjo", "secretKey": "secret"}]}]}' > s3.json"#,
     );
     let installed =
-        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/seaweedfs/bin/weed");
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools/weed/bin/weed");
     let mut weed = Command::new(if installed.exists() { installed } else { "weed".into() });
     weed.current_dir(&site.dir).args([
         "server",
