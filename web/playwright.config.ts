@@ -9,6 +9,7 @@ const installed = (process.env.PATH ?? "")
 
 export default defineConfig({
   testDir: "test",
+  forbidOnly: true,
   workers: 1,
   timeout: 120_000,
   expect: { timeout: 20_000 },

@@ -17,7 +17,9 @@ SDK = Path(__file__).parents[1]
 
 
 def vectors(name: str) -> Any:
-    return json.loads((SDK / f"../../spec/vectors/{name}.json").read_bytes())
+    loaded = json.loads((SDK / f"../../spec/vectors/{name}.json").read_bytes())
+    assert loaded, f"{name}.json is empty"
+    return loaded
 
 
 ENCODING, PROOFS = vectors("encoding"), vectors("proofs")

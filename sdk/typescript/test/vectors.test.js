@@ -13,7 +13,11 @@ import { recordHash } from "../dist/proof/rows.js";
 import { filterBounds, ordered } from "../dist/proof/table-key.js";
 import { transactionId } from "../dist/transaction.js";
 
-const read = (name) => JSON.parse(readFileSync(new URL(`../../../spec/vectors/${name}.json`, import.meta.url), "utf8"));
+function read(name) {
+  const vectors = JSON.parse(readFileSync(new URL(`../../../spec/vectors/${name}.json`, import.meta.url), "utf8"));
+  assert.ok(Object.keys(vectors).length > 0, `${name}.json is empty`);
+  return vectors;
+}
 const hex = (bytes) => Buffer.from(bytes).toString("hex");
 
 /** Computes the values that the SDK derives from each type. */

@@ -39,7 +39,10 @@ pub fn output(command: &mut Command) -> String {
 #[must_use]
 pub fn code_blocks(page: &str, language: &str) -> String {
     let blocks = page.split("```").skip(1).step_by(2);
-    blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
+    let code: String =
+        blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect();
+    assert!(!code.is_empty(), "the page has no {language} block");
+    code
 }
 
 /// Returns the JSON at `url`, or `None` unless the status is 200.

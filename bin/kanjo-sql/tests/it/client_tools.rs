@@ -42,6 +42,8 @@ pub fn succeed(command: &mut Command) -> String {
     let [printed, errors] =
         [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     assert!(output.status.success(), "{command:?}: {}\n{printed}{errors}", output.status);
+    // Before Python 3.12, unittest succeeds without any test.
+    assert!(!errors.contains("Ran 0 tests"), "{command:?}: {errors}");
     printed
 }
 
@@ -133,7 +135,11 @@ impl Ledger {
     }
 
     pub fn maven(&self, directory: &str) {
-        self.run(directory, "mvn", &["--batch-mode", "--offline", "--quiet", "test"]);
+        self.run(
+            directory,
+            "mvn",
+            &["--batch-mode", "--offline", "--quiet", "-DfailIfNoTests", "test"],
+        );
     }
 }
 

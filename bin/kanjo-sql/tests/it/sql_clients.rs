@@ -47,13 +47,11 @@ fn run_pgbench(ledger: &Ledger) {
 }
 
 /// The sample databases are not part of this repository. `KANJO_SQL_SAMPLES` names a directory
-/// that holds their scripts. Without it, only our own scripts with the same constructs are loaded.
+/// that holds their scripts.
 #[test]
-#[ignore = "slow: cargo xtask e2e sql"]
+#[ignore = "needs KANJO_SQL_SAMPLES: cargo xtask e2e sql"]
 fn chinook_and_northwind_load() {
-    let Ok(directory) = std::env::var("KANJO_SQL_SAMPLES") else {
-        return eprintln!("skipped: KANJO_SQL_SAMPLES is not set");
-    };
+    let directory = std::env::var("KANJO_SQL_SAMPLES").expect("KANJO_SQL_SAMPLES is set");
     assert_loads(&format!("{directory}/Chinook_PostgreSql.sql"), "chinook");
     assert_loads(&format!("{directory}/northwind.sql"), "postgres");
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
 fn payments() -> u64 {
-    std::env::var("KANJO_TEST_PAYMENTS").ok().and_then(|text| text.parse().ok()).unwrap_or(20_000)
+    std::env::var("KANJO_TEST_PAYMENTS").map_or(20_000, |text| text.parse().expect("a number"))
 }
 
 /// Makes at least `count` more payments and returns the elapsed time.

@@ -153,7 +153,8 @@ fn the_guide_and_all_printed_commands_work_on_separate_machines() {
                     printed += 1;
                 }
             }
-            let absolute = format!("! grep -rI {} .", network.root.path().display());
+            let absolute =
+                format!("grep -rI {} . && exit 1 || [ $? = 1 ]", network.root.path().display());
             assert!(network.run(step.machine, &absolute).is_some(), "a path was recorded");
         }
     }

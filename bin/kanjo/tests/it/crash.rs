@@ -480,7 +480,7 @@ impl Ledger {
 
     /// Runs load from several threads and kills the node in the middle of it.
     fn load_and_kill(&mut self, mut node: Process, rng: &mut SeededRng) {
-        let stop = AtomicBool::new(false);
+        let (stop, is_paying) = (AtomicBool::new(false), AtomicBool::new(false));
         let alive_ms = if rng.below(4) == 0 { rng.below(25) } else { 25 + rng.below(350) };
         let connection = |_| Connection {
             client: client(&node),
@@ -492,11 +492,16 @@ impl Ledger {
         let (connections, seen) = std::thread::scope(|scope| {
             let load = scope.spawn(|| {
                 drive(connections, None, |connection, _| {
+                    is_paying.fetch_or(!connection.acknowledged.is_empty(), Ordering::Relaxed);
                     let is_over = stop.load(Ordering::Relaxed);
                     Ok(if is_over { ControlFlow::Break(()) } else { self.send(connection) })
                 })
             });
             let client = client(&node);
+            // On a slow machine, every kill could otherwise come before the first acknowledgement.
+            while alive_ms >= 25 && !is_paying.load(Ordering::Relaxed) && !load.is_finished() {
+                std::thread::sleep(Duration::from_millis(1));
+            }
             std::thread::sleep(Duration::from_millis(alive_ms / 2));
             let status = client.status().ok();
             let seen = status.zip(client.proof_of_state(self.wallets[0], TOKEN, None).ok());
@@ -530,7 +535,7 @@ impl Ledger {
 }
 
 fn number_from_env(name: &str, default: u64) -> u64 {
-    std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
+    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
 }
 
 fn crash(rounds: u64, seed: u64) {
@@ -572,6 +577,7 @@ fn crash(rounds: u64, seed: u64) {
             );
         }
     }
+    assert!(acknowledged > 0, "no payment was acknowledged, so none could be lost");
 }
 
 #[test]

@@ -140,10 +140,6 @@ fn a_confined_node_reads_only_what_it_is_given() {
     dir.ok("backup keygen keys");
     let line = "node --data bank --listen 127.0.0.1:0 --stop-with-stdin --confine \
         --backup-to backup --backup-key keys/backup.key";
-    let output = dir.command(line).output().unwrap();
-    if String::from_utf8_lossy(&output.stderr).contains("Landlock is unavailable") {
-        return eprintln!("skipped: this kernel has no Landlock");
-    }
     dir.fails(line, "the node is confined");
     dir.fails(&format!("{line} --confine-read typo"), "No such file");
 

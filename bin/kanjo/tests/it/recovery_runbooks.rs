@@ -454,7 +454,7 @@ fn every_key_and_certificate_is_rotated_while_payments_continue() {
         bank.assert_paid(&all);
         let new = bank.certificate(node);
         assert!(["vote_key", "transport_key", "attestor"].iter().all(|it| new[it] != old[it]));
-        assert_eq!(bank.shell(&format!("grep -rlF '{}' {node} || true", key.trim())), "");
+        assert_eq!(bank.shell(&format!("grep -rlF '{}' {node} || [ $? = 1 ]", key.trim())), "");
     }
     bank.pay("a");
     bank.assert_paid(&all);

@@ -78,6 +78,14 @@ mod tests {
         prop_oneof![4 => 0usize..300, 1 => 900usize..1_200]
     }
 
+    /// The example of FIPS 180-2, appendix B.1. It holds for whichever backend the CPU has.
+    #[test]
+    fn every_lane_gives_the_published_digest() {
+        let halves = [0xba7816bf_8f01cfea_414140de_5dae2223, 0xb00361a3_96177a9c_b410ff61_f20015ad];
+        let expected = halves.map(u128::to_be_bytes).concat();
+        assert_eq!(digests(b"a", &[b"bc".as_slice(); 19]).concat(), expected.repeat(19));
+    }
+
     proptest! {
         #[test]
         fn multi_buffer_digests_match_sha2(

@@ -929,6 +929,7 @@ fn metrics_parse_and_counters_move_with_what_happens() {
     assert!(moved("kanjo_log_bytes_total") > 500.0);
     assert!(moved("kanjo_requests_total") >= 4.0);
     assert!(moved("kanjo_cpu_seconds_total") >= 0.0);
+    assert!(value(&after, "kanjo_cpu_seconds_total") > 0.0);
     assert!((value(&after, "kanjo_running") - 1.0).abs() < 0.1);
     assert!(value(&after, "kanjo_in_flight") < 0.5, "nothing is in flight");
     assert!(value(&after, "process_resident_memory_bytes") > 1e6);

@@ -153,7 +153,8 @@ fn timers_are_recovered_alike_from_checkpoints_and_from_the_log() {
 fn system_transactions_come_first_in_a_block_and_count_towards_its_limit() {
     let (ledger, clock) = (TestLedger::new(3), ManualClock::at(NOON));
     let mut config = ledger.config();
-    config.block_interval_ms = 400;
+    // Only a full block closes before a submission times out.
+    config.block_interval_ms = 600_000;
     config.closes_blocks_early = false;
     // A checkpoint would close the block early.
     config.checkpoint_interval_s = 600;
@@ -164,20 +165,17 @@ fn system_transactions_come_first_in_a_block_and_count_towards_its_limit() {
         signed(&ledger, 0, (0..count).map(|_| reserve()).collect())
     };
     let pay = || signed(&ledger, 1, vec![ledger.transfer(1, 2, 1)]);
-    submit_ok(&client(&node), &reserves(2));
+    common::submit_all(&client(&node), &[reserves(2), pay(), pay(), pay()]);
     clock.set(NOON + 1_001);
     wait_for_timer_poll();
     // The block opened by the two expiries is still open; these two payments fill it.
-    let payments = [pay(), pay()];
-    let began = std::time::Instant::now();
-    common::submit_all(&client(&node), &payments);
-    assert!(began.elapsed() < Duration::from_millis(390), "four fill a block");
+    common::submit_all(&client(&node), &[pay(), pay()]);
     let ok = |by_ledger| (by_ledger, ResultCode::Ok);
     assert_eq!(block(&client(&node), 2), [ok(true), ok(true), ok(false), ok(false)]);
     // More expiries at once than the block limit still go into a single block.
     clock.set(NOON);
     let operations = (0..6).map(|_| reserve(&ledger, VSM, 0, 1, 1, NOON + 2_000)).collect();
-    submit_ok(&client(&node), &signed(&ledger, 0, operations));
+    common::submit_all(&client(&node), &[signed(&ledger, 0, operations), pay(), pay(), pay()]);
     clock.set(NOON + 2_001);
     wait_until("they expire", || node.height() == 4);
     assert_eq!(block(&client(&node), 4), [ok(true); 6]);

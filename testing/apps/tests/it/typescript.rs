@@ -9,9 +9,11 @@ use std::process::Command;
 /// Runs the tests in a directory of the SDK against `ledger`.
 fn node_tests(ledger: &DevLedger, directory: &str) -> Command {
     let files = fs::read_dir(checkout("sdk/typescript").join(directory)).unwrap();
-    let tests = files
+    let tests: Vec<_> = files
         .map(|file| file.unwrap().path())
-        .filter(|it| it.to_string_lossy().ends_with(".test.js"));
+        .filter(|it| it.to_string_lossy().ends_with(".test.js"))
+        .collect();
+    assert!(!tests.is_empty(), "{directory} has no tests");
     let mut node = ledger.command("node");
     node.arg("--test").args(tests).env("KANJO_DEV", ledger.data());
     node

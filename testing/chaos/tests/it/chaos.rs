@@ -46,8 +46,5 @@ fn acknowledged_payments_survive_kills_partitions_and_full_disks() {
     let report = run(&options(faults.clone())).expect("a cluster");
     assert!(report.violations.is_empty(), "{}", report.violations.join("\n"));
     assert!(report.acknowledged > 0, "{report:?}");
-    // If this machine cannot create small disks, that fault is reported as not run. All others must
-    // have run.
-    let has_disks = report.not_run.is_empty();
-    assert_eq!(report.faults.len(), faults.len() - usize::from(!has_disks), "{report:?}");
+    assert_eq!(report.faults.len(), faults.len(), "not run: {:?}", report.not_run);
 }

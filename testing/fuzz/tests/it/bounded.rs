@@ -160,6 +160,7 @@ fn mutated_inputs_never_break_a_target() {
         println!("{name:26} {:>10} inputs {:>7} ms", stats.inputs, stats.time.as_millis());
     }
     let inputs: usize = stats.iter().map(|stats| stats.inputs).sum();
+    assert!(inputs > 0);
     println!("{:26} {inputs:>10} inputs {:>7} ms", "all", started.elapsed().as_millis());
 }
 
@@ -217,8 +218,7 @@ fn regression_inputs_pass() {
 #[test]
 fn every_target_has_its_libfuzzer_file_and_every_file_a_target() {
     let fuzz = concat!(env!("CARGO_MANIFEST_DIR"), "/libfuzzer");
-    // Nothing to compare in a copy of the workspace that lacks the libFuzzer crate.
-    let Ok(manifest) = std::fs::read_to_string(format!("{fuzz}/Cargo.toml")) else { return };
+    let manifest = std::fs::read_to_string(format!("{fuzz}/Cargo.toml")).unwrap();
     assert!(TARGETS.is_sorted_by(|(a, _), (b, _)| a < b), "TARGETS must be sorted and unique");
     for (name, _) in TARGETS {
         assert!(manifest.contains(&format!("name = \"{name}\"")), "no [[bin]] for {name}");

@@ -60,6 +60,7 @@ fn no_change_of_files_blocks_or_proofs_goes_unnoticed() {
         }
     }
     let parts = items(&json["forger"]["parts"]);
+    assert!(sum(parts, "flips") > 0);
     assert_eq!(sum(parts, "found"), sum(parts, "flips"));
 
     // The files alone cannot reveal a rollback to an older copy, but a retained proof can.
@@ -71,6 +72,7 @@ fn no_change_of_files_blocks_or_proofs_goes_unnoticed() {
     assert_eq!(sum(proofs, "flips"), sum(proofs, "bytes"));
     assert!(sum(proofs, "hashes") > 0 && sum(proofs, "votes") > 0, "{proofs:?}");
     let forged = items(&json["proofs"]["forged"]);
+    assert!(!forged.is_empty());
     assert!(forged.iter().all(|forged| forged["refused"].is_string()), "{forged:?}");
 
     let written = std::fs::read_to_string(&report).expect("a report");

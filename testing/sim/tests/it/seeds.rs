@@ -24,7 +24,7 @@ const SEEDS_FOR_RARE_OPERATIONS: u64 = 300;
 
 fn seeds() -> u64 {
     let configured = std::env::var("KANJO_SIM_SEEDS").ok();
-    configured.and_then(|seeds| seeds.parse().ok()).unwrap_or(SEEDS)
+    configured.map_or(SEEDS, |seeds| seeds.parse().expect("a number"))
 }
 
 pub fn show(report: &Report) -> String {

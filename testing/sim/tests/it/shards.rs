@@ -6,7 +6,7 @@ use kanjo_sim::{Options, simulate};
 
 /// `cargo xtask e2e sim` sets this, and runs all cases.
 fn configured_seeds() -> Option<u64> {
-    std::env::var("KANJO_SIM_SEEDS").ok()?.parse().ok()
+    std::env::var("KANJO_SIM_SEEDS").ok().map(|seeds| seeds.parse().expect("a number"))
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_lying_holder_changes_nothing_and_is_outvoted() {
 #[test]
 fn invariants_hold_on_shards_under_random_faults() {
     let faults_ms = configured_seeds().is_none().then_some(2_000);
-    for seed in 0..configured_seeds().map_or(3, |seeds| seeds / 4) {
+    for seed in 0..configured_seeds().map_or(3, |seeds| seeds.div_ceil(4)) {
         let report = simulate(seed, Options { copies: Some(2), faults_ms, ..Options::default() });
         assert!(
             report.violations.is_empty() && report.proofs > 0,

@@ -20,7 +20,6 @@ use serde_json::json;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
@@ -43,6 +42,8 @@ pub enum Fault {
 
 #[derive(Default)]
 pub struct ClusterState {
+    /// The source of each event stream, oldest first.
+    pub events: Vec<tokio::sync::mpsc::Sender<Bytes>>,
     /// A node that accepts queries but never responds.
     pub silent: Option<u16>,
     pub leader: Option<u16>,
@@ -174,7 +175,7 @@ async fn handle(
     }
     state.queried.push(number);
     if path == "/v1/stream/blocks" {
-        return Ok(events());
+        return Ok(events(&mut state));
     }
     if path == "/v1/wallets/behind" && number == 0 {
         return Ok(error(503, "behind"));
@@ -193,16 +194,10 @@ async fn handle(
     Ok(response(200, serde_json::to_vec(&BatchSubmitResponse { outcomes }).expect("json")))
 }
 
-/// Returns a stream that sends two events 300 ms apart and then stays open.
-fn events() -> Response<Body> {
-    let (sender, receiver) = tokio::sync::mpsc::channel::<Bytes>(1);
-    tokio::spawn(async move {
-        for event in ["data: 1\n\n", "data: 2\n\n"] {
-            let _ = sender.send(Bytes::from_static(event.as_bytes())).await;
-            tokio::time::sleep(Duration::from_millis(300)).await;
-        }
-        std::future::pending::<()>().await;
-    });
+/// Returns a stream of what the test sends to [`ClusterState::events`].
+fn events(state: &mut ClusterState) -> Response<Body> {
+    let (sender, receiver) = tokio::sync::mpsc::channel(1);
+    state.events.push(sender);
     let events = futures_util::stream::unfold(receiver, |mut receiver| async move {
         receiver.recv().await.map(|bytes| (Ok(Frame::data(bytes)), receiver))
     });

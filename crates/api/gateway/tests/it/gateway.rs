@@ -9,7 +9,7 @@ use kanjo_gateway::{Config, GatewayHandle, start};
 use kanjo_types::codec;
 use kanjo_types::transaction::SignedTransaction;
 use std::io::{Read as _, Write as _};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const JSON: &str = "application/json";
 const FRAMES: &str = "application/octet-stream";
@@ -174,9 +174,8 @@ async fn in_doubt_transaction_is_reported_as_unknown_at_the_deadline() {
     assert_eq!(problem.transaction_id.as_deref(), Some(&signed.body.id()));
     cluster.state().faults.clear();
     cluster.inject(0, Fault::RecordAndHang);
-    let start = Instant::now();
+    // The node never responds, so only the gateway's deadline can end this request.
     assert_eq!(code(pay(&url, &payment()).await), (504, "outcome_unknown".to_owned()));
-    assert!(start.elapsed() < Duration::from_secs(5));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -275,12 +274,14 @@ async fn streams_are_not_buffered() {
     let answer = Http::new().open("GET", path, "text/plain", Bytes::new()).await;
     assert_eq!(answer.headers()["content-type"], "text/event-stream");
     let mut body = answer.into_body();
-    let start = Instant::now();
+    let events = cluster.state().events.pop().expect("an open stream");
+    // The node sends each event only after the client has received the previous one.
     for event in ["data: 1\n\n", "data: 2\n\n"] {
-        let frame = body.frame().await.expect("a frame").expect("fine");
+        events.send(event.into()).await.expect("sent");
+        let frame = tokio::time::timeout(Duration::from_secs(60), body.frame()).await;
+        let frame = frame.expect("not buffered").expect("a frame").expect("fine");
         assert_eq!(frame.into_data().expect("data"), event);
     }
-    assert!(start.elapsed() >= Duration::from_millis(200), "the second event arrived later");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -61,6 +61,7 @@ async fn streams_on_one_connection_count_against_the_limit_until_they_end() {
     let url = format!("{}/v1/stream/blocks", gateway.url());
     let open = async || http.open("GET", url.clone(), "text/plain", Bytes::new()).await;
     let (mut first, second) = (open().await, open().await);
+    cluster.state().events[0].try_send("data: 1\n\n".into()).unwrap();
     assert_eq!(first.frame().await.unwrap().unwrap().into_data().unwrap(), "data: 1\n\n");
     assert_eq!((second.status().as_u16(), open().await.status().as_u16()), (200, 429));
     assert_eq!(pay(&http, &gateway.url(), &payment()).await.0, 200);

@@ -26,6 +26,8 @@ pub struct TestHandler {
     pub messages: Mutex<Vec<(u16, Topic, Bytes)>>,
     pub callers: Mutex<Vec<u16>>,
     pub hanging: Arc<AtomicUsize>,
+    /// A call on `Votes` waits until this is the length of its body.
+    pub released_length: tokio::sync::watch::Sender<Option<usize>>,
 }
 
 struct HangingCall(Arc<AtomicUsize>);
@@ -52,13 +54,12 @@ impl Handler for TestHandler {
                 std::future::pending().await
             });
         }
+        let mut released = self.released_length.subscribe();
         Box::pin(async move {
             match topic {
                 Topic::Final => Err(Rejection::new("not here")),
-                // Longer bodies are answered sooner, so responses arrive out of order.
                 Topic::Votes => {
-                    let pause = 60u64.saturating_sub(body.len() as u64);
-                    tokio::time::sleep(Duration::from_millis(pause)).await;
+                    released.wait_for(|length| *length == Some(body.len())).await.unwrap();
                     Ok(body)
                 }
                 _ => Ok(body),

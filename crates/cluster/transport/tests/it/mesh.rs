@@ -5,6 +5,7 @@ use bytes::Bytes;
 use kanjo_transport::mesh::{Limits, Peer, TrafficClass};
 use kanjo_transport::{Bus, BusError, Topic};
 use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 fn unreachable(answer: &Result<Bytes, BusError>, part: &str) -> bool {
@@ -40,20 +41,15 @@ async fn three_members_call_each_other_with_authenticated_senders() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_come_in_any_order() {
     let nodes = nodes(2, limits()).await;
-    let began = Instant::now();
     let calls = (0..60).map(|length| {
-        let call = nodes[0].mesh.call(1, Topic::Votes, vec![7u8; length].into(), 10 * SECOND);
-        tokio::spawn(async move { (length, call.await, Instant::now()) })
+        tokio::spawn(nodes[0].mesh.call(1, Topic::Votes, vec![7u8; length].into(), 60 * SECOND))
     });
     let calls: Vec<_> = calls.collect();
-    let mut ended = Vec::new();
-    for call in calls {
-        let (length, answer, at) = call.await.unwrap();
-        assert_eq!(answer.unwrap().len(), length);
-        ended.push(at);
+    // Each call is answered while all earlier ones are still open.
+    for (length, call) in calls.into_iter().enumerate().rev() {
+        nodes[1].handler.released_length.send_replace(Some(length));
+        assert_eq!(call.await.unwrap().unwrap().len(), length);
     }
-    assert!(ended[0] > ended[59], "the first call pauses longest");
-    assert!(began.elapsed() < SECOND, "sequential handling would take 1.8 s");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -101,7 +97,8 @@ async fn a_call_expires_on_both_sides() {
     let call = tokio::spawn(call);
     until(|| nodes[1].handler.hanging.load(Ordering::SeqCst) == 1).await;
     assert_eq!(call.await.unwrap(), Err(BusError::Timeout));
-    assert!(began.elapsed() >= ttl && began.elapsed() < 5 * SECOND);
+    // A lower bound holds on a machine of any speed.
+    assert!(began.elapsed() >= ttl);
     until(|| nodes[1].handler.hanging.load(Ordering::SeqCst) == 0).await;
     assert_eq!(nodes[0].mesh.counters().timeouts, 1);
     assert_eq!(nodes[0].call(1, Topic::Elect, "still").await.unwrap(), "still");
@@ -167,9 +164,9 @@ async fn a_member_that_restarts_is_reached_again() {
     assert!(unreachable(&waiting.await.unwrap(), "broke during the call"));
     assert_eq!(gone.call(0, Topic::Elect, "x").await, Err(BusError::Closed));
     until(|| !nodes[0].connected(1)).await;
-    let began = Instant::now();
-    assert!(matches!(nodes[0].call(1, Topic::Elect, "x").await, Err(BusError::Unreachable { .. })));
-    assert!(began.elapsed() < SECOND, "a call without a connection fails at once");
+    let mut call = nodes[0].mesh.call(1, Topic::Elect, Bytes::new(), 60 * SECOND);
+    let first_poll = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    assert!(matches!(first_poll, Poll::Ready(Err(BusError::Unreachable { .. }))), "{first_poll:?}");
     assert_eq!(nodes[0].call(2, Topic::Elect, "x").await.unwrap(), "x", "others are unaffected");
 
     let back = Node::start_at(1, &address, limits(), peers).await;
@@ -220,7 +217,7 @@ async fn round_trips_and_bytes_are_measured() {
     let nodes = nodes(2, limits()).await;
     until(|| nodes[0].mesh.peers()[0].round_trip_us.is_some()).await;
     let before = nodes[0].mesh.peers()[0].clone();
-    assert!(before.why.is_none() && before.round_trip_us.unwrap() < 5_000_000);
+    assert!(before.why.is_none());
     nodes[0].call(1, Topic::Fetch, vec![1; 100_000]).await.unwrap();
     let after = nodes[0].mesh.peers()[0].clone();
     assert!(after.bytes_out >= before.bytes_out + 100_000);

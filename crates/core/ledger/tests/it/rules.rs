@@ -20,7 +20,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 /// Default number of cases. To run more or other ones: `KANJO_CASES=20000 KANJO_SEED=7 cargo test
-/// --release --test ledger rules`.
+/// --release --workspace --test ledger rules`.
 const CASES: u64 = crate::common::cases(400) as u64;
 
 /// Returns the ledger right after the genesis.

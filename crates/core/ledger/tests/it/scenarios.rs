@@ -51,5 +51,6 @@ fn all_scenarios_give_the_same_results_through_the_erc20_facade() {
         })
         .is_err()
     };
+    assert!(scenarios().iter().any(|it| it.pays()));
     assert_eq!(scenarios().iter().filter(|it| it.pays()).filter(fails).count(), 0, "see above");
 }

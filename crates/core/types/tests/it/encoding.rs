@@ -2,8 +2,7 @@
 //! tests.
 //!
 //! Implementations in other languages test against `spec/vectors/encoding.json`. Regenerate it with
-//! `cargo test --release -p kanjo-types --test types encoding -- --ignored`. Any change to it is a
-//! format change, which breaks all existing ledgers.
+//! `cargo xtask vectors`. Any change to it is a format change, which breaks all existing ledgers.
 #![allow(
     missing_docs,
     clippy::expect_used,

@@ -1,8 +1,7 @@
 //! Tests of the block log encoding: consistent blocks round-trip exactly, and corrupt ones are
 //! handled safely.
 //!
-//! `spec/vectors/blocks.json` holds six small blocks. Regenerate it with `cargo test --release -p
-//! kanjo-types --test types stored -- --ignored`.
+//! `spec/vectors/blocks.json` holds six small blocks. Regenerate it with `cargo xtask vectors`.
 #![allow(
     missing_docs,
     clippy::expect_used,

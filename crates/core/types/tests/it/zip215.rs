@@ -2,8 +2,7 @@
 //! batches.
 //!
 //! Single and batch verification must agree on every input, or a crafted signature could fork the
-//! ledger. Regenerate `spec/vectors/zip215.json` with `cargo test --release -p kanjo-types --test
-//! types zip215 -- --ignored`.
+//! ledger. Regenerate `spec/vectors/zip215.json` with `cargo xtask vectors`.
 #![allow(
     missing_docs,
     clippy::expect_used,

@@ -4,8 +4,8 @@ use crate::banks::{Banks, NAMES};
 use kanjo_terminal::control::{Request, Response, send_request};
 use kanjo_terminal::service::start;
 use kanjo_types::Hash;
+use std::io::{ErrorKind, Read as _};
 use std::os::unix::net::UnixStream;
-use std::time::{Duration, Instant};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn banks_sign_what_they_owe_and_see_their_own_only() {
@@ -70,13 +70,13 @@ async fn instructions_survive_restarts_and_are_delivered_once() {
 async fn idle_control_connections_do_not_block_commands() {
     let banks = Banks::new();
     let running = banks.run("Asa").await;
-    let silent = [(); 3].map(|()| UnixStream::connect(banks.path("Asa").join("control")));
-    let start = Instant::now();
+    let silent = [(); 3].map(|()| UnixStream::connect(banks.path("Asa").join("control")).unwrap());
     assert_eq!(banks.status("Asa").0, 0);
-    assert!(
-        start.elapsed() < Duration::from_secs(20),
-        "idle connections must not delay the command"
-    );
+    // They are still open, so the command did not wait for them to time out.
+    for mut stream in &silent {
+        stream.set_nonblocking(true).unwrap();
+        assert_eq!(stream.read(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
+    }
     drop((silent, running));
 }
 

@@ -4,7 +4,7 @@
 //!
 //! To run it for longer and print statistics:
 //! ```text
-//! KANJO_TPCC_SECONDS=120 cargo test --release -p kanjo-sql --test sql shop -- --nocapture
+//! KANJO_TPCC_SECONDS=120 cargo test --release --workspace --test sql tpcc -- --nocapture
 //! ```
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)] // Allowed in tests.
@@ -290,7 +290,8 @@ async fn a_concurrent_tpcc_workload_stays_consistent() {
     let node = Arc::new(Node::start());
     let alice = node.connect("alice").await;
     populate(&alice, &node).await;
-    let seconds = std::env::var("KANJO_TPCC_SECONDS").ok().and_then(|text| text.parse().ok());
+    let seconds =
+        std::env::var("KANJO_TPCC_SECONDS").ok().map(|text| text.parse().expect("a number"));
     let time = Duration::from_secs(seconds.unwrap_or(SECONDS));
     let start = Instant::now();
     let mut terminals = Vec::new();
