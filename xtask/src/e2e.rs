@@ -23,7 +23,7 @@ pub enum Suite {
     Upgrade,
     /// Backups to a real S3 server, a site rebuilt from its backup, and the other runbooks.
     Recovery,
-    /// Kills, partitions and full disks on a cluster under load.
+    /// Kills, partitions and full disks on a cluster under load. Needs root or user namespaces.
     Chaos,
     /// The e-money, regions, tamper and attack drills.
     Drills,
@@ -104,8 +104,7 @@ impl Suite {
     /// Installs the suite's tools, apart from those that its script installs.
     fn install(self) -> Result<()> {
         if self.slow_tests().is_some() {
-            tools::install_system_tools()?;
-            tools::install_packages(&[("ip", "iproute2"), ("pgrep", "procps")])?;
+            tools::try_install_system_tools();
         }
         match self {
             Self::Sql => tools::install_sql_suite_tools(),
@@ -159,7 +158,10 @@ impl Suite {
             Self::Sim => {
                 nextest::run(test_programs(&["sim"])?.env("KANJO_SIM_SEEDS", "300"), results)
             }
-            Self::Properties => nextest::run(&mut test_programs(&["ledger", "fuzz"])?, results),
+            Self::Properties => nextest::run(
+                &mut test_programs(&["ledger", "allocations", "fuzz", "memory"])?,
+                results,
+            ),
             Self::Upgrade => {
                 let old_build = Profile::Dev.build(&["kanjo", "kanjo-sentinel"])?;
                 nextest::run(

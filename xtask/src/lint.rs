@@ -22,10 +22,12 @@ pub fn without_clippy(results: &mut Results) -> Result<()> {
     results.count(compile::check_features())?;
     // `advisories` is left out: it downloads a database, and its verdict changes without a commit.
     results.count(dependencies(&["bans", "licenses", "sources"]))?;
-    if tools::is_installed("actionlint") || tools::is_installed("micromamba") {
+    if ["actionlint", "shellcheck"].into_iter().all(tools::is_installed)
+        || tools::is_installed("micromamba")
+    {
         return results.count(workflows());
     }
-    results.skip(1, "the check of the workflows needs actionlint or micromamba on the PATH");
+    results.skip(1, "the check of the workflows needs micromamba, or actionlint and ShellCheck");
     Ok(())
 }
 

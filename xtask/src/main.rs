@@ -163,7 +163,7 @@ fn execute(task: Task) -> Result<()> {
             run(Command::new(binaries.join("kanjo-chaos")).args(args.args))
         }
         Task::Fuzz { seconds } => {
-            let mut test = Release.cargo(&["test", "--workspace", "--test=fuzz"]);
+            let mut test = Release.cargo(&["test", "--workspace", "--test=fuzz", "--test=memory"]);
             run(test.args(["--", "--nocapture"]).env("KANJO_FUZZ_SECONDS", seconds.to_string()))
         }
         Task::StateTests { directory } => {

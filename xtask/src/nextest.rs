@@ -20,7 +20,11 @@ pub fn command(profile: Profile, subcommand: &str) -> Result<Command> {
 
 /// Runs a [`command`], and records its tests. The binaries that they start must have been built.
 pub fn run(command: &mut Command, results: &mut Results) -> Result<()> {
-    command.args(["--no-tests=fail", "--profile=default"]).env("KANJO_PREBUILT", "1");
+    command.envs([
+        ("NEXTEST_NO_TESTS", "fail"),
+        ("NEXTEST_PROFILE", "default"),
+        ("KANJO_PREBUILT", "1"),
+    ]);
     results.run(command, Path::new("target/nextest/default/junit.xml"))
 }
 

@@ -42,7 +42,7 @@ pub fn check(name: Option<&str>, filter: Filter) -> Result<()> {
         Some("kanjo-apps" | "kanjo-bank-files" | "kanjo-sql-server" | "kanjo") => {
             tools::install_test_tools()?
         }
-        _ if package.is_none_or(|it| it.uses("kanjo-testing")) => tools::install_system_tools()?,
+        _ if package.is_none_or(|it| it.uses("kanjo-testing")) => tools::try_install_system_tools(),
         _ => {}
     }
     let mut command = nextest::command(Profile::Dev, "run")?;
@@ -95,12 +95,14 @@ fn install_tools() -> Result<()> {
 /// Runs the examples in doc comments, which nextest does not support.
 fn doc_tests(results: &mut Results) -> Result<()> {
     eprintln!("\n▸ cargo test --workspace --doc");
-    let text =
-        output(&mut Profile::Dev.cargo(&["test", "--workspace", "--doc", "--no-fail-fast"]))?;
-    let count = |ending| text.lines().filter(|line| line.ends_with(ending)).count();
-    results.passed += count("... ok");
-    results.skip(count("... ignored"), "examples marked `ignore`");
-    ensure!(results.passed > 0, "no doc test ran:\n{text}");
+    let ended = Profile::Dev.cargo(&["test", "--workspace", "--doc", "--no-fail-fast"]).output()?;
+    let text = String::from_utf8_lossy(&ended.stdout);
+    let tests = |ending: &'static str| text.lines().filter_map(move |it| it.strip_suffix(ending));
+    results.passed += tests(" ... ok").count();
+    results.failed.extend(tests(" ... FAILED").map(str::to_owned));
+    results.skip(tests(" ... ignored").count(), "examples marked `ignore`");
+    ensure!(ended.status.success(), "{text}{}", String::from_utf8_lossy(&ended.stderr));
+    ensure!(results.passed > 0, "no doc test ran");
     Ok(())
 }
 

@@ -16,7 +16,9 @@ const TEST_TOOLS: &[(&str, &str)] = &[
     ("softhsm2-util", "softhsm2"),
     ("faketime", "faketime"),
     ("curl", "curl"),
+    ("ip", "iproute2"),
     ("jq", "jq"),
+    ("pgrep", "procps"),
     ("minisign", "minisign"),
     ("promtool", "prometheus"),
     ("xmllint", "libxml2-utils"),
@@ -52,48 +54,59 @@ pub fn cargo_nextest() -> Result<PathBuf> {
     cargo_tool("cargo-nextest", "0.9.132")
 }
 
-/// Like [`conda_tool`], but compiles the tool if no prebuilt one can be installed.
+/// Like [`conda_tool`], but ignores an older version on the `PATH`, and compiles the tool if no
+/// prebuilt one can be installed.
 fn cargo_tool(name: &str, version: &str) -> Result<PathBuf> {
-    conda_tool(name, &format!("{name}={version}")).or_else(|error| {
+    let numbers = |text: &str| Vec::from_iter(text.split('.').map(|it| it.parse::<u32>().ok()));
+    let found = output(Command::new(name).arg("--version")).unwrap_or_default();
+    if found.split_whitespace().nth(1).is_some_and(|found| numbers(found) >= numbers(version)) {
+        return Ok(name.into());
+    }
+    let package = format!("{name}={version}");
+    install_conda_package(name, &package).or_else(|error| {
         eprintln!("\n{error:#}\nCompiling {name} instead, which takes a few minutes once.");
         let mut install = cargo(&["install", "--locked", "--debug", name, "--version", version]);
         // Unoptimised and without debug information, it compiles in a fraction of the time.
         install.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_PROFILE_DEV_OPT_LEVEL", "0");
-        run(install.arg("--root").arg(prefix(name)?))?;
-        Ok(prefix(name)?.join("bin").join(name))
+        run(install.arg("--root").arg(prefix(&package)?))?;
+        Ok(prefix(&package)?.join("bin").join(name))
     })
-}
-
-fn prefix(binary: &str) -> Result<PathBuf> {
-    Ok(std::path::absolute("target/tools")?.join(binary))
 }
 
 /// Returns the path of a program. Unless it is on the `PATH`, it is installed in `target/tools`
 /// from conda-forge's `package`, such as `syft=1.44.0`.
 pub fn conda_tool(binary: &str, package: &str) -> Result<PathBuf> {
-    if is_installed(binary) {
-        return Ok(binary.into());
-    }
-    let path = prefix(binary)?.join("bin").join(binary);
+    if is_installed(binary) { Ok(binary.into()) } else { install_conda_package(binary, package) }
+}
+
+fn prefix(package: &str) -> Result<PathBuf> {
+    Ok(std::path::absolute("target/tools")?.join(package.replace('=', "-")))
+}
+
+fn install_conda_package(binary: &str, package: &str) -> Result<PathBuf> {
+    let path = prefix(package)?.join("bin").join(binary);
     if !path.is_file() {
         let mut create = Command::new("micromamba");
         create.args(["create", "--quiet", "--yes", "--channel", "conda-forge", package]);
-        run(create.arg("--prefix").arg(prefix(binary)?)).with_context(|| {
-            format!("{binary} is not on the PATH, and micromamba could not install it")
+        run(create.arg("--prefix").arg(prefix(package)?)).with_context(|| {
+            format!("{package} is not on the PATH, and micromamba could not install it")
         })?;
     }
     Ok(path)
 }
 
-/// Installs the missing programs that tests start, with apt-get.
-pub fn install_system_tools() -> Result<()> {
-    install_packages(TEST_TOOLS)
+/// Installs the missing programs that tests start, for a run that needs only some of them. A
+/// failure is a warning, because a test that lacks its program fails by itself.
+pub fn try_install_system_tools() {
+    if let Err(error) = install_packages(TEST_TOOLS) {
+        eprintln!("\nwarning: if a test lacks a program, {error:#}");
+    }
 }
 
 /// Installs missing test tools with apt-get and downloads the PostgreSQL clients and the SDKs'
 /// dependencies, so that the tests themselves need no network.
 pub fn install_test_tools() -> Result<()> {
-    install_system_tools()?;
+    install_packages(TEST_TOOLS)?;
     // Debian ships `venv` without the module that it needs to install pip.
     if output(Command::new("python3").args(["-c", "import ensurepip"])).is_err() {
         install_packages(&[("ensurepip", "python3-venv")])?;

@@ -12,7 +12,7 @@ use tracing_subscriber::prelude::*;
 #[command(version)]
 struct Arguments {
     /// Number of seeds to run.
-    #[arg(long, default_value_t = 100)]
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
     /// The first seed.
     #[arg(long, default_value_t = 0)]

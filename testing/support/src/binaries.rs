@@ -48,7 +48,7 @@ fn current(package: &'static str, name: &str) -> PathBuf {
         // After a failed build the package is not in the set, so every test fails the same way.
         let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
         if !built.contains(package) {
-            build(package, profile_dir);
+            build(name, profile_dir);
             built.insert(package);
         }
     }
@@ -61,11 +61,11 @@ fn current(package: &'static str, name: &str) -> PathBuf {
     path
 }
 
-fn build(package: &str, profile_dir: &Path) {
+fn build(name: &str, profile_dir: &Path) {
     let target_dir = profile_dir.parent().expect("a profile lives in a target directory");
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
-    cargo.args(["build", "--bins", "--package", package, "--target-dir"]).arg(target_dir);
+    cargo.args(["build", "--workspace", "--bin", name, "--target-dir"]).arg(target_dir);
     if let Some(profile) = profile_dir.file_name().filter(|name| *name != "debug") {
         cargo.arg("--profile").arg(profile);
     }
@@ -78,5 +78,5 @@ fn build(package: &str, profile_dir: &Path) {
         }
     }
     // The output is inherited, so a long build shows its progress.
-    assert!(cargo.status().expect("cargo starts").success(), "cannot build {package}");
+    assert!(cargo.status().expect("cargo starts").success(), "cannot build {name}");
 }

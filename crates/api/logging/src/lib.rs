@@ -88,9 +88,12 @@ fn parse_format(name: String) -> Result<Format, InitError> {
 fn parse_filter(directives: &str) -> Result<Targets, InitError> {
     let mut all: Vec<&str> =
         directives.split(',').map(str::trim).filter(|it| !it.is_empty()).collect();
-    // A filter by span or field, such as `[request]=debug`, is refused like an unknown level.
-    let levels: Vec<&str> =
-        all.iter().copied().filter(|it| !it.contains('=') || it.contains('[')).collect();
+    // A missing level, and a filter by span such as `[request]=debug`, count as unknown levels.
+    let levels: Vec<&str> = all
+        .iter()
+        .copied()
+        .filter(|it| !it.contains('=') || it.contains('[') || it.ends_with('='))
+        .collect();
     if let Some(word) = levels.iter().find(|word| word.parse::<LevelFilter>().is_err()) {
         return Err(InitError::Level((*word).to_owned()));
     }
@@ -199,7 +202,7 @@ mod tests {
     fn invalid_settings_are_refused() {
         assert!(matches!(parse_format("yaml".to_owned()), Err(InitError::Format(_))));
         assert!(parse_filter("kanjo_node=loud").is_err());
-        for filter in ["verbose", "warning", "info,kanjo_node", "app[span]=debug"] {
+        for filter in ["verbose", "warning", "info,kanjo_node", "app[span]=debug", "app="] {
             assert!(matches!(parse_filter(filter), Err(InitError::Level(_))), "{filter}");
         }
     }
