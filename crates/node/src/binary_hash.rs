@@ -6,8 +6,10 @@ use kanjo_types::Hash;
 use std::path::Path;
 use std::sync::OnceLock;
 
-/// Returns the SHA-256 of this process's binary, or zeros if it cannot be read.
-pub(crate) fn measurement() -> Hash {
+/// Returns the configured hash, or else the SHA-256 of this process's binary, which is zeros if the
+/// binary cannot be read.
+pub(crate) fn measurement(configured: Option<Hash>) -> Hash {
     static MEASURED: OnceLock<Hash> = OnceLock::new();
-    *MEASURED.get_or_init(|| hash_binary(Path::new("/proc/self/exe")).unwrap_or_default())
+    let measure = || hash_binary(Path::new("/proc/self/exe")).unwrap_or_default();
+    configured.unwrap_or_else(|| *MEASURED.get_or_init(measure))
 }

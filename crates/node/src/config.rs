@@ -4,6 +4,7 @@ use kanjo_auth::{AccessConfig, ApiKey};
 use kanjo_http::WebApp;
 use kanjo_limits::Limits;
 use kanjo_replica::pipeline::splitter::SplitPolicy;
+use kanjo_types::Hash;
 use kanjo_types::signature::SecretKey;
 use kanjo_types::sub_chain::SUB_CHAINS_MAX;
 use kanjo_types::{Amount, TokenId};
@@ -38,6 +39,9 @@ pub struct Config {
     pub listen: SocketAddr,
     /// Settings of access control that override the files in the data directory's `auth`.
     pub access: AccessConfig,
+    /// The hash that a single node reports for its binary. `None` measures this process. A test
+    /// program that embeds a node can set it, instead of hashing itself in every test.
+    pub binary_hash: Option<Hash>,
     /// Time after its first transaction at which a block is closed, in milliseconds.
     pub block_interval_ms: u64,
     /// Whether a small block is closed before that time if the pipeline is idle.
@@ -147,6 +151,7 @@ impl Config {
             data: data.into(),
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 8480)),
             access: AccessConfig::default(),
+            binary_hash: None,
             block_interval_ms: 4,
             closes_blocks_early: true,
             block_transactions_max: 8_192,

@@ -159,7 +159,8 @@ pub fn start_with(
     let watermark =
         watermark.map_err(StartError::Watermark)?.ok_or(StartError::UnconfirmedCopy { height })?;
     let gate = open_gate(&config, &listener)?;
-    let certify_mode = CertifyMode::SingleNode { voter, measurement: measurement() };
+    let certify_mode =
+        CertifyMode::SingleNode { voter, measurement: measurement(config.binary_hash) };
     let (to_writer, sealed) = bounded(STAGE_QUEUE);
     let next = Box::new(move |batch| to_writer.send(batch).is_ok());
     let mut builder = NodeBuilder::new(config, clock, opened, None, certify_mode, next)?;

@@ -163,7 +163,7 @@ pub(crate) fn open(
     check_nothing_lost(log.next_height(), &checkpoints, index.indexed_height())?;
     if log.next_height() == 0 {
         let (mut block, _, _) = genesis_block(&genesis);
-        block.certificate = voter.certify(&measurement(), 0, &block.header);
+        block.certificate = voter.certify(&measurement(config.binary_hash), 0, &block.header);
         append_block(&mut log, &block)?;
     }
     let blocks = BlockReader::new(chain, log.reader(), None);

@@ -167,6 +167,7 @@ impl TestLedger {
     /// exercise both.
     pub fn config(&self) -> Config {
         let mut config = Config::new(self.data());
+        config.binary_hash = Some(kanjo_types::Hash([1; 32]));
         config.listen = SocketAddr::from(([127, 0, 0, 1], 0));
         config.block_interval_ms = 1;
         config.segment_bytes = 48 << 10;

@@ -68,6 +68,7 @@ fn node(dir: &TempDir) -> (Genesis, RunningNode) {
     let data = dir.path().join("node");
     kanjo_node::persist::data::create(&data, &genesis, [2; 32]).expect("a new ledger");
     let mut config = Config::new(data);
+    config.binary_hash = Some(kanjo_types::Hash([1; 32]));
     config.listen = SocketAddr::from(([127, 0, 0, 1], 0));
     config.segment_bytes = 4 << 20;
     (genesis, kanjo_node::start(config).expect("the node starts"))

@@ -124,6 +124,7 @@ impl Node {
 
     fn open(dir: Arc<tempfile::TempDir>, genesis: Genesis, limits: Limits) -> Self {
         let mut config = Config::new(dir.path().join("data"));
+        config.binary_hash = Some(kanjo_types::Hash([1; 32]));
         config.listen = "127.0.0.1:0".parse().unwrap();
         let node = kanjo_node::start(config).unwrap();
         let (follower, server) = Self::serve_sql(&node, &dir, &genesis, limits);
@@ -188,6 +189,7 @@ impl Node {
     pub fn stop_node(&mut self) -> Config {
         let node = self.node.take().unwrap();
         let mut config = Config::new(self._dir.as_ref().unwrap().path().join("data"));
+        config.binary_hash = Some(kanjo_types::Hash([1; 32]));
         config.listen = node.address();
         node.stop().unwrap();
         config
