@@ -182,7 +182,11 @@ fn execute(task: Task) -> Result<()> {
         }
         Task::Sdks => tools::install_test_tools(),
         Task::Types => {
-            std::fs::write(types::FILE, types::describe(&process::workspace_root())?)?;
+            let description = types::describe(&process::workspace_root())?;
+            // The servers embed this file, so writing it compiles them again.
+            if !std::fs::read_to_string(types::FILE).is_ok_and(|old| old == description) {
+                std::fs::write(types::FILE, description)?;
+            }
             sdks::generate()
         }
     }
