@@ -41,7 +41,6 @@ jobs:
           - e2e kubernetes
           - e2e security-modules
           - e2e web
-          - e2e shards
           - e2e sim
           - e2e properties
     steps:

@@ -43,19 +43,11 @@ pub enum Suite {
     SecurityModules,
     /// All browser tests of the explorer, console and wallet.
     Web,
-    /// The cluster tests of the SDKs, contracts, SQL, backups and snapshots, on sharded ledgers.
-    Shards,
     /// 300 seeds of the deterministic simulator.
     Sim,
     /// The ledger's property tests and the fuzz targets, with all their cases.
     Properties,
 }
-
-/// Tests that were written for full replication, and also run with every cluster sharded.
-const SHARDED_TESTS: &str = "binary(node) & test(/cluster::|cluster_snapshots::|forward::/) \
-    | binary(sql_server) & test(cluster_sql::) \
-    | binary(apps) & test(/conformance|ethereum_tools/) \
-    | binary(cli) & test(/cluster::|cluster_join::|survivor_of_three|security::a_cluster|runs_on_shards/)";
 
 /// Returns a command that runs the test programs with these names.
 fn test_programs(names: &[&str]) -> Result<Command> {
@@ -95,7 +87,6 @@ impl Suite {
             | Self::Kubernetes
             | Self::SecurityModules
             | Self::Web
-            | Self::Shards
             | Self::Sim
             | Self::Properties => None,
         }
@@ -111,7 +102,6 @@ impl Suite {
             Self::Apps => {
                 tools::install_test_tools().and_then(|()| sdks::install_javascript_runtimes())
             }
-            Self::Shards => tools::install_test_tools(),
             Self::Recovery => tools::conda_tool("weed", "seaweedfs").map(drop),
             Self::Zones => tools::install_go_modules("testing/ibc-go"),
             Self::Web => web::prepare_tests(),
@@ -149,11 +139,6 @@ impl Suite {
             Self::Web => {
                 Profile::Release.build(&PROGRAMS)?;
                 web::test(Profile::Release, &[], results)
-            }
-            Self::Shards => {
-                let mut tests =
-                    process_tests(&["node", "sql_server", "apps", "cli"], SHARDED_TESTS)?;
-                nextest::run(tests.arg("--run-ignored=all").env("KANJO_TEST_COPIES", "2"), results)
             }
             Self::Sim => {
                 nextest::run(test_programs(&["sim"])?.env("KANJO_SIM_SEEDS", "300"), results)

@@ -184,7 +184,7 @@ impl Sample {
         let mut second = first.clone();
         let made = entries.iter().flat_map(|entry| &entry.rows);
         second.extend(made.filter_map(|row| placed(&row.record)));
-        let next = Block { header, certificate, entries, genesis_rows: Vec::new(), shards: None };
+        let next = Block { header, certificate, entries, genesis_rows: Vec::new() };
         let (blocks, rows) = (vec![block, next], vec![first, second]);
         Some(Self { genesis, blocks, ledger, trees, rows })
     }
@@ -247,7 +247,6 @@ fn put_reversal(
         certificate: Certificate::no_votes(),
         entries: vec![alone],
         genesis_rows: Vec::new(),
-        shards: None,
     };
     ledger.redo(&block, |_| true);
     for (table, key) in made.iter().filter_map(|row| row.record.table_and_key()) {

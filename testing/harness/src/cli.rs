@@ -142,7 +142,6 @@ impl Harness {
     pub fn init(&mut self, binary: &Path, executors: &[&str]) {
         let mut init = self.command(&["cluster", "init", "--no-passphrase"]);
         init.arg(&self.dir).args(executors.iter().flat_map(|name| ["--executor", name]));
-        init.args(copies_option(executors.len()));
         let mut command = Command::new(binary);
         command.args(init.get_args());
         let (_, created) = done(command);
@@ -164,7 +163,6 @@ impl Harness {
     pub fn dev(&mut self, extra_args: &[&str]) -> RunningProcess {
         let mut command = self.command(&["cluster", "dev", "--nodes", "3", "--stop-with-stdin"]);
         command.arg("--dir").arg(&self.dir).arg("--sentinel").arg(sentinel()).args(extra_args);
-        command.args(copies_option(3));
         let dev = RunningProcess::start(command);
         let nodes = dev.announcement["nodes"].as_array().expect("nodes");
         let api = |node: &Value| node["api"].as_str().expect("text").to_owned();
@@ -172,10 +170,6 @@ impl Harness {
         assert_eq!(self.apis.len(), 3, "{}", dev.announcement);
         dev
     }
-}
-
-fn copies_option(executors: usize) -> Option<String> {
-    kanjo_testing::shard_copies(executors).map(|copies| format!("--copies={copies}"))
 }
 
 fn done(mut command: Command) -> (bool, Value) {

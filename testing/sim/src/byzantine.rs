@@ -39,8 +39,6 @@ pub enum ByzantineBehaviour {
     Replayer,
     /// Withholds votes and certificates.
     Withholder,
-    /// Lends wrong balances on a sharded ledger. Only scripts use it.
-    LyingHolder,
     /// Reports a wrong state root.
     Liar,
     /// Dates its blocks in the future.
@@ -184,7 +182,6 @@ pub(crate) async fn run(member: Arc<Member>, behaviour: ByzantineBehaviour) {
             // These are implemented at the points where a correct member would act.
             ByzantineBehaviour::Equivocator
             | ByzantineBehaviour::Withholder
-            | ByzantineBehaviour::LyingHolder
             | ByzantineBehaviour::Liar
             | ByzantineBehaviour::Postdater => {}
         }

@@ -14,7 +14,6 @@
 
 use crate::fixtures::{self, INITIAL_BALANCE, TOKEN};
 use crate::member::Member;
-use crate::oracle::Oracle;
 use crate::proofs;
 use crate::trace::Trace;
 use bytes::Bytes;
@@ -23,7 +22,6 @@ use kanjo_ledger::block::{genesis_block, membership_proof};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::proof::MembershipProof;
 use kanjo_proof::{LightClient, TrustPolicy};
-use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Block, Row, decode_block};
 use kanjo_types::{Genesis, Hash, Record, ResultCode, TransactionId};
 use parking_lot::Mutex;
@@ -40,8 +38,6 @@ const VIOLATIONS_MAX: usize = 16;
 pub type Inclusion = (u64, u32, ResultCode);
 
 struct State {
-    /// `None` unless the ledger is sharded.
-    oracle: Option<Oracle>,
     light_client: Option<LightClient>,
     /// Header hashes of all final heights.
     final_hashes: Vec<Hash>,
@@ -76,7 +72,6 @@ impl InvariantChecker {
         let (block, _, _) = genesis_block(&genesis);
         let light_client = LightClient::new(&genesis).ok();
         let mut state = State {
-            oracle: genesis.cluster.copies.map(|_| Oracle::new(&genesis)),
             light_client,
             final_hashes: Vec::new(),
             blocks: Vec::new(),
@@ -219,13 +214,9 @@ impl InvariantChecker {
                 let SignedHeader { header, certificate } = signed.clone();
                 let block = match block {
                     Some(block) => Block { certificate, ..block },
-                    None => Block {
-                        header,
-                        certificate,
-                        entries: Vec::new(),
-                        genesis_rows: Vec::new(),
-                        shards: None,
-                    },
+                    None => {
+                        Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() }
+                    }
                 };
                 if !block.entries.is_empty() {
                     state.record_block(&self.trace, &block);
@@ -277,23 +268,15 @@ impl InvariantChecker {
         if *member.executed_height.lock() != Some(height) || sealer.last.header.height != height {
             return;
         }
-        let is_held = |account: &u64| {
-            fixtures::wallet(&self.genesis, *account)
-                .is_some_and(|it| ledger.held().contains(RowKey::wallet(it).partition()))
-        };
-        let Some(account) = (account..accounts).chain(0..account).find(is_held) else { return };
-        // The oracle checks the supply of a sharded ledger.
-        if !ledger.is_sharded()
-            && let Err(error) = ledger.audit_supply()
-        {
+        if let Err(error) = ledger.audit_supply() {
             self.report_violation(format!("n{} at height {height}: {error}", member.me));
         }
         let balance = |account| {
             let wallet = fixtures::wallet(&self.genesis, account)?;
             Some(ledger.states().get(&(wallet, TOKEN))?.balance.0)
         };
-        let circulating: u128 = (0..accounts).filter(is_held).filter_map(balance).sum();
-        if !ledger.is_sharded() && circulating != INITIAL_BALANCE * u128::from(accounts) {
+        let circulating: u128 = (0..accounts).filter_map(balance).sum();
+        if circulating != INITIAL_BALANCE * u128::from(accounts) {
             self.report_violation(format!(
                 "n{} at height {height}: wrong total balance {circulating}",
                 member.me
@@ -359,10 +342,6 @@ impl State {
 
     fn record_block(&mut self, trace: &Trace, block: &Block) {
         let height = block.header.height;
-        if let Some(Err(error)) = self.oracle.as_mut().map(|it| it.check(block, &self.final_hashes))
-        {
-            self.report_violation(trace, format!("block {height}: {error}"));
-        }
         if let Some(text) = crate::clocks::violation(block) {
             self.report_violation(trace, text);
         }

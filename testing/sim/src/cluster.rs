@@ -172,7 +172,7 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn crash(&mut self, index: usize, restart_after: Option<Duration>) {
+    fn crash(&mut self, index: usize, restart_after: Option<Duration>) {
         let seed = self.rng.next_u64();
         let Some(node) = self.nodes.get_mut(index) else { return };
         self.sim.trace.record(format!("n{} loses power", node.number));

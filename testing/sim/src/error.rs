@@ -42,9 +42,6 @@ pub enum StartError {
 /// The reason a member does not fulfil a request from a peer.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
-    /// A request about shards failed.
-    #[error(transparent)]
-    Shard(#[from] kanjo_replica::shard::ShardError),
     /// The member has not started Raft yet.
     #[error("this node is starting")]
     Starting,

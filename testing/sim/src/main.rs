@@ -27,9 +27,6 @@ struct Arguments {
     /// Run the scenario for --inject-bug without the bug, as a control.
     #[arg(long, requires = "inject_bug")]
     control: bool,
-    /// Shard the ledger, with this many copies of each partition.
-    #[arg(long, value_parser = clap::value_parser!(u16).range(2..=3))]
-    copies: Option<u16>,
     /// Print events as they happen, to debug a run that does not finish.
     #[arg(long)]
     live: bool,
@@ -112,14 +109,7 @@ fn main() -> ExitCode {
         },
     };
     let Arguments { faults_ms, lines, live, control, .. } = arguments;
-    let options = Options {
-        copies: arguments.copies,
-        injected_bug,
-        faults_ms,
-        lines,
-        live,
-        is_control: control,
-    };
+    let options = Options { injected_bug, faults_ms, lines, live, is_control: control };
     let begin = Instant::now();
     let (mut failed_seeds, mut acknowledged, mut heights) = (Vec::new(), 0u64, 0u64);
     for seed in arguments.seed..arguments.seed.saturating_add(arguments.seeds) {

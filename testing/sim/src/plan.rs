@@ -99,8 +99,6 @@ pub struct Plan {
     pub finality: FinalityMode,
     /// The quorum floor of the genesis, if it is not the default.
     pub floor: Option<Quorum>,
-    /// The copies of each partition, if the ledger is sharded.
-    pub copies: Option<u16>,
     /// Nodes below this number bypass their sentinels and behave like the Byzantine node.
     pub stolen_keys: u16,
     /// Number of accounts, each with one paying client.
@@ -175,7 +173,6 @@ impl Plan {
             finality,
             floor,
             stolen_keys: 0,
-            copies: None,
             accounts: rng.between(3, 6),
             byzantine_node: byzantine.map(|byzantine| (number, byzantine)),
             network,
@@ -214,8 +211,6 @@ impl Plan {
     pub fn genesis(&self) -> Genesis {
         let mut genesis = crate::fixtures::genesis(self.executors, self.witnesses, self.accounts);
         (genesis.cluster.finality, genesis.cluster.floor) = (self.finality, self.floor);
-        let least = kanjo_types::Membership::from_genesis(&genesis).quorum().executors;
-        genesis.cluster.copies = self.copies.map(|copies| copies.max(least));
         genesis
     }
 

@@ -41,13 +41,11 @@ pub struct Options {
     pub live: bool,
     /// Whether to run the bug's scenario without injecting the bug, as a control.
     pub is_control: bool,
-    /// The copies of each partition, to shard the ledger.
-    pub copies: Option<u16>,
 }
 
 impl Options {
     fn plan(&self, rng: &SimRng) -> Plan {
-        Plan { copies: self.copies, ..Plan::generate(rng, self.injected_bug, self.faults_ms) }
+        Plan::generate(rng, self.injected_bug, self.faults_ms)
     }
 }
 

@@ -36,11 +36,3 @@ pub fn free_port() -> u16 {
     ports.clone().skip(offset).chain(ports).find_map(reserve).expect("a free port")
 }
 
-/// Returns the number of copies with which a harness shards a cluster of this many executors.
-/// `KANJO_TEST_COPIES` sets it, so that any cluster test can also run on a sharded ledger.
-#[must_use]
-#[expect(clippy::expect_used, reason = "a typo must not run the tests unsharded")]
-pub fn shard_copies(executors: usize) -> Option<u16> {
-    let copies: u16 = std::env::var("KANJO_TEST_COPIES").ok()?.parse().expect("a number");
-    (usize::from(copies) < executors).then_some(copies)
-}

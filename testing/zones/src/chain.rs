@@ -167,10 +167,7 @@ impl Chain {
             ..Header::empty(&parent, parent.hash(), self.history.root(), 0)
         };
         let certificate = Certificate::no_votes();
-        self.append(
-            Block { header, certificate, entries, genesis_rows: Vec::new(), shards: None },
-            &voters,
-        );
+        self.append(Block { header, certificate, entries, genesis_rows: Vec::new() }, &voters);
         outcomes
     }
 
@@ -237,7 +234,7 @@ impl Chain {
         };
         let SignedHeader { header, certificate } = self.head();
         let genesis_rows = records.into_iter().map(row).collect();
-        let block = Block { header, certificate, entries: Vec::new(), genesis_rows, shards: None };
+        let block = Block { header, certificate, entries: Vec::new(), genesis_rows };
         self.ledger.redo(&block, |_| true);
         for (table, key) in block.genesis_rows.iter().filter_map(|it| it.record.table_and_key()) {
             let partition = key.partition();

@@ -29,10 +29,6 @@ use std::borrow::Cow;
 pub trait Rows {
     /// Returns the owner of a wallet.
     fn owner(&self, wallet: WalletId) -> Option<UserId>;
-    /// Returns `false` if it is clear without a look-up that none of the users owns the wallet.
-    fn may_be_owned_by(&self, _wallet: WalletId, _users: &[UserId]) -> bool {
-        true
-    }
 
     /// Returns a row of an auxiliary table.
     fn record(&self, table: Table, key: RowKey) -> Option<Cow<'_, Record>>;
@@ -99,8 +95,7 @@ impl Viewer<'_> {
     }
 
     fn owns(self, rows: &dyn Rows, wallet: WalletId) -> bool {
-        rows.may_be_owned_by(wallet, self.users)
-            && rows.owner(wallet).is_some_and(|owner| self.is(owner))
+        rows.owner(wallet).is_some_and(|owner| self.is(owner))
     }
 
     /// Returns whether the client may read every row of the built-in tables.

@@ -34,7 +34,6 @@ pub mod fork;
 pub mod pipeline;
 pub mod production;
 pub mod recovery;
-pub mod shard;
 pub mod storage;
 pub mod watchdog;
 pub mod witness;

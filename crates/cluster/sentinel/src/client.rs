@@ -68,12 +68,6 @@ pub trait Signer: Send {
         notice: &Notice,
     ) -> Result<NoticeSignature, SignerError>;
 
-    /// Signs a [statement](kanjo_types::shard::DraftId::statement) about a draft.
-    ///
-    /// # Errors
-    /// Fails if the sentinel refuses or is unavailable.
-    fn endorsement(&mut self, statement: Hash) -> Result<[u8; 64], SignerError>;
-
     /// Announces that `epoch` has begun. The sentinel durably refuses earlier epochs from then on.
     ///
     /// # Errors
@@ -178,10 +172,6 @@ impl Signer for LocalSigner {
         notice: &Notice,
     ) -> Result<NoticeSignature, SignerError> {
         Ok(self.signing.notice(self.node.chain, member, epoch, notice)?)
-    }
-
-    fn endorsement(&mut self, statement: Hash) -> Result<[u8; 64], SignerError> {
-        Ok(self.signing.endorsement(self.node.chain, statement)?)
     }
 
     fn enter_epoch(&mut self, epoch: u64) -> Result<(), SignerError> {

@@ -64,8 +64,6 @@ pub enum Request {
     Status,
     /// Refuse all epochs below this one from now on. The reply is the status.
     EnterEpoch(u64),
-    /// Sign a statement about a draft. The reply has one signature.
-    Endorsement(Hash),
 }
 
 /// A response from the sentinel.

@@ -184,13 +184,6 @@ impl Signer for RemoteSigner {
         }
     }
 
-    fn endorsement(&mut self, statement: Hash) -> Result<[u8; 64], SignerError> {
-        match self.call(&Request::Endorsement(statement))? {
-            Reply::Signatures(signatures) => signatures.first().copied().ok_or_else(unexpected),
-            _ => Err(unexpected()),
-        }
-    }
-
     fn enter_epoch(&mut self, epoch: u64) -> Result<(), SignerError> {
         match self.call(&Request::EnterEpoch(epoch))? {
             Reply::Status(status) if status.epoch >= epoch => Ok(()),

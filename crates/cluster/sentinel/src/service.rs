@@ -332,9 +332,6 @@ impl Service {
             Request::Notice { member, epoch, notice } => {
                 signing.notice(peer.chain, member, epoch, &notice).map(Reply::Statement)
             }
-            Request::Endorsement(statement) => {
-                signing.endorsement(peer.chain, statement).map(|it| Reply::Signatures(vec![it]))
-            }
             Request::Evidence { nonce } => signing.evidence(peer, &nonce).map(Reply::Evidence),
             Request::EnterEpoch(epoch) => {
                 signing.enter_epoch(epoch).map(|()| Reply::Status(signing.status()))

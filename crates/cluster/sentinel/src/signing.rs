@@ -172,16 +172,6 @@ impl GuardedKey {
         Ok(NoticeSignature { member, signature: self.sign(&notice_digest(chain, epoch, notice)) })
     }
 
-    /// Signs a statement about a draft. Endorsing two drafts for one height is harmless, because an
-    /// endorsement orders nothing, so the guard does not record it.
-    ///
-    /// # Errors
-    /// Fails if the sentinel belongs to another ledger.
-    pub fn endorsement(&mut self, chain: ChainId, statement: Hash) -> Result<[u8; 64], GuardError> {
-        self.guard.bind(chain)?;
-        Ok(self.sign(&kanjo_types::shard::endorsement_digest(chain, &statement)))
-    }
-
     /// Produces attestation evidence for a verifier's nonce.
     ///
     /// # Errors

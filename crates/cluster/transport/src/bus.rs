@@ -62,17 +62,15 @@ pub enum Topic {
     Recovery = 13,
     /// Keys and confirmations of the routes through a message broker.
     Broker = 14,
-    /// The partitions that each executor holds.
+    /// The blocks that a member holds, and the placement of old blocks.
     Placement = 15,
-    /// Drafts and borrowed rows.
-    Shards = 16,
-    /// Proofs and scans of partitions that the caller does not hold.
-    ShardQueries = 17,
+    /// Final blocks, for queries, backfill and repair.
+    History = 16,
 }
 
 impl Topic {
     /// All topics, indexed by number.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 17] = [
         Self::Append,
         Self::Elect,
         Self::Transfer,
@@ -89,8 +87,7 @@ impl Topic {
         Self::Recovery,
         Self::Broker,
         Self::Placement,
-        Self::Shards,
-        Self::ShardQueries,
+        Self::History,
     ];
 
     /// Returns the topic's name, as used in metrics.
@@ -113,8 +110,7 @@ impl Topic {
             Self::Recovery => "recovery",
             Self::Broker => "broker",
             Self::Placement => "placement",
-            Self::Shards => "shards",
-            Self::ShardQueries => "shard-queries",
+            Self::History => "history",
         }
     }
 
@@ -225,6 +221,6 @@ mod tests {
             assert_eq!(Topic::from_number(number), Some(topic));
             assert_eq!(Topic::ALL.iter().filter(|other| other.name() == topic.name()).count(), 1);
         }
-        assert_eq!(Topic::from_number(18), None);
+        assert_eq!(Topic::from_number(17), None);
     }
 }

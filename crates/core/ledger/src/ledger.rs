@@ -7,7 +7,6 @@ use crate::block::undo::UndoLog;
 use crate::execute::prefetch;
 use crate::execute::write_set::WriteSet;
 use crate::ops::tables::RelationIndex;
-use crate::shard::{ShardRow, ShardState};
 use crate::state::dedup::{DedupKey, DedupSnapshot, DedupWindow};
 use crate::state::idempotency::{IdempotencyWindow, KeyRecord};
 use crate::state::rows::{AuxiliaryRow, PackedLocation, StateRow, TokenRow, UserRow, WalletRow};
@@ -28,7 +27,7 @@ use kanjo_types::signature::KeyHint;
 use kanjo_types::stored::{Block, Entry, Location, Row as StoredRow};
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::zone::binding::is_zone_wallet_number;
-use kanjo_types::{Access, Amount, ChainId, Genesis, Hash, TokenId, UserId, WalletId};
+use kanjo_types::{Access, Amount, ChainId, Genesis, Hash, TokenId, UserId};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufWriter, Write};
@@ -258,8 +257,6 @@ pub struct Ledger {
     /// The undo log, or `None` if this ledger never rolls blocks back.
     pub(crate) undo: Option<UndoLog>,
     spill: Option<Arc<dyn Spill>>,
-    pub(crate) is_sharded: bool,
-    pub(crate) shard: ShardState,
 }
 
 impl Ledger {
@@ -267,18 +264,10 @@ impl Ledger {
     /// [apply](Self::redo) the rows of block 0.
     #[must_use]
     pub fn new(genesis: &Genesis) -> Self {
-        Self::with_sharding(genesis, genesis.cluster.copies.is_some())
-    }
-
-    /// Like [`Ledger::new`], but chooses whether partitions can be [foreign](crate::shard). Results
-    /// are the same either way, so one kind of ledger can check the other.
-    #[must_use]
-    pub fn with_sharding(genesis: &Genesis, is_sharded: bool) -> Self {
         let ids =
             |names: &[String]| names.iter().filter_map(|name| genesis.user_id(name)).collect();
         let genesis_membership = Arc::new(Membership::from_genesis(genesis));
         Self {
-            is_sharded,
             chain: genesis.chain_id(),
             replay_window_ms: genesis.rules.replay_window_ms,
             idempotency_window_ms: genesis.rules.idempotency_window_ms,
@@ -292,11 +281,11 @@ impl Ledger {
             governors_needed: usize::from(genesis.cluster.threshold),
             membership: Arc::clone(&genesis_membership),
             genesis_membership,
-            users: Table::new(is_sharded),
-            wallets: Table::new(is_sharded),
+            users: Table::default(),
+            wallets: Table::default(),
             generation: Generation::new(),
             tokens: Table::default(),
-            states: Table::new(is_sharded),
+            states: Table::default(),
             auxiliary: record::Table::AUXILIARY.iter().map(|_| Table::default()).collect(),
             timers: TimerQueue::default(),
             relation_index: RelationIndex::default(),
@@ -315,7 +304,6 @@ impl Ledger {
             write_set: WriteSet::default(),
             undo: None,
             spill: None,
-            shard: ShardState::default(),
         }
     }
 
@@ -347,7 +335,6 @@ impl Ledger {
             write_set: WriteSet::default(),
             undo: None,
             spill: None,
-            shard: ShardState::default(),
             ..*self
         }
     }
@@ -455,8 +442,6 @@ impl Ledger {
     /// the current one.
     pub(crate) fn install(&mut self, version: &StoredRow, at: Location, time_ms: u64) {
         let (record, hash, at) = (&version.record, version.hash, PackedLocation::from(at));
-        let foreign = self.shard.foreign;
-        let is_foreign = !foreign.is_empty() && needs_redo(version, &|it| foreign.contains(it));
         let undo = self.undo.as_mut().map(UndoLog::current);
         let (table, slot, before) = match record {
             Record::User(user) => {
@@ -469,9 +454,6 @@ impl Ledger {
                     hash,
                     at,
                 };
-                if is_foreign {
-                    return self.install_foreign(ShardRow::User(row));
-                }
                 let PutResult { slot, before, old } = self.users.put(row);
                 if let Some(undo) = undo {
                     undo.users.record(slot, old);
@@ -482,9 +464,6 @@ impl Ledger {
                 let (id, is_zone_wallet) = (wallet.id, is_zone_wallet_number(wallet.number));
                 let version = narrow(wallet.version, "a wallet has one version");
                 let row = WalletRow { id, owner: wallet.owner, is_zone_wallet, version, hash, at };
-                if is_foreign {
-                    return self.install_foreign(ShardRow::Wallet(row));
-                }
                 let PutResult { slot, before, old } = self.wallets.put(row);
                 if let Some(undo) = undo {
                     undo.wallets.record(slot, old);
@@ -500,9 +479,6 @@ impl Ledger {
                     undo.tokens.record(slot, old);
                 }
                 (record::Table::Tokens, slot, before)
-            }
-            Record::WalletState(state) if is_foreign => {
-                return self.install_state(state, hash, at, None, 0);
             }
             Record::WalletState(state) => {
                 let slot = self.states.find(&(state.wallet, state.token));
@@ -578,9 +554,6 @@ impl Ledger {
             transaction: state.transaction,
             at,
         };
-        if !self.holds_wallet(state.wallet) {
-            return self.install_foreign(ShardRow::state(&row));
-        }
         let (slot, before, old) = match slot {
             Some(slot) => (slot, None, self.states.replace(slot, row)),
             None => {
@@ -598,18 +571,6 @@ impl Ledger {
         }
         self.dirty.push((record::Table::WalletStates, slot));
         self.dirty.extend(before.map(|before| (record::Table::WalletStates, before)));
-    }
-
-    pub(crate) fn holds_wallet(&self, wallet: WalletId) -> bool {
-        !self.shard.foreign.contains(record::RowKey::wallet(wallet).partition())
-    }
-
-    /// [Rebases](Self::rebase_supply) the tokens of a redone block, if partitions are foreign.
-    pub(crate) fn rebase_touched_supplies(&mut self) {
-        if !self.shard.foreign.is_empty() {
-            let tokens = self.touched_tokens.iter().chain(&self.supply_changed);
-            self.rebase_supply(Some(tokens.copied().collect()));
-        }
     }
 
     /// Applies a balance change to the token's circulating total. The total may overflow or
@@ -783,9 +744,7 @@ impl Ledger {
         }
     }
 
-    /// Returns the number of rows in one partition of a table.
-    #[must_use]
-    pub fn rows_in(&self, table: record::Table, partition: u16) -> usize {
+    pub(crate) fn rows_in(&self, table: record::Table, partition: u16) -> usize {
         match table {
             record::Table::Users => self.users.rows_in(partition),
             record::Table::Wallets => self.wallets.rows_in(partition),
@@ -822,11 +781,11 @@ impl Ledger {
         block: &Block,
         applies: impl Fn(u16) -> bool,
     ) -> Vec<(record::Table, u16)> {
-        let at = Location { height: block.header.height, position: 0 };
+        let at = |position| Location { height: block.header.height, position };
         self.relation_index.stale = true;
         let time_ms = block.header.time_ms;
         for row in block.genesis_rows.iter().filter(|row| needs_redo(row, &applies)) {
-            self.install(row, at, time_ms);
+            self.install(row, at(0), time_ms);
         }
         for (position, entry) in (0u32..).zip(&block.entries) {
             if (position as usize).is_multiple_of(prefetch::PREFETCH_ENTRIES) {
@@ -835,9 +794,14 @@ impl Ledger {
                 let rows = next.flat_map(|entry| &entry.rows);
                 self.prefetch_replaced_states(rows.filter(|row| needs_redo(row, &applies)));
             }
-            self.redo_entry(entry, &applies);
+            if let Some(key) = dedup_key_of(entry).filter(|key| applies(key.partition())) {
+                self.dedup_window.insert(key);
+            }
+            self.redo_key(entry, &applies);
+            for row in entry.rows.iter().filter(|row| needs_redo(row, &applies)) {
+                self.install(row, at(position), time_ms);
+            }
         }
-        self.shard.prune(block.header.height);
         // Checkpoints do not say when a row was last retired.
         self.retirement_height = block.header.height;
         self.executed_height = block.header.height;
@@ -850,35 +814,12 @@ impl Ledger {
         changed
     }
 
-    /// Installs the id, the idempotency key and the rows of an entry, in the partitions that apply.
-    pub(crate) fn redo_entry(&mut self, entry: &Entry, applies: impl Fn(u16) -> bool) {
-        if let Some(key) = dedup_key_of(entry).filter(|key| applies(key.partition())) {
-            self.dedup_window.insert(key);
-            self.undo.iter_mut().for_each(|undo| undo.current().ids.push(key));
-        }
-        self.redo_key(entry, &applies);
-        let at = Location { height: entry.record.height, position: entry.record.position };
-        for row in entry.rows.iter().filter(|row| needs_redo(row, &applies)) {
-            self.install(row, at, entry.record.time_ms);
-        }
-        self.executed_height = at.height;
-    }
-
-    /// Copies a partition of a sharded table, which is empty if it is foreign.
-    fn copy_held<R: Row>(&self, table: &Table<R>, partition: u16) -> Chunked<R> {
-        if self.held().contains(partition) {
-            copy_rows(table, partition)
-        } else {
-            Chunked::default()
-        }
-    }
-
     /// Returns a checkpoint of one partition's rows and deduplication ids.
     #[must_use]
     pub fn snapshot(&self, partition: u16) -> PartitionSnapshot {
         let accounts = AccountRows {
-            users: self.copy_held(&self.users, partition),
-            wallets: self.copy_held(&self.wallets, partition),
+            users: copy_rows(&self.users, partition),
+            wallets: copy_rows(&self.wallets, partition),
         };
         PartitionSnapshot { accounts, others: self.other_rows(partition) }
     }
@@ -889,7 +830,7 @@ impl Ledger {
     pub fn other_rows(&self, partition: u16) -> OtherRows {
         OtherRows {
             tokens: copy_rows(&self.tokens, partition),
-            states: self.copy_held(&self.states, partition),
+            states: copy_rows(&self.states, partition),
             auxiliary: self.auxiliary.iter().map(|table| copy_rows(table, partition)).collect(),
             dedup_window: self.dedup_window.snapshot(partition),
             idempotency_keys: self.idempotency_window.snapshot(partition),
@@ -941,18 +882,19 @@ impl Ledger {
         self.states.load(partition, ready.states);
         self.dedup_window.load(partition, ready.dedup_window);
         self.idempotency_window.load(partition, ready.idempotency_keys);
-        self.spill_partition(partition);
+        if let Some(spill) = self.spill.clone() {
+            self.spill_partition(partition, &spill);
+        }
     }
 
     /// Enables spilling: from now on, user and wallet rows move to `spill` once a table has more
     /// than about two million rows.
     pub fn spill_to(&mut self, spill: &Arc<dyn Spill>) {
+        partitions().for_each(|partition| self.spill_partition(partition, spill));
         self.spill = Some(Arc::clone(spill));
-        self.held().iter().for_each(|partition| self.spill_partition(partition));
     }
 
-    pub(crate) fn spill_partition(&mut self, partition: u16) {
-        let Some(spill) = &self.spill else { return };
+    fn spill_partition(&mut self, partition: u16, spill: &Arc<dyn Spill>) {
         self.users.spill_to(partition, spill);
         self.wallets.spill_to(partition, spill);
     }

@@ -33,7 +33,6 @@ mod execute;
 mod genesis;
 mod ledger;
 pub mod ops;
-pub mod shard;
 pub mod state;
 #[cfg(test)]
 mod testing;

@@ -201,13 +201,7 @@ impl TestLedger {
             sub_blocks: Vec::new(),
         };
         let certificate = Certificate::no_votes();
-        self.blocks.push(Block {
-            header,
-            certificate,
-            entries,
-            genesis_rows: Vec::new(),
-            shards: None,
-        });
+        self.blocks.push(Block { header, certificate, entries, genesis_rows: Vec::new() });
     }
 
     /// Like [`TestLedger::run`], but asserts success and returns the transaction id.

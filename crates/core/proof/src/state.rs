@@ -45,10 +45,8 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::hash::{TAG_PARTITION, TAG_STATE, digest};
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{PARTITIONS, RowKey, TABLES_MAX};
-use kanjo_types::shard::{Partitions, SHARDED_TABLES, ShardRoot};
 use kanjo_types::{Hash, Table};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// Number of tree positions in the state: one per partition of 64 tables. Partitions of the unused
@@ -61,7 +59,7 @@ pub const LEAVES_MAX: u64 = 1 << 32;
 const _: () = assert!(TREES.is_power_of_two() && Table::ALL.len() * PARTITIONS <= TREES);
 
 /// A state tree leaf: the commitment to one row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leaf {
     /// Key of the row; [`RowKey::MIN`] in the bound leaf.
     pub key: RowKey,
@@ -224,8 +222,6 @@ impl BuiltTree {
 #[derive(Clone)]
 pub struct StateTree {
     partitions: Vec<Tree>,
-    /// The trees that other nodes hold, by position. Their entries in `partitions` are empty.
-    foreign: BTreeMap<usize, ShardRoot>,
     /// The RFC 6962 tree over the partition roots, in heap layout: node 1 is the root, the children
     /// of node n are 2n and 2n + 1, and the leaf of tree t is node `TREES` + t.
     top: Vec<Hash>,
@@ -260,12 +256,7 @@ impl StateTree {
                 Tree::build(table, partition, std::iter::once(Leaf::bound(RowKey::MAX)))
             })
             .collect();
-        let mut state = Self {
-            partitions,
-            foreign: BTreeMap::new(),
-            top: vec![Hash::ZERO; 2 * TREES],
-            root: Hash::ZERO,
-        };
+        let mut state = Self { partitions, top: vec![Hash::ZERO; 2 * TREES], root: Hash::ZERO };
         state.refresh_top((0..TREES).collect());
         state
     }
@@ -280,54 +271,8 @@ impl StateTree {
     /// free slot. Returns 0 if `partition` is above 63.
     #[must_use]
     pub fn leaves(&self, table: Table, partition: u16) -> u64 {
-        self.shard_root(table, partition).map_or(0, |tree| tree.leaves)
-    }
-
-    fn shard_root(&self, table: Table, partition: u16) -> Option<ShardRoot> {
-        let index = tree_index(table, partition)?;
-        let held = |it: &Tree| ShardRoot { table, partition, leaves: it.leaves, root: it.root() };
-        self.foreign.get(&index).copied().or_else(|| self.partitions.get(index).map(held))
-    }
-
-    /// Returns the roots of the sharded tables in `partitions`, whether held or foreign.
-    #[must_use]
-    pub fn shard_roots(&self, partitions: Partitions) -> Vec<ShardRoot> {
-        let of = |table| partitions.iter().filter_map(move |it| self.shard_root(table, it));
-        SHARDED_TABLES.into_iter().flat_map(of).collect()
-    }
-
-    /// Returns the roots of those trees of sharded tables that sorted `updates` have changed.
-    #[must_use]
-    pub fn changed_shard_roots(&self, updates: &[LeafUpdate]) -> Vec<ShardRoot> {
-        let trees = updates.chunk_by(|a, b| (a.table, a.partition) == (b.table, b.partition));
-        let sharded =
-            trees.filter_map(<[_]>::first).filter(|it| SHARDED_TABLES.contains(&it.table));
-        sharded.filter_map(|it| self.shard_root(it.table, it.partition)).collect()
-    }
-
-    /// Returns the partitions of which only the roots are here.
-    #[must_use]
-    pub fn foreign(&self) -> Partitions {
-        self.foreign.values().map(|root| root.partition).collect()
-    }
-
-    /// Sets the roots of trees that other nodes hold, and drops those trees if they were here.
-    ///
-    /// # Panics
-    /// Panics if a partition is above 63.
-    pub fn set_foreign(&mut self, roots: impl IntoIterator<Item = ShardRoot>) {
-        let mut changed = Vec::new();
-        for root @ ShardRoot { table, partition, .. } in roots {
-            let index = guaranteed(tree_index(table, partition), "a partition has six bits");
-            if let (None, Some(tree)) =
-                (self.foreign.insert(index, root), self.partitions.get_mut(index))
-            {
-                *tree = Tree::build(table, partition, std::iter::once(Leaf::bound(RowKey::MAX)));
-            }
-            changed.push(index);
-        }
-        changed.sort_unstable();
-        self.refresh_top(changed);
+        let tree = tree_index(table, partition).and_then(|tree| self.partitions.get(tree));
+        tree.map_or(0, |partition| partition.leaves)
     }
 
     /// Returns the base level, from which a partition's tree can be
@@ -341,8 +286,8 @@ impl StateTree {
     /// Returns the root of a partition, or `None` if `partition` is above 63.
     #[must_use]
     pub fn partition_root(&self, table: Table, partition: u16) -> Option<Hash> {
-        let tree = self.shard_root(table, partition)?;
-        Some(partition_root(table, partition, tree.leaves, &tree.root))
+        let held = tree_index(table, partition).and_then(|tree| self.partitions.get(tree))?;
+        Some(partition_root(table, partition, held.leaves, &held.root()))
     }
 
     /// Returns the state tree node above all partitions of a table.
@@ -405,10 +350,10 @@ impl StateTree {
         let mut dirty = trees;
         dirty.retain_mut(|position| {
             // The positions of unused tables have no tree.
-            let location = (*position < self.partitions.len()).then(|| tree_location(*position));
-            let root = location
-                .and_then(|(table, number)| self.partition_root(table, number))
-                .unwrap_or(Hash::ZERO);
+            let root = self.partitions.get(*position).map_or(Hash::ZERO, |partition| {
+                let (table, number) = tree_location(*position);
+                partition_root(table, number, partition.leaves, &partition.root())
+            });
             *position += TREES;
             // Most partitions that a restart loads are empty, and change nothing above them.
             let leaf = merkle::leaf(&root);
@@ -450,7 +395,6 @@ impl StateTree {
         if let Some(old) = self.partitions.get_mut(location) {
             *old = tree;
         }
-        self.foreign.remove(&location);
         self.refresh_top(vec![location]);
     }
 
@@ -467,7 +411,7 @@ impl StateTree {
     ) -> Option<StatePath> {
         let tree = tree_index(table, partition)?;
         let held = self.partitions.get(tree)?;
-        if u64::from(slot) >= held.leaves || self.foreign.contains_key(&tree) {
+        if u64::from(slot) >= held.leaves {
             return None;
         }
         let leaf_group = leaf_digests(leaf_group.iter().map(|leaf| (leaf, table, partition)));

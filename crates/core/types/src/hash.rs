@@ -86,12 +86,6 @@ pub const TAG_JOURNAL: Tag = Tag(b"kanjo/journal/1\0");
 pub const TAG_HEADER: Tag = Tag(b"kanjo/header/1\0\0");
 /// Domain tag of a sub-block's hash.
 pub const TAG_SUB_BLOCK: Tag = Tag(b"kanjo/subblock/1");
-/// Domain tag of the parts of a draft.
-pub const TAG_DRAFT: Tag = Tag(b"kanjo/draft/1\0\0\0");
-/// Domain tag of an endorser's statement.
-pub const TAG_SHARD_ROOTS: Tag = Tag(b"kanjo/shards/1\0\0");
-/// Domain tag of an endorsement's signature.
-pub const TAG_ENDORSEMENT: Tag = Tag(b"kanjo/endorse/1\0");
 /// A vote for a header.
 pub const TAG_VOTE: Tag = Tag(b"kanjo/vote/1\0\0\0\0");
 /// A leader's block proposal, signed before any node appends it.

@@ -56,7 +56,6 @@ pub mod record;
 pub mod relation;
 pub mod row;
 pub mod self_test;
-pub mod shard;
 pub mod signature;
 pub mod sqlstate;
 pub mod stored;

@@ -480,9 +480,6 @@ impl Auditor {
         } else if is_recovery(&block.entries) {
             return Err(finding_for("certificate", "of a recovery is not the governors'"));
         }
-        if block.shards.is_some() && !self.ledger.is_sharded() {
-            return Err(finding_for("block", "has endorsements, but the ledger is not sharded"));
-        }
         if let Some(expected) = self.genesis_block.take() {
             compare("genesis header", header, &expected.header)?;
             compare("genesis rows", &block.genesis_rows, &expected.genesis_rows)?;
@@ -579,14 +576,7 @@ impl Auditor {
         let voters = parent.next_membership_hash(self.ledger.membership());
         compare("header.membership_hash", &header.membership_hash, &voters)?;
         self.trees.update(&effects.leaves);
-        compare("header.state_root", &header.state_root, &self.trees.root())?;
-        if !self.ledger.is_sharded() {
-            return Ok(());
-        }
-        let trailer = block.endorsed_trailer(&self.ledger.membership_at(header.height));
-        let trailer =
-            trailer.map_err(|error| finding_for("block", format!("is not endorsed: {error}")))?;
-        compare("endorsed roots", &trailer.roots, &self.trees.changed_shard_roots(&effects.leaves))
+        compare("header.state_root", &header.state_root, &self.trees.root())
     }
 
     /// Returns the hashes of the earlier headers that a transaction's reversal proofs refer to.

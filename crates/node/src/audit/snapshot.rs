@@ -2,10 +2,10 @@
 
 use crate::audit::{Auditor, Progress, SnapshotReport};
 use crate::persist::snapshot::{InvalidSnapshot, Snapshot, SnapshotError};
-use kanjo_ledger::Ledger;
 use kanjo_ledger::block::build_trees;
+use kanjo_ledger::{Ledger, PartitionSnapshot};
 use kanjo_types::record::PARTITIONS;
-use kanjo_types::{Genesis, Hash};
+use kanjo_types::{Genesis, Hash, codec};
 
 impl Auditor {
     /// Verifies every chunk of `snapshot` from the genesis, and continues from its state.
@@ -24,7 +24,9 @@ impl Auditor {
         }
         let mut ledger = Ledger::new(genesis);
         for partition in (0u16..).take(PARTITIONS) {
-            ledger.load(partition, snapshot.ledger_rows(partition)?);
+            let rows =
+                codec::from_bytes::<PartitionSnapshot>(&snapshot.encode_partition(partition)?);
+            ledger.load(partition, rows.map_err(InvalidSnapshot::from)?);
         }
         let (header, trees) = (&manifest.at.header, build_trees(&ledger));
         if trees.root() != header.state_root {

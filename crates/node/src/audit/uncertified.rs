@@ -11,7 +11,6 @@ use kanjo_proof::LightClient;
 use kanjo_proof::merkle::Frontier;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{Membership, Notice};
-use kanjo_types::shard::ShardTrailer;
 use kanjo_types::stored::Block;
 use kanjo_types::{Certificate, Genesis, Header};
 
@@ -70,11 +69,6 @@ impl Auditor {
         let (effects, roots) = (self.ledger.end_block(), roots(&entries));
         self.trees.update(&effects.leaves);
         let membership = self.membership().clone();
-        let trailer = ShardTrailer {
-            roots: self.trees.changed_shard_roots(&effects.leaves),
-            ..ShardTrailer::default()
-        };
-        let shards = self.ledger.is_sharded().then(|| Box::new(trailer));
         let header = Header {
             transactions: position + 1,
             transactions_root: roots.transactions,
@@ -86,7 +80,7 @@ impl Auditor {
             ..empty
         };
         let certificate = Certificate::no_votes();
-        Ok((Block { header, certificate, entries, genesis_rows: Vec::new(), shards }, membership))
+        Ok((Block { header, certificate, entries, genesis_rows: Vec::new() }, membership))
     }
 }
 

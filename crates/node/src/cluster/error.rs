@@ -26,8 +26,6 @@ pub(crate) enum RequestError {
     #[error("this node has no snapshot of block {0}")]
     NoSnapshot(u64),
     #[error(transparent)]
-    Shard(#[from] kanjo_replica::shard::ShardError),
-    #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
     Manager(#[from] ManagerError),

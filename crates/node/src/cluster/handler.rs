@@ -7,7 +7,6 @@ use crate::cluster::commit::finality::Event;
 use crate::cluster::commit::signing::ToSign;
 use crate::cluster::control::{attestation, recovery};
 use crate::cluster::error::RequestError;
-use crate::cluster::shards::NodeShards;
 use crate::cluster::snapshot;
 use crate::persist::store::BlockStore;
 use crate::query::reader::Reader;
@@ -16,7 +15,6 @@ use crossbeam_channel::Sender;
 use futures_util::TryFutureExt as _;
 use kanjo_consensus::raft::RaftNode;
 use kanjo_consensus::vote::decode_votes;
-use kanjo_replica::shard;
 use kanjo_transport::bus::{BoxFuture, Handler, Rejection, Topic};
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::RwLock;
@@ -43,7 +41,6 @@ pub(crate) struct Routes {
     pub signer: Sender<ToSign>,
     clock: Arc<NodeClock>,
     readers: Arc<Semaphore>,
-    shards: Option<Arc<NodeShards>>,
 }
 
 impl Routes {
@@ -53,20 +50,10 @@ impl Routes {
         raft: RaftNode<TokioRuntime>,
         finality: Sender<Event>,
         signer: Sender<ToSign>,
-        shards: Option<Arc<NodeShards>>,
     ) -> Self {
         let (store, readers) =
             (Arc::downgrade(&reader.store), Arc::new(Semaphore::new(READERS_MAX)));
-        Self {
-            store,
-            cluster,
-            raft,
-            finality,
-            signer,
-            clock: reader.clock.clone(),
-            readers,
-            shards,
-        }
+        Self { store, cluster, raft, finality, signer, clock: reader.clock.clone(), readers }
     }
 
     /// Runs a disk read on a blocking thread, within the concurrency limit.
@@ -175,18 +162,9 @@ impl Handler for Router {
                 let (cluster, signer) = (routes.cluster.clone(), routes.signer.clone());
                 respond(attestation::answer(cluster, signer, from, body))
             }
-            Topic::Shards | Topic::ShardQueries => {
-                let raft = routes.raft.clone();
-                let shards = routes.shards.clone().ok_or(RequestError::WrongTopic(topic));
-                respond(async move {
-                    Ok(match topic {
-                        Topic::Shards => shard::serve(&shards?, &raft, from, &body).await?,
-                        _ => shards?.serve_query(&body).await?,
-                    })
-                })
-            }
             Topic::Votes
             | Topic::Placement
+            | Topic::History
             | Topic::Final
             | Topic::Telemetry
             | Topic::Netting
@@ -215,10 +193,6 @@ impl Handler for Router {
                     routes.cluster.record_suspicion(from, why.to_string());
                 }
             }
-            Topic::Placement => routes
-                .shards
-                .iter()
-                .for_each(|it| shard::coordinator::receive_status(&**it, from, &body)),
             Topic::Final => routes.on_announcement(from, &body),
             _ => {}
         }

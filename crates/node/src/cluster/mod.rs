@@ -19,7 +19,6 @@ pub(crate) mod handler;
 pub(crate) mod monitor;
 mod options;
 pub(crate) mod raft;
-pub(crate) mod shards;
 pub(crate) mod snapshot;
 pub(crate) mod state;
 pub(crate) mod status;

@@ -6,13 +6,12 @@ use crate::cluster::state::age_ms;
 use crate::cluster::{ClusterState, SentinelState};
 use crate::query::reader::Reader;
 use kanjo_api::cluster::{
-    AttestationView, ClusterStatus, Heights, HolderView, NodeRole, NodeView, RaftRole, RoleView,
-    SentinelView, ShardsView, SuspicionView,
+    AttestationView, ClusterStatus, Heights, NodeRole, NodeView, RaftRole, RoleView, SentinelView,
+    SuspicionView,
 };
 use kanjo_consensus::raft::{RaftStatus, Role};
 use kanjo_transport::mesh::PeerStatus;
 use kanjo_types::membership::{Member, MemberStatus, Membership};
-use kanjo_types::shard::Partitions;
 
 /// Returns the cluster status as this node sees it. A single-node ledger is reported as a cluster
 /// of one. The caller fills in `not_ready`.
@@ -115,33 +114,9 @@ fn single_node_status(reader: &Reader) -> ClusterStatus {
         },
         measurements: membership.measurements.clone(),
         suspicions: Vec::new(),
-        shards: None,
         roles: roles.into(),
+        shards: None,
     }
-}
-
-fn shards(reader: &Reader, membership: &Membership) -> Option<ShardsView> {
-    let view = reader.holders.get()?.state().view.lock();
-    let holder = |(node, member): (u16, &Member)| {
-        let held = view.held_by(node)?;
-        Some(HolderView {
-            node,
-            name: member.certificate.name.clone(),
-            held: held.iter().collect(),
-            assigned: view.assigned_to(node).iter().collect(),
-            rows: view.rows(held).iter().sum(),
-        })
-    };
-    let holders: Vec<_> = membership.numbered().filter_map(holder).collect();
-    let copies =
-        |partition| view.holders().map(|(_, held)| u16::from(held.contains(partition))).sum();
-    Some(ShardsView {
-        copies: reader.genesis.cluster.copies?,
-        copies_needed: membership.quorum().executors,
-        copies_min: Partitions::ALL.iter().map(copies).min()?,
-        settled: view.is_complete() && holders.iter().all(|it| it.held == it.assigned),
-        holders,
-    })
 }
 
 fn member_status(reader: &Reader, cluster: &ClusterState) -> ClusterStatus {
@@ -196,9 +171,9 @@ fn member_status(reader: &Reader, cluster: &ClusterState) -> ClusterStatus {
         nodes: nodes(cluster, &membership, raft.as_ref(), certified),
         sentinel: sentinel(cluster, &membership),
         measurements: membership.measurements.clone(),
-        shards: shards(reader, &membership),
         suspicions: doubts.collect(),
         roles: roles.collect(),
+        shards: None,
     }
 }
 

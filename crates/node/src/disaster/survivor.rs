@@ -215,7 +215,6 @@ impl<'a> Survivor<'a> {
                     certificate: Certificate::no_votes(),
                     entries: Vec::new(),
                     genesis_rows: Vec::new(),
-                    shards: None,
                 }),
             };
             checked.map_err(|it| DisasterError::Invalid(Finding { height: Some(index), ..it }))?;

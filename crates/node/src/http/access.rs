@@ -72,7 +72,7 @@ pub(super) async fn check_conditions(
         };
         if body.operations.iter().any(has_condition)
             && let Some(operation) =
-                api.reader.read(|it| viewer.forbidden_condition(&LedgerRows(it), &body))
+                viewer.forbidden_condition(&LedgerRows(&api.reader.ledger.read()), &body)
         {
             return Err(forbidden(&format!(
                 "Operation {operation} of transaction {index} has a condition on something that \
@@ -105,12 +105,8 @@ impl Caller {
     }
 
     /// Asks the rule a question about the current rows.
-    pub(super) fn ask<T>(
-        &self,
-        api: &Api,
-        mut question: impl FnMut(Viewer<'_>, &dyn Rows) -> T,
-    ) -> T {
-        api.reader.read(|ledger| question(self.0.viewer(), &LedgerRows(ledger)))
+    pub(super) fn ask<T>(&self, api: &Api, question: impl FnOnce(Viewer<'_>, &dyn Rows) -> T) -> T {
+        question(self.0.viewer(), &LedgerRows(&api.reader.ledger.read()))
     }
 
     /// Checks that the client may read the row with `key`, or learn that there is none.

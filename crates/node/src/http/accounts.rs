@@ -17,7 +17,6 @@ use super::responses::TrackedReader;
 use super::{Api, ApiResult};
 use crate::persist::index_keys::Group;
 use crate::query::rows::LedgerRows;
-use crate::query::shards::{CHUNK_ROWS, KeyScan, shard_key};
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::accounts::{
@@ -25,7 +24,6 @@ use kanjo_api::accounts::{
 };
 use kanjo_api::schema;
 use kanjo_ledger::Ledger;
-use kanjo_ledger::shard::ShardKey;
 use kanjo_ledger::state::table::{Row, Slot, Table as RowTable};
 use kanjo_types::invariant::narrow;
 use kanjo_types::label::{LabelKind, LabelSubject};
@@ -89,31 +87,18 @@ impl<'a> Source<'a> {
                 let members: Result<Vec<_>, _> = groups.iter().map(read).collect();
                 members.map_err(|error| index_error(&error))?.concat()
             }
-            Self::All => ids_after(api, table_of(kind), after),
+            Self::All if kind == LabelKind::User => {
+                keys_after(api.reader.ledger.read().users(), UserId(after)).map(|it| it.0).collect()
+            }
+            Self::All => {
+                let ledger = api.reader.ledger.read();
+                keys_after(ledger.wallets(), WalletId(after)).map(|it| it.0).collect()
+            }
         };
         ids.sort_unstable();
         ids.dedup();
         Ok(ids.into_iter().take(CANDIDATES_MAX).map(|id| (id, id)).collect())
     }
-}
-
-fn table_of(kind: LabelKind) -> Table {
-    if kind == LabelKind::User { Table::Users } else { Table::Wallets }
-}
-
-/// Returns the first ids of users or wallets above `after`, in order.
-fn ids_after(api: &Api, table: Table, after: Id) -> Vec<Id> {
-    let (mut ids, mut partition) = (Vec::new(), RowKey::item(after).partition());
-    while ids.len() < CANDIDATES_MAX && usize::from(partition) < PARTITIONS {
-        let keys =
-            api.reader.keys(KeyScan::ByKey(table, partition, ids.last().copied().unwrap_or(after)));
-        partition += u16::from(keys.len() < CHUNK_ROWS as usize);
-        ids.extend(keys.into_iter().map(|key| match key {
-            ShardKey::User(user) => user.0,
-            ShardKey::Wallet(it) | ShardKey::State(it, _) | ShardKey::States(it) => it.0,
-        }));
-    }
-    ids
 }
 
 /// Returns the first keys of a table above `after`, in order.
@@ -234,8 +219,7 @@ async fn list<T: Summary>(
     let (page, newest) = blocking(move || {
         let source = Source::choose(T::KIND, &query, &caller);
         let candidates = source.candidates(&shared, T::KIND, after)?;
-        let key = |(_, id): &(Id, Id)| shard_key(table_of(T::KIND), RowKey::item(*id));
-        let ledger = shared.reader.read_with(candidates.iter().filter_map(key));
+        let ledger = shared.reader.ledger.read();
         let mut reader = TrackedReader::new(&ledger, shared.reader.time_ms());
         let (mut accounts, mut next_cursor) = (Vec::new(), None);
         for (examined, (position, id)) in candidates.into_iter().enumerate() {

@@ -48,7 +48,6 @@ pub(super) const CODES: &[Code] = &[
     Code(503, "behind", "The node has not reached the requested height. Retry, or use another node."),
     Code(503, "index_behind", "The index has not caught up, so the item may exist. Retry."),
     Code(503, "not_final", "The rows of a feed page are not final yet. Retry."),
-    Code(503, "shard_unavailable", "The nodes that hold the data cannot be reached, or are rebuilding it. Retry."),
     Code(503, "not_ready", "The node cannot serve current data. Retry, or use another node."),
     Code(503, "no_node", "The gateway cannot reach any node."),
     Code(503, "starting", "The node is restarting after a rollback. Retry."),

@@ -76,7 +76,7 @@ pub(super) async fn rows(
     let _page = PAGES.acquire(&caller()).await;
     let reader = Arc::clone(&api.reader);
     let (bytes, newest) = run_blocking(&READERS, move || {
-        let page = snapshot::page(&reader, query.cursor);
+        let page = snapshot::page(&reader.ledger.read(), query.cursor);
         let newest = page.rows.iter().map(|row| row.height).max().unwrap_or(0);
         Ok((codec::to_bytes(&page), newest))
     })

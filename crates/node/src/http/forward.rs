@@ -4,7 +4,7 @@
 use super::Api;
 use super::error::ApiError;
 use super::limits::caller;
-use super::lookup::wait_tip;
+use super::lookup::wait_final;
 use crate::cluster::ClusterState;
 use axum::http::HeaderMap;
 use kanjo_api::FORWARDED_HEADER;
@@ -63,7 +63,7 @@ pub(super) async fn forward(api: &Api, client: &Principal, transactions: Transac
         return Err(no_leader());
     }
     let outcomes = forwarder.submit(client, &caller(), transactions).await?;
-    let locally_final = wait_tip(api, highest_block(&outcomes));
+    let locally_final = wait_final(api, highest_block(&outcomes));
     // The outcome is final whether or not this node has caught up.
     let _ = tokio::time::timeout(LOCAL_FINALITY_WAIT, locally_final).await;
     Ok(outcomes)

@@ -121,7 +121,7 @@ impl Selection {
         let Some(newest) = newest else { return Ok((self, EntryPage::default())) };
         blocking(move || {
             let labels = |entry: &Entry| match codec::from_bytes::<SignedTransaction>(&entry.raw) {
-                Ok(signed) => labels(&api.reader, caller.0.viewer(), &signed.body),
+                Ok(signed) => labels(&api.reader.ledger, caller.0.viewer(), &signed.body),
                 Err(_) => Labels::new(),
             };
             let (start, skipped) = match self.cursor {

@@ -119,10 +119,7 @@ async fn run_boxed(
         let _permit = permit;
         work()
     };
-    runtime.spawn_blocking(work).await.unwrap_or_else(|error| match error.try_into_panic() {
-        Ok(cause) if cause.is::<kanjo_ledger::shard::NotHeld>() => std::panic::resume_unwind(cause),
-        _ => Err(ApiError::stopped()),
-    })
+    runtime.spawn_blocking(work).await.unwrap_or_else(|_| Err(ApiError::stopped()))
 }
 
 /// Returns up to 1,000 clients that this server is refusing repeatedly, those with most refusals

@@ -20,14 +20,12 @@ use kanjo_api::{
     AT_LEAST_HEADER, BlockPage, BlockSummary, BlockView, HistoryPage, PAGE_MAX, RecordView,
     RowCounts, Status, TokenRef, TokenView, UserView, WalletView, schema,
 };
-use kanjo_ledger::shard::ShardKey;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_limits::FairSemaphore;
 use kanjo_store::index::IndexError;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::record::RowKey;
-use kanjo_types::shard::Partitions;
 use kanjo_types::stored::Location;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Genesis, Header, Table, TokenId, UserId, WalletId};
@@ -64,11 +62,6 @@ where
 
 /// Waits until block `height` is final.
 pub(super) async fn wait_final(api: &Api, height: u64) -> Result<(), ApiError> {
-    super::shards::unless_rewound(wait_tip(api, height)).await
-}
-
-/// Like [`wait_final`], for a height that is known to be final on another node.
-pub(super) async fn wait_tip(api: &Api, height: u64) -> Result<(), ApiError> {
     if api.reader.tip().height >= height {
         return Ok(());
     }
@@ -101,7 +94,7 @@ pub(super) async fn wait_at_least(api: &Api, headers: &HeaderMap) -> Result<(), 
 
 /// Waits briefly until `height`, which the request names in `field`, is final on this node.
 pub(super) async fn wait_reached(api: &Api, height: u64, field: &str) -> Result<(), ApiError> {
-    match tokio::time::timeout(AT_LEAST_WAIT, wait_tip(api, height)).await {
+    match tokio::time::timeout(AT_LEAST_WAIT, wait_final(api, height)).await {
         Ok(reached) => reached,
         Err(_) => {
             let message = "This node is behind the requested height; try another node.";
@@ -139,16 +132,11 @@ pub(super) fn unknown_state() -> ApiError {
 pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
     let rows = {
         let ledger = api.reader.ledger.read();
-        let [users, wallets, wallet_states] = match api.reader.holders.get() {
-            Some(holders) => holders.state().view.lock().rows(Partitions::ALL),
-            None => [ledger.users().len(), ledger.wallets().len(), ledger.states().len()]
-                .map(|it| it as u64),
-        };
         RowCounts {
-            users,
-            wallets,
+            users: ledger.users().len() as u64,
+            wallets: ledger.wallets().len() as u64,
             tokens: ledger.tokens().len() as u64,
-            wallet_states,
+            wallet_states: ledger.states().len() as u64,
             auxiliary: Table::AUXILIARY
                 .into_iter()
                 .map(|table| (rows::table_name(table), ledger.auxiliary(table).len() as u64))
@@ -237,18 +225,25 @@ pub(super) async fn wallet(
     caller.check_wallet(&api, id)?;
     let first = query.first(&api)?;
     let (view, newest) = {
-        let ledger = api.reader.read_with([ShardKey::States(id)]);
+        let ledger = api.reader.ledger.read();
         let tip = api.reader.tip();
         let row = ledger.wallets().get(&id).ok_or_else(unknown_wallet)?;
         let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
         reader.track(row.location());
         let (mut balances, mut next_token) = (Vec::new(), None);
-        for state in ledger.states().range(&(id, first), &(id, TokenId(u32::MAX))) {
+        let partition = RowKey::wallet(id).partition();
+        let before = TokenId(first.0.saturating_sub(1));
+        let mut slot = Some(ledger.states().floor(partition, &(id, before)));
+        while let Some(next) = slot.and_then(|slot| ledger.states().successor(slot))
+            && let Some(state) = ledger.states().at(next)
+            && state.wallet == id
+        {
             if balances.len() == PAGE_MAX {
                 next_token = Some(state.token);
                 break;
             }
             balances.push(reader.balance(state, row.owner));
+            slot = Some(next);
         }
         // Report the tip, not the height of the newest state, whose block may be only partly
         // executed.

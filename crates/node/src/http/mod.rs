@@ -31,7 +31,6 @@ mod relay;
 mod replay;
 mod responses;
 mod retired;
-mod shards;
 mod sql;
 mod statistics;
 mod stream;
@@ -308,15 +307,8 @@ async fn serve_request(
     let is_urgent = limits::is_urgent(&request);
     let is_read = request.method() == Method::GET && request.uri().path().starts_with("/v1/");
     let timer = is_read.then(|| (api.metrics.clone(), Instant::now()));
-    api.metrics.requests.fetch_add(1, Ordering::Relaxed);
-    let handling = async move {
-        let Some(holders) = api.reader.holders.get() else {
-            return check_and_run(api, request, next).await;
-        };
-        let handle = |request| check_and_run(api.clone(), request, next.clone());
-        Box::pin(shards::serve(&api, &**holders, request, handle)).await
-    };
-    let response = limits::isolate(&queries, caller, is_urgent, handling).await;
+    let response =
+        limits::isolate(&queries, caller, is_urgent, check_and_run(api, request, next)).await;
     if let Some((metrics, arrival)) = timer {
         metrics.read_latency.observe(arrival.elapsed());
     }
@@ -324,6 +316,7 @@ async fn serve_request(
 }
 
 async fn check_and_run(api: Arc<Api>, mut request: Request, next: Next) -> Response {
+    api.metrics.requests.fetch_add(1, Ordering::Relaxed);
     if let Some(file) = api.web.respond(&request) {
         return file;
     }

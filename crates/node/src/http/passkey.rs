@@ -80,9 +80,10 @@ pub(super) async fn authenticate(api: &Api, request: &mut Request) -> Result<(),
     let is_needed = !matches!(request.uri().path(), SIGN_IN_PATH | SIGN_UP_PATH);
     let Some(client) = client.filter(|_| is_needed).cloned() else { return Ok(()) };
     let (user, key) = verify(api, &client).await?;
-    let is_users = api.reader.read(|ledger| {
+    let is_users = {
+        let ledger = api.reader.ledger.read();
         ledger.users().get(&user).is_some_and(|row| row.access.keys().contains(&key))
-    });
+    };
     if !is_users {
         // A node that lags may not know the key yet. A gateway then asks another one.
         let staleness = readiness::staleness(api, std::time::Duration::ZERO);
@@ -134,7 +135,7 @@ pub(super) async fn sign_up(State(api): State<Arc<Api>>, caller: Caller) -> ApiR
         return Err(Denial::Session.into());
     }
     let wallet = WalletId::derive(chain, user, 0);
-    if api.reader.read(|ledger| ledger.users().get(&user).is_some()) {
+    if api.reader.ledger.read().users().get(&user).is_some() {
         return Ok(Json(SignUpView { user, wallet }));
     }
     let (address, time_ms) = (ClientId::of_address(caller.0.address()), now_ms());

@@ -55,7 +55,7 @@ impl StoredTransaction {
     }
 
     fn label(&self, api: &Api, caller: &Caller, operation: u32) -> Option<OperationLabel> {
-        labels(&api.reader, caller.0.viewer(), &self.body).remove(&operation)
+        labels(&api.reader.ledger, caller.0.viewer(), &self.body).remove(&operation)
     }
 
     /// Returns the payments that the client signed for, made or received, with their numbers.

@@ -79,14 +79,13 @@ pub(super) async fn query_state(api: &Api, target: ProofTarget) -> Result<ProofA
     };
     let permit = queries.acquire(&caller()).await;
     let (reply, answer) = oneshot::channel();
-    if let Some(holders) = api.reader.holders.get().filter(|_| !target.partitions().is_empty()) {
-        let _ = reply.send(super::shards::prove(&**holders, &target).await?);
-    } else {
-        let query = ToSequencer::Query(StateQuery::Proof(ProofQuery { target, reply }));
-        api.pipeline.sequencer.try_send(query).map_err(|error| match error {
-            TrySendError::Full(_) => RefusalError::new(Refusal::Overloaded, "node").into(),
-            TrySendError::Disconnected(_) => ApiError::stopped(),
-        })?;
+    let query = StateQuery::Proof(ProofQuery { target, reply });
+    match api.pipeline.sequencer.try_send(ToSequencer::Query(query)) {
+        Ok(()) => {}
+        Err(TrySendError::Full(_)) => {
+            return Err(RefusalError::new(Refusal::Overloaded, "node").into());
+        }
+        Err(TrySendError::Disconnected(_)) => return Err(ApiError::stopped()),
     }
     // A task of its own holds the permit, because the query goes on if the client disconnects.
     let answered = tokio::spawn(async move {

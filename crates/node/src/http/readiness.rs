@@ -54,12 +54,6 @@ fn outage(api: &Api) -> Option<NotReady> {
     }
 }
 
-fn shard_pause(api: &Api) -> Option<Problem> {
-    let (holders, now) = (api.reader.holders.get()?, api.cluster.as_ref()?.uptime());
-    let is_paused = holders.state().view.lock().is_paused(now);
-    is_paused.then(|| Problem::new("shard_unavailable", "some partitions have too few holders"))
-}
-
 /// Polls `check` until it returns something.
 async fn until<T>(check: impl Fn() -> Option<T>) -> T {
     loop {
@@ -78,8 +72,8 @@ pub(super) fn not_ready(api: &Api) -> Option<Problem> {
                 let message = format!("{}; waiting for {}", view.reason, view.waiting_for);
                 return Some(Problem::new(&view.state, message));
             }
-            let reason = staleness(api, Duration::ZERO).or_else(|| outage(api));
-            reason.map(|reason| Problem::new(reason.code(), reason)).or_else(|| shard_pause(api))
+            let reason = staleness(api, Duration::ZERO).or_else(|| outage(api))?;
+            Some(Problem::new(reason.code(), reason))
         }
         Health::StorageFull => Some(Problem::new("storage_full", "the disk is full")),
         Health::Stopping => Some(Problem::new("stopping", "the node is shutting down")),

@@ -71,7 +71,7 @@ pub(super) async fn references(
                     && it.reference == query.reference
                     && operations.iter().any(|at| at.row == it.operation)
             };
-            let all = entries(&api.reader, caller.0.viewer(), entry, &body)?;
+            let all = entries(&api.reader.ledger, caller.0.viewer(), entry, &body)?;
             // Labels are left out, because their size is bounded only per transaction.
             let without_label = |entry| JournalEntry { label: None, ..entry };
             page.extend(all.into_iter().rev().filter(is_match).map(without_label));

@@ -10,7 +10,6 @@ use super::coverage::{require_full_history, withheld};
 use super::error::ApiError;
 use super::lookup::{blocking, index_error, wait_final, wait_indexed_up_to};
 use super::record::unknown_row;
-use crate::query::shards::shard_key;
 use crate::query::{history, rows};
 use axum::http::StatusCode;
 use kanjo_types::record::{RowKey, Table};
@@ -34,7 +33,7 @@ pub(super) async fn newest_locations(
     keys: &[RowKey],
 ) -> Result<Vec<Option<Location>>, ApiError> {
     let mut found: Vec<Option<Location>> = {
-        let ledger = api.reader.read_with(keys.iter().filter_map(|key| shard_key(table, *key)));
+        let ledger = api.reader.ledger.read();
         keys.iter().map(|key| rows::newest_location(&ledger, table, *key)).collect()
     };
     wait_final(api, found.iter().flatten().map(|at| at.height).max().unwrap_or(0)).await?;

@@ -111,7 +111,7 @@ fn authorize(
     if !caller.0.has(Scope::ReadOwn) {
         return Err(forbidden("Planning reads rows, which needs the scope 'read-own' as well."));
     }
-    let access = api.reader.read(|it| it.users().get(&request.user).map(|row| row.access.clone()));
+    let access = api.reader.ledger.read().users().get(&request.user).map(|row| row.access.clone());
     let is_signed = |access| request.is_signed_by(&access, api.reader.chain(), now_ms());
     if caller.0.users().contains(&request.user) || access.is_some_and(is_signed) {
         return Ok(request);

@@ -104,7 +104,8 @@ fn view(
     let entry = block.entries.get(at.position as usize).ok_or_else(unknown)?;
     let (mut transaction, _) = decode_signed(&entry.raw).map_err(|_| unknown())?;
     let visible = caller.visible(api, entry, &transaction.body).ok_or_else(unknown)?;
-    let entries = journal::entries(&api.reader, caller.0.viewer(), entry, &transaction.body)?;
+    let entries =
+        journal::entries(&api.reader.ledger, caller.0.viewer(), entry, &transaction.body)?;
     let mut record = entry.record.clone();
     if !visible.has_all_operations() {
         let body = &mut transaction.body;
@@ -172,9 +173,7 @@ pub(super) async fn outcomes(
             let written = entry.rows.iter().map(|row| &row.record);
             caller.reads_ledger()
                 || decode_signed(&entry.raw).is_ok_and(|(signed, _)| {
-                    caller.ask(&api, |viewer, rows| {
-                        viewer.may_know_of(rows, &signed.body, written.clone())
-                    })
+                    caller.ask(&api, |viewer, rows| viewer.may_know_of(rows, &signed.body, written))
                 })
         };
         let mut outcomes = Vec::with_capacity(locations.len());

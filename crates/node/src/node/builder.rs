@@ -3,7 +3,6 @@
 use crate::clock::{Clock, NodeClock};
 use crate::cluster::ClusterState;
 use crate::cluster::catch_up::CatchUpDetector;
-use crate::cluster::shards::ExecutorThread;
 use crate::config::{Config, RetentionPolicy};
 use crate::health::HealthMonitor;
 use crate::http::{self, Api};
@@ -81,8 +80,6 @@ pub(super) struct NodeBuilder {
     pub pacing: Arc<dyn Pacing>,
     pub pending_headers: PendingHeaders,
     pub threads: Threads,
-    /// On an executor of a sharded ledger, the thread that the member must start.
-    pub executor: Option<ExecutorThread>,
     cluster: Option<Arc<ClusterState>>,
     pub checkpoints: Arc<CheckpointStore>,
     bases: Arc<CheckpointBases>,
@@ -120,7 +117,6 @@ impl NodeBuilder {
             store: Arc::new(BlockStore::new(blocks, index, tip)),
             clock,
             memberships: MembershipProofCache::default(),
-            holders: Default::default(),
         });
         let (health, admission) = (HealthMonitor::new(), Arc::<Admission>::default());
         let (sequencer, messages) = bounded(SEQUENCER_QUEUE);
@@ -135,7 +131,6 @@ impl NodeBuilder {
             pacing,
             pending_headers: PendingHeaders::default(),
             threads: Threads::new(health.clone()),
-            executor: None,
             cluster,
             checkpoints: Arc::new(opened.checkpoints),
             bases: Arc::new(opened.bases),
@@ -144,7 +139,7 @@ impl NodeBuilder {
             health: health.clone(),
         };
         builder.start_admission()?;
-        let sequencer = builder.sequencer(messages, to_sealer)?;
+        builder.start_sequencer(messages, to_sealer)?;
         let (me, history) = (certify_mode.me(), builder.reader.history.clone());
         let sealer = Sealer { me, history, trees, epoch, last: opened.last };
         let thread = SealerThread {
@@ -155,14 +150,7 @@ impl NodeBuilder {
             certify_mode,
             table_queries: TableQueryQueue::default(),
         };
-        if builder.reader.genesis.cluster.copies.is_some() && !builder.is_witness() {
-            builder.executor = Some(ExecutorThread { sequencer, sealer, output: thread });
-        } else {
-            builder
-                .threads
-                .spawn(Group::Producer, "sequencer", move || sequencer::run(sequencer))?;
-            builder.start_sealer(thread, sealer, retain_trees)?;
-        }
+        builder.start_sealer(thread, sealer, retain_trees)?;
         Ok(builder)
     }
 
@@ -193,11 +181,11 @@ impl NodeBuilder {
         Ok(())
     }
 
-    fn sequencer(
-        &self,
+    fn start_sequencer(
+        &mut self,
         messages: Receiver<ToSequencer>,
         sealer: Sender<Batch>,
-    ) -> Result<Sequencer<SequencerHandles>, StartError> {
+    ) -> Result<(), StartError> {
         let (store, health) = (&self.reader.store, &self.health);
         let pending = self.pending_headers.clone();
         let split = self.config.split_policy();
@@ -220,7 +208,9 @@ impl NodeBuilder {
             split,
         };
         let bases = self.cluster.is_some().then(|| self.bases.clone());
-        Ok(Sequencer::new(handles, self.reader.ledger.clone(), store.tip(), limits, bases))
+        let machine =
+            Sequencer::new(handles, self.reader.ledger.clone(), store.tip(), limits, bases);
+        self.threads.spawn(Group::Producer, "sequencer", move || sequencer::run(machine))
     }
 
     /// Starts the sealer. If it ends because of a rollback, its state trees go to `retain`.

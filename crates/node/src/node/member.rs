@@ -16,7 +16,6 @@ use crate::cluster::fork::{self, ForkDetector};
 use crate::cluster::handler::{Router, Routes};
 use crate::cluster::monitor::Monitor;
 use crate::cluster::raft::{FinalitySink, propose};
-use crate::cluster::shards::{BORROWS_MAX, NodeShards};
 use crate::cluster::state::{LocalInfo, peers, reachable};
 use crate::cluster::{ClusterState, LeaveError, MemberOptions};
 use crate::config::Config;
@@ -46,7 +45,6 @@ use kanjo_replica::departure::Departure;
 use kanjo_replica::finality::{Finality, InitialState};
 use kanjo_replica::pipeline::verifier::Verifier;
 use kanjo_replica::recovery::{Identity, SentinelMarks};
-use kanjo_replica::shard::{Shards, coordinator};
 use kanjo_sentinel::client::Signer;
 use kanjo_store::disk::{Disk, create_dir_durably};
 use kanjo_store::log::BlockLog;
@@ -63,7 +61,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 /// The connections to the other members.
 struct Transport {
@@ -162,8 +160,7 @@ pub(crate) fn start_member(
 
     let member = MemberThreads { raft, raft_runtime, transport, commit, host };
     member.start_recovery(&builder, &cluster, watermark, vote_key, marks)?;
-    let shards = member.start_shards(&mut builder)?;
-    member.connect_raft(&builder, &cluster, proposals, shards);
+    member.connect_raft(&builder, &cluster, proposals);
     member.start_monitor(&builder, cluster.clone());
     member.start_control_plane(&builder, cluster, options, inbox);
     builder.finish(listener, gate, Some(member))
@@ -331,7 +328,6 @@ impl CommitPath {
                 chain: builder.reader.chain(),
                 ledger: builder.reader.ledger.clone(),
                 threads: builder.config.verify_threads(),
-                is_sharded: builder.reader.genesis.cluster.copies.is_some(),
             },
             pacing: builder.pacing.clone(),
             health: builder.health.clone(),
@@ -403,38 +399,12 @@ impl CommitPath {
 }
 
 impl MemberThreads {
-    /// Starts the executor and the coordinator, if this is an executor of a sharded ledger.
-    fn start_shards(
-        &self,
-        builder: &mut NodeBuilder,
-    ) -> Result<Option<Arc<NodeShards>>, StartError> {
-        let reader = &builder.reader;
-        let Some((executor, copies)) = builder.executor.take().zip(reader.genesis.cluster.copies)
-        else {
-            return Ok(None);
-        };
-        let shards = Arc::new(NodeShards {
-            control: self.host.clone(),
-            shards: Shards::new(self.host.cluster.me, copies),
-            ledger: reader.ledger.clone(),
-            genesis: reader.genesis.clone(),
-            capacity: builder.config.verify_threads().try_into().unwrap_or(u16::MAX),
-            runtime: self.transport.runtime.handle().clone(),
-            borrows: Semaphore::new(BORROWS_MAX),
-        });
-        reader.holders.get_or_init(|| shards.clone());
-        builder.threads.spawn(Group::Producer, "executor", executor.prepare(shards.clone()))?;
-        self.transport.runtime.spawn(coordinator::run(shards.clone(), self.raft.clone()));
-        Ok(Some(shards))
-    }
-
     /// Routes peer traffic and proposals to Raft, and its leadership changes to finality.
     fn connect_raft(
         &self,
         builder: &NodeBuilder,
         cluster: &Arc<ClusterState>,
         proposals: mpsc::UnboundedReceiver<Proposal>,
-        shards: Option<Arc<NodeShards>>,
     ) {
         let (raft, finality) = (&self.raft, &self.commit.finality);
         self.transport.router.open(Routes::new(
@@ -443,7 +413,6 @@ impl MemberThreads {
             raft.clone(),
             finality.clone(),
             self.commit.signer.clone(),
-            shards,
         ));
         self.raft_runtime.spawn(propose(
             raft.clone(),

@@ -20,7 +20,6 @@ use crate::query::reader::Reader;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use kanjo_ledger::admission::{AuthorKeys, VerificationBatch, verify_lists};
-use kanjo_ledger::shard::{catch, signer_keys};
 use kanjo_ledger::{DecodedTransaction, Ledger, PreparedTransaction, decode_all};
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck};
 use kanjo_replica::pipeline::schedule::estimate_us;
@@ -117,14 +116,7 @@ fn refuse(context: &AdmissionContext, job: Job, refusal: Refusal, field: &str) -
     let end = first + raws.len();
     context.metrics.refused.fetch_add(raws.len() as u64, Ordering::Relaxed);
     submission.refuse(first..end, refusal, field);
-    CheckedJob {
-        submission,
-        first,
-        end,
-        items: Vec::new().into_iter(),
-        estimate_us: 0,
-        wanted: Vec::new(),
-    }
+    CheckedJob { submission, first, end, items: Vec::new().into_iter(), estimate_us: 0 }
 }
 
 /// The inputs of a signature check other than the job itself.
@@ -229,7 +221,7 @@ fn finish(job: Job, items: Vec<Item>) -> CheckedJob {
     }
     submission.caller.note_signatures(valid, bad, Instant::now());
     let (end, items) = (first + raws.len(), items.into_iter());
-    CheckedJob { submission, first, end, items, estimate_us: estimate, wanted: Vec::new() }
+    CheckedJob { submission, first, end, items, estimate_us: estimate }
 }
 
 /// Verifies several jobs as one batch. In the fast lane, expensive jobs are returned unchecked.
@@ -251,14 +243,7 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
             to_verify: Vec::with_capacity(count),
             records: Vec::with_capacity(count),
         };
-        let all = prepared.iter().flat_map(|(items, _)| items.iter().flatten().flatten());
-        let keys = all.flat_map(|item| signer_keys(&item.transaction().body));
-        let ledger = catch(|| context.reader.read_with(keys)).unwrap_or_else(|_| {
-            let all = prepared.iter_mut().flat_map(|(items, _)| items.iter_mut().flatten());
-            all.for_each(|item| *item = Err(RefusalError::new(Refusal::NoLeader, "shards")));
-            context.ledger.read()
-        });
-        let now_ms = context.reader.block_time_ms().ok();
+        let (now_ms, ledger) = (context.reader.block_time_ms().ok(), context.ledger.read());
         for (items, job) in prepared {
             let early_refusals =
                 items.and_then(|items| group.add(&ledger, now_ms, items, &mut budget));

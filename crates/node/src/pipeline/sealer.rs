@@ -17,7 +17,6 @@ use kanjo_types::Hash;
 use kanjo_types::block::{Certificate, Header};
 use kanjo_types::stored::Entry;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// Minimum number of leaves that justifies another thread: about a millisecond of hashing.
 const LEAVES_PER_THREAD_MIN: usize = 4_096;
@@ -93,27 +92,21 @@ impl SealerThread {
     pub(crate) fn run(mut self, mut sealer: Sealer) -> StateTree {
         let metrics = self.metrics.clone();
         let cpu = metrics.thread(Stage::Tree);
-        while let Ok(batch) = self.batches.recv()
-            && self.seal(&mut sealer, batch)
-        {
+        while let Ok(batch) = self.batches.recv() {
+            let sealed = sealer.seal(batch, &mut self);
+            if let (CertifyMode::Cluster { limiter, .. }, Some(block)) =
+                (&self.certify_mode, &sealed.block)
+                && block.is_local
+                && !limiter.acquire(block.bytes.len())
+            {
+                break;
+            }
+            if !(self.next)(sealed) {
+                break;
+            }
             cpu.lap();
         }
         sealer.trees
-    }
-
-    /// Seals a batch and passes it on. Returns `false` if the node is stopping.
-    pub(crate) fn seal(&mut self, sealer: &mut Sealer, batch: Batch) -> bool {
-        let work = batch.block.as_ref().map_or(0, |block| block.work);
-        self.metrics.work.fetch_add(work, Ordering::Relaxed);
-        let sealed = sealer.seal(batch, self);
-        if let (CertifyMode::Cluster { limiter, .. }, Some(block)) =
-            (&self.certify_mode, &sealed.block)
-            && block.is_local
-            && !limiter.acquire(block.bytes.len())
-        {
-            return false;
-        }
-        (self.next)(sealed)
     }
 }
 

@@ -15,6 +15,7 @@ use kanjo_replica::pipeline::sequencer::{self, Action, Environment, Message, Seq
 use kanjo_types::Hash;
 use kanjo_types::transaction::RefusalError;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// A message to the sequencer.
@@ -39,18 +40,6 @@ pub(crate) struct SequencerHandles {
     pub health: HealthMonitor,
     pub metrics: Arc<Metrics>,
     pub pool: SubChainPool,
-}
-
-impl SequencerHandles {
-    pub(crate) fn receive(
-        &self,
-        deadline: Option<Instant>,
-    ) -> Result<ToSequencer, RecvTimeoutError> {
-        match deadline {
-            Some(deadline) => self.messages.recv_deadline(deadline),
-            None => self.messages.recv().map_err(RecvTimeoutError::from),
-        }
-    }
 }
 
 impl Environment for SequencerHandles {
@@ -108,16 +97,25 @@ pub(crate) fn run(mut sequencer: Sequencer<SequencerHandles>) {
     loop {
         match sequencer.next_action() {
             Action::Seal(batch) => {
+                let work = batch.block.as_ref().map_or(0, |block| block.work);
+                metrics.work.fetch_add(work, Ordering::Relaxed);
                 if sequencer.env.sealer.send(batch).is_err() {
                     return;
                 }
                 cpu.lap();
             }
-            Action::Receive(deadline) => match sequencer.env.receive(deadline) {
-                Ok(message) => sequencer.on_message(message),
-                Err(RecvTimeoutError::Timeout) => sequencer.on_timeout(),
-                Err(RecvTimeoutError::Disconnected) => return,
-            },
+            Action::Receive(deadline) => {
+                let messages = &sequencer.env.messages;
+                let received = match deadline {
+                    Some(deadline) => messages.recv_deadline(deadline),
+                    None => messages.recv().map_err(RecvTimeoutError::from),
+                };
+                match received {
+                    Ok(message) => sequencer.on_message(message),
+                    Err(RecvTimeoutError::Timeout) => sequencer.on_timeout(),
+                    Err(RecvTimeoutError::Disconnected) => return,
+                }
+            }
             Action::Rollback(why) => sequencer.env.health.request_rollback(&why.reason, why.void),
             Action::Stop => return,
         }

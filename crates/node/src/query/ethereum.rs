@@ -11,7 +11,6 @@ use crate::persist::blocks::HistoryError;
 use crate::query::reader::Reader;
 use alloy_primitives::{B256, Bloom, BloomInput, Bytes, U64};
 use kanjo_evm::{EthereumTransaction, facade};
-use kanjo_ledger::shard::ShardKey;
 use kanjo_types::contract::{ContractOperation, EvmCall, EvmLog};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Item};
@@ -109,26 +108,8 @@ pub(crate) struct EthereumBlock {
 impl EthereumBlock {
     pub(crate) fn read(reader: &Reader, height: u64) -> Result<Self, HistoryError> {
         let block = reader.store.log.read(height)?;
-        if reader.holders.get().is_some() {
-            // Two round trips for the block, instead of two for each wallet.
-            let wallets = || {
-                block
-                    .entries
-                    .iter()
-                    .flat_map(|it| &it.rows)
-                    .filter_map(|it| Some(it.state()?.wallet))
-            };
-            let ledger = reader.read_with(wallets().map(ShardKey::Wallet));
-            let owners: Vec<_> =
-                wallets().filter_map(|it| Some(ledger.wallets().get(&it)?.owner)).collect();
-            drop(ledger);
-            drop(reader.read_with(owners.into_iter().map(ShardKey::User)));
-        }
         let address_of = |wallet| {
-            guaranteed(
-                reader.read(|ledger| ledger.address_of(wallet)),
-                "a final wallet is in the state",
-            )
+            guaranteed(reader.ledger.read().address_of(wallet), "a final wallet is in the state")
         };
         let (mut count, mut gas, mut effects) = (0, 0, Vec::new());
         for entry in &block.entries {

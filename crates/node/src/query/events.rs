@@ -132,17 +132,17 @@ impl EventScan<'_> {
         if !self.wallet.is_none_or(changes) {
             return Ok(Vec::new());
         }
-        let (record, viewer, reader) = (&entry.record, self.viewer, &self.reader);
+        let (record, viewer, ledger) = (&entry.record, self.viewer, &self.reader.ledger);
         let (height, position) = (record.height, record.position);
         let undecodable = |source| HistoryError::Decode { height, source };
         let body = decode_signed(&entry.raw).map_err(undecodable)?.0.body;
         let written = entry.rows.iter().map(|row| &row.record);
         if !viewer.reads_ledger()
-            && !reader.read(|it| viewer.may_know_of(&LedgerRows(it), &body, written.clone()))
+            && !viewer.may_know_of(&LedgerRows(&ledger.read()), &body, written)
         {
             return Ok(Vec::new());
         }
-        let mut entries = journal::entries(reader, viewer, entry, &body)?;
+        let mut entries = journal::entries(ledger, viewer, entry, &body)?;
         entries.retain(|it| self.wallet.is_none() || it.wallet == self.wallet);
         let mut parts = BTreeMap::<u32, (Vec<JournalEntry>, Vec<OrderUpdate>)>::new();
         for (number, order) in self.orders_of(entry, &entries) {
@@ -181,7 +181,7 @@ impl EventScan<'_> {
             let is_item = |id: String| entries.iter().any(|it| it.item.as_ref() == Some(&id));
             (self.wallet.is_none() || is_item(order.id.to_string()))
                 && (self.viewer.reads_ledger()
-                    || self.reader.read(|it| self.viewer.may_read(&LedgerRows(it), record)))
+                    || self.viewer.may_read(&LedgerRows(&self.reader.ledger.read()), record))
         };
         let passed = (0..).zip(all).filter(|(_, (record, order))| passes(record, order));
         passed.map(|(number, (_, order))| (number, order.into())).collect()

@@ -4,6 +4,7 @@
 
 use crate::persist::blocks::{BlockReader, HistoryError};
 use crate::query::reader::Reader;
+use crate::query::rows::slot_of;
 use kanjo_api::RecordView;
 use kanjo_store::log::ReadError;
 use kanjo_types::record::RowKey;
@@ -76,8 +77,8 @@ fn snapshot_version(
     at: Location,
 ) -> Result<Option<RecordView>, HistoryError> {
     let Some(base) = reader.store.snapshots.newest() else { return Ok(None) };
-    let Some(slot) = reader.tree_slot(table, key) else { return Ok(None) };
-    let version = base.version(table, key.partition(), slot);
+    let Some(slot) = slot_of(&reader.ledger.read_recursive(), table, key) else { return Ok(None) };
+    let version = base.version(table, slot.partition, slot.slot);
     let version =
         version.map_err(|error| HistoryError::Snapshot(error.into()))?.filter(|version| {
             version.location() == at && version.record.table_and_key() == Some((table, key))

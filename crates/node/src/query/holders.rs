@@ -49,7 +49,7 @@ impl HolderScan {
         let (height, changed, best) = (reader.tip().height, BTreeMap::new(), BinaryHeap::new());
         let mut it =
             Self { token, after, limit, height, newest_height: height, changed, best, total: 0 };
-        scan(reader, (kanjo_types::Table::WalletStates, Ledger::states), |_, _, state| {
+        scan(reader, Ledger::states, |_, _, state| {
             if state.token != token {
                 return;
             }

@@ -1,7 +1,6 @@
 //! The journal entries of a transaction, as far as a client may read them.
 
 use crate::persist::blocks::HistoryError;
-use crate::query::reader::Reader;
 use crate::query::rows::LedgerRows;
 use jiff::tz::TimeZone;
 use kanjo_api::journal::{JournalEntry, OperationLabel, TokenUnit};
@@ -11,6 +10,7 @@ use kanjo_types::journal::{JournalLine, entry_lines};
 use kanjo_types::label::LabelTarget;
 use kanjo_types::stored::Entry;
 use kanjo_types::{TokenId, TransactionBody, codec};
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
 
 /// Bytes of metadata in one list of entries. Every entry of an operation repeats its label, so
@@ -27,14 +27,18 @@ pub(crate) fn token_unit(ledger: &Ledger, id: TokenId) -> Option<TokenUnit> {
 }
 
 /// Returns the labels of a successful transaction's operations that `viewer` may read.
-pub(crate) fn labels(reader: &Reader, viewer: Viewer<'_>, body: &TransactionBody) -> Labels {
+pub(crate) fn labels(
+    ledger: &RwLock<Ledger>,
+    viewer: Viewer<'_>,
+    body: &TransactionBody,
+) -> Labels {
     let label = |operation| {
         let (LabelTarget::Operation(index), label) = kanjo_types::Operation::as_label(operation)?
         else {
             return None;
         };
         let is_visible =
-            reader.read(|it| viewer.may_read_operation(&LedgerRows(it), (body, true), operation));
+            viewer.may_read_operation(&LedgerRows(&ledger.read()), (body, true), operation);
         is_visible.then(|| (index, OperationLabel::new(body.author, label)))
     };
     body.operations.iter().filter_map(label).collect()
@@ -60,7 +64,7 @@ impl Labeller {
 /// Returns the entries of a transaction that `viewer` may read: those of its wallets, or all if it
 /// reads the ledger. Takes the ledger's read lock.
 pub(crate) fn entries(
-    reader: &Reader,
+    ledger: &RwLock<Ledger>,
     viewer: Viewer<'_>,
     entry: &Entry,
     body: &TransactionBody,
@@ -68,16 +72,17 @@ pub(crate) fn entries(
     let damaged = || HistoryError::NoSuchVersion { height: entry.record.height };
     let mut lines = entry_lines(entry).map_err(|_| damaged())?;
     let mut units = BTreeMap::new();
-    reader.read(|ledger| {
+    {
+        let ledger = ledger.read();
         lines.retain(|line| match line.account().wallet() {
-            Some(wallet) => viewer.may_read_wallet(&LedgerRows(ledger), wallet),
+            Some(wallet) => viewer.may_read_wallet(&LedgerRows(&ledger), wallet),
             None => viewer.reads_ledger(),
         });
         for token in lines.iter().map(|line| line.posting.token) {
-            units.entry(token).or_insert_with(|| token_unit(ledger, token));
+            units.entry(token).or_insert_with(|| token_unit(&ledger, token));
         }
-    });
-    let (labels, mut labeller) = (labels(reader, viewer, body), Labeller::default());
+    }
+    let (labels, mut labeller) = (labels(ledger, viewer, body), Labeller::default());
     let convert = |line: JournalLine| {
         let unit = units.get(&line.posting.token).and_then(Option::as_ref).ok_or_else(damaged)?;
         Ok(labeller.label(JournalEntry::new(line, unit, &TimeZone::UTC), &labels))

@@ -10,7 +10,6 @@ pub(crate) mod proofs;
 pub(crate) mod reader;
 pub(crate) mod reversal_proof;
 pub(crate) mod rows;
-pub(crate) mod shards;
 pub(crate) mod snapshot;
 pub(crate) mod state_history;
 pub(crate) mod tables;

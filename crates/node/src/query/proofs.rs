@@ -2,16 +2,13 @@
 //! rows, trees and header all have the same height, and is answered once that height is final.
 
 use crate::query::rows;
-use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_api::PAGE_MAX;
 use kanjo_ledger::Ledger;
-use kanjo_ledger::shard::catch;
 use kanjo_ledger::state::table::{LeafGroup, Row, Slot, Table};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::path::StatePath;
 use kanjo_proof::state::{Leaf, StateTree};
 use kanjo_types::record::{self, RowKey};
-use kanjo_types::shard::{Partitions, SHARDED_TABLES};
 use kanjo_types::stored::Location;
 use kanjo_types::{Record, TokenId, TransactionId, UserId, WalletId};
 use tokio::sync::oneshot;
@@ -20,22 +17,15 @@ use tokio::sync::oneshot;
 pub(crate) const STATES_MAX: usize = 4_096;
 
 /// An inclusive key range within one partition of a table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct KeyRange {
     pub table: record::Table,
     pub from: RowKey,
     pub to: RowKey,
 }
 
-impl KeyRange {
-    /// Returns the range's partition if its table is sharded.
-    pub(crate) fn sharded_partition(&self) -> Option<u16> {
-        SHARDED_TABLES.contains(&self.table).then(|| self.from.partition())
-    }
-}
-
 /// The subject of a proof.
-#[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
+#[derive(Debug, Clone)]
 pub(crate) enum ProofTarget {
     User(UserId),
     Token(TokenId),
@@ -53,30 +43,6 @@ pub(crate) enum ProofTarget {
 }
 
 impl ProofTarget {
-    pub(crate) fn ranges(&self) -> &[KeyRange] {
-        match self {
-            Self::Ranges(ranges) | Self::Slots(ranges) => ranges,
-            _ => &[],
-        }
-    }
-
-    /// Returns a peer's target unless it has more ranges than any request can have.
-    pub(crate) fn bounded(self) -> Option<Self> {
-        (self.ranges().len() <= STATES_MAX).then_some(self)
-    }
-
-    /// Returns the partitions that the prover must hold.
-    pub(crate) fn partitions(&self) -> Partitions {
-        match self {
-            Self::Token(_) | Self::Reversal(..) => Partitions::NONE,
-            Self::Row(table, _) if !SHARDED_TABLES.contains(table) => Partitions::NONE,
-            Self::Ranges(ranges) | Self::Slots(ranges) => {
-                ranges.iter().filter_map(KeyRange::sharded_partition).collect()
-            }
-            _ => self.key().iter().map(RowKey::partition).collect(),
-        }
-    }
-
     /// Returns the key of the requested row, or the first of them.
     pub(crate) fn key(&self) -> Option<RowKey> {
         Some(match self {
@@ -92,7 +58,7 @@ impl ProofTarget {
 }
 
 /// A leaf with its Merkle path; the record itself is read from the log later.
-#[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
+#[derive(Debug, Clone)]
 pub(crate) struct LeafWithPath {
     pub leaf: Leaf,
     pub path: StatePath,
@@ -101,7 +67,6 @@ pub(crate) struct LeafWithPath {
 }
 
 /// All rows of a range, and the leaf below them.
-#[derive(BorshSerialize, BorshDeserialize)]
 pub(crate) struct RangeLeaves {
     pub range: KeyRange,
     pub low: LeafWithPath,
@@ -109,7 +74,6 @@ pub(crate) struct RangeLeaves {
 }
 
 /// The leaf at or below the requested key and, depending on the target, related leaves.
-#[derive(BorshSerialize, BorshDeserialize)]
 pub(crate) struct ProofAnswer {
     pub at: SignedHeader,
     pub table: record::Table,
@@ -122,23 +86,6 @@ pub(crate) struct ProofAnswer {
     pub action: Option<LeafWithPath>,
     /// The requested ranges. They hold one row more than [`STATES_MAX`] if there are too many.
     pub lists: Vec<RangeLeaves>,
-}
-
-impl ProofAnswer {
-    /// Returns whether every path leads to the header's state root, and the floor is that of `key`.
-    pub(crate) fn is_sound(&self, key: Option<RowKey>) -> bool {
-        let lists = self.lists.iter().flat_map(|list| list.rows.iter().chain([&list.low]));
-        let mut leaves =
-            lists.chain(&self.states).chain(&self.low).chain(&self.action).chain([&self.floor]);
-        let LeafWithPath { leaf, path, .. } = &self.floor;
-        let is_floor = |key: RowKey| {
-            (self.key, path.table, path.partition) == (key, self.table, key.partition())
-                && (leaf.key..leaf.next).contains(&key)
-        };
-        key.is_none_or(is_floor)
-            && leaves
-                .all(|it| it.path.root(&it.leaf.blind()).ok() == Some(self.at.header.state_root))
-    }
 }
 
 pub(crate) struct ProofQuery {
@@ -262,7 +209,7 @@ impl ProofQuery {
         let mut states = Vec::new();
         let mut action = None;
         let mut lists = Vec::new();
-        let (table, key, floor) = catch(|| match self.target {
+        let (table, key, floor) = match self.target {
             ProofTarget::User(id) => (T::Users, RowKey::user(id), floor(ledger.users(), &id)),
             ProofTarget::Token(id) => (T::Tokens, RowKey::token(id), floor(ledger.tokens(), &id)),
             ProofTarget::State(wallet, token) => {
@@ -298,11 +245,9 @@ impl ProofQuery {
                 lists.extend(
                     ranges.iter().filter_map(|range| resolve_range(ledger, *range, &mut left)),
                 );
-                (T::Tokens, RowKey::MIN, bound_of(ledger, T::Tokens, 0))
+                (T::Users, RowKey::MIN, bound_of(ledger, T::Users, 0))
             }
-        })
-        // The partition has moved. Without a leaf the query gets no answer, and is sent elsewhere.
-        .unwrap_or((T::Tokens, RowKey::MIN, None));
+        };
         ResolvedQuery { table, key, floor, low, states, action, lists, reply: self.reply }
     }
 }

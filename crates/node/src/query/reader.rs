@@ -5,7 +5,6 @@ use crate::persist::blocks::HistoryError;
 use crate::persist::store::{BlockStore, Tip};
 use crate::query::history::BlockCursor;
 use crate::query::memberships::MembershipProofCache;
-use crate::query::shards::Holders;
 use kanjo_api::health::ClockStatus;
 use kanjo_ledger::Ledger;
 use kanjo_proof::merkle::AppendTree;
@@ -13,7 +12,7 @@ use kanjo_proof::proof::MembershipProof;
 use kanjo_replica::clock::ClockProblem;
 use kanjo_types::{ChainId, Genesis};
 use parking_lot::RwLock;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 /// The data that queries read. The ledger and the history run ahead of finality, so a caller must
 /// wait for the [tip](Self::tip) to reach what it has read before it responds.
@@ -25,8 +24,6 @@ pub(crate) struct Reader {
     pub store: Arc<BlockStore>,
     pub clock: Arc<NodeClock>,
     pub memberships: MembershipProofCache,
-    /// Set during the startup of an executor of a sharded ledger.
-    pub holders: OnceLock<Arc<dyn Holders>>,
 }
 
 impl Reader {

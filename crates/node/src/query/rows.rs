@@ -22,13 +22,6 @@ impl LedgerRows<'_> {
 }
 
 impl Rows for LedgerRows<'_> {
-    /// A wallet is in its owner's partition. On a sharded ledger, a look-up may be a round trip.
-    fn may_be_owned_by(&self, wallet: WalletId, users: &[UserId]) -> bool {
-        users
-            .iter()
-            .any(|user| RowKey::user(*user).partition() == RowKey::wallet(wallet).partition())
-    }
-
     fn owner(&self, wallet: WalletId) -> Option<UserId> {
         self.0.wallets().get(&wallet).map(|row| row.owner)
     }

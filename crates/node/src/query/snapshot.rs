@@ -3,8 +3,6 @@
 //! A cursor holds the number of a partition, counted across all tables, in its upper half, and the
 //! number of rows to skip there in its lower half.
 
-use crate::query::reader::Reader;
-use crate::query::shards::CHUNK_ROWS;
 use kanjo_api::feed::{FeedRow, PAGE_ROWS_MAX, RESPONSE_BYTES_TARGET, RowContent, RowPage};
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::{Row, Slot};
@@ -12,7 +10,7 @@ use kanjo_types::codec;
 use kanjo_types::record::{PARTITIONS, Record, Table};
 
 /// Returns the page at `cursor`. Its rows may not be final yet.
-pub(crate) fn page(reader: &Reader, cursor: u64) -> RowPage {
+pub(crate) fn page(ledger: &Ledger, cursor: u64) -> RowPage {
     let partitions = Table::ALL
         .into_iter()
         .flat_map(|table| (0u16..).take(PARTITIONS).map(move |partition| (table, partition)));
@@ -20,25 +18,20 @@ pub(crate) fn page(reader: &Reader, cursor: u64) -> RowPage {
     let first = cursor >> u32::BITS;
     for (number, (table, partition)) in (0u64..).zip(partitions).skip_while(|(at, _)| *at < first) {
         let skipped = if number == first { cursor as u32 } else { 0 };
-        for start in (skipped..u32::MAX - CHUNK_ROWS).step_by(CHUNK_ROWS as usize) {
+        for before in skipped..u32::MAX {
             // Slot 0 is the partition's lower bound, not a row.
-            let (ledger, slots) = reader.chunk(table, partition, start + 1);
-            for (before, row) in
-                (start..).zip(slots.iter().map_while(|it| row_at(&ledger, table, *it)))
-            {
-                if rows.len() == PAGE_ROWS_MAX || bytes >= RESPONSE_BYTES_TARGET {
-                    let next = Some(number << u32::BITS | u64::from(before));
-                    return RowPage { chain: reader.chain(), rows, next };
-                }
-                bytes += codec::length(&row);
-                rows.push(row);
-            }
-            if slots.len() < CHUNK_ROWS as usize {
+            let Some(row) = row_at(ledger, table, Slot { partition, slot: before + 1 }) else {
                 break;
+            };
+            if rows.len() == PAGE_ROWS_MAX || bytes >= RESPONSE_BYTES_TARGET {
+                let next = Some(number << u32::BITS | u64::from(before));
+                return RowPage { chain: ledger.chain(), rows, next };
             }
+            bytes += codec::length(&row);
+            rows.push(row);
         }
     }
-    RowPage { chain: reader.chain(), rows, next: None }
+    RowPage { chain: ledger.chain(), rows, next: None }
 }
 
 fn row_at(ledger: &Ledger, table: Table, slot: Slot) -> Option<FeedRow> {

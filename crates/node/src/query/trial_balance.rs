@@ -11,7 +11,6 @@
 use crate::persist::blocks::HistoryError;
 use crate::persist::store::Tip;
 use crate::query::reader::Reader;
-use crate::query::shards::CHUNK_ROWS;
 use kanjo_api::journal::{AccountKind, TokenUnit, TotalTooLarge, TrialBalance, TrialBalanceLine};
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::rows::StateRow;
@@ -25,6 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+/// Number of rows that are read under one lock.
+const CHUNK_ROWS: u32 = 512;
 /// Number of categories that get lines of their own. Users choose categories, so there is no other
 /// bound on them.
 const CATEGORIES_MAX: usize = 10_000;
@@ -63,18 +64,18 @@ fn category_of<'a>(ledger: &'a Ledger, partition: u16, state: &StateRow) -> Opti
 /// Calls `visit` for every row of a table, with its partition. Releases the lock between chunks.
 pub(super) fn scan<R: Row>(
     reader: &Reader,
-    (table, rows): (Table, fn(&Ledger) -> &RowTable<R>),
+    table: fn(&Ledger) -> &RowTable<R>,
     mut visit: impl FnMut(&Ledger, u16, &R),
 ) {
-    for partition in (0..).take(PARTITIONS) {
+    'partitions: for partition in (0..).take(PARTITIONS) {
         // Slot 0 is the partition's lower bound, not a row.
         for first in (1..u32::MAX - CHUNK_ROWS).step_by(CHUNK_ROWS as usize) {
-            let (ledger, slots) = reader.chunk(table, partition, first);
-            for row in slots.iter().filter_map(|slot| rows(&ledger).at(*slot)) {
+            let ledger = reader.ledger.read();
+            for slot in first..first + CHUNK_ROWS {
+                let Some(row) = table(&ledger).at(Slot { partition, slot }) else {
+                    continue 'partitions;
+                };
                 visit(&ledger, partition, &row);
-            }
-            if slots.len() < CHUNK_ROWS as usize {
-                break;
             }
         }
     }
@@ -124,15 +125,17 @@ impl TrialScan {
                 (row.record.redeemed.0.wrapping_sub(row.record.issued.0), row.location()),
             );
         }
-        scan(reader, (Table::Nettings, |ledger| ledger.auxiliary(Table::Nettings)), |_, _, row| {
-            match &row.record {
+        scan(
+            reader,
+            |ledger| ledger.auxiliary(Table::Nettings),
+            |_, _, row| match &row.record {
                 Record::Netting(netting) if netting.token == token => {
                     it.pools.insert(Some(netting.id), (netting.held.0, row.location()));
                 }
                 _ => {}
-            }
-        });
-        scan(reader, (Table::WalletStates, Ledger::states), |ledger, partition, state| {
+            },
+        );
+        scan(reader, Ledger::states, |ledger, partition, state| {
             if state.token == token {
                 it.visit(state, category_of(ledger, partition, state));
             }

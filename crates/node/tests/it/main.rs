@@ -34,7 +34,6 @@ mod passkeys;
 mod quotas;
 mod records;
 mod retirement;
-mod shards;
 mod slow_lane;
 mod statistics;
 mod sub_chains;

@@ -12,12 +12,7 @@ pub(crate) type VerifierMessage = Input<Infallible>;
 
 /// Runs the verifier until it finds an invalid block or the member dies.
 pub(super) async fn run(member: Arc<Member>, mut inputs: UnboundedReceiver<VerifierMessage>) {
-    let verifier = Verifier {
-        chain: member.sim.chain,
-        ledger: member.ledger.clone(),
-        threads: 1,
-        is_sharded: member.shards.is_some(),
-    };
+    let verifier = Verifier { chain: member.sim.chain, ledger: member.ledger.clone(), threads: 1 };
     while let Some(first) = inputs.recv().await {
         // Simulate signature verification time.
         sleep(member.rng.micros(10, 500)).await;

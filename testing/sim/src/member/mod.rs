@@ -18,7 +18,6 @@ mod host;
 mod recovery;
 mod sealer;
 mod sequencer;
-mod shards;
 mod signer;
 mod start;
 mod storage;
@@ -102,10 +101,7 @@ pub struct Member {
     /// The height that the ledger is at; `None` while it holds part of a block.
     pub(crate) executed_height: Mutex<Option<u64>>,
     /// The sealer, whose state trees the checker reads.
-    pub(crate) sealer: Arc<Mutex<Sealer>>,
-    /// `None` unless this is an executor of a sharded ledger.
-    shards: Option<kanjo_replica::shard::Shards>,
-    log: kanjo_store::log::LogReader,
+    pub(crate) sealer: Mutex<Sealer>,
     tip: Mutex<Tip>,
     /// Hashes of the headers that are committed but not final.
     pending_headers: Mutex<BTreeMap<u64, Hash>>,
@@ -296,7 +292,6 @@ impl Member {
                 let tip = self.tip.lock().height;
                 Ok(self.with_clock(|clock| self.answer_ping(clock, tip)))
             }),
-            Topic::Shards if self.shards.is_some() => Box::pin(self.serve_shards(from, body)),
             Topic::Fetch => Box::pin(async move { self.certificates_from(&body) }),
             Topic::Recovery => Box::pin(async move { self.report() }),
             Topic::Notices => Box::pin(async move { Ok(self.serve_notice(from, body).await?) }),
@@ -317,9 +312,6 @@ impl Member {
 
     /// Handles a one-way message from another member.
     pub(crate) fn handle_message(&self, from: u16, topic: Topic, body: Bytes) {
-        if topic == Topic::Placement && self.shards.is_some() {
-            return kanjo_replica::shard::coordinator::receive_status(self, from, &body);
-        }
         if !self.is_alive() || topic != Topic::Votes {
             return;
         }

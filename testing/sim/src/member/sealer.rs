@@ -41,24 +41,18 @@ impl Environment for SealerTask<'_> {
 
 /// Runs the sealer until the sequencer stops or the member dies.
 pub(super) async fn run(member: Arc<Member>, mut batches: Receiver<Batch<Infallible>>) {
-    while let Some(batch) = batches.recv().await
-        && seal(&member, batch).await
-    {}
-}
-
-/// Seals a batch and passes it on. Returns `false` if the member has stopped.
-pub(super) async fn seal(member: &Member, batch: Batch<Infallible>) -> bool {
-    sleep(member.rng.micros(20, 600)).await;
-    if !member.is_alive() {
-        return false;
+    while let Some(batch) = batches.recv().await {
+        sleep(member.rng.micros(20, 600)).await;
+        if !member.is_alive() {
+            return;
+        }
+        let sealed = member.sealer.lock().seal(batch, &mut SealerTask(&member));
+        if sealed.block.as_ref().is_some_and(|block| block.is_local) {
+            // The permit is returned when the block is final. The semaphore is closed when the node
+            // stops.
+            let Ok(permit) = member.in_flight.acquire().await else { return };
+            permit.forget();
+        }
+        let _ = member.inboxes.finality.send(Event::Sealed(Box::new(sealed)));
     }
-    let sealed = member.sealer.lock().seal(batch, &mut SealerTask(member));
-    if sealed.block.as_ref().is_some_and(|block| block.is_local) {
-        // The permit is returned when the block is final. The semaphore is closed when the node
-        // stops.
-        let Ok(permit) = member.in_flight.acquire().await else { return false };
-        permit.forget();
-    }
-    let _ = member.inboxes.finality.send(Event::Sealed(Box::new(sealed)));
-    true
 }

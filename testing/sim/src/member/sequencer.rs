@@ -5,7 +5,6 @@ use crate::time::{monotonic, ms, sleep, timeout};
 use bytes::Bytes;
 use kanjo_api::SubmitOutcome;
 use kanjo_ledger::admission::AuthorKeys;
-use kanjo_ledger::shard::signer_keys;
 use kanjo_ledger::{Ledger, SubChainTask, SubChainThreads, prepare, verify};
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck};
 use kanjo_replica::pipeline::schedule::estimate_us;
@@ -14,15 +13,12 @@ use kanjo_replica::pipeline::sequencer::{
 };
 use kanjo_replica::pipeline::splitter::SplitPolicy;
 use kanjo_replica::pipeline::submission::Submission;
-use kanjo_replica::shard::executor::ShardExecutor;
 use kanjo_replica::storage::checkpoint::CheckpointBases;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Hash, ResultCode, TransactionId};
 use std::convert::Infallible;
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{Sender, UnboundedReceiver};
 
@@ -46,11 +42,9 @@ impl Member {
     pub(crate) async fn submit(&self, raw: Bytes) -> Option<Outcome> {
         let raws = std::slice::from_ref(&raw);
         let (submission, response) = Submission::new(self.caller.clone(), raws, Vec::new());
-        let (item, estimate_us) =
-            self.admit(raw).await.unwrap_or_else(|why| (Item::Refused(why), 0));
+        let (item, estimate_us) = self.admit(raw).unwrap_or_else(|why| (Item::Refused(why), 0));
         let items = vec![item].into_iter();
-        let job =
-            CheckedJob { submission, first: 0, end: 1, items, estimate_us, wanted: Vec::new() };
+        let job = CheckedJob { submission, first: 0, end: 1, items, estimate_us };
         self.inboxes.sequencer.send(Message::Checked(job)).ok()?;
         Some(match response.await.ok()?.0.pop()? {
             SubmitOutcome::Recorded { id, height, position, result, .. } => {
@@ -61,11 +55,8 @@ impl Member {
     }
 
     /// Checks a transaction against the current ledger, and estimates its execution time.
-    async fn admit(&self, raw: Bytes) -> Result<(Item, u64), RefusalError> {
+    fn admit(&self, raw: Bytes) -> Result<(Item, u64), RefusalError> {
         let prepared = prepare(raw, self.sim.chain)?;
-        if !self.fetch_rows(signer_keys(&prepared.transaction().body).collect()).await {
-            return Err(RefusalError::new(Refusal::NoLeader, "shards"));
-        }
         let now_ms = self.block_time_ms(self.tip().time_ms);
         let ledger = self.ledger.read();
         precheck(&ledger, now_ms, &prepared)?;
@@ -85,16 +76,6 @@ struct SequencerTask {
     messages: UnboundedReceiver<SequencerMessage>,
     sealer: Sender<Batch<Infallible>>,
     cpu_time: Duration,
-}
-
-impl SequencerTask {
-    /// Returns `None` at the deadline, and `Some(None)` if the channel is closed.
-    async fn receive(&mut self, deadline: Option<Instant>) -> Option<Option<SequencerMessage>> {
-        match deadline.filter(|_| self.messages.is_empty()) {
-            Some(deadline) => timeout(deadline - monotonic(), self.messages.recv()).await,
-            None => Some(self.messages.recv().await),
-        }
-    }
 }
 
 impl Environment for SequencerTask {
@@ -183,9 +164,6 @@ pub(super) async fn run(
     let task = SequencerTask { member: member.clone(), messages, sealer, cpu_time: Duration::ZERO };
     let mut sequencer =
         Sequencer::new(task, member.ledger.clone(), member.tip(), limits, Some(bases));
-    if member.shards.is_some() {
-        return run_sharded(&member, sequencer).await;
-    }
     while member.is_alive() {
         let action = sequencer.next_action();
         *member.executed_height.lock() = sequencer.executed_height();
@@ -197,40 +175,18 @@ pub(super) async fn run(
                 // Simulate execution time.
                 sleep(member.rng.micros(20, 400)).await;
             }
-            Action::Receive(deadline) => match sequencer.env.receive(deadline).await {
-                Some(Some(message)) if member.is_alive() => sequencer.on_message(message),
-                None if member.is_alive() => sequencer.on_timeout(),
-                _ => return,
-            },
-            Action::Rollback(why) => member.roll_back(&why.reason, why.void),
-            Action::Stop => return,
-        }
-    }
-}
-
-/// Runs the sequencer and the sealer of a sharded executor.
-async fn run_sharded(member: &Arc<Member>, sequencer: Sequencer<SequencerTask>) {
-    let mut executor = ShardExecutor::new(member.clone(), sequencer, member.sealer.clone());
-    loop {
-        *member.executed_height.lock() = None;
-        // A dead member's state may have been taken for its restart.
-        let mut next = Box::pin(executor.next_action());
-        let action = poll_fn(move |cx| {
-            if member.is_alive() { next.as_mut().poll(cx) } else { Poll::Ready(Action::Stop) }
-        })
-        .await;
-        *member.executed_height.lock() = executor.executed_height();
-        match action {
-            Action::Seal(batch) => {
-                if !super::sealer::seal(member, batch).await {
-                    return;
+            Action::Receive(deadline) => {
+                let messages = &mut sequencer.env.messages;
+                let received = match deadline.filter(|_| messages.is_empty()) {
+                    Some(deadline) => timeout(deadline - monotonic(), messages.recv()).await,
+                    None => Some(messages.recv().await),
+                };
+                match received {
+                    Some(Some(message)) if member.is_alive() => sequencer.on_message(message),
+                    None if member.is_alive() => sequencer.on_timeout(),
+                    _ => return,
                 }
             }
-            Action::Receive(deadline) => match executor.sequencer.env.receive(deadline).await {
-                Some(Some(message)) if member.is_alive() => executor.on_message(message),
-                None if member.is_alive() => executor.sequencer.on_timeout(),
-                _ => return,
-            },
             Action::Rollback(why) => member.roll_back(&why.reason, why.void),
             Action::Stop => return,
         }

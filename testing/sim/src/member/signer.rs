@@ -120,10 +120,6 @@ impl Signer for Sentinel {
         self.connect()?.notice(member, epoch, notice)
     }
 
-    fn endorsement(&mut self, statement: Hash) -> Result<[u8; 64], SignerError> {
-        self.connect()?.endorsement(statement)
-    }
-
     fn enter_epoch(&mut self, epoch: u64) -> Result<(), SignerError> {
         self.connect()?.enter_epoch(epoch)
     }

@@ -24,7 +24,6 @@ use kanjo_replica::control::watchdog::WatchdogTask;
 use kanjo_replica::finality::{Finality, InitialState};
 use kanjo_replica::pipeline::sealer::Sealer;
 use kanjo_replica::pipeline::{IN_FLIGHT_BLOCKS_MAX, STAGE_QUEUE};
-use kanjo_replica::shard::{Shards, coordinator};
 use kanjo_replica::storage::restore::{RecoveredState, RetainedState};
 use kanjo_store::faults::FaultyDisk;
 use kanjo_transport::bus::BoxFuture;
@@ -93,15 +92,13 @@ pub async fn start(
         },
         ledger: Arc::new(RwLock::new(ledger)),
         executed_height: Mutex::new(Some(tip.height)),
-        shards: sim.genesis.cluster.copies.filter(|_| !is_witness).map(|it| Shards::new(me, it)),
-        log: log.reader(),
-        sealer: Arc::new(Mutex::new(Sealer {
+        sealer: Mutex::new(Sealer {
             me,
             history,
             trees,
             epoch: membership.epoch,
             last: last.clone(),
-        })),
+        }),
         tip: Mutex::new(tip),
         pending_headers: Mutex::default(),
         caller: Limiter::new(Limits::default())
@@ -174,9 +171,6 @@ pub async fn start(
     let quorum_timeout =
         if never_steps_down { Duration::from_secs(3_600) } else { config.quorum_timeout() };
     spawn(WatchdogTask { host: member.clone(), raft: raft.clone(), quorum_timeout }.run());
-    if member.shards.is_some() {
-        spawn(coordinator::run(member.clone(), raft.clone()));
-    }
     spawn(Manager::new(member.clone(), raft, settings.timing.timeouts()).run(manager_out));
     spawn(super::host::discover_membership(member.clone()));
     sim.net.join(member.clone());

@@ -74,21 +74,6 @@ struct Logs<'a> {
     certificates: LogReader,
 }
 
-fn read_block(
-    genesis: &Genesis,
-    log: &LogReader,
-    signed: SignedHeader,
-) -> Result<Block, StartError> {
-    let height = signed.header.height;
-    if height == 0 {
-        return Ok(Block { certificate: signed.certificate, ..genesis_block(genesis).0 });
-    }
-    let bytes = log.read(height).map_err(unreadable)?.unwrap_or_default();
-    let entry = Entry::decode(height, bytes.into()).map_err(unreadable)?;
-    let block = certified_block(&entry, signed).map_err(unreadable)?;
-    block.ok_or(StartError::DifferentBlock(height))
-}
-
 impl FinalBlocks for Logs<'_> {
     type Error = StartError;
 
@@ -98,7 +83,13 @@ impl FinalBlocks for Logs<'_> {
 
     fn read(&self, height: u64) -> Result<Block, StartError> {
         let signed = self.signed_header(height)?;
-        read_block(self.genesis, &self.log, signed)
+        if height == 0 {
+            return Ok(Block { certificate: signed.certificate, ..genesis_block(self.genesis).0 });
+        }
+        let bytes = self.log.read(height).map_err(unreadable)?.unwrap_or_default();
+        let entry = Entry::decode(height, bytes.into()).map_err(unreadable)?;
+        let block = certified_block(&entry, signed).map_err(unreadable)?;
+        block.ok_or(StartError::DifferentBlock(height))
     }
 
     fn signed_header(&self, height: u64) -> Result<SignedHeader, StartError> {
@@ -171,15 +162,6 @@ pub(super) fn open(
 }
 
 impl Member {
-    /// Reads a final block from the disk.
-    pub(super) fn final_block(&self, height: u64) -> Result<Block, StartError> {
-        read_block(
-            &self.sim.genesis,
-            &self.log,
-            self.final_header(height).ok_or(StartError::DifferentBlock(height))?,
-        )
-    }
-
     /// Returns the newest block that is final on this member.
     pub(crate) fn tip(&self) -> Tip {
         *self.tip.lock()

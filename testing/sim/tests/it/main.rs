@@ -5,4 +5,3 @@
 mod collusion;
 mod failover;
 mod seeds;
-mod shards;

@@ -27,7 +27,7 @@ fn seeds() -> u64 {
     configured.map_or(SEEDS, |seeds| seeds.parse().expect("a number"))
 }
 
-pub fn show(report: &Report) -> String {
+fn show(report: &Report) -> String {
     let tail = report.tail.join("\n  ");
     format!("seed {}: {:?}\n  {:?}\n  {tail}", report.seed, report.violations, report.plan)
 }

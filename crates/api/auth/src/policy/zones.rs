@@ -52,7 +52,7 @@ impl Viewer<'_> {
     /// Returns whether `key` is that of a balance which is bound to one of the client's zones.
     pub(super) fn is_zone_balance(self, rows: &dyn Rows, key: RowKey) -> bool {
         let wallet = WalletId(leading_id(key));
-        let Some(owner) = self.zones.first().and_then(|_| rows.owner(wallet)) else {
+        let Some(owner) = rows.owner(wallet).filter(|_| !self.zones.is_empty()) else {
             return false;
         };
         let number = key.0.0.get(wallet.0.len()..).and_then(<[u8]>::first_chunk).copied();

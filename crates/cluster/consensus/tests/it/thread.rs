@@ -107,8 +107,7 @@ fn block(height: u64) -> Proposal {
     };
     let hash = header.hash();
     let certificate = Certificate { epoch: 0, votes: Vec::new() };
-    let block =
-        Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new(), shards: None };
+    let block = Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() };
     Proposal { header: hash, bytes: encode_block(&block).into() }
 }
 

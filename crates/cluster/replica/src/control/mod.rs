@@ -150,12 +150,12 @@ pub trait Host: Send + Sync + 'static {
         W: FnOnce() -> T + Send + 'static;
 }
 
-pub(crate) async fn sleep<H: Host>(time: Duration) {
+async fn sleep<H: Host>(time: Duration) {
     H::Runtime::sleep(time).await;
 }
 
 /// Awaits `future` for at most `time`.
-pub(crate) async fn timeout<H: Host, F: Future>(time: Duration, future: F) -> Option<F::Output> {
+async fn timeout<H: Host, F: Future>(time: Duration, future: F) -> Option<F::Output> {
     tokio::select! {
         biased;
         output = future => Some(output),

@@ -86,8 +86,6 @@ pub enum ToSign {
         /// Receives its signature.
         reply: oneshot::Sender<Result<NoticeSignature, SignerError>>,
     },
-    /// A statement about a draft, and the receiver of its signature.
-    Endorsement(Hash, oneshot::Sender<Result<[u8; 64], SignerError>>),
     /// The sentinel's attestation report.
     Attestation {
         /// The nonce of the member that asks.
@@ -161,13 +159,6 @@ impl Signing {
                 }
                 ToSign::Notice { epoch, notice, reply } => {
                     let _ = reply.send(self.sentinel.notice(state.me, epoch, &notice));
-                }
-                ToSign::Endorsement(statement, reply) => {
-                    let signed = self.sentinel.endorsement(statement);
-                    if let Some(error) = signed.as_ref().err().filter(|it| is_transient(it)) {
-                        mark_unreachable(state, error);
-                    }
-                    let _ = reply.send(signed);
                 }
                 ToSign::Attestation { nonce, reply } => {
                     let _ = reply.send(self.sentinel.evidence(&nonce));

@@ -268,7 +268,7 @@ impl<R: AsyncRuntime> ControlState<R> {
         self.sentinel.lock().clone()
     }
 
-    pub(crate) fn is_sentinel_unreachable(&self) -> bool {
+    pub(super) fn is_sentinel_unreachable(&self) -> bool {
         matches!(*self.sentinel.lock(), SentinelState::Unreachable(_))
     }
 

@@ -18,12 +18,6 @@ const TICKS_PER_PING: u32 = 4;
 const SENTINEL_SILENCE_MAX: Duration = Duration::from_secs(4);
 
 impl<R: AsyncRuntime> ControlState<R> {
-    /// Returns whether the sentinel is reachable and does not hang.
-    pub(crate) fn is_sentinel_responsive(&self) -> bool {
-        let seen_at = *self.signing_seen_at.lock();
-        !self.is_sentinel_unreachable() && self.since(seen_at) < SENTINEL_SILENCE_MAX
-    }
-
     /// Returns the response to a peer's ping. `tip` is the newest height that readers see.
     pub fn answer_ping(&self, clock: &LedgerClock, tip: u64) -> Bytes {
         Bytes::from(codec::to_bytes(&self.watchdog.lock().report(clock, tip + 1)))
@@ -77,6 +71,7 @@ impl<H: Host> WatchdogTask<H> {
         let (raft, membership) = (self.raft.status(), state.membership());
         self.examine_log(&raft);
         let (tip, last_block_ms) = host.tip();
+        let signing_seen_at = *state.signing_seen_at.lock();
         let seen = Observation {
             me: state.me,
             raft: &raft,
@@ -86,7 +81,9 @@ impl<H: Host> WatchdogTask<H> {
             next_final: tip + 1,
             last_block_ms,
             has_uncommitted: state.uncommitted_for().is_some(),
-            can_sign: membership.allows(&host.binary_hash()) && state.is_sentinel_responsive(),
+            can_sign: membership.allows(&host.binary_hash())
+                && !state.is_sentinel_unreachable()
+                && state.since(signing_seen_at) < SENTINEL_SILENCE_MAX,
         };
         let decision = host.with_clock(|clock| state.watchdog.lock().tick(clock, &seen));
         self.raft.allow_campaigns(decision.may_campaign);

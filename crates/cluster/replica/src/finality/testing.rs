@@ -175,7 +175,7 @@ impl Fixture {
         };
         assert_eq!(self.chain.append(offered).void, None);
         let certificate = Certificate { epoch: 0, votes: Vec::new() };
-        let block = Block { header, certificate, entries, genesis_rows: Vec::new(), shards: None };
+        let block = Block { header, certificate, entries, genesis_rows: Vec::new() };
         TestBlock { bytes: encode_block(&block).into(), header: block.header, proposer: by }
     }
 

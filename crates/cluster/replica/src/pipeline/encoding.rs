@@ -84,7 +84,6 @@ mod tests {
             certificate: Certificate::no_votes(),
             entries: (0..transactions).map(salted).collect(),
             genesis_rows: Vec::new(),
-            shards: None,
         };
         decode_block(&encode_block(&block), zeros()).expect("a block, with its hashes")
     }

@@ -3,7 +3,6 @@
 use crate::pipeline::schedule::TRANSFER_US;
 use crate::pipeline::submission::Submission;
 use kanjo_ledger::admission::AuthorKeys;
-use kanjo_ledger::shard::{ShardKey, signer_keys};
 use kanjo_ledger::{
     Ledger, PreparedTransaction, SignatureMismatch, VerifiedTransaction, verify_one,
 };
@@ -24,29 +23,9 @@ pub struct CheckedJob {
     pub items: std::vec::IntoIter<Item>,
     /// The [estimated](super::schedule::estimate_us) execution time of the most expensive one.
     pub estimate_us: u64,
-    /// The foreign rows that the first of `items` has turned out to need.
-    pub wanted: Vec<ShardKey>,
 }
 
 impl CheckedJob {
-    /// Returns the foreign rows that the job is known to need and `ledger` has not cached.
-    pub(crate) fn missing_rows(&self, ledger: &Ledger) -> Vec<ShardKey> {
-        let mut keys = self.wanted.clone();
-        for item in self.items.as_slice() {
-            let prepared = match item {
-                Item::Verified(verified) => verified.prepared(),
-                Item::NeedsRecheck(unverified) => {
-                    // Without a valid signature, it must not cause thousands of reads.
-                    keys.extend(signer_keys(&unverified.prepared.transaction().body));
-                    continue;
-                }
-                Item::Refused(_) => continue,
-            };
-            ledger.predict_reads(&prepared.transaction().body, &mut keys);
-        }
-        ledger.missing(keys)
-    }
-
     /// Returns whether no transaction is more than a single transfer.
     pub(crate) fn is_all_transfers(&self) -> bool {
         self.estimate_us <= TRANSFER_US
@@ -158,22 +137,6 @@ pub fn precheck(
     item: &PreparedTransaction,
 ) -> Result<(), RefusalError> {
     let now_ms = now_ms.ok_or_else(|| RefusalError::new(Refusal::NoLeader, "node"))?;
-    match precheck_at(ledger, now_ms, item) {
-        // The block that used the id or nonce may be taken back, so the sequencer must decide.
-        Err(RefusalError { refusal: Refusal::AlreadyUsed | Refusal::NonceTooLow, .. })
-            if ledger.is_sharded() =>
-        {
-            Ok(())
-        }
-        checked => checked,
-    }
-}
-
-fn precheck_at(
-    ledger: &Ledger,
-    now_ms: u64,
-    item: &PreparedTransaction,
-) -> Result<(), RefusalError> {
     let check = || ledger.check_validity(item, now_ms).and_then(|()| ledger.precheck_proofs(item));
     if item.transaction().body.idempotency_key.is_none() {
         return check();

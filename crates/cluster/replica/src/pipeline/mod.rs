@@ -8,7 +8,7 @@
 //! A driver owns each stage, feeds it from a queue and passes its output on: a thread in the node,
 //! a task in the simulator. The stages never wait, and read the clock only through their driver.
 
-pub(crate) mod encoding;
+mod encoding;
 pub mod entry_pool;
 pub mod job;
 pub mod schedule;

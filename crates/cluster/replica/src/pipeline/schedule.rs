@@ -162,14 +162,7 @@ mod tests {
         let item = || Item::Refused(RefusalError::new(Refusal::Expired, ""));
         let job = |number| {
             let (submission, items) = (submission.clone(), vec![item(), item()].into_iter());
-            CheckedJob {
-                submission,
-                first: 2 * number,
-                end: 2 * number + 2,
-                items,
-                estimate_us,
-                wanted: Vec::new(),
-            }
+            CheckedJob { submission, first: 2 * number, end: 2 * number + 2, items, estimate_us }
         };
         (0..count).map(job).collect()
     }

@@ -156,10 +156,6 @@ impl Sealer {
                 let bytes = body.with_head(&header, &certificate);
                 (header, certificate, bytes, None)
             }
-            Origin::Endorsed(header, bytes) => {
-                summary.add(&block.entries);
-                ((**header).clone(), Certificate::no_votes(), bytes.clone(), None)
-            }
             Origin::Empty(assigned) => {
                 (assigned.header.clone(), Certificate::no_votes(), Bytes::new(), None)
             }
@@ -186,7 +182,7 @@ impl Sealer {
             hash,
             bytes,
             summary,
-            is_local: matches!(origin, Origin::Local | Origin::Endorsed(..)),
+            is_local: matches!(origin, Origin::Local),
             membership,
             difference,
         }
@@ -200,19 +196,9 @@ impl Sealer {
         producer: u16,
         env: &impl Environment,
     ) -> Header {
-        let state_root = env.update_trees(&mut self.trees, &block.effects.leaves);
-        self.header_with_state_root(block, roots, producer, state_root)
-    }
-
-    pub(crate) fn header_with_state_root(
-        &self,
-        block: &UnsealedBlock,
-        roots: Roots,
-        producer: u16,
-        state_root: Hash,
-    ) -> Header {
         let UnsealedBlock { context, entries, effects, membership, sub_chains, .. } = block;
         let parent = &self.last.header;
+        let state_root = env.update_trees(&mut self.trees, &effects.leaves);
         Header {
             version: HEADER_VERSION,
             chain: parent.chain,

@@ -116,13 +116,6 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// Sends a refusal in place of every outcome, because the block was taken back.
-    pub(crate) fn refuse(self, refusal: Refusal, field: &str) {
-        let refused =
-            |(position, _)| (position, SubmitOutcome::Refused { refusal, field: field.to_owned() });
-        self.submission.complete(self.outcomes.into_iter().map(refused));
-    }
-
     /// Sets the outcomes.
     pub fn send(self) {
         self.submission.complete(self.outcomes);

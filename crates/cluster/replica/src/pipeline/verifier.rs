@@ -1,7 +1,6 @@
 //! Block verifier: decodes committed blocks and verifies their signatures ahead of execution.
 //!
-//! Every executor verifies every signature itself, also during catch-up. On a
-//! [sharded](crate::shard) ledger the endorsers have done that, and blocks pass through.
+//! Every executor verifies every signature itself, also during catch-up.
 
 use crate::pipeline::sequencer::{CommittedBlock, Divergence, Message};
 use bytes::Bytes;
@@ -116,8 +115,6 @@ pub struct Verifier {
     pub ledger: Arc<RwLock<Ledger>>,
     /// The number of tasks that the driver can run at once.
     pub threads: usize,
-    /// Whether the ledger is sharded.
-    pub is_sharded: bool,
 }
 
 impl Verifier {
@@ -166,7 +163,7 @@ impl Verifier {
         let mut blocks = Vec::with_capacity(group.len());
         for next in group {
             blocks.push(match next {
-                Input::Height { block: Some(content), .. } if !self.is_sharded => {
+                Input::Height { block: Some(content), .. } => {
                     decode_transactions(content, self.chain)?.1
                 }
                 _ => Vec::new(),

@@ -36,11 +36,5 @@ pub fn certified_block(entry: &Entry, signed: SignedHeader) -> Result<Option<Blo
         let block = decode_block(content, header.chain)?;
         return Ok((block.header == header).then_some(Block { certificate, ..block }));
     }
-    Ok(Some(Block {
-        header,
-        certificate,
-        entries: Vec::new(),
-        genesis_rows: Vec::new(),
-        shards: None,
-    }))
+    Ok(Some(Block { header, certificate, entries: Vec::new(), genesis_rows: Vec::new() }))
 }

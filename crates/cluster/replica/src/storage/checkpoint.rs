@@ -12,7 +12,6 @@ use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::PARTITIONS;
-use kanjo_types::shard::ShardRoot;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
@@ -36,9 +35,6 @@ pub struct PartitionCheckpoint {
     /// Base levels of the [`ACCOUNT_TABLES`] trees, which save recovery from rehashing those rows.
     /// The sealer fills them in.
     pub base_levels: Vec<BaseLevel>,
-    /// The roots of the sharded tables if the partition is foreign, also from the sealer. The
-    /// content then lacks their rows.
-    pub foreign_roots: Vec<ShardRoot>,
     /// Dropped once the checkpoint is written or abandoned.
     pub in_flight: InFlightToken,
 }
@@ -48,31 +44,20 @@ impl PartitionCheckpoint {
     pub(crate) fn capture_base_levels(&mut self, trees: &StateTree) {
         let base_level = |table| trees.base_level(table, self.partition);
         self.base_levels = ACCOUNT_TABLES.into_iter().filter_map(base_level).collect();
-        self.foreign_roots =
-            trees.shard_roots(trees.foreign() & [self.partition].into_iter().collect());
     }
 
     /// Writes the checkpoint, and records in `bases` what later ones can build on. Its height must
     /// be final and, in a cluster, its certificate on disk. Returns whether it was written; a
     /// failure is logged and not fatal, because the log has everything.
     pub fn write(self, store: &CheckpointStore, bases: &CheckpointBases) -> bool {
-        let Self {
-            partition,
-            height,
-            transactions,
-            content,
-            base_levels,
-            foreign_roots,
-            in_flight,
-        } = self;
+        let Self { partition, height, transactions, content, base_levels, in_flight } = self;
         // An incremental checkpoint omits users and wallets.
         let write_rows = |base, accounts: Option<&AccountRows>, others: &OtherRows| {
             write(store, partition, height, base, |out| {
                 transactions.serialize(out)?;
                 accounts.map_or(Ok(()), |accounts| accounts.write(out))?;
                 others.write(out)?;
-                base_levels.serialize(out)?;
-                if foreign_roots.is_empty() { Ok(()) } else { foreign_roots.serialize(out) }
+                base_levels.serialize(out)
             })
         };
         let written = match content {

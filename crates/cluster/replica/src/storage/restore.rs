@@ -27,7 +27,6 @@ use kanjo_store::checkpoint::{
 use kanjo_store::disk::DiskFile;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::{PARTITIONS, Record, Table};
-use kanjo_types::shard::{SHARDED_TABLES, ShardRoot};
 use kanjo_types::signature::cache_keys;
 use kanjo_types::stored::Block;
 use kanjo_types::{Access, Certificate, Genesis, Hash};
@@ -179,8 +178,6 @@ pub fn restore_executor<B: FinalBlocks>(
     workers: &impl Workers,
 ) -> Result<RecoveredState, RestoreError<B::Error>> {
     let mut wrong = None;
-    // The undo log covers neither the roots of foreign partitions nor moves.
-    let retained = retained.filter(|retained| !retained.ledger.is_sharded());
     if let Some(state) = retained.and_then(|retained| roll_back(retained, blocks)) {
         let (found, expected) = (state.trees.root(), state.last.header.state_root);
         if found == expected {
@@ -284,27 +281,21 @@ struct LoadedCheckpoint {
     ready: PreparedPartition,
     /// The trees of the tables whose rows do not stay in memory after loading.
     trees: Vec<(Table, BuiltTree)>,
-    foreign_roots: Vec<ShardRoot>,
 }
 
 /// The decoded content of a checkpoint or of its base: the transaction count up to its height, the
 /// rows, and the base levels that save rehashing users and wallets.
-type CheckpointParts = (u64, CheckpointAccounts, Option<OtherRows>, TreeParts);
+type CheckpointParts = (u64, CheckpointAccounts, Option<OtherRows>, Vec<BaseLevel>);
 
-/// The base levels, and the roots of a foreign partition.
-type TreeParts = (Vec<BaseLevel>, Vec<ShardRoot>);
-
-/// Reads a list that a checkpoint may end before.
-fn optional_list<T: BorshDeserialize>(payload: &mut RowReader<'_>) -> io::Result<Vec<T>> {
-    if payload.peek(1)?.is_empty() { Ok(Vec::new()) } else { Vec::deserialize_reader(payload) }
-}
-
-/// Reads what follows a checkpoint's rows.
-fn tree_parts(payload: &mut RowReader<'_>) -> io::Result<TreeParts> {
-    let parts = (optional_list(payload)?, optional_list(payload)?);
+/// Reads the base levels that follow a checkpoint's rows. Checkpoints of earlier builds have none.
+fn base_levels(payload: &mut RowReader<'_>) -> io::Result<Vec<BaseLevel>> {
+    if payload.peek(1)?.is_empty() {
+        return Ok(Vec::new());
+    }
+    let base_levels = BorshDeserialize::deserialize_reader(payload)?;
     // The store cannot detect trailing bytes, because this reader buffers more than it consumes.
     let is_at_end = payload.peek(1)?.is_empty();
-    is_at_end.then_some(parts).ok_or_else(|| io::Error::other("unexpected trailing bytes"))
+    is_at_end.then_some(base_levels).ok_or_else(|| io::Error::other("unexpected trailing bytes"))
 }
 
 /// Rows that are read lazily from a checkpoint file.
@@ -340,19 +331,19 @@ fn read_checkpoint(
             let mut payload = RowReader::new(payload, at);
             let (transactions, accounts) = accounts(&mut payload, is_lazy.then_some(file))?;
             let others = OtherRows::read(&mut payload)?;
-            Ok((transactions, accounts, Some(others), tree_parts(&mut payload)?))
+            Ok((transactions, accounts, Some(others), base_levels(&mut payload)?))
         }
         PayloadKind::Base(PayloadLocation { file, offset: at }) => {
             let (transactions, accounts) =
                 accounts(&mut RowReader::new(payload, at), is_lazy.then_some(file))?;
-            Ok((transactions, accounts, None, TreeParts::default()))
+            Ok((transactions, accounts, None, Vec::new()))
         }
         PayloadKind::Incremental((_, accounts, ..)) => {
             // Nothing is read lazily from this file, so its offsets do not matter.
             let mut payload = RowReader::new(payload, 0);
             let transactions = u64::deserialize_reader(&mut payload)?;
             let others = OtherRows::read(&mut payload)?;
-            Ok((transactions, accounts, Some(others), tree_parts(&mut payload)?))
+            Ok((transactions, accounts, Some(others), base_levels(&mut payload)?))
         }
     };
     let loaded = store.read_at_most(partition, tip_height, take)?;
@@ -361,7 +352,7 @@ fn read_checkpoint(
         tracing::warn!(%path, %reason, "bad checkpoint");
     }
     Ok(loaded.checkpoint.and_then(|Checkpoint { height, base, payload, .. }| {
-        let (transactions, accounts, others, (base_levels, foreign_roots)) = payload;
+        let (transactions, accounts, others, base_levels) = payload;
         let ready = PreparedPartition::new(accounts, others?);
         let trees = ready.trees(partition, base_levels);
         Some(LoadedCheckpoint {
@@ -370,7 +361,6 @@ fn read_checkpoint(
             transactions,
             ready,
             trees,
-            foreign_roots,
         })
     }))
 }
@@ -384,8 +374,6 @@ fn build_trees(
     let mut trees = StateTree::new();
     let partitions = || (0u16..).take(PARTITIONS);
     let missing = Table::ALL.into_iter().flat_map(|table| partitions().map(move |p| (table, p)));
-    let missing = missing
-        .filter(|(table, it)| ledger.held().contains(*it) || !SHARDED_TABLES.contains(table));
     let missing: Vec<(Table, u16)> = missing.filter(|place| !built.contains_key(place)).collect();
     built.into_values().for_each(|built| trees.put(built));
     let build = |(table, partition): (Table, u16)| {
@@ -424,18 +412,20 @@ fn restore<B: FinalBlocks>(
     if blocks.next_height() == 0 {
         // A member whose genesis is not certified yet.
         let mut state = RecoveredState::at_genesis(genesis);
-        spill.into_iter().for_each(|spill| state.ledger.spill_to(spill));
+        if let Some(spill) = spill {
+            state.ledger.spill_to(spill);
+        }
         return Ok(state);
     }
     let mut ledger = Ledger::new(genesis);
-    spill.into_iter().for_each(|spill| ledger.spill_to(spill));
+    if let Some(spill) = spill {
+        ledger.spill_to(spill);
+    }
     let tip_height = blocks.next_height().saturating_sub(1);
     // The first height that each partition still needs.
     let mut needs_from = [0u64; PARTITIONS];
     let (mut counted_to, mut transactions) = (None, 0u64);
     let (mut built, bases) = (BTreeMap::new(), CheckpointBases::default());
-    let (mut foreign, by_tree) =
-        (BTreeMap::new(), |it: &ShardRoot| ((it.table, it.partition), *it));
     let read = |partition| {
         checkpoints.map_or(Ok(None), |store| {
             read_checkpoint(store, partition, tip_height, spill.is_some())
@@ -443,13 +433,12 @@ fn restore<B: FinalBlocks>(
     };
     let partitions: Vec<u16> = (0u16..).take(PARTITIONS).collect();
     workers.map_unordered(&partitions, &read, |partition, found| {
-        let Some(found) = found? else { return Ok(()) };
-        let LoadedCheckpoint { height, base_height, transactions: counted, ready, trees, .. } =
-            found;
+        let Some(LoadedCheckpoint { height, base_height, transactions: counted, ready, trees }) =
+            found?
+        else {
+            return Ok(());
+        };
         ledger.load(partition, ready);
-        ledger
-            .release_partitions(found.foreign_roots.iter().map(|root| root.partition).collect(), 0);
-        foreign.extend(found.foreign_roots.iter().map(by_tree));
         // Record the base before the redo, so that the log's changes count against it.
         bases.record(partition, ledger.account_changes(partition), base_height);
         built.extend(trees.into_iter().map(|(table, tree)| ((table, partition), tree)));
@@ -472,8 +461,6 @@ fn restore<B: FinalBlocks>(
             let changed = ledger.redo(&block, |partition| {
                 needs_from.get(usize::from(partition)).is_none_or(|from| *from <= height)
             });
-            let roots = block.shards.iter().flat_map(|trailer| &trailer.roots);
-            foreign.extend(roots.filter(|it| !ledger.held().contains(it.partition)).map(by_tree));
             changed.iter().for_each(|place| drop(built.remove(place)));
             if counted_to.is_none_or(|counted| height > counted) {
                 transactions += u64::from(block.header.transactions);
@@ -483,9 +470,9 @@ fn restore<B: FinalBlocks>(
         },
     )?;
     let Some(last) = last else { unreachable!("the last block is always read") };
-    let mut trees = build_trees(&ledger, built, workers);
-    trees.set_foreign(foreign.into_values());
-    let (found, expected) = (trees.root(), last.header.state_root);
+    let trees = build_trees(&ledger, built, workers);
+    let found = trees.root();
+    let expected = last.header.state_root;
     if found != expected {
         return Err(RestoreError::StateMismatch { height: tip_height, found, expected });
     }

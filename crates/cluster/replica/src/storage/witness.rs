@@ -33,16 +33,8 @@ pub fn new_checkpoint(
 ) -> PartitionCheckpoint {
     let content = CheckpointContent::Witness(membership);
     let in_flight = InFlightToken::default();
-    let (partition, base_levels, foreign_roots) = (PARTITION, Vec::new(), Vec::new());
-    PartitionCheckpoint {
-        partition,
-        height,
-        transactions,
-        content,
-        base_levels,
-        foreign_roots,
-        in_flight,
-    }
+    let (partition, base_levels) = (PARTITION, Vec::new());
+    PartitionCheckpoint { partition, height, transactions, content, base_levels, in_flight }
 }
 
 /// A witness's state at its last certified height.

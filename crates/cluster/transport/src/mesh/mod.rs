@@ -59,7 +59,7 @@ const LISTEN_BACKLOG: i32 = 4_096;
 pub enum TrafficClass {
     /// Small, latency-sensitive messages.
     Control = 0,
-    /// Raft log entries, in order, and the drafts that precede them.
+    /// Raft log entries, in order.
     Append = 1,
     /// Large transfers that tolerate latency.
     Bulk = 2,
@@ -73,8 +73,8 @@ impl TrafficClass {
     #[must_use]
     pub const fn of(topic: Topic) -> Self {
         match topic {
-            Topic::Append | Topic::Shards => Self::Append,
-            Topic::Snapshot | Topic::Fetch | Topic::Netting | Topic::Ring | Topic::ShardQueries => {
+            Topic::Append => Self::Append,
+            Topic::Snapshot | Topic::Fetch | Topic::Netting | Topic::Ring | Topic::History => {
                 Self::Bulk
             }
             Topic::Elect

@@ -158,8 +158,7 @@ pub fn membership_proof(block: &Block) -> Option<MembershipProof> {
 pub fn build_trees(ledger: &Ledger) -> StateTree {
     let mut trees = StateTree::new();
     for table in Table::ALL {
-        // Most partitions of most tables are empty, as they are in new trees.
-        for partition in crate::ledger::partitions().filter(|it| ledger.rows_in(table, *it) > 0) {
+        for partition in crate::ledger::partitions() {
             trees.load_partition(table, partition, ledger.leaves(table, partition));
         }
     }
@@ -194,8 +193,7 @@ pub fn genesis_block(genesis: &Genesis) -> (Block, Ledger, StateTree) {
         supply: supply.collect(),
         sub_blocks: Vec::new(),
     };
-    let mut block =
-        Block { header, certificate, entries: Vec::new(), genesis_rows: rows, shards: None };
+    let mut block = Block { header, certificate, entries: Vec::new(), genesis_rows: rows };
     let roots = roots_of(&block);
     let mut ledger = Ledger::new(genesis);
     ledger.redo(&block, |_| true);

@@ -131,7 +131,9 @@ impl Ledger {
     /// # Errors
     /// A refusal if an entry cannot be recorded, which does not happen in a consistent ledger.
     pub fn run_timers(&mut self, block: BlockContext) -> Result<Vec<Entry>, RefusalError> {
-        let due: Vec<_> = self.due_timers(block.time_ms).collect();
+        let due = self.timers.due.iter().take_while(|(due_ms, _, _)| *due_ms <= block.time_ms);
+        let due: Vec<(Table, RowKey)> =
+            due.take(TIMERS_PER_BLOCK_MAX).map(|(_, table, key)| (*table, *key)).collect();
         let mut entries = Vec::with_capacity(due.len());
         for (position, (table, key)) in (0u32..).zip(due) {
             let Some(operation) = self.timer_operation(table, key) else { continue };
@@ -141,12 +143,6 @@ impl Ledger {
             }
         }
         Ok(entries)
-    }
-
-    /// Returns the rows whose timers may fire in a block at `time_ms`.
-    pub(crate) fn due_timers(&self, time_ms: u64) -> impl Iterator<Item = (Table, RowKey)> {
-        let due = self.timers.due.iter().take_while(move |(due_ms, _, _)| *due_ms <= time_ms);
-        due.take(TIMERS_PER_BLOCK_MAX).map(|(_, table, key)| (*table, *key))
     }
 
     fn timer_operation(&self, table: Table, key: RowKey) -> Option<Operation> {

@@ -15,7 +15,6 @@
 use crate::admission::resolved::Generation;
 use crate::block::timers::TimerKeys;
 use crate::ledger::{Ledger, held_by_netting};
-use crate::shard::{HEIGHTS_KEPT, ShardRow};
 use crate::state::dedup::{DedupKey, EvictedBucket};
 use crate::state::idempotency::KeyRecord;
 use crate::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
@@ -35,8 +34,6 @@ pub(crate) struct BlockUndo {
     pub tokens: TableUndo<TokenRow>,
     pub states: TableUndo<StateRow>,
     pub auxiliary: BTreeMap<Table, TableUndo<AuxiliaryRow>>,
-    /// The cached foreign rows that were replaced. A rollback empties the cache instead.
-    pub foreign: Vec<ShardRow>,
     /// The ids recorded.
     pub ids: Vec<DedupKey>,
     evicted: Vec<EvictedBucket>,
@@ -58,17 +55,6 @@ impl UndoLog {
     /// Returns the undo records of the current block.
     pub(crate) fn current(&mut self) -> &mut BlockUndo {
         &mut self.current
-    }
-
-    /// Returns the versions of users and wallet states that blocks above `height` have replaced.
-    pub(crate) fn replaced_above(&self, height: u64) -> impl Iterator<Item = ShardRow> {
-        let blocks = self.blocks.iter().filter(move |block| block.height > height);
-        blocks.chain([&self.current]).flat_map(|block| {
-            let users = block.users.replaced().cloned().map(ShardRow::User);
-            users
-                .chain(block.states.replaced().map(ShardRow::state))
-                .chain(block.foreign.iter().cloned())
-        })
     }
 
     pub(crate) fn begin(
@@ -107,15 +93,10 @@ impl Ledger {
     pub fn enable_undo(&mut self, height: u64) {
         let (blocks, current) = (VecDeque::new(), BlockUndo::default());
         self.undo = Some(UndoLog { pruned_height: height, blocks, current });
-        if !self.shard.foreign.is_empty() {
-            self.rebase_supply(None);
-        }
     }
 
     /// Drops the undo records of blocks up to `height`, which can then no longer be rolled back.
     pub fn prune_undo(&mut self, height: u64) {
-        let height = if self.is_sharded { height.saturating_sub(HEIGHTS_KEPT) } else { height };
-        self.shard.prune(height);
         let Some(undo) = &mut self.undo else { return };
         undo.pruned_height = undo.pruned_height.max(height);
         while undo.blocks.front().is_some_and(|changes| changes.height <= height) {
@@ -135,7 +116,6 @@ impl Ledger {
         for changes in changes {
             touched.extend(self.rollback_block(changes));
         }
-        self.rollback_foreign(height);
         self.clear_block_changes();
         self.generation = Generation::new();
         self.retirement_height = self.retirement_height.min(height);

@@ -110,7 +110,7 @@ impl CheckedBlock {
     }
 
     /// Removes and returns the transaction at index `number`, dropping those before it in place.
-    pub(crate) fn take(&mut self, mut number: usize) -> Option<CheckedTransaction> {
+    fn take(&mut self, mut number: usize) -> Option<CheckedTransaction> {
         while number >= self.first().len() {
             number -= self.chunks.pop_front()?.len();
         }
@@ -237,7 +237,7 @@ pub fn reexecute(
 }
 
 /// Looks up the argument of [`VerifiedTransaction::set_headers`].
-pub type HeaderSource<'a, E> = dyn FnMut(&VerifiedTransaction) -> Result<Vec<(u64, Hash)>, E> + 'a;
+type HeaderSource<'a, E> = dyn FnMut(&VerifiedTransaction) -> Result<Vec<(u64, Hash)>, E> + 'a;
 
 /// Incremental form of [`reexecute`], so that others can read the ledger between steps.
 pub struct Reexecution<'a> {
@@ -305,44 +305,36 @@ impl<'a> Reexecution<'a> {
             }
             left -= 1;
             let Some(transaction) = self.transactions.take(0) else { break };
-            let entry = execute_checked(ledger, self.block, position, transaction, headers)?;
+            let entry = self.execute(ledger, position, transaction, headers)?;
             self.entries.push(entry);
         }
         Ok(!self.transactions.first().is_empty())
     }
-}
 
-/// Executes one transaction of another leader's block.
-pub(crate) fn execute_checked<E: From<BlockMismatch>>(
-    ledger: &mut Ledger,
-    block: BlockContext,
-    position: u32,
-    transaction: CheckedTransaction,
-    headers: &mut HeaderSource<'_, E>,
-) -> Result<Entry, E> {
-    let mut verified = match transaction {
-        CheckedTransaction::System(raw) => {
-            return Ok(apply_notice(ledger, block, position, &raw)?);
+    fn execute<E: From<BlockMismatch>>(
+        &self,
+        ledger: &mut Ledger,
+        position: u32,
+        transaction: CheckedTransaction,
+        headers: &mut HeaderSource<'_, E>,
+    ) -> Result<Entry, E> {
+        let mut verified = match transaction {
+            CheckedTransaction::System(raw) => {
+                return Ok(apply_notice(ledger, self.block, position, &raw)?);
+            }
+            CheckedTransaction::Verified(verified) => verified,
+            CheckedTransaction::NeedsRecheck(prepared) => {
+                let keys: Option<AuthorKeys> = ledger.author_keys(prepared.transaction());
+                verify_one(prepared, keys).map_err(|refused| invalid(position, refused))?
+            }
+        };
+        if !verified.required_header_heights().is_empty() {
+            let known = headers(&verified)?;
+            verified.set_headers(known);
         }
-        CheckedTransaction::Verified(verified) => verified,
-        CheckedTransaction::NeedsRecheck(prepared) => recheck(ledger, position, prepared)?,
-    };
-    if !verified.required_header_heights().is_empty() {
-        let known = headers(&verified)?;
-        verified.set_headers(known);
+        let entry = ledger.execute(self.block, position, &verified);
+        Ok(entry.map_err(|refused| invalid(position, refused))?)
     }
-    let entry = ledger.execute(block, position, &verified);
-    Ok(entry.map_err(|refused| invalid(position, refused))?)
-}
-
-/// Verifies a transaction against its signers' current keys.
-pub(crate) fn recheck(
-    ledger: &Ledger,
-    position: u32,
-    prepared: PreparedTransaction,
-) -> Result<VerifiedTransaction, BlockMismatch> {
-    let keys = ledger.author_keys(prepared.transaction());
-    verify_one(prepared, keys).map_err(|refused| invalid(position, refused))
 }
 
 fn apply_notice(

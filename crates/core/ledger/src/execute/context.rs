@@ -1,6 +1,5 @@
 //! Execution context: the signers, time and position of the running transaction.
 
-use crate::admission::VerifiedTransaction;
 use crate::ledger::BlockContext;
 use kanjo_types::{Hash, TransactionId, UserId};
 
@@ -19,15 +18,7 @@ pub(crate) struct ExecutionContext<'a> {
     pub headers: &'a [(u64, Hash)],
 }
 
-impl<'a> ExecutionContext<'a> {
-    /// Returns the context of a transaction's first operation.
-    pub(crate) fn of(block: BlockContext, transaction: &'a VerifiedTransaction) -> Self {
-        let (prepared, headers) = (transaction.prepared(), transaction.headers());
-        let body = &prepared.transaction().body;
-        let (id, author, parties) = (prepared.id(), body.author, body.parties());
-        Self { block, id, number: 0, author, parties, headers }
-    }
-
+impl ExecutionContext<'_> {
     /// Returns `true` if `user` signed the transaction.
     pub(crate) fn signed_by(&self, user: &UserId) -> bool {
         self.author == *user || self.parties.contains(user)

@@ -117,9 +117,6 @@ impl Ledger {
         position: u32,
         transaction: &VerifiedTransaction,
     ) -> Result<Entry, RefusalError> {
-        if self.is_sharded {
-            return self.execute_sharded(block, position, transaction);
-        }
         let Attempt { author_record, failure } = self.attempt(block, position, transaction)?;
         Ok(self.conclude(
             block,
@@ -148,7 +145,7 @@ impl Ledger {
 
     /// Runs every check that can refuse the transaction, and marks its id as used. Returns the hash
     /// of its signers' records.
-    pub(crate) fn admit(
+    fn admit(
         &mut self,
         block: BlockContext,
         transaction: &VerifiedTransaction,
@@ -175,7 +172,7 @@ impl Ledger {
 
     /// Runs the operations against a new write set. Returns the failure code and the index of the
     /// failed operation, if there is one.
-    pub(crate) fn run_operations(
+    fn run_operations(
         &mut self,
         block: BlockContext,
         transaction: &VerifiedTransaction,
@@ -186,7 +183,14 @@ impl Ledger {
         self.write_set.author = body.author;
         self.write_set.work.add(work::of_transaction(prepared.transaction(), prepared.raw().len()));
         self.load_resolved_reads(transaction);
-        let mut ctx = ExecutionContext::of(block, transaction);
+        let mut ctx = ExecutionContext {
+            block,
+            id: prepared.id(),
+            number: 0,
+            author: body.author,
+            parties: body.parties(),
+            headers: transaction.headers(),
+        };
         let mut failure = None;
         let mut ahead = LookAhead::new();
         for (number, operation) in (0u32..).zip(&body.operations) {
@@ -213,7 +217,7 @@ impl Ledger {
     }
 
     /// Remembers the outcome of a transaction under its idempotency key, if it has one.
-    pub(crate) fn remember_outcome(
+    fn remember_outcome(
         &mut self,
         block: BlockContext,
         position: u32,
@@ -415,7 +419,7 @@ impl Ledger {
     }
 
     /// Charges for an operation, applies it, and checks the transaction's limits.
-    pub(crate) fn apply_within_limits(
+    fn apply_within_limits(
         &mut self,
         ctx: &ExecutionContext<'_>,
         operation: &Operation,

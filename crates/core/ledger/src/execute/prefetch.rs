@@ -81,9 +81,7 @@ impl Ledger {
     /// Prefetches the wallet states that these rows from the log replace.
     pub(crate) fn prefetch_replaced_states<'a>(&self, rows: impl Iterator<Item = &'a Row>) {
         let keys = rows.filter_map(|row| match &row.record {
-            Record::WalletState(state) if self.holds_wallet(state.wallet) => {
-                Some((state.wallet, state.token))
-            }
+            Record::WalletState(state) => Some((state.wallet, state.token)),
             _ => None,
         });
         let found = self.states.find_all(&keys.collect::<Vec<_>>());

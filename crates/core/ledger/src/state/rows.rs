@@ -1,7 +1,6 @@
 //! In-memory rows: the latest version of each record, without the fields that only the block log
 //! needs to keep.
 
-use crate::shard::ShardKey;
 use crate::state::spill::SpillableRows;
 use crate::state::table::Row;
 use borsh::io::{self, Read, Write};
@@ -207,10 +206,6 @@ impl Row for UserRow {
         RowKey::user(*key)
     }
 
-    fn shard_key(key: &Self::Key) -> Option<ShardKey> {
-        Some(ShardKey::User(*key))
-    }
-
     fn hash(&self) -> Hash {
         self.hash
     }
@@ -232,10 +227,6 @@ impl Row for WalletRow {
 
     fn row_key(key: &WalletId) -> RowKey {
         RowKey::wallet(*key)
-    }
-
-    fn shard_key(key: &Self::Key) -> Option<ShardKey> {
-        Some(ShardKey::Wallet(*key))
     }
 
     fn hash(&self) -> Hash {
@@ -279,10 +270,6 @@ impl Row for StateRow {
 
     fn row_key(key: &Self::Key) -> RowKey {
         RowKey::wallet_state(key.0, key.1)
-    }
-
-    fn shard_key(key: &Self::Key) -> Option<ShardKey> {
-        Some(ShardKey::State(key.0, key.1))
     }
 
     fn hash(&self) -> Hash {

@@ -7,14 +7,11 @@
 //! - `order` links the slots of a partition in ascending key order, starting at slot 0.
 //! - `index` is never iterated, because its hasher is randomly seeded against hash flooding. It
 //!   stores only slots (5 bytes per row; the key is in the row), so that it stays in the CPU cache.
-//! - A [foreign](crate::shard) partition is a cache. A read that it cannot answer unwinds with
-//!   [`NotHeld`].
 
-use crate::shard::{NotHeld, ShardKey, note_read};
 use crate::state::key_index::KeyIndex;
 use crate::state::spill::{Spill, SpillableRows};
 use borsh::{BorshDeserialize, BorshSerialize};
-use hashbrown::{DefaultHashBuilder, HashSet, HashTable};
+use hashbrown::{DefaultHashBuilder, HashTable};
 use kanjo_proof::chunked::Chunked;
 use kanjo_proof::state::{Leaf, leaf_group_size};
 use kanjo_types::Hash;
@@ -46,10 +43,6 @@ pub trait Row: Clone + BorshSerialize + BorshDeserialize + 'static {
     fn hash(&self) -> Hash;
     /// Returns the location of the row's version in the block log.
     fn location(&self) -> Location;
-    /// Returns the key by which a row is borrowed, if the table is sharded.
-    fn shard_key(_key: &Self::Key) -> Option<ShardKey> {
-        None
-    }
 }
 
 /// Storage for a partition's rows in order of creation, indexed by position from 0.
@@ -140,8 +133,6 @@ struct Partition<R: Row> {
     order: KeyIndex,
     /// The number of inserts, updates and removals so far.
     changes: u64,
-    /// In a foreign partition, the keys whose rows are cached or known to be absent.
-    known: Option<HashSet<ShardKey>>,
 }
 
 fn key_at<R: Row>(rows: &R::Rows, slot: u32) -> Option<R::Key> {
@@ -161,7 +152,6 @@ impl<R: Row> Partition<R> {
             hasher: DefaultHashBuilder::default(),
             order: KeyIndex::default(),
             changes: 0,
-            known: None,
         }
     }
 
@@ -265,7 +255,7 @@ impl<R: Row> Partition<R> {
     /// Removes the most recently added row. Returns it with the slot of its predecessor in key
     /// order.
     fn remove_last(&mut self) -> Option<(R, u32)> {
-        let Self { rows, index, hasher, order, changes, .. } = self;
+        let Self { rows, index, hasher, order, changes } = self;
         *changes += 1;
         let slot = u32::try_from(rows.count()).ok()?;
         let key = key_at::<R>(rows, slot)?;
@@ -285,11 +275,6 @@ impl<R: Row> IndexedRows<R> {
     #[must_use]
     pub fn new(rows: Chunked<R>) -> Self {
         Self::from_rows(rows.into())
-    }
-
-    /// Returns a foreign partition of which nothing is known.
-    pub(crate) fn empty_cache() -> Self {
-        Self(Partition { known: Some(HashSet::new()), ..Partition::new() })
     }
 
     /// Indexes rows in any storage, given in slot order. Keys must be distinct.
@@ -349,11 +334,6 @@ impl<R> TableUndo<R> {
         self.rows.reserve(other.rows.len());
     }
 
-    /// Returns the versions that were replaced.
-    pub(crate) fn replaced(&self) -> std::slice::Iter<'_, R> {
-        self.rows.iter()
-    }
-
     /// Records the previous contents of a slot, which is `None` for a new row.
     pub(crate) fn record(&mut self, slot: Slot, old: Option<R>) {
         match old {
@@ -371,16 +351,11 @@ pub struct Table<R: Row> {
     /// [Shared](Table::share) only while sub-chains execute.
     partitions: Arc<[Partition<R>]>,
     count: usize,
-    is_sharded: bool,
 }
 
 impl<R: Row> Default for Table<R> {
     fn default() -> Self {
-        Self {
-            partitions: (0..PARTITIONS).map(|_| Partition::new()).collect(),
-            count: 0,
-            is_sharded: false,
-        }
+        Self { partitions: (0..PARTITIONS).map(|_| Partition::new()).collect(), count: 0 }
     }
 }
 
@@ -398,75 +373,22 @@ impl<R: Row> Table<R> {
         found.expect("a partition number is below 64")
     }
 
-    /// Creates an empty table. Only a sharded one may get foreign partitions.
-    pub(crate) fn new(is_sharded: bool) -> Self {
-        Self { is_sharded, ..Self::default() }
-    }
-
-    /// Returns a partition that must be complete.
-    fn held(&self, partition: u16) -> &Partition<R> {
-        let found = self.partition(partition);
-        if found.known.is_some() {
-            NotHeld::Partition(partition).unwind();
-        }
-        found
-    }
-
-    /// Returns whether the rows of `key` are held, cached or known to be absent.
-    pub(crate) fn is_known(&self, key: ShardKey) -> bool {
-        let known = self.partition(key.partition()).known.as_ref();
-        known.is_none_or(|known| known.contains(&key) || known.contains(&key.widened()))
-    }
-
-    pub(crate) fn mark_known(&mut self, key: ShardKey) {
-        if let Some(known) = &mut self.partition_mut(key.partition()).known {
-            known.insert(key);
-        }
-    }
-
-    /// Returns the number of keys or rows in the caches, whichever is greater.
-    pub(crate) fn cached_keys(&self) -> usize {
-        let size = |it: &Partition<R>| Some(it.known.as_ref()?.len().max(it.rows.count()));
-        self.partitions.iter().filter_map(size).sum()
-    }
-
-    /// Records a read of a sharded table, and unwinds unless all keys are known.
-    fn require(&self, keys: impl IntoIterator<Item = ShardKey>) {
-        if self.is_sharded {
-            let keys = keys.into_iter().inspect(|key| note_read(*key));
-            let missing: Vec<_> = keys.filter(|key| !self.is_known(*key)).collect();
-            if !missing.is_empty() {
-                NotHeld::Rows(missing).unwind();
-            }
-        }
-    }
-
     /// Returns a second handle to the same rows. Neither may modify them while both exist.
     pub(crate) fn share(&self) -> Self {
-        Self { partitions: Arc::clone(&self.partitions), ..*self }
+        Self { partitions: Arc::clone(&self.partitions), count: self.count }
     }
 
-    /// Replaces a partition, and returns the old one.
-    pub fn load(&mut self, partition: u16, IndexedRows(ready): IndexedRows<R>) -> IndexedRows<R> {
-        assert!(self.is_sharded || ready.known.is_none(), "only a sharded table has caches");
+    /// Replaces a partition.
+    pub fn load(&mut self, partition: u16, IndexedRows(ready): IndexedRows<R>) {
         let (old, new) = (self.partition(partition).rows.count(), ready.rows.count());
         let changes = self.changes(partition) + 1;
+        *self.partition_mut(partition) = Partition { changes, ..ready };
         self.count = self.count - old + new;
-        IndexedRows(std::mem::replace(
-            self.partition_mut(partition),
-            Partition { changes, ..ready },
-        ))
     }
 
     /// Returns the slot of the row with `key`.
     #[must_use]
     pub fn find(&self, key: &R::Key) -> Option<Slot> {
-        self.require(R::shard_key(key));
-        self.find_local(key)
-    }
-
-    /// Like [`Table::find`], but also returns `None` for a foreign row that is not cached.
-    pub(crate) fn find_local(&self, key: &R::Key) -> Option<Slot> {
         let partition = R::row_key(key).partition();
         let slot = self.partition(partition).find(key)?;
         Some(Slot { partition, slot })
@@ -475,7 +397,6 @@ impl<R: Row> Table<R> {
     /// Runs [`Table::find`] on a batch. Each stage (hashes, index buckets, slots, rows) is a
     /// separate tight loop, so that the CPU can overlap the cache misses.
     pub(crate) fn find_all(&self, keys: &[R::Key]) -> Vec<Option<Slot>> {
-        self.require(keys.iter().filter_map(R::shard_key));
         let hashed = |key: &R::Key| {
             let partition = R::row_key(key).partition();
             let Partition { index, hasher, .. } = self.partition(partition);
@@ -578,13 +499,13 @@ impl<R: Row> Table<R> {
     /// Returns the leaf of `slot` in its partition's state tree.
     #[must_use]
     pub fn leaf(&self, slot: Slot) -> Option<Leaf> {
-        self.held(slot.partition).leaf(slot.slot)
+        self.partition(slot.partition).leaf(slot.slot)
     }
 
     /// Returns all leaves of the group that contains `slot`.
     #[must_use]
     pub fn leaf_group(&self, slot: Slot) -> LeafGroup {
-        let part = self.held(slot.partition);
+        let part = self.partition(slot.partition);
         let first = slot.slot - slot.slot % R::LEAF_GROUP_LEN;
         let bound = (first == 0).then_some(Hash::ZERO);
         // A row's position is its slot minus one.
@@ -596,19 +517,19 @@ impl<R: Row> Table<R> {
 
     /// Returns the leaves of a partition in slot order, starting with the lower bound.
     pub fn leaves(&self, partition: u16) -> impl Iterator<Item = Leaf> {
-        self.held(partition).leaves()
+        self.partition(partition).leaves()
     }
 
     /// Returns the rows of a partition in slot order, chunk by chunk.
     pub fn chunks(&self, partition: u16) -> impl Iterator<Item = Cow<'_, [R]>> {
-        self.held(partition).rows.chunks()
+        self.partition(partition).rows.chunks()
     }
 
     /// Returns the slot of the greatest key at or below `key` in the partition, or slot 0 if there
     /// is none.
     #[must_use]
     pub fn floor(&self, partition: u16, key: &R::Key) -> Slot {
-        let Partition { rows, order, .. } = self.held(partition);
+        let Partition { rows, order, .. } = self.partition(partition);
         Slot { partition, slot: order.floor(&R::row_key(key), key_of::<R>(rows)) }
     }
 
@@ -620,17 +541,10 @@ impl<R: Row> Table<R> {
         last: &R::Key,
     ) -> impl Iterator<Item = RowRef<'a, R>> + use<'a, R> {
         let (from, to) = (R::row_key(first), R::row_key(last));
-        let [low, high] = [first, last].map(|key| R::shard_key(key).map(ShardKey::widened));
-        // A cache can answer for the states of one wallet.
-        let part = if low == high {
-            self.partition(from.partition())
-        } else {
-            self.held(from.partition())
-        };
-        self.require(low);
-        let start = part.order.floor(&from, key_of::<R>(&part.rows));
-        std::iter::successors(Some(start), |slot| part.order.successor(*slot))
-            .filter_map(|slot| part.row(slot))
+        let start = self.floor(from.partition(), first);
+        let slots = std::iter::successors(Some(start), |slot| self.successor(*slot));
+        slots
+            .filter_map(|slot| self.at(slot))
             .skip_while(move |row| R::row_key(&row.key()) < from)
             .take_while(move |row| R::row_key(&row.key()) <= to)
     }
@@ -638,7 +552,7 @@ impl<R: Row> Table<R> {
     /// Returns the slot after `slot` in key order.
     #[must_use]
     pub fn successor(&self, slot: Slot) -> Option<Slot> {
-        let next = self.held(slot.partition).order.successor(slot.slot)?;
+        let next = self.partition(slot.partition).order.successor(slot.slot)?;
         Some(Slot { slot: next, ..slot })
     }
 
@@ -649,12 +563,11 @@ impl<R: Row> Table<R> {
     }
 
     /// Returns the number of rows in a partition.
-    #[must_use]
-    pub fn rows_in(&self, partition: u16) -> usize {
-        self.held(partition).rows.count()
+    pub(crate) fn rows_in(&self, partition: u16) -> usize {
+        self.partition(partition).rows.count()
     }
 
-    /// Returns the number of rows that are held or cached.
+    /// Returns the number of rows.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count
@@ -671,7 +584,7 @@ impl<R: Row<Rows = Chunked<R>>> Table<R> {
     /// Returns the rows of a partition in slot order.
     #[must_use]
     pub fn rows(&self, partition: u16) -> &Chunked<R> {
-        &self.held(partition).rows
+        &self.partition(partition).rows
     }
 }
 

@@ -17,7 +17,6 @@ mod random;
 mod retirement;
 mod rules;
 mod scenarios;
-mod shards;
 mod sub_chains;
 mod tables;
 mod work;

@@ -473,7 +473,7 @@ fn only_the_header_changes_at_a_height_without_a_block() {
     let mut redone = chain.redone;
     let before = snapshots(&redone);
     let certificate = certificate(1, header.height, &header.hash(), &[0, 1, 2]);
-    let block = Block { header, certificate, entries: vec![], genesis_rows: vec![], shards: None };
+    let block = Block { header, certificate, entries: vec![], genesis_rows: vec![] };
     let bytes = kanjo_types::stored::encode_block(&block);
     let decoded = kanjo_types::stored::decode_block(&bytes, redone.chain());
     assert_eq!(decoded.as_ref(), Ok(&block));

@@ -8,7 +8,6 @@
 //! ```text
 //! block  := format:u8=2  header:Header  certificate:Certificate  count:Compact  entry*count
 //!           rows:Compact  row*rows                 (rows of the genesis; none above height 0)
-//!           [0x53:u8 ShardTrailer]                 (only on a sharded ledger)
 //! entry  := length:Compact  transaction without its chain id, or 0 and a compact transfer
 //!           (`stored/compact_transfer.rs`)
 //!           result:u8  failed:Compact (0, or operation + 1)  author_record:32
@@ -34,10 +33,9 @@ use crate::invariant::{guaranteed, narrow};
 use crate::journal::{self, JournalError, Posting, Postings};
 use crate::outcome::ResultCode;
 use crate::record::{Record, RowKey, SpentState, StateExtra, TransactionRecord, WalletStateRecord};
-use crate::shard::ShardTrailer;
 use crate::transaction::{Operation, SignedTransaction, id_of_body_bytes};
+use borsh::BorshDeserialize;
 use borsh::io::{Error, ErrorKind};
-use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -53,19 +51,7 @@ pub const BLOCK_FORMAT: u8 = 2;
 
 /// The location of a transaction in the ledger.
 #[derive(
-    Debug,
-    Clone,
-    Copy,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    BorshSerialize,
-    BorshDeserialize,
-    Serialize,
-    Deserialize,
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Location {
     /// Height of the block.
@@ -193,8 +179,6 @@ pub struct Block {
     pub entries: Vec<Entry>,
     /// Rows of the genesis; none above height 0.
     pub genesis_rows: Vec<Row>,
-    /// The endorsements, in a block with transactions on a sharded ledger.
-    pub shards: Option<Box<ShardTrailer>>,
 }
 
 /// Returns the receipt of the genesis. No transaction created its rows, so the chain id takes the
@@ -382,28 +366,6 @@ pub fn append_tail(genesis_rows: &[Row], out: &mut Vec<u8>) {
     }
 }
 
-/// The byte that starts a [`ShardTrailer`].
-const TRAILER_MARK: u8 = b'S';
-
-/// Appends the endorsements, after [`append_tail`].
-pub fn append_trailer(trailer: &ShardTrailer, out: &mut Vec<u8>) {
-    out.push(TRAILER_MARK);
-    codec::append(trailer, out);
-}
-
-/// Decodes what [`append_trailer`] wrote. Returns `None` for any other bytes.
-#[must_use]
-pub fn decode_trailer(mut bytes: &[u8]) -> Option<Box<ShardTrailer>> {
-    read_trailer(&mut bytes).ok()?.filter(|_| bytes.is_empty())
-}
-
-fn read_trailer(input: &mut &[u8]) -> ReadResult<Option<Box<ShardTrailer>>> {
-    let Some(rest) = input.strip_prefix(&[TRAILER_MARK]) else { return Ok(None) };
-    *input = rest;
-    let trailer: Box<ShardTrailer> = take_value(input)?;
-    if trailer.is_canonical() { Ok(Some(trailer)) } else { Err(invalid("malformed endorsements")) }
-}
-
 /// Encodes a whole block.
 #[must_use]
 pub fn encode_block(block: &Block) -> Vec<u8> {
@@ -411,7 +373,6 @@ pub fn encode_block(block: &Block) -> Vec<u8> {
     append_head(&block.header, &block.certificate, &mut out);
     block.entries.iter().for_each(|entry| append_entry(entry, &mut out));
     append_tail(&block.genesis_rows, &mut out);
-    block.shards.iter().for_each(|trailer| append_trailer(trailer, &mut out));
     out
 }
 
@@ -510,7 +471,7 @@ fn read_block(input: &mut &[u8], chain: ChainId) -> ReadResult<Block> {
     }
     hash_entries(&mut entries, &inputs);
     hash_rows(&mut genesis_rows);
-    Ok(Block { header, certificate, entries, genesis_rows, shards: read_trailer(input)? })
+    Ok(Block { header, certificate, entries, genesis_rows })
 }
 
 /// What the hashes of an entry need besides the entry.

@@ -224,13 +224,7 @@ impl Ledger {
             .collect();
         self.last_header = header.hash();
         self.height += 1;
-        Block {
-            header,
-            certificate: Certificate { epoch: 0, votes },
-            entries,
-            genesis_rows,
-            shards: None,
-        }
+        Block { header, certificate: Certificate { epoch: 0, votes }, entries, genesis_rows }
     }
 
     /// Skips ahead to a greater height.

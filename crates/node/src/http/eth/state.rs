@@ -7,11 +7,9 @@ use super::Rpc;
 use super::error::{RpcError, RpcResult};
 use crate::http::limits::run_blocking;
 use crate::http::lookup::wait_final;
-use crate::query::shards::with_keys;
 use alloy_primitives::{B256, Bytes, U64, U256};
 use alloy_rpc_types_eth::{AccessList, BlockId, BlockNumberOrTag, TransactionInput};
 use kanjo_evm::{EthereumError, Message, Outcome, word};
-use kanjo_ledger::shard::catch;
 use kanjo_ledger::{BlockContext, Ledger};
 use kanjo_limits::FairSemaphore;
 use kanjo_types::contract::INPUT_BYTES_MAX;
@@ -79,11 +77,12 @@ impl Rpc<'_> {
     pub(super) async fn account(
         &mut self,
         (address, block): (Address, Option<BlockId>),
-        read: impl Fn(&Ledger, Address) -> Value,
+        read: impl FnOnce(&Ledger, Address) -> Value,
     ) -> RpcResult {
-        let (value, height) = self.api.reader.read(|ledger| {
-            (read(ledger, address), ledger.executed_height().max(self.api.reader.tip().height))
-        });
+        let (value, height) = {
+            let ledger = self.api.reader.ledger.read();
+            (read(&ledger, address), ledger.executed_height().max(self.api.reader.tip().height))
+        };
         self.confirm(block, height).await.map(|()| value)
     }
 
@@ -121,21 +120,16 @@ impl Rpc<'_> {
         ahead: u64,
     ) -> RpcResult<(Outcome, u64)> {
         let reader = self.api.reader.clone();
-        let simulate = move |keys: &[_], deadline| {
-            let (time_ms, mut ledger) = (
-                reader.time_ms(),
-                reader.try_write_with(keys, deadline).unwrap_or_else(|it| it.unwind()),
-            );
+        let simulate = move || {
+            let (time_ms, mut ledger) = (reader.time_ms(), reader.ledger.write());
             let (start, height) =
                 (Instant::now(), ledger.executed_height().max(reader.tip().height));
-            let result = catch(|| {
-                ledger.simulate(BlockContext { height: height + ahead, time_ms }, message.clone())
-            });
+            let result = ledger.simulate(BlockContext { height: height + ahead, time_ms }, message);
             drop(ledger);
             std::thread::sleep(start.elapsed() * PAUSE_FACTOR);
-            Ok((result.unwrap_or_else(|missing| missing.unwind()), height))
+            Ok((result, height))
         };
-        let (result, height) = run_blocking(&SIMULATIONS, || with_keys(simulate)).await?;
+        let (result, height) = run_blocking(&SIMULATIONS, simulate).await?;
         self.confirm(block, height).await.map(|()| result)
     }
 
@@ -158,7 +152,7 @@ impl Rpc<'_> {
         (request, block): (CallRequest, Option<BlockId>),
     ) -> RpcResult {
         let message = self.message(request)?;
-        if message.to.is_none() && !self.api.reader.read(|it| it.may_deploy(message.from)) {
+        if message.to.is_none() && !self.api.reader.ledger.read().may_deploy(message.from) {
             return Err(RpcError::refused(ResultCode::NotPermitted));
         }
         let highest = message.gas_limit.unwrap_or(u64::MAX).min(self.rules.gas_limit);

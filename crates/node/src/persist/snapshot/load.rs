@@ -4,11 +4,8 @@ use super::format::Version;
 use super::{InvalidSnapshot, Snapshot, SnapshotError};
 use crate::persist::index_keys;
 use crate::persist::store::BlockStore;
-use kanjo_ledger::block::build_trees;
 use kanjo_ledger::state::dedup::DedupSnapshot;
 use kanjo_ledger::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
-use kanjo_ledger::{Ledger, PartitionSnapshot};
-use kanjo_proof::BaseLevel;
 use kanjo_replica::storage::witness::WitnessCheckpoint;
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_types::invariant::narrow;
@@ -76,7 +73,7 @@ impl LedgerRows {
 }
 
 impl Snapshot {
-    /// Returns the encoding of a [`PartitionSnapshot`] with the
+    /// Returns the encoding of a [`PartitionSnapshot`](kanjo_ledger::PartitionSnapshot) with the
     /// rows of one partition. It remembers no ids and no idempotency keys.
     pub(crate) fn encode_partition(&self, partition: u16) -> Result<Vec<u8>, SnapshotError> {
         let mut rows = LedgerRows::default();
@@ -87,23 +84,6 @@ impl Snapshot {
         let auxiliary = Table::AUXILIARY.map(|table| auxiliary.remove(&table).unwrap_or_default());
         let (auxiliary, ids, keys) = (Vec::from(auxiliary), DedupSnapshot::default(), 0u32);
         Ok(codec::to_bytes(&(users, wallets, tokens, states, auxiliary, ids, keys)))
-    }
-
-    /// Returns the rows of one partition, for [`Ledger::load`].
-    pub(crate) fn ledger_rows(&self, partition: u16) -> Result<PartitionSnapshot, SnapshotError> {
-        let rows = codec::from_bytes(&self.encode_partition(partition)?);
-        Ok(rows.map_err(|_| InvalidSnapshot::Manifest("its rows cannot be loaded"))?)
-    }
-
-    /// Encodes a partition with roots in place of its sharded rows. A new executor may lack the
-    /// memory for all rows, and rebuilds those that it is assigned.
-    fn encode_foreign(&self, genesis: &Genesis, partition: u16) -> Result<Vec<u8>, SnapshotError> {
-        let (mut ledger, only) = (Ledger::new(genesis), [partition].into_iter().collect());
-        ledger.load(partition, self.ledger_rows(partition)?);
-        let (roots, base_levels) =
-            (build_trees(&ledger).shard_roots(only), Vec::<BaseLevel>::new());
-        ledger.release_partitions(only, self.height());
-        Ok(codec::to_bytes(&(ledger.snapshot(partition), base_levels, roots)))
     }
 
     /// Writes a checkpoint for each partition that has none which the log, starting at height
@@ -124,8 +104,6 @@ impl Snapshot {
                 let newest = self.manifest.memberships.last().map(|it| it.membership.clone());
                 let membership = newest.unwrap_or_else(|| Membership::from_genesis(genesis));
                 codec::to_bytes(&WitnessCheckpoint { transactions, membership })
-            } else if genesis.cluster.copies.is_some() {
-                [codec::to_bytes(&transactions), self.encode_foreign(genesis, partition)?].concat()
             } else {
                 [codec::to_bytes(&transactions), self.encode_partition(partition)?].concat()
             };

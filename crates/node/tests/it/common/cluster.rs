@@ -134,10 +134,6 @@ impl Signer for FlakySigner {
         self.available()?.notice(member, epoch, notice)
     }
 
-    fn endorsement(&mut self, statement: Hash) -> Result<[u8; 64], SignerError> {
-        self.available()?.endorsement(statement)
-    }
-
     fn enter_epoch(&mut self, epoch: u64) -> Result<(), SignerError> {
         self.available()?.enter_epoch(epoch)
     }
@@ -285,7 +281,6 @@ impl Cluster {
         }
         genesis.cluster.governors = vec!["u0".to_owned()];
         genesis.cluster.threshold = 1;
-        genesis.cluster.copies = kanjo_testing::shard_copies(executors);
         change(&mut genesis);
         for member in &members {
             kanjo_node::persist::data::create_member(&member.dir, &genesis, &member.link)

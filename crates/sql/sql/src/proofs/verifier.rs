@@ -242,5 +242,5 @@ fn synthetic_block(genesis_rows: Vec<Row>) -> Arc<Block> {
         sub_blocks: Vec::new(),
     };
     let certificate = Certificate::no_votes();
-    Arc::new(Block { header, certificate, entries: Vec::new(), genesis_rows, shards: None })
+    Arc::new(Block { header, certificate, entries: Vec::new(), genesis_rows })
 }

@@ -163,7 +163,7 @@ mod tests {
         };
         let vote = Vote { voter: 0, answer: Hash::ZERO, signature: [6; 64] };
         let certificate = Certificate { epoch: 0, votes: vec![vote] };
-        Block { header, certificate, entries: vec![entry], genesis_rows: Vec::new(), shards: None }
+        Block { header, certificate, entries: vec![entry], genesis_rows: Vec::new() }
     }
 
     fn assert_without_gap(parts: &[(&'static str, Range<u64>)], from: u64, to: u64) {

@@ -12,7 +12,7 @@ use kanjo_api::cluster::{
 use kanjo_client::Client;
 use kanjo_types::Hash;
 use kanjo_types::membership::{MemberKind, MemberStatus};
-use kanjo_types::shard::Partitions;
+use kanjo_types::record::PARTITIONS;
 use std::time::{Duration, Instant};
 
 /// Timeout for a cluster to elect a leader and finalise its first block.
@@ -138,12 +138,11 @@ fn print_shards(shards: &ShardsView) {
             (false, true) => '+',
             (false, false) => '·',
         };
-        let held: Partitions = holder.held.iter().copied().collect();
         table.row([
             holder.name.clone(),
-            held.to_string(),
+            holder.held.len().to_string(),
             grouped(holder.rows),
-            Partitions::ALL.iter().map(cell).collect(),
+            (0u16..).take(PARTITIONS).map(cell).collect(),
         ]);
     }
     table.print();

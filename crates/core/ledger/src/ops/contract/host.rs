@@ -1,16 +1,9 @@
 //! The ledger as the EVM's host. A contract's payment is [`Ledger::pay`], like any other.
-//!
-//! On a [sharded](crate::shard) ledger, a call that lacks a row goes on with a guess, to find the
-//! other rows that it needs. Otherwise a loop over n wallets would be executed n times.
-//!
-//! # Invariant
-//! The outcome of a call that has guessed is never used.
 
 use crate::execute::context::ExecutionContext;
 use crate::execute::work::OPERATION;
 use crate::execute::write_set::Savepoint;
 use crate::ledger::Ledger;
-use crate::shard::{ShardKey, catch_rows};
 use kanjo_evm::{Fee, Host, Order, Transfer, facade};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Item, PostingKind};
@@ -18,7 +11,6 @@ use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
 use kanjo_types::zone::order::{Payee, ZoneOperation};
 use kanjo_types::zone::payload::OrderOutcome;
 use kanjo_types::{Address, Amount, OrderId, ResultCode, TokenId};
-use std::cell::RefCell;
 
 struct LedgerHost<'a> {
     ledger: &'a mut Ledger,
@@ -28,29 +20,26 @@ struct LedgerHost<'a> {
     savepoints: Vec<Savepoint>,
     /// The number of orders so far, including those that were rolled back.
     orders: u32,
-    /// The keys of the foreign rows that the call has lacked.
-    missing: RefCell<Vec<ShardKey>>,
 }
 
 impl Ledger {
-    /// Returns the result of `run`, or the keys to borrow before the next attempt.
     pub(super) fn with_host<T>(
         &mut self,
         ctx: &ExecutionContext<'_>,
         contract: Address,
         run: impl FnOnce(&mut dyn Host) -> T,
-    ) -> Result<T, Vec<ShardKey>> {
+    ) -> T {
         // Contracts cannot change these, and every savepoint would copy them.
         let relations = std::mem::take(&mut self.write_set.relations);
         let symbols = std::mem::take(&mut self.write_set.new_symbols);
-        let (savepoints, orders, missing) = Default::default();
-        let mut host = LedgerHost { ledger: self, ctx, contract, savepoints, orders, missing };
-        let (result, missing) = (run(&mut host), host.missing.take());
+        let mut host =
+            LedgerHost { ledger: self, ctx, contract, savepoints: Vec::new(), orders: 0 };
+        let result = run(&mut host);
         if let Some(outermost) = host.savepoints.first().copied() {
             self.write_set.release(outermost);
         }
         (self.write_set.relations, self.write_set.new_symbols) = (relations, symbols);
-        if missing.is_empty() { Ok(result) } else { Err(missing) }
+        result
     }
 
     /// Lets contracts read the outcome of an order, if it was made through a facade.
@@ -62,34 +51,25 @@ impl Ledger {
     }
 }
 
-impl LedgerHost<'_> {
-    /// Notes keys that are lacking, and those of the balances that the next attempt will read.
-    fn note_missing(&self, keys: Vec<ShardKey>, token: TokenId, owners: &[Address]) {
-        let balance = |it: &Address| ShardKey::State(it.wallet(self.ledger.chain()), token);
-        self.missing.borrow_mut().extend(keys.into_iter().chain(owners.iter().map(balance)));
+impl Host for LedgerHost<'_> {
+    fn read(&self, table: Table, key: RowKey) -> Option<&Record> {
+        self.ledger.auxiliary_record(table, key)
     }
 
-    /// Runs `stage`. If it lacks a row, undoes it and guesses that it would succeed.
-    fn stage_or_guess<T: Default>(
-        &mut self,
-        token: TokenId,
-        owners: [Address; 2],
-        stage: impl FnOnce(&mut Self) -> Result<T, ResultCode>,
-    ) -> Result<T, ResultCode> {
-        if !self.ledger.is_sharded() {
-            return stage(self);
-        }
-        let start = self.ledger.write_set.savepoint();
-        let result = catch_rows(|| stage(self)).unwrap_or_else(|keys| {
-            self.ledger.write_set.rollback_to(start);
-            self.note_missing(keys, token, &owners);
-            Ok(T::default())
-        });
-        self.ledger.write_set.release(start);
-        result
+    fn write(&mut self, record: Record) {
+        self.ledger.stage_auxiliary(record);
     }
 
-    fn stage_payment(&mut self, transfer: Transfer, to_contract: bool) -> Result<Fee, ResultCode> {
+    fn token(&self, token: TokenId) -> Option<&TokenRecord> {
+        self.ledger.token_record(token)
+    }
+
+    fn balance(&self, token: TokenId, owner: Address) -> Amount {
+        let wallet = self.ledger.wallet_at_address(owner);
+        wallet.map_or(Amount::ZERO, |wallet| self.ledger.current_state(wallet, token).0)
+    }
+
+    fn pay(&mut self, transfer: Transfer, to_contract: bool) -> Result<Fee, ResultCode> {
         let (ledger, ctx) = (&mut *self.ledger, self.ctx);
         ledger.write_set.work.charge(OPERATION)?;
         let from = ledger.wallet_at_address(transfer.from).ok_or(ResultCode::InsufficientFunds)?;
@@ -113,7 +93,7 @@ impl LedgerHost<'_> {
         }))
     }
 
-    fn stage_order(&mut self, order: Order) -> Result<OrderId, ResultCode> {
+    fn order(&mut self, order: Order) -> Result<OrderId, ResultCode> {
         let Order { transfer: Transfer { token, from, to, amount }, max_fee, reference } = order;
         let ledger = &mut *self.ledger;
         ledger.mirror_token(token).ok_or(ResultCode::NotMirrored)?;
@@ -135,41 +115,6 @@ impl LedgerHost<'_> {
         // The payer's allowance, which the facade has checked, stands for its signature.
         ledger.accept_order(&ExecutionContext { parties: &[user], ..*self.ctx }, id, &order)?;
         Ok(id)
-    }
-}
-
-impl Host for LedgerHost<'_> {
-    fn read(&self, table: Table, key: RowKey) -> Option<&Record> {
-        self.ledger.auxiliary_record(table, key)
-    }
-
-    fn write(&mut self, record: Record) {
-        self.ledger.stage_auxiliary(record);
-    }
-
-    fn token(&self, token: TokenId) -> Option<&TokenRecord> {
-        self.ledger.token_record(token)
-    }
-
-    fn balance(&self, token: TokenId, owner: Address) -> Amount {
-        let balance = catch_rows(|| {
-            let wallet = self.ledger.wallet_at_address(owner);
-            wallet.map_or(Amount::ZERO, |wallet| self.ledger.current_state(wallet, token).0)
-        });
-        balance.unwrap_or_else(|keys| {
-            self.note_missing(keys, token, &[owner]);
-            Amount::ZERO
-        })
-    }
-
-    fn pay(&mut self, transfer: Transfer, to_contract: bool) -> Result<Fee, ResultCode> {
-        let Transfer { token, from, to, .. } = transfer;
-        self.stage_or_guess(token, [from, to], |host| host.stage_payment(transfer, to_contract))
-    }
-
-    fn order(&mut self, order: Order) -> Result<OrderId, ResultCode> {
-        let Transfer { token, from, to, .. } = order.transfer;
-        self.stage_or_guess(token, [from, to], |host| host.stage_order(order))
     }
 
     fn savepoint(&mut self) {

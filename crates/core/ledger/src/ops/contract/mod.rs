@@ -14,7 +14,6 @@ mod state_tests;
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
 use crate::ledger::{BlockContext, Ledger};
-use crate::shard::{NotHeld, catch};
 use kanjo_evm::{Environment, EthereumTransaction, GasBudget, Message, Outcome, facade};
 use kanjo_types::contract::{
     ContractOperation, EvmAccountRecord, EvmCall, EvmReceiptRecord, OUTPUT_BYTES_MAX,
@@ -101,10 +100,10 @@ impl Ledger {
         self.write_set.author = author;
         let id = TransactionId::default();
         let ctx = ExecutionContext { block, id, number: 0, author, parties: &[], headers: &[] };
-        let outcome = catch(|| self.run_message(&ctx, message));
+        let outcome = self.run_message(&ctx, message);
         let spent = self.write_set.trace.as_ref().map_or(0, |trace| trace.budget.spent());
         self.write_set.clear();
-        (outcome.unwrap_or_else(|missing| missing.unwind()), spent)
+        (outcome, spent)
     }
 
     /// Returns whether an address may deploy contracts on its own.
@@ -195,7 +194,6 @@ impl Ledger {
             self.with_host(ctx, contract, |host| environment.run(host, message, &mut budget));
         let trace = self.trace(ctx);
         trace.budget = budget;
-        let outcome = outcome.unwrap_or_else(|missing| NotHeld::Rows(missing).unwind());
         trace.bytes += codec::length(&outcome.logs) + outcome.output.len().min(OUTPUT_BYTES_MAX);
         let too_large = (trace.bytes > RECEIPT_BYTES_MAX).then_some(ResultCode::WorkLimit);
         let exceeded = too_large.or(self.check_limits().err()).filter(|_| outcome.result.is_ok());

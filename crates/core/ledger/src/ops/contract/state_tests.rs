@@ -33,7 +33,7 @@ fn commit<T>(ledger: &mut Ledger, change: impl FnOnce(&mut dyn Host) -> T) -> T 
     let (block, id) = (BlockContext { height: 2, time_ms: 0 }, TransactionId::default());
     let ctx = ExecutionContext { block, id, number: 0, author: LEDGER, parties: &[], headers: &[] };
     ledger.write_set.clear();
-    let result = ledger.with_host(&ctx, Address::ZERO, change).unwrap();
+    let result = ledger.with_host(&ctx, Address::ZERO, change);
     let (raw, witness) = (&Default::default(), Hash::ZERO);
     let parts = TransactionParts { raw, id, witness, author_record: Hash::ZERO, operations: &[] };
     ledger.conclude(block, 0, &parts, None);

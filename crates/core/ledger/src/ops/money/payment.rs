@@ -557,59 +557,6 @@ impl Ledger {
         self.pay_under(ctx, rules, &Payment { token, from, from_owner, to, to_owner, amount })
     }
 
-    /// Runs the steps of [`Ledger::transfer`] that concern the wallets which are
-    /// [held](crate::shard) here. A transfer succeeds exactly if this does on the holders of all
-    /// its wallets, provided that those are distinct. Returns the receiver of the fee, if there is
-    /// a fee.
-    pub(crate) fn transfer_held_sides(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        token: TokenId,
-        from: WalletId,
-        to: WalletId,
-        amount: Amount,
-    ) -> Result<Option<WalletId>, ResultCode> {
-        self.policy_record(token).ok_or(ResultCode::UnknownToken)?;
-        let (time_ms, rules) = (ctx.time_ms(), self.rules(token, ctx.time_ms()));
-        let is_freezable = rules.is_some_and(|rules| rules.freezable);
-        if self.holds_wallet(from) {
-            let owner = self.wallet_owner(from, token).filter(|owner| ctx.signed_by(owner));
-            let from_owner = owner.ok_or(ResultCode::NotWalletOwner)?;
-            self.check_open(token, &[from])?;
-            if is_freezable {
-                self.check_freezes(token, time_ms, Some((from, from_owner)), None)?;
-            }
-            // Only the check of freezes reads the payee's owner.
-            let rules = rules.map(|rules| PaymentRules { freezable: false, ..rules });
-            self.charge_payer(
-                ctx,
-                rules,
-                &Payment { token, from, from_owner, to, to_owner: from_owner, amount },
-            )?;
-        }
-        if self.holds_wallet(to) {
-            let owner = self.wallet_owner(to, token).ok_or(ResultCode::UnknownTargetWallet)?;
-            self.check_open(token, &[to])?;
-            if is_freezable {
-                self.check_freezes(token, time_ms, None, Some((to, owner)))?;
-            }
-            self.credit(to, token, amount)?;
-            self.check_balance_limit(to, token, time_ms)?;
-        }
-        let fee = self
-            .fee_of(rules.and_then(|rules| rules.fee), from, amount)
-            .ok_or(ResultCode::InsufficientFunds)?;
-        let receiver = rules.and_then(PaymentRules::fee_receiver).filter(|_| fee.0 > 0);
-        match receiver {
-            Some(receiver) if !self.holds_wallet(receiver) => {
-                self.write_set.fees.push((token, fee));
-                self.add_fee_posting(receiver, fee);
-            }
-            _ => self.collect_fee(token, receiver, fee)?,
-        }
-        Ok(receiver)
-    }
-
     /// Looks up the token and wallets of a payment that is about to be executed, and stages their
     /// existing states.
     pub(crate) fn payment(

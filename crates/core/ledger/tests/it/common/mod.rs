@@ -11,20 +11,19 @@ pub mod checkpoints;
 pub mod cluster;
 mod journal;
 pub mod rules;
-mod shards;
 pub mod split;
 
 use kanjo_ledger::block::{build_trees, genesis_block, roots};
 use kanjo_ledger::ops::money::reversal::inclusion;
 use kanjo_ledger::{
-    BlockContext, Ledger, NoticeError, PartitionSnapshot, PreparedTransaction, VerifiedTransaction,
-    prepare, verify,
+    BlockContext, Ledger, NoticeError, Parallelism, PartitionSnapshot, PreparedTransaction,
+    VerifiedTransaction, prepare, verify,
 };
 use kanjo_proof::account_statement::StatementVersion;
 use kanjo_proof::merkle;
 use kanjo_proof::payment::PaymentEvidence;
 use kanjo_proof::proof::ProvenReceipt;
-use kanjo_proof::state::StateTree;
+use kanjo_proof::state::{LeafUpdate, StateTree};
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header, SupplyChange};
 use kanjo_types::genesis::{Cluster, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter};
 use kanjo_types::hash::{TAG_SIGNERS, digest};
@@ -161,7 +160,8 @@ pub struct Chain {
     pub ledger: Ledger,
     pub tree: StateTree,
     pub redone: Ledger,
-    pub shards: shards::ShardPair,
+    /// A ledger that executes every block with a transfer under a random split.
+    split: Ledger,
     pub blocks: Vec<Block>,
     /// The number of timer transactions in the last block.
     pub due: usize,
@@ -183,15 +183,17 @@ impl Chain {
         let (block, ledger, tree) = genesis_block(&genesis);
         let decoded = decode_block(&encode_block(&block), genesis.chain_id()).expect("decodes");
         assert_eq!(decoded, block, "the genesis block survives its encoding");
-        let mut redone = Ledger::new(&genesis);
-        redone.redo(&decoded, |_| true);
-        let shards = shards::ShardPair::new(&genesis, &decoded);
+        let [redone, split] = [(); 2].map(|()| {
+            let mut ledger = Ledger::new(&genesis);
+            ledger.redo(&decoded, |_| true);
+            ledger
+        });
         let mut chain = Self {
             genesis,
             ledger,
             tree,
             redone,
-            shards,
+            split,
             blocks: Vec::new(),
             due: 0,
             work: 0,
@@ -255,10 +257,33 @@ impl Chain {
             entries.extend(executed.iter().flatten().cloned());
             outcomes.extend(executed);
         }
+        let split_leaves = self.repeat_split(context, transactions, &outcomes);
+        self.finish(context, entries, split_leaves);
+        outcomes
+    }
+
+    /// Repeats a block that has a transfer under a random split, and returns the changed leaves.
+    fn repeat_split(
+        &mut self,
+        context: BlockContext,
+        transactions: &[VerifiedTransaction],
+        expected: &[Result<Entry, RefusalError>],
+    ) -> Option<Vec<LeafUpdate>> {
+        let is_transfer = |it: &&VerifiedTransaction| {
+            matches!(it.prepared().transaction().body.operations[..], [Operation::Transfer { .. }])
+        };
+        let sub_chains =
+            split::random_split(transactions.iter().find(is_transfer)?.prepared().id().0);
         let transactions: Vec<_> =
             transactions.iter().map(|it| self.with_headers(it.clone())).collect();
-        self.finish(context, entries, Some((&transactions, &outcomes)));
-        outcomes
+        let ledger = &mut self.split;
+        ledger.begin_block(context);
+        let due = ledger.run_timers(context).unwrap().len();
+        let parallelism = Parallelism { sub_chains, threads: &split::TestThreads::default() };
+        let found = split::execute_split(ledger, context, due, &transactions, parallelism);
+        assert!(found == expected, "{sub_chains:?} give the serial results");
+        assert_eq!(ledger.block_work(), self.ledger.block_work());
+        Some(ledger.end_block().leaves)
     }
 
     /// Executes a block of member notices. Rejected notices leave no trace.
@@ -291,7 +316,7 @@ impl Chain {
         &mut self,
         context: BlockContext,
         entries: Vec<Entry>,
-        submitted: Option<shards::Submitted<'_>>,
+        split_leaves: Option<Vec<LeafUpdate>>,
     ) {
         let time_ms = context.time_ms;
         let roots = roots(&entries);
@@ -316,8 +341,11 @@ impl Chain {
             sub_blocks: Vec::new(),
         };
         let certificate = Certificate { epoch: 0, votes: Vec::new() };
-        let block = Block { header, certificate, entries, genesis_rows: Vec::new(), shards: None };
-        self.shards.repeat(&self.blocks, &block, &effects.leaves, submitted);
+        let block = Block { header, certificate, entries, genesis_rows: Vec::new() };
+        match split_leaves {
+            Some(leaves) => assert!(leaves == effects.leaves, "a split changes the same leaves"),
+            None => drop(self.split.redo(&block, |_| true)),
+        }
         let changed = self.check_block(&block);
         // Redo must report exactly the trees that changed.
         let keys = effects.leaves.iter().map(|leaf| (leaf.table, leaf.partition));

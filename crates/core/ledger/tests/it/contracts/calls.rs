@@ -139,33 +139,3 @@ fn receipts_do_not_accumulate_in_the_state() {
     assert!(state.chain().ledger.auxiliary(Table::EvmReceipts).len() <= 64);
     assert_eq!(used(&mut state), before);
 }
-
-#[test]
-fn on_shards_a_loop_or_a_batch_over_many_wallets_takes_few_attempts() {
-    let mut state = ledger(&[PLAIN]);
-    // Forwards its input to the facade 40 times, with 0x2828… down to 0x0101… as first argument.
-    let (ones, facade) = ("01".repeat(20), hex::encode(FACADE.0));
-    let looping = state.deploy(&format!(
-        "365f5f3760285b8073{ones}026004525f5f365f5f73{facade}5af150600190038060065700"
-    ));
-    state.call("alice", FACADE, transfer_input(looping, 100));
-    let (from, owner, chain) = (state.wallet("bank"), state.user("bank"), state.chain_id());
-    let call = |to, input| Operation::from(ContractOperation::Call { from, to, input });
-    let balance_of =
-        |byte| IKanjoToken::balanceOfCall::new((to_alloy(Address([byte; 20])),)).abi_encode();
-    let close = |number| Operation::CloseWallet { wallet: WalletId::derive(chain, owner, number) };
-    for operations in [
-        vec![call(looping, transfer_input(looping, 1))],
-        vec![call(looping, transfer_input(looping, 1))],
-        vec![call(looping, balance_of(0))],
-        (1..=40).map(|byte| call(FACADE, balance_of(byte))).collect(),
-        (1..=40).map(|number| Operation::CreateWallet { owner, number }).collect(),
-        (1..=40).map(close).collect(),
-    ] {
-        state.chain().shards.take_misses();
-        assert_eq!(outcome(&state.run_all("bank", operations).unwrap()), "ok");
-        let misses = state.chain().shards.take_misses();
-        assert!(misses <= 6, "{misses} attempts lacked rows");
-    }
-    assert_eq!((state.yen(looping), state.yen(Address([7; 20]))), (20, 2));
-}

@@ -129,7 +129,7 @@ fn block(height: u64, records: &[Record]) -> Block {
     };
     let genesis_rows = if height == 0 { rows.collect() } else { Vec::new() };
     let certificate = Certificate { epoch: 0, votes: vec![] };
-    Block { header, certificate, entries: vec![], genesis_rows, shards: None }
+    Block { header, certificate, entries: vec![], genesis_rows }
 }
 
 pub struct TestServer {

@@ -18,15 +18,12 @@
 //! - After [`Action::Rollback`], nothing more is executed.
 //! - A local read error never changes a result and never makes a block void.
 
-mod sharded;
-
 use crate::pipeline::entry_pool::{Entries, EntryPool};
 use crate::pipeline::job::{CheckedJob, Item};
 use crate::pipeline::schedule::{Schedule, Turn};
 use crate::pipeline::splitter::{SplitPolicy, Splitter};
 use crate::pipeline::submission::{Reply, recorded, replayed};
 use crate::production::{Mode, ProductionState};
-use crate::shard::executor::ShardMessage;
 use crate::storage::Tip;
 use crate::storage::checkpoint::{self, CheckpointBases, InFlightToken, PartitionCheckpoint};
 use bytes::Bytes;
@@ -34,20 +31,18 @@ use kanjo_api::SubmitOutcome;
 use kanjo_ledger::block::chain::CommittedHeader;
 use kanjo_ledger::block::estimated_bytes;
 use kanjo_ledger::block::validate::{BlockMismatch, CheckedBlock, Reexecution};
-use kanjo_ledger::shard::catch_rows;
 use kanjo_ledger::{
     BlockContext, BlockEffects, FirstOutcome, Ledger, PARALLEL_RUN_MAX, Parallelism,
     SubChainThreads, VerifiedTransaction,
 };
+use kanjo_types::Hash;
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::membership::{Membership, Notice, NoticeSignature};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::Entry;
 use kanjo_types::sub_chain::SubChains;
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Hash, Header};
 use parking_lot::{RwLock, RwLockWriteGuard};
-use sharded::Borrowing;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -106,13 +101,8 @@ pub enum Message<Q> {
     Follow,
     /// A query to resolve at the next block boundary.
     Query(Q),
-    /// A query to resolve after the block at this height, or at once if that has passed. Only for a
-    /// sharded ledger, where several holders must answer at one height.
-    QueryAt(u64, Q),
     /// Checkpoint a partition at the next block boundary.
     Checkpoint(u16, InFlightToken),
-    /// A message to the [executor](crate::shard::executor) that wraps the sequencer.
-    Shard(ShardMessage),
     /// Execute the jobs that are waiting, close the open block and stop.
     Stop,
 }
@@ -154,8 +144,6 @@ pub struct UnsealedBlock {
 pub enum Origin {
     /// Produced locally.
     Local,
-    /// Produced locally and endorsed, with its encoding. The state trees already include it.
-    Endorsed(Box<Header>, Bytes),
     /// Produced by another leader and committed by the cluster, with its encoding.
     Remote(Box<CommittedHeader>, Bytes),
     /// A height without a block.
@@ -267,8 +255,6 @@ pub struct Sequencer<E: Environment> {
     splitter: Splitter,
     /// Whether the last block was produced here and is split.
     is_last_split: bool,
-    /// `None` unless the ledger is sharded.
-    borrowing: Option<Borrowing>,
     open: OpenBlock<E::Query>,
     /// The end of the open block's interval; `None` between blocks.
     close_at: Option<Instant>,
@@ -369,9 +355,7 @@ impl<E: Environment> Sequencer<E> {
     ) -> Self {
         let production = ProductionState { leads: bases.is_none(), paused: false };
         let due_ms = ledger.read().next_due_ms();
-        let borrowing = ledger.read().is_sharded().then(Borrowing::default);
         Self {
-            borrowing,
             splitter: Splitter::new(limits.split, env.now()),
             is_last_split: false,
             env,
@@ -402,14 +386,6 @@ impl<E: Environment> Sequencer<E> {
             }
             if self.must_stop {
                 return Action::Stop;
-            }
-            if self.lacks_rows() {
-                return Action::Receive(None);
-            }
-            if let Some(turn) = self.borrowing.as_mut().and_then(|it| it.blocked.pop_front()) {
-                self.take_turns(turn);
-                self.review_block(false);
-                continue;
             }
             let takes_turns = self.production.mode() != Mode::Paused;
             if takes_turns
@@ -574,9 +550,6 @@ impl<E: Environment> Sequencer<E> {
             Message::Follow => {
                 self.set_production(ProductionState { leads: false, ..self.production })
             }
-            Message::Shard(_) | Message::QueryAt(..) => {
-                unreachable!("the executor of a sharded ledger takes these")
-            }
             Message::Stop => self.stop_by = Some(self.env.now() + STOP_GRACE),
         }
     }
@@ -621,13 +594,9 @@ impl<E: Environment> Sequencer<E> {
         let run = turns.iter().flat_map(|turn| turn.job.items.as_slice()).map_while(Item::verified);
         let parallelism =
             Parallelism { sub_chains: self.splitter.sub_chains(), threads: self.env.threads() };
-        // A foreign row is missed before anything changes. The turns then borrow it one by one.
-        let mut results =
-            catch_rows(|| ledger.execute_parallel(context, position, run, parallelism))
-                .unwrap_or_default()
-                .into_iter();
+        let mut results = ledger.execute_parallel(context, position, run, parallelism).into_iter();
         let ledger = RwLockWriteGuard::downgrade(ledger);
-        self.open.is_out_of_work = ledger.is_block_full() || ledger.is_draft_full();
+        self.open.is_out_of_work = ledger.is_block_full();
         for Turn { job, .. } in turns {
             let before = self.open.entries.len();
             let outcomes = job.items.as_slice().iter().zip(&mut results).map(|(item, entry)| {
@@ -646,8 +615,6 @@ impl<E: Environment> Sequencer<E> {
         let mut took = Duration::ZERO;
         if self.stop_by.is_some_and(|stop_by| stop_by < self.env.now()) {
             refuse(&mut turn.job, Refusal::Stopping);
-        } else if self.must_borrow_for(&turn.job) {
-            return self.block_turn(turn);
         } else if self.production.mode() == Mode::Leading
             && let Some(context) = self.context()
         {
@@ -669,15 +636,14 @@ impl<E: Environment> Sequencer<E> {
         self.env.has_messages() || !self.schedule.is_empty() || !self.open.replies.is_empty()
     }
 
-    /// Closes the open block and passes it to the sealer. Returns whether an action is waiting.
-    pub(crate) fn flush(&mut self) -> bool {
+    /// Closes the open block and passes it to the sealer.
+    fn flush(&mut self) {
         self.close_at = None;
         let batch = self.close_block();
         self.actions.extend(batch.map(Action::Seal));
-        !self.actions.is_empty()
     }
 
-    pub(crate) fn diverge(&mut self, reason: String, void: Option<(u64, Hash)>) {
+    fn diverge(&mut self, reason: String, void: Option<(u64, Hash)>) {
         self.must_stop = true;
         self.actions.push_back(Action::Rollback(Divergence { reason, void }));
     }
@@ -711,27 +677,18 @@ impl<E: Environment> Sequencer<E> {
         }
     }
 
-    /// Prepares for another leader's block at `height`. Returns `false` if the ledger has diverged.
-    pub(crate) fn accept_committed(&mut self, height: u64) -> bool {
+    /// Executes a height that the cluster has committed.
+    fn execute_committed(&mut self, committed: CommittedBlock) {
+        let CommittedBlock { assigned, block, leads_after } = committed;
+        let height = assigned.header.height;
         if self.production.mode() == Mode::Leading && self.open.entries.is_empty() {
             self.production.leads = false;
         }
         if self.production.mode() == Mode::Leading || height != self.next_height {
             // This node executed a block at this height that the cluster did not commit.
-            self.diverge("another leader's block was committed".to_owned(), None);
-            return false;
+            return self.diverge("another leader's block was committed".to_owned(), None);
         }
         self.flush();
-        true
-    }
-
-    /// Executes a height that the cluster has committed.
-    fn execute_committed(&mut self, committed: CommittedBlock) {
-        let CommittedBlock { assigned, block, leads_after } = committed;
-        let height = assigned.header.height;
-        if !self.accept_committed(height) {
-            return;
-        }
         let context = BlockContext { height, time_ms: assigned.header.time_ms };
         let sub_chains = guaranteed(SubChains::of(&assigned.header), "the chain has checked them");
         let (assigned, mut entries) = (Box::new(assigned), Entries::default());
@@ -830,21 +787,23 @@ impl<E: Environment> Sequencer<E> {
     }
 
     /// Returns the context of the open block. If none is open, opens one and runs the system
-    /// transactions that are due. Returns `None` if no block can be dated, or those need foreign
-    /// rows.
+    /// transactions that are due. Returns `None` if no block can be dated.
     fn context(&mut self) -> Option<BlockContext> {
         if self.open.context.is_some() {
             return self.open.context;
         }
         let context = BlockContext { height: self.next_height, time_ms: self.now_ms()? };
+        self.open.context = Some(context);
         self.splitter.update(self.env.now());
         if self.due_ms.is_some_and(|due_ms| due_ms <= context.time_ms) {
-            let entries = self.run_timers(context)?;
+            let due = self.ledger.write().run_timers(context);
+            #[allow(clippy::expect_used)]
+            // A failure means that the ledger is corrupt, and nothing more may be built on it.
+            let entries = due.expect("system transactions can always be recorded");
             assert!(!entries.is_empty(), "a due timer yields a transaction");
             self.open.bytes += entries.iter().map(estimated_bytes).sum::<usize>();
             self.open.entries.extend(entries);
         }
-        self.open.context = Some(context);
         Some(context)
     }
 
@@ -861,7 +820,7 @@ impl<E: Environment> Sequencer<E> {
         let first_outcome = |ledger: &Ledger, repeat: &VerifiedTransaction| {
             ledger.first_outcome(repeat.prepared(), context.time_ms)
         };
-        while !items.as_slice().is_empty() && !ledger.is_block_full() && !ledger.is_draft_full() {
+        while !items.as_slice().is_empty() && !ledger.is_block_full() {
             let is_over = ledger.block_work() >= slice_end || recheck_spent >= SLICE_RECHECKS;
             if is_over && self.has_other_work() {
                 break;
@@ -903,23 +862,12 @@ impl<E: Environment> Sequencer<E> {
                     let set = || self.set_headers(verified, context.height);
                     RwLockWriteGuard::unlocked(&mut ledger, set)?;
                 }
-                Ok(catch_rows(|| ledger.execute(context, position, verified)))
+                ledger.execute(context, position, verified)
             });
-            let entry = match entry.unwrap_or_else(|refused| Ok(Err(refused))) {
-                Ok(entry) => entry,
-                Err(missing) => {
-                    // Its next turn starts by borrowing them, and others go first meanwhile.
-                    job.wanted.extend(missing);
-                    let again = verified.into_iter().map(Item::Verified).chain(&mut *items);
-                    *items = again.collect::<Vec<_>>().into_iter();
-                    break;
-                }
-            };
-            job.wanted.clear();
             let first = || first_outcome(&ledger, verified.as_ref().ok()?);
             outcomes.push(self.open.record(entry, first));
         }
-        self.open.is_out_of_work = ledger.is_block_full() || ledger.is_draft_full();
+        self.open.is_out_of_work = ledger.is_block_full();
         drop(ledger);
         self.open.reply(job, outcomes, before);
     }
@@ -973,7 +921,6 @@ impl<E: Environment> Sequencer<E> {
                 transactions: self.transactions,
                 content: checkpoint::capture(self.bases.as_deref(), &ledger, partition, height),
                 base_levels: Vec::new(),
-                foreign_roots: Vec::new(),
                 in_flight,
             });
         let checkpoints = checkpoints.collect();
