@@ -35,4 +35,3 @@ pub fn free_port() -> u16 {
     let offset = std::process::id() as usize % ports.len();
     ports.clone().skip(offset).chain(ports).find_map(reserve).expect("a free port")
 }
-

@@ -12,10 +12,11 @@ use crate::target::{OBJECT_BYTES_MAX, Store};
 use crate::{BackupError, Damage, Target};
 use kanjo_store::disk::{Disk, DiskFile, DiskLock, is_object_url};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread::{self, ThreadId};
 
 /// Size of the ranges that are fetched. An open object caches one.
 const RANGE_BYTES: u64 = 1 << 20;
@@ -127,13 +128,14 @@ impl DiskFile for Upload {
 /// A disk with archives in S3; see the [module](self).
 pub struct WithObjectStore<D> {
     disk: D,
-    upload: Mutex<Option<(PathBuf, Arc<Upload>)>>,
+    /// The object that each thread is writing. Its next one replaces an attempt that has failed.
+    uploads: Mutex<HashMap<ThreadId, (PathBuf, Arc<Upload>)>>,
 }
 
 impl<D> WithObjectStore<D> {
     /// Wraps the disk that serves all other paths.
     pub fn new(disk: D) -> Self {
-        Self { disk, upload: Mutex::default() }
+        Self { disk, uploads: Mutex::default() }
     }
 }
 
@@ -142,7 +144,9 @@ impl<D: Disk> Disk for WithObjectStore<D> {
         if !is_object_url(path) {
             return self.disk.create(path);
         }
-        Ok(self.upload.lock().insert((path.to_owned(), Arc::default())).1.clone())
+        let upload = Arc::<Upload>::default();
+        self.uploads.lock().insert(thread::current().id(), (path.to_owned(), upload.clone()));
+        Ok(upload)
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
@@ -153,7 +157,8 @@ impl<D: Disk> Disk for WithObjectStore<D> {
         if !is_object_url(to) {
             return self.disk.rename(from, to);
         }
-        let upload = self.upload.lock().take_if(|(path, _)| path == from);
+        let upload =
+            self.uploads.lock().remove(&thread::current().id()).filter(|(path, _)| path == from);
         let (_, upload) = upload.ok_or(io::ErrorKind::NotFound)?;
         run(|| {
             let ((store, name), bytes) = (locate(to)?, upload.0.lock());

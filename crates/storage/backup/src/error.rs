@@ -67,7 +67,7 @@ pub enum BackupError {
     /// The node has dropped a block that the backup needs, or never had it.
     #[error(
         "the backup needs block {0}, which this node has pruned or never had; back up from a \
-        node that has it"
+        node that has it, or start a member with --backup-to, which also reads from its peers"
     )]
     Pruned(u64),
     /// The node's block cannot be read.

@@ -576,6 +576,24 @@ impl CheckpointStore {
         Ok(checkpoint)
     }
 
+    /// Deletes the checkpoints that reads have rejected, and returns their number.
+    pub fn remove_rejected(&self) -> Result<usize, CheckpointError> {
+        let damaged = std::mem::take(&mut *self.damaged.lock());
+        for (partition, heights) in &mut *self.heights.lock() {
+            heights
+                .retain(|height, base| !damaged.contains(&self.path(*partition, *height, *base)));
+        }
+        for path in &damaged {
+            match self.disk.remove(path) {
+                Err(source) if source.kind() != io::ErrorKind::NotFound => {
+                    return Err(CheckpointError { what: "remove", path: path.clone(), source });
+                }
+                _ => {}
+            }
+        }
+        Ok(damaged.len())
+    }
+
     /// Lists the (partition, height) of all checkpoints, valid or not, except those retained only
     /// as a base.
     pub fn list(&self) -> Vec<(u16, u64)> {

@@ -262,6 +262,39 @@ pub fn create_dir_durably(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     }
 }
 
+/// Writes and syncs a temporary file, and renames it to `path`. The caller syncs the directory.
+pub(crate) fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<Arc<dyn DiskFile>> {
+    let temporary = path.with_added_extension("tmp");
+    let write = || {
+        let file = disk.create(&temporary)?;
+        for (chunk, offset) in bytes.chunks(SYNC_CHUNK_BYTES).zip((0..).step_by(SYNC_CHUNK_BYTES)) {
+            file.write_all_at(chunk, offset)?;
+            file.sync_data()?;
+        }
+        disk.rename(&temporary, path)?;
+        Ok(file)
+    };
+    // A failed attempt must not keep a full disk full.
+    write().inspect_err(|_| drop(disk.remove(&temporary)))
+}
+
+/// Atomically and durably creates or replaces the file at `path`.
+///
+/// # Errors
+/// After an I/O error, the file has either its old or its new content.
+pub fn replace_durably(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace(disk, path, bytes)?;
+    path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir))
+}
+
+/// Returns whether a failed read means that the data is gone: the file is missing or too short, or
+/// the device reports `EIO`. Running out of file descriptors, for example, does not.
+pub(crate) fn is_data_loss(error: &io::Error) -> bool {
+    const EIO: i32 = 5;
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
+        || error.raw_os_error() == Some(EIO)
+}
+
 /// Returns whether a path is the URL of an object, which only some [`Disk`]s can open.
 #[must_use]
 pub fn is_object_url(path: &Path) -> bool {

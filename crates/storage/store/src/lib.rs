@@ -35,6 +35,7 @@ pub mod disk;
 pub mod faults;
 pub mod index;
 pub mod log;
+pub mod ranges;
 pub mod slots;
 
 /// A chain's identifier: the hash of its genesis.

@@ -34,6 +34,7 @@ use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const BLOCK_CACHE_BYTES: u64 = 64 << 20;
 const JOURNAL_BYTES_MAX: u64 = 64 << 20;
@@ -247,6 +248,7 @@ pub struct Index {
     /// Serialises flushes.
     flush: Mutex<()>,
     closing: CompactionAbort,
+    is_damaged: AtomicBool,
 }
 
 impl Drop for Index {
@@ -328,6 +330,7 @@ impl Index {
             memory,
             flush,
             closing,
+            is_damaged: AtomicBool::new(false),
         })
     }
 
@@ -343,8 +346,16 @@ impl Index {
     }
 
     fn failed(&self, what: &'static str) -> impl Fn(fjall::Error) -> IndexError {
-        let path = self.path.clone();
-        move |source| IndexError::Store { what, path: path.clone(), source }
+        move |source| {
+            let is_damage = match &source {
+                fjall::Error::Io(io) | fjall::Error::Storage(fjall::LsmError::Io(io)) => {
+                    crate::disk::is_data_loss(io)
+                }
+                _ => true,
+            };
+            self.is_damaged.fetch_or(what == "read" && is_damage, Ordering::Relaxed);
+            IndexError::Store { what, path: self.path.clone(), source }
+        }
     }
 
     /// Indexes a block. Heights must be consecutive from any start, but may be repeated. Flushes
@@ -465,6 +476,33 @@ impl Index {
     /// the index.
     pub fn next_height(&self) -> Option<u64> {
         self.memory.read().next_height
+    }
+
+    /// Reads the entries on disk, which verifies their checksums. It calls `should_continue` with
+    /// the size of each, and stops if that returns `false`.
+    pub fn scrub(&self, should_continue: &mut dyn FnMut(usize) -> bool) -> Result<(), IndexError> {
+        /// An iterator keeps the files that it reads from being deleted, so none lives for long.
+        const BATCH: usize = 4_096;
+        let failed = self.failed("read");
+        for keyspace in [&self.transactions, &self.members, &self.rows, &self.known, &self.retired]
+        {
+            let mut next = Some(Bound::<Slice>::Unbounded);
+            while let Some(from) = next.take() {
+                for guard in keyspace.range((from, Bound::Unbounded)).take(BATCH) {
+                    let (key, value) = guard.into_inner().map_err(&failed)?;
+                    if !should_continue(key.len() + value.len()) {
+                        return Ok(());
+                    }
+                    next = Some(Bound::Excluded(key));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a read has met damage. The index must then be rebuilt.
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Relaxed)
     }
 
     /// Returns the highest indexed height, if any.

@@ -83,7 +83,9 @@ impl BlockLog {
     /// Appends a group of blocks with one write and one fsync. The blocks are durable once this
     /// returns `Ok`. An empty group is a no-op.
     pub fn append(&mut self, blocks: &[BlockRef<'_>]) -> Result<Vec<Location>, AppendError> {
-        if let Some(cause) = &self.poisoned {
+        let shared = self.shared.clone();
+        let failed_repair = shared.appends.lock();
+        if let Some(cause) = self.poisoned.as_ref().or(failed_repair.as_ref()) {
             return Err(AppendError::Poisoned { cause: cause.clone() });
         }
         let Some(first) = blocks.first() else { return Ok(Vec::new()) };
@@ -192,7 +194,7 @@ impl BlockLog {
             }
         };
         let (chain_id, file_bytes) = (self.shared.chain_id, allocated.bytes);
-        SegmentHeader { chain_id, start, previous_first_height, file_bytes }
+        SegmentHeader { chain_id, start, previous_first_height, file_bytes, is_rewritten: false }
     }
 
     fn switch_to(&self, header: SegmentHeader, allocated: PreparedSegment) {

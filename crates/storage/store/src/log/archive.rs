@@ -70,7 +70,7 @@ impl ArchiveStub {
         if self.archive.is_some() { Tier::Archived } else { Tier::Dropped }
     }
 
-    fn encode(&self, chain_id: &ChainId) -> Vec<u8> {
+    pub(crate) fn encode(&self, chain_id: &ChainId) -> Vec<u8> {
         let path = self.archive.as_deref().map(Path::as_os_str).unwrap_or_default();
         let path = path.as_encoded_bytes();
         let table = sidecar::encode(&self.table, chain_id);
@@ -132,12 +132,7 @@ impl ArchiveStub {
 
     fn write(&self, shared: &Shared) -> io::Result<()> {
         let path = shared.dir.join(stub_name(self.header.start.height));
-        let temporary = path.with_extension("arc.tmp");
-        let file = shared.disk.create(&temporary)?;
-        file.write_all_at(&self.encode(&shared.chain_id), 0)?;
-        file.sync_data()?;
-        shared.disk.rename(&temporary, &path)?;
-        shared.disk.sync_dir(&shared.dir)
+        crate::disk::replace_durably(&*shared.disk, &path, &self.encode(&shared.chain_id))
     }
 }
 
@@ -260,7 +255,7 @@ fn failed<'a>(what: &'static str, path: &'a Path) -> impl Fn(io::Error) -> Archi
 }
 
 fn archive_segment(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     sealed: &SealedSegment,
     to: Option<&Path>,
 ) -> Result<(), ArchiveError> {
@@ -270,10 +265,11 @@ fn archive_segment(
         Some(to) => copy(shared, sealed, &segment, to)?,
         None => (*shared.open_sealed(sealed).map_err(ReadError::from)?.table).clone(),
     };
+    let _files = shared.file_changes.lock();
     let stub = ArchiveStub { header: sealed.header, archive: to.map(Path::to_owned), table };
     stub.write(shared).map_err(failed("write the stub of", &segment))?;
     if !shared.set_tier(sealed, stub.tier()) {
-        // The log was truncated concurrently, so the segment stays.
+        // The log was truncated or repaired concurrently, so the segment stays.
         let path = shared.dir.join(stub_name(height));
         return shared.disk.remove(&path).map_err(failed("remove", &path));
     }
@@ -285,7 +281,7 @@ fn archive_segment(
 
 /// Copies a segment, then syncs and verifies the copy before renaming it into place.
 fn copy(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     sealed: &SealedSegment,
     segment: &Path,
     to: &Path,
@@ -298,6 +294,12 @@ fn copy(
         let same =
             Scan::run(&*file, &path, &sealed.header).and_then(|s| s.expect_sealed(sealed.end));
         return same.map_err(|_| ArchiveError::SegmentMismatch(path.clone()));
+    }
+    if sealed.header.is_rewritten {
+        // An archived segment is never repaired, so it must not hold placeholders.
+        let reader = super::LogReader::new(shared.clone());
+        (sealed.header.start.height..sealed.end.height)
+            .try_for_each(|it| reader.read(it).map(drop))?;
     }
     let from = disk.open(segment).map_err(failed("read", segment))?;
     let file = disk.create(&temporary).map_err(failed("create", &temporary))?;
@@ -337,10 +339,10 @@ fn relocate_segment(
         return Ok(false);
     }
     let Ok(file) = shared.disk.open(&path) else { return Ok(false) };
-    Scan::run(&*file, &path, &sealed.header)
+    let table = Scan::run(&*file, &path, &sealed.header)
         .and_then(|scan| scan.expect_sealed(sealed.end))
         .map_err(|_| ArchiveError::SegmentMismatch(path.clone()))?;
-    ArchiveStub { archive: Some(to.to_owned()), ..stub }
+    ArchiveStub { archive: Some(to.to_owned()), table, ..stub }
         .write(shared)
         .map_err(failed("write the stub of", &path))?;
     Ok(shared.set_tier(sealed, Tier::Archived))

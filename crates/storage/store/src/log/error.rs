@@ -1,6 +1,7 @@
 //! Error types of the log, one per operation.
 
 use crate::bytes::hex;
+use crate::disk::is_data_loss;
 use std::io;
 use std::path::PathBuf;
 
@@ -109,6 +110,24 @@ pub enum OpenError {
         /// The first height in its header, or "a number" if the name is not numeric.
         expected: String,
     },
+}
+
+impl OpenError {
+    /// Returns whether the files may be damaged, so that [`salvage`](super::salvage) could help.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Io { what, source, .. } => *what == "read" && is_data_loss(source),
+            Self::Corrupt { .. }
+            | Self::UnknownVersion { .. }
+            | Self::MissingFirstSegment { .. }
+            | Self::MissingLastSegment { .. }
+            | Self::SegmentGap { .. } => true,
+            Self::Locked { .. }
+            | Self::SegmentBytes { .. }
+            | Self::WrongChain { .. }
+            | Self::SegmentName { .. } => false,
+        }
+    }
 }
 
 /// An error in appending blocks.
@@ -288,6 +307,17 @@ pub enum ReadError {
         /// The requested height, or the first height of its segment.
         height: u64,
     },
+}
+
+impl ReadError {
+    /// Returns the affected height if the data is damaged, and not merely out of reach.
+    pub fn damaged_height(&self) -> Option<u64> {
+        match self {
+            Self::Io { height, source, .. } => is_data_loss(source).then_some(*height),
+            Self::Corrupt { height, .. } => Some(*height),
+            Self::ArchiveUnavailable { .. } | Self::Dropped { .. } => None,
+        }
+    }
 }
 
 /// A failure to preallocate the next segment. Not fatal: `append` retries when it needs one.

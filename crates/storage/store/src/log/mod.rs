@@ -11,7 +11,7 @@
 //! is a preallocated file of frames (`segment.rs`). A sealed segment has a *sidecar* file with its
 //! frame table and header hashes (`sidecar.rs`). Sector tags let recovery distinguish a torn write
 //! from corruption (`sector.rs`, `recover.rs`). Old segments can be moved to an archive
-//! (`archive.rs`).
+//! (`archive.rs`). A replica replaces damaged blocks by its peers' (`repair.rs`, `salvage.rs`).
 //!
 //! # Guarantees
 //! - Acknowledged blocks survive any crash unchanged (`tests/it/crash_loop.rs`).
@@ -32,6 +32,9 @@ mod page_cache;
 mod prepare;
 mod read;
 mod recover;
+mod repair;
+mod rewrite;
+mod salvage;
 mod sector;
 mod segment;
 mod sidecar;
@@ -45,5 +48,7 @@ pub use frame::{DecodedFrame, FrameError, FrameHeader, FrameId, decode_frame};
 pub use open::OpenReport;
 pub use prepare::Preparer;
 pub use read::{BlockIter, Location, LogReader};
+pub use repair::{Condition, Scrub};
+pub use salvage::salvage;
 
 pub(crate) use sector::is_blank;

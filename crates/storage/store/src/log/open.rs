@@ -102,7 +102,7 @@ pub(crate) fn open(
     Ok((BlockLog::new(shared, preparer, options), report))
 }
 
-fn take_lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn DiskLock>, OpenError> {
+pub(super) fn take_lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn DiskLock>, OpenError> {
     let path = dir.join(LOCK_NAME);
     disk.lock(&path).map_err(|source| match source.kind() {
         io::ErrorKind::WouldBlock => OpenError::Locked { path },

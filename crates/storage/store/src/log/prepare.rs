@@ -80,7 +80,7 @@ impl Preparer {
         self.inner.catching_up.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn shared(&self) -> &Shared {
+    pub(crate) fn shared(&self) -> &Arc<Shared> {
         &self.inner.shared
     }
 

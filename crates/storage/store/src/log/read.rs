@@ -6,11 +6,13 @@ use crate::log::archive;
 use crate::log::error::{ReadError, ScanError};
 use crate::log::frame::{DecodedFrame, decode_frame};
 use crate::log::recover::Scan;
+use crate::log::rewrite::{PLACEHOLDER, UNKNOWN_HASH};
 use crate::log::segment::{SegmentHeader, segment_name};
 use crate::log::sidecar;
 use crate::log::table::{FrameEntry, FrameTable, Position};
 use crate::{Block, ChainId, HeaderHash};
 use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,6 +27,9 @@ const SEGMENTS_CACHED_MAX: usize = 32;
 const SIDECARS_PENDING_MAX: usize = 8;
 /// Maximum attempts for a read that races with truncation or archiving.
 const READ_ATTEMPTS_MAX: usize = 8;
+
+/// Maximum number of damage reports that wait to be taken. Scrubbing finds the rest.
+const DAMAGE_REPORTS_MAX: usize = 64;
 
 /// The location of a block on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,6 +147,13 @@ pub(crate) struct Shared {
     frames: Mutex<LruCache<FrameKey, DecodedFrame>>,
     segments: Mutex<LruCache<SegmentKey, OpenSegment>>,
     pending_sidecars: Mutex<Vec<Arc<FrameTable>>>,
+    pub(super) damage_reports: Mutex<BTreeSet<u64>>,
+    /// Held to replace or remove a segment. These three locks are taken in this order.
+    pub(super) file_changes: Mutex<()>,
+    /// Held to write to the last segment. It holds the reason if a repair has poisoned the log.
+    pub(super) appends: Mutex<Option<String>>,
+    /// Keeps the sidecar of a replaced file from being written after the replacement.
+    pub(super) sidecar_writes: Mutex<()>,
 }
 
 impl Shared {
@@ -159,6 +171,10 @@ impl Shared {
             frames: Mutex::new(LruCache::new(FRAMES_CACHED_MAX)),
             segments: Mutex::new(LruCache::new(SEGMENTS_CACHED_MAX)),
             pending_sidecars: Mutex::new(Vec::new()),
+            damage_reports: Mutex::default(),
+            file_changes: Mutex::default(),
+            appends: Mutex::default(),
+            sidecar_writes: Mutex::default(),
         }
     }
 
@@ -203,6 +219,7 @@ impl Shared {
 
     /// Writes the pending sidecars. Failures are ignored, because a missing sidecar is rebuilt.
     pub(crate) fn flush_sidecars(&self) -> bool {
+        let Some(_writing) = self.sidecar_writes.try_lock() else { return false };
         let waiting = std::mem::take(&mut *self.pending_sidecars.lock());
         for table in &waiting {
             let _ = sidecar::write(&*self.disk, &self.dir, &self.chain_id, table);
@@ -265,7 +282,7 @@ impl Shared {
 /// A cheaply cloneable reader of the log, usable from any thread and concurrently with appends.
 #[derive(Clone)]
 pub struct LogReader {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
 }
 
 /// A frame, with its offset and file path for error messages.
@@ -273,6 +290,11 @@ type FrameAt = (Arc<DecodedFrame>, u64, PathBuf);
 
 fn not_in_frame(path: PathBuf, offset: u64, height: u64) -> ReadError {
     let what = "the frame here does not hold this height".to_owned();
+    ReadError::Corrupt { path, offset, height, what }
+}
+
+fn awaits_repair(path: PathBuf, offset: u64, height: u64) -> ReadError {
+    let what = "the block is missing, and no other copy has been found yet".to_owned();
     ReadError::Corrupt { path, offset, height, what }
 }
 
@@ -386,6 +408,10 @@ impl LogReader {
             hashes.extend_from_slice(self.shared.table(sealed)?.hashes_in(range));
         }
         hashes.extend(in_active);
+        if let Some(at) = hashes.iter().position(|hash| *hash == UNKNOWN_HASH) {
+            let height = range.start.max(self.first_height()) + at as u64;
+            return Err(awaits_repair(self.shared.dir.clone(), 0, height));
+        }
         Ok(hashes)
     }
 
@@ -399,10 +425,17 @@ impl LogReader {
             let before = self.shared.index.read().generation;
             match attempt() {
                 Err(_) if self.shared.index.read().generation != before => {}
-                outcome => return outcome,
+                outcome => return outcome.inspect_err(|error| self.report_damage(error)),
             }
         }
         attempt()
+    }
+
+    fn report_damage(&self, error: &ReadError) {
+        let mut reports = self.shared.damage_reports.lock();
+        if reports.len() < DAMAGE_REPORTS_MAX {
+            reports.extend(error.damaged_height());
+        }
     }
 
     fn find(&self, height: u64) -> Result<Option<FrameLookup>, ReadError> {
@@ -442,9 +475,16 @@ impl LogReader {
 
     fn frame_at_once(&self, height: u64) -> Result<Option<FrameAt>, ReadError> {
         let Some(found) = self.find(height)? else { return Ok(None) };
-        let frame = self.read_frame(&found, height);
+        let frame = self.read_frame(&found, height).and_then(|(frame, offset, path)| {
+            if frame.block(height).is_some_and(|(_, bytes)| bytes == PLACEHOLDER) {
+                self.shared.frames.lock().retain(|(_, segment, _)| *segment != found.segment);
+                return Err(awaits_repair(path, offset, height));
+            }
+            Ok((frame, offset, path))
+        });
         if frame.is_err() {
-            // The next read opens the file again, in case an operator has replaced it.
+            self.shared.flush_sidecars();
+            // The next read opens the file again, in case it has been replaced.
             self.shared.segments.lock().retain(|(start, _)| *start != found.segment);
         }
         frame.map(Some)

@@ -39,6 +39,7 @@ pub(crate) struct Scan<'a> {
     pub(crate) end: usize,
     /// The decoding error at `end`; `None` if that is the end of the file.
     stop: Option<FrameError>,
+    is_rewritten: bool,
 }
 
 impl<'a> Scan<'a> {
@@ -54,8 +55,21 @@ impl<'a> Scan<'a> {
             height,
             source,
         })?;
-        let table = FrameTable::new(header.start);
-        let mut scan = Self { path, bytes, table, end: SEGMENT_HEADER_BYTES, stop: None };
+        Self::of_bytes(bytes, path, header)
+    }
+
+    /// Scans the bytes of a file. Returns `None` if they have another header or length, or their
+    /// frames are out of order.
+    pub(crate) fn of_file(bytes: Vec<u8>, path: &'a Path, header: &SegmentHeader) -> Option<Self> {
+        let is_same =
+            SegmentHeader::decode(&bytes) == Ok(*header) && bytes.len() as u64 == header.file_bytes;
+        is_same.then(|| Self::of_bytes(bytes, path, header).ok())?
+    }
+
+    fn of_bytes(bytes: Vec<u8>, path: &'a Path, header: &SegmentHeader) -> Result<Self, ScanError> {
+        let (table, is_rewritten) = (FrameTable::new(header.start), header.is_rewritten);
+        let mut scan =
+            Self { path, bytes, table, end: SEGMENT_HEADER_BYTES, stop: None, is_rewritten };
         loop {
             let rest = scan.bytes.get(scan.end..).unwrap_or_default();
             if rest.is_empty() {
@@ -114,10 +128,11 @@ impl<'a> Scan<'a> {
     /// was created.
     pub(crate) fn expect_sealed(mut self, end: Position) -> Result<FrameTable, ScanError> {
         let next = self.table.next;
-        let all_there = (next.sequence, next.previous_id) == (end.sequence, end.previous_id);
+        let all_there = (next.sequence, next.previous_id) == (end.sequence, end.previous_id)
+            || (self.is_rewritten && self.torn_range().is_ok_and(|torn| torn.is_empty()));
         if all_there && (self.table.start.height..=next.height).contains(&end.height) {
             self.table.truncate_to(end.height);
-            return Ok(self.table);
+            return Ok(FrameTable { next: end, ..self.table });
         }
         if let Some(FrameError::Version(found)) = self.stop {
             return Err(ScanError::Version { path: self.path.to_owned(), found });

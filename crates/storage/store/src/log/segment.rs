@@ -3,7 +3,7 @@
 //! ```text
 //! byte  0          8         10  12           16         48             56               64
 //!       ┌──────────┬─────────┬───┬────────────┬──────────┬──────────────┬────────────────┐
-//!       │ KANJOSEG │ version │ 0 │ sector 512 │ chain id │ first height │ first sequence │
+//!       │ KANJOSEG │ version │ F │ sector 512 │ chain id │ first height │ first sequence │
 //!       └──────────┴─────────┴───┴────────────┴──────────┴──────────────┴────────────────┘
 //! byte  64                     72                    88              96         112     512
 //!       ┌──────────────────────┬─────────────────────┬───────────────┬──────────┬───────┐
@@ -11,6 +11,8 @@
 //!       │ first height         │ frame before it     │ the file      │ of 0..96 │       │
 //!       └──────────────────────┴─────────────────────┴───────────────┴──────────┴───────┘
 //! ```
+//!
+//! F is 1 if the segment was [rewritten](super::rewrite), and otherwise 0.
 //!
 //! The header is synced before the file is renamed into place, so an invalid header always means
 //! corruption, never a torn write. A segment's existence also proves that every frame before `first
@@ -39,6 +41,8 @@ pub(crate) struct SegmentHeader {
     /// First height of the previous segment; `None` for the log's first segment.
     pub(crate) previous_first_height: Option<u64>,
     pub(crate) file_bytes: u64,
+    /// Whether its frames are no longer those that its successor continues.
+    pub(crate) is_rewritten: bool,
 }
 
 /// The reason a segment header cannot be decoded.
@@ -53,7 +57,7 @@ impl SegmentHeader {
         let mut out = Vec::with_capacity(SEGMENT_HEADER_BYTES);
         out.extend(MAGIC);
         out.extend(SEGMENT_VERSION.to_le_bytes());
-        out.extend([0; 2]);
+        out.extend(u16::from(self.is_rewritten).to_le_bytes());
         out.extend((SECTOR_BYTES as u32).to_le_bytes());
         out.extend(self.chain_id);
         out.extend(self.start.height.to_le_bytes());
@@ -88,7 +92,7 @@ impl SegmentHeader {
             let what = "the segment header does not match its checksum";
             return Some(Err(SegmentHeaderError::Damaged(what)));
         }
-        bytes.u16().ok()?;
+        let is_rewritten = bytes.u16().ok()? == 1;
         if bytes.u32().ok()? != SECTOR_BYTES as u32 {
             let what = "the sector size is not 512";
             return Some(Err(SegmentHeaderError::Damaged(what)));
@@ -99,7 +103,7 @@ impl SegmentHeader {
         let previous_first_height = Some(bytes.u64().ok()?).filter(|height| *height != NO_PREVIOUS);
         let start = Position { height, sequence, previous_id: bytes.array().ok()? };
         let file_bytes = bytes.u64().ok()?;
-        Some(Ok(Self { chain_id, start, previous_first_height, file_bytes }))
+        Some(Ok(Self { chain_id, start, previous_first_height, file_bytes, is_rewritten }))
     }
 }
 

@@ -30,6 +30,7 @@ use crate::log::error::{ReadError, ScanError, TruncateError};
 use crate::log::read::{ActiveSegment, SealedSegment, Tier};
 use crate::log::recover::Scan;
 use crate::log::segment::{segment_name, sidecar_name};
+use crate::log::table::{FrameTable, Position};
 use std::io;
 use std::path::PathBuf;
 
@@ -40,6 +41,8 @@ impl BlockLog {
     /// Use this only for uncommitted blocks. The truncation is not durable until the next append: a
     /// crash before that may bring back these blocks or ones truncated earlier.
     pub fn truncate_after(&mut self, height: Option<u64>) -> Result<(), TruncateError> {
+        let shared = self.shared.clone();
+        let _files = shared.file_changes.lock();
         if let Some(cause) = &self.poisoned {
             return Err(TruncateError::Poisoned { cause: cause.clone() });
         }
@@ -109,7 +112,9 @@ impl BlockLog {
         // It must pass the tail check that `open` applies to the last segment.
         scan.torn_range()?;
         let end_offset = scan.end as u64;
-        let mut table = scan.expect_sealed(sealed.end)?;
+        // A rewritten segment continues from its own last frame.
+        let next = Position { height: sealed.end.height, ..scan.table.next };
+        let mut table = FrameTable { next, ..scan.expect_sealed(sealed.end)? };
         table.truncate_to(end);
         Ok(ActiveSegment { header, file, table, end_offset })
     }

@@ -73,6 +73,13 @@ pub enum SlotError {
     },
 }
 
+impl SlotError {
+    /// Returns whether the record is lost. One of a later format version is not.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Damaged { fault, .. } if !matches!(fault, SlotFault::Version(_)))
+    }
+}
+
 /// An exclusively locked file that holds one durable record.
 pub struct SlotFile {
     file: Arc<dyn DiskFile>,
@@ -120,6 +127,18 @@ impl SlotFile {
         let path = path.to_owned();
         let slots = Self { file, path, next_sequence, poisoned: None, _lock: lock };
         Ok((slots, record.map(|record| record.payload)))
+    }
+
+    /// Atomically replaces a damaged file by one with this record. The caller must make up for what
+    /// the lost record promised.
+    pub fn replace_damaged(disk: &dyn Disk, path: &Path, payload: &[u8]) -> Result<(), SlotError> {
+        let _lock = disk.lock(&with_suffix(path, ".lock")).map_err(io_error("lock", path))?;
+        if payload.len() > PAYLOAD_BYTES_MAX {
+            return Err(SlotError::TooLarge { found_bytes: payload.len() });
+        }
+        let mut bytes = [vec![0; format::SLOT_STRIDE_BYTES], format::encode(1, payload)].concat();
+        bytes.resize(FILE_BYTES, 0);
+        crate::disk::replace_durably(disk, path, &bytes).map_err(io_error("replace", path))
     }
 
     /// Atomically replaces the record. It is durable once this returns `Ok`.

@@ -11,6 +11,7 @@ mod failing_disk;
 mod format_pinned;
 mod index;
 mod log_behaviour;
+mod repair;
 mod slots;
 mod torn_writes;
 mod truncation;
