@@ -10,6 +10,7 @@
 //! | `production` | whether this replica produces blocks |
 //! | `pipeline` | how transactions become blocks, and how committed blocks are checked |
 //! | `storage` | checkpoints, rollback and crash recovery, on a disk that the driver provides |
+//! | `history` | which member holds which old blocks; scrubbing, repair and backfill |
 //! | `finality` | how a committed Raft entry becomes a final block |
 //! | `effective_membership` | which members are in the log but not yet in the ledger |
 //! | `recovery` | when a member that may have lost state takes part again; founding |
@@ -31,6 +32,7 @@ pub mod effective_membership;
 pub mod failover;
 pub mod finality;
 pub mod fork;
+pub mod history;
 pub mod pipeline;
 pub mod production;
 pub mod recovery;

@@ -136,8 +136,8 @@ pub struct Cluster {
     /// The [quorum floor](crate::quorum), if it is not the default for the finality mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub floor: Option<Quorum>,
-    /// The number of executors that hold each partition of the users, wallets and balances. Without
-    /// it, every executor holds everything.
+    /// The number of members that hold each old block: at least half of them, and more if the
+    /// cluster grows. Without it, every member holds every block.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<u16>,
 }
@@ -281,16 +281,16 @@ pub enum GenesisError {
     Measurements,
     /// The number of copies does not suit the voters.
     #[error(
-        "cluster.copies is {copies}; it must be at least {least}, so that each partition has \
-        enough endorsers, and at most the number of executors, {executors}"
+        "cluster.copies is {copies}; it must be at least {least}, so that any minority can be \
+        lost, and at most the number of voters, {voters}"
     )]
     Copies {
         /// The number in the genesis.
         copies: u16,
-        /// The executors that a certificate needs, and at least 2.
-        least: u16,
-        /// The number of executors.
-        executors: u16,
+        /// Half of the voters, rounded up, and at least 2.
+        least: usize,
+        /// The number of voters.
+        voters: usize,
     },
     /// The floor is out of the voters' reach, or too low for the finality mode.
     #[error(
@@ -334,6 +334,16 @@ fn register_name<'a>(
         return Err(GenesisError::Name(what, name.to_owned()));
     }
     Ok(())
+}
+
+/// Checks the number of [copies](Cluster::copies) for a genesis with this many voters.
+///
+/// # Errors
+/// Returns [`GenesisError::Copies`].
+pub fn check_copies(copies: u16, voters: usize) -> Result<(), GenesisError> {
+    let least = voters.div_ceil(2).max(2);
+    let is_valid = (least..=voters).contains(&copies.into());
+    is_valid.then_some(()).ok_or(GenesisError::Copies { copies, least, voters })
 }
 
 impl Genesis {
@@ -449,14 +459,7 @@ impl Genesis {
         if measurements.len() > MEASUREMENTS_MAX || !measurements.iter().all(is_valid) {
             return Err(GenesisError::Measurements);
         }
-        if let Some(copies) = self.cluster.copies {
-            let membership = crate::Membership::from_genesis(self);
-            let (least, executors) =
-                (membership.quorum().executors.max(2), membership.size().executors);
-            if !(least..=executors).contains(&copies) {
-                return Err(GenesisError::Copies { copies, least, executors });
-            }
-        }
+        self.cluster.copies.map(|copies| check_copies(copies, self.voters.len())).transpose()?;
         Ok(())
     }
 

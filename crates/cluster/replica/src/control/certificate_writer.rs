@@ -5,11 +5,13 @@
 //!
 //! # Invariants
 //! - [`ControlState::persisted_to`] advances only once the certificates below it are durable.
+//! - A certificate is written only after its entry. A majority can commit an entry while this
+//!   member's own write of it hangs, and a crash must not look like a damaged log then.
 
 use super::ControlState;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_store::BlockRef;
-use kanjo_store::log::{AppendError, BlockLog};
+use kanjo_store::log::{AppendError, BlockLog, LogReader};
 use kanjo_types::codec;
 use openraft::AsyncRuntime;
 use std::sync::atomic::Ordering;
@@ -27,19 +29,26 @@ const DISK_FULL_RETRY: Duration = Duration::from_millis(200);
 pub enum Step {
     /// The certificates are durable: tell finality, and pass their blocks on.
     Persisted,
+    /// Their entries are not durable yet: write the same group again after this time.
+    AwaitEntries(Duration),
     /// The disk is full: write the same group again after this time, unless the member stops.
     Retry(Duration, AppendError),
     /// The disk has failed: stop the member.
     Fail(AppendError),
 }
 
-/// Appends a group of certificates to `log`. Blocks on disk I/O.
+/// Appends a group of certificates to `log`, once the Raft log `entries` has reached them.
+/// Blocks on disk I/O.
 #[must_use]
 pub fn write<R: AsyncRuntime>(
     state: &ControlState<R>,
     log: &mut BlockLog,
+    entries: &LogReader,
     group: &[&SignedHeader],
 ) -> Step {
+    if group.last().is_some_and(|last| last.header.height >= entries.next_height()) {
+        return Step::AwaitEntries(GROUP_COMMIT_DELAY / 5);
+    }
     let encoded: Vec<Vec<u8>> = group.iter().map(|signed| codec::to_bytes(*signed)).collect();
     let blocks = group.iter().zip(&encoded).map(|(signed, bytes)| BlockRef {
         height: signed.header.height,

@@ -126,6 +126,12 @@ impl Signing {
         Self { sentinel, votes: Vec::new(), entered: None }
     }
 
+    /// See [`Signer::has_forgotten_votes`].
+    #[must_use]
+    pub fn has_forgotten_votes(&self) -> bool {
+        self.sentinel.has_forgotten_votes()
+    }
+
     fn is_idle(&self) -> bool {
         self.votes.is_empty() && self.entered.is_none()
     }

@@ -38,6 +38,9 @@ pub enum Loss {
     /// A peer knows a later incarnation of this member.
     #[error("a copy of its directory has run since this one did")]
     Superseded,
+    /// A file that records its promises failed its checksum.
+    #[error("its Raft vote, its watermark or the end of its log was damaged")]
+    Damaged,
 }
 
 /// A member's durable record of how far it had come. It trails the true state and never leads it.

@@ -19,3 +19,9 @@ pub fn certificates_path(dir: &Path) -> PathBuf {
 pub fn checkpoints_path(dir: &Path) -> PathBuf {
     dir.join("checkpoints")
 }
+
+/// Returns the path of a cluster member's range files.
+#[must_use]
+pub fn history_path(dir: &Path) -> PathBuf {
+    dir.join("history")
+}
