@@ -45,6 +45,12 @@ impl From<GuardError> for SignerError {
 
 /// Signs on behalf of one node in one ledger. Calls block on disk I/O.
 pub trait Signer: Send {
+    /// Returns whether the sentinel has come back without a vote that it had signed. This signer
+    /// then signs nothing more, and the node must restart, which makes it recover.
+    fn has_forgotten_votes(&self) -> bool {
+        false
+    }
+
     /// Signs up to [`crate::rules::PROPOSALS_REMEMBERED`] proposals, all or none.
     ///
     /// # Errors

@@ -213,12 +213,44 @@ pub fn open(dir: &Path, tpm: Option<&str>) -> Result<OpenSentinel, DirectoryErro
         given.clone_into(address);
     }
     let channel_key = TransportKey::read(&dir.join("channel.key"))?;
+    if !portable_files(dir)?.is_empty() {
+        replace_damaged_records(dir, &settings)?;
+    }
     let (store, record) = SlotFile::open(disk(), &dir.join("guard"))?;
     let attestor = open_attestor(dir, &settings.attestor, false)?.attestor;
     let key = VerificationKeyBytes::from(&SigningKey::from(*seed)).into();
     let heights = settings.counter_sync_heights;
     let guard = Guard::open(key, Box::new(store), record.as_deref(), attestor, heights)?;
     Ok(OpenSentinel { signing: GuardedKey::new(*seed, guard), channel_key, settings })
+}
+
+/// Replaces a counter or a guard that fails its checksums, as [`restore_guard`] does after a lost
+/// disk. The node's watermark then shows that votes were forgotten, and it recovers before it takes
+/// part again.
+///
+/// This is only for an attestor beside the guard, which whoever can damage the guard could also
+/// reset. Any other is meant to withstand that, so its sentinel needs a new key instead.
+fn replace_damaged_records(dir: &Path, settings: &Settings) -> Result<(), DirectoryError> {
+    let (guard, counter) = (dir.join("guard"), dir.join("attestor/counter"));
+    let replace = |path: &Path, record: &[u8]| {
+        tracing::warn!(path = %path.display(), "replacing a damaged file");
+        SlotFile::replace_damaged(&RealDisk, path, record)
+    };
+    let record = match SlotFile::open(disk(), &guard) {
+        Err(error) if error.is_damage() => None,
+        opened => Some(opened?.1.ok_or(GuardError::Missing)?),
+    };
+    if SlotFile::open(disk(), &counter).is_err_and(|error| error.is_damage()) {
+        let state = record.as_deref().map(GuardState::from_record).transpose();
+        let count = state.map_err(GuardError::Record)?.map_or(0, |state| state.count);
+        replace(&counter, &count.to_le_bytes())?;
+    }
+    if record.is_none() {
+        let key = VerificationKeyBytes::from(&SigningKey::from(*read_vote_seed(dir)?)).into();
+        let count = open_attestor(dir, &settings.attestor, false)?.attestor.count()?;
+        replace(&guard, &GuardState::new(key, count).to_record())?;
+    }
+    Ok(())
 }
 
 /// Reads a sentinel's status from its files without starting it.

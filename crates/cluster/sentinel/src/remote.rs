@@ -7,7 +7,7 @@
 
 use crate::client::{Signer, SignerError};
 use crate::message::{MESSAGE_MAX, Reply, Request, VERSION};
-use crate::rules::{ProposalRequest, VoteRequest};
+use crate::rules::{ProposalRequest, Refusal, VoteRequest};
 use crate::service::identity;
 use crate::signing::Status;
 use bytes::Bytes;
@@ -57,6 +57,9 @@ pub struct RemoteSigner {
     channel: Option<BlockingChannel<UnixStream>>,
     vote_key: [u8; 32],
     measurement: Hash,
+    /// The highest height that the sentinel is known to have voted for.
+    voted: Option<u64>,
+    has_forgotten_votes: bool,
 }
 
 /// A failed attempt, classified by whether a retry can help.
@@ -84,8 +87,15 @@ impl RemoteSigner {
     /// Fails if the sentinel is unreachable or refuses the session.
     pub fn connect(config: RemoteSignerConfig) -> Result<Self, SignerError> {
         let (vote_key, measurement) = ([0; 32], Hash::ZERO);
-        let mut signer = Self { config, channel: None, vote_key, measurement };
-        signer.call(&Request::Status)?;
+        let mut signer = Self {
+            config,
+            channel: None,
+            vote_key,
+            measurement,
+            voted: None,
+            has_forgotten_votes: false,
+        };
+        signer.voted = signer.status()?.highest_vote;
         Ok(signer)
     }
 
@@ -113,9 +123,27 @@ impl RemoteSigner {
             None => self.open_session()?,
         };
         let reply = exchange(&mut channel, request)?;
+        if let (Request::Votes { requests, .. }, Reply::Votes(_)) = (request, &reply) {
+            self.voted = self.voted.max(requests.iter().map(|vote| vote.height).max());
+        }
         // Reuse the channel only after a successful exchange.
         self.channel = Some(channel);
         Ok(reply)
+    }
+
+    /// Refuses a restarted sentinel that no longer knows a vote which it has signed.
+    fn check_memory(
+        &mut self,
+        channel: &mut BlockingChannel<UnixStream>,
+    ) -> Result<(), AttemptError> {
+        if self.voted.is_some()
+            && let Reply::Status(status) = exchange(channel, &Request::Status)?
+        {
+            self.has_forgotten_votes |= status.highest_vote < self.voted;
+        }
+        let refusal =
+            || AttemptError::Fatal(Refusal::Stopped("it has forgotten votes".to_owned()).into());
+        if self.has_forgotten_votes { Err(refusal()) } else { Ok(()) }
     }
 
     fn open_session(&mut self) -> Result<BlockingChannel<UnixStream>, AttemptError> {
@@ -136,7 +164,7 @@ impl RemoteSigner {
                 self.vote_key = vote_key;
                 self.measurement = measurement;
                 channel.stream().set_read_timeout(Some(*timeout))?;
-                Ok(channel)
+                self.check_memory(&mut channel).map(|()| channel)
             }
             Reply::Refused(refusal) => Err(AttemptError::Fatal(refusal.into())),
             _ => Err(AttemptError::Fatal(unexpected())),
@@ -158,6 +186,10 @@ fn unexpected() -> SignerError {
 }
 
 impl Signer for RemoteSigner {
+    fn has_forgotten_votes(&self) -> bool {
+        self.has_forgotten_votes
+    }
+
     fn proposals(&mut self, requests: &[ProposalRequest]) -> Result<Vec<[u8; 64]>, SignerError> {
         match self.call(&Request::Proposals(requests.to_vec()))? {
             Reply::Signatures(signatures) if signatures.len() == requests.len() => Ok(signatures),

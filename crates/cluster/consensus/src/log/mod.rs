@@ -54,8 +54,8 @@ use writer::{Backend, Group, Writer};
 pub const UNFLUSHED_BYTES_MAX: usize = 64 << 20;
 /// Maximum total size of the entries read for one replication request.
 const READ_BYTES_MAX: usize = 4 << 20;
-/// Delay before replication reads from an archive again after a failure.
-const ARCHIVE_RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(1);
+/// Delay before replication reads an archived or damaged entry again.
+const READ_RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(1);
 
 const _: () =
     assert!(ENTRY_BYTES_MAX <= UNFLUSHED_BYTES_MAX, "every entry must fit in the write queue");
@@ -98,6 +98,12 @@ struct State {
     purge_target: Option<EntryId>,
     /// The entry up to which Raft no longer reads the log.
     purged: Option<EntryId>,
+    /// The damaged entry that the purge point was placed above.
+    skipped: Option<u64>,
+    /// The last entry that a read found damaged. openraft reports only the text of an error.
+    damaged: Option<u64>,
+    /// The number of reads for followers that have failed since the last skip.
+    failed_reads: u64,
 }
 
 /// A cheaply cloneable reader of the log, including entries that are not yet durable.
@@ -121,7 +127,10 @@ impl LogReader {
                 return Ok(Some(entry.clone()));
             }
         }
-        let Some(bytes) = self.shared.disk.read(index).map_err(io::Error::other)? else {
+        let read = self.shared.disk.read(index).inspect_err(|error| {
+            self.shared.state.lock().damaged = error.damaged_height().map(|_| index);
+        });
+        let Some(bytes) = read.map_err(io::Error::other)? else {
             return Ok(None);
         };
         Entry::decode(index, bytes.into()).map(Some).map_err(io::Error::other)
@@ -194,7 +203,12 @@ impl LogReader {
     fn entries(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let (mut entries, mut bytes) = (Vec::new(), 0usize);
         for index in start.max(self.shared.disk.first_height())..end {
-            let Some(entry) = self.entry(index)? else { break };
+            let entry = match self.entry(index) {
+                Ok(Some(entry)) => entry,
+                // A limited read may be short. The next one then starts at the unreadable entry.
+                Err(error) if entries.is_empty() || bytes_max == usize::MAX => return Err(error),
+                Ok(None) | Err(_) => break,
+            };
             let size = entry.stored().len();
             bytes = bytes.saturating_add(size);
             if bytes > bytes_max && !entries.is_empty() {
@@ -255,9 +269,10 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         match read {
             // An error would stop this leader, and then each of its successors. Given no entries,
             // openraft sends a heartbeat and reads again.
-            Err(error) if start < self.shared.disk.first_local_height() => {
-                tracing::warn!(%error, "a follower cannot catch up until the archive is readable");
-                R::sleep(ARCHIVE_RETRY_DELAY).await;
+            Err(error) if start < self.term_and_applied().1 => {
+                tracing::warn!(%error, "a follower waits for an entry to be repaired or mounted");
+                self.shared.state.lock().failed_reads += 1;
+                R::sleep(READ_RETRY_DELAY).await;
                 Ok(Vec::new())
             }
             read => read,
@@ -320,6 +335,9 @@ impl<R: AsyncRuntime> Log<R> {
             applied_to: 0,
             purge_target: None,
             purged: None,
+            skipped: None,
+            damaged: None,
+            failed_reads: 0,
         };
         let is_disk_full = AtomicBool::new(false);
         let shared = Arc::new(Shared {
@@ -331,7 +349,7 @@ impl<R: AsyncRuntime> Log<R> {
         });
         let mut backend = Backend { log, vote, shared: shared.clone() };
         let reader = LogReader { shared };
-        let is_purged = reader.restore_purged()?;
+        let is_purged = reader.restore_purged::<R>()?;
         if let Some(genesis) = genesis.filter(|_| !is_purged) {
             ensure_genesis(&mut backend, &reader, genesis)?;
         }

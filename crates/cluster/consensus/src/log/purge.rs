@@ -5,19 +5,30 @@
 //! - The node deletes only entries below the point that Raft has confirmed.
 
 use super::LogReader;
-use crate::types::EntryId;
+use crate::types::{EntryId, Types};
+use futures_util::FutureExt as _;
 use kanjo_store::log::ReadError;
+use openraft::AsyncRuntime;
+use openraft::storage::RaftLogReader;
 use std::io;
+
+/// Failed reads after which replication stops waiting for a repair. Each takes about a second.
+const FAILED_READS_MAX: u64 = 4;
 
 impl LogReader {
     /// Sets the purge point of a log that was just opened, and returns whether it has one.
-    pub(super) fn restore_purged(&self) -> io::Result<bool> {
+    pub(super) fn restore_purged<R: AsyncRuntime>(&self) -> io::Result<bool> {
         let mut first = self.shared.disk.first_held();
         // Raft reads its oldest entries when it starts, and stops if that fails.
         if let Err(error @ ReadError::ArchiveUnavailable { .. }) = self.shared.disk.location(first)
         {
             tracing::warn!(%error, "not replicating archived blocks until the next start");
             first = self.shared.disk.first_local_height();
+        }
+        let last = self.shared.disk.next_height().saturating_sub(1);
+        while let Some(index) = self.find_damage::<R>(first, last) {
+            tracing::warn!("not replicating the blocks up to {index} until that one is repaired");
+            (first, self.shared.state.lock().skipped) = (index + 1, Some(index));
         }
         if first == 0 || first == self.shared.disk.next_height() {
             return Ok(false);
@@ -27,6 +38,46 @@ impl LogReader {
         let mut state = self.shared.state.lock();
         (state.purge_target, state.purged) = (Some(id), Some(id));
         Ok(true)
+    }
+
+    /// Makes the reads with which Raft starts on a log that is purged up to `first`. Returns an
+    /// index at which they meet damage.
+    fn find_damage<R: AsyncRuntime>(&self, first: u64, last: u64) -> Option<u64> {
+        let ids =
+            [first, first + u64::from(first > 0), last].map(|it| self.id_at(it).ok().flatten());
+        if let [Some(_), Some(oldest), Some(newest)] = ids {
+            let mut reader = self.clone();
+            // The search only reads the disk, so it is ready when it is first polled.
+            let search = RaftLogReader::<Types<R>>::get_key_log_ids(&mut reader, oldest..=newest);
+            search.now_or_never()?.err()?;
+        }
+        self.shared.state.lock().damaged.take().filter(|index| (first..last).contains(index))
+    }
+
+    /// Returns the index to purge up to if replication is stuck at a
+    /// damaged entry. A new leader sends old entries to find out where a follower's log ends, so
+    /// such an entry can hold up even a follower that does not need it.
+    #[must_use]
+    pub fn skip_damage(&self) -> Option<u64> {
+        let mut state = self.shared.state.lock();
+        let damaged = state.damaged.filter(|_| state.failed_reads >= FAILED_READS_MAX)?;
+        let applied_to = state.applied_to;
+        state.failed_reads = 0;
+        drop(state);
+        let next = (damaged..applied_to).find(|index| self.entry(*index).is_ok());
+        let next = next.filter(|next| *next > damaged)?;
+        tracing::warn!("not replicating the blocks up to {damaged} until that one is repaired");
+        let mut state = self.shared.state.lock();
+        state.skipped = state.skipped.max(Some(damaged));
+        Some(next)
+    }
+
+    /// Returns whether a skipped entry has been repaired. Raft replicates the entries up to it only
+    /// after a restart.
+    #[must_use]
+    pub fn has_skipped_readable_entry(&self) -> bool {
+        let skipped = self.shared.state.lock().skipped;
+        skipped.is_some_and(|index| self.entry(index).is_ok())
     }
 
     /// Asks for a purge up to the entry at `index`, unless that is not applied yet.

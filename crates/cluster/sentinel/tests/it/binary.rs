@@ -193,3 +193,39 @@ fn a_second_instance_and_bad_arguments_are_refused_and_help_has_examples() {
         assert!(help.status.success() && text(&help).contains("Examples:"), "{}", text(&help));
     }
 }
+
+/// Damages both slots of a slot file.
+fn damage(path: &Path) {
+    let bytes: Vec<u8> = fs::read(path).unwrap().iter().map(|byte| byte ^ 1).collect();
+    fs::write(path, bytes).unwrap();
+}
+
+#[test]
+fn a_damaged_counter_keeps_the_votes_and_a_damaged_guard_stops_the_running_node() {
+    let home = Fixture::new(&[]);
+    let sentinel = home.start();
+    let mut signer = home.connect();
+    signer.votes(0, &[vote(1, 1)]).unwrap();
+    sentinel.kill();
+    damage(&home.dir().join("attestor/counter"));
+    let sentinel = home.start();
+    let refused = signer.votes(0, &[vote(1, 2)]).unwrap_err();
+    assert!(matches!(refused, SignerError::Refused(Refusal::ConflictingVote { .. })), "{refused}");
+    assert!(!signer.has_forgotten_votes());
+
+    sentinel.kill();
+    damage(&home.dir().join("guard"));
+    let _sentinel = home.start();
+    let refused = signer.votes(0, &[vote(1, 2)]).unwrap_err();
+    assert!(matches!(refused, SignerError::Refused(Refusal::Stopped(_))), "{refused}");
+    assert!(signer.has_forgotten_votes());
+}
+
+#[test]
+fn damaging_the_guard_does_not_get_around_a_separate_attestor() {
+    let elsewhere = tempfile::tempdir().unwrap();
+    let home = Fixture::new(&["--attestor-dir", elsewhere.path().to_str().unwrap()]);
+    damage(&home.dir().join("guard"));
+    let output = home.command().output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{}", text(&output));
+}
