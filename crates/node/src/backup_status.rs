@@ -39,6 +39,12 @@ pub(crate) struct BackupView {
 }
 
 impl BackupStatus {
+    /// Returns the newest height in the backup; 0 before the first successful round. No block from
+    /// there on may be deleted: the next round compares that one, and stores the rest.
+    pub(crate) fn stored_height(&self) -> u64 {
+        u64::try_from(self.height.get()).unwrap_or(0)
+    }
+
     pub(crate) fn view(&self) -> BackupView {
         let details = self.details.lock();
         let succeeded_s = u64::try_from(self.succeeded_at_s.get()).ok().filter(|time| *time > 0);

@@ -122,7 +122,7 @@ pub struct RetentionPolicy {
     /// The minimum age of a block, in milliseconds.
     pub older_than_ms: u64,
     /// The absolute path of the archive directory, or an `s3://` URL. If `None`, the blocks are
-    /// deleted; on a cluster member, only those that a snapshot replaces.
+    /// deleted; on a cluster member, only those that a snapshot replaces and no peer lacks.
     pub to: Option<PathBuf>,
 }
 
@@ -173,6 +173,11 @@ impl Config {
             downtime_max_ms: 30 * 60_000,
             confirmed_time_ms: None,
         }
+    }
+
+    /// Returns the place to which old blocks are moved, if there is one.
+    pub(crate) fn archive(&self) -> Option<PathBuf> {
+        self.archiving.as_ref()?.to.clone()
     }
 
     pub(crate) fn split_policy(&self) -> SplitPolicy {

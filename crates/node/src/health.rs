@@ -7,6 +7,7 @@
 use kanjo_types::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// The node's health.
@@ -63,6 +64,14 @@ impl HealthMonitor {
     /// drained, well after the health became [`Health::Stopping`].
     pub(crate) fn stopping(&self) -> bool {
         self.stop.load(Ordering::Acquire)
+    }
+
+    /// Sleeps for `duration`, or until threads must end.
+    pub(crate) fn sleep(&self, duration: Duration) {
+        let until = Instant::now() + duration;
+        while Instant::now() < until && !self.stopping() {
+            std::thread::sleep(duration.min(Duration::from_millis(20)));
+        }
     }
 
     /// Signals all threads to end.

@@ -57,7 +57,7 @@ def test_only_temporary_errors_are_retried(ledger: Ledger, proxy: Proxy) -> None
         return lambda _: (200, json.dumps({"error": {"code": code, "message": message}}).encode())
 
     def unavailable(_: Request) -> Response:
-        return 503, b'{"code": "shard_unavailable", "detail": ""}'
+        return 503, b'{"code": "block_unavailable", "detail": ""}'
 
     payer, yen = ledger.connect(proxy.url), ids.token_address(ledger.kanjo.token("JPY").id)
     decimals = bytes.fromhex("313ce567")

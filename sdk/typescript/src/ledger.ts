@@ -2477,7 +2477,41 @@ export type RoleView = {
 };
 export const RoleView: c.Codec<RoleView> = c.struct({ role: NodeRole, node: c.u16, name: c.string, reason: c.string });
 
-/** The partitions of one executor. */
+/** Consecutive blocks. */
+export type HeightRange = {
+  /** The height of the first one. */
+  first: number;
+  /** The height of the last one. */
+  last: number;
+};
+export const HeightRange: c.Codec<HeightRange> = c.struct({ first: c.u64, last: c.u64 });
+
+/** The copies of a cluster's final blocks, as one member counts them. */
+export type HistoryStatus = {
+  /** The number of copies that the oldest blocks should have. */
+  copies: number;
+  /** The number of live members that hold the block that has the fewest copies. */
+  copies_min: number;
+  /** The first height that is counted. Earlier blocks are past every member's retention time. */
+  first_height: number;
+  /** The blocks of which no member has an intact copy. */
+  lost: HeightRange[];
+  /** The number of blocks that only members that do not answer may hold. */
+  unreachable: number;
+  /** The number of blocks that are damaged on this member's disk, and not repaired yet. */
+  damaged: number;
+  /** The number of old blocks that this member has yet to copy. */
+  to_fetch: number;
+  /** The number of blocks that it has yet to index before it finds old transactions by id. */
+  to_index: number;
+  /** The number of damaged files of blocks that it has rewritten since it started. */
+  repairs: number;
+  /** The number of times that it has read and checked all its blocks since then. */
+  scrubs: number;
+};
+export const HistoryStatus: c.Codec<HistoryStatus> = c.struct({ copies: c.u16, copies_min: c.u16, first_height: c.u64, lost: c.list(HeightRange), unreachable: c.u64, damaged: c.u64, to_fetch: c.u64, to_index: c.u64, repairs: c.u64, scrubs: c.u64 });
+
+/** The partitions of one member. */
 export type HolderView = {
   /** Member number. */
   node: number;
@@ -2485,27 +2519,23 @@ export type HolderView = {
   name: string;
   /** The partitions that it holds, in ascending order. */
   held: number[];
-  /** The partitions that the leader has assigned to it. */
+  /** The partitions that are assigned to it. */
   assigned: number[];
-  /** The users, wallets and balances that it holds. */
-  rows: number;
+  /** The size of their blocks on its disk, in bytes. Blocks in an archive do not count. */
+  bytes: number;
 };
-export const HolderView: c.Codec<HolderView> = c.struct({ node: c.u16, name: c.string, held: c.list(c.u16), assigned: c.list(c.u16), rows: c.u64 });
+export const HolderView: c.Codec<HolderView> = c.struct({ node: c.u16, name: c.string, held: c.list(c.u16), assigned: c.list(c.u16), bytes: c.u64 });
 
-/** The placement of a sharded ledger's 64 partitions, as one executor sees it. */
+/** The placement of the 64 partitions of a sharded history, as one member sees it. */
 export type ShardsView = {
-  /** The number of copies that the genesis asks for. */
-  copies: number;
-  /** The number of holders that each partition needs for blocks to be made. */
-  copies_needed: number;
-  /** The number of live holders of the partition that has the fewest. */
-  copies_min: number;
-  /** Whether every executor holds exactly what it is assigned, so that nothing is moving. */
+  /** The height below which blocks are sharded: that of this member's newest snapshot, or 0. */
+  below: number;
+  /** Whether every live member holds exactly what it is assigned, so that nothing is moving. */
   settled: boolean;
-  /** The executors that are alive. */
+  /** The members that are alive. */
   holders: HolderView[];
 };
-export const ShardsView: c.Codec<ShardsView> = c.struct({ copies: c.u16, copies_needed: c.u16, copies_min: c.u16, settled: c.bool, holders: c.list(HolderView) });
+export const ShardsView: c.Codec<ShardsView> = c.struct({ below: c.u64, settled: c.bool, holders: c.list(HolderView) });
 
 /** The cluster as seen by one of its nodes. */
 export type ClusterStatus = {
@@ -2557,10 +2587,12 @@ export type ClusterStatus = {
   suspicions: SuspicionView[];
   /** Role assignments, which this node computes from the telemetry of all members. */
   roles: RoleView[];
-  /** The holders of the partitions. Absent if the ledger is not sharded, or this is a witness. */
+  /** The copies of the final blocks. Absent on a standalone node, and just after a start. */
+  history: HistoryStatus | null;
+  /** The holders of the old blocks. Absent if the history is not sharded. */
   shards: ShardsView | null;
 };
-export const ClusterStatus: c.Codec<ClusterStatus> = c.struct({ ledger: c.string, chain: ChainId, member: c.u16, name: c.string, role: RaftRole, stopped: c.option(c.string), recovery: c.option(RecoveryView), not_ready: c.option(Problem), clock: ClockStatus, term: c.u64, leader: c.option(c.u16), epoch: c.u64, epoch_height: c.u64, quorum: c.u64, quorum_executors: c.u64, quorum_rules: QuorumRules, heights: Heights, raft_voters: c.list(c.list(c.u16)), learners: c.list(c.u16), nodes: c.list(NodeView), sentinel: SentinelView, measurements: c.list(Measurement), suspicions: c.list(SuspicionView), roles: c.list(RoleView), shards: c.option(ShardsView) });
+export const ClusterStatus: c.Codec<ClusterStatus> = c.struct({ ledger: c.string, chain: ChainId, member: c.u16, name: c.string, role: RaftRole, stopped: c.option(c.string), recovery: c.option(RecoveryView), not_ready: c.option(Problem), clock: ClockStatus, term: c.u64, leader: c.option(c.u16), epoch: c.u64, epoch_height: c.u64, quorum: c.u64, quorum_executors: c.u64, quorum_rules: QuorumRules, heights: Heights, raft_voters: c.list(c.list(c.u16)), learners: c.list(c.u16), nodes: c.list(NodeView), sentinel: SentinelView, measurements: c.list(Measurement), suspicions: c.list(SuspicionView), roles: c.list(RoleView), history: c.option(HistoryStatus), shards: c.option(ShardsView) });
 
 /** A client that a server is refusing repeatedly. */
 export type Alert = {

@@ -68,27 +68,60 @@ pub struct ClusterStatus {
     pub suspicions: Vec<SuspicionView>,
     /// Role assignments, which this node computes from the telemetry of all members.
     pub roles: Vec<RoleView>,
-    /// The holders of the partitions. Absent if the ledger is not sharded, or this is a witness.
+    /// The copies of the final blocks. Absent on a standalone node, and just after a start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<HistoryStatus>,
+    /// The holders of the old blocks. Absent if the history is not sharded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<ShardsView>,
 }
 
-/// The placement of a sharded ledger's 64 partitions, as one executor sees it.
+/// The copies of a cluster's final blocks, as one member counts them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HistoryStatus {
+    /// The number of copies that the oldest blocks should have.
+    pub copies: u16,
+    /// The number of live members that hold the block that has the fewest copies.
+    pub copies_min: u16,
+    /// The first height that is counted. Earlier blocks are past every member's retention time.
+    pub first_height: u64,
+    /// The blocks of which no member has an intact copy.
+    pub lost: Vec<HeightRange>,
+    /// The number of blocks that only members that do not answer may hold.
+    pub unreachable: u64,
+    /// The number of blocks that are damaged on this member's disk, and not repaired yet.
+    pub damaged: u64,
+    /// The number of old blocks that this member has yet to copy.
+    pub to_fetch: u64,
+    /// The number of blocks that it has yet to index before it finds old transactions by id.
+    pub to_index: u64,
+    /// The number of damaged files of blocks that it has rewritten since it started.
+    pub repairs: u64,
+    /// The number of times that it has read and checked all its blocks since then.
+    pub scrubs: u64,
+}
+
+/// Consecutive blocks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HeightRange {
+    /// The height of the first one.
+    pub first: u64,
+    /// The height of the last one.
+    pub last: u64,
+}
+
+/// The placement of the 64 partitions of a sharded history, as one member sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShardsView {
-    /// The number of copies that the genesis asks for.
-    pub copies: u16,
-    /// The number of holders that each partition needs for blocks to be made.
-    pub copies_needed: u16,
-    /// The number of live holders of the partition that has the fewest.
-    pub copies_min: u16,
-    /// Whether every executor holds exactly what it is assigned, so that nothing is moving.
+    /// The height below which blocks are sharded: that of this member's newest snapshot, or 0.
+    pub below: u64,
+    /// Whether every live member holds exactly what it is assigned, so that nothing is moving.
     pub settled: bool,
-    /// The executors that are alive.
+    /// The members that are alive.
     pub holders: Vec<HolderView>,
 }
 
-/// The partitions of one executor.
+/// The partitions of one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HolderView {
     /// Member number.
@@ -97,10 +130,10 @@ pub struct HolderView {
     pub name: String,
     /// The partitions that it holds, in ascending order.
     pub held: Vec<u16>,
-    /// The partitions that the leader has assigned to it.
+    /// The partitions that are assigned to it.
     pub assigned: Vec<u16>,
-    /// The users, wallets and balances that it holds.
-    pub rows: u64,
+    /// The size of their blocks on its disk, in bytes. Blocks in an archive do not count.
+    pub bytes: u64,
 }
 
 impl ClusterStatus {

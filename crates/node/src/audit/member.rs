@@ -3,18 +3,22 @@
 //! only be recomputed from a Raft log.
 
 use crate::audit::{Auditor, Finding, Progress, Report, check_all, compare, finding_for};
-use crate::persist::blocks::MemberLogs;
-use crate::persist::snapshot::{Snapshot, SnapshotFiles};
+use crate::persist::blocks::{BlockReader, MemberLogs};
+use crate::persist::read_only::ReadOnlyDisk;
+use crate::persist::snapshot::{Snapshot, SnapshotError, SnapshotFiles};
 use kanjo_consensus::entry::Entry;
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_types::block::{challenge, integrity_answer};
-use kanjo_types::membership::Membership;
-use kanjo_types::signature::verify;
+use kanjo_replica::history::{
+    CertifiedEntry, Heights, InvalidBlock, check_answers, check_proposal,
+};
+use kanjo_store::disk::Disk;
+use kanjo_store::log::ReadError;
+use kanjo_types::Genesis;
 use kanjo_types::stored::Block;
-use kanjo_types::{ChainId, Genesis, Hash, PublicKey};
+use std::sync::Arc;
 
 impl MemberLogs {
-    /// Checks every certified height, or those after the snapshot if the log lacks the oldest.
+    /// Checks every certified height, or those after the snapshot if it lacks old blocks.
     pub(crate) fn check_blocks(
         &self,
         (files, genesis): (&SnapshotFiles, &Genesis),
@@ -27,99 +31,93 @@ impl MemberLogs {
         if total == 0 {
             report.fail(None, finding_for("certificates", "are missing, even for the genesis"));
         }
-        if self.first_heights() != (0, 0) {
-            let mut start = || {
-                let (newest, blocks) = (files.newest()?, self.blocks().clone());
-                let (base, _) =
-                    Snapshot::complete_log(newest.as_ref(), genesis, blocks, self.first_heights())?;
-                auditor.start_from(base, genesis, progress)
-            };
-            match start() {
-                Ok(snapshot) => report.snapshot = Some(snapshot),
-                Err(error) => return report.fail(None, finding_for("snapshot", error.to_string())),
+        let mut blocks = self.blocks().clone();
+        if self.first_heights() != (0, 0) && report.snapshot.is_none() {
+            match self.complete(files, genesis, auditor, report, progress) {
+                Ok(completed) => blocks = completed,
+                Err(finding) => return report.fail(finding.height, finding),
             }
         }
         let first = report.snapshot.map_or(0, |snapshot| snapshot.height + 1);
-        let check = |height, read: &_| self.check(height, read, auditor);
-        check_all(first..total, &|height| self.read(height), check, report, progress);
+        let check = |height, read: &_| check(&blocks, height, read, auditor);
+        check_all(first..total, &|height| read(&blocks, height), check, report, progress);
     }
 
-    fn read(&self, height: u64) -> Result<(Block, Entry), Finding> {
-        let block =
-            self.blocks().read(height).map_err(|error| finding_for("block", error.to_string()))?;
-        let entry = self.blocks().entry(height);
-        Ok((block, entry.map_err(|error| finding_for("log entry", error.to_string()))?))
-    }
-
-    fn check(
+    /// Returns a reader of all blocks if the range files complete the logs. Otherwise it verifies
+    /// those files against their certificates, and starts the auditor from the snapshot.
+    fn complete(
         &self,
-        height: u64,
-        (block, entry): &(Block, Entry),
+        files: &SnapshotFiles,
+        genesis: &Genesis,
         auditor: &mut Auditor,
-    ) -> Result<u32, Finding> {
-        let membership = auditor.membership_at(height);
-        let parent = auditor.last_hash();
-        let signed =
-            SignedHeader { header: block.header.clone(), certificate: block.certificate.clone() };
-        if height > 0 {
-            check_proposal(self.blocks().chain(), &membership, entry)?;
+        report: &mut Report,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<BlockReader, Finding> {
+        let wrong = |error: SnapshotError| finding_for("snapshot", error.to_string());
+        let (newest, first) = (files.newest().map_err(wrong)?, self.first_heights());
+        let (base, blocks) =
+            Snapshot::complete_log(newest.as_ref(), genesis, self.blocks().clone(), first)
+                .map_err(wrong)?;
+        let disk: Arc<dyn Disk> = Arc::new(ReadOnlyDisk);
+        let history = blocks.open_history(&disk, &files.data, None, genesis);
+        let history = history.map_err(|error| finding_for("history", error.to_string()))?;
+        let mut held = Heights::default();
+        history
+            .ranges
+            .for_each(|it| held.insert(if it.is_archived() { 0..0 } else { it.heights.clone() }));
+        if Heights::from(0..first.0.max(first.1)).without(&held).is_empty() {
+            return Ok(blocks.with_history(history));
         }
-        check_answers(self.blocks().chain(), &membership, parent, entry, &signed)?;
-        let transactions = auditor.check_block(height, block)?;
-        let stored = self.blocks().header_hashes(height..height + 1);
-        let stored = stored
-            .map_err(|error| finding_for("header hash in the log's sidecar", error.to_string()))?;
-        compare("header hash in the log's sidecar", &stored, &vec![auditor.last_hash().0])?;
-        Ok(transactions)
+        report.snapshot = Some(auditor.start_from(base, genesis, progress).map_err(wrong)?);
+        history.add_memberships(&base.manifest.memberships);
+        for height in held.within(0..base.height()).ranges().flatten() {
+            let checked = match history.ranges.read(height) {
+                Ok(Some(bytes)) => CertifiedEntry::decode(height, bytes)
+                    .and_then(|it| history.verify(&[it]))
+                    .map_err(Finding::from),
+                // A running member has released the file.
+                Err(ReadError::Io { path, .. }) if !path.exists() => Ok(()),
+                read => read.map(drop).map_err(|error| finding_for("block", error.to_string())),
+            };
+            checked.map_err(|finding| Finding { height: Some(height), ..finding })?;
+        }
+        Ok(blocks)
     }
 }
 
-/// Checks that the entry is signed by its proposer's sentinel, which is required before anyone
-/// appends it.
-pub(crate) fn check_proposal(
-    chain: ChainId,
-    membership: &Membership,
-    entry: &Entry,
-) -> Result<(), Finding> {
-    let unsigned = || finding_for("proposal", "is not signed");
-    let head = entry.head().ok_or_else(unsigned)?;
-    let member = membership.member(head.proposer);
-    let member = member.ok_or_else(|| finding_for("proposer", "is not a member"))?;
-    let key = PublicKey::Ed25519(member.certificate.vote_key);
-    if verify(&key, &head.proposal(chain), &head.signature) {
-        return Ok(());
-    }
-    let name = &member.certificate.name;
-    Err(finding_for("proposal", format!("is not signed by the sentinel of {name}")))
+fn read(blocks: &BlockReader, height: u64) -> Result<(Block, Entry), Finding> {
+    // Another copy must not hide damage, nor the name of the damaged file.
+    let logs = blocks.logs_only();
+    let blocks = match blocks.history().map(|it| it.ranges.read(height)).transpose() {
+        Err(error) => return Err(finding_for("block", error.to_string())),
+        Ok(Some(Some(_))) if height < blocks.first_held() => blocks,
+        Ok(_) => &logs,
+    };
+    let block = blocks.read(height).map_err(|error| finding_for("block", error.to_string()))?;
+    Ok((block, blocks.entry(height).map_err(|error| finding_for("log entry", error.to_string()))?))
 }
 
-/// Checks that every vote answers the height's challenge for a binary that the membership allows.
-pub(crate) fn check_answers(
-    chain: ChainId,
-    membership: &Membership,
-    parent: Hash,
-    entry: &Entry,
-    signed: &SignedHeader,
-) -> Result<(), Finding> {
-    if membership.measurements.is_empty() {
-        return Ok(());
+fn check(
+    blocks: &BlockReader,
+    height: u64,
+    (block, entry): &(Block, Entry),
+    auditor: &mut Auditor,
+) -> Result<u32, Finding> {
+    let membership = auditor.membership_at(height);
+    let signed =
+        SignedHeader { header: block.header.clone(), certificate: block.certificate.clone() };
+    check_proposal(blocks.chain(), &membership, entry)?;
+    check_answers(&membership, entry, &signed)?;
+    let transactions = auditor.check_block(height, block)?;
+    let stored = blocks.header_hashes(height..height + 1);
+    let stored = stored
+        .map_err(|error| finding_for("header hash in the log's sidecar", error.to_string()))?;
+    compare("header hash in the log's sidecar", &stored, &vec![auditor.last_hash().0])?;
+    Ok(transactions)
+}
+
+impl From<InvalidBlock> for Finding {
+    fn from(error: InvalidBlock) -> Self {
+        finding_for(error.part, error.problem)
     }
-    let proposal = entry.signature().copied().unwrap_or([0; 64]);
-    let (challenge, header) = (challenge(&parent, &proposal), signed.header.hash());
-    for vote in &signed.certificate.votes {
-        let Some(member) = membership.member(vote.voter) else { continue };
-        let certificate = member.certificate.hash(chain);
-        let is_allowed = membership.measurements.iter().any(|measurement| {
-            vote.answer
-                == integrity_answer(&measurement.binary_hash, &certificate, &challenge, &header)
-        });
-        if !is_allowed {
-            let name = &member.certificate.name;
-            return Err(finding_for(
-                "integrity answer",
-                format!("of {name} does not match any allowed binary"),
-            ));
-        }
-    }
-    Ok(())
 }

@@ -26,9 +26,8 @@ impl Auditor {
         let light_client = light_client.map_err(|it| finding_for("genesis", it.to_string()))?;
         let mut auditor = Self::new(genesis, light_client);
         let mut report = Report::new(genesis.chain_id());
-        // `check_blocks` skips blocks by itself only if the log lacks them.
-        if logs.first_heights() == (0, 0)
-            && let Ok(Some(snapshot)) = files.newest()
+        // `check_blocks` would read all old blocks, and a recovery must not depend on those.
+        if let Ok(Some(snapshot)) = files.newest()
             && snapshot.height() < logs.next_height()
         {
             report.snapshot = auditor.start_from(&snapshot, genesis, progress).ok();

@@ -27,6 +27,7 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
 struct NodeView {
     tip: watch::Receiver<Tip>,
     cluster: Option<Weak<ClusterState>>,
+    history: Weak<kanjo_replica::history::History>,
 }
 
 impl NodeView {
@@ -83,7 +84,11 @@ impl ContinuousBackup {
 
     /// Backs up `node` from now on. Call it after every start.
     pub fn follow(&self, node: &RunningNode) {
-        let view = NodeView { tip: node.watch_tip(), cluster: node.cluster().map(Arc::downgrade) };
+        let view = NodeView {
+            tip: node.watch_tip(),
+            cluster: node.cluster().map(Arc::downgrade),
+            history: node.history().map(Arc::downgrade).unwrap_or_default(),
+        };
         let _ = self.messages.send(Message::Started(view));
     }
 
@@ -140,6 +145,7 @@ impl Task {
         if is_new && self.failure.is_none() && !session.has_vote_key() {
             tracing::warn!("the sentinel's vote key cannot be backed up with this member");
         }
+        session.history = node.map(|node| node.history.clone()).unwrap_or_default();
         session.writer.refresh()?;
         let next_height = session.writer.next_height();
         let writes_blocks = node.is_none_or(|node| {

@@ -7,12 +7,15 @@ use crate::persist::read_only::{FinalLogs, ReadOnlyDisk, holds_block, is_cluster
 use crate::persist::{data, watermark};
 use kanjo_backup::{Backup, BackupError, BackupKey, Ledger, Record, Source, Target, Tip, Writer};
 use kanjo_proof::light_client::SignedHeader;
+use kanjo_replica::history::{Absence, CertifiedEntry, History};
+use kanjo_replica::storage::layout::history_path;
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::log::{LogReader, ReadError};
+use kanjo_store::ranges::RangeStore;
 use kanjo_types::stored::decode_head;
-use kanjo_types::{ChainId, Genesis, codec};
+use kanjo_types::{ChainId, Genesis, Header, codec};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fs, io};
 
@@ -141,6 +144,8 @@ pub(super) struct Session {
     name: String,
     sentinel_files: Vec<String>,
     pub writer: Writer,
+    /// The running member, through which blocks that its logs lack are read.
+    pub history: Weak<History>,
 }
 
 impl Session {
@@ -161,7 +166,14 @@ impl Session {
         };
         let ledger = Ledger { chain: genesis.chain_id(), genesis: read(data::genesis_path(dir))? };
         let writer = Writer::open(target, key, &ledger, &name, secret.trim_ascii())?;
-        Ok(Self { dir: dir.to_owned(), genesis, name, sentinel_files, writer })
+        Ok(Self {
+            dir: dir.to_owned(),
+            genesis,
+            name,
+            sentinel_files,
+            writer,
+            history: Weak::new(),
+        })
     }
 
     /// Refuses a directory whose backup would hide that it has lost blocks, or replace newer files.
@@ -193,7 +205,12 @@ impl Session {
             if logs.certificates.is_none() && logs.next_height < self.writer.next_height() {
                 return Err(Error::Behind(self.writer.next_height() - 1));
             }
-            written = self.writer.write_blocks(&logs, &mut |done| progress(done, logs.next_height));
+            let (path, chain) = (history_path(&self.dir), self.genesis.chain_id().0.0);
+            let ranges = RangeStore::open(Arc::new(ReadOnlyDisk), &path, None, chain)
+                .map_err(BackupError::io(&path))?;
+            let source = AllCopies { logs: &logs, ranges, history: &self.history };
+            written =
+                self.writer.write_blocks(&source, &mut |done| progress(done, logs.next_height));
         }
         // A node that has pruned blocks still has keys to store. One on another history must not.
         if matches!(written, Ok(()) | Err(BackupError::Pruned(_))) {
@@ -272,8 +289,42 @@ impl Source for FinalLogs {
         } else {
             decode_head(&entry).map_err(|error| unreadable(height, error))?.0
         };
-        let parent = header.parents.first().copied().filter(|_| height > 0).unwrap_or_default();
-        let tip = Tip { height, header_hash: header.hash(), time_ms: header.time_ms };
-        Ok(Record { tip, parent, entry, certificate })
+        Ok(record_of(&header, entry, certificate))
+    }
+}
+
+fn record_of(header: &Header, entry: Vec<u8>, certificate: Option<Vec<u8>>) -> Record {
+    let parent = header.parents.first().copied().filter(|_| header.height > 0).unwrap_or_default();
+    let tip = Tip { height: header.height, header_hash: header.hash(), time_ms: header.time_ms };
+    Record { tip, parent, entry, certificate }
+}
+
+/// A node's logs, and the other places in which a member finds a block.
+struct AllCopies<'a> {
+    logs: &'a FinalLogs,
+    ranges: RangeStore,
+    history: &'a Weak<History>,
+}
+
+impl Source for AllCopies<'_> {
+    fn next_height(&self) -> u64 {
+        self.logs.next_height
+    }
+
+    fn record(&self, height: u64) -> Result<Record, BackupError> {
+        self.logs.record(height).or_else(|error| {
+            let CertifiedEntry { signed, entry } =
+                match self.history.upgrade().map(|it| it.read(height)) {
+                    Some(Err(Absence::Pruned)) => return Err(BackupError::Pruned(height)),
+                    Some(read) => read.map_err(|absence| unreadable(height, absence))?,
+                    None => {
+                        let bytes =
+                            self.ranges.read(height).map_err(|it| unreadable(height, it))?;
+                        CertifiedEntry::decode(height, bytes.ok_or(error)?)
+                            .map_err(|it| unreadable(height, it))?
+                    }
+                };
+            Ok(record_of(&signed.header, entry.stored().to_vec(), Some(codec::to_bytes(&signed))))
+        })
     }
 }

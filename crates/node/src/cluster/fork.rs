@@ -122,7 +122,7 @@ impl ForkDetector {
     }
 
     fn own(&self, height: u64) -> Option<CertifiedHash> {
-        self.store.log.signed_header(height).ok().map(CertifiedHash::from)
+        self.store.log.logs_only().signed_header(height).ok().map(CertifiedHash::from)
     }
 
     fn differs(&self, theirs: &CertifiedHash) -> bool {
@@ -150,6 +150,6 @@ impl ForkDetector {
                 within = middle
             }
         }
-        membership_created_by(&self.store.log.read(before).ok()?).ok()?
+        membership_created_by(&self.store.log.logs_only().read(before).ok()?).ok()?
     }
 }

@@ -15,6 +15,7 @@ use crossbeam_channel::Sender;
 use futures_util::TryFutureExt as _;
 use kanjo_consensus::raft::RaftNode;
 use kanjo_consensus::vote::decode_votes;
+use kanjo_replica::history::History;
 use kanjo_transport::bus::{BoxFuture, Handler, Rejection, Topic};
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::RwLock;
@@ -41,6 +42,8 @@ pub(crate) struct Routes {
     pub signer: Sender<ToSign>,
     clock: Arc<NodeClock>,
     readers: Arc<Semaphore>,
+    /// Apart from `readers`, so that old blocks never delay the certificates that finality needs.
+    history_readers: Arc<Semaphore>,
 }
 
 impl Routes {
@@ -53,19 +56,20 @@ impl Routes {
     ) -> Self {
         let (store, readers) =
             (Arc::downgrade(&reader.store), Arc::new(Semaphore::new(READERS_MAX)));
-        Self { store, cluster, raft, finality, signer, clock: reader.clock.clone(), readers }
+        Self {
+            store,
+            cluster,
+            raft,
+            finality,
+            signer,
+            clock: reader.clock.clone(),
+            readers,
+            history_readers: Arc::new(Semaphore::new(READERS_MAX)),
+        }
     }
 
-    /// Runs a disk read on a blocking thread, within the concurrency limit.
-    fn read<W>(&self, work: W) -> impl Future<Output = Result<Bytes, RequestError>> + use<W>
-    where
-        W: FnOnce() -> Result<Bytes, RequestError> + Send + 'static,
-    {
-        let readers = self.readers.clone();
-        async move {
-            let _permit = readers.acquire_owned().await.map_err(|_| RequestError::Stopping)?;
-            tokio::task::spawn_blocking(work).await?
-        }
+    fn history(&self) -> Option<Arc<History>> {
+        self.store.upgrade()?.log.history().cloned()
     }
 
     /// Handles a member's announcement that a height is final.
@@ -84,6 +88,22 @@ impl Routes {
             tracing::error!(from, why, "two headers at one height");
             self.cluster.record_suspicion(from, why);
         }
+    }
+}
+
+/// Runs a disk read on a blocking thread, within a concurrency limit.
+fn read<W>(
+    readers: &Arc<Semaphore>,
+    work: W,
+) -> impl Future<Output = Result<Bytes, RequestError>> + use<W>
+where
+    W: FnOnce() -> Result<Bytes, RequestError> + Send + 'static,
+{
+    let readers = readers.clone();
+    async move {
+        let permit = readers.acquire_owned().await.map_err(|_| RequestError::Stopping)?;
+        // The read keeps its permit even if the request expires.
+        tokio::task::spawn_blocking(move || (work(), permit).0).await?
     }
 }
 
@@ -126,7 +146,7 @@ impl Handler for Router {
             }
             Topic::Snapshot => {
                 let store = routes.store.clone();
-                respond(routes.read(move || match store.upgrade() {
+                respond(read(&routes.readers, move || match store.upgrade() {
                     Some(store) => snapshot::server::answer(&store, &body),
                     None => Err(RequestError::Starting),
                 }))
@@ -136,17 +156,25 @@ impl Handler for Router {
             }
             Topic::Fetch => {
                 let store = routes.store.clone();
-                respond(routes.read(move || match store.upgrade() {
-                    Some(store) => fetch::answer(&store.log, &body),
+                respond(read(&routes.readers, move || match store.upgrade() {
+                    Some(store) => fetch::answer(&store.log.logs_only(), &body),
                     None => Err(RequestError::Starting),
                 }))
             }
             Topic::Recovery => {
                 let (store, cluster) = (routes.store.clone(), routes.cluster.clone());
-                respond(routes.read(move || match store.upgrade() {
+                respond(read(&routes.readers, move || match store.upgrade() {
                     Some(store) => recovery::answer(&cluster, &store, from, &body),
                     None => Err(RequestError::Starting),
                 }))
+            }
+            Topic::Placement => {
+                let status = routes.history().and_then(|history| history.answer_status());
+                respond(async { status.ok_or(RequestError::Starting) })
+            }
+            Topic::History => {
+                let history = routes.history().ok_or(RequestError::Stopping);
+                respond(read(&routes.history_readers, move || Ok(history?.answer(&body)?)))
             }
             Topic::Ping => {
                 let store = routes.store.upgrade().ok_or(RequestError::Stopping);
@@ -163,8 +191,6 @@ impl Handler for Router {
                 respond(attestation::answer(cluster, signer, from, body))
             }
             Topic::Votes
-            | Topic::Placement
-            | Topic::History
             | Topic::Final
             | Topic::Telemetry
             | Topic::Netting

@@ -16,6 +16,7 @@ pub(crate) mod control;
 mod error;
 pub(crate) mod fork;
 pub(crate) mod handler;
+pub(crate) mod history;
 pub(crate) mod monitor;
 mod options;
 pub(crate) mod raft;

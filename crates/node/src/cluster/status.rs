@@ -6,12 +6,16 @@ use crate::cluster::state::age_ms;
 use crate::cluster::{ClusterState, SentinelState};
 use crate::query::reader::Reader;
 use kanjo_api::cluster::{
-    AttestationView, ClusterStatus, Heights, NodeRole, NodeView, RaftRole, RoleView, SentinelView,
-    SuspicionView,
+    AttestationView, ClusterStatus, HeightRange, Heights, HistoryStatus, HolderView, NodeRole,
+    NodeView, RaftRole, RoleView, SentinelView, ShardsView, SuspicionView,
 };
 use kanjo_consensus::raft::{RaftStatus, Role};
+use kanjo_replica::history::placement::PARTITIONS;
+use kanjo_replica::history::{Census, Holder};
 use kanjo_transport::mesh::PeerStatus;
+use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{Member, MemberStatus, Membership};
+use std::sync::atomic::Ordering;
 
 /// Returns the cluster status as this node sees it. A single-node ledger is reported as a cluster
 /// of one. The caller fills in `not_ready`.
@@ -115,11 +119,50 @@ fn single_node_status(reader: &Reader) -> ClusterStatus {
         measurements: membership.measurements.clone(),
         suspicions: Vec::new(),
         roles: roles.into(),
+        history: None,
         shards: None,
     }
 }
 
+fn history(reader: &Reader, cluster: &ClusterState, census: &Census) -> HistoryStatus {
+    let store = &reader.store;
+    let indexed = store.reindexed_to.load(Ordering::Relaxed).max(census.complete_from());
+    let is_indexing = !cluster.is_witness && store.index_lacks_available_blocks();
+    let count = |count| narrow(count, "a cluster has at most 1,024 members");
+    HistoryStatus {
+        copies: count(census.copies),
+        copies_min: count(census.copies_min),
+        first_height: census.expired_below,
+        lost: census
+            .lost
+            .ranges()
+            .map(|it| HeightRange { first: it.start, last: it.end - 1 })
+            .collect(),
+        unreachable: census.unreachable.len(),
+        damaged: census.damaged.len(),
+        to_fetch: census.to_fetch,
+        to_index: if is_indexing { store.tip().height.saturating_sub(indexed) + 1 } else { 0 },
+        repairs: census.repairs,
+        scrubs: census.scrubs,
+    }
+}
+
+fn shards(census: &Census, membership: &Membership) -> Option<ShardsView> {
+    let list = |set: u64| (0u16..).take(PARTITIONS).filter(|it| set >> it & 1 == 1).collect();
+    let holder = |(node, holder): (&u16, &Holder)| HolderView {
+        node: *node,
+        name: name_of(membership, *node),
+        held: list(holder.held),
+        assigned: list(holder.assigned),
+        bytes: holder.bytes,
+    };
+    let holders: Vec<_> = census.holders.iter().map(holder).collect();
+    let (below, settled) = (census.sharded_below, census.is_settled);
+    (!holders.is_empty()).then_some(ShardsView { below, settled, holders })
+}
+
 fn member_status(reader: &Reader, cluster: &ClusterState) -> ClusterStatus {
+    let census = reader.store.log.history().map(|it| it.census()).filter(|it| it.copies > 0);
     let membership = cluster.membership();
     let raft = cluster.raft().map(kanjo_consensus::raft::RaftNode::status);
     let certified = reader.tip().height;
@@ -173,7 +216,8 @@ fn member_status(reader: &Reader, cluster: &ClusterState) -> ClusterStatus {
         measurements: membership.measurements.clone(),
         suspicions: doubts.collect(),
         roles: roles.collect(),
-        shards: None,
+        history: census.as_ref().map(|census| history(reader, cluster, census)),
+        shards: census.and_then(|census| shards(&census, &membership)),
     }
 }
 

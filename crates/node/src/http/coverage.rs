@@ -2,7 +2,8 @@
 //!
 //! Pruning leaves the index complete, so it still tells an item that does not exist from one whose
 //! block is gone. The index has a *gap* if it was built without the oldest blocks: after a snapshot
-//! transfer, or when it was rebuilt after pruning.
+//! transfer, or when it was rebuilt after pruning. While other members have those blocks, the gap
+//! is being filled, and what depends on it is `index_behind`. A gateway then asks another member.
 //!
 //! # Invariants
 //! - Whatever may be in blocks that are not held is `dropped`, never unknown or silently omitted.
@@ -21,14 +22,26 @@ use kanjo_store::index::RowLocation;
 pub(super) const NOT_HELD: RowLocation = RowLocation { height: 0, position: 0, row: 0 };
 
 /// Returns the height from which the index covers every block; 0 if it has no gap.
-pub(super) fn first_indexed(reader: &Reader) -> Result<u64, ApiError> {
+pub(super) fn end_of_gap(reader: &Reader) -> Result<u64, ApiError> {
     index_keys::first_indexed(&reader.store.index).map_err(|error| index_error(&error))
+}
+
+/// Works like [`end_of_gap`], but fails while the gap is being filled.
+pub(super) fn first_indexed(reader: &Reader) -> Result<u64, ApiError> {
+    match end_of_gap(reader)? {
+        1.. if reader.store.index_lacks_available_blocks() => Err(still_indexing()),
+        first => Ok(first),
+    }
+}
+
+pub(super) fn still_indexing() -> ApiError {
+    let message = "This node is still indexing old blocks. Try again, or ask another node.";
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "index_behind", message)
 }
 
 fn dropped(first: u64, what: &str) -> ApiError {
     let message = format!(
-        "Blocks below {first} are not held here, and may hold {what}. Ask a node that has the \
-        full history."
+        "Blocks below {first} are no longer held, and may hold {what}. A backup may have them."
     );
     ApiError::new(StatusCode::GONE, "dropped", message)
 }

@@ -127,7 +127,7 @@ pub(super) async fn retirements(
             chain: api.reader.chain(),
             retirements: found.by_ref().take(PAGE_ROWS_MAX).collect(),
             next: found.next().map(|next| (next.key, next.height)),
-            complete_from: super::coverage::first_indexed(&api.reader)?,
+            complete_from: super::coverage::end_of_gap(&api.reader)?,
         }))
     });
     Ok(binary(bytes.await?))

@@ -47,6 +47,7 @@ impl From<ScanError> for ApiError {
         match error {
             ScanError::History(error) => error.into(),
             ScanError::Index(error) => index_error(&error),
+            ScanError::NotIndexedYet => super::coverage::still_indexing(),
             ScanError::NotIndexed(_) => Self::new(StatusCode::GONE, "dropped", error.to_string()),
         }
     }

@@ -544,7 +544,7 @@ pub(super) async fn blocks(
         let end = (api.reader.tip().height + 1).min(query.before.unwrap_or(u64::MAX));
         let start = end.saturating_sub(limit as u64);
         // A page ends where the available blocks do. The next one then says why.
-        let first_held = api.reader.store.log.first_held();
+        let first_held = api.reader.store.log.first_available();
         let start = if first_held < end { start.max(first_held) } else { start };
         let mut blocks = Vec::with_capacity(limit);
         for height in (start..end).rev() {

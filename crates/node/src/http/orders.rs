@@ -321,7 +321,7 @@ pub(super) async fn orders(
     let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
     wait_indexed(&api).await?;
     let page = blocking(move || {
-        let (first_held, mut entries) = (api.reader.store.log.first_held(), Vec::new());
+        let (first_held, mut entries) = (api.reader.store.log.first_available(), Vec::new());
         for table in [Table::ZonePackets, Table::ZoneReceipts] {
             let found = look_up(&api, &index_keys::zone(client), table, limit + 1, after)?;
             entries.extend(found.into_iter().map(|(at, value)| (at, table, value)));

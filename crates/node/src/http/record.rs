@@ -2,7 +2,7 @@
 //! user, wallet or token.
 
 use super::access::{Caller, forbidden, no_select};
-use super::coverage::end_of_list;
+use super::coverage::{end_of_list, first_indexed};
 use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{
@@ -317,7 +317,8 @@ pub(super) async fn records(
     caller
         .ask(&api, |it, rows| records.retain(|row| !by_content || it.may_read(rows, &row.record)));
     if last.is_none() && table.retires_items() {
-        let first = move || Ok(api.reader.store.log.first_held());
+        let first =
+            move || Ok(first_indexed(&api.reader)?.max(api.reader.store.log.first_available()));
         last = end_of_list(blocking(first).await?, after, "retired rows of this list")?;
     }
     Ok(Json(RecordPage { records, next_cursor: last.map(row_cursor) }))

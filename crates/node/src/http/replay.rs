@@ -13,7 +13,7 @@
 //!   fairly, and a request gets a bounded time and number of blocks.
 
 use super::access::Caller;
-use super::coverage::first_indexed;
+use super::coverage::end_of_gap;
 use super::error::ApiError;
 use super::extract::Path;
 use super::limits::run_as_query;
@@ -86,9 +86,9 @@ type Expirations = BTreeMap<usize, (SubmitOutcome, Bytes)>;
 /// Removes the transactions that may have been recorded in a gap of the index. For those `expired`,
 /// which tells the client that nothing was paid, could be false.
 fn outside_gap(reader: &Reader, mut expired: Expirations) -> Result<Expirations, ApiError> {
-    let first = first_indexed(reader)?;
+    let first = end_of_gap(reader)?;
     if first > 0 {
-        let first = first.max(reader.store.log.first_held());
+        let first = first.max(reader.store.log.first_available());
         let gap_until_ms = reader.store.log.signed_header(first)?.header.time_ms;
         let valid_until_ms = gap_until_ms.saturating_add(reader.genesis.rules.replay_window_ms);
         expired.retain(|_, (_, raw)| {

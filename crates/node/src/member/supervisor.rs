@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::member::discovery::MembershipDiscovery;
 use crate::member::fencing::{self, Fence};
 use crate::member::{MemberError, MemberFile, directory};
-use crate::node::{Carryover, RunningNode, StopReason, start_member};
+use crate::node::{Carryover, Repair, RunningNode, StartError, StopReason, start_member};
 use crate::persist::data;
 use kanjo_auth::{AuthDir, ClientAuth};
 use kanjo_backup::archive::WithObjectStore;
@@ -38,6 +38,14 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
 const RESTART_RETRY: Duration = Duration::from_millis(100);
 /// Interval at which a running node is polled for a rollback, a failure or a shutdown request.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Number of repairs of the same damage after which a start fails.
+const REPAIRS_MAX: usize = 3;
+
+/// Returns a function that ends the wait for a peer's copy after a minute.
+fn repair_deadline() -> impl Fn() -> bool {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    move || Instant::now() >= deadline
+}
 
 /// Connects to the member's sentinel. It is called before each start.
 pub type SignerFactory = Box<dyn FnMut() -> Result<Box<dyn Signer>, MemberError> + Send + Sync>;
@@ -98,7 +106,46 @@ impl Supervisor {
     /// # Errors
     /// Returns [`MemberError`]; nothing is left running.
     pub fn start(&mut self) -> Result<RunningNode, MemberError> {
-        self.start_from(&mut Carryover::default())
+        self.start_unless(&repair_deadline())
+    }
+
+    /// Works like [`Self::start`]. If the node's data is damaged, it waits for a peer's copy until
+    /// `should_stop` returns `true`, instead of for a minute.
+    ///
+    /// # Errors
+    /// Returns [`MemberError`]; nothing is left running.
+    pub fn start_unless(
+        &mut self,
+        should_stop: &dyn Fn() -> bool,
+    ) -> Result<RunningNode, MemberError> {
+        self.repair_and_start(&mut Carryover::default(), should_stop)
+    }
+
+    /// Starts the node, and repairs each damage that keeps it from starting.
+    fn repair_and_start(
+        &mut self,
+        carryover: &mut Carryover,
+        should_stop: &dyn Fn() -> bool,
+    ) -> Result<RunningNode, MemberError> {
+        let mut repaired = Vec::new();
+        loop {
+            if fencing::evidence_path(&self.config.data).exists() {
+                return Err(MemberError::Fenced(fencing::reason(&self.config.data)));
+            }
+            let signer = (self.environment.signer)()?;
+            let (vote_key, started) = (signer.vote_key(), self.start_from(carryover, signer));
+            let Err(MemberError::Start { dir, source }) = &started else { return started };
+            let StartError::Open(error) = &**source else { return started };
+            let is_new =
+                |damage: &_| repaired.iter().filter(|it| *it == damage).count() < REPAIRS_MAX;
+            let Some(damage) = error.damage().filter(is_new) else { return started };
+            tracing::warn!(cause = %error, "repairing this member's data from the other members");
+            let (config, options, disk) = (&self.config, &self.options, &self.environment.disk);
+            Repair { config, options, disk, vote_key, should_stop }
+                .run(damage)
+                .map_err(|source| MemberError::Start { dir: dir.clone(), source: source.into() })?;
+            repaired.push(damage);
+        }
     }
 
     /// Keeps the node running until `should_stop` returns `true`, then returns it still running.
@@ -155,20 +202,20 @@ impl Supervisor {
         self.void.extend(block);
         let deadline = Instant::now() + RESTART_TIMEOUT;
         loop {
-            match self.start_from(&mut carryover) {
+            match self.repair_and_start(&mut carryover, &repair_deadline()) {
                 Err(_) if Instant::now() < deadline => std::thread::sleep(RESTART_RETRY),
                 started => return started,
             }
         }
     }
 
-    fn start_from(&mut self, carryover: &mut Carryover) -> Result<RunningNode, MemberError> {
-        if fencing::evidence_path(&self.config.data).exists() {
-            return Err(MemberError::Fenced(fencing::reason(&self.config.data)));
-        }
-        let Environment { signer, disk, clock, contact } = &mut self.environment;
-        let (signer, dir) = (signer()?, &self.config.data);
-        let vote_key = signer.vote_key();
+    fn start_from(
+        &self,
+        carryover: &mut Carryover,
+        signer: Box<dyn Signer>,
+    ) -> Result<RunningNode, MemberError> {
+        let Environment { disk, clock, contact, .. } = &self.environment;
+        let (vote_key, dir) = (signer.vote_key(), &self.config.data);
         let auth = ClientAuth::service(&AuthDir::of(dir))?;
         let (config, void) = (self.config.clone(), self.void.clone());
         let node = start_member(

@@ -46,7 +46,6 @@ pub(super) fn register(registry: &mut Registry, member: &MemberGauges, events: &
     let voters = status.nodes.iter().filter(|node| node.status == MemberStatus::Voting);
     let connected = voters.filter(is_connected).count() as u64;
     let is_leader = status.role == RaftRole::Leader;
-    let missing = status.shards.as_ref().map_or(0, |it| it.copies.saturating_sub(it.copies_min));
     for (name, help, value) in [
         ("is_leader", "1 while this member is the Raft leader", is_leader.into()),
         ("has_leader", "1 while this member knows a live leader", status.leader.is_some().into()),
@@ -57,12 +56,28 @@ pub(super) fn register(registry: &mut Registry, member: &MemberGauges, events: &
         ("lag_blocks", "Blocks committed or final elsewhere and not final here", lag),
         ("sentinel_up", "1 while the sentinel signs", (sentinel.state == "available").into()),
         ("binary_allowed", "1 if this binary may vote", (sentinel.allowed == Some(true)).into()),
-        ("shard_copies_missing", "Copies that the worst partition lacks", missing.into()),
         ("suspicions", "Observations of misbehaving members", status.suspicions.len() as u64),
     ] {
         register_gauge(registry, name, help, value);
     }
     register_peers(registry, member);
+    status.history.iter().for_each(|history| register_history(registry, history));
+}
+
+fn register_history(registry: &mut Registry, history: &kanjo_api::cluster::HistoryStatus) {
+    let lost = history.lost.iter().map(|range| range.last - range.first + 1).sum();
+    for (name, help, value) in [
+        ("history_copies", "Copies that the oldest blocks should have", history.copies.into()),
+        ("history_copies_min", "Copies of the block that has fewest", history.copies_min.into()),
+        ("history_lost_blocks", "Blocks of which no member has a copy", lost),
+        ("history_damaged_blocks", "Blocks that await repair here", history.damaged),
+        ("history_unfetched_blocks", "Old blocks that are yet to be copied", history.to_fetch),
+        ("history_unindexed_blocks", "Blocks that a new index lacks", history.to_index),
+        ("history_repairs", "Damaged files rewritten since the start", history.repairs),
+        ("history_scrubs", "Complete scrubs since the start", history.scrubs),
+    ] {
+        register_gauge(registry, name, help, value);
+    }
 }
 
 /// Registers the gauges by peer. A value that is unknown has no series.

@@ -259,8 +259,11 @@ impl NodeBuilder {
         let work = move || checkpointer.run(&checkpoint_queue);
         self.threads.spawn(Group::Background, "checkpoints", work)?;
         // A member's blocks are deleted by its compactor, which knows what a snapshot replaces.
-        let is_applicable =
-            |policy: &RetentionPolicy| policy.to.is_some() || self.cluster.is_none();
+        // Of a sharded history, the keeper puts only this member's share into the archive.
+        let is_sharded = self.reader.genesis.cluster.copies.is_some();
+        let is_applicable = |policy: &RetentionPolicy| {
+            self.cluster.is_none() || (policy.to.is_some() && !is_sharded)
+        };
         if let Some(policy) = self.config.archiving.clone().filter(is_applicable) {
             let archiver = Archiver {
                 policy,
@@ -268,6 +271,7 @@ impl NodeBuilder {
                 log: log.preparer(),
                 checkpoints: self.checkpoints.clone(),
                 files,
+                backup: self.config.backup.clone(),
             };
             let (reader, health) = (self.reader.clone(), self.health.clone());
             let work = move || archiver.run(&reader.genesis, &reader.store, &reader.clock, &health);

@@ -113,7 +113,7 @@ pub(crate) fn start_member(
         let provided = provided.unwrap_or_else(|| Arc::new(Membership::from_genesis(genesis)));
         find(&provided, &vote_key).is_some_and(|(_, me)| !me.executes())
     };
-    let (opened, MemberWriteLogs { log, certificates }) = recovery::open_member(
+    let (opened, logs) = recovery::open_member(
         &config,
         disk.clone(),
         unpersisted.clone(),
@@ -139,10 +139,11 @@ pub(crate) fn start_member(
     let mut builder =
         NodeBuilder::new(config, clock, opened, Some(cluster.clone()), certify_mode, next)?;
     let files = snapshots.files.clone();
-    snapshots.start(&mut builder, &cluster, &log, transport.runtime.handle())?;
+    snapshots.start(&mut builder, &cluster, &logs, transport.runtime.handle())?;
+    let MemberWriteLogs { log, certificates, .. } = logs;
     let queues = builder.start_write_behind(&log, files)?;
     let write_behind =
-        commit.start_certificate_writer(&mut builder, &cluster, certificates, queues)?;
+        commit.start_certificate_writer(&mut builder, &cluster, certificates, &log, queues)?;
     commit.start_signing(&mut builder, &cluster, signer, requests)?;
     let proposals = commit.start_finality(&mut builder, &cluster, initial, events, write_behind)?;
 
@@ -179,22 +180,20 @@ pub(super) fn runtime(name: &'static str, threads: usize) -> Result<Runtime, Sta
         .map_err(StartError::Thread)
 }
 
-/// Finds this node in the newest known membership and connects it to the other members.
-fn start_transport(
+/// Finds this node in the newest known membership, which it returns too.
+pub(super) fn mesh_config(
     config: &Config,
     options: &MemberOptions,
-    signer: &mut dyn Signer,
-    opened: &RecoveredLedger,
-    unpersisted: UnpersistedCertificates,
-    manager: mpsc::UnboundedSender<ToManager>,
-) -> Result<(Transport, Arc<ClusterState>), StartError> {
+    genesis: &Genesis,
+    recovered: &Arc<Membership>,
+    vote_key: [u8; 32],
+) -> Result<(MeshConfig, Arc<Membership>), StartError> {
     // Used for connections and proposal signatures only; the ledger alone decides which votes
     // count.
     let newest = match &options.membership {
-        Some(provided) if provided.epoch > opened.membership.epoch => provided.clone(),
-        _ => opened.membership.clone(),
+        Some(provided) if provided.epoch > recovered.epoch => provided.clone(),
+        _ => recovered.clone(),
     };
-    let vote_key = signer.vote_key();
     let (me, own) =
         find(&newest, &vote_key).ok_or_else(|| StartError::NoMember(hex::encode(vote_key)))?;
     let known: Vec<String> = newest.members.iter().map(|it| it.certificate.name.clone()).collect();
@@ -203,7 +202,7 @@ fn start_transport(
     }
     let key = TransportKey::read(&data::transport_key_path(&config.data));
     let mesh_config = MeshConfig {
-        chain: opened.genesis.chain_id().0.0,
+        chain: genesis.chain_id().0.0,
         me,
         key: key.map_err(StartError::TransportKey)?,
         listen: match options.peer_listen {
@@ -213,6 +212,21 @@ fn start_transport(
         peers: peers(&newest, me, &[], Some(&options.peer_via)),
         limits: MeshLimits::default(),
     };
+    Ok((mesh_config, newest))
+}
+
+/// Connects this node to the other members.
+fn start_transport(
+    config: &Config,
+    options: &MemberOptions,
+    signer: &mut dyn Signer,
+    opened: &RecoveredLedger,
+    unpersisted: UnpersistedCertificates,
+    manager: mpsc::UnboundedSender<ToManager>,
+) -> Result<(Transport, Arc<ClusterState>), StartError> {
+    let (mesh_config, newest) =
+        mesh_config(config, options, &opened.genesis, &opened.membership, signer.vote_key())?;
+    let me = mesh_config.me;
     let (runtime, router) = (runtime("kanjo-transport", 2)?, Arc::new(Router::default()));
     let (mesh, bus) = runtime.block_on(start_bus(config, mesh_config, router.clone()))?;
     let cluster = Arc::new(ClusterState::new(me, newest, unpersisted, bus, manager));
@@ -277,6 +291,7 @@ impl CommitPath {
         builder: &mut NodeBuilder,
         cluster: &Arc<ClusterState>,
         log: BlockLog,
+        entries: &BlockLog,
         queues: WriteBehindQueues,
     ) -> Result<WriteBehind, StartError> {
         builder.prepare_segments_of(log.preparer())?;
@@ -287,6 +302,7 @@ impl CommitPath {
             health: builder.health.clone(),
             metrics: builder.metrics.clone(),
             log,
+            entries: entries.reader(),
             jobs,
             finality: self.finality.clone(),
             write_behind: queues,
@@ -407,6 +423,7 @@ impl MemberThreads {
         proposals: mpsc::UnboundedReceiver<Proposal>,
     ) {
         let (raft, finality) = (&self.raft, &self.commit.finality);
+        builder.reader.store.log.set_raft_log(&raft.log());
         self.transport.router.open(Routes::new(
             &builder.reader,
             cluster.clone(),

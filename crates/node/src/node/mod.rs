@@ -3,11 +3,13 @@
 
 mod builder;
 mod member;
+mod repair;
 mod running;
 mod snapshots;
 mod threads;
 
 pub(crate) use member::start_member;
+pub(crate) use repair::Repair;
 pub(crate) use running::Carryover;
 pub use running::{RunningNode, StopReason};
 
@@ -40,6 +42,9 @@ pub enum StartError {
     /// The ledger could not be opened.
     #[error(transparent)]
     Open(#[from] OpenLedgerError),
+    /// A member gave up waiting for a copy of its damaged data.
+    #[error("{0}, and no other member has sent a copy; start the others, or restore a backup")]
+    Unrepaired(crate::persist::Damage),
     /// The address could not be bound.
     #[error(
         "can't listen on {address}: {source}; is another node running there? Use --listen to \

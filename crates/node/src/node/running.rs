@@ -170,6 +170,10 @@ impl RunningNode {
         self.reader.store.watch_tip()
     }
 
+    pub(crate) fn history(&self) -> Option<&Arc<kanjo_replica::history::History>> {
+        self.reader.store.log.history()
+    }
+
     pub(crate) fn genesis(&self) -> &Genesis {
         &self.reader.genesis
     }

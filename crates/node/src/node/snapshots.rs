@@ -1,7 +1,8 @@
 //! Startup of a member's snapshots: installs a fetched one, opens the newest, and starts the
-//! threads that fetch and build them.
+//! threads that fetch and build them, and those that look after the blocks below them.
 
 use crate::cluster::ClusterState;
+use crate::cluster::history::{BusPeers, Maintenance};
 use crate::cluster::snapshot::client::{SnapshotClient, prefers_snapshot};
 use crate::cluster::snapshot::compactor::Compactor;
 use crate::config::Config;
@@ -9,10 +10,11 @@ use crate::node::builder::NodeBuilder;
 use crate::node::threads::Group;
 use crate::node::{Carryover, StartError};
 use crate::persist::data;
-use crate::persist::recovery::OpenLedgerError;
+use crate::persist::recovery::{MemberWriteLogs, OpenLedgerError};
 use crate::persist::snapshot::{Snapshot, SnapshotFiles};
+use kanjo_replica::history::{Keeper, Scrubber};
+use kanjo_replica::watchdog;
 use kanjo_store::disk::Disk;
-use kanjo_store::log::BlockLog;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 
@@ -46,7 +48,7 @@ impl SnapshotStartup {
         self,
         builder: &mut NodeBuilder,
         cluster: &Arc<ClusterState>,
-        log: &BlockLog,
+        MemberWriteLogs { log, certificates, history }: &MemberWriteLogs,
         runtime: &Handle,
     ) -> Result<(), StartError> {
         let Self { files, newest } = self;
@@ -54,7 +56,11 @@ impl SnapshotStartup {
         let height = newest.map(|newest| reader.store.snapshots.push(newest));
         reader.store.snapshots.raise_first_held(reader.store.log.first_held());
         files.retain(|kept| Some(kept) == height).map_err(OpenLedgerError::from)?;
-        let pruning = config.archiving.as_ref().filter(|policy| policy.to.is_none());
+        let (bus, disk) = (cluster.bus.clone(), files.disk.clone());
+        let peers =
+            Arc::new(BusPeers { bus, runtime: runtime.clone(), cluster: Arc::downgrade(cluster) });
+        history.connect(peers.clone(), watchdog::peers(&cluster.membership(), cluster.me));
+        let archiving = config.archiving.as_ref().filter(|policy| policy.to.is_some());
         let client = SnapshotClient {
             reader: reader.clone(),
             cluster: cluster.clone(),
@@ -62,7 +68,6 @@ impl SnapshotStartup {
             files: files.clone(),
             runtime: runtime.clone(),
             prefers_snapshot: prefers_snapshot(config, &files, reader.tip().height),
-            prunes: pruning.is_some(),
         };
         cluster.snapshot.pause_replication(client.prefers_snapshot);
         let compactor = Compactor {
@@ -74,8 +79,31 @@ impl SnapshotStartup {
             log: log.preparer(),
             runtime: runtime.clone(),
             interval_transactions: config.snapshots.interval_transactions.get(),
-            prune_after_ms: pruning.map(|policy| policy.older_than_ms),
+            keep_ms: archiving.map_or(0, |policy| policy.older_than_ms),
+            certificates: certificates.preparer(),
+            history: history.clone(),
+            peers,
         };
+        let maintenance = Maintenance {
+            config: config.clone(),
+            reader: reader.clone(),
+            history: history.clone(),
+            cluster: cluster.clone(),
+            runtime: runtime.clone(),
+            pacing: builder.pacing.clone(),
+            health: builder.health.clone(),
+        };
+        let scrubber = Scrubber::new(log.preparer(), certificates.preparer());
+        let (keeper, shared) =
+            (Keeper::new(cluster.me, history.clone(), scrubber), maintenance.clone());
+        builder
+            .threads
+            .spawn(Group::Background, "history", move || shared.keep_history(keeper, &disk))?;
+        if !cluster.is_witness {
+            builder
+                .threads
+                .spawn(Group::Background, "reindex", move || maintenance.keep_index())?;
+        }
         builder.threads.spawn(Group::Background, "snapshot", move || client.run())?;
         builder.threads.spawn(Group::Background, "compactor", move || compactor.run())
     }

@@ -7,8 +7,7 @@
 //! # Invariants
 //! - A standalone node deletes a block only once a snapshot holds the current rows that it wrote.
 //!   Users, wallets and balances are not complete in memory, so lookups and proofs need those.
-//! - A member of a sharded ledger keeps the blocks after its newest snapshot. It rebuilds
-//!   partitions from those, which must not depend on the archive.
+//! - No block is deleted that the node's continuous backup has yet to store.
 
 use crate::clock::NodeClock;
 use crate::config::{Config, RetentionPolicy};
@@ -29,7 +28,7 @@ use kanjo_types::record::PARTITIONS;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Old blocks could not be archived.
 #[derive(Debug, thiserror::Error)]
@@ -137,6 +136,7 @@ pub fn archive(
         log: log.preparer(),
         checkpoints: Arc::new(checkpoints),
         files,
+        backup: None,
     };
     let chain =
         StoredChain { genesis: &genesis, blocks: &blocks, index: &index, snapshots: &snapshots };
@@ -196,6 +196,7 @@ pub(crate) struct Archiver {
     pub log: Preparer,
     pub checkpoints: Arc<CheckpointStore>,
     pub files: SnapshotFiles,
+    pub backup: Option<crate::backup_status::BackupStatus>,
 }
 
 impl Archiver {
@@ -219,9 +220,6 @@ impl Archiver {
         {
             tracing::warn!(%error, "the archive can't be used");
         }
-        if genesis.cluster.copies.is_some() {
-            tracing::info!("the ledger is sharded, so only blocks below a snapshot are archived");
-        }
         while !health.stopping() {
             match self.archive_once(&chain, store.time_ms(clock), &|| health.stopping()) {
                 Ok(done) if done.segments > 0 => {
@@ -231,12 +229,10 @@ impl Archiver {
                 Ok(_) | Err(ArchiveLedgerError::Snapshot(SnapshotError::Stopping)) => {}
                 Err(error) => tracing::warn!(%error, "old blocks could not be archived"),
             }
-            let next = Instant::now()
-                + Duration::from_millis(self.policy.older_than_ms)
-                    .clamp(POLL_INTERVAL_MIN, POLL_INTERVAL);
-            while Instant::now() < next && !health.stopping() {
-                std::thread::sleep(Duration::from_millis(50));
-            }
+            health.sleep(
+                Duration::from_millis(self.policy.older_than_ms)
+                    .clamp(POLL_INTERVAL_MIN, POLL_INTERVAL),
+            );
         }
     }
 
@@ -247,8 +243,8 @@ impl Archiver {
         is_stopping: &dyn Fn() -> bool,
     ) -> Result<ArchiveReport, ArchiveLedgerError> {
         let mut limit = chain.index.indexed_height().unwrap_or(0);
-        if chain.genesis.cluster.copies.is_some() {
-            limit = limit.min(chain.snapshots.height());
+        if let Some(backup) = self.backup.as_ref().filter(|_| self.policy.to.is_none()) {
+            limit = limit.min(backup.stored_height());
         }
         let before_ms = now_ms.saturating_sub(self.policy.older_than_ms);
         let below = archivable_below(chain.blocks, &self.checkpoints, limit, before_ms)?;

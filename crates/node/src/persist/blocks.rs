@@ -3,24 +3,26 @@
 //! A single-node ledger stores header, certificate and body together in its block log. In a cluster
 //! the log is the Raft log: an entry is written before anyone votes, and may hold no block or a
 //! void one. The certificate log then determines the header at each height, and the genesis block
-//! has a log of its own.
+//! has a log of its own. A block that those logs lack, or that is damaged there, comes from the
+//! member's [`History`].
 
 use crate::persist::data;
 use kanjo_consensus::entry::{Content, Entry};
 use kanjo_proof::light_client::SignedHeader;
+use kanjo_replica::history::{Absence, CertifiedEntry, History, Logs};
 use kanjo_replica::storage::blocks::{FinalBlocks, certified_block};
 use kanjo_store::HeaderHash;
 use kanjo_store::disk::Disk;
 use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError, ReadError};
 use kanjo_types::codec::DecodeError;
 use kanjo_types::stored::{Block, append_head, decode_block, decode_head, encode_block};
-use kanjo_types::{Certificate, ChainId, codec};
+use kanjo_types::{Certificate, ChainId, Genesis, codec};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
-use std::path::Path;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
 /// A block cannot be read from the log.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +30,9 @@ pub enum HistoryError {
     /// The log has no block at this height.
     #[error("block {0} is not in the log")]
     Missing(u64),
+    /// No member supplies the block. One that all have pruned is [`ReadError::Dropped`] instead.
+    #[error("block {0} cannot be read: {1}")]
+    Absent(u64, Absence),
     /// The log cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -62,9 +67,13 @@ pub enum HistoryError {
 }
 
 impl HistoryError {
-    /// Returns whether the block was pruned, or is in an archive that is unavailable.
+    /// Returns whether the block was pruned or lost, or is out of reach.
     pub(crate) fn is_not_held(&self) -> bool {
-        matches!(self, Self::Read(ReadError::Dropped { .. } | ReadError::ArchiveUnavailable { .. }))
+        matches!(
+            self,
+            Self::Absent(..)
+                | Self::Read(ReadError::Dropped { .. } | ReadError::ArchiveUnavailable { .. })
+        )
     }
 }
 
@@ -74,15 +83,9 @@ pub(crate) struct BlockReader {
     chain: ChainId,
     log: LogReader,
     cluster: Option<ClusterLogs>,
-    prefix: Option<Arc<LogPrefix>>,
-}
-
-/// What a member that joined from a snapshot knows of the heights below its first certificate.
-pub(crate) struct LogPrefix {
-    /// The header hashes from height 0 on.
-    pub header_hashes: Vec<HeaderHash>,
-    /// The header and certificate of block 0.
-    pub genesis: SignedHeader,
+    /// The header hashes below the first certificate, which come from a snapshot.
+    prefix: Arc<[HeaderHash]>,
+    history: Option<Arc<History>>,
 }
 
 /// The logs that a cluster member keeps in addition to the Raft log.
@@ -94,23 +97,82 @@ pub(crate) struct ClusterLogs {
     pub unpersisted: UnpersistedCertificates,
     /// Block 0.
     pub genesis: LogReader,
+    /// The header and certificate of block 0, once the certificate log may lack them.
+    signed_genesis: Arc<OnceLock<SignedHeader>>,
+    /// Raft's view of the log, which includes the entries that are still being written.
+    raft: Arc<OnceLock<kanjo_consensus::log::LogReader>>,
+}
+
+impl ClusterLogs {
+    pub(crate) fn new(certificates: LogReader, genesis: LogReader) -> Self {
+        let (unpersisted, signed_genesis, raft) = Default::default();
+        Self { certificates, unpersisted, genesis, signed_genesis, raft }
+    }
 }
 
 /// Certificates waiting to be written to disk, by height.
 pub(crate) type UnpersistedCertificates = Arc<RwLock<BTreeMap<u64, SignedHeader>>>;
 
-/// Time that a reader waits for an entry that the cluster committed before it reached the local
-/// disk.
-const ENTRY_WAIT: Duration = Duration::from_secs(2);
-
 impl BlockReader {
     pub(crate) fn new(chain: ChainId, log: LogReader, cluster: Option<ClusterLogs>) -> Self {
-        Self { chain, log, cluster, prefix: None }
+        Self { chain, log, cluster, prefix: Arc::default(), history: None }
     }
 
-    /// Returns a reader that also knows the heights below the first certificate.
-    pub(crate) fn with_prefix(self, prefix: LogPrefix) -> Self {
-        Self { prefix: Some(Arc::new(prefix)), ..self }
+    /// Returns a reader that also knows the header hashes below the first certificate.
+    pub(crate) fn with_prefix(self, prefix: Vec<HeaderHash>) -> Self {
+        Self { prefix: prefix.into(), ..self }
+    }
+
+    /// Keeps the certificate of block 0 readable without the start of the certificate log.
+    pub(crate) fn set_signed_genesis(&self, signed: &SignedHeader) {
+        self.cluster.iter().for_each(|it| drop(it.signed_genesis.set(signed.clone())));
+    }
+
+    /// Makes final blocks readable whose write to the local disk is still under way.
+    pub(crate) fn set_raft_log(&self, raft: &kanjo_consensus::log::LogReader) {
+        self.cluster.iter().for_each(|it| drop(it.raft.set(raft.clone())));
+    }
+
+    /// Opens the history of the member in `dir`, whose logs this reads.
+    pub(crate) fn open_history(
+        &self,
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        archive: Option<PathBuf>,
+        genesis: &Genesis,
+    ) -> io::Result<Arc<History>> {
+        let (cluster, own) =
+            (self.cluster.as_ref().ok_or(io::ErrorKind::Unsupported)?, self.logs_only());
+        let logs = Logs { entries: self.log.clone(), certificates: cluster.certificates.clone() };
+        let hashes = Box::new(move |heights| own.header_hashes(heights).unwrap_or_default());
+        History::open(disk.clone(), dir, archive, genesis, logs, hashes).map(Arc::new)
+    }
+
+    /// Returns a reader that falls back on `history`, and so may wait for other members.
+    pub(crate) fn with_history(self, history: Arc<History>) -> Self {
+        Self { history: Some(history), ..self }
+    }
+
+    /// Returns a reader without that fallback, for async tasks and for answers to other members.
+    pub(crate) fn logs_only(&self) -> Self {
+        Self { history: None, ..self.clone() }
+    }
+
+    pub(crate) fn history(&self) -> Option<&Arc<History>> {
+        self.history.as_ref()
+    }
+
+    /// Returns another copy of a block whose read from the logs has failed with `error`.
+    fn other_copy(&self, height: u64, error: HistoryError) -> Result<CertifiedEntry, HistoryError> {
+        let (Some(history), HistoryError::Read(cause)) = (&self.history, &error) else {
+            return Err(error);
+        };
+        let is_archived = matches!(cause, ReadError::ArchiveUnavailable { .. });
+        history.read(height).map_err(|absence| match absence {
+            _ if is_archived => error,
+            Absence::Pruned => ReadError::Dropped { height }.into(),
+            Absence::Unreachable | Absence::Lost => HistoryError::Absent(height, absence),
+        })
     }
 
     pub(crate) fn chain(&self) -> ChainId {
@@ -156,11 +218,9 @@ impl BlockReader {
 
     /// Reads only the header and certificate of a block.
     pub(crate) fn signed_header(&self, height: u64) -> Result<SignedHeader, HistoryError> {
-        if let Some(prefix) = self.prefix.as_ref().filter(|_| height == 0) {
-            return Ok(prefix.genesis.clone());
-        }
         if let Some(cluster) = &self.cluster {
-            return read_signed(cluster, height);
+            return read_signed(cluster, height)
+                .or_else(|error| Ok(self.other_copy(height, error)?.signed));
         }
         let bytes = bytes(&self.log, height)?;
         let (header, certificate) =
@@ -178,11 +238,13 @@ impl BlockReader {
             unpersisted.range(range.clone()).map(|(_, signed)| signed.header.hash().0).collect()
         };
         let on_disk = range.end.saturating_sub(unpersisted.len() as u64).max(range.start);
-        let prefix = self.prefix.as_ref().map_or(&[][..], |prefix| &prefix.header_hashes);
+        let prefix = &self.prefix;
         let within = |height: u64| height.min(prefix.len() as u64) as usize;
         let mut hashes =
             prefix.get(within(range.start)..within(range.end)).unwrap_or_default().to_vec();
-        hashes.extend(cluster.certificates.header_hashes(range.start..on_disk)?);
+        hashes.extend(
+            cluster.certificates.header_hashes(range.start.max(prefix.len() as u64)..on_disk)?,
+        );
         hashes.extend(unpersisted);
         Ok(hashes)
     }
@@ -192,6 +254,11 @@ impl BlockReader {
         let Some(cluster) = &self.cluster else { return self.log.next_height() };
         let unpersisted = cluster.unpersisted.read().last_key_value().map(|(height, _)| height + 1);
         unpersisted.unwrap_or_else(|| cluster.certificates.next_height())
+    }
+
+    /// Returns the height after the last final block that is completely on disk.
+    pub(crate) fn durable_to(&self) -> u64 {
+        self.cluster.as_ref().map_or(&self.log, |cluster| &cluster.certificates).next_height()
     }
 
     /// Returns the number of heights in the Raft log that are not final locally.
@@ -210,6 +277,19 @@ impl BlockReader {
         self.log.first_held()
     }
 
+    /// Returns the height after the last block that no member holds because it was pruned.
+    pub(crate) fn first_available(&self) -> u64 {
+        self.history
+            .as_ref()
+            .map_or(u64::MAX, |it| it.census().first_available)
+            .min(self.first_held())
+    }
+
+    /// Returns the height from which no block is lost, pruned or about to be pruned.
+    pub(crate) fn complete_from(&self) -> u64 {
+        self.history.as_ref().map_or(self.first_held(), |history| history.census().complete_from())
+    }
+
     /// Returns the first height of the segment that holds block `height`, if the log has it.
     pub(crate) fn segment_start(&self, height: u64) -> Result<Option<u64>, HistoryError> {
         Ok(self.log.location(height)?.map(|location| location.segment))
@@ -222,11 +302,15 @@ impl BlockReader {
 
     /// Reads the Raft log entry at `height`.
     pub(crate) fn entry(&self, height: u64) -> Result<Entry, HistoryError> {
-        let deadline = Instant::now() + ENTRY_WAIT;
-        while self.log.next_height() <= height && Instant::now() < deadline {
-            std::thread::sleep(Duration::from_millis(1));
+        // Until its certificate is on disk, the disk may lack the entry or hold a superseded one.
+        let recent = self.cluster.as_ref().filter(|it| height >= it.certificates.next_height());
+        if let Some(entry) = recent.and_then(|it| it.raft.get()?.entry(height).ok()?) {
+            return Ok(entry);
         }
-        let bytes = bytes(&self.log, height)?;
+        let bytes = match bytes(&self.log, height) {
+            Ok(bytes) => bytes,
+            Err(error) => return Ok(self.other_copy(height, error)?.entry),
+        };
         Entry::decode(height, bytes.into()).map_err(|source| HistoryError::Entry { height, source })
     }
 
@@ -275,11 +359,7 @@ impl MemberLogs {
         };
         let certificates = open(&data::certificates_path(dir))?;
         let genesis = open(&data::genesis_log_path(dir))?;
-        let logs = ClusterLogs {
-            certificates: certificates.reader(),
-            unpersisted: Arc::default(),
-            genesis: genesis.reader(),
-        };
+        let logs = ClusterLogs::new(certificates.reader(), genesis.reader());
         let blocks = BlockReader::new(chain, log, Some(logs));
         Ok(Self { blocks, _held: [certificates, genesis] })
     }
@@ -287,7 +367,7 @@ impl MemberLogs {
     /// Returns the heights from which the blocks, and the certificates, are held.
     pub(crate) fn first_heights(&self) -> (u64, u64) {
         let [certificates, _] = &self._held;
-        (self.blocks.first_held(), certificates.first_height())
+        (self.blocks.first_held(), certificates.reader().first_held())
     }
 
     /// Returns the reader of certified blocks.
@@ -309,7 +389,8 @@ fn bytes(log: &LogReader, height: u64) -> Result<Vec<u8>, HistoryError> {
 }
 
 fn read_signed(cluster: &ClusterLogs, height: u64) -> Result<SignedHeader, HistoryError> {
-    if let Some(signed) = cluster.unpersisted.read().get(&height) {
+    let genesis = cluster.signed_genesis.get().filter(|_| height == 0);
+    if let Some(signed) = genesis.or(cluster.unpersisted.read().get(&height)) {
         return Ok(signed.clone());
     }
     let bytes = bytes(&cluster.certificates, height)?;

@@ -6,7 +6,7 @@
 
 use crate::health::{Health, HealthMonitor};
 use crate::metrics::{CpuMeter, Metrics, Stage};
-use crate::persist::blocks::HistoryError;
+use crate::persist::blocks::{BlockReader, HistoryError};
 use crate::persist::index_keys;
 use crate::persist::pacing::Pacing;
 use crate::persist::snapshot::SnapshotError;
@@ -15,6 +15,7 @@ use crate::persist::store::BlockStore;
 use crate::priority::lower_priority;
 use borsh::BorshDeserialize;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
+use kanjo_replica::history::Absence;
 use kanjo_store::index::{IndexEntry, IndexError};
 use kanjo_store::log::ReadError;
 use kanjo_types::journal::PostingKind;
@@ -35,6 +36,18 @@ pub(crate) fn index_entries(entries: &[Entry], genesis_rows: &[Row]) -> Vec<Inde
     add_index_entries(entries, &mut index_items);
     add_row_index_entries(genesis_rows, 0, &mut index_items);
     index_items
+}
+
+/// Reads a block and returns its index entries. One that is lost leaves a gap, so that lookups do
+/// not deny what it may have held.
+pub(super) fn index_entries_at(
+    log: &BlockReader,
+    height: u64,
+) -> Result<Vec<IndexEntry>, HistoryError> {
+    match log.read(height) {
+        Err(HistoryError::Absent(_, Absence::Lost)) => Ok(vec![index_keys::gap_entry()]),
+        block => block.map(|block| index_entries(&block.entries, &block.genesis_rows)),
+    }
 }
 
 /// Appends the index entries of `entries`, and returns the number of their payments.
@@ -91,7 +104,7 @@ pub(crate) fn next_block<T>(
     pause: Duration,
     height: impl Fn(&T) -> u64,
 ) -> (Result<T, RecvTimeoutError>, u64) {
-    let final_height = || (store.tip().height + 1).min(store.log.next_height());
+    let final_height = || (store.tip().height + 1).min(store.log.durable_to());
     let before = final_height();
     let received = blocks.recv_timeout(pause);
     let ready = match &received {
@@ -157,7 +170,12 @@ impl Indexer {
             if self.health.stopping() {
                 return;
             }
-            failures = if self.health.current() == Health::StorageFull { 0 } else { failures + 1 };
+            let is_waiting = self.health.current() == Health::StorageFull
+                || matches!(
+                    reason,
+                    IndexingError::Snapshot(SnapshotError::History(HistoryError::Absent(..)))
+                );
+            failures = if is_waiting { 0 } else { failures + 1 };
             if failures > INDEX_FAILURES_MAX {
                 return self.health.fail(format!("indexing failed: {reason}"));
             }
@@ -171,12 +189,12 @@ impl Indexer {
             // A witness serves blocks by height only, so its index records just the progress.
             return Ok(Vec::new());
         }
-        let block = self.store.log.read(height)?;
-        Ok(index_entries(&block.entries, &block.genesis_rows))
+        index_entries_at(&self.store.log, height)
     }
 
     fn index_all(&self, blocks: &Receiver<IndexJob>, cpu: &CpuMeter) -> Result<(), IndexingError> {
-        match seed_index(&self.store, self.is_witness, &|| self.health.stopping()) {
+        let (store, first) = (&self.store, self.store.snapshots.first_held());
+        match seed_index(store, &store.index, first, self.is_witness, &|| self.health.stopping()) {
             Err(SnapshotError::Stopping) => return Ok(()),
             seeded => seeded?,
         }
@@ -189,8 +207,11 @@ impl Indexer {
                 let since = Instant::now();
                 let index_items = match self.index_entries_at(next) {
                     Ok(index_items) => index_items,
-                    Err(error @ HistoryError::Read(ReadError::ArchiveUnavailable { .. })) => {
-                        tracing::error!(%error, "indexing is stalled until the archive is available");
+                    Err(
+                        error @ (HistoryError::Absent(..)
+                        | HistoryError::Read(ReadError::ArchiveUnavailable { .. })),
+                    ) => {
+                        tracing::error!(%error, "indexing is stalled until a block is available");
                         std::thread::sleep(INDEX_RETRY);
                         continue;
                     }

@@ -13,10 +13,13 @@ pub(crate) mod operator;
 pub(crate) mod pacing;
 pub(crate) mod read_only;
 pub(crate) mod recovery;
+pub(crate) mod reindex;
+pub(crate) mod repair;
 pub(crate) mod snapshot;
 pub(crate) mod spill;
 pub(crate) mod store;
 pub(crate) mod watermark;
 
 pub use blocks::HistoryError;
+pub use repair::Damage;
 pub use snapshot::{InvalidSnapshot, SnapshotError};

@@ -7,7 +7,9 @@ use crate::parallel::AllCores;
 use crate::persist::blocks::{BlockReader, ClusterLogs, HistoryError, UnpersistedCertificates};
 use crate::persist::checkpointer::CheckpointBases;
 use crate::persist::data::{self, DataError, Voter};
-use crate::persist::snapshot::{Snapshot, SnapshotError};
+use crate::persist::reindex;
+use crate::persist::repair::{self, Damage};
+use crate::persist::snapshot::{Snapshot, SnapshotError, remove_dir};
 use crate::persist::spill::SpillFile;
 use crate::persist::store::Tip;
 use crate::priority::run_at_low_priority;
@@ -17,12 +19,13 @@ use kanjo_ledger::state::spill::Spill;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
+use kanjo_replica::history::{History, salvage};
 use kanjo_replica::storage::restore::{self, RecoveredState, RestoreError};
 use kanjo_store::BlockRef;
 use kanjo_store::checkpoint::{CheckpointError, CheckpointStore};
 use kanjo_store::disk::Disk;
 use kanjo_store::index::{Index, IndexError};
-use kanjo_store::log::{AppendError, BlockLog, LogOptions, OpenError, ReadError};
+use kanjo_store::log::{AppendError, BlockLog, LogOptions, LogReader, OpenError, ReadError};
 use kanjo_types::membership::Membership;
 use kanjo_types::stored::{Block, encode_block};
 use kanjo_types::{ChainId, Genesis};
@@ -74,16 +77,50 @@ pub enum OpenLedgerError {
         /// The height of that data.
         height: u64,
     },
-    /// A member's logs end below a height that was already final.
-    #[error(
-        "final blocks or certificates are missing from the end of the logs in {0}. Move 'log', \
-            'certificates', 'checkpoints', 'index' and 'engine' out of that directory; the member \
-            then recovers from the others"
-    )]
+    /// A member's logs end below a height that was already final, or their repair was interrupted.
+    #[error("final blocks or certificates are missing from the logs in {0}")]
     MemberLostBlocks(PathBuf),
+    /// A member's damaged files could not be replaced.
+    #[error("cannot repair this member's data: {0}")]
+    Repair(std::io::Error),
+    /// A member's range files could not be listed.
+    #[error("history: {0}")]
+    Ranges(std::io::Error),
     /// The genesis has several voters, so the ledger cannot run as a single node.
     #[error("the genesis names {0} voters; a single node can only run a ledger with one voter")]
     NeedsCluster(usize),
+}
+
+impl OpenLedgerError {
+    /// Returns the damage behind this error, if a member's peers could repair it.
+    pub(crate) fn damage(&self) -> Option<Damage> {
+        use SnapshotError::{History, Invalid, Missing, Open, Read};
+        match self {
+            Self::Log(error) | Self::Snapshot(Open(error)) => {
+                error.is_damage().then_some(Damage::Logs)
+            }
+            Self::MemberLostBlocks(_) => Some(Damage::Logs),
+            Self::Read(error)
+            | Self::History(HistoryError::Read(error))
+            | Self::Snapshot(History(HistoryError::Read(error)))
+            | Self::Restore(RestoreError::Block(HistoryError::Read(error))) => {
+                error.damaged_height().map(Damage::Block)
+            }
+            Self::Snapshot(Missing(_) | Invalid(_)) => Some(Damage::Snapshot),
+            Self::Snapshot(Read(error)) => error.damaged_height().map(|_| Damage::Snapshot),
+            Self::Data(_)
+            | Self::Append(_)
+            | Self::History(_)
+            | Self::Checkpoint(_)
+            | Self::Index(_)
+            | Self::Snapshot(_)
+            | Self::Restore(_)
+            | Self::LostBlocks { .. }
+            | Self::Repair(_)
+            | Self::Ranges(_)
+            | Self::NeedsCluster(_) => None,
+        }
+    }
 }
 
 /// A recovered ledger.
@@ -108,6 +145,7 @@ pub(crate) struct MemberWriteLogs {
     /// The block log, which is handed to Raft.
     pub log: BlockLog,
     pub certificates: BlockLog,
+    pub history: Arc<History>,
 }
 
 /// The state that a member retains across a rollback.
@@ -116,7 +154,7 @@ pub(crate) struct RetainedState {
     pub index: Arc<Index>,
 }
 
-fn log_options(config: &Config) -> LogOptions {
+pub(crate) fn log_options(config: &Config) -> LogOptions {
     LogOptions { segment_bytes: config.segment_bytes, first_height: 0 }
 }
 
@@ -167,7 +205,8 @@ pub(crate) fn open(
         append_block(&mut log, &block)?;
     }
     let blocks = BlockReader::new(chain, log.reader(), None);
-    Ok((restored(genesis, blocks, index, checkpoints, None, spill.as_ref())?, log, voter))
+    let state = restore_executor(&genesis, &blocks, &checkpoints, None, spill.as_ref())?;
+    Ok((opened(genesis, state, blocks, index, checkpoints)?, log, voter))
 }
 
 /// Opens a cluster member's ledger and recovers the state up to the last certified height. Later
@@ -184,47 +223,85 @@ pub(crate) fn open_member(
     let dir = &config.data;
     let genesis = data::load_genesis(dir)?;
     let chain = genesis.chain_id();
-    let log = open_log(config, &disk, chain, &data::log_path(dir))?;
+    repair::remove_damaged_slots(&disk, dir).map_err(OpenLedgerError::Repair)?;
+    let lost_blocks = || Err(OpenLedgerError::MemberLostBlocks(dir.clone()));
+    if repair::is_setting_aside(dir) {
+        return lost_blocks();
+    }
+    let mut log = open_log(config, &disk, chain, &data::log_path(dir))?;
     let certificates = open_log(config, &disk, chain, &data::certificates_path(dir))?;
-    let mut genesis_log = open_log(config, &disk, chain, &data::genesis_log_path(dir))?;
-    let spill = open_spill(config, &disk);
-    let checkpoints = CheckpointStore::open(disk, &data::checkpoints_path(dir), chain.0.0)?;
-    let index = match &retained {
-        // The index holds only final blocks, which a rollback never undoes.
-        Some(retained) => Arc::clone(&retained.index),
-        None => open_index(&data::index_path(dir))?,
-    };
-    if log.next_height() < certificates.next_height()
-        || check_nothing_lost(certificates.next_height(), &checkpoints, index.indexed_height())
-            .is_err()
+    let (spill, certified) = (open_spill(config, &disk), certificates.next_height());
+    let checkpoints = CheckpointStore::open(disk.clone(), &data::checkpoints_path(dir), chain.0.0)?;
+    let (mut retained, index) = retained.map(|it| (it.state, it.index)).unzip();
+    // The index holds only final blocks, which a rollback never undoes.
+    let index = index.filter(|_| !reindex::is_pending(dir));
+    reindex::install(dir)?;
+    let index = index.map_or_else(|| open_index(&data::index_path(dir)), Ok)?;
+    if log.next_height() < certified
+        || check_nothing_lost(certified, &checkpoints, index.indexed_height()).is_err()
+        || repair::marker_path(dir).exists()
     {
-        return Err(OpenLedgerError::MemberLostBlocks(dir.clone()));
+        return lost_blocks();
     }
-    if genesis_log.next_height() == 0 {
-        append_block(&mut genesis_log, &genesis_block(&genesis).0)?;
-    }
-    let logs = ClusterLogs {
-        certificates: certificates.reader(),
-        unpersisted,
-        genesis: genesis_log.reader(),
-    };
-    let mut blocks = BlockReader::new(chain, log.reader(), Some(logs));
-    let is_witness = is_witness(&genesis);
-    let first = (blocks.first_held(), certificates.first_height());
+    salvage::truncate_damaged_tail(&mut log, certified, &mut || repair::record_loss(dir))
+        .map_err(OpenLedgerError::Repair)?;
+    let mut logs =
+        ClusterLogs::new(certificates.reader(), open_genesis_log(config, &disk, &genesis)?);
+    logs.unpersisted = unpersisted;
+    let (mut blocks, mut base) = (BlockReader::new(chain, log.reader(), Some(logs)), None);
+    // Raft cannot start without the entry that was applied last.
+    certified.checked_sub(1).map(|tip| blocks.entry(tip)).transpose()?;
+    let first = (blocks.first_held(), certificates.reader().first_held());
     if first != (0, 0) {
-        let base;
-        (base, blocks) = Snapshot::complete_log(snapshot, &genesis, blocks, first)?;
-        base.seed_checkpoints(&checkpoints, &genesis, first.0, is_witness)?;
+        let completed = Snapshot::complete_log(snapshot, &genesis, blocks, first)?;
+        repair::restore_voters(&disk, dir, completed.0, &completed.1)?;
+        (base, blocks) = (Some(completed.0), completed.1);
     }
-    let write_logs = MemberWriteLogs { log, certificates };
-    let recovered = if is_witness {
-        let state = restore::restore_witness(&genesis, &blocks, &checkpoints)?;
-        opened(genesis, state, blocks, index, checkpoints)
-    } else {
-        let retained = retained.map(|retained| retained.state);
-        restored(genesis, blocks, index, checkpoints, retained, spill.as_ref())
+    let is_witness = is_witness(&genesis);
+    let mut restore = || {
+        base.map(|base| base.seed_checkpoints(&checkpoints, &genesis, first.0, is_witness))
+            .transpose()?;
+        if is_witness {
+            return Ok(restore::restore_witness(&genesis, &blocks, &checkpoints)?);
+        }
+        restore_executor(&genesis, &blocks, &checkpoints, retained.take(), spill.as_ref())
     };
-    Ok((recovered?, write_logs))
+    let state = match (restore(), checkpoints.remove_rejected()?) {
+        // The snapshot now stands in for the damaged checkpoints.
+        (Err(_), 1..) => restore(),
+        (state, _) => state,
+    }?;
+    let history = blocks
+        .open_history(&disk, dir, config.archive(), &genesis)
+        .map_err(OpenLedgerError::Ranges)?;
+    history.add_memberships(snapshot.map_or(&[], |it| &it.manifest.memberships));
+    let mut recovered = opened(genesis, state, blocks, index, checkpoints)?;
+    recovered.blocks = recovered.blocks.with_history(history.clone());
+    Ok((recovered, MemberWriteLogs { log, certificates, history }))
+}
+
+/// Opens the log that holds a member's block 0, and writes it if it is missing or damaged.
+pub(crate) fn open_genesis_log(
+    config: &Config,
+    disk: &Arc<dyn Disk>,
+    genesis: &Genesis,
+) -> Result<LogReader, OpenLedgerError> {
+    let path = data::genesis_log_path(&config.data);
+    // The smallest segment, which grows to fit its one block.
+    let options = LogOptions { segment_bytes: 1_024, first_height: 0 };
+    let open = || BlockLog::open(disk.clone(), &path, genesis.chain_id().0.0, options);
+    let (mut log, _) = match open() {
+        Err(error) if error.is_damage() => {
+            tracing::warn!(%error, "writing block 0 again from the genesis");
+            remove_dir(&path)?;
+            open()
+        }
+        opened => opened,
+    }?;
+    if log.next_height() == 0 {
+        append_block(&mut log, &genesis_block(genesis).0)?;
+    }
+    Ok(log.reader())
 }
 
 fn append_block(log: &mut BlockLog, block: &Block) -> Result<(), OpenLedgerError> {
@@ -234,18 +311,16 @@ fn append_block(log: &mut BlockLog, block: &Block) -> Result<(), OpenLedgerError
     Ok(())
 }
 
-fn restored(
-    genesis: Genesis,
-    blocks: BlockReader,
-    index: Arc<Index>,
-    checkpoints: CheckpointStore,
+fn restore_executor(
+    genesis: &Genesis,
+    blocks: &BlockReader,
+    checkpoints: &CheckpointStore,
     retained: Option<restore::RetainedState>,
     spill: Option<&Arc<dyn Spill>>,
-) -> Result<RecoveredLedger, OpenLedgerError> {
-    let restored = run_at_low_priority(|| {
-        restore::restore_executor(&genesis, &blocks, &checkpoints, retained, spill, &AllCores)
-    })?;
-    opened(genesis, restored, blocks, index, checkpoints)
+) -> Result<RecoveredState, OpenLedgerError> {
+    Ok(run_at_low_priority(|| {
+        restore::restore_executor(genesis, blocks, checkpoints, retained, spill, &AllCores)
+    })?)
 }
 
 fn opened(

@@ -6,10 +6,12 @@
 
 use crate::clock::NodeClock;
 use crate::persist::blocks::BlockReader;
+use crate::persist::index_keys::first_indexed;
 use crate::persist::snapshot::Snapshots;
 use kanjo_store::index::Index;
 use kanjo_types::{Hash, Header};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use tokio::sync::watch;
 
 pub(crate) use kanjo_replica::storage::Tip;
@@ -19,12 +21,27 @@ pub(crate) struct BlockStore {
     pub log: BlockReader,
     pub index: Arc<Index>,
     pub snapshots: Snapshots,
+    /// The progress of the [replacement](super::reindex) of the index.
+    pub reindexed_to: AtomicU64,
     tip: watch::Sender<Tip>,
 }
 
 impl BlockStore {
     pub(crate) fn new(log: BlockReader, index: Arc<Index>, tip: Tip) -> Self {
-        Self { log, index, snapshots: Snapshots::default(), tip: watch::Sender::new(tip) }
+        Self {
+            log,
+            index,
+            snapshots: Snapshots::default(),
+            reindexed_to: AtomicU64::new(0),
+            tip: watch::Sender::new(tip),
+        }
+    }
+
+    /// Returns whether the index has a gap that other members can fill. An executor then builds a
+    /// [replacement](super::reindex).
+    pub(crate) fn index_lacks_available_blocks(&self) -> bool {
+        self.log.history().is_some()
+            && first_indexed(&self.index).is_ok_and(|first| first > self.log.complete_from())
     }
 
     pub(crate) fn tip(&self) -> Tip {

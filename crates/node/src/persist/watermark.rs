@@ -38,6 +38,10 @@ fn changed_at(metadata: &Metadata) -> (i64, i64) {
     (metadata.ctime(), metadata.ctime_nsec())
 }
 
+pub(super) fn record_path(data: &Path) -> PathBuf {
+    data.join("watermark/record")
+}
+
 /// The open watermark file of a data directory.
 pub(crate) struct WatermarkFile {
     dir: PathBuf,
@@ -56,7 +60,7 @@ impl WatermarkFile {
 
     fn open_on(disk: Arc<dyn Disk>, data: &Path) -> io::Result<Self> {
         let dir = data.join("watermark");
-        let opened = SlotFile::open(disk, &dir.join("record"));
+        let opened = SlotFile::open(disk, &record_path(data));
         let (slot, bytes) = opened.map_err(io::Error::other)?;
         let mut file = Self { dir, slot, stamp: 0, stored: None, is_copy: false };
         if let Some(bytes) = bytes {

@@ -34,6 +34,8 @@ pub(crate) enum ScanError {
     /// The index was rebuilt after the block of this version had been dropped.
     #[error("The block with version {0} of the wallet's state was dropped from this node.")]
     NotIndexed(u64),
+    #[error("old blocks are still being indexed")]
+    NotIndexedYet,
 }
 
 /// Where a page starts. Its *base* is the last version before that, if there is one.
@@ -157,6 +159,9 @@ impl<'a> StateHistory<'a> {
             && top < number
         {
             let found = find_state_version(&self.reader.store.index, self.key, top)?;
+            if found.is_none() && self.reader.store.index_lacks_available_blocks() {
+                return Err(ScanError::NotIndexedYet);
+            }
             (number, (at, _)) = (top, found.ok_or(ScanError::NotIndexed(top))?);
         }
         let (mut versions, mut postings) = (VecDeque::new(), 0);

@@ -22,14 +22,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const DAY_MS: u64 = 86_400_000;
-const TIMEOUT: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn frequent_snapshots(config: &mut Config) {
+pub fn frequent_snapshots(config: &mut Config) {
     config.segment_bytes = 16 << 10;
     config.snapshots.interval_transactions = NonZeroU64::new(80).unwrap();
 }
 
-fn pruning(config: &mut Config) {
+pub fn pruning(config: &mut Config) {
     frequent_snapshots(config);
     config.archiving = Some(RetentionPolicy { older_than_ms: 0, to: None });
 }
@@ -41,7 +41,7 @@ fn archiving(config: &mut Config) {
 }
 
 /// Runs `step` until it returns `true`, and restarts the members that ask for it.
-fn wait(cluster: &mut Cluster, what: &str, mut step: impl FnMut(&mut Cluster) -> bool) {
+pub fn wait(cluster: &mut Cluster, what: &str, mut step: impl FnMut(&mut Cluster) -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !step(cluster) {
         assert!(Instant::now() < deadline, "timed out waiting until {what}");
@@ -51,7 +51,7 @@ fn wait(cluster: &mut Cluster, what: &str, mut step: impl FnMut(&mut Cluster) ->
 }
 
 /// Submits a transaction until it is recorded, which must be with success.
-fn submit(cluster: &mut Cluster, at: usize, signed: &SignedTransaction) -> SubmitOutcome {
+pub fn submit(cluster: &mut Cluster, at: usize, signed: &SignedTransaction) -> SubmitOutcome {
     let mut outcome = None;
     wait(cluster, "a transaction is recorded", |cluster| {
         outcome = cluster.client(at).submit(signed).ok();
@@ -61,25 +61,25 @@ fn submit(cluster: &mut Cluster, at: usize, signed: &SignedTransaction) -> Submi
     outcome.unwrap()
 }
 
-fn pay(cluster: &mut Cluster, at: usize, count: usize) {
+pub fn pay(cluster: &mut Cluster, at: usize, count: usize) {
     for round in 0..count {
         let signed = cluster.transaction(round % 4, (round + 1) % 4, 5);
         submit(cluster, at, &signed);
     }
 }
 
-fn skip_days(cluster: &mut Cluster, at: usize, days: u64) {
+pub fn skip_days(cluster: &mut Cluster, at: usize, days: u64) {
     cluster.advance_clock(days * DAY_MS);
     pay(cluster, at, 1);
 }
 
 /// Returns the height and the directory of a member's newest snapshot.
-fn newest_snapshot(cluster: &Cluster, n: usize) -> Option<(u64, PathBuf)> {
+pub fn newest_snapshot(cluster: &Cluster, n: usize) -> Option<(u64, PathBuf)> {
     let entries = std::fs::read_dir(cluster.members[n].dir.join("snapshots")).ok()?.flatten();
     entries.filter_map(|it| Some((it.file_name().to_str()?.parse().ok()?, it.path()))).max()
 }
 
-fn status_of(cluster: &Cluster, n: usize, path: &str) -> (u16, String) {
+pub fn status_of(cluster: &Cluster, n: usize, path: &str) -> (u16, String) {
     let response = get(cluster.members[n].api, path);
     (response.status, if response.status == 200 { String::new() } else { response.code() })
 }
@@ -89,7 +89,7 @@ fn lacks_block(cluster: &Cluster, n: usize, height: u64) -> bool {
 }
 
 /// Stops a member and deletes everything but its keys and its sentinel's state.
-fn wipe(cluster: &mut Cluster, n: usize) {
+pub fn wipe(cluster: &mut Cluster, n: usize) {
     cluster.stop(n);
     for entry in std::fs::read_dir(&cluster.members[n].dir).unwrap().flatten() {
         if entry.path().is_dir() && entry.file_name() != "sentinel" {
@@ -99,13 +99,18 @@ fn wipe(cluster: &mut Cluster, n: usize) {
 }
 
 /// Waits until member `n` has caught up and is intact, and asserts that it executed no history.
-fn assert_joins(cluster: &mut Cluster, n: usize) {
+pub fn assert_joins(cluster: &mut Cluster, n: usize) {
     cluster.assert_agree(TIMEOUT);
-    wait(cluster, "it has recovered", |it| it.client(n).cluster().unwrap().recovery.is_none());
-    assert!(lacks_block(cluster, n, 1));
+    wait(cluster, "it has recovered, and has the old blocks", |cluster| {
+        let status = cluster.client(n).cluster().unwrap();
+        status.not_ready.is_none()
+            && status.history.is_some_and(|it| it.to_fetch + it.to_index == 0)
+    });
+    let first = cluster.members[n].dir.join(format!("log/{:020}", 0));
+    assert!(["seg", "arc"].iter().all(|extension| !first.with_extension(extension).exists()));
 }
 
-fn assert_proves(cluster: &Cluster, proof: &str) {
+pub fn assert_proves(cluster: &Cluster, proof: &str) {
     ProofFile::from_json(proof).unwrap().check(&cluster.genesis).expect("the proof holds");
 }
 
@@ -118,7 +123,7 @@ fn add_tokens(genesis: &mut Genesis) {
     }
 }
 
-/// Checks what member `n`, which joined after `old` paid wallet 4, says about that payment.
+/// Checks what member `n`, which joined after `old` paid wallet 4 and was pruned, says about it.
 fn assert_answers_truthfully(cluster: &Cluster, n: usize, old: &SignedTransaction) {
     let (client, wallet) = (cluster.client(n), cluster.wallets[4]);
     assert_proves(cluster, &client.proof_of_state(wallet, VSM, None).unwrap());
@@ -133,7 +138,7 @@ fn assert_answers_truthfully(cluster: &Cluster, n: usize, old: &SignedTransactio
     let held = newest.flat_map(|block| block.transactions).next().unwrap();
     assert_eq!(client.outcomes(&[held, held]).unwrap().len(), 1);
 
-    let blocks = client.blocks(Page::default()).unwrap();
+    let blocks = client.blocks(Page { before: None, limit: Some(500) }).unwrap();
     let earlier = format!("/v1/blocks?before={}", blocks.next_before.expect("earlier blocks"));
     let history = client.history(wallet, VSM, Page::default()).unwrap();
     let ids: Vec<_> = history.versions.iter().map(|version| version.transaction_id).collect();
@@ -156,7 +161,7 @@ fn assert_answers_truthfully(cluster: &Cluster, n: usize, old: &SignedTransactio
 #[test]
 fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
     let mut cluster = Cluster::with(2, 1, 6, add_tokens);
-    cluster.configure = frequent_snapshots;
+    cluster.configure = pruning;
     cluster.start_all();
     let leader = cluster.wait_leader();
     let (joiner, witness) = (1 - leader, 2);
@@ -185,6 +190,10 @@ fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
     let first_recent = submit(&mut cluster, leader, &recent);
     wait(&mut cluster, "all have a snapshot", |it| {
         (0..3).all(|n| newest_snapshot(it, n).is_some())
+    });
+    wait(&mut cluster, "the old payment is pruned", |cluster| {
+        pay(cluster, leader, 1);
+        status_of(cluster, leader, &format!("/v1/transactions/{}", old.body.id())).0 == 410
     });
 
     for n in [joiner, witness] {
@@ -218,7 +227,7 @@ fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
     for n in 0..3 {
         let report = audit::verify(&cluster.members[n].dir, &mut |_| {}).unwrap();
         assert!(report.ok, "member {n}: {:?}", report.first_error);
-        assert_eq!(report.snapshot.is_some(), n != leader);
+        assert!(report.snapshot.is_some());
     }
 }
 
@@ -274,10 +283,7 @@ fn a_member_joins_from_a_snapshot_with_reused_slots_and_retires_the_same_rows() 
     let rows = cluster.client(joiner).status().unwrap().rows.auxiliary["pending_payments"];
     assert_eq!(rows, MANY as u64);
     assert_retired(&cluster.genesis, &cluster.client(leader), first[0]);
-    for route in ["records", "proofs/records"] {
-        let path = format!("/v1/{route}/pending_payments/{}", first[0]);
-        assert_eq!(status_of(&cluster, joiner, &path), (410, "dropped".to_owned()));
-    }
+    assert_retired(&cluster.genesis, &cluster.client(joiner), first[0]);
     cluster.stop_all();
     for member in &cluster.members {
         let report = audit::verify(&member.dir, &mut |_| {}).unwrap();
@@ -307,15 +313,21 @@ fn pruned_past_member_2() -> Cluster {
     cluster
 }
 
+/// Asserts that member 2 takes the only copies from the logs that a snapshot has replaced.
+fn assert_keeps_its_first_blocks(cluster: &mut Cluster) {
+    let (height, _) = newest_snapshot(cluster, 2).unwrap();
+    let replaced = cluster.members[2].dir.join(format!("before-snapshot-{height}"));
+    wait(cluster, "it has deleted the replaced logs", |_| !replaced.exists());
+    assert_eq!(status_of(cluster, 2, "/v1/blocks/1").0, 200);
+}
+
 #[test]
 fn a_pruned_leader_brings_up_a_follower_that_is_behind_its_first_block() {
     let mut cluster = pruned_past_member_2();
     cluster.configure = frequent_snapshots;
     cluster.start(2);
     assert_joins(&mut cluster, 2);
-    let (height, _) = newest_snapshot(&cluster, 2).unwrap();
-    let old_log = cluster.members[2].dir.join(format!("before-snapshot-{height}/log"));
-    assert!(old_log.exists(), "a member that does not prune keeps the history that it had");
+    assert_keeps_its_first_blocks(&mut cluster);
     pay(&mut cluster, 2, 3);
     // Pruning leaves the index complete, but that of a joiner has a gap.
     let unknown = format!("/v1/transactions/{}", cluster.transaction(0, 1, 1).body.id());
@@ -463,8 +475,7 @@ fn a_transfer_survives_wrong_staged_blocks_and_a_crash_at_every_step_of_its_inst
     assert!(crashes >= 6, "it crashed {crashes} times");
     cluster.start(2);
     assert_joins(&mut cluster, 2);
-    let (height, _) = newest_snapshot(&cluster, 2).unwrap();
-    assert!(cluster.members[2].dir.join(format!("before-snapshot-{height}/log")).exists());
+    assert_keeps_its_first_blocks(&mut cluster);
     pay(&mut cluster, leader, 1);
     cluster.assert_agree(TIMEOUT);
     assert_eq!(cluster.balances(2), cluster.balances(leader));
@@ -548,6 +559,13 @@ fn shards_restart_and_survive_a_loss_while_the_archive_is_unavailable() {
         dirs.iter().all(|dir| !dir.join(format!("log/{:020}.seg", 0)).exists())
     });
     assert_eq!(status_of(&cluster, 0, "/v1/proofs/blocks/1").0, 200);
+    for dir in &dirs {
+        let count = |part, ending| files_in(&dir.join(part), ending).len();
+        assert!(
+            count("archive", ".blk") > 0
+                && count("archive", ".seg") + count("history", ".blk") == 0
+        );
+    }
     cluster.assert_agree(TIMEOUT);
     cluster.stop_all();
 
@@ -565,8 +583,7 @@ fn shards_restart_and_survive_a_loss_while_the_archive_is_unavailable() {
 
 #[test]
 fn a_leader_goes_on_while_a_follower_needs_blocks_from_an_unavailable_archive() {
-    // This ledger has no snapshot, without which a sharded member would archive nothing.
-    let mut cluster = Cluster::with(3, 0, 6, |genesis| genesis.cluster.copies = None);
+    let mut cluster = Cluster::new(3, 0, 6);
     cluster.configure = archiving;
     cluster.start_all();
     pay(&mut cluster, 0, 1);

@@ -15,6 +15,7 @@ mod clock;
 mod cluster;
 mod cluster_api;
 mod cluster_faults;
+mod cluster_history;
 mod cluster_logs;
 mod cluster_quarantine;
 mod cluster_quorum;

@@ -2387,7 +2387,7 @@ class Cluster:
     measurements: List[Measurement] = ()  # The binaries that nodes may run. If empty, binaries are not checked.
     finality: FinalityMode = 'majority'  # The fault model of certificates.
     floor: Quorum | None = None  # The [quorum floor](crate::quorum), if it is not the default for the finality mode.
-    copies: int | None = None  # The number of executors that hold each partition of the users, wallets and balances. Without it, every executor holds everything.
+    copies: int | None = None  # The number of members that hold each old block: at least half of them, and more if the cluster grows. Without it, every member holds every block.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class GenesisUser:
@@ -3375,22 +3375,40 @@ class RoleView:
     reason: str  # The reason why the node was chosen.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class HeightRange:
+    "Consecutive blocks."
+    first: int  # The height of the first one.
+    last: int  # The height of the last one.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class HistoryStatus:
+    "The copies of a cluster's final blocks, as one member counts them."
+    copies: int  # The number of copies that the oldest blocks should have.
+    copies_min: int  # The number of live members that hold the block that has the fewest copies.
+    first_height: int  # The first height that is counted. Earlier blocks are past every member's retention time.
+    lost: List[HeightRange]  # The blocks of which no member has an intact copy.
+    unreachable: int  # The number of blocks that only members that do not answer may hold.
+    damaged: int  # The number of blocks that are damaged on this member's disk, and not repaired yet.
+    to_fetch: int  # The number of old blocks that this member has yet to copy.
+    to_index: int  # The number of blocks that it has yet to index before it finds old transactions by id.
+    repairs: int  # The number of damaged files of blocks that it has rewritten since it started.
+    scrubs: int  # The number of times that it has read and checked all its blocks since then.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class HolderView:
-    "The partitions of one executor."
+    "The partitions of one member."
     node: int  # Member number.
     name: str  # Name of the member.
     held: List[int]  # The partitions that it holds, in ascending order.
-    assigned: List[int]  # The partitions that the leader has assigned to it.
-    rows: int  # The users, wallets and balances that it holds.
+    assigned: List[int]  # The partitions that are assigned to it.
+    bytes: int  # The size of their blocks on its disk, in bytes. Blocks in an archive do not count.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ShardsView:
-    "The placement of a sharded ledger's 64 partitions, as one executor sees it."
-    copies: int  # The number of copies that the genesis asks for.
-    copies_needed: int  # The number of holders that each partition needs for blocks to be made.
-    copies_min: int  # The number of live holders of the partition that has the fewest.
-    settled: bool  # Whether every executor holds exactly what it is assigned, so that nothing is moving.
-    holders: List[HolderView]  # The executors that are alive.
+    "The placement of the 64 partitions of a sharded history, as one member sees it."
+    below: int  # The height below which blocks are sharded: that of this member's newest snapshot, or 0.
+    settled: bool  # Whether every live member holds exactly what it is assigned, so that nothing is moving.
+    holders: List[HolderView]  # The members that are alive.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClusterStatus:
@@ -3419,7 +3437,8 @@ class ClusterStatus:
     measurements: List[Measurement]  # The binaries that nodes may run. If empty, binaries are not checked.
     suspicions: List[SuspicionView]  # Suspected misbehaviour of other members that this node has observed.
     roles: List[RoleView]  # Role assignments, which this node computes from the telemetry of all members.
-    shards: ShardsView | None = None  # The holders of the partitions. Absent if the ledger is not sharded, or this is a witness.
+    history: HistoryStatus | None = None  # The copies of the final blocks. Absent on a standalone node, and just after a start.
+    shards: ShardsView | None = None  # The holders of the old blocks. Absent if the history is not sharded.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Alert:

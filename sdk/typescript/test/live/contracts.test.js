@@ -71,9 +71,9 @@ test("temporary errors are retried, in HTTP and in JSON-RPC, and others are not"
   const faults = [];
   const client = await connectThrough((_, forward) => faults.shift() ?? forward());
   const rpc = (code, message) => Response.json({ error: { code, message } });
-  const unavailable = () => Response.json({ code: "shard_unavailable", detail: "" }, { status: 503 });
+  const unavailable = () => Response.json({ code: "block_unavailable", detail: "" }, { status: 503 });
   const read = () => client.readContract({ to: yen, input: `70a08231${word(nobody)}` });
-  faults.push(unavailable(), rpc(-32002, "shard_unavailable: Retry."), rpc(-32005, "rate_limited: Wait."));
+  faults.push(unavailable(), rpc(-32002, "block_unavailable: Retry."), rpc(-32005, "rate_limited: Wait."));
   assert.equal(BigInt(await read()), 0n);
   for (const fault of [rpc(-32002, "dropped: Gone."), rpc(-32005, "too large"), rpc(-32000, "forbidden: No.")]) {
     faults.push(fault);

@@ -116,7 +116,7 @@ pub(crate) async fn announce(store: Arc<BlockStore>, cluster: Arc<ClusterState>)
     while tips.changed().await.is_ok() {
         let height = tips.borrow_and_update().height;
         // The certificate is normally still in memory, so this rarely touches the disk.
-        if let Ok(signed) = store.log.signed_header(height) {
+        if let Ok(signed) = store.log.logs_only().signed_header(height) {
             let body = Bytes::from(codec::to_bytes(&FinalityAnnouncement::from_signed(&signed)));
             cluster.bus.publish(Topic::Final, body);
         }

@@ -40,6 +40,9 @@ impl SigningThread {
                 Step::Retry(delay) if !self.health.stopping() => std::thread::sleep(delay),
                 Step::Retry(_) | Step::Stop => return,
             }
+            if signing.has_forgotten_votes() && !self.health.stopping() {
+                self.health.request_rollback("the sentinel has forgotten votes", None);
+            }
             cpu.lap();
         }
     }

@@ -129,7 +129,7 @@ impl Telemetry {
         let end = (store.tip().height + 1).saturating_sub(RECENT_SKIPPED);
         let start = vote_history.next.max(end.saturating_sub(WINDOW as u64));
         for height in start..end {
-            let Ok(signed) = store.log.signed_header(height) else { break };
+            let Ok(signed) = store.log.logs_only().signed_header(height) else { break };
             let voters = signed.certificate.votes.iter().map(|vote| vote.voter).collect();
             vote_history.heights.push_back(voters);
             vote_history.next = height + 1;

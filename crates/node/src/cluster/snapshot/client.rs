@@ -11,7 +11,7 @@
 //! - Replication is paused during a transfer, and resumes if no peer delivers.
 
 use super::deadline::TransferDeadline;
-use super::server::{Offer, RESPONSE_ITEMS_MAX, Request};
+use super::server::{Offer, Request};
 use super::tail::TailVerifier;
 use crate::cluster::ClusterState;
 use crate::cluster::status::name_of;
@@ -23,6 +23,7 @@ use crate::persist::snapshot::{InvalidSnapshot, SnapshotError, SnapshotFiles, wi
 use crate::query::reader::Reader;
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
+use kanjo_replica::history::decode_page;
 use kanjo_transport::bus::{BusError, Topic};
 use kanjo_types::codec;
 use kanjo_types::membership::MemberStatus;
@@ -83,8 +84,6 @@ pub(crate) struct SnapshotClient {
     pub runtime: Handle,
     /// Whether this member takes a snapshot although its peers could send all blocks.
     pub prefers_snapshot: bool,
-    /// Whether it prunes, and so has no use for the logs that a snapshot replaces.
-    pub prunes: bool,
 }
 
 /// Returns whether a member whose newest final height is `tip` should start from a snapshot.
@@ -335,12 +334,9 @@ impl Transfer<'_> {
 
     /// Requests a page of items, which is never empty.
     fn page(&mut self, request: Request) -> Result<Vec<Vec<u8>>, TransferError> {
-        let response = self.request(request)?;
-        let count = response.first_chunk().map_or(0, |count| u32::from_le_bytes(*count));
-        if !(1..=RESPONSE_ITEMS_MAX).contains(&(count as usize)) {
-            return Err(TransferError::Withheld);
-        }
-        Ok(codec::from_bytes(&response).map_err(InvalidSnapshot::from)?)
+        decode_page(&self.request(request)?)
+            .filter(|it| !it.is_empty())
+            .ok_or(TransferError::Withheld)
     }
 
     fn show(&mut self, waiting_for: String) {
@@ -417,7 +413,7 @@ impl Transfer<'_> {
             let raised = self.client.spawn(async move { raft.raise_term(last.term).await });
             self.client.wait(&raised)?.map_err(|it| TransferError::Raft(it.to_string()))?;
         }
-        let keeps_old_logs = !self.client.prunes && reader.tip().height > 0;
+        let keeps_old_logs = reader.tip().height > 0;
         let (height, voters) = (manifest.height(), tail.voters);
         Ok(files.complete(&Completion { height, last, voters, keeps_old_logs })?)
     }

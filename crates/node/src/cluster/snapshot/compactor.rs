@@ -1,13 +1,15 @@
-//! The compactor: builds a member's snapshots in the background, and prunes its log if the
-//! retention policy says so.
+//! The compactor: builds and scrubs a member's snapshots in the background, and deletes the start
+//! of its logs once that is sharded or past its retention time.
 //!
 //! # Invariants
 //! - The heights of snapshots follow from the chain and the interval alone, so members with the
 //!   same interval can stand in for each other during a transfer.
-//! - A block is deleted only if a snapshot, the checkpoints and the index on disk all cover it, and
-//!   Raft no longer reads it. Certificates are never deleted.
+//! - A block is deleted only if a snapshot, the checkpoints and the index on disk all cover it, the
+//!   [keeper](kanjo_replica::history::Keeper) has counted its copies, and Raft no longer reads it.
+//! - A certificate is deleted with its block. The header's hash stays.
 
 use crate::cluster::ClusterState;
+use crate::cluster::snapshot::replacement::SnapshotSources;
 use crate::health::HealthMonitor;
 use crate::persist::archive::{ArchiveLedgerError, archivable_below};
 use crate::persist::blocks::HistoryError;
@@ -15,6 +17,8 @@ use crate::persist::snapshot::build::{Backlog, Compaction};
 use crate::persist::snapshot::{SnapshotError, SnapshotFiles, window_ms};
 use crate::priority::lower_priority;
 use crate::query::reader::Reader;
+use kanjo_replica::history::{History, Peers};
+use kanjo_replica::watchdog::peers;
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::log::Preparer;
 use std::sync::Arc;
@@ -27,6 +31,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay after a failure, such as a full disk.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
+/// The pauses after scrubbing a file of a snapshot, which has at most 8 MiB, and after the last.
+const SCRUB_PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(20)];
+
 /// The compactor thread.
 pub(crate) struct Compactor {
     pub reader: Arc<Reader>,
@@ -35,11 +42,14 @@ pub(crate) struct Compactor {
     pub files: SnapshotFiles,
     pub checkpoints: Arc<CheckpointStore>,
     pub log: Preparer,
+    pub certificates: Preparer,
+    pub history: Arc<History>,
+    pub peers: Arc<dyn Peers>,
     pub runtime: Handle,
     /// See [`SnapshotPolicy::interval_transactions`](crate::SnapshotPolicy::interval_transactions).
     pub interval_transactions: u64,
-    /// The age at which blocks are deleted, in milliseconds; never if `None`.
-    pub prune_after_ms: Option<u64>,
+    /// The age below which blocks stay in the logs, in milliseconds.
+    pub keep_ms: u64,
 }
 
 impl Compactor {
@@ -47,24 +57,54 @@ impl Compactor {
     pub(crate) fn run(self) {
         lower_priority();
         let mut backlog = Backlog::after(self.reader.store.snapshots.height());
+        let (mut scrubbed_to, mut scrub_at) = (None, Instant::now());
         while !self.health.stopping() {
+            if Instant::now() >= scrub_at {
+                let [short, long] = SCRUB_PAUSES;
+                scrubbed_to = self.scrub(scrubbed_to.unwrap_or(0), &mut backlog);
+                scrub_at = Instant::now() + if scrubbed_to.is_some() { short } else { long };
+            }
             let mut pause = match self.build_next(&mut backlog) {
                 Ok(true) => Duration::ZERO,
                 Ok(false) | Err(SnapshotError::Stopping) => POLL_INTERVAL,
                 Err(error) => {
                     tracing::warn!(%error, "cannot build a snapshot");
-                    RETRY_DELAY
+                    // The cause may be damage, which the scrub must not wait long to find.
+                    let is_damage =
+                        matches!(error, SnapshotError::Read(_) | SnapshotError::History(_));
+                    if is_damage { RETRY_DELAY / 12 } else { RETRY_DELAY }
                 }
             };
             if let Err(error) = self.prune() {
                 tracing::warn!(%error, "cannot prune old blocks");
                 pause = RETRY_DELAY;
             }
-            let until = Instant::now() + pause;
-            while Instant::now() < until && !self.health.stopping() {
-                std::thread::sleep(Duration::from_millis(20));
+            self.health.sleep(pause);
+        }
+    }
+
+    /// Scrubs the newest snapshot from chunk `from` on, and replaces it if it is damaged. Returns
+    /// the chunk to continue with.
+    fn scrub(&self, from: u64, backlog: &mut Backlog) -> Option<u64> {
+        let (store, genesis) = (&self.reader.store, &self.reader.genesis);
+        let newest = store.snapshots.newest().filter(|it| from < it.manifest.chunks())?;
+        match self.files.scrub(genesis, &newest, from) {
+            Ok(next) => return next,
+            Err(error) => {
+                tracing::warn!(height = newest.height(), %error, "found a damaged snapshot")
             }
         }
+        let members = peers(&self.cluster.membership(), self.cluster.me).collect();
+        let held = store.snapshots.first_held()..store.log.durable_to();
+        let sources = SnapshotSources { peers: &*self.peers, members };
+        let replacement = sources.replace(&self.files, genesis, &store.log, held.clone());
+        // A complete log can build it again.
+        if replacement.is_none() && (held.start > 0 || self.files.retain(|_| false).is_err()) {
+            return Some(from);
+        }
+        store.snapshots.replace(replacement);
+        *backlog = Backlog::after(store.snapshots.height());
+        None
     }
 
     /// Returns the time before which a block is a whole window older than the durable tip.
@@ -98,16 +138,18 @@ impl Compactor {
 
     fn prune(&self) -> Result<(), ArchiveLedgerError> {
         let store = &self.reader.store;
-        let (Some(age_ms), Some(raft), Some(oldest)) =
-            (self.prune_after_ms, self.cluster.raft(), store.snapshots.all().into_iter().next())
-        else {
+        let (releasable @ 1.., Some(raft), Some(oldest)) = (
+            self.history.census().releasable_below,
+            self.cluster.raft(),
+            store.snapshots.all().into_iter().next(),
+        ) else {
             return Ok(());
         };
         if oldest.manifest.at.header.time_ms >= self.expired_before_ms()? {
             return Ok(());
         }
-        let before_ms = self.reader.time_ms().saturating_sub(age_ms);
-        let limit = store.index.indexed_height().unwrap_or(0).min(oldest.height());
+        let before_ms = self.reader.time_ms().saturating_sub(self.keep_ms);
+        let limit = store.index.indexed_height().unwrap_or(0).min(oldest.height()).min(releasable);
         // The start of a segment, so Raft's log starts where the files do, also after a restart.
         let below = archivable_below(&store.log, &self.checkpoints, limit, before_ms)?;
         let first = store.log.first_local_height();
@@ -120,10 +162,15 @@ impl Compactor {
             let raft = raft.clone();
             self.runtime.spawn(async move { raft.purge(below).await });
         }
+        // Raft's purge point may be higher, if it has skipped a damaged entry.
+        let purged_below = purged_below.min(below);
         if purged_below > first {
+            store.snapshots.raise_first_held(purged_below);
             store.index.flush()?;
             let done = self.log.archive(purged_below, None, &|| !self.health.stopping())?;
-            tracing::info!(done.segments, done.bytes, done.below, "pruned old blocks");
+            store.log.set_signed_genesis(&oldest.manifest.genesis);
+            self.certificates.archive(done.below, None, &|| !self.health.stopping())?;
+            tracing::info!(done.segments, done.bytes, done.below, "deleted the start of the log");
         }
         Ok(())
     }

@@ -14,6 +14,7 @@
 pub(crate) mod client;
 pub(crate) mod compactor;
 mod deadline;
+pub(crate) mod replacement;
 pub(crate) mod server;
 mod tail;
 

@@ -5,13 +5,9 @@ use crate::persist::snapshot::Snapshot;
 use crate::persist::store::BlockStore;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
+use kanjo_replica::history::{CertifiedEntry, encode_page};
 use kanjo_types::codec;
 use std::sync::Arc;
-
-/// Size that a response exceeds only if it holds a single item.
-const RESPONSE_BYTES_TARGET: usize = 2 << 20;
-/// Maximum number of items in a response.
-pub(super) const RESPONSE_ITEMS_MAX: usize = 1_024;
 
 /// A request on the snapshot topic.
 #[derive(Debug, Clone, Copy, BorshSerialize, BorshDeserialize)]
@@ -39,24 +35,6 @@ pub(super) struct Offer {
     pub oldest: Option<u64>,
 }
 
-/// Encodes as many items as fit in a response, and at least one if there is any.
-fn page(items: impl Iterator<Item = Result<Vec<u8>, RequestError>>) -> Result<Bytes, RequestError> {
-    let (mut page, mut bytes) = (Vec::new(), 0);
-    for item in items.take(RESPONSE_ITEMS_MAX) {
-        let item = item?;
-        bytes += item.len();
-        if bytes > RESPONSE_BYTES_TARGET && !page.is_empty() {
-            break;
-        }
-        let is_full = bytes + item.len() > RESPONSE_BYTES_TARGET;
-        page.push(item);
-        if is_full {
-            break;
-        }
-    }
-    Ok(codec::to_bytes(&page).into())
-}
-
 /// Serves a request. Blocks on disk I/O.
 pub(crate) fn answer(store: &BlockStore, body: &[u8]) -> Result<Bytes, RequestError> {
     let snapshots = store.snapshots.all();
@@ -67,8 +45,11 @@ pub(crate) fn answer(store: &BlockStore, body: &[u8]) -> Result<Bytes, RequestEr
     match codec::from_bytes(body)? {
         Request::Offer => {
             let height = |snapshot: &Arc<Snapshot>| snapshot.height();
+            // A follower cannot get past a block that this member can neither read nor repair.
+            let census = store.log.history().map(|history| history.census()).unwrap_or_default();
+            let lost = census.damaged.intersection(&census.lost.union(&census.unreachable)).end();
             let offer = Offer {
-                first_held: store.snapshots.first_held(),
+                first_held: store.snapshots.first_held().max(lost),
                 tip: store.tip().height,
                 newest: snapshots.last().map(height),
                 oldest: snapshots.first().map(height),
@@ -78,12 +59,14 @@ pub(crate) fn answer(store: &BlockStore, body: &[u8]) -> Result<Bytes, RequestEr
         Request::Manifest { height } => Ok(codec::to_bytes(&find(height)?.manifest).into()),
         Request::Chunks { height, from } => {
             let snapshot = find(height)?;
-            page((from..snapshot.manifest.chunks()).map(|number| Ok(snapshot.chunk(number)?)))
+            encode_page(
+                (from..snapshot.manifest.chunks()).map(|number| Ok(snapshot.chunk(number)?)),
+            )
         }
-        Request::Blocks { from } => page((from..store.log.next_height()).map(|height| {
-            let mut item = codec::to_bytes(&store.log.signed_header(height)?);
-            item.extend_from_slice(store.log.entry(height)?.stored());
-            Ok(item)
+        Request::Blocks { from } => encode_page((from..store.log.next_height()).map(|height| {
+            let log = store.log.logs_only();
+            Ok(CertifiedEntry { signed: log.signed_header(height)?, entry: log.entry(height)? }
+                .encode())
         })),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Rpc;
 use super::error::{RpcError, RpcResult};
-use crate::http::coverage::first_indexed;
+use crate::http::coverage::end_of_gap;
 use crate::http::error::ApiError;
 use crate::http::limits::run_as_query;
 use crate::http::lookup::{READERS, index_error, wait_indexed_up_to};
@@ -45,7 +45,7 @@ fn candidates(
     // Payments outside contracts are not indexed, which keeps them as cheap as without contracts.
     let is_indexed = (1..=ADDRESSES_MAX).contains(&addresses.len())
         && addresses.iter().all(|address| address.token().is_none());
-    if !is_indexed || first_indexed(reader)? > *range.start() {
+    if !is_indexed || end_of_gap(reader)? > *range.start() {
         return all();
     }
     let mut heights = BTreeSet::new();

@@ -2,12 +2,14 @@
 
 use super::format::Version;
 use super::{InvalidSnapshot, Snapshot, SnapshotError};
-use crate::persist::index_keys;
 use crate::persist::store::BlockStore;
+use crate::persist::{HistoryError, index_keys};
 use kanjo_ledger::state::dedup::DedupSnapshot;
 use kanjo_ledger::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
+use kanjo_replica::history::Absence;
 use kanjo_replica::storage::witness::WitnessCheckpoint;
 use kanjo_store::checkpoint::CheckpointStore;
+use kanjo_store::index::Index;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::Membership;
 use kanjo_types::record::PARTITIONS;
@@ -113,28 +115,36 @@ impl Snapshot {
     }
 }
 
-/// Indexes the rows that were created below the start of the log, so that listings are complete,
+/// Indexes the rows that were created below height `first`, so that listings are complete,
 /// unless the index has passed that point. Repeating it after a crash writes the same entries.
 pub(crate) fn seed_index(
     store: &BlockStore,
+    index: &Index,
+    first: u64,
     is_witness: bool,
     is_stopping: &dyn Fn() -> bool,
 ) -> Result<(), SnapshotError> {
-    let (first, next) = (store.snapshots.first_held(), store.index.next_height());
-    let Some(base) = store.snapshots.base().filter(|_| next.is_none_or(|next| next <= first))
+    let next = index.next_height();
+    let Some(base) =
+        store.snapshots.newest().filter(|_| first > 0 && next.is_none_or(|next| next <= first))
     else {
         return Ok(());
     };
     for height in next.unwrap_or(first - 1)..first {
         let gap = (height + 1 == first).then(index_keys::gap_entry);
-        store.index.record(height, gap.as_slice())?;
+        index.record(height, gap.as_slice())?;
     }
     if is_witness {
         return Ok(());
     }
     let mut created_later = HashSet::new();
     for height in first..=base.height() {
-        let rows = store.log.read(height)?.entries.into_iter().flat_map(|entry| entry.rows);
+        let block = match store.log.read(height) {
+            // Its rows then come from the snapshot too.
+            Err(HistoryError::Absent(_, Absence::Lost)) => continue,
+            block => block?,
+        };
+        let rows = block.entries.into_iter().flat_map(|entry| entry.rows);
         let created = rows.filter(|row| row.record.links().is_some_and(|it| it.version == 1));
         created_later.extend(created.filter_map(|row| row.record.table_and_key()));
     }
@@ -155,7 +165,7 @@ pub(crate) fn seed_index(
             let at = version.location();
             items.clear();
             index_keys::first_seen_items(&version.record, at.position, row, &mut items);
-            store.index.record(at.height.min(first - 1), &items)?;
+            index.record(at.height.min(first - 1), &items)?;
         }
     }
     Ok(())

@@ -27,12 +27,14 @@ pub(crate) mod staging;
 pub use format::InvalidSnapshot;
 
 use crate::config::Config;
-use crate::persist::blocks::{BlockReader, HistoryError, LogPrefix};
+use crate::persist::blocks::{BlockReader, HistoryError};
 use format::{ChunkRange, Manifest, StateChunk, Version};
 use kanjo_store::checkpoint::CheckpointError;
-use kanjo_store::disk::{Disk, create_dir_durably};
+use kanjo_store::disk::{Disk, create_dir_durably, replace_durably};
 use kanjo_store::index::IndexError;
-use kanjo_store::log::{AppendError, BlockLog, LogOptions, LogReader, OpenError, ReadError};
+use kanjo_store::log::{
+    AppendError, BlockLog, Condition, LogOptions, LogReader, OpenError, ReadError,
+};
 use kanjo_store::{BlockRef, HeaderHash};
 use kanjo_types::{ChainId, Genesis, Table, codec};
 use parking_lot::RwLock;
@@ -61,11 +63,7 @@ pub enum SnapshotError {
     #[error(transparent)]
     Invalid(#[from] InvalidSnapshot),
     /// The log does not start at the genesis, and no snapshot replaces the missing blocks.
-    #[error(
-        "the log starts at block {0}, but no snapshot covers the blocks below it. Move 'log', \
-        'certificates', 'snapshots', 'checkpoints', 'index' and 'engine' out of the data \
-        directory; the member then recovers from the others"
-    )]
+    #[error("the log starts at block {0}, but no snapshot covers the blocks below it")]
     Missing(u64),
     /// The same on a standalone node, which has no peers.
     #[error(
@@ -203,18 +201,54 @@ impl SnapshotFiles {
 
     /// Durably replaces the file at `path`.
     fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), SnapshotError> {
-        let temporary = path.with_extension("tmp");
-        let write = || {
-            let file = self.disk.create(&temporary)?;
-            file.write_all_at(bytes, 0)?;
-            file.sync_data()
-        };
-        write().map_err(io_error(&temporary))?;
-        self.rename(&temporary, path)
+        replace_durably(&*self.disk, path, bytes).map_err(io_error(path))
+    }
+
+    /// Stores a peer's snapshot in the place of all others. `fetch` returns verified chunks from a
+    /// number on.
+    pub(crate) fn import(
+        &self,
+        manifest: &Manifest,
+        fetch: &mut impl FnMut(u64) -> Result<Vec<Vec<u8>>, SnapshotError>,
+    ) -> Result<Snapshot, SnapshotError> {
+        let dir = self.root().join("building");
+        remove_dir(&dir)?;
+        let mut chunks = self.open_chunks(&dir)?;
+        while chunks.next_height() < manifest.chunks() {
+            let page = fetch(chunks.next_height())?;
+            append_chunks(&mut chunks, &page)?;
+        }
+        drop(chunks);
+        self.write(&dir.join("manifest"), &codec::to_bytes(manifest))?;
+        self.retain(|_| false)?;
+        self.rename(&dir, &self.path(manifest.height()))?;
+        self.open(manifest.height())
+    }
+
+    /// Verifies the file of a snapshot that holds chunk `from`, and with the first one also the
+    /// manifest. Returns the next file's first chunk, or `None` at the end.
+    pub(crate) fn scrub(
+        &self,
+        genesis: &Genesis,
+        snapshot: &Snapshot,
+        from: u64,
+    ) -> Result<Option<u64>, SnapshotError> {
+        let (dir, manifest) = (self.path(snapshot.height()), &snapshot.manifest);
+        if from == 0 {
+            manifest.verify(genesis)?;
+            if codec::to_bytes(&read_manifest(&dir)?) != codec::to_bytes(manifest) {
+                return Err(InvalidSnapshot::Manifest("its file has changed").into());
+            }
+        }
+        let scrub = snapshot.chunks.scrub(from).map_err(io_error(&dir))?;
+        let intact = scrub.filter(|scrub| scrub.condition == Condition::Intact);
+        let intact =
+            intact.ok_or(InvalidSnapshot::Chunk { number: from, why: "its file is damaged" })?;
+        Ok(Some(intact.heights.end).filter(|next| *next < manifest.chunks()))
     }
 
     /// Durably renames a file or a directory, and creates the target's parent if needed.
-    fn rename(&self, from: &Path, to: &Path) -> Result<(), SnapshotError> {
+    pub(super) fn rename(&self, from: &Path, to: &Path) -> Result<(), SnapshotError> {
         let rename = || {
             to.parent().map_or(Ok(()), |parent| create_dir_durably(&*self.disk, parent))?;
             self.disk.rename(from, to)?;
@@ -230,7 +264,7 @@ fn read_manifest(dir: &Path) -> Result<Manifest, SnapshotError> {
     Ok(Manifest::decode(&fs::read(&path).map_err(io_error(&path))?)?)
 }
 
-fn remove_dir(path: &Path) -> Result<(), SnapshotError> {
+pub(super) fn remove_dir(path: &Path) -> Result<(), SnapshotError> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_error(path)(error)),
         _ => Ok(()),
@@ -332,8 +366,8 @@ impl Snapshot {
         }
         let mut header_hashes = snapshot.header_hashes()?;
         header_hashes.truncate(usize::try_from(first_certified).unwrap_or(usize::MAX));
-        let genesis = snapshot.manifest.genesis.clone();
-        Ok((snapshot, blocks.with_prefix(LogPrefix { header_hashes, genesis })))
+        blocks.set_signed_genesis(&snapshot.manifest.genesis);
+        Ok((snapshot, blocks.with_prefix(header_hashes)))
     }
 }
 
@@ -378,6 +412,11 @@ impl Snapshots {
         let surplus = kept.len().saturating_sub(KEPT_MAX);
         kept.drain(..surplus);
         kept.first().map_or(0, |oldest| oldest.height())
+    }
+
+    /// Forgets all snapshots, and keeps `replacement` instead.
+    pub(crate) fn replace(&self, replacement: Option<Snapshot>) {
+        *self.kept.write() = replacement.into_iter().map(Arc::new).collect();
     }
 
     /// Returns the height from which the node holds every block; 0 if it has all of them.

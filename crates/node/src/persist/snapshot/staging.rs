@@ -5,7 +5,7 @@
 //!                       log/            the blocks from the snapshot's height on
 //!                       certificates/   their certificates
 //!                       complete        written last; renamed to `installing` when that begins
-//! DIR/before-snapshot-S/                the logs that the snapshot replaced, if they are kept
+//! DIR/before-snapshot-S/                the logs that the snapshot replaced, while they are needed
 //! ```
 //! # Invariants
 //! - Only verified data is staged, so a transfer resumes after whatever the logs hold.
@@ -167,7 +167,7 @@ impl SnapshotFiles {
             self.rename(&complete, &installing)?;
         }
         remove_dir(&data::checkpoints_path(&self.data))?;
-        remove_dir(&data::index_path(&self.data))?;
+        crate::persist::reindex::remove_all(&self.data)?;
         let (raft, voters) = (data::raft_path(&self.data), voters.voters()?);
         create_dir_durably(&*self.disk, &raft)
             .and_then(|()| reset_voters(self.disk.clone(), &raft, &voters))

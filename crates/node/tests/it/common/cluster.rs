@@ -36,7 +36,32 @@ fn attestor() -> Attestor {
 struct SmallDisk {
     segment_delay: Duration,
     is_full: Arc<AtomicBool>,
+    is_log_hung: Arc<AtomicBool>,
     renames_left: AtomicU64,
+}
+
+/// A file whose syncs block while a switch is on.
+struct HangingFile(Arc<dyn DiskFile>, Arc<AtomicBool>);
+
+impl DiskFile for HangingFile {
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> std::io::Result<usize> {
+        self.0.read_at(buf, offset)
+    }
+
+    fn write_at(&self, data: &[u8], offset: u64) -> std::io::Result<usize> {
+        self.0.write_at(data, offset)
+    }
+
+    fn sync_data(&self) -> std::io::Result<()> {
+        while self.1.load(Ordering::Acquire) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        self.0.sync_data()
+    }
+
+    fn byte_len(&self) -> std::io::Result<u64> {
+        self.0.byte_len()
+    }
 }
 
 impl Disk for SmallDisk {
@@ -46,6 +71,7 @@ impl Disk for SmallDisk {
         }
         if path.parent().is_some_and(|dir| dir.ends_with("log")) {
             std::thread::sleep(self.segment_delay);
+            return Ok(Arc::new(HangingFile(RealDisk.create(path)?, self.is_log_hung.clone())));
         }
         RealDisk.create(path)
     }
@@ -86,6 +112,8 @@ impl Disk for SmallDisk {
 pub struct Member {
     /// Whether its disk refuses to create files.
     pub is_full: Arc<AtomicBool>,
+    /// Whether the syncs of the log segments that it has created block.
+    pub is_log_hung: Arc<AtomicBool>,
     /// Extra time to create each log segment, from its next start on.
     pub segment_delay: Duration,
     pub dir: PathBuf,
@@ -269,6 +297,7 @@ impl Cluster {
             let is_full = Arc::default();
             members.push(Member {
                 is_full,
+                is_log_hung: Arc::default(),
                 segment_delay: Duration::ZERO,
                 dir,
                 vote_seed,
@@ -314,10 +343,11 @@ impl Cluster {
         let member = &mut self.members[n];
         let (dir, vote_seed, api) = (member.dir.clone(), member.vote_seed, member.api);
         let (genesis, offline) = (self.genesis.clone(), member.is_sentinel_offline.clone());
-        let mut is_restart = false;
+        let has_started = Arc::<AtomicBool>::default();
+        let is_restart = has_started.clone();
         // The supervisor calls this before each start, so after a rollback while the node is down.
         let signer = move || {
-            if std::mem::replace(&mut is_restart, true) {
+            if is_restart.load(Ordering::Acquire) {
                 let connected = std::net::TcpStream::connect(api);
                 assert!(connected.is_ok(), "connections are not refused during a rollback");
             }
@@ -334,7 +364,12 @@ impl Cluster {
         config.sponsor = self.sponsor.clone();
         (self.configure)(&mut config);
         let (segment_delay, is_full) = (member.segment_delay, member.is_full.clone());
-        let disk = SmallDisk { segment_delay, is_full, renames_left: renames.into() };
+        let disk = SmallDisk {
+            segment_delay,
+            is_full,
+            is_log_hung: member.is_log_hung.clone(),
+            renames_left: renames.into(),
+        };
         let environment = Environment {
             signer: Box::new(signer),
             disk: Arc::new(disk),
@@ -343,6 +378,7 @@ impl Cluster {
         };
         let supervisor = Supervisor::new(config, self.options.clone(), environment);
         member.node = Some(member.supervisor.insert(supervisor).start()?);
+        has_started.store(true, Ordering::Release);
         Ok(())
     }
 

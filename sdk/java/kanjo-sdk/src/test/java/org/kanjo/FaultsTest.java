@@ -54,7 +54,7 @@ class FaultsTest {
 
   @ParameterizedTest
   @CsvSource({
-    "-32002, shard_unavailable: Retry., true",
+    "-32002, block_unavailable: Retry., true",
     "-32005, rate_limited: Wait., true",
     "-32002, dropped: Gone., false",
     "-32005, too large, false",
@@ -83,7 +83,7 @@ class FaultsTest {
     "already_used replayed, paid",
     "no_leader overloaded 429:rate_limited 421:witness ok, paid",
     "504:outcome_unknown expired ok, paid",
-    "503:shard_unavailable ok, paid",
+    "503:block_unavailable ok, paid",
     "failed, FailedException insufficient_funds",
     "expired, RefusedException expired",
     "no_leader expired, RefusedException expired",
