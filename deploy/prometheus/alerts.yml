@@ -52,13 +52,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no working sentinel, or its binary is not allowed"
           runbook: docs/operating/alerts.md#kanjocannotvote
-      - alert: KanjoShardCopiesMissing
-        expr: kanjo_shard_copies_missing > 0
-        for: 2m
+      - alert: KanjoCopiesMissing
+        expr: kanjo_history_copies_min < kanjo_history_copies
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} sees too few copies of some blocks"
+          runbook: docs/operating/alerts.md#kanjocopiesmissing
+      - alert: KanjoBlocksLost
+        expr: kanjo_history_lost_blocks > 0
+        for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} sees too few copies of a partition"
-          runbook: docs/operating/alerts.md#kanjoshardcopiesmissing
+          summary: "{{ $labels.instance }} knows of blocks of which no member has a copy"
+          runbook: docs/operating/alerts.md#kanjoblockslost
       - alert: KanjoFrequentLeaderChanges
         expr: max by (job) (increase(kanjo_leader_changes_total[15m])) > 3
         labels: { severity: warning }

@@ -115,18 +115,23 @@ tests:
           - { labels: '{alertname="KanjoCannotVote", instance="a"}', value: 1 }
           - { labels: '{alertname="KanjoCannotVote", instance="b"}', value: 1 }
 
-  - name: a short rebuild is normal, and a copy that stays missing is not
+  - name: a short move is normal, and a copy that stays missing or a lost block is not
     interval: 1m
     input_series:
       - *scraped
-      - series: 'kanjo_shard_copies_missing{job="kanjo", instance="a"}'
-        values: 0 1 1 0 1x4
+      - series: 'kanjo_history_copies{job="kanjo", instance="a"}'
+        values: 2x10
+      - series: 'kanjo_history_copies_min{job="kanjo", instance="a"}'
+        values: 2 1 1 2 1x3 0x2
+      - series: 'kanjo_history_lost_blocks{job="kanjo", instance="a"}'
+        values: 0x7 3x2
     promql_expr_test:
       - { eval_time: 2m, expr: *firing, exp_samples: [] }
-      - eval_time: 7m
+      - eval_time: 10m
         expr: *firing
         exp_samples:
-          - { labels: '{alertname="KanjoShardCopiesMissing", instance="a"}', value: 1 }
+          - { labels: '{alertname="KanjoCopiesMissing", instance="a"}', value: 1 }
+          - { labels: '{alertname="KanjoBlocksLost", instance="a"}', value: 1 }
 
   - name: one failover is normal, and one per minute is not
     interval: 1m

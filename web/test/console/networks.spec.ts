@@ -58,20 +58,20 @@ test("through a gateway, the picture and the shards follow a failover and SQL st
   await runSql(page, "SELECT symbol FROM tokens");
   await expect(page.getByRole("table", { name: "Result" })).toContainText("VSM");
 
-  // So small a ledger is rebuilt too quickly for the page to be sure to see a shortage.
-  const shortage = { copies: 3, copies_min: 2, settled: false };
-  await tamper(page, /\/v1\/cluster$/, ({ shards }) => {
+  // So young a ledger has no old blocks that could be short of copies.
+  const shortage = { copies: 3, copies_min: 2, lost: [] as object[] };
+  await tamper(page, /\/v1\/cluster$/, ({ shards, history }) => {
     if (!shards) return;
-    Object.assign(shards, shortage);
+    Object.assign(history, shortage);
     Object.assign(shards.holders[0], { held: [0, 1, 2, 5, 9], assigned: [0, 1, 2, 5, 6, 7] });
   });
   await page.getByRole("link", { name: "Cluster" }).click();
   await expect(alerts).toContainText(/Copies are missing.*2 of 3/);
   await expect(shards.getByRole("img").first()).toHaveAccessibleName(
-    "Held: 0–2, 5; Being rebuilt: 6–7; To be released: 9",
+    "Held: 0–2, 5; Being copied: 6–7; To be released: 9",
   );
-  shortage.copies_min = 1;
-  await expect(alerts).toContainText(/Payments are paused.*1 of 3/);
+  shortage.lost = [{ first: 7, last: 9 }];
+  await expect(alerts).toContainText(/Blocks are lost.*7–9/);
   await switchToJapanese(page);
   await inspect(page, "console-failover-ja");
 });

@@ -57,7 +57,7 @@ pub struct ZonePlan {
     pub financial_nodes: usize,
     /// Number of nodes of each business zone.
     pub business_nodes: usize,
-    /// Number of copies of each partition, if the zones that are clusters are sharded.
+    /// Number of copies of each old block, if the zones that are clusters are sharded.
     pub copies: Option<u16>,
     /// Number of business zones: `retail`, and as the second `energy`.
     pub business_zones: usize,

@@ -55,8 +55,14 @@ fn a_new_member_joins_from_a_snapshot_that_is_older_than_its_admission() {
     assert!(String::from_utf8_lossy(&typo.stdout).contains("knows are a, b, c, d"), "{typo:?}");
     new.start();
     harness.wait_for_status(0, "d", "voting");
-    let (is_held, refusal) = harness.try_cli(3, &["block", "show", "1"]);
-    assert!(!is_held && refusal.to_string().contains("dropped"), "{refusal}");
+    assert!(!new.dir().join(format!("log/{:020}.seg", 0)).exists(), "it executed no old block");
+    wait("it has copied and indexed the old blocks", || {
+        let (_, status) = harness.try_cli(3, &["cluster", "status"]);
+        status["history"]["copies_min"] == 4
+            && status["history"]["to_index"] == 0
+            && status["not_ready"].is_null()
+    });
+    harness.cli(3, &["block", "show", "1"]);
     harness.pay(3, "1");
     wait("it shows all payments", || harness.balance(3) == format!("{}000000", paid + 1));
     harness.assert_identical(3, 4);

@@ -175,7 +175,7 @@ function Overview({ cluster, staleSinceMs }: ViewProps) {
         </Panel>
         <Alerts {...{ cluster, staleSinceMs }} />
       </div>
-      {cluster.shards && <Shards shards={cluster.shards} />}
+      {cluster.shards && cluster.history && <Shards shards={cluster.shards} history={cluster.history} />}
       <Members cluster={cluster} members={members} />
       <Backup />
     </>

@@ -1,11 +1,11 @@
-/** The placement of a sharded ledger's partitions on its live executors. */
+/** The placement of a sharded history's partitions on the live members. */
 
 import { formatNumber, reveal } from "@/app/format";
 import { type Column, DataTable, Panel } from "@/components";
 import type { ledger } from "@kanjo/sdk";
 import { Badge } from "@mantine/core";
 import { useT } from "../messages";
-import { COLORS, shardHealthOf } from "./health";
+import { COLORS, shortageOf } from "./health";
 
 const PARTITIONS = Array.from({ length: 64 }, (_, partition) => partition);
 const PLACEMENTS = ["held", "rebuilding", "releasing"] as const;
@@ -40,19 +40,21 @@ function PartitionMap({ holder }: { holder: ledger.HolderView }) {
   );
 }
 
-export function Shards({ shards }: { shards: ledger.ShardsView }) {
-  const [t, { state, tone }] = [useT(), shardHealthOf(shards)];
+export function Shards({ shards, history }: { shards: ledger.ShardsView; history: ledger.HistoryStatus }) {
+  const t = useT();
+  const shortage = shortageOf(history, t);
+  const state = shortage?.title ?? t(shards.settled ? "shards.states.settled" : "shards.states.moving");
   const columns: Column<ledger.HolderView>[] = [
     { header: t("cluster.member"), cell: (it) => <strong className="nowrap">{reveal(it.name)}</strong> },
     { header: t("shards.map"), cell: (it) => <PartitionMap holder={it} /> },
     { header: t("shards.placements.held"), align: "end", wide: true, cell: (it) => it.held.length },
-    { header: t("shards.rows"), align: "end", cell: (it) => formatNumber(it.rows) },
+    { header: t("shards.bytes"), align: "end", cell: (it) => formatNumber(it.bytes) },
   ];
   return (
     <Panel
       title={t("shards.title")}
-      description={t("shards.hint", { copies: shards.copies, needed: shards.copies_needed })}
-      actions={<Badge color={COLORS[tone]}>{t(`shards.states.${state}`)}</Badge>}
+      description={t("shards.hint", { copies: history.copies, below: formatNumber(shards.below) })}
+      actions={<Badge color={COLORS[shortage?.tone ?? (shards.settled ? "good" : "dimmed")]}>{state}</Badge>}
       flush
     >
       <DataTable label={t("shards.title")} columns={columns} rows={shards.holders} rowKey={(it) => it.node} />

@@ -64,17 +64,16 @@ export interface Condition {
   detail?: string | null;
 }
 
-export function shardHealthOf({ copies, copies_needed, copies_min, settled }: ledger.ShardsView) {
-  if (copies_min < copies_needed) return { state: "paused", tone: "bad" } as const;
-  if (copies_min < copies) return { state: "degraded", tone: "warn" } as const;
-  return settled ? ({ state: "settled", tone: "good" } as const) : ({ state: "moving", tone: "dimmed" } as const);
-}
-
-function shortageOf(shards: ledger.ShardsView, t: ReturnType<typeof useT>): Condition | null {
-  const { state, tone } = shardHealthOf(shards);
-  if (tone !== "bad" && tone !== "warn") return null;
-  const counts = { least: shards.copies_min, copies: shards.copies, needed: shards.copies_needed };
-  return { tone, title: t(`shards.states.${state}`), detail: t("shards.shortage", counts) };
+/** Returns what is wrong with the copies of the blocks, if anything is. */
+export function shortageOf(history: ledger.HistoryStatus, t: ReturnType<typeof useT>): Condition | null {
+  const { copies, copies_min: least, lost } = history;
+  if (lost.length > 0) {
+    const blocks = lost.map(({ first, last }) => (first === last ? `${first}` : `${first}–${last}`)).join(", ");
+    return { tone: "bad", title: t("shards.states.lost"), detail: t("shards.loss", { blocks }) };
+  }
+  if (least >= copies) return null;
+  const tone = least === 0 ? "bad" : "warn";
+  return { tone, title: t("shards.states.degraded"), detail: t("shards.shortage", { least, copies }) };
 }
 
 /** Returns the conditions that need an operator's attention, the gravest first. */
@@ -87,7 +86,7 @@ export function conditionsOf(cluster: ledger.ClusterStatus, t: ReturnType<typeof
       title: t("alerts.noLeader"),
       detail: cluster.not_ready?.message,
     },
-    cluster.shards && shortageOf(cluster.shards, t),
+    cluster.history && shortageOf(cluster.history, t),
     cluster.stopped && { tone: "bad", title: t("alerts.stopped", { name }), detail: cluster.stopped },
     ["unreachable", "refusing"].includes(sentinel.state) && {
       tone: "bad",

@@ -328,7 +328,8 @@ pub fn with_sql(node: RunningNode, sql: &mut Sql) -> CliResult<RunningNode> {
 /// Log filter used when `KANJO_LOG` is not set: warnings, and the events of a cluster. The AMQP
 /// library would repeat, for every attempt to connect, what the node logs once.
 const DEFAULT_LOG_FILTER: &str = "warn,kanjo_node::cluster::monitor=info,kanjo_node::cluster::snapshot=info,\
-    kanjo_node::persist::archive=info,kanjo_replica::shard=info,lapin=off";
+    kanjo_node::persist::archive=info,kanjo_node::cluster::history=info,kanjo_replica::history=info,\
+    lapin=off";
 
 /// Sets up logging to standard error. Exits with a usage error if its settings are invalid.
 pub fn log_to_stderr() {

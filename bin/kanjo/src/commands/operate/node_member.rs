@@ -173,7 +173,7 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
         Some(_) => None,
         None => start_sentinel(data, &file)?,
     };
-    let node = with_sql(supervisor.start()?, &mut sql)?;
+    let node = with_sql(supervisor.start_unless(&|| shutdown.is_requested())?, &mut sql)?;
     announce(ctx, &node, data, &sql);
     let mut sentinel_exit = None;
     let follow = |node: &RunningNode| backup.iter().for_each(|backup| backup.follow(node));

@@ -36,7 +36,7 @@ pub struct DevArgs {
     /// Number of nodes per business zone, if it differs.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     business_nodes: Option<u8>,
-    /// Shard the zones that are clusters, with this many copies of each partition.
+    /// Shard the history of the zones that are clusters, with this many copies of each old block.
     #[arg(long, value_name = "N")]
     copies: Option<u16>,
     /// Number of relayers per business zone.

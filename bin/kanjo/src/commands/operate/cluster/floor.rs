@@ -33,9 +33,8 @@ pub struct QuorumArgs {
     /// The minimum number of executors among those signers.
     #[arg(long, value_name = "N", requires = "floor_signers")]
     floor_executors: Option<u16>,
-    /// Shard the users, wallets and balances: keep each on this many executors instead of on all.
-    /// With 2, payments pause while a lost node's share is rebuilt; with 3 they go on. It cannot be
-    /// changed later.
+    /// Shard the history: keep each old block on this many members instead of on all. It must be at
+    /// least half of them, and cannot be changed later.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(2..))]
     pub copies: Option<u16>,
 }
@@ -74,16 +73,10 @@ pub fn rules_text(rules: QuorumRules) -> String {
 
 /// Checks the number of copies like [`check_genesis_floor`].
 pub fn check_copies(plan: &super::init::ClusterPlan) -> CliResult {
-    let size = count(plan.nodes.iter().map(|node| node.kind));
-    let least = plan.floor.unwrap_or(plan.finality.default_floor(size)).executors.max(2);
-    let Some(copies) = plan.copies.filter(|it| !(least..=size.executors).contains(it)) else {
-        return Ok(());
-    };
-    let hint = format!(
-        "this finality mode and floor need at least {least} copies, each on its own executor; \
-         omit --copies for full replication"
-    );
-    Err(CliError::usage(format!("--copies {copies} is not possible for {size}")).hint(hint))
+    let checked = plan.copies.map(|it| kanjo_types::genesis::check_copies(it, plan.nodes.len()));
+    checked.unwrap_or(Ok(())).map_err(|error| {
+        CliError::usage(error.to_string()).hint("change --copies, or omit it for full replication")
+    })
 }
 
 /// Checks a floor for members of these kinds, so that a bad one fails before any key is created.
@@ -112,6 +105,24 @@ pub fn warn_about(genesis: &Membership) {
     if genesis.rules.finality == FinalityMode::Byzantine && genesis.size().executors < 4 {
         note("warning: with fewer than 4 executors, byzantine finality needs all of them to sign");
     }
+}
+
+/// Warns if too few governors of a genesis could sign a disaster recovery, and returns whether
+/// enough could. Only their keys in the genesis count, so this cannot be corrected later.
+pub fn check_disaster_recovery(genesis: &kanjo_types::Genesis) -> bool {
+    let governors = kanjo_types::governors::Governors::of(genesis);
+    let able = governors.signers(|_| true).signed_by.len();
+    let needed =
+        governors.threshold().max(Membership::from_genesis(genesis).rules.floor.signers.into());
+    if able < needed {
+        note(&format!(
+            "WARNING: DISASTER RECOVERY WILL NOT WORK for this ledger, and that cannot be changed later.\n  \
+             After the loss of a majority, {needed} governors with Ed25519 keys must sign, or verifiers\n  \
+             refuse all later proofs. This genesis has {able}. For production, create it again with\n  \
+             one --operator KEY for each governor."
+        ));
+    }
+    able >= needed
 }
 
 /// Options of `kanjo cluster floor`.

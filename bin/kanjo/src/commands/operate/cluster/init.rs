@@ -49,7 +49,7 @@ pub struct ClusterPlan {
     pub finality: FinalityMode,
     /// The quorum floor, if it is not the default.
     pub floor: Option<Quorum>,
-    /// The number of copies of each partition, if the ledger is sharded.
+    /// The number of copies of each old block, if the history is sharded.
     pub copies: Option<u16>,
 }
 
@@ -303,13 +303,16 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
     let membership = Membership::from_genesis(genesis);
     floor::warn_about(&membership);
     let rules = membership.rules;
-    let json = json!({ "chain": chain, "quorum_rules": rules, "nodes": nodes, "client": client });
+    let json = json!({
+        "chain": chain, "quorum_rules": rules, "nodes": nodes, "client": client,
+        "disaster_recovery": floor::check_disaster_recovery(genesis),
+    });
     ctx.output(&json, || {
         say!("Created cluster {} in {}.", bold(&genesis.name), dir.display());
         say!("  chain  {chain}");
         say!("  rules  {}", floor::rules_text(membership.rules));
         if let Some(copies) = plan.copies {
-            say!("  shards {copies} copies of each wallet; this cannot be changed");
+            say!("  shards {copies} copies of each old block; this cannot be changed");
         }
         for (dir, file) in &files {
             let certificate = &file.certificate;

@@ -4,7 +4,7 @@ mod compare;
 mod dev;
 mod disaster;
 mod enroll;
-mod floor;
+pub(super) mod floor;
 mod govern;
 mod init;
 mod recover;

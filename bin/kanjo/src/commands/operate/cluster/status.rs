@@ -7,7 +7,8 @@ use crate::output::text::{Align, Table, bold, dim, green, grouped, red};
 use crate::say;
 use clap::Args;
 use kanjo_api::cluster::{
-    AttestationView, ClusterStatus, NodeRole, NodeView, RaftRole, RoleView, ShardsView,
+    AttestationView, ClusterStatus, HistoryStatus, NodeRole, NodeView, RaftRole, RoleView,
+    ShardsView,
 };
 use kanjo_client::Client;
 use kanjo_types::Hash;
@@ -65,10 +66,7 @@ pub fn wait_ready(clients: &[Client]) -> CliResult {
                 let is_certified = status.heights.committed.is_some_and(|committed| {
                     committed > 0 && status.heights.certified >= committed
                 });
-                status.leader.is_some()
-                    && status.shards.is_none_or(|it| it.copies_min >= it.copies_needed)
-                    && is_certified
-                    && status.not_ready.is_none()
+                status.leader.is_some() && is_certified && status.not_ready.is_none()
             })
         });
         if is_ready {
@@ -108,26 +106,44 @@ pub fn print_short(status: &ClusterStatus) {
     status.shards.iter().for_each(print_shards);
 }
 
-/// Prints who holds which partitions: one character for each of the 64.
-fn print_shards(shards: &ShardsView) {
-    let ShardsView { copies, copies_needed, copies_min, .. } = *shards;
-    let state = match () {
-        () if copies_min < copies_needed => format!(
-            "PAUSED until every partition has {copies_needed} holders; some have {copies_min}"
+fn print_history(history: &HistoryStatus) {
+    let HistoryStatus { copies, copies_min, first_height, .. } = *history;
+    let state = match copies_min < copies {
+        true => red(&format!("some blocks have only {copies_min} of {copies} copies")),
+        false => format!(
+            "every block from {first_height} on has at least {copies_min} of {copies} copies"
         ),
-        () if copies_min < copies => format!("some partitions have only {copies_min}"),
-        () if shards.settled && copies_min > copies => format!(
-            "all in place, and {copies_min} for now because of the quorum or a faulty holder"
-        ),
-        () if shards.settled => "all in place".to_owned(),
-        () => "moving (+ is being rebuilt, - will be released)".to_owned(),
     };
     say!();
-    say!("{}  {copies} copies; {state}", bold("Shards"));
+    say!("{}  {state}", bold("History"));
+    for range in &history.lost {
+        say!("  {}", red(&format!("blocks {} to {} are lost", range.first, range.last)));
+    }
+    for (count, what) in [
+        (history.unreachable, "blocks held only by members that do not answer"),
+        (history.damaged, "blocks damaged on this node"),
+        (history.to_fetch, "blocks that this node has yet to copy"),
+        (history.to_index, "blocks that this node has yet to index"),
+        (history.repairs, "files repaired on this node since its start"),
+    ] {
+        if count > 0 {
+            say!("  {what}: {}", grouped(count));
+        }
+    }
+}
+
+/// Prints who holds which partitions: one character for each of the 64.
+fn print_shards(shards: &ShardsView) {
+    say!();
+    if shards.below == 0 {
+        return say!("{}  every member holds every block until the first snapshot", bold("Shards"));
+    }
+    let state = if shards.settled { "all in place" } else { "moving (+ is copied, - is released)" };
+    say!("{}  blocks below {}; {state}", bold("Shards"), grouped(shards.below));
     let mut table = Table::new(&[
         ("node", Align::Left),
         ("partitions", Align::Left),
-        ("rows", Align::Right),
+        ("bytes", Align::Right),
         ("map", Align::Left),
     ])
     .indented(2);
@@ -141,7 +157,7 @@ fn print_shards(shards: &ShardsView) {
         table.row([
             holder.name.clone(),
             holder.held.len().to_string(),
-            grouped(holder.rows),
+            grouped(holder.bytes),
             (0u16..).take(PARTITIONS).map(cell).collect(),
         ]);
     }
@@ -193,6 +209,7 @@ fn print(client: &Client, status: &ClusterStatus, why: bool) {
     print_self(status);
     say!();
     print_nodes(status);
+    status.history.iter().for_each(print_history);
     status.shards.iter().for_each(print_shards);
     print_roles(status, why);
     print_binaries(status);

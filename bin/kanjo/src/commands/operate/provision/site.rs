@@ -61,6 +61,7 @@ impl SiteArgs {
             return Err(CliError::usage(format!("pass --home {}", site.join("home").display())));
         }
         let genesis = self.ledger.plan(ctx, Vec::new())?.genesis(founders)?;
+        crate::commands::operate::cluster::floor::check_disaster_recovery(&genesis);
         save_genesis_names(ctx, &genesis)?;
         let inboxes: Vec<_> =
             members.iter().map(|it| site.join(&it.directory).join(inbox)).collect();
