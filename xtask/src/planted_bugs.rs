@@ -41,7 +41,7 @@ struct Bug {
 }
 
 /// The bugs that `docs/internals/simulation.md` describes.
-const BUGS: [Bug; 10] = [
+const BUGS: [Bug; 16] = [
     Bug {
         name: "early-refusal",
         file: "crates/cluster/replica/src/finality/votes.rs",
@@ -102,6 +102,42 @@ const BUGS: [Bug; 10] = [
         original: "is_committed && !self.is_corroborated()",
         wrong: "true",
     },
+    Bug {
+        name: "uncounted-release",
+        file: "crates/cluster/replica/src/history/keeper.rs",
+        original: "needed.without(&kept)",
+        wrong: "Heights::default()",
+    },
+    Bug {
+        name: "release-before-backup",
+        file: "crates/cluster/replica/src/history/keeper.rs",
+        original: "self.backed_up_to(round).min(own.status.next_height)",
+        wrong: "own.status.next_height",
+    },
+    Bug {
+        name: "dead-member-counted",
+        file: "crates/cluster/replica/src/history/keeper.rs",
+        original: "round.now >= since + SILENT_AFTER",
+        wrong: "false",
+    },
+    Bug {
+        name: "unverified-block",
+        file: "crates/cluster/replica/src/history/protocol.rs",
+        original: "block.verify(&known.light_client)",
+        wrong: "Ok(())",
+    },
+    Bug {
+        name: "revived-entry",
+        file: "crates/cluster/replica/src/history/salvage.rs",
+        original: "!is_confirmed(it)",
+        wrong: "false",
+    },
+    Bug {
+        name: "unscrubbed-ranges",
+        file: "crates/cluster/replica/src/history/scrubber.rs",
+        original: "file.is_archived()",
+        wrong: "true",
+    },
 ];
 
 impl Bug {
@@ -148,9 +184,10 @@ fn copy_sources() -> Result<()> {
 }
 
 /// Runs the seeds with the named bug enabled, and returns the reports that have a violation.
-fn failing_seeds(bug: &str, seeds: u64) -> Result<Vec<SeedReport>> {
+fn failing_seeds(bug: &str, seeds: u64, is_history: bool) -> Result<Vec<SeedReport>> {
     let mut simulator = Command::new(Path::new(COPY).join("target/release/kanjo-sim"));
     simulator.args(["--json", "--seeds", &seeds.to_string()]).env(VARIABLE, bug);
+    simulator.args(is_history.then_some("--history"));
     // The simulator exits with an error after a violation, so its output decides.
     let finished = simulator.output().context("cannot start the simulator")?;
     let reports = serde_json::Deserializer::from_slice(&finished.stdout).into_iter();
@@ -170,15 +207,19 @@ pub fn measure(Arguments { seeds, bugs }: Arguments) -> Result<()> {
         .env("CARGO_BUILD_BUILD_DIR", target_dir()?)
         .current_dir(COPY))?;
     eprintln!("\n▸ {seeds} seeds without a bug, then with each bug");
-    if let Some(SeedReport { seed, violations }) = failing_seeds("none", seeds)?.first() {
-        anyhow::bail!("seed {seed} fails without a planted bug: {violations:?}");
+    for is_history in [false, true] {
+        if let Some(SeedReport { seed, violations }) =
+            failing_seeds("none", seeds, is_history)?.first()
+        {
+            anyhow::bail!("seed {seed} fails without a planted bug: {violations:?}");
+        }
     }
     let mut missed = Vec::new();
-    for Bug { name, .. } in BUGS {
+    for Bug { name, file, .. } in BUGS {
         if !bugs.is_empty() && !bugs.iter().any(|wanted| wanted == name) {
             continue;
         }
-        let failing = failing_seeds(name, seeds)?;
+        let failing = failing_seeds(name, seeds, file.contains("/history/"))?;
         print!("{name:<22} {:>4} of {seeds}", failing.len());
         match failing.first() {
             Some(SeedReport { seed, violations }) => {

@@ -59,6 +59,10 @@ pub enum Fault {
     DiskFullFollower,
     /// The leader's disk is full.
     DiskFullLeader,
+    /// A bit flips in the leader's blocks or certificates while it runs.
+    FlipLeader,
+    /// The same on a follower, which is then killed.
+    FlipAndKill,
 }
 
 /// A group of faults, as selected with `--faults`.
@@ -68,7 +72,7 @@ pub enum FaultGroup {
     Kill,
     /// Partition, delay and corrupt network traffic.
     Partition,
-    /// Fill disks.
+    /// Fill disks, and flip bits on them.
     Disk,
     /// Kill and pause sentinels.
     Sentinel,
@@ -76,7 +80,7 @@ pub enum FaultGroup {
 
 impl Fault {
     /// All faults, with their groups.
-    pub const ALL: [(FaultGroup, Self); 25] = [
+    pub const ALL: [(FaultGroup, Self); 27] = [
         (FaultGroup::Kill, Self::KillFollower),
         (FaultGroup::Kill, Self::KillLeader),
         (FaultGroup::Kill, Self::KillRepeatedly),
@@ -102,6 +106,8 @@ impl Fault {
         (FaultGroup::Partition, Self::Corrupt),
         (FaultGroup::Disk, Self::DiskFullFollower),
         (FaultGroup::Disk, Self::DiskFullLeader),
+        (FaultGroup::Disk, Self::FlipLeader),
+        (FaultGroup::Disk, Self::FlipAndKill),
     ];
 
     /// Returns the name used in JSON and with `--only`.
@@ -125,6 +131,7 @@ impl Fault {
                 | Self::MuteLeader
                 | Self::DeafLeader
                 | Self::DiskFullLeader
+                | Self::FlipLeader
         )
     }
 

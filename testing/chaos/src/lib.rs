@@ -19,6 +19,7 @@
 //! - No process exits unexpectedly, except a sentinel whose disk is full.
 #![forbid(unsafe_code)]
 
+mod bit_flip;
 mod check;
 mod cluster;
 mod faults;

@@ -14,12 +14,15 @@ use kanjo_store::faults::SeededRng;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::MemberStatus;
 use rustix::process::Signal;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Polling interval of the supervisor.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// Time within which the scrubber must find and repair a flipped bit.
+const REPAIRED_WITHIN: Duration = Duration::from_secs(120);
 /// Deadline for the cluster to become healthy after a fault ends.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Deadline for a killed member to be ejected.
@@ -276,11 +279,32 @@ impl<'a> Run<'a> {
             Fault::DiskFullFollower | Fault::DiskFullLeader => {
                 self.fill(victim, FULL_DISK_MIN + hold * 2);
             }
+            Fault::FlipLeader => self.flip_bit(victim, None),
+            Fault::FlipAndKill => self.flip_bit(victim, Some(hold)),
             _ => self.inject_network_fault(fault, victim, hold),
         }
         if let Some(from) = no_majority_from {
             let to = self.now_ms();
             self.no_majority.push((from, to));
+        }
+    }
+
+    /// Damages a file, kills the node for `downtime` if that is given, and waits for the repair.
+    fn flip_bit(&mut self, victim: usize, downtime: Option<Duration>) {
+        let Some(member) = self.cluster.nodes.get(victim).map(|node| &node.member) else { return };
+        let pid = member.sentinel.as_ref().map_or(0, |sentinel| sentinel.id());
+        let path = match crate::bit_flip::flip(pid, &member.dir, &mut self.rng) {
+            Ok(path) => path,
+            Err(error) => {
+                return self.violations.add("disk", format!("cannot flip a bit: {error}"));
+            }
+        };
+        // A repair replaces the file, which unlinks this one.
+        let damaged = std::fs::File::open(&path);
+        downtime.into_iter().for_each(|downtime| self.kill(victim, &[Component::Node], downtime));
+        let is_replaced = |it: &std::fs::File| it.metadata().is_ok_and(|it| it.nlink() == 0);
+        if !self.wait_until(REPAIRED_WITHIN, |_| damaged.as_ref().is_ok_and(is_replaced)) {
+            self.violations.add("NOT REPAIRED", path.display().to_string());
         }
     }
 

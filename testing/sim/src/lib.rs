@@ -32,6 +32,7 @@ pub mod error;
 pub mod failover;
 pub mod fixtures;
 mod gateway;
+pub mod history;
 pub mod member;
 pub mod net;
 mod panics;

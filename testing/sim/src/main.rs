@@ -1,6 +1,7 @@
 //! Command line of the simulator: `kanjo-sim --seeds N [--seed S] [--inject-bug BUG] [--json]`.
 
 use clap::Parser;
+use kanjo_sim::history::{HistoryReport, simulate_history};
 use kanjo_sim::{InjectedBug, Options, Report, simulate};
 use std::process::ExitCode;
 use std::time::Instant;
@@ -39,6 +40,27 @@ struct Arguments {
     /// Print one line of JSON per run.
     #[arg(long)]
     json: bool,
+    /// Simulate the storage of old blocks instead: damage, repair, moves and pruning.
+    #[arg(long, conflicts_with_all = ["inject_bug", "faults_ms", "lines", "live", "control"])]
+    history: bool,
+}
+
+/// Runs the storage simulation for one seed, and returns whether it passed.
+fn run_history(seed: u64, arguments: &Arguments) -> bool {
+    let HistoryReport { violations, events, released } = simulate_history(seed);
+    if arguments.json {
+        println!(
+            "{}",
+            serde_json::json!({ "seed": seed, "violations": violations, "events": events })
+        );
+    } else {
+        println!("seed {seed:>6}: {released} copies released");
+        if !violations.is_empty() || arguments.trace {
+            events.iter().for_each(|line| println!("    {line}"));
+            violations.iter().for_each(|violation| println!("  ✗ {violation}"));
+        }
+    }
+    violations.is_empty()
 }
 
 fn show(report: &Report, arguments: &Arguments, millis: u128) {
@@ -98,6 +120,11 @@ fn main() -> ExitCode {
             .with(lines.without_time().with_ansi(false))
             .init();
     }
+    let seeds = arguments.seed..arguments.seed.saturating_add(arguments.seeds);
+    if arguments.history {
+        let failed = seeds.filter(|seed| !run_history(*seed, &arguments)).count();
+        return ExitCode::from(u8::from(failed > 0));
+    }
     let injected_bug = match &arguments.inject_bug {
         None => None,
         Some(name) => match InjectedBug::ALL.iter().find(|(_, known)| known == name) {
@@ -112,7 +139,7 @@ fn main() -> ExitCode {
     let options = Options { injected_bug, faults_ms, lines, live, is_control: control };
     let begin = Instant::now();
     let (mut failed_seeds, mut acknowledged, mut heights) = (Vec::new(), 0u64, 0u64);
-    for seed in arguments.seed..arguments.seed.saturating_add(arguments.seeds) {
+    for seed in seeds {
         let started = Instant::now();
         let report = simulate(seed, options);
         show(&report, &arguments, started.elapsed().as_millis());

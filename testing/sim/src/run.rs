@@ -12,6 +12,7 @@ use crate::rng::SimRng;
 use crate::time::{Rt, ms, since_start, sleep};
 use crate::trace::Trace;
 use crate::workload;
+use kanjo_replica::history::CertifiedEntry;
 use kanjo_types::Hash;
 use openraft::AsyncRuntime;
 use std::collections::BTreeMap;
@@ -88,6 +89,8 @@ pub struct Report {
     pub messages: (u64, u64),
     /// The most recent events.
     pub tail: Vec<String>,
+    /// The final blocks in the logs of one member.
+    pub chain: Vec<CertifiedEntry>,
 }
 
 impl Report {
@@ -112,6 +115,7 @@ impl Report {
             byzantine: ByzantineCounts::default(),
             messages: (0, 0),
             tail: Vec::new(),
+            chain: Vec::new(),
         }
     }
 }
@@ -151,6 +155,7 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
     clients.stop();
     sim.checker.finish();
     let simulated = since_start();
+    let chain = cluster.running().map(|it| it.final_entries()).next().unwrap_or_default();
     cluster.stop().await;
     let storage = *sim.storage.lock();
     let (acknowledged, proofs) = sim.checker.counts();
@@ -173,6 +178,7 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
         byzantine: sim.adversary.counts(),
         messages: sim.net.counts(),
         tail: sim.trace.tail(),
+        chain,
         plan,
     }
 }

@@ -39,6 +39,7 @@ fn acknowledged_payments_survive_kills_partitions_and_full_disks() {
         Fault::KillLeadersSentinel,
         Fault::MuteLeader,
         Fault::DiskFullLeader,
+        Fault::FlipAndKill,
         Fault::KillEverything,
         Fault::Corrupt,
         Fault::Leave,

@@ -4,7 +4,7 @@ use super::{Event, ExitReason, Member};
 use crate::time::sleep;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_replica::control::certificate_writer::{self, GROUP_COMMIT_DELAY, GROUP_MAX, Step};
-use kanjo_store::log::BlockLog;
+use kanjo_store::log::{BlockLog, LogReader};
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -12,6 +12,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 pub(crate) struct CertificateWriter {
     pub member: Arc<Member>,
     pub log: BlockLog,
+    pub entries: LogReader,
 }
 
 impl CertificateWriter {
@@ -26,9 +27,14 @@ impl CertificateWriter {
                 if !member.is_alive() {
                     return;
                 }
-                match certificate_writer::write(&member.control, &mut self.log, &signed) {
+                match certificate_writer::write(
+                    &member.control,
+                    &mut self.log,
+                    &self.entries,
+                    &signed,
+                ) {
                     Step::Persisted => break,
-                    Step::Retry(delay, _) => sleep(delay).await,
+                    Step::AwaitEntries(delay) | Step::Retry(delay, _) => sleep(delay).await,
                     Step::Fail(error) => {
                         return member.end(ExitReason::Crashed(format!("certificates: {error}")));
                     }

@@ -135,7 +135,10 @@ pub async fn start(
         spawn(storage::schedule_checkpoints(member.clone()));
     }
     spawn(super::signer::run(member.clone(), sentinel, signer_out));
-    spawn(CertificateWriter { member: member.clone(), log: certificates }.run(writer_out));
+    spawn(
+        CertificateWriter { member: member.clone(), log: certificates, entries: log.reader() }
+            .run(writer_out),
+    );
     let genesis_voters: u16 = narrow(sim.genesis.voters.len(), "a simulated cluster is small");
     let parts = RaftParts {
         id: me,

@@ -12,6 +12,7 @@ use kanjo_ledger::block::genesis_block;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle::{AppendTree, Frontier};
 use kanjo_proof::state::StateTree;
+use kanjo_replica::history::CertifiedEntry;
 use kanjo_replica::storage::blocks::{FinalBlocks, certified_block};
 use kanjo_replica::storage::checkpoint::{
     CheckpointBases, InFlightToken, Load, PartitionCheckpoint, Scheduler,
@@ -162,6 +163,18 @@ pub(super) fn open(
 }
 
 impl Member {
+    /// Returns the entries whose certificates are on disk.
+    pub(crate) fn final_entries(&self) -> Vec<CertifiedEntry> {
+        let read = |height| {
+            let signed = codec::from_bytes(&self.certificates.read(height).ok()??).ok()?;
+            Some(CertifiedEntry {
+                signed,
+                entry: self.raft.lock().as_ref()?.log().entry(height).ok()??,
+            })
+        };
+        (0..).map_while(read).collect()
+    }
+
     /// Returns the newest block that is final on this member.
     pub(crate) fn tip(&self) -> Tip {
         *self.tip.lock()

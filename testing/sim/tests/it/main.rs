@@ -4,4 +4,5 @@
 
 mod collusion;
 mod failover;
+mod history;
 mod seeds;

@@ -1,0 +1,26 @@
+//! Bit rot in the files of a running member.
+
+use kanjo_store::disk::{Disk as _, RealDisk, SECTOR_BYTES};
+use kanjo_store::faults::SeededRng;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Flips one bit in a written sector of the Raft log or the certificates in `dir`, as the process
+/// `pid` sees that directory. Returns the file.
+pub(crate) fn flip(pid: u32, dir: &Path, rng: &mut SeededRng) -> io::Result<PathBuf> {
+    let log = if rng.below(2) == 0 { "log" } else { "certificates" };
+    let dir = std::path::absolute(dir)?.join(log);
+    // The directory may exist only in the member's mount namespace.
+    let dir = PathBuf::from(format!("/proc/{pid}/root{}", dir.display()));
+    let names: Vec<_> =
+        RealDisk.list(&dir)?.into_iter().filter(|it| it.ends_with(".seg")).collect();
+    let name = names.get(rng.below(names.len().max(1) as u64) as usize);
+    let path = dir.join(name.ok_or(io::ErrorKind::NotFound)?);
+    let bytes = std::fs::read(&path)?;
+    // A written sector starts with a tag. Most of the first one, the header, is unused.
+    let written = bytes.iter().step_by(SECTOR_BYTES).skip(1).take_while(|tag| **tag != 0).count();
+    let offset = SECTOR_BYTES as u64 + rng.below((written * SECTOR_BYTES).max(1) as u64);
+    let byte = bytes.get(offset as usize).ok_or(io::ErrorKind::UnexpectedEof)?;
+    RealDisk.open(&path)?.write_all_at(&[byte ^ (1 << rng.below(8))], offset)?;
+    Ok(path)
+}
