@@ -123,13 +123,18 @@ pub fn plan(operator: &SecretKey) -> CliResult<GenesisPlan> {
     Ok(plan)
 }
 
+/// Returns [`VALID_FOR`], or less on a ledger with a shorter window.
+pub fn valid_for(genesis: &Genesis) -> Duration {
+    VALID_FOR.min(Duration::from_millis(genesis.rules.replay_window_ms) * 9 / 10)
+}
+
 /// Returns one frame with a transaction of the operator.
 pub fn operator_frame(
     genesis: &Genesis,
     operations: impl IntoIterator<Item = Operation>,
 ) -> CliResult<Vec<u8>> {
     let draft = TransactionBuilder::new(genesis.chain_id(), operator_id(genesis)?);
-    let body = draft.operations(operations).valid_for(VALID_FOR).body_with_salt(0);
+    let body = draft.operations(operations).valid_for(valid_for(genesis)).body_with_salt(0);
     Ok(PreparedRequest::of(&[body.sign(&operator()?)]).bytes)
 }
 
@@ -142,6 +147,8 @@ pub fn operator_id(genesis: &Genesis) -> CliResult<UserId> {
 pub struct Workload {
     /// Chain id of the ledger.
     pub chain: ChainId,
+    /// Validity period of its transactions.
+    pub valid_for: Duration,
     /// Workload parameters.
     pub config: WorkloadConfig,
     /// Number of completed rounds. After the first, accounts already exist and setup refunds them
@@ -166,7 +173,14 @@ impl Workload {
     pub fn new(genesis: &Genesis, operator: SecretKey, config: &WorkloadConfig) -> CliResult<Self> {
         let operator_id = operator_id(genesis)?;
         let config = config.clone();
-        Ok(Self { chain: genesis.chain_id(), config, round: 0, operator, operator_id })
+        Ok(Self {
+            chain: genesis.chain_id(),
+            valid_for: valid_for(genesis),
+            config,
+            round: 0,
+            operator,
+            operator_id,
+        })
     }
 
     /// Returns the id of receiving wallet `number`, modulo the number of receivers.
@@ -199,7 +213,7 @@ impl Workload {
         for part in operations.chunks(OPERATIONS_MAX) {
             let draft = TransactionBuilder::new(self.chain, self.operator_id)
                 .operations(part.iter().cloned());
-            let body = draft.valid_for(VALID_FOR).body_with_salt(salt);
+            let body = draft.valid_for(self.valid_for).body_with_salt(salt);
             frames::append(&codec::to_bytes(&body.sign(&self.operator)), &mut out);
         }
         out
@@ -243,7 +257,7 @@ impl Workload {
                 let operation = self.payment(*wallet, *number);
                 let draft = TransactionBuilder::new(self.chain, *user)
                     .operation(operation)
-                    .valid_for(VALID_FOR);
+                    .valid_for(self.valid_for);
                 let salt = (self.round << 48) + time * self.config.accounts + number;
                 let signed = draft.body_with_salt(salt).sign(key);
                 append(&mut payments, &codec::to_bytes(&signed), 1, per_request);
@@ -305,7 +319,7 @@ impl Workload {
                 let count = batch.len() as u64;
                 let draft = TransactionBuilder::new(self.chain, self.operator_id)
                     .operations(std::mem::take(&mut batch))
-                    .valid_for(VALID_FOR);
+                    .valid_for(self.valid_for);
                 for time in 0..self.config.times {
                     let salt = (1 << 40) + time * self.config.accounts + number;
                     let draft = draft.clone();

@@ -152,7 +152,8 @@ fn join(member: &mut Member, height: u64) -> CliResult<(Duration, bool)> {
     while !client.cluster().is_ok_and(is_intact) && start.elapsed() < JOIN_TIMEOUT {
         std::thread::sleep(Duration::from_millis(100));
     }
-    Ok((took, client.block(1).is_err_and(|error| error.code() == Some("dropped"))))
+    // A member that has started from a snapshot keeps the old blocks outside its log.
+    Ok((took, !member.dir.join(format!("log/{:020}.seg", 0)).exists()))
 }
 
 /// Runs `kanjo bench join`.

@@ -23,7 +23,6 @@ mod paced;
 mod payment_file;
 pub mod prepare;
 mod report;
-pub mod shards;
 mod sql;
 mod zones;
 
@@ -75,9 +74,6 @@ pub enum BenchCommand {
         All banks are simulated on this machine's cores, without a network.\n\
         Obligations are signed by both banks before a round begins.")]
     Netting(netting::NettingArgs),
-    /// Compare each node's CPU, memory, network and disk use, sharded and fully replicated.
-    #[command(after_help = shards::HELP)]
-    Shards(shards::ShardsArgs),
     /// Benchmark SQL over the PostgreSQL wire protocol, side by side with a PostgreSQL server.
     #[command(after_help = "Example:\n  kanjo bench sql\n  \
         kanjo bench sql --rows 100000 --seconds 1 --json\n\n\
@@ -161,7 +157,6 @@ pub fn run(ctx: &Context, command: &BenchCommand) -> CliResult {
         BenchCommand::Growth(args) => growth::run(ctx, args),
         BenchCommand::Join(args) => join::run(ctx, args),
         BenchCommand::Netting(args) => netting::run(ctx, args),
-        BenchCommand::Shards(args) => shards::run(ctx, args),
         BenchCommand::Sql(args) => sql::run(ctx, args),
         BenchCommand::Zones(args) => zones::run(ctx, args),
     }

@@ -3,7 +3,7 @@
 use super::recorder::{Event, SecondStats};
 use kanjo::output::text::grouped;
 use kanjo_api::cluster::ShardsView;
-use kanjo_types::shard::Partitions;
+use kanjo_types::record::PARTITIONS;
 use std::fmt::Write as _;
 
 /// Width and height of a panel's plot area, in pixels.
@@ -75,13 +75,13 @@ pub fn placement(view: &ShardsView, previous: Option<&ShardsView>) -> String {
     let bottom = ROW_HEIGHT * (view.holders.len() as u64 + 1);
     let mut out = canvas("the partitions of each node", bottom + ROW_HEIGHT);
     let x = |partition: u16| LEFT + CELL_WIDTH * u64::from(partition);
-    for partition in Partitions::ALL.iter().step_by(8) {
+    for partition in (0..PARTITIONS as u16).step_by(8) {
         let _ = write!(out, "<text x=\"{}\" y=\"16\">{partition}</text>", x(partition));
     }
     for (y, holder) in (1..).map(|row| row * ROW_HEIGHT).zip(&view.holders) {
         let _ = write!(out, "<text class=\"t\" x=\"20\" y=\"{}\">{}</text>", y + 14, holder.name);
         let before = previous.unwrap_or(view).holders.iter().find(|it| it.node == holder.node);
-        for partition in Partitions::ALL.iter() {
+        for partition in 0..PARTITIONS as u16 {
             let was_held = before.is_some_and(|it| it.held.contains(&partition));
             let fill = match (holder.held.contains(&partition), was_held) {
                 (true, true) => "#2266aa",

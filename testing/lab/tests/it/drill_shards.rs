@@ -1,6 +1,5 @@
-//! Runs `kanjo drill shards` and `kanjo bench shards` with a small load.
+//! Runs `kanjo drill shards` with a small load.
 
-use crate::bench::bench;
 use crate::drill_regions::{assert_interrupt_cleans_up, assert_nothing_remains};
 use crate::kanjo;
 use serde_json::Value;
@@ -38,21 +37,4 @@ fn nothing_is_lost_while_nodes_are_added_and_killed() {
 fn an_interrupted_drill_cleans_up() {
     let temporary = tempfile::tempdir().unwrap();
     assert_interrupt_cleans_up(drill(temporary.path()), temporary.path(), "Killed");
-}
-
-/// The benchmark fails unless every payment succeeds and the sums are exact.
-#[test]
-#[ignore = "slow: cargo xtask e2e drills"]
-fn the_benchmark_compares_every_workload_with_full_replication() {
-    let dir = tempfile::tempdir().unwrap();
-    let args = "shards --nodes 3 --accounts 100 --rate 100 --request-size 20 --seconds 2";
-    let json = bench(dir.path(), &args.split(' ').collect::<Vec<_>>());
-    let results = json["results"].as_array().unwrap();
-    assert!(results.iter().map(|it| &it["workload"]).eq(["plain", "hot_wallet", "fee"]));
-    for cluster in results.iter().flat_map(|it| [&it["full"], &it["sharded"]]) {
-        assert_eq!(cluster["payments"], 200);
-        for resource in ["memory_bytes", "network_bytes_per_payment", "log_bytes_per_payment"] {
-            assert!(cluster["median"][resource].as_u64() > Some(0), "{cluster}");
-        }
-    }
 }

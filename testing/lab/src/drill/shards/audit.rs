@@ -1,18 +1,19 @@
 //! The checks after the load has drained: acknowledgements, balances, supply and proofs.
 
 use super::TIMEOUT;
-use crate::bench::accounts::TOKEN;
 use crate::bench::apps::payments::RandomPayments;
 use crate::drill::common::{check_interrupt, ms, wait};
 use crate::drill::responses::{Findings, Payment};
 use kanjo::ShutdownSignal;
 use kanjo::error::{CliError, CliResult};
 use kanjo_client::Client;
-use kanjo_proof::{Fact, ProofFile};
-use kanjo_types::record::RowKey;
-use kanjo_types::{Genesis, Header, WalletId};
+use kanjo_proof::ProofFile;
+use kanjo_types::{Genesis, Header};
 use serde::Serialize;
 use std::time::{SystemTime, UNIX_EPOCH};
+
+/// The number of payments that each survivor must prove.
+const PROOFS: usize = 200;
 
 /// The results of the checks on one node.
 #[derive(Serialize)]
@@ -22,10 +23,8 @@ pub struct SurvivorAudit {
     pub wrong_balances: usize,
     /// Whether the token's supply and its trial balance equal the amount that was issued.
     pub supply_exact: bool,
-    /// Whether a wallet's proof, checked from the genesis, states the expected balance.
-    pub proof_valid: bool,
-    /// Whether the node does not hold that wallet. It is false only if the node holds all of them.
-    pub proof_by_non_holder: bool,
+    /// The number of sampled payments, of all ages, whose proofs do not hold from the genesis.
+    pub wrong_proofs: usize,
     /// Whether `kanjo verify` passed.
     pub verified: bool,
 }
@@ -39,7 +38,7 @@ pub fn wait_for_height(shutdown: &ShutdownSignal, nodes: &[Client], height: u64)
 }
 
 /// Compares the acknowledgements with the blocks, and returns all headers. It reads the first node,
-/// because those that joined may have started from a snapshot, and fails if their chain differs.
+/// and fails if another node's chain differs.
 pub fn check_blocks(
     shutdown: &ShutdownSignal,
     nodes: &[Client],
@@ -70,6 +69,7 @@ pub fn check_survivor(
     node: &Client,
     genesis: &Genesis,
     accounts: &RandomPayments,
+    payments: &[Payment],
 ) -> CliResult<SurvivorAudit> {
     let mut wrong_balances = 0;
     for (wallet, expected) in accounts.balances() {
@@ -77,28 +77,16 @@ pub fn check_survivor(
         let balances = node.wallet(wallet)?.balances;
         wrong_balances += usize::from(balances.iter().map(|it| it.balance.0).ne([expected]));
     }
-    let status = node.cluster()?;
-    let own = status.shards.iter().flat_map(|it| &it.holders).find(|it| it.node == status.member);
-    let is_foreign = |wallet: WalletId| {
-        own.is_some_and(|it| !it.held.contains(&RowKey::wallet(wallet).partition()))
-    };
-    let (id, expected) = (accounts.balances().max_by_key(|(wallet, _)| is_foreign(*wallet)))
-        .ok_or_else(|| CliError::new("drill", "there are no accounts"))?;
-    let file = ProofFile::from_json(&node.proof_of_wallet(id)?)
-        .map_err(|error| CliError::new("proof", error))?;
-    let proof_valid = match file.check(genesis).map_err(|error| CliError::new("proof", error))?.fact
-    {
-        Fact::Wallet { states, .. } => {
-            states.iter().map(|it| (it.wallet, it.token, it.balance.0)).eq([(id, TOKEN, expected)])
-        }
-        _ => false,
-    };
+    let mut wrong_proofs = 0;
+    for payment in payments.iter().step_by(payments.len() / PROOFS + 1) {
+        let file = ProofFile::from_json(&node.proof_of_transaction(payment.id)?);
+        wrong_proofs += usize::from(!file.is_ok_and(|file| file.check(genesis).is_ok()));
+    }
     Ok(SurvivorAudit {
-        name: status.name.clone(),
+        name: node.cluster()?.name,
         wrong_balances,
         supply_exact: accounts.is_supply_exact(node)?,
-        proof_valid,
-        proof_by_non_holder: is_foreign(id),
+        wrong_proofs,
         verified: false,
     })
 }

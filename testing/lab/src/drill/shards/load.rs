@@ -125,7 +125,6 @@ impl Load {
                     let payment = Payment { id, site: 0, sent_at, answered_at, response };
                     state.payments.extend(acknowledged.insert(id).then_some(payment));
                 }
-                // Every payer exists, also for a node that does not hold it.
                 SubmitOutcome::Refused { refusal, .. }
                     if refusal.is_temporary() && refusal != Refusal::UnknownAuthor =>
                 {

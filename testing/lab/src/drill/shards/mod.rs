@@ -1,4 +1,4 @@
-//! Sharding drill: the chain splits and joins, and partitions move as nodes are added and killed.
+//! Sharding drill: the chain splits and joins, and old blocks move as nodes are added and killed.
 //!
 //! ```text
 //!  load   low ── high ── low ── high ───────────────────────────────── drained
@@ -6,7 +6,7 @@
 //!  nodes  3                     5: two join   4: kill -9   3: kill -9  audit
 //! ```
 //! # Invariants
-//! - The two victims shared partitions, so with two copies those survive only by re-partitioning.
+//! - The two victims shared partitions, whose copies the survivors must restore twice.
 //! - Three of the five members stay alive, as the default quorum floor requires.
 
 mod audit;
@@ -16,7 +16,6 @@ mod scenario;
 
 use super::common::{check_interrupt, finish, verify, wait};
 use crate::bench::apps::payments::RandomPayments;
-use crate::bench::shards::settled_placement;
 use crate::bench::{accounts, count};
 use clap::Args;
 use kanjo::context::Context;
@@ -38,7 +37,7 @@ pub const HELP: &str = "Example:\n  kanjo drill shards\n  \
     Starts three nodes, on which random accounts pay each other. Raises the load until the chain\n\
     splits, and lowers it until the chain joins. Under load, it then adds two nodes, kills the\n\
     leader, waits for re-partitioning, and kills a node that shared partitions with it. Every\n\
-    survivor must end with exact balances, prove a wallet, and pass `kanjo verify`.";
+    survivor must end with exact balances, prove payments of all ages, and pass `kanjo verify`.";
 
 /// The numbers of members at the start, and after the cluster has grown.
 const FOUNDERS: usize = 3;
@@ -50,13 +49,15 @@ const LOW_DIVISOR: u64 = 10;
 const _: () = assert!(LOW_DIVISOR > 2 * SPLIT_DIVISOR);
 /// Timeout for each step of the drill, and for all attempts at one payment.
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// The replay window. Blocks are sharded only once they have left it.
+const WINDOW: Duration = Duration::from_secs(20);
 /// Timeout for one attempt at a payment.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options of `kanjo drill shards`.
 #[derive(Debug, Args)]
 pub struct ShardsArgs {
-    /// Number of nodes that hold each partition: 2 or 3.
+    /// Number of nodes that hold each old block: 2 or 3. Five nodes keep 3 in any case.
     #[arg(long, value_name = "N", default_value_t = 2,
         value_parser = clap::value_parser!(u16).range(2..=FOUNDERS as i64))]
     copies: u16,
@@ -81,7 +82,13 @@ pub struct ShardsArgs {
 
 impl ShardsArgs {
     fn node_args(&self) -> Vec<String> {
-        vec!["--sub-chains=4".to_owned(), format!("--split-rate={}", self.rate / SPLIT_DIVISOR)]
+        vec![
+            "--sub-chains=4".to_owned(),
+            "--segment-bytes=1048576".to_owned(),
+            "--checkpoint-interval-s=5".to_owned(),
+            format!("--snapshot-interval={}", 5 * self.rate),
+            format!("--split-rate={}", self.rate / SPLIT_DIVISOR),
+        ]
     }
 }
 
@@ -106,8 +113,10 @@ pub fn run(ctx: &Context, args: &ShardsArgs) -> CliResult {
     // Dropped in reverse order, also after an error: the members stop before their data goes.
     let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
     let dir = args.data.as_deref().unwrap_or(temporary.path());
-    note(&format!("Starting {FOUNDERS} nodes with {} copies of each partition", args.copies));
-    let (ledger, binaries) = (accounts::plan(&accounts::operator()?)?, Binaries::find(None, None)?);
+    note(&format!("Starting {FOUNDERS} nodes with {} copies of each old block", args.copies));
+    let (mut ledger, binaries) =
+        (accounts::plan(&accounts::operator()?)?, Binaries::find(None, None)?);
+    (ledger.replay_window, ledger.idempotency_window) = (WINDOW, Duration::from_secs(1));
     let mut plan = ClusterPlan::local(ledger, MEMBERS, 0, &binaries.kanjo)?;
     plan.copies = Some(args.copies);
     let joiners: Vec<_> = plan.nodes.drain(FOUNDERS..).map(|it| (it.name, it.endpoints)).collect();
@@ -115,7 +124,6 @@ pub fn run(ctx: &Context, args: &ShardsArgs) -> CliResult {
     cluster.members.iter_mut().for_each(|member| member.node_args = args.node_args());
     cluster.start()?;
     let founders = clients(&cluster)?;
-    wait(shutdown, "the partitions are placed", TIMEOUT, || Ok(settled_placement(&founders)))?;
 
     note(&format!("Creating {} accounts", grouped(args.accounts as u64)));
     let governor = Client::new(&cluster.apis().join(","))?;
@@ -123,8 +131,7 @@ pub fn run(ctx: &Context, args: &ShardsArgs) -> CliResult {
     audit::wait_for_height(shutdown, &founders, governor.status()?.height)?;
 
     let (load, start) = (Load::new(founders, args.rate / LOW_DIVISOR), SystemTime::now());
-    let wallets = accounts.balances().map(|(wallet, _)| wallet).collect();
-    let mut scenario = Scenario { args, shutdown, load: &load, cluster: &mut cluster, wallets };
+    let mut scenario = Scenario { args, shutdown, load: &load, cluster: &mut cluster };
     let (join, stages) = std::thread::scope(|scope| {
         let sender = scope.spawn(|| load.run(&mut accounts));
         let result = scenario.run(&genesis, &governor, &joiners).and_then(|result| {
@@ -139,7 +146,7 @@ pub fn run(ctx: &Context, args: &ShardsArgs) -> CliResult {
     note("Checking every acknowledgement, and every balance on every survivor");
     let state = std::mem::take(&mut *load.state());
     let (headers, findings) = audit::check_blocks(shutdown, &state.nodes, &state.payments)?;
-    let check = |node| audit::check_survivor(shutdown, node, &genesis, &accounts);
+    let check = |node| audit::check_survivor(shutdown, node, &genesis, &accounts, &state.payments);
     let mut audits = state.nodes.iter().map(check).collect::<CliResult<Vec<_>>>()?;
     let dirs: Vec<PathBuf> = survivors(&cluster).map(|member| member.dir.clone()).collect();
     cluster.stop(|waited| waited > TIMEOUT).into_iter().next().map_or(Ok(()), Err)?;

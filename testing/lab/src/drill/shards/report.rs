@@ -88,10 +88,7 @@ impl Report<'_> {
         };
         on_survivors(&format!("reports {accounts} exact balances"), |it| it.wrong_balances == 0);
         on_survivors("reports the exact supply and trial balance", |it| it.supply_exact);
-        on_survivors("proves a wallet's balance from the genesis", |it| it.proof_valid);
-        if usize::from(self.args.copies) < self.survivors.len() {
-            on_survivors("does so without holding that wallet", |it| it.proof_by_non_holder);
-        }
+        on_survivors("proves payments of all ages from the genesis", |it| it.wrong_proofs == 0);
         on_survivors("passes `kanjo verify`", |it| it.verified);
         checks
     }

@@ -3,7 +3,6 @@
 use super::load::Load;
 use super::report::{Join, Stage};
 use super::{LOW_DIVISOR, ShardsArgs, TIMEOUT, clients};
-use crate::bench::shards::settled_placement;
 use crate::bench::{accounts, prepare};
 use crate::drill::common::{ms, wait};
 use kanjo::ShutdownSignal;
@@ -16,7 +15,7 @@ use kanjo_client::{Client, Page};
 use kanjo_node::member::Endpoints;
 use kanjo_types::membership::MembershipChange;
 use kanjo_types::sub_chain::SubBlock;
-use kanjo_types::{Genesis, Operation, WalletId};
+use kanjo_types::{Genesis, Operation};
 use std::time::{Duration, Instant};
 
 /// A cluster under load. A member's index is its number.
@@ -25,12 +24,21 @@ pub struct Scenario<'a> {
     pub shutdown: &'a ShutdownSignal,
     pub load: &'a Load,
     pub cluster: &'a mut Cluster,
-    /// The wallets that are read while partitions move.
-    pub wallets: Vec<WalletId>,
 }
 
 fn newest_block(client: &Client) -> CliResult<Option<BlockSummary>> {
     Ok(client.blocks(Page { before: None, limit: Some(1) })?.blocks.pop())
+}
+
+/// Returns the placement if all `nodes` report that old blocks are sharded over exactly them, and
+/// that every copy and every index is complete.
+fn settled_placement(nodes: &[Client]) -> Option<ShardsView> {
+    let view = |node: &Client| {
+        let status = node.cluster().ok()?;
+        status.history.filter(|it| it.copies_min >= it.copies && it.to_index == 0)?;
+        status.shards.filter(|it| it.settled && it.below > 0 && it.holders.len() == nodes.len())
+    };
+    nodes.iter().map(view).collect::<Option<Vec<_>>>()?.pop()
 }
 
 /// Returns the node that shares the most partitions with `node`, and their number.
@@ -49,10 +57,9 @@ impl Scenario<'_> {
         client: &Client,
         joiners: &[(String, Endpoints)],
     ) -> CliResult<(Join, Vec<Stage>)> {
-        let founded = self.finish_stage("Three nodes".to_owned(), Instant::now())?;
         let join = self.split_and_join(client)?;
         self.set_rate(self.args.rate);
-        self.hold()?;
+        let founded = self.finish_stage("Three nodes".to_owned(), Instant::now())?;
 
         let start = Instant::now();
         for (name, endpoints) in joiners {
@@ -189,13 +196,15 @@ impl Scenario<'_> {
     }
 
     /// Waits until the partitions are spread over the running nodes and payments are acknowledged.
-    /// Meanwhile, reading a wallet may fail temporarily, but must never find it missing.
+    /// Meanwhile, reading an old block may fail temporarily, but must never find it missing.
     fn finish_stage(&mut self, title: String, start: Instant) -> CliResult<Stage> {
         let (nodes, load) = (clients(self.cluster)?, self.load);
         let serving = load.state().nodes.clone();
-        let mut reads = serving.iter().cycle().zip(self.wallets.clone().into_iter().cycle());
+        let newest = serving.iter().filter_map(|node| Some(node.status().ok()?.height)).min();
+        let old = 0..newest.unwrap_or(0);
+        let mut reads = serving.iter().cycle().zip(old.cycle());
         let placement = self.wait("the partitions are in place", TIMEOUT, || {
-            match reads.next().map(|(node, wallet)| node.wallet(wallet)) {
+            match reads.next().map(|(node, height)| node.block(height)) {
                 Some(Err(error)) if !error.is_temporary() => Err(error.into()),
                 _ => Ok(settled_placement(&nodes)),
             }
