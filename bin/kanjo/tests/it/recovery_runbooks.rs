@@ -421,6 +421,30 @@ fn a_node_whose_disk_and_keys_died_is_replaced_at_its_addresses() {
 }
 
 #[test]
+fn one_command_replaces_a_member_and_revokes_its_api_key() {
+    let mut bank = Bank::found("--tls");
+    bank.kill(&["c"]);
+    bank.shell("mv c/auth/service.key old.key; rm -r c");
+    bank.wait_until_settled(&["a", "b"]);
+    let curl = "curl -sS --cacert auth/ca.crt -o /dev/null -w '%{http_code}'";
+    let header = "-H \"Authorization: Bearer $(cat old.key)\"";
+    let read = format!("{curl} {header} {}/v1/users", bank.api("a"));
+    bank.assert_refused("a", "cluster replace b --new d --reason disk", "too_few_voters");
+    bank.assert_refused("a", "cluster replace c --new elsewhere/d --reason disk", "usage");
+    assert!(!bank.harness.dir.join("d").exists());
+
+    let replace = "cluster replace c --new d --reason disk";
+    bank.run("a", &format!("{replace} --draft unsigned.json"));
+    assert_eq!(bank.shell(&read), "200", "a draft revokes nothing");
+    bank.run("a", replace);
+    assert_eq!(bank.shell(&read), "401");
+    bank.start(&["d"]);
+    bank.wait_until_settled(&["a", "b", "d"]);
+    bank.pay("d");
+    bank.assert_paid(&["a", "b", "d"]);
+}
+
+#[test]
 #[ignore = "slow: cargo xtask e2e recovery"]
 fn every_key_and_certificate_is_rotated_while_payments_continue() {
     let mut bank = Bank::found("--tls");

@@ -21,8 +21,8 @@ use kanjo_node::RunningNode;
 use kanjo_node::member::{self, Endpoints, MemberFile, Supervisor};
 use kanjo_proof::LightClient;
 use kanjo_sentinel::client::Signer;
-use kanjo_types::ChainId;
-use kanjo_types::membership::MemberKind;
+use kanjo_types::membership::{MemberKind, NodeCertificate};
+use kanjo_types::{ChainId, Genesis};
 use serde_json::json;
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
@@ -286,6 +286,46 @@ fn contact_client(dir: &Path, contact: &str) -> CliResult<Client> {
     Ok(client)
 }
 
+/// A member of a running cluster that the governors have yet to admit.
+pub(super) struct NewMember<'a> {
+    pub name: &'a str,
+    pub kind: MemberKind,
+    pub endpoints: Endpoints,
+    pub attestor: AttestorChoice,
+}
+
+impl NewMember<'_> {
+    /// Creates its keys and files in `dir`. Returns its certificate, and the newest epoch that
+    /// `client` proves. The member will ask the API at `contact` whether it has been admitted.
+    pub(super) fn create(
+        &self,
+        dir: &Path,
+        genesis: &Genesis,
+        client: &Client,
+        contact: &str,
+    ) -> CliResult<(NodeCertificate, u64)> {
+        let Self { name, kind, endpoints, attestor } = self;
+        let mut light_client =
+            LightClient::new(genesis).map_err(|error| CliError::new("genesis", error))?;
+        let memberships = member::fetch_proofs(client, &mut light_client, Vec::new())?;
+        let mut new = member::new(dir, name, *kind, endpoints, &attestor.settings())?;
+        new.file.contact = Some(contact.to_owned());
+        let certificate = new.file.certificate.clone();
+        certificate.check().map_err(|(refusal, field)| CliError {
+            field: Some(field.to_owned()),
+            ..CliError::new(refusal.code(), refusal.message())
+        })?;
+        let file = dir.join("certificate.json");
+        let text =
+            serde_json::to_string_pretty(&certificate).map_err(|e| CliError::file(&file, e))?;
+        std::fs::write(&file, format!("{text}\n")).map_err(|error| CliError::file(&file, error))?;
+        member::store_proofs(dir, &memberships)?;
+        crate::config::create(dir, endpoints)?;
+        new.create(dir, genesis)?;
+        Ok((certificate, light_client.epoch()))
+    }
+}
+
 /// Runs `kanjo node join`.
 pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     super::cluster::validate_name(&args.name)?;
@@ -306,9 +346,6 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
             format!("{} serves ledger {theirs}, but the genesis is for {chain}", args.contact);
         return Err(CliError::new("wrong_chain", what).hint("check --contact and --genesis"));
     }
-    let mut light_client =
-        LightClient::new(&genesis).map_err(|error| CliError::new("genesis", error))?;
-    let memberships = member::fetch_proofs(&client, &mut light_client, Vec::new())?;
     let listen = args.listen.or(member::api_listen_address(&args.api)).ok_or_else(|| {
         let api = &args.api;
         CliError::usage(format!("cannot derive a listen address from {api}; pass --listen as well"))
@@ -325,27 +362,17 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     let kind = if args.witness { MemberKind::Witness } else { MemberKind::Executor };
     let attestor = args.attestors.choices(&[&args.name])?.pop();
     let attestor = attestor.unwrap_or(AttestorChoice::SOFTWARE);
-    let mut new = member::new(dir, &args.name, kind, &endpoints, &attestor.settings())?;
-    new.file.contact = Some(args.contact.clone());
-    let certificate = &new.file.certificate;
-    certificate.check().map_err(|(refusal, field)| CliError {
-        field: Some(field.to_owned()),
-        ..CliError::new(refusal.code(), refusal.message())
-    })?;
+    let new = NewMember { name: &args.name, kind, endpoints, attestor };
+    let (certificate, epoch) = new.create(dir, &genesis, &client, &args.contact)?;
     let file = dir.join("certificate.json");
-    let text = serde_json::to_string_pretty(certificate).map_err(|e| CliError::file(&file, e))?;
-    std::fs::write(&file, format!("{text}\n")).map_err(|error| CliError::file(&file, error))?;
-    member::store_proofs(dir, &memberships)?;
-    crate::config::create(dir, &endpoints)?;
-    new.create(dir, &genesis)?;
     let json = json!({
-        "chain": chain, "epoch": light_client.epoch(), "certificate": certificate, "file": file,
+        "chain": chain, "epoch": epoch, "certificate": certificate, "file": file,
         "data": dir,
     });
     ctx.output(&json, || {
         say!("{} may join {} once governors admit it.", bold(&args.name), bold(&genesis.name));
         say!("  chain        {chain}");
-        say!("  epoch        {}", light_client.epoch());
+        say!("  epoch        {epoch}");
         say!("  certificate  {}", file.display());
         if args.genesis.is_none() {
             say!("{}", dim("Check the chain id against one from a source you trust."));

@@ -68,20 +68,34 @@ pub(super) fn enroll(dir: &Path, name: &str, hosts: &[String]) -> CliResult<(Pat
     Ok((data, files))
 }
 
+/// Revokes the credential of the member `name` at all servers in `dir`. Returns `false` if it has
+/// none under that name.
+pub(super) fn revoke(dir: &Path, name: &str) -> CliResult<bool> {
+    let (mut files, now) = (Files::open(&server_dirs(dir)?, &[])?, kanjo_auth::now_ms());
+    let founder = Server::member(name, None).credential;
+    files.files.retain_mut(|(_, file)| {
+        // An enrolled member's credential has its plain name, which a client's could have too.
+        let is_enrolled = file.named(name).is_some_and(|it| it.scopes == Scopes::service());
+        file.revoke(&founder, now) || (is_enrolled && file.revoke(name, now))
+    });
+    files.write()?;
+    Ok(!files.files.is_empty())
+}
+
 /// Returns the file of the key that a new cluster with TLS has for its operator.
 pub(super) fn operator_key(dir: &Path) -> PathBuf {
     AuthDir::of(dir).path().join("operator.key")
 }
 
 /// Returns the host of a member's API if that uses TLS.
-fn tls_host(node: &NodePlan) -> Option<String> {
-    let (host, _port) = node.endpoints.api.strip_prefix("https://")?.rsplit_once(':')?;
+pub(super) fn tls_host(api: &str) -> Option<String> {
+    let (host, _port) = api.strip_prefix("https://")?.rsplit_once(':')?;
     Some(host.trim_matches(['[', ']']).to_owned())
 }
 
 /// Enrolls the members of the new cluster in `dir`.
 pub(super) fn enroll_founders(dir: &Path, nodes: &[NodePlan], genesis: &Genesis) -> CliResult {
-    let server = |node: &NodePlan| Server::member(&node.name, tls_host(node));
+    let server = |node: &NodePlan| Server::member(&node.name, tls_host(&node.endpoints.api));
     enroll_servers(dir, &nodes.iter().map(server).collect::<Vec<_>>(), genesis)
 }
 

@@ -1,33 +1,43 @@
 //! `kanjo cluster replace` and `kanjo node rotate-keys`: one transaction removes a member and
 //! admits its successor.
 
+use super::enroll;
 use super::floor::count;
 use super::govern::{GovernArgs, member_number, read_certificate, send_changes};
 use crate::attestor::AttestorChoice;
+use crate::commands::operate::node_member::NewMember;
 use crate::context::{Context, shell_quote};
 use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim};
 use crate::say;
 use crate::submit::SendOutcome;
 use clap::Args;
-use kanjo_node::member;
-use kanjo_types::membership::{MemberStatus, MembershipChange, NodeCertificate};
+use kanjo_auth::AuthDir;
+use kanjo_node::member::{self, Endpoints};
+use kanjo_types::membership::{Attestor, MemberStatus, MembershipChange, NodeCertificate};
 use kanjo_types::quorum::Quorum;
 use serde_json::json;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Options of `kanjo cluster replace`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
-    kanjo cluster replace node-2 ./node-4/certificate.json --reason \"disk failed\"\n\n\
-    Create the new node first, with 'kanjo node join'; it may have the old one's addresses. It\n\
-    catches up and then votes. Until then, the cluster has one voter less.")]
+    kanjo cluster replace c --new ./bank/d --reason \"disk failed\"\n  \
+    kanjo cluster replace c ./d/certificate.json --reason \"disk failed\"\n\n\
+    With --new, it creates the new member at the old one's addresses, has the governors exchange\n\
+    the two, and revokes the old API key. If it fails, you can repeat it. For other addresses, or\n\
+    keys that never leave their machine, pass the certificate that 'kanjo node join' writes.\n\
+    The new member catches up and then votes. Until then, the cluster has one voter less.")]
 pub struct ReplaceArgs {
     /// Name of the member to remove.
     #[arg(value_name = "NODE")]
     member: String,
     /// The new node's certificate, written by 'kanjo node join'.
-    certificate: PathBuf,
+    #[arg(required_unless_present = "new")]
+    certificate: Option<PathBuf>,
+    /// Create the new member NAME, in the directory DIR that 'kanjo cluster init' created.
+    #[arg(long, value_name = "DIR/NAME", conflicts_with = "certificate")]
+    new: Option<PathBuf>,
     /// Reason for the change, recorded on the ledger.
     #[arg(long)]
     reason: String,
@@ -58,13 +68,103 @@ pub struct RotateKeysArgs {
 
 /// Runs `kanjo cluster replace`.
 pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
-    let certificate = read_certificate(&args.certificate)?;
-    let member = spare_member(ctx, &args.member, &certificate.name)?;
-    let next = format!(
-        "Start {}. Then revoke the old member's API key, unless others share it: kanjo api-key revoke",
-        certificate.name
-    );
-    send(ctx, (member, &args.member), certificate, (&args.reason, &args.govern), &next)
+    let (old, change) = (args.member.as_str(), (args.reason.as_str(), &args.govern));
+    let revocation =
+        "revoke the old member's API key, unless others share it: kanjo api-key revoke";
+    if let Some(file) = &args.certificate {
+        let certificate = read_certificate(file)?;
+        let member = spare_member(ctx, old, &certificate.name)?;
+        check_copies(ctx, member)?;
+        let next = format!("Start {}. Then {revocation}", certificate.name);
+        return send(ctx, (member, old), certificate, change, |_| Ok(next));
+    }
+    let data = args.new.as_ref().and_then(|it| std::path::absolute(it).ok()).unwrap_or_default();
+    let dir = data.parent().filter(|dir| AuthDir::of(dir).credentials().exists());
+    let Some((dir, name)) = dir.zip(data.file_name().and_then(|it| it.to_str())) else {
+        return Err(CliError::usage(format!("{} is not in a cluster's directory", data.display()))
+            .hint("pass --new DIR/NAME, with the DIR that 'kanjo cluster init' created"));
+    };
+    super::init::validate_name(name)?;
+    let member = spare_member(ctx, old, name)?;
+    check_copies(ctx, member)?;
+    send(ctx, (member, old), create_successor(ctx, member, dir, name)?, change, |sent| {
+        let is_revoked = match sent {
+            SendOutcome::Recorded { .. } => enroll::revoke(dir, old)?,
+            SendOutcome::Drafted { .. } => false,
+        };
+        let (data, credentials) = (data.display(), AuthDir::of(dir).credentials());
+        let key = if is_revoked {
+            "The old API key is revoked in that file.".to_owned()
+        } else {
+            format!("Then {revocation}")
+        };
+        Ok(format!(
+            "Move {data} to its machine, and start it with 'kanjo node --data'.\n\
+            Copy {} to the servers on other machines.\n{key}",
+            credentials.display()
+        ))
+    })
+}
+
+/// Creates `dir/name` for a member with the kind and the addresses of `member`, unless an earlier
+/// attempt has done so.
+fn create_successor(
+    ctx: &Context,
+    member: u16,
+    dir: &Path,
+    name: &str,
+) -> CliResult<NodeCertificate> {
+    let (session, data) = (ctx.session()?, dir.join(name));
+    let (genesis, status) = (session.client.genesis()?, session.client.cluster()?);
+    let membership = session.proven.membership(status.epoch)?;
+    let old = membership.member(member).filter(|_| genesis.chain_id() == session.status.chain);
+    let inconsistent = || CliError::new("wrong_chain", "the node's answers contradict each other");
+    let old = &old.ok_or_else(inconsistent)?.certificate;
+    let refuse = |what: &str| {
+        CliError::usage(format!("{} {what}", old.name))
+            .hint("run 'kanjo node join' on the new machine, and pass its certificate instead")
+    };
+    if matches!(old.attestor, Some(Attestor::Tpm2 { .. })) {
+        return Err(refuse("uses a TPM, whose keys cannot be created here"));
+    }
+    let listen = member::api_listen_address(&old.api);
+    let listen = listen.ok_or_else(|| refuse("has an API URL that names no listen address"))?;
+    if data.join("genesis.json").exists() {
+        let new = member::read(&data)?.certificate;
+        let chain = crate::commands::read_genesis(&data.join("genesis.json"))?.chain_id();
+        if (new.name.as_str(), &new.address, chain) == (name, &old.address, genesis.chain_id()) {
+            return Ok(new);
+        }
+        let what = format!("{} already contains another node", data.display());
+        return Err(CliError::new("already_exists", what).hint("choose another name"));
+    }
+    if !AuthDir::of(&data).service_key().exists() {
+        enroll::enroll(dir, name, &Vec::from_iter(enroll::tls_host(&old.api)))?;
+    }
+    let others =
+        status.nodes.iter().filter(|it| it.number != member && it.status == MemberStatus::Voting);
+    let apis = others.filter_map(|it| Some(membership.member(it.number)?.certificate.api.as_str()));
+    let (address, api) = (old.address.clone(), old.api.clone());
+    let endpoints = Endpoints { address, api, listen, peer_listen: None };
+    let new = NewMember { name, kind: old.kind, endpoints, attestor: AttestorChoice::SOFTWARE };
+    Ok(new.create(&data, &genesis, &session.client, &Vec::from_iter(apis).join(","))?.0)
+}
+
+/// Refuses to replace a running member that may hold the last copy of a block.
+fn check_copies(ctx: &Context, member: u16) -> CliResult {
+    let status = ctx.client()?.cluster()?;
+    let is_up = status.nodes.iter().any(|it| it.number == member && it.connected != Some(false));
+    if is_up && status.history.is_some_and(|it| it.copies_min == 1) {
+        return Err(CliError::new(
+            "too_few_copies",
+            "the member may hold the only copy of some blocks",
+        )
+        .hint(
+            "wait until 'kanjo cluster status' shows two copies, or use 'kanjo cluster add' \
+            and remove the old member once the new one has copied them",
+        ));
+    }
+    Ok(())
 }
 
 /// Runs `kanjo node rotate-keys`.
@@ -85,7 +185,7 @@ pub fn rotate_keys(ctx: &Context, args: &RotateKeysArgs) -> CliResult {
     let data = shell_quote(&args.data.to_string_lossy());
     let next =
         format!("The node exits when this is final. Start it again: kanjo node --data {data}");
-    send(ctx, (member, &old.name), certificate, (&args.reason, &args.govern), &next)
+    send(ctx, (member, &old.name), certificate, (&args.reason, &args.govern), |_| Ok(next))
 }
 
 /// Returns the number of the member `old`, provided that the cluster keeps a quorum of reachable
@@ -114,12 +214,13 @@ fn spare_member(ctx: &Context, old: &str, new: &str) -> CliResult<u16> {
     ))
 }
 
+/// Sends the change. `finish` does what must follow it, and returns the operator's next steps.
 fn send(
     ctx: &Context,
     (member, old): (u16, &str),
     certificate: NodeCertificate,
     (reason, govern): (&str, &GovernArgs),
-    next: &str,
+    finish: impl FnOnce(&SendOutcome) -> CliResult<String>,
 ) -> CliResult {
     let new = certificate.name.clone();
     // In this order, the cluster never shrinks, so its floor stays.
@@ -128,13 +229,15 @@ fn send(
         MembershipChange::Remove { member, reason: reason.to_owned() },
     ];
     let sent = send_changes(ctx, &changes, govern)?;
-    ctx.output(&json!({ "removed": old, "admitted": new, "sent": sent }), || {
+    let unfinished = format!("{new} has replaced {old}, whose API key you must still revoke");
+    let next = finish(&sent).map_err(|error| error.hint(unfinished))?;
+    ctx.output(&json!({ "removed": old, "admitted": new, "sent": sent, "next": next }), || {
         let done = format!("{new} replaces {old}");
         match &sent {
             SendOutcome::Recorded { .. } => say!("{}.", bold(&done)),
             SendOutcome::Drafted { .. } => say!("{}: {done}, once signed.", bold("Drafted")),
         }
         say!("  {}", dim(&sent.summary()));
-        say!("{}", dim(next));
+        say!("{}", dim(&next));
     })
 }
