@@ -83,6 +83,16 @@ pub(super) fn not_ready(api: &Api) -> Option<Problem> {
     }
 }
 
+/// Returns a problem while an executor indexes old blocks. It is only for the probe: a gateway
+/// repeats a refused lookup at another member, but a load balancer does not.
+fn indexing(api: &Api) -> Option<Problem> {
+    let store = &api.reader.store;
+    // While a block is out of reach, every live member may lack it, and payments must go on.
+    let can_finish = store.log.history()?.census().unreachable.is_empty();
+    (can_finish && !api.cluster.as_ref()?.is_witness && store.index_lacks_available_blocks())
+        .then(|| Problem::new("index_behind", "this node is indexing old blocks"))
+}
+
 /// Readiness probe: 200 if the node serves current data and transactions can become final,
 /// otherwise 503 with a code and the reason.
 #[utoipa::path(get, path = "/health/ready", tag = "operation", operation_id = "check_readiness",
@@ -90,7 +100,9 @@ pub(super) fn not_ready(api: &Api) -> Option<Problem> {
         (status = 200, body = String, description = "The node is ready."),
         (status = 503, body = String, description = "The node is not ready.")))]
 pub(super) async fn ready(State(api): State<Arc<Api>>) -> Response {
-    let Some(problem) = not_ready(&api) else { return "ready\n".into_response() };
+    let Some(problem) = not_ready(&api).or_else(|| indexing(&api)) else {
+        return "ready\n".into_response();
+    };
     let retry = [(header::RETRY_AFTER, "1")];
     (StatusCode::SERVICE_UNAVAILABLE, retry, format!("{problem}\n")).into_response()
 }

@@ -214,6 +214,22 @@ fn a_member_with_a_partial_log_repairs_any_one_of_its_files() {
 }
 
 #[test]
+fn a_member_without_any_certificate_keeps_its_log() {
+    let mut cluster = Cluster::new(3, 0, 4);
+    cluster.start_all();
+    let paid = payments(&mut cluster, 0, 3);
+    cluster.assert_agree(TIMEOUT);
+    cluster.stop(2);
+    let dir = cluster.members[2].dir.clone();
+    std::fs::write(dir.join(format!("certificates/{:020}.seg", 0)), []).unwrap();
+    cluster.start(2);
+    assert!(!dir.join("before-repair-1").exists());
+    wait_healed(&mut cluster, 3);
+    assert_serves(&mut cluster, 2, &paid);
+    assert_no_damage(&mut cluster);
+}
+
+#[test]
 fn a_member_with_a_damaged_vote_waits_for_both_peers() {
     let mut cluster = Cluster::new(3, 0, 4);
     cluster.start_all();

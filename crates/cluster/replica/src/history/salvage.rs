@@ -49,9 +49,11 @@ pub fn open_logs(
     if entries.next_height() < end {
         record_loss()?;
     }
+    // An empty log may have begun at a snapshot, unless the Raft log shows otherwise.
+    let starts_at_genesis = entries.next_height() > 0 && entries.reader().first_held() == 0;
     let mut logs = [entries, certificates];
     for log in logs.iter_mut().filter(|log| log.next_height() < end) {
-        if log.next_height() == 0 || end - log.next_height() > MISSING_MAX {
+        if (log.next_height() == 0 && !starts_at_genesis) || end - log.next_height() > MISSING_MAX {
             return Ok(None);
         }
         let missing: Vec<Block> = (log.next_height()..end).map(Block::placeholder).collect();
