@@ -39,7 +39,7 @@ fn with_old_blocks(copies: Option<u16>, configure: fn(&mut Config)) -> (Cluster,
 }
 
 /// Waits until every running member's count satisfies `test`.
-fn wait_history(cluster: &mut Cluster, what: &str, test: impl Fn(&HistoryStatus) -> bool) {
+pub fn wait_history(cluster: &mut Cluster, what: &str, test: impl Fn(&HistoryStatus) -> bool) {
     wait(cluster, what, |cluster| {
         let history =
             |n| cluster.client(n).cluster().ok().filter(|it| it.recovery.is_none())?.history;

@@ -1,6 +1,7 @@
 //! Tests of snapshot transfer and pruning on in-process clusters. The members' clocks jump ahead,
 //! so that old blocks leave the idempotency window.
 
+use crate::cluster_history::wait_history;
 use crate::common::cluster::Cluster;
 use crate::common::{GENESIS_BALANCE, JPY, VSM, as_replayed, files_in, get, key, transfer};
 use crate::retirement::{MANY, assert_retired};
@@ -298,6 +299,8 @@ fn pruned_past_member_2() -> Cluster {
     // The leader then needs several requests for what a snapshot covers, and skips them.
     cluster.options.raft.entries_per_append = 2;
     cluster.start_all();
+    // A member that has never answered is taken to keep everything, and nobody prunes past it.
+    wait_history(&mut cluster, "all know each other", |it| it.copies_min == 3);
     let leader = cluster.wait_leader();
     pay(&mut cluster, leader, 2);
     cluster.assert_agree(TIMEOUT);

@@ -201,6 +201,8 @@ impl History {
         if let Some(block) = self.read_local(height) {
             return Ok(block);
         }
+        // The cache must not keep serving a block that every member has pruned.
+        self.check_available(height)?;
         let mut count = 1;
         for page in &*self.cache.lock() {
             if let Some(block) = page.iter().find(|block| block.entry.index() == height) {

@@ -140,17 +140,22 @@ impl History {
         self.peers.get()?.call(&[peer], Topic::History, body).pop().map(|(_, response)| response)
     }
 
-    /// Fetches and verifies at least one block from the start of `heights`.
-    pub(super) fn fetch(&self, heights: Range<u64>) -> Result<Vec<CertifiedEntry>, Absence> {
-        let (height, view) = (heights.start, self.view.lock());
+    /// Returns why a block is absent if no peer supplies it. Returns that as an error if there is
+    /// no point in asking.
+    pub(super) fn check_available(&self, height: u64) -> Result<Absence, Absence> {
+        let view = self.view.lock();
         let absence = match () {
             () if height < view.census.expired_below => Absence::Pruned,
             () if view.census.lost.contains(height) => Absence::Lost,
-            () => Absence::Unreachable,
+            () => return Ok(Absence::Unreachable),
         };
-        if absence != Absence::Unreachable && !view.peers.values().any(|it| it.contains(height)) {
-            return Err(absence);
-        }
+        if view.peers.values().any(|it| it.contains(height)) { Ok(absence) } else { Err(absence) }
+    }
+
+    /// Fetches and verifies at least one block from the start of `heights`.
+    pub(super) fn fetch(&self, heights: Range<u64>) -> Result<Vec<CertifiedEntry>, Absence> {
+        let absence = self.check_available(heights.start)?;
+        let (height, view) = (heights.start, self.view.lock());
         // The statuses may be out of date, so the other members are asked too.
         let rank = |(peer, held): (&u16, &Heights)| {
             (view.failing.contains(peer), !held.contains(height), *peer)
