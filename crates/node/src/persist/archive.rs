@@ -159,11 +159,19 @@ pub(crate) fn archivable_below(
     }
     let is_complete = oldest.len() == PARTITIONS || blocks.is_clustered();
     let checkpointed = oldest.into_values().min().filter(|_| is_complete);
-    let not_needed = checkpointed.map_or(0, |height| height + 1).min(limit);
+    older_below(blocks, checkpointed.map_or(0, |height| height + 1).min(limit), before_ms)
+}
+
+/// Works like [`archivable_below`], but without regard to checkpoints.
+pub(crate) fn older_below(
+    blocks: &BlockReader,
+    limit: u64,
+    before_ms: u64,
+) -> Result<u64, HistoryError> {
     // Recovery reads the last block, however old it is.
     let last = blocks.next_height().saturating_sub(1);
     // Block times are monotonic, so binary search finds the first block that is recent enough.
-    let (mut low, mut high) = (blocks.first_local_height(), not_needed.min(last));
+    let (mut low, mut high) = (blocks.first_local_height(), limit.min(last));
     while low < high {
         let middle = low + (high - low) / 2;
         if blocks.signed_header(middle)?.header.time_ms < before_ms {

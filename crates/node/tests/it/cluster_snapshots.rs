@@ -196,6 +196,10 @@ fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
         pay(cluster, leader, 1);
         status_of(cluster, leader, &format!("/v1/transactions/{}", old.body.id())).0 == 410
     });
+    // The witness has pruned past its checkpoint.
+    cluster.stop(witness);
+    cluster.start(witness);
+    cluster.assert_agree(TIMEOUT);
 
     for n in [joiner, witness] {
         wipe(&mut cluster, n);

@@ -11,7 +11,7 @@
 use crate::cluster::ClusterState;
 use crate::cluster::snapshot::replacement::SnapshotSources;
 use crate::health::HealthMonitor;
-use crate::persist::archive::{ArchiveLedgerError, archivable_below};
+use crate::persist::archive::{ArchiveLedgerError, archivable_below, older_below};
 use crate::persist::blocks::HistoryError;
 use crate::persist::snapshot::build::{Backlog, Compaction};
 use crate::persist::snapshot::{SnapshotError, SnapshotFiles, window_ms};
@@ -151,7 +151,11 @@ impl Compactor {
         let before_ms = self.reader.time_ms().saturating_sub(self.keep_ms);
         let limit = store.index.indexed_height().unwrap_or(0).min(oldest.height()).min(releasable);
         // The start of a segment, so Raft's log starts where the files do, also after a restart.
-        let below = archivable_below(&store.log, &self.checkpoints, limit, before_ms)?;
+        let below = match self.cluster.is_witness {
+            // A witness seldom writes a checkpoint, and the snapshot holds all of its state.
+            true => older_below(&store.log, limit, before_ms)?,
+            false => archivable_below(&store.log, &self.checkpoints, limit, before_ms)?,
+        };
         let first = store.log.first_local_height();
         if below <= first {
             return Ok(());
