@@ -157,11 +157,13 @@ impl Supervisor {
         &mut self,
         mut node: RunningNode,
         mut on_restart: impl FnMut(&RunningNode),
-        mut should_stop: impl FnMut() -> bool,
+        should_stop: impl FnMut() -> bool,
     ) -> Result<RunningNode, MemberError> {
+        let should_stop = std::cell::RefCell::new(should_stop);
+        let should_stop = || should_stop.borrow_mut()();
         while !should_stop() {
             if node.stop_reason().is_some() {
-                node = self.recover(node)?;
+                node = self.recover_unless(node, &should_stop)?;
                 on_restart(&node);
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -170,12 +172,21 @@ impl Supervisor {
     }
 
     /// Restarts the node if it needs a rollback, and otherwise returns it as it is. This is one
-    /// step of [`Self::supervise`], for callers that have a loop of their own.
+    /// step of [`Self::supervise`], for callers that have a loop of their own. It waits for a
+    /// peer's copy of damaged data only for a minute.
     ///
     /// # Errors
     /// Returns [`MemberError`] if the node has failed or was removed, rolls back too often or
     /// cannot be restarted. It is stopped then.
     pub fn recover(&mut self, node: RunningNode) -> Result<RunningNode, MemberError> {
+        self.recover_unless(node, &repair_deadline())
+    }
+
+    fn recover_unless(
+        &mut self,
+        node: RunningNode,
+        should_stop: &dyn Fn() -> bool,
+    ) -> Result<RunningNode, MemberError> {
         let (reason, block) = match node.stop_reason() {
             None => return Ok(node),
             Some(StopReason::Rollback { reason, void }) => (reason, void),
@@ -202,8 +213,10 @@ impl Supervisor {
         self.void.extend(block);
         let deadline = Instant::now() + RESTART_TIMEOUT;
         loop {
-            match self.repair_and_start(&mut carryover, &repair_deadline()) {
-                Err(_) if Instant::now() < deadline => std::thread::sleep(RESTART_RETRY),
+            match self.repair_and_start(&mut carryover, should_stop) {
+                Err(_) if Instant::now() < deadline && !should_stop() => {
+                    std::thread::sleep(RESTART_RETRY)
+                }
                 started => return started,
             }
         }

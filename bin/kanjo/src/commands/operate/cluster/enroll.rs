@@ -8,9 +8,10 @@ use crate::error::{CliError, CliResult};
 use crate::output::text::{bold, dim};
 use crate::say;
 use clap::Args;
+use kanjo_auth::files::write_private;
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
 use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes};
-use kanjo_types::Genesis;
+use kanjo_types::{ChainId, Genesis};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -87,6 +88,22 @@ pub(super) fn operator_key(dir: &Path) -> PathBuf {
     AuthDir::of(dir).path().join("operator.key")
 }
 
+/// Returns the file that names the ledger of a cluster's directory, whose members may have moved.
+fn chain_file(dir: &Path) -> PathBuf {
+    AuthDir::of(dir).path().join("chain-id")
+}
+
+/// Fails unless `dir` has the credentials of the ledger `chain`.
+pub(super) fn check_chain(dir: &Path, chain: ChainId) -> CliResult {
+    let path = chain_file(dir);
+    let found = std::fs::read_to_string(&path).map_err(|error| CliError::file(&path, error))?;
+    if found.trim() != chain.to_string() {
+        let what = format!("{} belongs to another ledger than the node", dir.display());
+        return Err(CliError::new("wrong_chain", what).hint("check --node and --new"));
+    }
+    Ok(())
+}
+
 /// Returns the host of a member's API if that uses TLS.
 pub(super) fn tls_host(api: &str) -> Option<String> {
     let (host, _port) = api.strip_prefix("https://")?.rsplit_once(':')?;
@@ -129,6 +146,7 @@ pub fn enroll_servers(dir: &Path, servers: &[Server], genesis: &Genesis) -> CliR
     let (root, mut credentials) = (AuthDir::create(dir)?, Credentials::default());
     let has_tls = servers.iter().any(|server| !server.hosts.is_empty());
     let authority = has_tls.then(|| Authority::open(&root)).transpose()?;
+    write_private(&chain_file(dir), genesis.chain_id().to_string().as_bytes())?;
     let mut dirs = vec![root];
     for Server { directory, credential, scopes, hosts } in servers {
         let (own, key) = (AuthDir::create(&dir.join(directory))?, ApiKey::generate()?);

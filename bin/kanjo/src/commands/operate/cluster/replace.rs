@@ -12,6 +12,7 @@ use crate::output::text::{bold, dim};
 use crate::say;
 use crate::submit::SendOutcome;
 use clap::Args;
+use kanjo_api::cluster::ClusterStatus;
 use kanjo_auth::AuthDir;
 use kanjo_node::member::{self, Endpoints};
 use kanjo_types::membership::{Attestor, MemberStatus, MembershipChange, NodeCertificate};
@@ -69,12 +70,13 @@ pub struct RotateKeysArgs {
 /// Runs `kanjo cluster replace`.
 pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
     let (old, change) = (args.member.as_str(), (args.reason.as_str(), &args.govern));
+    let status = ctx.client()?.cluster()?;
     let revocation =
         "revoke the old member's API key, unless others share it: kanjo api-key revoke";
     if let Some(file) = &args.certificate {
         let certificate = read_certificate(file)?;
-        let member = spare_member(ctx, old, &certificate.name)?;
-        check_copies(ctx, member)?;
+        let member = spare_member(ctx, &status, old, &certificate.name)?;
+        check_copies(&status, member)?;
         let next = format!("Start {}. Then {revocation}", certificate.name);
         return send(ctx, (member, old), certificate, change, |_| Ok(next));
     }
@@ -85,9 +87,9 @@ pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
             .hint("pass --new DIR/NAME, with the DIR that 'kanjo cluster init' created"));
     };
     super::init::validate_name(name)?;
-    let member = spare_member(ctx, old, name)?;
-    check_copies(ctx, member)?;
-    send(ctx, (member, old), create_successor(ctx, member, dir, name)?, change, |sent| {
+    let member = spare_member(ctx, &status, old, name)?;
+    check_copies(&status, member)?;
+    send(ctx, (member, old), create_successor(ctx, &status, member, dir, name)?, change, |sent| {
         let is_revoked = match sent {
             SendOutcome::Recorded { .. } => enroll::revoke(dir, old)?,
             SendOutcome::Drafted { .. } => false,
@@ -110,12 +112,14 @@ pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
 /// attempt has done so.
 fn create_successor(
     ctx: &Context,
+    status: &ClusterStatus,
     member: u16,
     dir: &Path,
     name: &str,
 ) -> CliResult<NodeCertificate> {
     let (session, data) = (ctx.session()?, dir.join(name));
-    let (genesis, status) = (session.client.genesis()?, session.client.cluster()?);
+    let genesis = session.client.genesis()?;
+    enroll::check_chain(dir, genesis.chain_id())?;
     let membership = session.proven.membership(status.epoch)?;
     let old = membership.member(member).filter(|_| genesis.chain_id() == session.status.chain);
     let inconsistent = || CliError::new("wrong_chain", "the node's answers contradict each other");
@@ -151,10 +155,9 @@ fn create_successor(
 }
 
 /// Refuses to replace a running member that may hold the last copy of a block.
-fn check_copies(ctx: &Context, member: u16) -> CliResult {
-    let status = ctx.client()?.cluster()?;
+fn check_copies(status: &ClusterStatus, member: u16) -> CliResult {
     let is_up = status.nodes.iter().any(|it| it.number == member && it.connected != Some(false));
-    if is_up && status.history.is_some_and(|it| it.copies_min == 1) {
+    if is_up && status.history.as_ref().is_some_and(|it| it.copies_min == 1) {
         return Err(CliError::new(
             "too_few_copies",
             "the member may hold the only copy of some blocks",
@@ -171,9 +174,10 @@ fn check_copies(ctx: &Context, member: u16) -> CliResult {
 pub fn rotate_keys(ctx: &Context, args: &RotateKeysArgs) -> CliResult {
     super::init::validate_name(&args.name)?;
     let old = member::read(&args.data)?.certificate;
-    let member = spare_member(ctx, &old.name, &args.name)?;
+    let status = ctx.client()?.cluster()?;
+    let member = spare_member(ctx, &status, &old.name, &args.name)?;
     let session = ctx.session()?;
-    let membership = session.proven.membership(session.client.cluster()?.epoch)?;
+    let membership = session.proven.membership(status.epoch)?;
     if membership.member(member).is_none_or(|member| member.certificate != old) {
         let what = format!("the member {} of this cluster has other keys", old.name);
         return Err(CliError::new("wrong_chain", what).hint("check --node and --data"));
@@ -190,8 +194,8 @@ pub fn rotate_keys(ctx: &Context, args: &RotateKeysArgs) -> CliResult {
 
 /// Returns the number of the member `old`, provided that the cluster keeps a quorum of reachable
 /// voters without it. Otherwise not even the `new` member's request for its vote could be final.
-fn spare_member(ctx: &Context, old: &str, new: &str) -> CliResult<u16> {
-    let (member, status) = (member_number(ctx, old)?, ctx.client()?.cluster()?);
+fn spare_member(ctx: &Context, status: &ClusterStatus, old: &str, new: &str) -> CliResult<u16> {
+    let member = member_number(ctx, old)?;
     if status.nodes.iter().any(|node| node.name == new) {
         let what = format!("the cluster has or had a member named {new}");
         return Err(CliError::new("member_exists", what).hint("see 'kanjo cluster status'"));
