@@ -65,7 +65,8 @@ def before_call(context, case, kwargs):
     # JSON Schema counts 1.0 as an integer, but the servers do not.
     case.body = without_zero_fractions(case.body)
     # A request for a future height waits for it, and can then get 503 `behind`, as documented.
-    for values, name in [(case.headers, "kanjo-at-least"), (case.query, "height")]:
+    # Likewise, every request from an unknown timeline gets 409.
+    for values, name in [(case.headers, "kanjo-at-least"), (case.headers, "kanjo-timeline"), (case.query, "height")]:
         if re.fullmatch("[0-9]+", str(values.get(name))) and int(values[name]) < 2**64:
             values[name] = "0"
 

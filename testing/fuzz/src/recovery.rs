@@ -21,6 +21,6 @@ pub fn recovery_message(data: &[u8]) {
     assert!(intact.progress().is_none(), "a report suspended an intact member");
     start(None).step(&local, &reports, Duration::ZERO);
     for request in [OperatorRequest::Found, OperatorRequest::AcceptLoss] {
-        start(None).request(request, &local, &reports);
+        start(None).request(request, &local, &reports, 0);
     }
 }

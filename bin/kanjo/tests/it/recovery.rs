@@ -145,6 +145,9 @@ fn a_standalone_node_is_restored_whole_and_signs_only_once_confirmed() {
     node.stop();
     let continuous = node_line("--data old --backup-to b --backup-key keys/backup.key");
     site.fails(&continuous, "differs from the backup's");
+    site.ok("backup --to next --key keys/backup.key --data old");
+    site.ok("restore --from next --key keys/restore.key --data again --skip-audit");
+    site.shell("cmp old/timelines.json again/timelines.json");
 }
 
 #[test]

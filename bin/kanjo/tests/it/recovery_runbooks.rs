@@ -251,6 +251,9 @@ fn the_survivor_of_three_continues_once_governors_sign_and_proofs_show_it() {
     bank.start(&["a", "d", "e"]);
     bank.assert_paid(&["a", "d", "e"]);
     bank.pay("d");
+    let first_uncertified = bank.file("plan.json")["headers"][0]["header"]["height"].take();
+    let restored = bank.run("e", "status")["restores"][0]["height"].as_u64().unwrap();
+    assert_eq!(first_uncertified, restored + 1, "a new member knows the new timeline");
     let recovery = bank.prove("e", "")["recovery"].take();
     assert_eq!(recovery["height"], plan["height"], "{recovery}");
     assert_eq!(recovery["signed"], json!({ "signers": 2, "executors": 0 }));
@@ -431,6 +434,8 @@ fn one_command_replaces_a_member_and_revokes_its_api_key() {
     let read = format!("{curl} {header} {}/v1/users", bank.api("a"));
     bank.assert_refused("a", "cluster replace b --new d --reason disk", "too_few_voters");
     bank.assert_refused("a", "cluster replace c --new elsewhere/d --reason disk", "usage");
+    bank.run("a", "cluster init other --executor c");
+    bank.assert_refused("a", "cluster replace c --new other/d --reason disk", "wrong_chain");
     assert!(!bank.harness.dir.join("d").exists());
 
     let replace = "cluster replace c --new d --reason disk";

@@ -7,9 +7,11 @@
 //! - An event's id is its place in the ledger. It is the same on every node and for every client
 //!   and filter, and ids increase.
 //! - A client that resumes after the last id that it received gets every later event once.
+//!   If a restore has lost that id's block, it gets an error instead: see [`crate::timeline`].
 
 use crate::journal::JournalEntry;
 use crate::schema;
+use crate::timeline::{join_cursor, split_cursor};
 use crate::zones::OrderUpdate;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::{ChainId, TransactionId, UserId};
@@ -34,7 +36,7 @@ pub const PROGRESS_EVENT: &str = "progress";
 pub const EVENT_POSTINGS_MAX: u32 = 16;
 
 /// A place in the sequence of events: `HEIGHT-POSITION-PART` for an event, or `HEIGHT` for the end
-/// of a block. `0` is before the first event.
+/// of a block. `0` is before the first event. After a restore, new ids end in `@TIMELINE`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct EventId {
@@ -44,12 +46,15 @@ pub struct EventId {
     pub position: u32,
     /// Zero-based part of the transaction.
     pub part: u32,
+    /// The timeline that `height` refers to.
+    pub timeline: u64,
 }
 
 schema::text_schema!(
     EventId,
-    "`HEIGHT-POSITION-PART` for an event, or `HEIGHT` for the end of a block.",
-    "^(0|[1-9][0-9]*)((-(0|[1-9][0-9]*)){2})?$",
+    "`HEIGHT-POSITION-PART` for an event, or `HEIGHT` for the end of a block. After a restore, new \
+    ids end in `@TIMELINE`.",
+    "^(0|[1-9][0-9]*)((-(0|[1-9][0-9]*)){2})?(@(0|[1-9][0-9]*))?$",
     "1-0-0"
 );
 
@@ -57,10 +62,16 @@ impl EventId {
     /// The place before the first event.
     pub const START: Self = Self::end_of_block(0);
 
-    /// Returns the place after all events of the block at `height`.
+    /// Returns the place after all events of the block at `height`, in timeline 0.
     #[must_use]
     pub const fn end_of_block(height: u64) -> Self {
-        Self { height, position: u32::MAX, part: 0 }
+        Self { height, position: u32::MAX, part: 0, timeline: 0 }
+    }
+
+    /// Returns the same place in `timeline`.
+    #[must_use]
+    pub const fn in_timeline(self, timeline: u64) -> Self {
+        Self { timeline, ..self }
     }
 
     /// Returns whether this is the end of a block rather than an event.
@@ -72,10 +83,11 @@ impl EventId {
 
 impl fmt::Display for EventId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.is_end_of_block() {
-            true => write!(f, "{}", self.height),
-            false => write!(f, "{}-{}-{}", self.height, self.position, self.part),
-        }
+        let Self { height, position, part, timeline } = *self;
+        f.write_str(&match self.is_end_of_block() {
+            true => join_cursor(height, timeline),
+            false => join_cursor(format_args!("{height}-{position}-{part}"), timeline),
+        })
     }
 }
 
@@ -88,17 +100,20 @@ impl FromStr for EventId {
     type Err = EventIdError;
 
     fn from_str(text: &str) -> Result<Self, EventIdError> {
+        let (text, timeline) = split_cursor(text).ok_or(EventIdError)?;
         let parse = || match text.splitn(3, '-').collect::<Vec<_>>()[..] {
             [height] => height.parse().ok().map(Self::end_of_block),
             [height, position, part] => Some(Self {
                 height: height.parse().ok()?,
                 position: position.parse().ok()?,
                 part: part.parse().ok()?,
+                timeline: 0,
             }),
             _ => None,
         };
-        // Every id has one text form.
-        parse().filter(|id| id.to_string() == text).ok_or(EventIdError)
+        // Every place has one text form.
+        let place = parse().filter(|id| id.to_string() == text).ok_or(EventIdError)?;
+        Ok(place.in_timeline(timeline))
     }
 }
 
@@ -197,12 +212,14 @@ mod tests {
 
     #[test]
     fn ids_have_one_text_form_and_the_order_of_the_ledger() {
-        let texts = ["0", "9-0-0", "9-0-1", "9-2-0", "9-10-0", "9", "10-0-0"];
+        let texts = ["0", "9-0-0", "9-0-1", "9-2-0", "9-10-0", "9", "10-0-0@7", "10@7"];
         let ids = texts.map(|text| text.parse::<EventId>().unwrap());
         assert!(ids.is_sorted_by(|a, b| a < b));
         assert_eq!(ids.map(String::from), texts);
         for bad in ["", "x", "-1", "+1", "01", "1-2", "1-2-", "1-2-3-4", " 1", "1-4294967295-0"] {
             assert_eq!(bad.parse::<EventId>(), Err(EventIdError), "{bad}");
         }
+        assert!(["1@", "@1", "1@07", "1@2@3"].iter().all(|it| it.parse::<EventId>().is_err()));
+        assert_eq!("0@0".parse(), Ok(EventId::START));
     }
 }

@@ -26,6 +26,7 @@ mod statement;
 pub mod statistics;
 pub mod submit;
 pub mod time_zone;
+pub mod timeline;
 mod token_ref;
 pub mod zones;
 
@@ -178,6 +179,10 @@ pub struct Status {
     pub not_ready: Option<health::Problem>,
     /// The node's clocks.
     pub clock: health::ClockStatus,
+    /// The current timeline: 0 unless the ledger has been restored.
+    pub timeline: u64,
+    /// The restores that led to it, oldest first.
+    pub restores: Vec<timeline::Restore>,
 }
 
 /// The number of rows in each table.

@@ -1,5 +1,6 @@
 //! Problem details (RFC 9457): the body of every error response.
 
+use crate::events::EventId;
 use crate::{SubmitOutcome, schema};
 use kanjo_types::TransactionId;
 use kanjo_types::outcome::Refusal;
@@ -32,6 +33,8 @@ pub struct ErrorBody {
     pub outcome: Option<Box<SubmitOutcome>>,
     /// The transaction whose outcome is unknown.
     pub transaction_id: Option<Box<TransactionId>>,
+    /// With `ledger_restored`: the end of the last block that the client shares with the ledger.
+    pub resume_after: Option<Box<EventId>>,
 }
 
 impl ErrorBody {
@@ -46,6 +49,7 @@ impl ErrorBody {
             position: None,
             outcome: None,
             transaction_id: None,
+            resume_after: None,
         }
     }
 
@@ -118,19 +122,34 @@ struct ProblemDetails {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::TransactionId>)]
     transaction_id: Option<TransactionId>,
+    /// With `ledger_restored`: the last block that the client is known to share with the ledger.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    common_height: Option<u64>,
+    /// With `ledger_restored`: the event id of the end of that block.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    resume_after: Option<EventId>,
 }
 
 impl From<ErrorBody> for ProblemDetails {
     fn from(body: ErrorBody) -> Self {
-        let ErrorBody { status, code, detail, field, position, outcome, transaction_id } = body;
+        let ErrorBody { status, code, detail, field, .. } = body;
         let mut title = code.replace('_', " ");
         if let Some(first) = title.get_mut(..1) {
             first.make_ascii_uppercase();
         }
-        let (outcome, transaction_id) = (outcome.map(|it| *it), transaction_id.map(|it| *it));
-        let position = position.map(NonZeroU32::get);
-        let r#type = format!("/docs#{code}");
-        Self { r#type, title, status, detail, code, field, position, outcome, transaction_id }
+        Self {
+            r#type: format!("/docs#{code}"),
+            title,
+            status,
+            detail,
+            code,
+            field,
+            position: body.position.map(NonZeroU32::get),
+            outcome: body.outcome.map(|it| *it),
+            transaction_id: body.transaction_id.map(|it| *it),
+            common_height: body.resume_after.as_ref().map(|it| it.height),
+            resume_after: body.resume_after.map(|it| *it),
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The error type of client requests.
 
 use kanjo_api::ErrorBody;
+use kanjo_api::events::EventId;
 use kanjo_types::TransactionId;
 
 /// An error from a request to a node.
@@ -93,6 +94,17 @@ impl ClientError {
             Self::Refused { body, .. } => Some(&body.code),
             Self::OutcomeUnknown { .. } => Some("outcome_unknown"),
             _ => None,
+        }
+    }
+
+    /// If the code is `ledger_restored`, returns the end of the last block that this client shares
+    /// with the ledger. What it has seen above that height may be lost.
+    #[must_use]
+    pub fn resume_after(&self) -> Option<EventId> {
+        if let Self::Refused { body, .. } = self {
+            body.resume_after.as_deref().copied()
+        } else {
+            None
         }
     }
 

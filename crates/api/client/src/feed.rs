@@ -8,6 +8,14 @@ use kanjo_types::record::{RowKey, Table};
 use std::time::Duration;
 
 impl Client {
+    /// Makes every read fail with `ledger_restored` after a restore, for a follower whose copy is
+    /// then invalid. Other clients report the restore once, and continue on the new timeline.
+    #[must_use]
+    pub fn keeping_timeline(mut self) -> Self {
+        self.transport.keeps_timeline = true;
+        self
+    }
+
     /// Fetches the newest final block's height and hash. All later reads of this client reflect at
     /// least that block, even after a restart of the node or a failover to another one.
     ///

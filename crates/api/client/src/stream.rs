@@ -35,7 +35,8 @@ impl Client {
     /// Returns a page of events.
     ///
     /// # Errors
-    /// Any [`ClientError`]; `dropped` if the node no longer has the blocks.
+    /// Any [`ClientError`]; `dropped` if the node no longer has the blocks, and `ledger_restored`
+    /// if a restore has lost the block of `after`.
     pub fn events(&self, query: &EventQuery) -> Result<EventPage, ClientError> {
         let EventQuery { after, wallet, limit, wait } = query;
         let wallet = wallet.map_or_else(String::new, |wallet| format!("&wallet={wallet}"));

@@ -131,7 +131,7 @@ impl Request<'_> {
                 if attempt < transport.attempts() {
                     std::thread::sleep(wait);
                 }
-                return (Event::NotSent, Err(error));
+                return (Event::NotSent, Err(*error));
             }
             TransportError::Unknown(error) => (Event::Lost, error),
             TransportError::NotSent(error) if has_others || self.lost.is_some() => {
@@ -169,7 +169,8 @@ impl Request<'_> {
     fn look_up(&self, positions: &[usize]) -> Vec<(usize, SubmitOutcome)> {
         let known = positions.iter().filter_map(|position| Some((*position, self.id(*position)?)));
         let (positions, ids): (Vec<usize>, Vec<TransactionId>) = known.unzip();
-        let found = self.client.outcomes(&ids).unwrap_or_default();
+        // This error is discarded, so it must not be the one report of a restore.
+        let found = self.client.clone().keeping_timeline().outcomes(&ids).unwrap_or_default();
         let outcome = |(position, id)| Some((position, found.get(&id)?.clone()));
         positions.into_iter().zip(ids).filter_map(outcome).collect()
     }

@@ -4,15 +4,17 @@
 use crate::error::ClientError;
 use crate::tls::TlsConnector;
 use kanjo_api::events::{EventId, LAST_EVENT_ID_HEADER};
+use kanjo_api::timeline::{LEDGER_RESTORED, TIMELINE_HEADER};
 use kanjo_api::{AT_LEAST_HEADER, BINARY_MEDIA_TYPE, ErrorBody};
 use kanjo_auth::{ClientAuth, is_safe_for_secrets};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use ureq::config::Config;
 use ureq::http::{HeaderValue, Response, StatusCode, Uri, header};
-use ureq::typestate::WithBody;
+use ureq::typestate::{WithBody, WithoutBody};
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{Connector as _, NextTimeout, TcpConnector, time};
 use ureq::{Agent, Body, RequestBuilder};
@@ -71,7 +73,7 @@ pub(crate) enum TransportError {
     /// The request may have been received.
     Unknown(ClientError),
     /// The server refused the request without effect, and asks for this wait before a retry.
-    Throttled(ClientError, Duration),
+    Throttled(Box<ClientError>, Duration),
     /// The server responded with an error, or the failure is not a connection problem.
     Final(ClientError),
 }
@@ -80,7 +82,7 @@ impl TransportError {
     pub(crate) fn into_error(self) -> ClientError {
         match self {
             Self::NotSent(error) | Self::Unknown(error) | Self::Final(error) => error,
-            Self::Throttled(error, _) => error,
+            Self::Throttled(error, _) => *error,
         }
     }
 }
@@ -129,6 +131,15 @@ impl Resolver for LiteralResolver {
     }
 }
 
+/// What a client has seen of the ledger, and its reads require of a node.
+#[derive(Debug, Clone, Copy, Default)]
+struct Seen {
+    /// Highest block of any outcome received (read-your-writes).
+    height: u64,
+    /// The timeline of the first response, or of the last restore that the caller was told of.
+    timeline: Option<u64>,
+}
+
 /// The addresses of one ledger's nodes or gateways, and a connection pool. Uses one address at a
 /// time and fails over to the next.
 #[derive(Debug, Clone)]
@@ -139,9 +150,9 @@ pub(crate) struct Transport {
     bases: Arc<[String]>,
     /// Index of the current address, modulo the number of addresses. Only increases.
     current: Arc<AtomicUsize>,
-    /// Highest block of any outcome received. Reads require the node to have reached it
-    /// (read-your-writes).
-    height: Arc<AtomicU64>,
+    seen: Arc<Mutex<Seen>>,
+    /// Whether reads keep failing after a restore, rather than once.
+    pub(crate) keeps_timeline: bool,
     pub(crate) limits: Limits,
 }
 
@@ -179,7 +190,8 @@ impl Transport {
             authorization: auth.api_key.as_ref().map(kanjo_auth::ApiKey::header),
             bases: bases.into(),
             current: Arc::default(),
-            height: Arc::default(),
+            seen: Arc::default(),
+            keeps_timeline: false,
             limits,
         })
     }
@@ -200,8 +212,8 @@ impl Transport {
     /// Returns a transport for each address alone. They share the connection pool.
     pub(crate) fn split(&self) -> impl Iterator<Item = Self> + '_ {
         self.bases.iter().map(|base| {
-            let (current, height) = Default::default();
-            Self { bases: [base.clone()].into(), current, height, ..self.clone() }
+            let (current, seen) = Default::default();
+            Self { bases: [base.clone()].into(), current, seen, ..self.clone() }
         })
     }
 
@@ -224,17 +236,33 @@ impl Transport {
 
     /// Requires later reads to see the block at `height`.
     pub(crate) fn note_height(&self, height: u64) {
-        self.height.fetch_max(height, Ordering::AcqRel);
+        let mut seen = self.seen.lock();
+        seen.height = seen.height.max(height);
+    }
+
+    /// Returns the timeline of a response, and remembers the first one.
+    fn note_timeline(&self, response: &Response<Body>) -> Option<u64> {
+        let timeline = response.headers().get(TIMELINE_HEADER)?.to_str().ok()?.parse().ok()?;
+        self.seen.lock().timeline.get_or_insert(timeline);
+        Some(timeline)
+    }
+
+    /// Starts a GET request whose response must continue what this client has seen.
+    fn query(&self, path: &str) -> RequestBuilder<WithoutBody> {
+        let mut request = self.authorized(self.agent.get(format!("{}{path}", self.base())));
+        let Seen { height, timeline } = *self.seen.lock();
+        if height > 0 {
+            request = request.header(AT_LEAST_HEADER, height);
+        }
+        if let Some(timeline) = timeline {
+            request = request.header(TIMELINE_HEADER, timeline);
+        }
+        request
     }
 
     /// Sends a GET request, without retries.
     pub(crate) fn get_once(&self, path: &str) -> Result<Vec<u8>, TransportError> {
-        let mut request = self.authorized(self.agent.get(format!("{}{path}", self.base())));
-        let height = self.height.load(Ordering::Acquire);
-        if height > 0 {
-            request = request.header(AT_LEAST_HEADER, height.to_string());
-        }
-        let request = request.config().timeout_global(Some(self.limits.read)).build();
+        let request = self.query(path).config().timeout_global(Some(self.limits.read)).build();
         let response =
             request.call().map_err(|error| self.classify_error(error, self.limits.read))?;
         self.read_response(response, self.limits.read)
@@ -293,12 +321,7 @@ impl Transport {
         path: &str,
         last_id: Option<EventId>,
     ) -> Result<ureq::BodyReader<'static>, ClientError> {
-        let request = self.authorized(self.agent.get(format!("{}{path}", self.base())));
-        let mut request = request.header("accept", "text/event-stream");
-        // A node that lags would start "now" before this client's own writes.
-        if let height @ 1.. = self.height.load(Ordering::Acquire) {
-            request = request.header(AT_LEAST_HEADER, height.to_string());
-        }
+        let mut request = self.query(path).header("accept", "text/event-stream");
         if let Some(id) = last_id {
             request = request.header(LAST_EVENT_ID_HEADER, id.to_string());
         }
@@ -313,6 +336,7 @@ impl Transport {
                 TransportError::into_error,
             ));
         }
+        self.note_timeline(&response);
         Ok(response.into_body().into_with_config().limit(u64::MAX).reader())
     }
 
@@ -383,6 +407,7 @@ impl Transport {
         time_limit: Duration,
     ) -> Result<Vec<u8>, TransportError> {
         let (status, wait) = (response.status(), retry_after(&response));
+        let timeline = self.note_timeline(&response);
         let bytes = response
             .into_body()
             .into_with_config()
@@ -405,8 +430,15 @@ impl Transport {
                 return Err(TransportError::Unknown(self.bad_response(&problem)));
             }
         };
+        let mut seen = self.seen.lock();
+        if error.code() == Some(LEDGER_RESTORED)
+            && !self.keeps_timeline
+            && seen.timeline != timeline
+        {
+            *seen = Seen { height: 0, timeline };
+        }
         Err(match wait {
-            Some(wait) => TransportError::Throttled(error, wait),
+            Some(wait) => TransportError::Throttled(Box::new(error), wait),
             None => TransportError::Final(error),
         })
     }

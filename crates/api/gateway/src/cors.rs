@@ -6,6 +6,7 @@
 use axum::Router;
 use axum::http::{HeaderName, Method, header};
 use kanjo_api::AT_LEAST_HEADER;
+use kanjo_api::timeline::TIMELINE_HEADER;
 use kanjo_auth::Gate;
 use std::time::Duration;
 use tower_http::cors::{AllowOrigin, CorsLayer};
@@ -20,12 +21,14 @@ pub(crate) fn allow_origins(router: Router, gate: &Gate) -> Router {
         return router;
     }
     let own = [AT_LEAST_HEADER, "last-event-id", "idempotency-key"].map(HeaderName::from_static);
-    let headers = [header::AUTHORIZATION, header::CONTENT_TYPE].into_iter().chain(own);
+    let timeline = HeaderName::from_static(TIMELINE_HEADER);
+    let headers =
+        [header::AUTHORIZATION, header::CONTENT_TYPE, timeline.clone()].into_iter().chain(own);
     let cors = CorsLayer::new()
         .allow_origin(AllowOrigin::list(gate.origins().iter().cloned()))
         .allow_methods([Method::GET, Method::POST])
         .allow_headers(headers.collect::<Vec<_>>())
-        .expose_headers([header::RETRY_AFTER, header::CONTENT_DISPOSITION])
+        .expose_headers([header::RETRY_AFTER, header::CONTENT_DISPOSITION, timeline])
         .max_age(PREFLIGHT_MAX_AGE);
     router.layer(cors)
 }

@@ -2,6 +2,7 @@
 
 use crate::limits::read_submission;
 use crate::server::Gateway;
+use crate::upstream::number_in;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -107,7 +108,7 @@ pub(crate) async fn read(
                 refused.get_or_insert(response);
             }
             Ok(response) => {
-                gateway.height.fetch_max(least_height(response.headers()), Ordering::AcqRel);
+                gateway.forwarder.upstream.note_height(least_height(response.headers()));
                 return stream(response);
             }
             Err(error) => {
@@ -143,7 +144,7 @@ impl Gateway {
         let mut headers = strip_hop_by_hop(from);
         headers.remove(header::HOST);
         headers.remove(header::CONTENT_LENGTH);
-        let height = self.height.load(Ordering::Acquire).max(least_height(&headers));
+        let height = self.forwarder.upstream.seen.lock().height.max(least_height(&headers));
         if height > 0 {
             headers.insert(AT_LEAST_HEADER, HeaderValue::from(height));
         }
@@ -153,7 +154,7 @@ impl Gateway {
 
 /// Returns the height that a request requires, or that a response requires of later requests.
 fn least_height(headers: &HeaderMap) -> u64 {
-    headers.get(AT_LEAST_HEADER).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0)
+    number_in(headers, AT_LEAST_HEADER).unwrap_or(0)
 }
 
 fn strip_hop_by_hop(from: &HeaderMap) -> HeaderMap {

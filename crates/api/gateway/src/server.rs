@@ -15,13 +15,14 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use kanjo_api::retry::highest_block;
+use kanjo_api::timeline::TIMELINE_HEADER;
 use kanjo_auth::{AccessConfig, AuthError, Gate, Principal, is_safe_for_secrets};
 use kanjo_http::{ApiError, QueryRules, WebApp};
 use kanjo_limits::{Caller, Limiter, Limits};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch as watch_channel;
@@ -98,9 +99,6 @@ pub(crate) struct Gateway {
     pub forwarder: Forwarder,
     pub gate: Arc<Gate>,
     pub counts: Counts,
-    /// The highest block height in any response to a submission. Provides read-your-writes
-    /// consistency.
-    pub height: AtomicU64,
     pub limiter: Arc<Limiter>,
     web: WebApp,
 }
@@ -176,7 +174,6 @@ pub async fn start(config: Config) -> Result<GatewayHandle, StartError> {
         forwarder,
         gate: gate.clone(),
         counts: Counts::default(),
-        height: AtomicU64::new(0),
         web: config.web,
         limiter: Limiter::new(
             config.limits.within_descriptors(kanjo_limits::raise_descriptor_limit()),
@@ -268,6 +265,8 @@ async fn submit(
         Err(refused) => return refused,
     };
     let reply = gateway.forwarder.submit(&client, &caller, transactions).await;
-    gateway.height.fetch_max(reply.as_deref().map_or(0, highest_block), Ordering::AcqRel);
-    format.respond(&caller, reply).await
+    let height = reply.as_deref().map_or(0, highest_block);
+    let timeline = gateway.forwarder.upstream.note_height(height);
+    (timeline.map(|it| [(TIMELINE_HEADER, it)]), format.respond(&caller, reply).await)
+        .into_response()
 }

@@ -8,7 +8,10 @@ use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use kanjo_api::timeline::TIMELINE_HEADER;
 use kanjo_auth::{AuthError, ClientAuth, ON_BEHALF_OF_HEADER, Principal, is_safe_for_secrets};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -40,12 +43,27 @@ pub(crate) struct BufferedResponse {
     pub body: Bytes,
 }
 
+/// What a gateway has seen of the ledger.
+#[derive(Debug, Default)]
+pub(crate) struct Seen {
+    /// The timeline of the latest response of a ready node.
+    pub timeline: Option<u64>,
+    /// The highest block of that timeline that a submitter was told of (read-your-writes).
+    pub height: u64,
+}
+
+/// Returns the number in the header `name`.
+pub(crate) fn number_in(headers: &HeaderMap, name: &str) -> Option<u64> {
+    headers.get(name)?.to_str().ok()?.parse().ok()
+}
+
 /// A pool of connections to nodes. Clones are cheap and share the pool.
 #[derive(Debug, Clone)]
 pub(crate) struct Upstream {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     /// The `Authorization` header, if this server has a key.
     authorization: Option<HeaderValue>,
+    pub seen: Arc<Mutex<Seen>>,
 }
 
 impl Upstream {
@@ -61,7 +79,25 @@ impl Upstream {
             .pool_timer(TokioTimer::new())
             .pool_max_idle_per_host(IDLE_PER_NODE_MAX)
             .build(connector);
-        Ok(Self { client, authorization: auth.api_key.as_ref().map(kanjo_auth::ApiKey::header) })
+        let authorization = auth.api_key.as_ref().map(kanjo_auth::ApiKey::header);
+        Ok(Self { client, authorization, seen: Arc::default() })
+    }
+
+    /// Makes later queries reflect block `height`, and returns its timeline.
+    pub(crate) fn note_height(&self, height: u64) -> Option<u64> {
+        let mut seen = self.seen.lock();
+        seen.height = seen.height.max(height);
+        seen.timeline
+    }
+
+    /// Forgets the height after a restore, because the new timeline may take long to reach it.
+    fn note_timeline(&self, response: &Response<Incoming>) {
+        let Some(timeline) = number_in(response.headers(), TIMELINE_HEADER) else { return };
+        let mut seen = self.seen.lock();
+        if seen.timeline.replace(timeline).is_some_and(|old| old != timeline) {
+            tracing::warn!(timeline, "the ledger was restored; continuing on its new timeline");
+            seen.height = 0;
+        }
     }
 
     /// Names the client for whom a request is made. Only an anonymous client of a server without a
@@ -99,7 +135,7 @@ impl Upstream {
             request.headers_mut().insert(kanjo_auth::SERVICE_HEADER, HeaderValue::from_static("1"));
         }
         match tokio::time::timeout_at(deadline, self.client.request(request)).await {
-            Ok(Ok(response)) => Ok(response),
+            Ok(Ok(response)) => Ok(response).inspect(|it| self.note_timeline(it)),
             Ok(Err(error)) if error.is_connect() => Err(UpstreamError::NotSent(with_cause(&error))),
             Ok(Err(error)) => Err(UpstreamError::Lost(with_cause(&error))),
             Err(_) => Err(UpstreamError::Lost("the request timed out".to_owned())),

@@ -5,8 +5,9 @@ use crate::audit::{self, Progress, Report};
 use crate::backup::Error;
 use crate::backup::members::Members;
 use crate::backup::source::complete_height;
+use crate::clock::{Clock as _, SystemClock};
 use crate::persist::read_only::{FinalLogs, is_cluster, is_running};
-use crate::persist::{data, watermark};
+use crate::persist::{data, timelines, watermark};
 use kanjo_backup::{Backup, BackupError, Damage, Key, NodeBackup, Record, RestoreKey, Tip};
 use kanjo_consensus::entry::Entry;
 use kanjo_ledger::block::genesis_block;
@@ -139,6 +140,9 @@ pub fn restore(
             let newest = backup.tip().ok().flatten().map_or(0, |tip| tip.height);
             let known = newest.max(tip.height).max(node.next_height().saturating_sub(1));
             watermark::mark_restored(dir, known).map_err(BackupError::io(dir))?;
+        } else if matches!(options.destination, Destination::Site(_)) {
+            timelines::end_later_than(dir, tip.height, tip.time_ms)
+                .map_err(BackupError::io(dir))?;
         }
         let has_sentinel = dir.join("sentinel/vote.key").exists();
         if has_sentinel {
@@ -283,6 +287,8 @@ pub fn confirm(dir: &Path, original_height: Option<u64>) -> Result<u64, Error> {
     if let Some(given) = original_height.filter(|given| *given < found) {
         return Err(Error::StaleHeight { found, given });
     }
+    // Also if nothing is said to be lost: the operator's source may be as old as the backup.
+    timelines::begin(dir, found, SystemClock.read().wall_ms).map_err(BackupError::io(dir))?;
     data::mark_original(dir)?;
     Ok(found)
 }

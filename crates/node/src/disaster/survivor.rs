@@ -1,14 +1,15 @@
 //! The survivor's side of a recovery: computes the plan from its logs, and appends the signed one.
 
 use crate::audit::{Auditor, Finding, Progress, compare};
+use crate::clock::{Clock as _, SystemClock};
 use crate::disaster::plan::PLAN_VERSION;
 use crate::disaster::{DisasterError, RecoveryPlan, storage};
 use crate::member::{self, MemberError};
 use crate::persist::blocks::MemberLogs;
-use crate::persist::data;
 use crate::persist::read_only::{ReadOnlyDisk, is_running};
 use crate::persist::snapshot::SnapshotFiles;
 use crate::persist::watermark::WatermarkFile;
+use crate::persist::{data, timelines};
 use kanjo_consensus::entry::{Content, Entry};
 use kanjo_consensus::log::{begin_term, reset_voters};
 use kanjo_consensus::traits::CommittedEntry;
@@ -145,6 +146,8 @@ pub fn apply(
     let block = Block { certificate: last.certificate.clone(), ..computed.block };
     let proposed_term = status.highest_proposal.map_or(0, |(term, _)| term);
     survivor.append_entries(signer, (computed.number, proposed_term), &block)?;
+    let certified = first.header.height.saturating_sub(1);
+    timelines::begin(dir, certified, SystemClock.read().wall_ms).map_err(storage)?;
     survivor.accept_loss(height).map_err(storage)?;
     survivor.append_certificates(&signed)
 }

@@ -33,6 +33,7 @@ pub(super) const CODES: &[Code] = &[
     Code(404, "unknown_credential", "The server has no credential of this name."),
     Code(404, "no_sign_up", "The node has no sponsor that registers strangers."),
     Code(404, "no_sql", "The node does not serve SQL."),
+    Code(409, "ledger_restored", "A restore has ended the timeline of the cursor or header. Blocks above `common_height` may be lost."),
     Code(409, "standalone", "A standalone node has no quorum to leave."),
     Code(409, "quorum_floor", "The node cannot leave, because the other voters could not meet the quorum floor."),
     Code(409, "leave_failed", "The cluster did not let the node leave in time."),

@@ -112,7 +112,7 @@ async fn subscribe(
 ) -> Result<Response, ApiError> {
     let (start, field) = match last_event_id(&headers)? {
         Some(id) => (id, stream::LAST_EVENT_ID),
-        None => (after.unwrap_or(EventId::end_of_block(api.reader.tip().height)), "after"),
+        None => (after.unwrap_or(stream::end_of_block(&api, api.reader.tip().height)), "after"),
     };
     // First, because a node that lags may not have the wallet yet.
     check_reached(&api, start, field).await?;

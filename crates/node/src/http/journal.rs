@@ -8,7 +8,7 @@ use super::lookup::{
     blocking, index_error, page_limit, unknown_cursor, unknown_wallet, wait_final, wait_indexed,
 };
 use super::proof::{blocking_file, query_state, state_proof, state_version_proof};
-use super::{Api, ApiResult};
+use super::{Api, ApiResult, timeline};
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys::VERSION_STRIDE;
 use crate::query::journal::{Labeller, Labels, labels, token_unit};
@@ -23,6 +23,7 @@ use axum::response::{IntoResponse, Response};
 use kanjo_api::journal::{
     JournalEntry, JournalPage, Period, Statement, TokenUnit, TotalTooLarge, TrialBalance,
 };
+use kanjo_api::timeline::{join_cursor, split_cursor};
 use kanjo_api::{PAGE_MAX, TokenRef, schema};
 use kanjo_ledger::state::table::Row as _;
 use kanjo_limits::FairSemaphore;
@@ -105,12 +106,16 @@ struct EntryPage {
     next_cursor: Option<String>,
 }
 
-fn parse_cursor(cursor: Option<&str>) -> Result<Option<(u64, usize)>, ApiError> {
-    let parse = |text: &str| {
-        let (version, skipped) = text.split_once('.')?;
-        Some((version.parse().ok().filter(|it| *it > 0)?, skipped.parse().ok()?))
+/// Parses a cursor. These lists run forwards, so one of an earlier timeline could skip entries.
+fn parse_cursor(api: &Api, cursor: Option<&str>) -> Result<Option<(u64, usize)>, ApiError> {
+    let parse = |text| {
+        let (place, timeline) = split_cursor(text)?;
+        let (version, skipped) = place.split_once('.')?;
+        Some((version.parse().ok().filter(|it| *it > 0)?, skipped.parse().ok()?, timeline))
     };
-    cursor.map(|text| parse(text).ok_or_else(unknown_cursor)).transpose()
+    let Some(text) = cursor else { return Ok(None) };
+    let (version, skipped, timeline) = parse(text).ok_or_else(unknown_cursor)?;
+    timeline::check(api, timeline, None, "cursor").map(|()| Some((version, skipped)))
 }
 
 impl Selection {
@@ -133,7 +138,9 @@ impl Selection {
                 StateHistory::new(&api.reader, (self.wallet, self.unit.id), newest, &labels);
             // One posting more shows whether there is a next page.
             let versions = history.page(start, self.period.to_ms, skipped + self.limit + 1)?;
-            let page = self.entries(versions, start, newest.0)?;
+            let mut page = self.entries(versions, start, newest.0)?;
+            let timeline = api.reader.timelines.read().current();
+            page.next_cursor = page.next_cursor.map(|place| join_cursor(place, timeline));
             Ok((self, page))
         })
         .await
@@ -195,7 +202,8 @@ pub(super) struct JournalQuery {
     params(
         ("id" = schema::WalletId, Path, description = "The wallet."),
         ("token" = Option<TokenRef>, Query, description = "The token; by default token 1."),
-        ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+$", description = "The previous page's `next_cursor`."),
+        ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+(@(0|[1-9][0-9]*))?$",
+            description = "The previous page's `next_cursor`."),
         ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: 50 by default, at most 1,000.")),
     responses((status = 200, body = JournalPage, description = "A page of entries."), (status = 404), (status = 410)))]
 pub(super) async fn journal(
@@ -206,7 +214,7 @@ pub(super) async fn journal(
 ) -> ApiResult<JournalPage> {
     caller.check_wallet(&api, wallet)?;
     let (unit, period) = (unit_of(&api, &query.token)?, parse_period([&None; 3])?);
-    let (cursor, limit) = (parse_cursor(query.cursor.as_deref())?, page_limit(query.limit));
+    let (cursor, limit) = (parse_cursor(&api, query.cursor.as_deref())?, page_limit(query.limit));
     let (_, page) = Selection { wallet, unit, period, cursor, limit }.read(api, caller).await?;
     Ok(Json(JournalPage { entries: page.entries, next_cursor: page.next_cursor }))
 }
@@ -245,7 +253,8 @@ pub(super) struct StatementQuery {
         ("to" = Option<String>, Query, format = Date, example = "2026-03-31", description = "The last date; by default none."),
         ("time_zone" = Option<String>, Query, example = "Asia/Tokyo", description = "The IANA time zone; by default UTC."),
         ("format" = inline(Option<StatementFormat>), Query, description = "The format; by default JSON."),
-        ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+$", description = "The previous page's `next_cursor`."),
+        ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+(@(0|[1-9][0-9]*))?$",
+            description = "The previous page's `next_cursor`."),
         ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: by default and at most 1,000, or 10,000 in CSV.")),
     responses(
         (status = 200, description = "The statement, or one page.", content((Statement = "application/json"), (String = "text/csv"))),
@@ -262,7 +271,7 @@ pub(super) async fn statement(
     let is_csv = query.format == StatementFormat::Csv;
     let limit_max = if is_csv { CSV_ENTRIES_MAX } else { PAGE_MAX };
     let (cursor, limit) = (
-        parse_cursor(query.cursor.as_deref())?,
+        parse_cursor(&api, query.cursor.as_deref())?,
         query.limit.unwrap_or(limit_max).clamp(1, limit_max),
     );
     // The tip is read first, so that the entries include all up to it.

@@ -15,10 +15,9 @@ use crate::query::history::{self, VersionScan};
 use crate::query::rows;
 use axum::Json;
 use axum::extract::State;
-use axum::http::HeaderMap;
 use kanjo_api::{
-    AT_LEAST_HEADER, BlockPage, BlockSummary, BlockView, HistoryPage, PAGE_MAX, RecordView,
-    RowCounts, Status, TokenRef, TokenView, UserView, WalletView, schema,
+    BlockPage, BlockSummary, BlockView, HistoryPage, PAGE_MAX, RecordView, RowCounts, Status,
+    TokenRef, TokenView, UserView, WalletView, schema,
 };
 use kanjo_ledger::state::table::Row as _;
 use kanjo_limits::FairSemaphore;
@@ -83,15 +82,6 @@ pub(super) async fn wait_final(api: &Api, height: u64) -> Result<(), ApiError> {
 /// Time that a request waits for the minimum height it specifies.
 const AT_LEAST_WAIT: Duration = Duration::from_secs(1);
 
-/// Waits briefly until the height in the `kanjo-at-least` header is final on this node.
-pub(super) async fn wait_at_least(api: &Api, headers: &HeaderMap) -> Result<(), ApiError> {
-    let Some(header_value) = headers.get(AT_LEAST_HEADER) else { return Ok(()) };
-    let height = header_value.to_str().ok().and_then(|text| text.parse().ok());
-    let height: u64 = height
-        .ok_or_else(|| ApiError::bad_request("The height must be a number.", AT_LEAST_HEADER))?;
-    wait_reached(api, height, AT_LEAST_HEADER).await
-}
-
 /// Waits briefly until `height`, which the request names in `field`, is final on this node.
 pub(super) async fn wait_reached(api: &Api, height: u64, field: &str) -> Result<(), ApiError> {
     match tokio::time::timeout(AT_LEAST_WAIT, wait_final(api, height)).await {
@@ -144,6 +134,7 @@ pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
         }
     };
     let tip = api.reader.tip();
+    let timelines = api.reader.timelines.read().clone();
     Ok(Json(Status {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         ledger: api.reader.genesis.name.clone(),
@@ -157,6 +148,8 @@ pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
         state: api.health.current().name().to_owned(),
         not_ready: super::readiness::not_ready(&api),
         clock: api.reader.clock_status(),
+        timeline: timelines.current(),
+        restores: timelines.0.into_iter().collect(),
     }))
 }
 

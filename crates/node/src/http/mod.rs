@@ -36,6 +36,7 @@ mod statistics;
 mod stream;
 mod submit;
 mod time_zone;
+mod timeline;
 mod transaction;
 mod zones;
 
@@ -306,11 +307,14 @@ async fn serve_request(
 ) -> Response {
     let is_urgent = limits::is_urgent(&request);
     let is_read = request.method() == Method::GET && request.uri().path().starts_with("/v1/");
-    let timer = is_read.then(|| (api.metrics.clone(), Instant::now()));
-    let response =
-        limits::isolate(&queries, caller, is_urgent, check_and_run(api, request, next)).await;
-    if let Some((metrics, arrival)) = timer {
-        metrics.read_latency.observe(arrival.elapsed());
+    let arrival = Instant::now();
+    let handling = check_and_run(api.clone(), request, next);
+    let mut response = limits::isolate(&queries, caller, is_urgent, handling).await;
+    if is_read {
+        api.metrics.read_latency.observe(arrival.elapsed());
+    }
+    if let Some(timeline) = timeline::current(&api) {
+        response.headers_mut().insert(kanjo_api::timeline::TIMELINE_HEADER, timeline.into());
     }
     response
 }
@@ -323,10 +327,10 @@ async fn check_and_run(api: Arc<Api>, mut request: Request, next: Next) -> Respo
     if let Err(refused) = CONTRACT.rules.check(&request) {
         return refused.into_response();
     }
-    if let Err(behind) = lookup::wait_at_least(&api, request.headers()).await {
-        return behind.into_response();
-    }
     let path = request.uri().path();
+    if let Err(refused) = timeline::check_headers(&api, path, request.headers()).await {
+        return refused.into_response();
+    }
     if !path.starts_with("/v1/") || path == "/v1/openapi.json" {
         return next.run(request).await;
     }

@@ -7,6 +7,7 @@ use super::{
 };
 use kanjo_api::AT_LEAST_HEADER;
 use kanjo_api::health::ALLOW_STALE_HEADER;
+use kanjo_api::timeline::TIMELINE_HEADER;
 use kanjo_auth::routes::right_of;
 use kanjo_http::openapi::Document;
 use serde_json::json;
@@ -114,14 +115,14 @@ pub(super) fn document() -> Document {
         reads its own writes. Otherwise the problem is `behind`.";
     let allow_stale = "Accepts a response from a cluster member that is not ready. The response \
         header `kanjo-stale` then gives the reason.";
+    let timeline = "The header of this name from an earlier response. If the ledger has been \
+        restored since, the problem is `ledger_restored`.";
+    let number = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
     let annotations =
         Annotations::openapi().merge_from(kanjo_gateway::access::Annotations::openapi());
     Document::new(annotations, CODES, |method, path| right_of(method, path).ok())
-        .with_query_header(
-            AT_LEAST_HEADER,
-            at_least,
-            json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX }),
-        )
+        .with_query_header(AT_LEAST_HEADER, at_least, number.clone())
+        .with_query_header(TIMELINE_HEADER, timeline, number)
         .with_query_header(ALLOW_STALE_HEADER, allow_stale, json!({ "type": "string" }))
 }
 

@@ -6,11 +6,11 @@
 //! - A stream resumes only after an id that is final on this node, so it never skips blocks that
 //!   the client cannot have seen.
 
-use super::Api;
 use super::error::ApiError;
 use super::extract::Query;
 use super::limits::in_request;
 use super::lookup::{blocking, parse, summary, wait_reached};
+use super::{Api, timeline};
 use crate::health::Health;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -107,13 +107,20 @@ pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<EventId>, ApiE
 
 /// Checks that the block of `id` is final here. A cluster member may lag, and waits briefly.
 pub(super) async fn check_reached(api: &Api, id: EventId, field: &str) -> Result<(), ApiError> {
+    timeline::check(api, id.timeline, Some(id.height), field)?;
     let height = api.reader.tip().height;
     if id.height.saturating_sub(height) > if api.cluster.is_some() { AHEAD_MAX } else { 0 } {
         let message =
             format!("The newest block is {height}, so the id {id} is not from this ledger.");
         return Err(ApiError::bad_request(message, field));
     }
-    wait_reached(api, id.height, field).await
+    wait_reached(api, id.height, field).await?;
+    // A restore may be what has let this member reach the height.
+    timeline::check(api, id.timeline, Some(id.height), field)
+}
+
+pub(super) fn end_of_block(api: &Api, height: u64) -> EventId {
+    api.reader.timelines.read().end_of_block(height)
 }
 
 /// Reads the next few final blocks from `first` on.
@@ -137,8 +144,7 @@ async fn follow(
     let mut live = api.pipeline.streams.subscribe();
     loop {
         for block in blocks {
-            deliver(&sender, vec![frame(BLOCK_EVENT, EventId::end_of_block(next), &block)?])
-                .await?;
+            deliver(&sender, vec![frame(BLOCK_EVENT, end_of_block(&api, next), &block)?]).await?;
             next += 1;
         }
         // Headers are broadcast after the tip advances; whatever the channel lacks is in the log.
@@ -168,7 +174,8 @@ pub(super) struct FromQuery {
 #[utoipa::path(get, path = "/v1/stream/blocks", tag = "events", operation_id = "stream_blocks",
     params(
         ("from" = Option<u64>, Query, description = "The first height: by default the next one, and at most 100,000 ahead."),
-        ("Last-Event-ID" = Option<u64>, Header, description = "Resume after this height. It overrides `from`.")),
+        ("Last-Event-ID" = Option<String>, Header, pattern = "^(0|[1-9][0-9]*)(@(0|[1-9][0-9]*))?$",
+            description = "Resume after this id. It overrides `from`.")),
     responses((status = 200, body = BlockSummary, content_type = "text/event-stream", description = "The data of each event."),
         (status = 410)))]
 pub(super) async fn blocks(
@@ -195,7 +202,7 @@ pub(super) async fn blocks(
     let blocks = if from <= height { summaries(&api, from).await? } else { Vec::new() };
     Ok(sse(BLOCK_BUFFER, move |sender| async move {
         if start.is_none() {
-            deliver(&sender, vec![progress(EventId::end_of_block(height))]).await?;
+            deliver(&sender, vec![progress(end_of_block(&api, height))]).await?;
         }
         follow(api, sender, from, blocks).await
     }))

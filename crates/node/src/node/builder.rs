@@ -14,11 +14,13 @@ use crate::persist::archive::Archiver;
 use crate::persist::checkpointer::{
     CheckpointBases, CheckpointScheduler, Checkpointer, InFlightToken,
 };
+use crate::persist::data::DataError;
 use crate::persist::indexer::Indexer;
 use crate::persist::pacing::{Pacing, Unpaced};
-use crate::persist::recovery::RecoveredLedger;
+use crate::persist::recovery::{OpenLedgerError, RecoveredLedger};
 use crate::persist::snapshot::SnapshotFiles;
 use crate::persist::store::BlockStore;
+use crate::persist::timelines;
 use crate::persist::watermark::WatermarkFile;
 use crate::pipeline::PipelineHandle;
 use crate::pipeline::admission::{Admission, AdmissionContext, Lane};
@@ -110,7 +112,11 @@ impl NodeBuilder {
             Some(cluster) => Arc::new(CatchUpDetector { cluster, log: blocks.clone() }),
             None => Arc::new(Unpaced),
         };
+        let timelines = timelines::read(&config.data)
+            .map_err(|source| DataError::Io { path: timelines::path(&config.data), source })
+            .map_err(OpenLedgerError::from)?;
         let reader = Arc::new(Reader {
+            timelines: Arc::new(RwLock::new(timelines)),
             genesis,
             ledger: Arc::new(RwLock::new(ledger)),
             history: Arc::new(RwLock::new(history)),

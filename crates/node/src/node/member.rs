@@ -461,7 +461,7 @@ impl MemberThreads {
         let secret = Hash(key.map_err(StartError::TransportKey)?.derive("kanjo 2026 recovery v1"));
         let identity = Identity { number: cluster.me, vote_key, secret };
         let (host, raft) = (self.host.clone(), self.raft.clone());
-        let task = RecoveryFiles::new(watermark, forks)
+        let task = RecoveryFiles::new(watermark, builder.reader.timelines.clone(), forks)
             .and_then(|files| RecoveryTask::new(host, raft, files, identity, marks))
             .map_err(StartError::Watermark)?;
         self.transport.runtime.spawn(task.run(Timeouts::default().survey));

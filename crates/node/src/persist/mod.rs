@@ -18,6 +18,7 @@ pub(crate) mod repair;
 pub(crate) mod snapshot;
 pub(crate) mod spill;
 pub(crate) mod store;
+pub(crate) mod timelines;
 pub(crate) mod watermark;
 
 pub use blocks::HistoryError;

@@ -10,7 +10,7 @@
 use crate::persist::blocks::BlockReader;
 use crate::persist::snapshot::{Snapshot, SnapshotError, SnapshotFiles, io_error};
 use crate::persist::watermark::{WatermarkFile, record_path};
-use crate::persist::{data, reindex};
+use crate::persist::{data, reindex, timelines};
 use kanjo_consensus::entry::Content;
 use kanjo_consensus::log::reset_voters;
 use kanjo_replica::history::{Logs, salvage};
@@ -56,7 +56,7 @@ pub(crate) fn record_loss(dir: &Path) -> io::Result<()> {
     file.write(&Watermark { loss: stored.loss.or(Some(Loss::Damaged)), ..stored })
 }
 
-/// Removes the watermark, the Raft vote and the list of Raft's voters if they are damaged.
+/// Removes the watermark, the Raft vote, the timelines and Raft's voters if they are damaged.
 pub(crate) fn remove_damaged_slots(disk: &Arc<dyn Disk>, dir: &Path) -> io::Result<()> {
     let is_damaged = |path: &Path| {
         let error = path.exists().then(|| SlotFile::open(disk.clone(), path).err()).flatten();
@@ -74,6 +74,10 @@ pub(crate) fn remove_damaged_slots(disk: &Arc<dyn Disk>, dir: &Path) -> io::Resu
     if is_damaged(&vote) {
         record_loss(dir)?;
         disk.remove(&vote)?;
+    }
+    if timelines::read(dir).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
+        record_loss(dir)?;
+        disk.remove(&timelines::path(dir))?;
     }
     if is_damaged(&voters) { disk.remove(&voters) } else { Ok(()) }
 }

@@ -101,12 +101,15 @@ impl EventScan<'_> {
         let first = after.height + u64::from(after.is_end_of_block());
         'blocks: for at in (first..=height).take(SCAN_BLOCKS_MAX) {
             let (block, bytes) = self.cache.read(&self.reader.store.log, at)?;
+            let end = self.reader.timelines.read().end_of_block(at);
             let skipped = if at == after.height { after.position as usize } else { 0 };
             if at == after.height && skipped >= block.entries.len() {
                 return Err(EventScanError::UnknownEvent(after));
             }
             for entry in block.entries.iter().skip(skipped) {
-                for event in self.events_of(entry)?.into_iter().filter(|it| it.id > after) {
+                for event in
+                    self.events_of(entry, end.timeline)?.into_iter().filter(|it| it.id > after)
+                {
                     if events.len() >= self.events_max || page_bytes >= self.bytes_max {
                         break 'blocks;
                     }
@@ -115,7 +118,7 @@ impl EventScan<'_> {
                     events.push(event);
                 }
             }
-            next_after = EventId::end_of_block(at);
+            next_after = end;
             read_bytes += bytes;
             if read_bytes >= SCAN_BYTES_MAX {
                 break;
@@ -126,7 +129,7 @@ impl EventScan<'_> {
     }
 
     /// Returns the parts of a transaction that pass the filter and that the client may read.
-    fn events_of(&self, entry: &Entry) -> Result<Vec<Event>, HistoryError> {
+    fn events_of(&self, entry: &Entry, timeline: u64) -> Result<Vec<Event>, HistoryError> {
         let changes =
             |wallet| entry.rows.iter().filter_map(Row::state).any(|it| it.wallet == wallet);
         if !self.wallet.is_none_or(changes) {
@@ -154,7 +157,7 @@ impl EventScan<'_> {
         let last = parts.last_key_value().map_or(0, |(part, _)| *part);
         parts.entry(last).or_default();
         let event = |(part, (entries, orders))| Event {
-            id: EventId { height, position, part },
+            id: EventId { height, position, part, timeline },
             kind: if entry.result.is_ok() { EventType::Succeeded } else { EventType::Failed },
             transaction_id: record.id,
             height,

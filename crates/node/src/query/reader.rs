@@ -6,6 +6,7 @@ use crate::persist::store::{BlockStore, Tip};
 use crate::query::history::BlockCursor;
 use crate::query::memberships::MembershipProofCache;
 use kanjo_api::health::ClockStatus;
+use kanjo_api::timeline::Timelines;
 use kanjo_ledger::Ledger;
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::proof::MembershipProof;
@@ -24,6 +25,7 @@ pub(crate) struct Reader {
     pub store: Arc<BlockStore>,
     pub clock: Arc<NodeClock>,
     pub memberships: MembershipProofCache,
+    pub timelines: Arc<RwLock<Timelines>>,
 }
 
 impl Reader {

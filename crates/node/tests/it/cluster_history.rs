@@ -1,13 +1,17 @@
 //! Tests of backfill, sharded history, repair and slow disks on in-process clusters.
 
+use crate::cluster_readiness::start_gateway;
 use crate::cluster_snapshots::{
     TIMEOUT, assert_joins, assert_proves, frequent_snapshots, newest_snapshot, pay, pruning,
     skip_days, status_of, submit, wait, wipe,
 };
 use crate::common::cluster::Cluster;
 use crate::common::{files_in, get};
+use crate::events::poll;
 use kanjo_api::SubmitOutcome;
 use kanjo_api::cluster::HistoryStatus;
+use kanjo_api::events::EventId;
+use kanjo_client::Client;
 use kanjo_node::{Config, audit};
 use kanjo_types::TransactionId;
 use std::os::unix::fs::FileExt as _;
@@ -156,6 +160,15 @@ fn three_members_hold_two_thirds_each_and_the_survivors_restore_the_copies() {
     // With only 40 old blocks, one of them is 2.5 %.
     assert!(shares.iter().all(|it| it * 100 <= shares.iter().sum::<u64>() / 2 * 75), "{shares:?}");
     assert_serves(&mut cluster, 1, &old);
+    let (_runtime, gateway) = start_gateway(&cluster);
+    let client = Client::new(&gateway.url()).unwrap();
+    let events = poll(&client, EventId::START, None, 20);
+    let paid = events.iter().filter(|it| !it.entries.is_empty()).take(old.len());
+    assert_eq!(paid.map(|it| (it.transaction_id, it.height)).collect::<Vec<_>>(), old);
+    let evidence = old.iter().map(|(id, _)| format!("/v1/transactions/{id}/reversal-evidence"));
+    for path in evidence.chain([format!("/v1/proofs/wallets/{}/statement", cluster.wallets[0])]) {
+        assert_eq!(status_of(&cluster, 1, &path), (200, String::new()), "{path}");
+    }
 
     wipe(&mut cluster, 0);
     pay(&mut cluster, 1, 1);

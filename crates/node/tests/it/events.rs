@@ -13,7 +13,12 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// Polls all events after `after`, in pages of `limit`.
-fn poll(client: &Client, mut after: EventId, wallet: Option<WalletId>, limit: usize) -> Vec<Event> {
+pub fn poll(
+    client: &Client,
+    mut after: EventId,
+    wallet: Option<WalletId>,
+    limit: usize,
+) -> Vec<Event> {
     let mut events = Vec::new();
     loop {
         let page = client.events(&EventQuery { after, wallet, limit, wait: false }).unwrap();
@@ -27,7 +32,7 @@ fn poll(client: &Client, mut after: EventId, wallet: Option<WalletId>, limit: us
 }
 
 /// Opens a stream as a browser would, and returns the name and id of each of its events.
-fn raw_stream(
+pub fn raw_stream(
     address: SocketAddr,
     path: &str,
     last_id: &str,

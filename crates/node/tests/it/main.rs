@@ -38,5 +38,6 @@ mod retirement;
 mod slow_lane;
 mod statistics;
 mod sub_chains;
+mod timelines;
 mod timers;
 mod zones;

@@ -116,6 +116,8 @@ impl Bank {
             digest_of(TAG_REQUEST, &(genesis.chain_id(), &settings.token, &settings.currency));
         // Its lock also protects the audit logs.
         let mut journal = Journal::open(&path.join("journal"), owner, Book::default())?;
+        // A restore can bring back money that was paid out, so an operator must reconcile first.
+        let client = client.keeping_timeline();
         let prover = Prover::new(client.clone(), genesis.clone(), policy);
         let Opening { token, decimals, .. } =
             opening(&mut journal, &client, &prover, &settings.token)?;

@@ -53,6 +53,8 @@ impl LedgerAdapter {
     #[must_use]
     pub fn new(client: Client, genesis: Genesis, policy: TrustPolicy, name: &str) -> Self {
         let id = BridgeId::derive(genesis.chain_id(), name);
+        // A restore can bring back money that was paid out, so an operator must reconcile first.
+        let client = client.keeping_timeline();
         Self { prover: Prover::new(client.clone(), genesis, policy), client, id, account: None }
     }
 

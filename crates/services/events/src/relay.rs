@@ -5,8 +5,8 @@ use crate::error::{Failure, random};
 use crate::metrics::Metrics;
 use crate::outbox::Outbox;
 use crate::{Destination, RelayError, Selection};
-use kanjo_api::PAGE_MAX;
 use kanjo_api::events::{EventId, EventPage};
+use kanjo_api::{PAGE_MAX, Status};
 use kanjo_client::{Client, ClientError, EventQuery};
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -53,7 +53,9 @@ pub struct Relay {
 impl Config {
     /// Returns a new cursor, after the node has confirmed that it can serve the events.
     fn new_cursor(&self) -> Result<Cursor, ClientError> {
-        let newest = || self.client.status().map(|status| EventId::end_of_block(status.height));
+        let end =
+            |status: Status| EventId::end_of_block(status.height).in_timeline(status.timeline);
+        let newest = || self.client.status().map(end);
         let after = self.after.map_or_else(newest, Ok)?;
         let query = EventQuery { after, wallet: self.selection.wallet, limit: 1, wait: false };
         Ok(Cursor { chain: self.client.events(&query)?.chain, after })
@@ -172,7 +174,10 @@ impl Relay {
             match tokio::task::spawn_blocking(move || client.events(&query)).await {
                 Ok(Ok(page)) => page,
                 // The cursor, the filter or the credential is wrong, or the blocks are gone.
-                Ok(Err(refusal @ ClientError::Refused { status: 400..=404 | 410, .. })) => {
+                Ok(Err(refusal @ ClientError::Refused { status: 400..=404 | 409 | 410, .. })) => {
+                    // A cursor that trails could pass for valid after a restart, although events
+                    // that a restore has lost were delivered.
+                    self.save()?;
                     return Err(refusal.into());
                 }
                 Ok(Err(error)) => return Ok(Err(error.into())),

@@ -7,6 +7,7 @@ use crate::context::InjectedBug;
 use crate::error::{Cause, RequestError};
 use crate::time::{Rt, spawn};
 use bytes::Bytes;
+use kanjo_api::timeline::Timelines;
 use kanjo_consensus::participation::Participation;
 use kanjo_consensus::raft::RaftNode;
 use kanjo_replica::control::recovery::{RecoveryIo, RecoveryTask};
@@ -66,6 +67,14 @@ impl RecoveryIo for SimulatedIo {
             self.member.disk.sync_dir(Path::new("/node/watermark"))?;
         }
         Ok(())
+    }
+
+    fn timelines(&self) -> Timelines {
+        Timelines::default()
+    }
+
+    fn store_timelines(&mut self, timelines: &Timelines) -> io::Result<()> {
+        unreachable!("no operator has accepted a loss, but a member has {timelines:?}")
     }
 
     /// The operator founds the cluster at member 0, and stops asking once it has a history.

@@ -32,6 +32,10 @@ pub fn status(ctx: &Context) -> CliResult {
         say!("  chain         {}", status.chain);
         say!("  height        {}, {}", grouped(status.height), utc(status.time_ms));
         say!("  header        {}", status.header_hash);
+        if let Some(restore) = status.restores.last() {
+            let (timeline, height) = (restore.timeline, grouped(restore.height));
+            say!("  timeline      {timeline}, since a restore to block {height}");
+        }
         say!("  transactions  {}", grouped(status.transactions));
         let rows = &status.rows;
         say!(

@@ -9,7 +9,9 @@ use crate::output::text::{self, bold, dim};
 use crate::say;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, value_parser};
 use kanjo_api::events::{EventId, EventIdError, EventType};
+use kanjo_api::timeline::Timelines;
 use kanjo_broker::{Endpoint, Login};
+use kanjo_client::ClientError;
 use kanjo_events::secrets::Secrets;
 use kanjo_events::{AmqpOptions, BrokerOptions, Config, Cursor, Destination};
 use kanjo_events::{Relay, RelayError, Selection};
@@ -162,7 +164,13 @@ fn parse_start(text: &str) -> Result<Start, EventIdError> {
 impl From<RelayError> for CliError {
     fn from(error: RelayError) -> Self {
         match error {
-            RelayError::Node(error) => error.into(),
+            RelayError::Node(error) => match error.resume_after() {
+                Some(after) => Self::from(error).hint(format!(
+                    "once the receiver has undone the events after {after}, delete the cursor \
+                    file and start with --after {after}"
+                )),
+                None => error.into(),
+            },
             RelayError::Endpoint(error) => error.into(),
             RelayError::Auth(error) => error.into(),
             RelayError::File { path, problem } => Self::file(&path, problem),
@@ -301,6 +309,11 @@ fn status(ctx: &Context, path: &Path) -> CliResult {
     let status = ctx.client()?.status()?;
     cursor.check_chain(status.chain)?;
     let (after, height) = (cursor.after, status.height);
+    let timelines = Timelines(status.restores.into_iter().collect());
+    if let Some(common) = timelines.common_height(after.timeline).filter(|it| *it < after.height) {
+        let body = timelines.problem(common);
+        return Err(RelayError::Node(ClientError::Refused { status: body.status, body }).into());
+    }
     let behind = (height + u64::from(!after.is_end_of_block())).saturating_sub(after.height);
     let json = json!({ "after": after, "height": height, "blocks_behind": behind });
     ctx.output(&json, || say!("Delivered up to {after}. Blocks behind: {behind} of {height}."))

@@ -12,7 +12,7 @@ use utoipa::ToSchema as _;
 /// The statuses that any request can get.
 const OF_ANY_REQUEST: [u16; 4] = [400, 403, 429, 503];
 /// The further statuses that depend on the client or the server's state, not on the operation.
-const OF_LEDGER_ACCESS: [u16; 5] = [401, 410, 421, 500, 507];
+const OF_LEDGER_ACCESS: [u16; 6] = [401, 409, 410, 421, 500, 507];
 /// The statuses of a request with a body.
 const OF_BODY: [u16; 3] = [408, 413, 415];
 

@@ -13,6 +13,7 @@ use crate::watchdog::peers;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use kanjo_api::cluster::RecoveryView;
+use kanjo_api::timeline::Timelines;
 use kanjo_consensus::participation::Participation;
 use kanjo_consensus::raft::{RaftNode, Role};
 use kanjo_consensus::vote::SignedVote;
@@ -149,6 +150,15 @@ pub trait RecoveryIo: Send + Sync + 'static {
     /// Fails if the disk does; the previous watermark stays valid.
     fn store(&mut self, watermark: &Watermark) -> io::Result<()>;
 
+    /// Returns the timelines on disk.
+    fn timelines(&self) -> Timelines;
+
+    /// Durably replaces the timelines.
+    ///
+    /// # Errors
+    /// Fails if the disk does; the previous ones stay.
+    fn store_timelines(&mut self, timelines: &Timelines) -> io::Result<()>;
+
     /// Returns the operator's pending request, if there is one.
     fn operator_request(&self) -> Option<OperatorRequest>;
 
@@ -187,7 +197,8 @@ impl<H: Host, I: RecoveryIo> RecoveryTask<H, I> {
     ) -> io::Result<Self> {
         *host.state().recovery.sentinel.lock() = sentinel;
         let local = host.state().local_state(&raft)?;
-        let machine = Recovery::new(identity, io.stored().cloned(), io.is_copy(), &local);
+        let machine = Recovery::new(identity, io.stored().cloned(), io.is_copy(), &local)
+            .with_timelines(io.timelines());
         if io.stored() != Some(machine.watermark()) {
             io.store(machine.watermark())?;
         }
@@ -250,7 +261,11 @@ impl<H: Host, I: RecoveryIo> RecoveryTask<H, I> {
     ) -> io::Result<()> {
         let (local, mut next) = (self.state().local_state(&self.raft)?, self.machine.clone());
         next.step(&local, reports, self.state().since(self.started_at));
-        let answer = request.map(|request| next.request(request, &local, reports));
+        let now_ms = || self.host.with_clock(|clock| clock.reading().wall_ms);
+        let answer = request.map(|request| next.request(request, &local, reports, now_ms()));
+        if next.timelines() != self.machine.timelines() {
+            self.io.store_timelines(next.timelines())?;
+        }
         if next.term_floor() > local.log.term {
             self.raft.raise_term(next.term_floor()).await.map_err(io::Error::other)?;
         }

@@ -23,9 +23,12 @@
 //! - The voters that establish the floor have stored this recovery's [`Incarnation`].
 //! - A loss stays recorded until then, across restarts.
 //! - Blank members never start a history without an operator's request.
+//! - A member that accepts a loss starts a [timeline](kanjo_api::timeline), and continues only once
+//!   the members that answer have stored it.
 //!
 //! # Limits
-//! - Reports are trusted as Raft's own messages are: a lying member can delay a recovery.
+//! - Reports are trusted as Raft's own messages are: a lying member can delay a recovery, or
+//!   announce a needless timeline, which makes clients read blocks again.
 //! - With five or more voters, a vote request that stays in the network for a whole restart and
 //!   recovery could complete an election that the floor does not cover.
 
@@ -33,6 +36,7 @@ mod incarnation;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod watermark;
 
 pub use incarnation::{Incarnation, Incarnations};
@@ -40,6 +44,7 @@ pub use survey::{PeerRequest, Report, Reports};
 pub use watermark::{Loss, Watermark};
 
 use crate::fork::CertifiedHash;
+use kanjo_api::timeline::{Restore, Timelines};
 use kanjo_consensus::participation::{HardState, Participation};
 use kanjo_types::block::vote_digest;
 use kanjo_types::signature::verify;
@@ -179,6 +184,9 @@ pub struct Recovery {
     is_founder: bool,
     /// Whether the current recovery has taken its incarnation.
     is_reincarnated: bool,
+    timelines: Timelines,
+    /// The restore with which this member has accepted a loss since its process started.
+    accepted: Option<Restore>,
 }
 
 impl Recovery {
@@ -194,8 +202,15 @@ impl Recovery {
         let loss = stored.as_ref().map_or(Some(Loss::NoState), |it| it.detect_loss(is_copy, local));
         let watermark = Watermark { loss, ..stored.unwrap_or_default() };
         let phase = Phase::Checking;
-        let mut this =
-            Self { identity, watermark, phase, is_founder: false, is_reincarnated: false };
+        let mut this = Self {
+            identity,
+            watermark,
+            phase,
+            is_founder: false,
+            is_reincarnated: false,
+            timelines: Timelines::default(),
+            accepted: None,
+        };
         if loss.is_some() {
             this.survey(local, &Reports::new());
         }
@@ -250,6 +265,8 @@ impl Recovery {
             persisted_to: local.persisted_to,
             tip,
             incarnations: self.watermark.incarnations.clone(),
+            timelines: self.timelines.clone(),
+            accepted: self.accepted,
         }
     }
 
@@ -265,6 +282,7 @@ impl Recovery {
     /// Processes the reports of one round, `uptime` after the member started.
     pub fn step(&mut self, local: &LocalState, reports: &Reports, uptime: Duration) {
         self.record_incarnations(reports);
+        self.record_restores(local, reports);
         match self.phase {
             Phase::Checking | Phase::Current => self.check(local, reports, uptime),
             Phase::Surveying(_) => self.survey(local, reports),
@@ -283,16 +301,18 @@ impl Recovery {
         }
     }
 
-    /// Carries out an operator's request as far as the reports of one round allow.
+    /// Carries out an operator's request as far as the reports of one round allow. `now_ms` is the
+    /// wall clock, in milliseconds since 1970-01-01 UTC.
     pub fn request(
         &mut self,
         request: OperatorRequest,
         local: &LocalState,
         reports: &Reports,
+        now_ms: u64,
     ) -> Answer {
         match request {
             OperatorRequest::Found => self.found(local, reports),
-            OperatorRequest::AcceptLoss => self.accept_loss(local, reports),
+            OperatorRequest::AcceptLoss => self.accept_loss(local, reports, now_ms),
         }
     }
 
@@ -439,7 +459,7 @@ impl Recovery {
         if late.is_empty() { Answer::Done(0) } else { Answer::Waiting(Waiting::Answers(late)) }
     }
 
-    fn accept_loss(&mut self, local: &LocalState, reports: &Reports) -> Answer {
+    fn accept_loss(&mut self, local: &LocalState, reports: &Reports, now_ms: u64) -> Answer {
         if !matches!(self.phase, Phase::Surveying(_)) {
             return Answer::Refused(Refusal::NotWaiting);
         }
@@ -455,6 +475,10 @@ impl Recovery {
         }
         if available == 0 {
             return Answer::Refused(Refusal::NoHistory);
+        }
+        let uninformed = self.begin_timeline(&reports, available, now_ms);
+        if !uninformed.is_empty() {
+            return Answer::Waiting(Waiting::Answers(uninformed));
         }
         self.reincarnate(&reports);
         self.catch_up(local, floor);

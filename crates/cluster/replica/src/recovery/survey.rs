@@ -3,6 +3,7 @@
 use super::{Incarnations, Waiting};
 use crate::fork::CertifiedHash;
 use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_api::timeline::{Restore, Timelines};
 use kanjo_consensus::participation::LogPosition;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,6 +40,10 @@ pub struct Report {
     pub tip: Option<CertifiedHash>,
     /// The incarnations that it has stored, including its own.
     pub incarnations: Incarnations,
+    /// The timelines that it has stored.
+    pub timelines: Timelines,
+    /// The restore with which it has accepted a loss since its process started.
+    pub accepted: Option<Restore>,
 }
 
 /// The reports of one round, by member. All were requested after this member started.

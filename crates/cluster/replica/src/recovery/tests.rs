@@ -131,7 +131,7 @@ fn founding_takes_a_request_and_every_member_blank() {
     let all: Reports = [(1, wiped(&blank)), (2, wiped(&blank))].into();
     let found = |local: &LocalState, reports: &Reports| {
         let mut recovery = start(None, false, local);
-        (recovery.request(OperatorRequest::Found, local, reports), recovery.participation())
+        (recovery.request(OperatorRequest::Found, local, reports, 0), recovery.participation())
     };
     let mut recovery = start(None, false, &blank);
     recovery.step(&blank, &all, LATE);
@@ -158,9 +158,15 @@ fn founding_takes_a_request_and_every_member_blank() {
 
 #[test]
 fn the_override_continues_from_the_newest_log_that_answers() {
-    let force = |local: &LocalState, reports: Reports| {
+    let force = |local: &LocalState, mut reports: Reports| {
         let mut recovery = start(None, false, local);
-        (recovery.request(OperatorRequest::AcceptLoss, local, &reports), recovery.participation())
+        recovery.request(OperatorRequest::AcceptLoss, local, &reports, 0);
+        assert_eq!(recovery.participation(), Participation::Suspended, "no peer has the timeline");
+        reports.values_mut().for_each(|it| it.timelines = recovery.timelines().clone());
+        (
+            recovery.request(OperatorRequest::AcceptLoss, local, &reports, 0),
+            recovery.participation(),
+        )
     };
     let (blank, newest) = (local(3, 0, 0), local(3, 2, 9));
     let catching_up = (Answer::Done(9), Participation::CatchingUp(newest.log.last));
@@ -171,6 +177,34 @@ fn the_override_continues_from_the_newest_log_that_answers() {
     let ahead = LocalState { sentinel: local(3, 2, 12).sentinel, ..blank };
     let refusal = Refusal::SentinelAhead { voted: 12, available: 9 };
     assert_eq!(force(&ahead, [(1, intact(&newest))].into()).0, Answer::Refused(refusal));
+}
+
+#[test]
+fn members_that_are_released_in_turn_start_one_timeline_at_their_last_certificate() {
+    let own = LocalState { persisted_to: 7, ..local(3, 2, 9) };
+    let release = |peer: Report, now_ms| {
+        let (mut recovery, reports) = (start(None, false, &own), [(1, peer)].into());
+        recovery.step(&own, &reports, LATE);
+        recovery.request(OperatorRequest::AcceptLoss, &own, &reports, now_ms);
+        recovery.report(&own, None)
+    };
+    let second = release(release(wiped(&own), 50), 60);
+    assert_eq!(second.timelines.0, [Restore { timeline: 50, height: 6 }].into());
+    let restored_again = Report { accepted: None, ..second };
+    assert_eq!(release(restored_again, 70).timelines.common_height(50), Some(6));
+}
+
+#[test]
+fn only_a_majority_convinces_an_intact_member_of_a_restore_below_its_certificates() {
+    let own = local(3, 1, 9);
+    let believes = |height, peers: u16| {
+        let timelines = Timelines([Restore { timeline: 5, height }].into());
+        let report = Report { timelines, ..intact(&own) };
+        let mut recovery = start(Some(watermark(1, 9)), false, &own);
+        recovery.step(&own, &(1..=peers).map(|peer| (peer, report.clone())).collect(), LATE);
+        recovery.timelines().current() == 5
+    };
+    assert_eq!([believes(8, 1), believes(7, 1), believes(7, 2)], [true, false, true]);
 }
 
 #[test]

@@ -39,7 +39,7 @@ pub enum Loss {
     #[error("a copy of its directory has run since this one did")]
     Superseded,
     /// A file that records its promises failed its checksum.
-    #[error("its Raft vote, its watermark or the end of its log was damaged")]
+    #[error("its Raft vote, its watermark, its timelines or the end of its log was damaged")]
     Damaged,
 }
 

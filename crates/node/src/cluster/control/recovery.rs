@@ -6,12 +6,16 @@ use crate::cluster::error::RequestError;
 use crate::cluster::fork::ForkDetector;
 use crate::persist::operator::{self, Reply};
 use crate::persist::store::BlockStore;
+use crate::persist::timelines;
 use crate::persist::watermark::WatermarkFile;
 use bytes::Bytes;
+use kanjo_api::timeline::Timelines;
 use kanjo_replica::control::recovery::{RecoveryIo, describe};
 use kanjo_replica::recovery::{Answer, OperatorRequest, PeerRequest, Reports, Watermark};
 use kanjo_types::codec;
+use parking_lot::RwLock;
 use std::io;
+use std::sync::Arc;
 use tokio::task::JoinHandle;
 
 /// Maximum number of one peer's conflicting certificates that wait to be examined: one per side.
@@ -39,15 +43,21 @@ pub(crate) fn answer(
 /// The files and the fork detection behind a node's recovery.
 pub(crate) struct RecoveryFiles {
     file: WatermarkFile,
+    /// The stored timelines, as the API reads them.
+    timelines: Arc<RwLock<Timelines>>,
     forks: ForkDetector,
     comparing: Option<JoinHandle<()>>,
 }
 
 impl RecoveryFiles {
     /// Discards any request that an operator made before this start.
-    pub(crate) fn new(file: WatermarkFile, forks: ForkDetector) -> io::Result<Self> {
+    pub(crate) fn new(
+        file: WatermarkFile,
+        timelines: Arc<RwLock<Timelines>>,
+        forks: ForkDetector,
+    ) -> io::Result<Self> {
         operator::discard(&forks.data)?;
-        Ok(Self { file, forks, comparing: None })
+        Ok(Self { file, timelines, forks, comparing: None })
     }
 }
 
@@ -62,6 +72,17 @@ impl RecoveryIo for RecoveryFiles {
 
     fn store(&mut self, watermark: &Watermark) -> io::Result<()> {
         tokio::task::block_in_place(|| self.file.write(watermark))
+    }
+
+    fn timelines(&self) -> Timelines {
+        self.timelines.read().clone()
+    }
+
+    fn store_timelines(&mut self, timelines: &Timelines) -> io::Result<()> {
+        tokio::task::block_in_place(|| timelines::write(&self.forks.data, timelines))?;
+        tracing::warn!(timeline = timelines.current(), "a restore has started a timeline");
+        self.timelines.write().clone_from(timelines);
+        Ok(())
     }
 
     fn operator_request(&self) -> Option<OperatorRequest> {

@@ -116,10 +116,8 @@ impl Ledger {
         let mut relay = RunningProcess::spawn(self.relay_command(cursor, args));
         assert!(!relay.wait_for_exit());
         let output: String = std::iter::from_fn(|| relay.process.next_line(WAIT_TIMEOUT)).collect();
-        serde_json::from_str::<serde_json::Value>(&output).unwrap()["error"]["code"]
-            .as_str()
-            .unwrap()
-            .to_owned()
+        let printed = serde_json::Deserializer::from_str(&output).into_iter::<serde_json::Value>();
+        printed.last().unwrap().unwrap()["error"]["code"].as_str().unwrap().to_owned()
     }
 
     pub fn cursor(&self, name: &str) -> EventId {
@@ -127,7 +125,8 @@ impl Ledger {
     }
 
     pub fn wait_delivered(&self, cursor: &str) {
-        let end = EventId::end_of_block(self.client.status().unwrap().height);
+        let status = self.client.status().unwrap();
+        let end = EventId::end_of_block(status.height).in_timeline(status.timeline);
         wait("everything is acknowledged", || self.cursor(cursor) == end);
     }
 

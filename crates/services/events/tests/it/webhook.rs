@@ -188,3 +188,30 @@ fn a_cursor_has_one_relay_and_one_ledger_and_filters_select_events() {
     assert_eq!(receiver.take(), []);
     ledger.node.take().unwrap().terminate();
 }
+
+#[test]
+fn a_relay_whose_events_a_restore_has_lost_ends_and_their_successors_get_other_ids() {
+    let mut ledger = Ledger::start();
+    let receiver = Receiver::start(&ledger);
+    let [secret_file, data, copy] = ["secret", "data", "copy"].map(|name| ledger.path(name));
+    let args = ["--webhook", &receiver.url, "--secret-file", &secret_file];
+    ledger.node.take().unwrap().kill();
+    assert!(
+        std::process::Command::new("cp").args(["-a", &data, &copy]).status().unwrap().success()
+    );
+    ledger.start_node();
+    let mut relay = ledger.relay("cursor", &args);
+    ledger.pay(1);
+    ledger.wait_delivered("cursor");
+    ledger.node.take().unwrap().kill();
+    std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(&copy, &data)).unwrap();
+    ledger.harness.run(&["restore", "confirm", "--accept-data-loss", "--data", &data]);
+    ledger.start_node();
+    assert!(!relay.wait_for_exit());
+    let after = ledger.client.status().unwrap_err().resume_after().unwrap().to_string();
+    ledger.pay(3);
+    assert_eq!(ledger.relay_error("cursor", &args), "ledger_restored");
+    let _relay = ledger.relay("next", &[&args[..], &["--after", &after]].concat());
+    ledger.wait_delivered("next");
+    ledger.assert_complete(&receiver.take());
+}

@@ -10,7 +10,7 @@
 //! - The store holds only final data, so a node's restart or rollback never invalidates it. The
 //!   follower reconnects and continues at the next height.
 //! - Every block applied names the previous one as its parent. A node of another ledger, or with
-//!   another history, stops the follower for good.
+//!   another history or timeline, stops the follower for good.
 //! - Read-your-writes: each statement asks the node for its tip and waits until the store has
 //!   reached it. If the node is unreachable the statement fails; stale rows are never served.
 
@@ -88,7 +88,7 @@ impl Follower {
             ..kanjo_client::Limits::default()
         };
         let feed = Arc::new(Feed {
-            client: Client::with_auth(url, limits, auth)?,
+            client: Client::with_auth(url, limits, auth)?.keeping_timeline(),
             chain,
             applied: Mutex::default(),
             failure: OnceLock::new(),

@@ -202,6 +202,20 @@ async fn a_node_of_another_ledger_stops_the_follower() {
 }
 
 #[tokio::test]
+async fn a_restore_stops_the_follower_with_the_last_common_height() {
+    let mut node = Node::start();
+    let session = node.connect("alice").await;
+    let (height, config) = (pay_bob(&node), node.stop_node());
+    kanjo_node::backup::confirm(&config.data, None).unwrap();
+    let restored = kanjo_node::start(config).unwrap();
+    // A statement may be the first to learn of the restore, and must not hide it.
+    assert!(session.simple_query("SELECT count(*) FROM users").await.is_err());
+    let FollowError::Node(error) = wait_for_failure(&node.follower) else { panic!("no refusal") };
+    assert_eq!(error.resume_after().map(|id| id.height), Some(height));
+    restored.stop().unwrap();
+}
+
+#[tokio::test]
 async fn a_node_with_another_history_stops_the_follower() {
     let mut node = Node::start();
     let session = node.connect("alice").await;
