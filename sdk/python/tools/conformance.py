@@ -11,7 +11,7 @@ from itertools import islice
 from queue import Queue
 from typing import Any
 
-from kanjo import Account, Kanjo, KanjoError, Key, Leg, Receipt, codec
+from kanjo import Account, Kanjo, KanjoError, Key, LedgerRestoredError, Leg, Receipt, codec
 
 Arguments = dict[str, Any]
 
@@ -142,6 +142,9 @@ def main() -> None:
             print(error, file=sys.stderr)
             words = re.findall("[A-Z][a-z]+", type(error).__name__)[:-1]
             response = {"error": {"kind": "_".join(words).lower(), "code": error.code}}
+            if isinstance(error, LedgerRestoredError):
+                common = {"common_height": error.common_height, "resume_after": error.resume_after}
+                response["error"] |= common
         print(json.dumps(response), flush=True)
 
 

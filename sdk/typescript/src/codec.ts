@@ -194,7 +194,11 @@ export const paymentId = pattern(
   },
 );
 
-export const eventId = pattern(/^\d{1,16}(-\d{1,10}-\d{1,10})?$/, "an event id such as 12-0-0", string.write);
+export const eventId = pattern(
+  /^\d{1,16}(-\d{1,10}-\d{1,10})?(@\d{1,20})?$/,
+  "an event id such as 12-0-0",
+  string.write,
+);
 
 /** Decoding bech32m costs more than the rest of a payment's encoding, and most ids recur. */
 const decodedIds = new Map<string, Uint8Array>();

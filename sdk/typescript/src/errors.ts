@@ -54,6 +54,26 @@ export class ApiError extends KanjoError {
   }
 }
 
+/**
+ * The ledger was restored, and may have lost what this client has seen above `commonHeight`,
+ * acknowledged payments too. Later reads of the client succeed, but an event id above that height
+ * stays refused. The code is `ledger_restored`.
+ */
+export class LedgerRestoredError extends ApiError {
+  override name = "LedgerRestoredError";
+
+  constructor(
+    message: string,
+    field: string | null,
+    /** The last block that is known to be unchanged. */
+    readonly commonHeight: number,
+    /** The event id of the end of that block. */
+    readonly resumeAfter: string,
+  ) {
+    super("ledger_restored", message, 409, field);
+  }
+}
+
 /** No node answered a read, or a submission was certainly not sent. The code is `unreachable`. */
 export class UnreachableError extends KanjoError {
   override name = "UnreachableError";

@@ -1,6 +1,6 @@
 /**
  * Event subscriptions. A broken stream resumes after its last id, on any node, without gap or
- * repeat.
+ * repeat. If a restore has lost that id's block, it ends with `LedgerRestoredError`.
  */
 
 import { createParser, type EventSourceMessage } from "eventsource-parser";

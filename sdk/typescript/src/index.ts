@@ -13,6 +13,7 @@ export {
   FailedError,
   InvalidArgumentError,
   KanjoError,
+  LedgerRestoredError,
   OutcomeUnknownError,
   ProofError,
   RefusedError,

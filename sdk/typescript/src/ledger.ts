@@ -1565,6 +1565,10 @@ export const SubmitOutcome: c.Codec<SubmitOutcome> = c.tagged("outcome",
   ["recorded", c.struct({ id: TransactionId, height: c.u64, position: c.u32, result: ResultCode, failed_operation: c.option(c.u32), replayed: c.bool })],
   ["refused", c.struct({ refusal: Refusal, field: c.string })]);
 
+/** A place in the sequence of events: `HEIGHT-POSITION-PART` for an event, or `HEIGHT` for the end of a block. `0` is before the first event. After a restore, new ids end in `@TIMELINE`. */
+export type EventId = string;
+export const EventId: c.Codec<EventId> = c.eventId;
+
 /** An error, as RFC 9457 defines it. Programs should decide by `code`. */
 export type ProblemDetails = {
   /** The entry for the code on the server's reference page. */
@@ -1585,8 +1589,12 @@ export type ProblemDetails = {
   outcome: SubmitOutcome | null;
   /** The transaction whose outcome is unknown. */
   transaction_id: TransactionId | null;
+  /** With `ledger_restored`: the last block that the client is known to share with the ledger. */
+  common_height: number | null;
+  /** With `ledger_restored`: the event id of the end of that block. */
+  resume_after: EventId | null;
 };
-export const ProblemDetails: c.Codec<ProblemDetails> = c.struct({ type: c.string, title: c.string, status: c.u16, detail: c.string, code: c.string, field: c.option(c.string), position: c.option(c.u32), outcome: c.option(SubmitOutcome), transaction_id: c.option(TransactionId) });
+export const ProblemDetails: c.Codec<ProblemDetails> = c.struct({ type: c.string, title: c.string, status: c.u16, detail: c.string, code: c.string, field: c.option(c.string), position: c.option(c.u32), outcome: c.option(SubmitOutcome), transaction_id: c.option(TransactionId), common_height: c.option(c.u64), resume_after: c.option(EventId) });
 
 /** The kind of a `Created` item. */
 export type ItemKind = "user" | "wallet" | "pending" | "bundle" | "schedule" | "action" | "order";
@@ -1645,6 +1653,15 @@ export type ClockStatus = {
 };
 export const ClockStatus: c.Codec<ClockStatus> = c.struct({ time_ms: c.u64, system_time_ms: c.u64, alert: c.option(Problem) });
 
+/** A restore of the ledger, after which blocks may have been lost. */
+export type Restore = {
+  /** The timeline that it started. The number is its time, in milliseconds since 1970-01-01 UTC. */
+  timeline: number;
+  /** The last block that it kept. */
+  height: number;
+};
+export const Restore: c.Codec<Restore> = c.struct({ timeline: c.u64, height: c.u64 });
+
 /** The status of the node and its ledger. */
 export type Status = {
   /** Version of the node software. */
@@ -1671,8 +1688,12 @@ export type Status = {
   not_ready: Problem | null;
   /** The node's clocks. */
   clock: ClockStatus;
+  /** The current timeline: 0 unless the ledger has been restored. */
+  timeline: number;
+  /** The restores that led to it, oldest first. */
+  restores: Restore[];
 };
-export const Status: c.Codec<Status> = c.struct({ version: c.string, ledger: c.string, chain: ChainId, height: c.u64, header_hash: Hash, time_ms: c.u64, transactions: c.u64, rows: RowCounts, replay_window_ms: c.u64, state: c.string, not_ready: c.option(Problem), clock: ClockStatus });
+export const Status: c.Codec<Status> = c.struct({ version: c.string, ledger: c.string, chain: ChainId, height: c.u64, header_hash: Hash, time_ms: c.u64, transactions: c.u64, rows: RowCounts, replay_window_ms: c.u64, state: c.string, not_ready: c.option(Problem), clock: ClockStatus, timeline: c.u64, restores: c.list(Restore) });
 
 /** The holders of one role of a token. */
 export type AuthorityView = {
@@ -2248,10 +2269,6 @@ export type TrialBalance = {
   total_credit: Amount;
 };
 export const TrialBalance: c.Codec<TrialBalance> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, height: c.u64, time_ms: c.u64, lines: c.list(TrialBalanceLine), total_debit: Amount, total_credit: Amount });
-
-/** A place in the sequence of events: `HEIGHT-POSITION-PART` for an event, or `HEIGHT` for the end of a block. `0` is before the first event. */
-export type EventId = string;
-export const EventId: c.Codec<EventId> = c.eventId;
 
 /** The type of an event. */
 export type EventType = "transaction.succeeded" | "transaction.failed";

@@ -6,7 +6,7 @@
 
 import { type Codec, parseJson } from "./codec.js";
 import { backOff, Deadline } from "./deadline.js";
-import { ApiError, InvalidArgumentError, UnreachableError } from "./errors.js";
+import { ApiError, InvalidArgumentError, LedgerRestoredError, UnreachableError } from "./errors.js";
 
 /** The parameters of a query string. Those without a value are left out. */
 export type Query = Record<string, string | number | null | undefined>;
@@ -71,7 +71,9 @@ async function problemOf(response: Response): Promise<ApiError> {
   const seconds = status === 429 ? Number(response.headers.get("retry-after")) || 0 : 0;
   const retryAfterMs = Math.min(seconds * 1000, RETRY_AFTER_MAX_MS);
   try {
-    const { code, detail, field, position } = JSON.parse(text);
+    const { code, detail, field, position, common_height, resume_after } = JSON.parse(text);
+    if (code === "ledger_restored" && Number.isInteger(common_height))
+      return new LedgerRestoredError(`${detail}`, field, common_height, `${resume_after}`);
     if (typeof code === "string" && typeof detail === "string")
       return new ApiError(code, detail, status, field, retryAfterMs, position);
   } catch {
@@ -93,6 +95,8 @@ export class Transport {
   readonly #fetch: typeof fetch;
   #current = 0;
   #height = 0;
+  /** The timeline of the first response, or of the last restore that the caller was told of. */
+  #timeline: string | null = null;
 
   constructor(
     nodes: readonly string[],
@@ -139,8 +143,13 @@ export class Transport {
     const headers = { ...this.#credentials, ...init.headers };
     try {
       const response = await this.#fetch(node + path, { ...init, headers, redirect: "manual" });
-      if (!response.ok) throw await problemOf(response);
-      return await read(response);
+      const timeline = response.headers.get("kanjo-timeline");
+      this.#timeline ??= timeline;
+      if (response.ok) return await read(response);
+      const problem = await problemOf(response);
+      if (problem instanceof LedgerRestoredError && timeline !== this.#timeline)
+        [this.#timeline, this.#height] = [timeline, 0];
+      throw problem;
     } catch (cause) {
       if (cause instanceof ApiError) throw cause;
       const reason = (cause as Error | undefined)?.cause ?? cause;
@@ -167,6 +176,7 @@ export class Transport {
       for (let failures = 1; ; failures++) {
         const [attempt, failOver] = [new Deadline(this.attemptMs(this.timeoutMs), deadline.signal), this.failover()];
         const headers: Record<string, string> = this.#height > 0 ? { "kanjo-at-least": `${this.#height}` } : {};
+        if (this.#timeline) headers["kanjo-timeline"] = this.#timeline;
         if (post) headers["content-type"] = "application/json";
         try {
           return await this.send(target, { ...post, headers, signal: attempt.signal }, read);

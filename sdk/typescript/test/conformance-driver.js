@@ -105,6 +105,7 @@ for await (const line of createInterface(process.stdin)) {
       .replace("Error", "")
       .replace(/\B[A-Z]/g, "_$&")
       .toLowerCase();
-    console.log(stringify({ error: { kind, code: error.code } }));
+    const { code, commonHeight: common_height, resumeAfter: resume_after } = error;
+    console.log(stringify({ error: { kind, code, common_height, resume_after } }));
   }
 }

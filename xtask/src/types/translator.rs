@@ -23,7 +23,11 @@ const PRIMITIVES: [(&str, &str, &str); 7] = [
         "`ed25519:`, `p256:`, `secp256k1:`, `passkey:` or `address:`, and the key in hexadecimal",
     ),
     ("SignedAmount", "none", "a string of decimal digits, after `-` if it is negative"),
-    ("EventId", "none", "`HEIGHT-POSITION-PART`, or `HEIGHT` for the end of a block"),
+    (
+        "EventId",
+        "none",
+        "`HEIGHT-POSITION-PART`, or `HEIGHT` for the end of a block; then `@TIMELINE`, unless that is 0",
+    ),
     ("PaymentId", "the transaction id, then the posting's number as u32", "`<64 hex>-<number>`"),
 ];
 

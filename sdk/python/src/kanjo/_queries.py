@@ -50,7 +50,7 @@ def check_statement_size(pages: int, entries: int) -> None:
 
 def _place(event_id: t.EventId) -> tuple[int, ...]:
     """Returns a key that orders event ids. A bare height is the end of its block."""
-    parts = event_id.split("-")
+    parts = event_id.partition("@")[0].split("-")
     if len(parts) not in (1, 3) or not all(part.isdecimal() and len(part) <= 20 for part in parts):
         raise InvalidArgumentError(f"{event_id[:60]!r} is not an event id or a height")
     return (*map(int, parts), 2**32)
@@ -291,10 +291,13 @@ class Queries(ABC):
         """Subscribes to the events after an id: `"0"` for all, and by default from now on.
 
         The iterator waits for new events, and resumes on any node without a gap or a repeat. It
-        outlasts outages, and ends when the client is closed.
+        outlasts outages, and ends when the client is closed. It raises `LedgerRestoredError` if a
+        restore has lost the block of its last id.
         """
-        after = str(self.status().height) if after is None else checked("string", after)
-        return self._events(after, _place(after), wallet)
+        if after is None:
+            status = self.status()
+            after = f"{status.height}@{status.timeline}"
+        return self._events(after, _place(checked("string", after)), wallet)
 
     def _events(
         self, after: t.EventId, place: tuple[int, ...], wallet: t.WalletId | None

@@ -23,7 +23,13 @@ import urllib3
 from urllib3 import exceptions
 
 from . import codec
-from .errors import ApiError, InvalidArgumentError, KanjoError, UnreachableError
+from .errors import (
+    ApiError,
+    InvalidArgumentError,
+    KanjoError,
+    LedgerRestoredError,
+    UnreachableError,
+)
 
 T = TypeVar("T")
 Query = Mapping[str, object]
@@ -82,6 +88,9 @@ def _problem(response: urllib3.BaseHTTPResponse, body: bytes) -> ApiError:
     try:
         problem = json.loads(body)
         code, detail, field = str(problem["code"]), str(problem["detail"]), problem.get("field")
+        if code == "ledger_restored":
+            common_height, after = int(problem["common_height"]), str(problem["resume_after"])
+            return LedgerRestoredError(detail, field, common_height, after)
     except (ValueError, KeyError, TypeError, RecursionError):
         code, detail, field = f"{_FOREIGN}{response.status}", "the response is not from Kanjo", None
     error = ApiError(response.status, code, detail, field)
@@ -133,6 +142,8 @@ class Transport:
         self._tls, self._timeout_s = tls, timeout_s
         self._pools: dict[int, urllib3.PoolManager] = {}
         self._current = self._height = 0
+        # That of the first response, or of the last restore that the caller was told of.
+        self._timeline: str | None = None
         self._lock = threading.Lock()
         self.closed = threading.Event()
 
@@ -184,8 +195,10 @@ class Transport:
             headers["content-type"] = "application/json"
         if isinstance(body, bytes):
             headers["content-type"] = "application/octet-stream"
-        elif self._height:
-            headers["kanjo-at-least"] = str(self._height)
+        else:
+            with self._lock:
+                seen = {"kanjo-at-least": self._height, "kanjo-timeline": self._timeline}
+            headers |= {name: str(value) for name, value in seen.items() if value}
         try:
             response = self._pool().urlopen(
                 "GET" if body is None else "POST",
@@ -209,8 +222,14 @@ class Transport:
                 isinstance(cause, ssl.SSLCertVerificationError) for cause in error.args
             )
             raise (UnsentError if is_unsent else UnreachableError)(f"{url}: {error}") from None
-        if response.status != 200:
-            raise _problem(response, bytes(content))
+        problem = None if response.status == 200 else _problem(response, bytes(content))
+        timeline = response.headers.get("kanjo-timeline")
+        with self._lock:
+            self._timeline = self._timeline or timeline
+            if isinstance(problem, LedgerRestoredError) and timeline != self._timeline:
+                self._timeline, self._height = timeline, 0
+        if problem:
+            raise problem
         if url.endswith(JSON_RPC_PATH):
             _raise_if_temporary(bytes(content))
         return bytes(content)

@@ -108,6 +108,23 @@ class ApiError(KanjoError):
         self.retry_after_s = 0
 
 
+class LedgerRestoredError(ApiError):
+    """The ledger was restored, and may have lost what this client has seen above `common_height`.
+
+    That includes acknowledged payments. Later reads of the client succeed, but an event id above
+    that height stays refused.
+    """
+
+    def __init__(
+        self, detail: str, field: str | None, common_height: int, resume_after: str
+    ) -> None:
+        super().__init__(409, "ledger_restored", detail, field)
+        #: The last block that is known to be unchanged.
+        self.common_height = common_height
+        #: The event id of the end of that block.
+        self.resume_after = resume_after
+
+
 class UnreachableError(KanjoError):
     """No node answered. If this ends a submission, the transaction was never sent."""
 

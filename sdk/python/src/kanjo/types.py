@@ -2841,6 +2841,7 @@ class SubmitOutcomeRefused:
     field: str  # The field that caused the refusal.
 
 SubmitOutcome: TypeAlias = SubmitOutcomeRecorded | SubmitOutcomeRefused  # The outcome of one submitted transaction.
+EventId: TypeAlias = str  # A place in the sequence of events: `HEIGHT-POSITION-PART` for an event, or `HEIGHT` for the end of a block. `0` is before the first event. After a restore, new ids end in `@TIMELINE`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ProblemDetails:
@@ -2854,6 +2855,8 @@ class ProblemDetails:
     position: int | None = None  # The position of the fault in an SQL statement, in characters, starting at 1.
     outcome: SubmitOutcome | None = None  # The outcome of a transaction that was recorded but failed.
     transaction_id: TransactionId | None = None  # The transaction whose outcome is unknown.
+    common_height: int | None = None  # With `ledger_restored`: the last block that the client is known to share with the ledger.
+    resume_after: EventId | None = None  # With `ledger_restored`: the event id of the end of that block.
 
 ItemKind: TypeAlias = Literal["user", "wallet", "pending", "bundle", "schedule", "action", "order"]  # The kind of a `Created` item.
 
@@ -2892,6 +2895,12 @@ class ClockStatus:
     alert: Problem | None = None  # `jumped`, `unconfirmed`, `no_majority` or `behind_ledger`. Only with `jumped` does the node still make blocks.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class Restore:
+    "A restore of the ledger, after which blocks may have been lost."
+    timeline: int  # The timeline that it started. The number is its time, in milliseconds since 1970-01-01 UTC.
+    height: int  # The last block that it kept.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Status:
     "The status of the node and its ledger."
     version: str  # Version of the node software.
@@ -2906,6 +2915,8 @@ class Status:
     state: str  # `running`, `storage_full`, or `stopped` after a disk error.
     not_ready: Problem | None = None  # The reason why the node is not ready, if it is not. `height` may then be out of date.
     clock: ClockStatus  # The node's clocks.
+    timeline: int  # The current timeline: 0 unless the ledger has been restored.
+    restores: List[Restore]  # The restores that led to it, oldest first.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AuthorityView:
@@ -3242,7 +3253,6 @@ class TrialBalance:
     lines: List[TrialBalanceLine]  # The lines, by account and then by category.
     total_debit: Amount  # The sum of the debit balances.
     total_credit: Amount  # The sum of the credit balances, which equals `total_debit`.
-EventId: TypeAlias = str  # A place in the sequence of events: `HEIGHT-POSITION-PART` for an event, or `HEIGHT` for the end of a block. `0` is before the first event.
 
 EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed"]  # The type of an event.
 

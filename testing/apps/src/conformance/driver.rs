@@ -13,7 +13,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    pub fn start(mut command: Command) -> Self {
+    pub fn start(command: &mut Command) -> Self {
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut child =
             child.unwrap_or_else(|error| panic!("{command:?}: {error}; run `cargo xtask sdks`"));

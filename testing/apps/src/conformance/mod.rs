@@ -9,7 +9,7 @@ mod driver;
 use crate::{checkout, get};
 use driver::Driver;
 use jiff::{SignedDuration, Timestamp};
-use kanjo_harness::{Harness, signal, wait};
+use kanjo_harness::{Harness, RunningProcess, signal, wait};
 use serde_json::{Map, Value, json};
 use std::process::Command;
 
@@ -19,7 +19,7 @@ const PAYMENTS_PER_PHASE: u64 = 100;
 const CONCURRENCY: u64 = 16;
 
 /// Starts a cluster, and runs the scenario through the driver that `command` starts.
-pub fn run(command: Command) {
+pub fn run(mut command: Command) {
     let temporary = tempfile::tempdir().expect("a directory");
     let mut harness = Harness::new(temporary.path());
     let cluster = harness.dev(&["--no-gateway"]);
@@ -36,7 +36,7 @@ pub fn run(command: Command) {
         "later": (now + day).as_millisecond(),
     });
     let mut saved = json!({ "setup": setup });
-    let mut driver = Driver::start(command);
+    let mut driver = Driver::start(&mut command);
     let scenario =
         std::fs::read_to_string(checkout("spec/conformance.json")).expect("the scenario");
     for step in serde_json::from_str::<Vec<Value>>(&scenario).expect("a list of steps") {
@@ -49,6 +49,47 @@ pub fn run(command: Command) {
     }
     driver.finish();
     cluster.stop();
+    restore(Driver::start(&mut command));
+}
+
+/// Restores a standalone node to an earlier block under a connected SDK.
+fn restore(mut driver: Driver) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (harness, api) =
+        (Harness::new(dir.path()), format!("127.0.0.1:{}", kanjo_testing::free_port()));
+    let [data, copy] = ["data", "copy"].map(|name| format!("{}/{name}", dir.path().display()));
+    let dev = ["dev", "--no-sql", "--no-wallets", "--listen", &api, "--data", &data];
+    let start = || RunningProcess::start(harness.command(&dev));
+    let node = start();
+    let wallet = driver.call(&json!({
+        "call": "connect", "nodes": [format!("http://{api}")],
+        "genesis": format!("{data}/genesis.json"),
+        "operator_key": harness.home.join("keys/operator.json"),
+    }))["wallet"]
+        .take();
+    let issue =
+        json!({ "call": "issue", "by": "operator", "to": wallet, "amount": "1", "token": "JPY" });
+    let balance = json!({ "call": "balance", "wallet": wallet, "token": "JPY" });
+    driver.call(&issue);
+    let kept = driver.call(&balance);
+    node.kill();
+    assert!(Command::new("cp").args(["-a", &data, &copy]).status().expect("cp").success());
+    let node = start();
+    (0..4).for_each(|_| drop(driver.call(&issue)));
+    node.kill();
+    std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(&copy, &data)).expect("a move");
+    harness.run(&["restore", "confirm", "--accept-data-loss", "--data", &data]);
+    let _node = start();
+    let restored = json!({ "error": {
+        "kind": "ledger_restored", "code": "ledger_restored",
+        "common_height": 1, "resume_after": "1",
+    } });
+    assert_eq!(driver.try_call(&balance), restored);
+    assert_eq!(driver.call(&balance), kept, "the SDK continues on the new timeline");
+    driver.call(&json!({ "call": "subscribe", "wallet": wallet, "after": "1" }));
+    let new = [0, 1].map(|_| driver.call(&issue)["id"].take());
+    assert_eq!(driver.call(&json!({ "call": "events", "count": 2 })), json!(new));
+    driver.finish();
 }
 
 fn leader(harness: &Harness) -> usize {

@@ -184,7 +184,8 @@ function Transactions({ height }: { height: number }) {
       <PagedTable
         label={t("blocks.transactions")}
         queryKey={["block-transactions", height]}
-        load={async (kanjo, after = `${height - 1}`, options) => {
+        load={async (kanjo, after, options) => {
+          after ??= `${height - 1}@${(await kanjo.status(options)).timeline}`;
           // One event more shows whether the block continues.
           const page = await kanjo.get(ledger.EventPage, "events", { after, limit: PAGE_SIZE + 1 }, options);
           const own = page.events.filter((it) => it.height === height);

@@ -92,7 +92,7 @@ async function readLatest(kanjo: Kanjo, options: { signal: AbortSignal }) {
   const { blocks } = await kanjo.get(ledger.BlockPage, "blocks", { before: status.height + 1, limit: ROWS }, options);
   let counted = 0;
   const oldest = blocks.find((it) => (counted += it.transactions) >= ROWS) ?? blocks.at(-1);
-  const query = { after: Math.max(0, (oldest?.height ?? 0) - 1), limit: 4 * ROWS };
+  const query = { after: `${Math.max(0, (oldest?.height ?? 0) - 1)}@${status.timeline}`, limit: 4 * ROWS };
   const page = await kanjo.get(ledger.EventPage, "events", query, options).catch((error: unknown) => {
     if (error instanceof ApiError && error.status === 403) return null;
     throw error;

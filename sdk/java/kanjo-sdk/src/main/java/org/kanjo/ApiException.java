@@ -4,7 +4,7 @@ package org.kanjo;
  * A node answered a request with an error, or with a response that is not valid
  * ({@code bad_response}).
  */
-public final class ApiException extends KanjoException {
+public sealed class ApiException extends KanjoException permits LedgerRestoredException {
   private final int status;
   private final String field;
 

@@ -23,7 +23,8 @@ import org.kanjo.types.WalletId;
  * any node. One thread reads; any thread may {@link #close()}, which ends the iteration.
  *
  * <p>Reading throws {@link UnreachableException} or {@link ApiException} if no node resumes the
- * stream within the client's timeout, or if the thread is interrupted. Reading again retries.
+ * stream within the client's timeout, or if the thread is interrupted. Reading again retries. It
+ * throws {@link LedgerRestoredException} if a restore has lost the block of the cursor.
  */
 public final class EventStream implements Iterable<Event>, AutoCloseable {
   /** Nodes send a keep-alive comment every 15 s. */

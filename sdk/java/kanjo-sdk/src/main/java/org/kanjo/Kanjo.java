@@ -290,7 +290,11 @@ public final class Kanjo implements AutoCloseable {
    * @param wallet the only wallet whose events are wanted, or null for all
    */
   public EventStream events(String after, WalletId wallet) {
-    return new EventStream(transport, after != null ? after : Long.toString(status().height()), wallet);
+    if (after != null) {
+      return new EventStream(transport, after, wallet);
+    }
+    var now = status();
+    return new EventStream(transport, now.height() + (now.timeline() == 0 ? "" : "@" + now.timeline()), wallet);
   }
 
   /**

@@ -18,7 +18,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.UnaryOperator;
 import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
@@ -34,6 +34,7 @@ import tools.jackson.databind.JsonNode;
  */
 final class Transport implements AutoCloseable {
   private static final int RESPONSE_BYTES_MAX = 64 << 20;
+  private static final String TIMELINE_HEADER = "kanjo-timeline";
   private static final int NODES_MAX = 64;
   private static final Duration CONNECT_TIMEOUT = Duration.ofSeconds(5);
   private static final long BACKOFF_FIRST_MS = 50;
@@ -47,24 +48,30 @@ final class Transport implements AutoCloseable {
     ApiException problem() {
       try {
         JsonNode json = Codecs.JSON.parse(body);
-        return new ApiException(status, Codecs.STRING.fromJson(json.path("code")), json.path("detail").asString(""),
-            json.path("field").asString(""));
+        String code = Codecs.STRING.fromJson(json.path("code"));
+        String detail = json.path("detail").asString("");
+        String field = json.path("field").asString("");
+        return code.equals(LedgerRestoredException.CODE)
+            ? new LedgerRestoredException(detail, field, json.path("common_height").asLong(0), Codecs.STRING.fromJson(json.path("resume_after")))
+            : new ApiException(status, code, detail, field);
       } catch (CodecException error) {
         return ApiException.badResponse(status, "HTTP " + status + " without a Kanjo error; is this the address of a Kanjo node?");
       }
     }
   }
 
+  /**
+   * What reads require of a node: the highest block seen in an outcome or event, and the timeline
+   * of the first response or of the last restore that the caller was told of.
+   */
+  private record Seen(long height, String timeline) {}
+
   private final List<URI> nodes;
   private final String apiKey;
   private final Duration timeout;
   private final HttpClient http;
   private final AtomicInteger current = new AtomicInteger();
-  /**
-   * The highest block seen in an outcome or event. Reads require it, to see the caller's own
-   * writes.
-   */
-  private final AtomicLong height = new AtomicLong();
+  private final AtomicReference<Seen> seen = new AtomicReference<>(new Seen(0, ""));
   private final Set<ResponseBody> openBodies = ConcurrentHashMap.newKeySet();
   private volatile boolean isClosed;
 
@@ -92,8 +99,8 @@ final class Transport implements AutoCloseable {
     current.compareAndSet(failed, (failed + 1) % nodes.size());
   }
 
-  void noteHeight(long seen) {
-    height.accumulateAndGet(seen, Math::max);
+  void noteHeight(long height) {
+    seen.updateAndGet(it -> new Seen(Math.max(it.height, height), it.timeline));
   }
 
   /**
@@ -148,7 +155,7 @@ final class Transport implements AutoCloseable {
    */
   byte[] read(String path, String json, UnaryOperator<Response> unwrap) {
     return retry((node, deadline) -> {
-      var request = request(node, path, deadline);
+      var request = readRequest(node, path, deadline);
       if (json != null) {
         request.header("Content-Type", "application/json").POST(HttpRequest.BodyPublishers.ofString(json));
       }
@@ -160,7 +167,7 @@ final class Transport implements AutoCloseable {
   /** Opens a stream of server-sent events, with retries. Pass it to {@link #release} when done. */
   ResponseBody stream(String path) {
     return retry((node, deadline) -> {
-      var response = send(request(node, path, deadline).header("Accept", "text/event-stream"));
+      var response = send(readRequest(node, path, deadline).header("Accept", "text/event-stream"));
       return response.statusCode() == 200 ? new Attempt<>(response.body(), null) : new Attempt<>(null, finish(response, deadline));
     });
   }
@@ -256,11 +263,25 @@ final class Transport implements AutoCloseable {
     if (apiKey != null) {
       request.header("Authorization", "Bearer " + apiKey);
     }
-    return height.get() > 0 ? request.header("kanjo-at-least", Long.toString(height.get())) : request;
+    return request;
+  }
+
+  private HttpRequest.Builder readRequest(int node, String path, long deadline) {
+    var request = request(node, path, deadline);
+    Seen required = seen.get();
+    if (!required.timeline.isEmpty()) {
+      request.header(TIMELINE_HEADER, required.timeline);
+    }
+    return required.height > 0 ? request.header("kanjo-at-least", Long.toString(required.height)) : request;
+  }
+
+  private static String timelineOf(HttpResponse<?> response) {
+    return response.headers().firstValue(TIMELINE_HEADER).orElse("");
   }
 
   private HttpResponse<ResponseBody> send(HttpRequest.Builder request) throws IOException, InterruptedException {
     var response = http.send(request.build(), head -> new ResponseBody());
+    seen.updateAndGet(it -> it.timeline.isEmpty() ? new Seen(it.height, timelineOf(response)) : it);
     openBodies.add(response.body());
     if (isClosed) {
       release(response.body());
@@ -272,7 +293,11 @@ final class Transport implements AutoCloseable {
     try {
       String seconds = response.headers().firstValue("Retry-After").filter(value -> value.matches("[0-9]{1,9}")).orElse("0");
       long retryAfterMs = 1_000 * Math.min(Long.parseLong(seconds), RETRY_AFTER_MAX_S);
-      return new Response(response.statusCode(), response.body().readAll(deadline, RESPONSE_BYTES_MAX), retryAfterMs);
+      var complete = new Response(response.statusCode(), response.body().readAll(deadline, RESPONSE_BYTES_MAX), retryAfterMs);
+      if (complete.status == 409 && complete.problem() instanceof LedgerRestoredException) {
+        seen.updateAndGet(it -> it.timeline.equals(timelineOf(response)) ? it : new Seen(0, timelineOf(response)));
+      }
+      return complete;
     } finally {
       release(response.body());
     }

@@ -31,6 +31,7 @@ import org.kanjo.Kanjo;
 import org.kanjo.KanjoException;
 import org.kanjo.Key;
 import org.kanjo.Label;
+import org.kanjo.LedgerRestoredException;
 import org.kanjo.Money;
 import org.kanjo.Token;
 import org.kanjo.TransactionBuilder;
@@ -75,6 +76,10 @@ final class ConformanceDriver {
       return Collections.singletonMap("ok", call(request));
     } catch (KanjoException | CompletionException thrown) {
       var error = (KanjoException) (thrown instanceof CompletionException ? thrown.getCause() : thrown);
+      if (error instanceof LedgerRestoredException it) {
+        return Map.of("error",
+            Map.of("kind", "ledger_restored", "code", it.code(), "common_height", it.commonHeight(), "resume_after", it.resumeAfter()));
+      }
       String name = error instanceof InvalidArgumentException
           ? "InvalidArgument"
           : error.getClass().getSimpleName().replace("Exception", "");
