@@ -21,6 +21,7 @@ pub struct BackupStatus {
 pub(crate) struct Details {
     pub has_blocks: bool,
     pub error: Option<String>,
+    pub expiry_error: Option<String>,
 }
 
 /// The state of a node's continuous backup.
@@ -34,7 +35,7 @@ pub(crate) struct BackupView {
     succeeded_ms: Option<u64>,
     /// The number of rounds that have failed since the process started.
     failures: u64,
-    /// The reason why the last round failed, if it did.
+    /// The reason why the last round or the last deletion of old objects failed, if one did.
     error: Option<String>,
 }
 
@@ -53,7 +54,7 @@ impl BackupStatus {
             height: u64::try_from(self.height.get()).ok().filter(|_| details.has_blocks),
             succeeded_ms: succeeded_s.map(|time| time.saturating_mul(1_000)),
             failures: self.failures.get(),
-            error: details.error.clone(),
+            error: details.error.as_ref().or(details.expiry_error.as_ref()).cloned(),
         }
     }
 

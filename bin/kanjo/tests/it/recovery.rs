@@ -59,8 +59,59 @@ impl Site {
         node
     }
 
+    /// Starts the members a, b and w in `parent`, with a continuous backup to `b`.
+    fn start_members(&mut self, parent: &str, options: &str) -> [Member; 3] {
+        let options = format!(
+            "--backup-to {0}/b --backup-key {0}/keys/backup.key --backup-interval 1s \
+            --segment-bytes 65536 {options}",
+            self.dir.path().display()
+        );
+        let members = ["a", "b", "w"].map(|name| {
+            let mut member =
+                Member::open(&self.dir.path().join(parent).join(name), &binaries()).unwrap();
+            member.node_args = options.split_whitespace().map(str::to_owned).collect();
+            member.start(Component::Sentinel).unwrap();
+            member.start(Component::Node).unwrap();
+            member.wait_ready().unwrap();
+            member
+        });
+        self.harness.apis = members.iter().map(|member| member.api().to_owned()).collect();
+        members
+    }
+
+    fn wait_ready(&self) {
+        for at in 0..2 {
+            wait("it is ready", || self.harness.status(at)["not_ready"].is_null());
+        }
+    }
+
+    /// Releases the restored members in `parent`.
+    fn release(&self, parent: &str) {
+        for at in 0..3 {
+            wait("it is held back", || {
+                self.harness.status(at)["recovery"]["state"] == "recovering"
+            });
+        }
+        self.ok(&format!("cluster recover --data {parent}/a --accept-data-loss"));
+        self.ok(&format!("cluster recover --data {parent}/b --accept-data-loss"));
+        self.wait_ready();
+    }
+
     fn height(&self) -> u64 {
         self.ok("status")["height"].as_u64().unwrap()
+    }
+
+    /// Pays until the backup has lost the blocks up to `height`, and returns its first height.
+    fn wait_expired(&self, target: &str, height: u64) -> u64 {
+        let show = format!("backup show --from {target} --key keys/backup.key");
+        let first = || self.ok(&show)["first_height"].as_u64().unwrap();
+        wait("blocks expire", || {
+            // With a short replay window, a payment may expire on a busy machine.
+            self.command("pay operator alice 1 --token VSM").output().unwrap();
+            std::thread::sleep(std::time::Duration::from_millis(500));
+            first() > height
+        });
+        first()
     }
 
     fn wait_backed_up(&self, target: &str, height: u64, nodes: usize) {
@@ -72,6 +123,11 @@ impl Site {
                 && shown["nodes"].as_array().unwrap().len() == nodes
         });
     }
+}
+
+fn kill(member: &mut Member) {
+    member.kill(Component::Node);
+    member.kill(Component::Sentinel);
 }
 
 fn node_line(options: &str) -> String {
@@ -265,7 +321,7 @@ fn forge_last_block(dir: &std::path::Path, key: &std::path::Path) {
         blocks.0.push(record);
         Ok::<_, BackupError>(true)
     };
-    backup.read_blocks(keep).unwrap();
+    backup.read_blocks(0, keep).unwrap();
     let entry = &mut blocks.0.last_mut().unwrap().entry;
     let middle = entry.len() / 2;
     entry[middle] ^= 1;
@@ -352,40 +408,16 @@ fn a_node_reports_a_failing_backup_and_its_recovery() {
 fn a_whole_site_is_rebuilt_from_its_continuous_backup() {
     let mut site = Site::new();
     site.ok("cluster init c --no-passphrase --executor a --executor b --witness w");
-    let root = site.dir.path().to_owned();
-    let options = format!(
-        "--backup-to {0}/b --backup-key {0}/keys/backup.key --backup-interval 1s --segment-bytes 65536",
-        root.display()
-    );
-    let start = |parent: &str| {
-        ["a", "b", "w"].map(|name| {
-            let mut member = Member::open(&root.join(parent).join(name), &binaries()).unwrap();
-            member.node_args = options.split(' ').map(str::to_owned).collect();
-            member.start(Component::Sentinel).unwrap();
-            member.start(Component::Node).unwrap();
-            member.wait_ready().unwrap();
-            member
-        })
-    };
-    let wait_ready = |site: &Site| {
-        for at in 0..2 {
-            wait("it is ready", || site.harness.status(at)["not_ready"].is_null());
-        }
-    };
-    let mut members = start("c");
-    site.harness.apis = members.iter().map(|member| member.api().to_owned()).collect();
+    let mut members = site.start_members("c", "");
     site.ok("cluster found --data c/a");
-    wait_ready(&site);
+    site.wait_ready();
     site.ok(REGISTER);
     site.shell("mkdir early; cp -r c/a/genesis.json c/a/log early");
     (0..3).for_each(|_| site.harness.pay(0, "1"));
     let height = site.height();
     site.wait_backed_up("b", height, 3);
     site.ok("verify --data c/b");
-    for member in &mut members {
-        member.kill(Component::Node);
-        member.kill(Component::Sentinel);
-    }
+    members.iter_mut().for_each(kill);
     // A member's log without its certificates, and with certificates that are ahead of it.
     site.fails("verify --data early", "cannot be verified without it");
     site.shell("cp -r c/a/certificates c/a/genesis-log early; rm -r c");
@@ -395,20 +427,14 @@ fn a_whole_site_is_rebuilt_from_its_continuous_backup() {
     site.ok("restore --from b --key keys/restore.key --site new");
     // Without its mark, a restored member is still held back although its sentinel is blank.
     site.shell("rm -r new/b/watermark");
-    let mut members = start("new");
-    for at in 0..3 {
-        wait("it is held back", || site.harness.status(at)["recovery"]["state"] == "recovering");
-    }
-    site.ok("cluster recover --data new/a --accept-data-loss");
-    site.ok("cluster recover --data new/b --accept-data-loss");
-    wait_ready(&site);
+    let mut members = site.start_members("new", "");
+    site.release("new");
     site.harness.pay(0, "1");
     assert_eq!(site.harness.balance(0), "4000000");
 
     // One member is restored beside intact ones, and needs no operator.
     wait("w votes", || site.harness.status(2)["recovery"].is_null());
-    members[1].kill(Component::Node);
-    members[1].kill(Component::Sentinel);
+    kill(&mut members[1]);
     site.shell("rm -r new/b");
     site.ok(&format!(
         "restore --from b --key keys/restore.key --data new/b --member b --height {height}"
@@ -416,7 +442,7 @@ fn a_whole_site_is_rebuilt_from_its_continuous_backup() {
     members[1].start(Component::Sentinel).unwrap();
     members[1].start(Component::Node).unwrap();
     members[1].wait_ready().unwrap();
-    wait_ready(&site);
+    site.wait_ready();
     site.harness.pay(1, "1");
     assert_eq!(site.harness.balance(1), "5000000");
     site.wait_backed_up("b", site.height(), 3);
@@ -593,4 +619,72 @@ fn a_node_backs_up_continuously_to_a_real_s3_server() {
     site.env.push(("AWS_SECRET_ACCESS_KEY", "wrong".to_owned()));
     site.fails(&format!("backup show --from {target} --key keys/backup.key"), "403");
     weed.kill();
+}
+
+const SHORT_WINDOWS: &str = "--no-passphrase --replay-window 10s --idempotency-window 1s";
+
+#[test]
+#[ignore = "slow: cargo xtask e2e recovery"]
+fn a_backup_on_s3_keeps_its_retention_time_and_the_restored_node_starts_a_new_one() {
+    let mut site = Site::new();
+    let (mut weed, target) = (start_s3(&mut site), "s3://backups/bank");
+    site.ok(&format!("init bank {SHORT_WINDOWS}"));
+    let backup = format!("--backup-to {target} --backup-key keys/backup.key --backup-interval 1s");
+    let node = site.start(&format!("--data bank {backup} --backup-keep 4s"));
+    site.ok(REGISTER);
+    site.wait_backed_up(target, site.height(), 1);
+    // The second base is built from the first.
+    let first = site.wait_expired(target, site.wait_expired(target, site.height()));
+    let (height, balance) = (site.height(), site.harness.balance(0));
+    node.stop();
+    assert!(
+        site.ok(&format!("verify --backup {target} --key keys/restore.key"))["snapshot"]
+            .is_object()
+    );
+    let restore = format!("restore --from {target} --key keys/restore.key --data new");
+    for early in [1, first + 1] {
+        site.fails(&format!("{restore} --height {early}"), "backup_expired");
+    }
+    site.ok(&restore);
+    weed.kill();
+    site.ok(&format!("restore confirm --data new --original-height {height}"));
+    let node = site.start("--data new");
+    assert_eq!(site.harness.balance(0), balance);
+    site.harness.pay(0, "1");
+    node.stop();
+    site.fails("backup --data new --to next --key keys/backup.key", "--keep");
+    site.ok("backup --data new --to next --key keys/backup.key --keep 1d");
+    site.ok("restore --from next --key keys/restore.key --data newer");
+}
+
+#[test]
+#[ignore = "slow: cargo xtask e2e recovery"]
+fn a_sharded_site_is_rebuilt_from_a_backup_whose_oldest_blocks_have_expired() {
+    let mut site = Site::new();
+    site.ok(&format!(
+        "cluster init c {SHORT_WINDOWS} --executor a --executor b --witness w --copies 2"
+    ));
+    let options = "--snapshot-interval 10 --backup-keep 4s";
+    let mut members = site.start_members("c", options);
+    site.ok("cluster found --data c/a");
+    site.wait_ready();
+    site.ok(REGISTER);
+    site.wait_backed_up("b", site.height(), 3);
+    site.wait_expired("b", site.wait_expired("b", site.height()));
+    site.harness.pay(0, "1");
+    let balance = site.harness.balance(0);
+    site.wait_backed_up("b", site.height(), 3);
+    members.iter_mut().for_each(kill);
+    site.ok("restore --from b --key keys/restore.key --site new");
+    site.shell("rm -r b");
+    let _members = site.start_members("new", options);
+    site.release("new");
+    assert_eq!(site.harness.balance(1), balance);
+    site.harness.pay(1, "1");
+    wait("expired blocks do not count as lost", || {
+        let history = &site.harness.status(0)["history"];
+        history["copies_min"].as_u64() >= Some(2) && history["lost"] == json!([])
+    });
+    site.wait_backed_up("b", site.height(), 3);
+    site.ok("verify --backup b --key keys/restore.key");
 }

@@ -5,23 +5,27 @@
 //! have no target or may not reach it. The thread only reads the data directory, so a slow target
 //! never delays the node or its restart after a rollback.
 
-use crate::backup::Error;
 use crate::backup::source::Session;
+use crate::backup::{Error, expire};
 use crate::backup_status::BackupStatus;
 use crate::clock::{Clock as _, SystemClock};
 use crate::cluster::ClusterState;
 use crate::node::RunningNode;
 use crate::persist::store::Tip;
+use crate::priority::lower_priority;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 use kanjo_api::cluster::NodeRole;
 use kanjo_backup::{BackupError, BackupKey, Target};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// How long a stopping node waits for its last round.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest interval between two applications of the retention time.
+const EXPIRY_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 
 /// What the thread knows of the running node. It keeps none of the node's state alive.
 struct NodeView {
@@ -51,7 +55,7 @@ pub struct ContinuousBackup {
 
 impl ContinuousBackup {
     /// Starts the thread, which waits for [`Self::follow`]. An unreachable target is retried, and
-    /// shows in the log and the metrics.
+    /// shows in the log and the metrics. `keep` is the retention time; see [`expire`].
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
@@ -60,6 +64,7 @@ impl ContinuousBackup {
         target: Target,
         key: BackupKey,
         interval: Duration,
+        keep: Option<Duration>,
     ) -> Result<Self, Error> {
         let ((messages, inbox), status) = (unbounded(), BackupStatus::default());
         let task = Task {
@@ -67,6 +72,8 @@ impl ContinuousBackup {
             target,
             key,
             status: status.clone(),
+            keep,
+            expiry: None,
             session: None,
             earlier_heights: [None; 2],
             failure: None,
@@ -107,6 +114,9 @@ struct Task {
     target: Target,
     key: BackupKey,
     status: BackupStatus,
+    keep: Option<Duration>,
+    /// The thread that last applied the retention time, and its start.
+    expiry: Option<(JoinHandle<()>, Instant)>,
     session: Option<Session>,
     /// The node's height in the last two rounds, oldest first.
     earlier_heights: [Option<u64>; 2],
@@ -128,11 +138,37 @@ impl Task {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            if node.is_some() {
-                let outcome = self.round(node.as_ref());
+            if let Some(node) = &node {
+                let outcome = self.round(Some(node)).and_then(|()| self.start_expiry(node));
                 self.record(outcome);
             }
         }
+    }
+
+    /// Applies the retention time if that is due. It can take long, so no round waits for it.
+    fn start_expiry(&mut self, node: &NodeView) -> Result<(), Error> {
+        let Some(keep) = self.keep else { return Ok(()) };
+        let interval = EXPIRY_INTERVAL_MAX.min(keep / 8);
+        if self.expiry.as_ref().is_some_and(|(it, at)| !it.is_finished() || at.elapsed() < interval)
+        {
+            return Ok(());
+        }
+        // As with new blocks, the other members only step in.
+        let step = keep / if node.has_backup_role() { 4 } else { 2 };
+        let (dir, target, key) = (self.dir.clone(), self.target.clone(), self.key.clone());
+        let status = self.status.clone();
+        let thread = std::thread::Builder::new().name("kanjo-expiry".to_owned()).spawn(move || {
+            lower_priority();
+            let failure = expire(&dir, &target, &key, keep, step).err();
+            let failure = failure.map(|error| format!("cannot apply the retention time: {error}"));
+            if let Some(failure) = &failure {
+                status.failures.inc();
+                tracing::error!(to = %target, "the backup {failure}");
+            }
+            status.details.lock().expiry_error = failure;
+        });
+        self.expiry = Some((thread.map_err(BackupError::io(&self.dir))?, Instant::now()));
+        Ok(())
     }
 
     /// Extends the backup. `node` is `None` once it has stopped.
@@ -146,6 +182,7 @@ impl Task {
             tracing::warn!("the sentinel's vote key cannot be backed up with this member");
         }
         session.history = node.map(|node| node.history.clone()).unwrap_or_default();
+        session.has_retention = self.keep.is_some();
         session.writer.refresh()?;
         let next_height = session.writer.next_height();
         let writes_blocks = node.is_none_or(|node| {

@@ -2,6 +2,7 @@
 //! of the backup key can add a node under any name, so only the ledger's list is trusted.
 
 use crate::persist::data;
+use crate::persist::snapshot::Snapshot;
 use kanjo_backup::Record;
 use kanjo_consensus::entry::{Content, Entry};
 use kanjo_proof::light_client::SignedHeader;
@@ -20,10 +21,12 @@ pub(super) struct Members {
 }
 
 impl Members {
-    pub(super) fn new(genesis: &Genesis) -> Self {
+    pub(super) fn new(genesis: &Genesis, base: Option<&Snapshot>) -> Self {
+        let newest = base.and_then(|base| base.manifest.memberships.last());
         Self {
             chain: genesis.chain_id(),
-            membership: Membership::from_genesis(genesis),
+            membership: newest
+                .map_or_else(|| Membership::from_genesis(genesis), |it| it.membership.clone()),
             hash: None,
         }
     }

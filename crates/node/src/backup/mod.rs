@@ -9,12 +9,15 @@
 //! - A restored node signs nothing by itself. A standalone node does not start before [`confirm`],
 //!   and a member is recovering until intact peers or an operator release it.
 
+mod base;
 mod continuous;
+mod expiry;
 mod members;
 mod restore;
 mod source;
 
 pub use continuous::ContinuousBackup;
+pub use expiry::expire;
 pub use restore::{Destination, RestoreOptions, RestorePoint, RestoreReport, RestoredNode};
 pub use restore::{VerifyReport, confirm, restore, verify};
 pub use source::{BackupReport, check_continues, create, newest_block};
@@ -22,6 +25,7 @@ pub use source::{BackupReport, check_continues, create, newest_block};
 use crate::audit::{AuditError, Report};
 use crate::member::MemberError;
 use crate::persist::data::DataError;
+use crate::persist::snapshot::SnapshotError;
 use kanjo_backup::{BackupError, Tip};
 use kanjo_sentinel::directory::DirectoryError;
 use kanjo_store::log::{AppendError, OpenError};
@@ -48,6 +52,19 @@ pub enum Error {
     /// A log cannot be written.
     #[error("block log: {0}")]
     Append(#[from] AppendError),
+    /// The snapshot that replaces the oldest blocks cannot be built, read or verified.
+    #[error("the snapshot at the start of the backup: {0}")]
+    Base(Box<SnapshotError>),
+    /// The requested point has expired. Holds the time after which blocks can be restored, in
+    /// milliseconds since 1970-01-01 UTC.
+    #[error("that block is before the period that the backup retains")]
+    Expired(u64),
+    /// A new backup would start from a snapshot that could not be restored yet.
+    #[error(
+        "a new backup would start from this node's snapshot of block {0}. That is possible once the \
+        snapshot is older than the newest block by the replay and idempotency windows together"
+    )]
+    RecentSnapshot(u64),
     /// The audit could not run.
     #[error(transparent)]
     Audit(#[from] AuditError),

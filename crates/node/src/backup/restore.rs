@@ -2,16 +2,19 @@
 //! destination, audited there, and then renamed.
 
 use crate::audit::{self, Progress, Report};
-use crate::backup::Error;
 use crate::backup::members::Members;
 use crate::backup::source::complete_height;
+use crate::backup::{Error, base};
 use crate::clock::{Clock as _, SystemClock};
 use crate::persist::read_only::{FinalLogs, is_cluster, is_running};
+use crate::persist::snapshot::{Snapshot, SnapshotError};
 use crate::persist::{data, timelines, watermark};
 use kanjo_backup::{Backup, BackupError, Damage, Key, NodeBackup, Record, RestoreKey, Tip};
 use kanjo_consensus::entry::Entry;
 use kanjo_ledger::block::genesis_block;
+use kanjo_replica::history::mark_expired;
 use kanjo_store::BlockRef;
+use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::disk::{Disk as _, RealDisk};
 use kanjo_store::log::{BlockLog, LogOptions};
 use kanjo_types::Genesis;
@@ -78,6 +81,8 @@ pub struct RestoredNode {
 /// The result of [`restore`].
 #[derive(Debug, Clone)]
 pub struct RestoreReport {
+    /// The height of the first restored block. A snapshot replaces any earlier ones.
+    pub first_height: u64,
     /// The last restored block.
     pub tip: Tip,
     /// Whether the nodes are cluster members.
@@ -142,6 +147,7 @@ pub fn restore(
             watermark::mark_restored(dir, known).map_err(BackupError::io(dir))?;
         } else if matches!(options.destination, Destination::Site(_)) {
             timelines::end_later_than(dir, tip.height, tip.time_ms)
+                .and_then(|()| mark_expired(&RealDisk, dir, ledger.first_height()))
                 .map_err(BackupError::io(dir))?;
         }
         let has_sentinel = dir.join("sentinel/vote.key").exists();
@@ -168,7 +174,13 @@ pub fn restore(
         }
     }
     staging.publish(root)?;
-    Ok(RestoreReport { tip, is_cluster, nodes: restored, missing })
+    Ok(RestoreReport {
+        first_height: ledger.first_height(),
+        tip,
+        is_cluster,
+        nodes: restored,
+        missing,
+    })
 }
 
 /// Writes the keys, credentials and audit logs of `node` into `dir`.
@@ -353,13 +365,19 @@ fn write_file<T: AsRef<[u8]>>(
 }
 
 /// The ledger as of the restore point.
-struct RestoredLedger {
-    genesis: Genesis,
+pub(super) struct RestoredLedger {
+    pub genesis: Genesis,
+    /// The snapshot at the first block, unless that is the genesis.
+    pub base: Option<Snapshot>,
     tip: Tip,
     members: Members,
 }
 
 impl RestoredLedger {
+    fn first_height(&self) -> u64 {
+        self.base.as_ref().map_or(0, Snapshot::height)
+    }
+
     /// Fails if `node`, whose files are in `dir`, has the name of a member but not its key.
     fn check_identity(&self, node: &NodeBackup, dir: &Path) -> Result<(), Error> {
         if is_cluster(&self.genesis) && self.members.is_impostor(node.name(), dir) {
@@ -376,8 +394,30 @@ impl RestoredLedger {
     }
 }
 
-/// Writes the genesis and the logs up to `point` into `dir`.
+/// Works like [`download`], and makes sure that a node can start from the result.
 fn write_ledger(
+    backup: &Backup,
+    dir: &Path,
+    point: RestorePoint,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<RestoredLedger, Error> {
+    let ledger = download(backup, dir, point, progress)?;
+    let RestoredLedger { genesis, base: Some(base), tip, .. } = &ledger else { return Ok(ledger) };
+    let after_ms = base::restorable_after_ms(base, genesis);
+    if tip.time_ms <= after_ms {
+        return Err(Error::Expired(after_ms));
+    }
+    // A member does this at its start, when it knows whether it is a witness.
+    if !is_cluster(genesis) {
+        let (path, chain) = (data::checkpoints_path(dir), genesis.chain_id().0.0);
+        let store = CheckpointStore::open(Arc::new(RealDisk), &path, chain);
+        base.seed_checkpoints(&store.map_err(SnapshotError::from)?, genesis, base.height(), false)?;
+    }
+    Ok(ledger)
+}
+
+/// Writes the genesis, the base and the logs up to `point` into `dir`.
+pub(super) fn download(
     backup: &Backup,
     dir: &Path,
     point: RestorePoint,
@@ -387,16 +427,25 @@ fn write_ledger(
     let genesis = serde_json::from_slice::<Genesis>(&ledger.genesis).ok();
     let genesis = genesis.filter(|it| it.check().is_ok() && it.chain_id() == ledger.chain);
     let genesis = genesis.ok_or_else(|| malformed("ledger"))?;
-    let (mut logs, mut members) = (LogWriter::create(dir, &genesis)?, Members::new(&genesis));
+    let (first, files) = (backup.first_height()?, base::files(dir, RealDisk, &genesis));
+    let base = (first > 0).then(|| base::fetch(backup, &genesis, first, &files)).transpose()?;
+    let mut logs = LogWriter::create(dir, &genesis, first)?;
+    let mut members = Members::new(&genesis, base.as_ref());
     // Only for the progress bar: a damaged end does not prevent restoring an earlier point.
     let blocks_total = backup.tip().ok().flatten().map_or(0, |tip| tip.height.saturating_add(1));
     let (mut group, mut bytes, mut tip, mut is_reached) = (Vec::new(), 0, None, false);
-    backup.read_blocks(|record| {
-        if matches!(point, RestorePoint::Time(time_ms) if record.tip.time_ms > time_ms) {
+    backup.read_blocks(first, |record| {
+        if matches!(point, RestorePoint::Time(time_ms) if record.tip.time_ms > time_ms)
+            || matches!(point, RestorePoint::Height(height) if height < first)
+        {
             is_reached = true;
             return Ok(false);
         }
         let refuse = || malformed(&format!("with block {}", record.tip.height));
+        let at_base = base.as_ref().filter(|_| tip.is_none()).map(|it| &it.manifest.at.header);
+        if at_base.is_some_and(|it| (it.height, it.hash()) != (first, record.tip.header_hash)) {
+            return Err(refuse().into());
+        }
         members.follow(&record).ok_or_else(refuse)?;
         let blocks_done = record.tip.height + 1;
         is_reached = point == RestorePoint::Height(record.tip.height);
@@ -409,13 +458,14 @@ fn write_ledger(
         }
         Ok::<_, Error>(!is_reached)
     })?;
-    let tip = tip.ok_or(Error::BeforeGenesis)?;
+    let after_ms = base.as_ref().map(|base| base::restorable_after_ms(base, &genesis));
+    let tip = tip.ok_or(after_ms.map_or(Error::BeforeGenesis, Error::Expired))?;
     if !is_reached && ![RestorePoint::Latest, RestorePoint::Time(tip.time_ms)].contains(&point) {
         return Err(Error::AfterEnd(tip));
     }
     logs.append(&group)?;
     write_file(&data::genesis_path(dir), [Ok(&ledger.genesis)])?;
-    Ok(RestoredLedger { genesis, tip, members })
+    Ok(RestoredLedger { genesis, base, tip, members })
 }
 
 fn malformed(object: &str) -> BackupError {
@@ -429,16 +479,17 @@ struct LogWriter {
 }
 
 impl LogWriter {
-    fn create(dir: &Path, genesis: &Genesis) -> Result<Self, Error> {
+    fn create(dir: &Path, genesis: &Genesis, first_height: u64) -> Result<Self, Error> {
         let open = |path: PathBuf, options| {
             BlockLog::open(Arc::new(RealDisk), &path, genesis.chain_id().0.0, options)
                 .map(|it| it.0)
         };
-        let (options, mut certificates) = (LogOptions::default(), None);
+        let (options, mut certificates) =
+            (LogOptions { first_height, ..LogOptions::default() }, None);
         if is_cluster(genesis) {
             let block = genesis_block(genesis).0;
             let (header_hash, bytes) = (block.header.hash().0, encode_block(&block));
-            let small = LogOptions { segment_bytes: GENESIS_SEGMENT_BYTES, ..options };
+            let small = LogOptions { segment_bytes: GENESIS_SEGMENT_BYTES, first_height: 0 };
             let mut log = open(data::genesis_log_path(dir), small)?;
             log.append(&[BlockRef { height: 0, header_hash, bytes: &bytes }])?;
             certificates = Some(open(data::certificates_path(dir), options)?);
@@ -467,15 +518,15 @@ impl LogWriter {
 }
 
 /// The locked directory in which a restore is built. It is removed unless it is published.
-struct Staging {
-    path: PathBuf,
+pub(super) struct Staging {
+    pub path: PathBuf,
     parent: PathBuf,
     is_published: bool,
     _lock: File,
 }
 
 impl Staging {
-    fn create(destination: &Path) -> Result<Self, Error> {
+    pub(super) fn create(destination: &Path) -> Result<Self, Error> {
         let in_use = || Error::DestinationInUse(destination.to_owned());
         let absolute = std::path::absolute(destination).map_err(BackupError::io(destination))?;
         let (parent, name) = absolute.parent().zip(absolute.file_name()).ok_or_else(in_use)?;

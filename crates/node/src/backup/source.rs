@@ -1,19 +1,20 @@
 //! Backing up a data directory, whether or not its node is running.
 
-use crate::backup::Error;
+use crate::backup::{Error, base};
 use crate::clock::{Clock as _, SystemClock};
 use crate::member;
 use crate::persist::read_only::{FinalLogs, ReadOnlyDisk, holds_block, is_cluster, is_running};
 use crate::persist::{data, watermark};
 use kanjo_backup::{Backup, BackupError, BackupKey, Ledger, Record, Source, Target, Tip, Writer};
 use kanjo_proof::light_client::SignedHeader;
-use kanjo_replica::history::{Absence, CertifiedEntry, History};
+use kanjo_replica::history::{Absence, CertifiedEntry, Heights, History};
 use kanjo_replica::storage::layout::history_path;
 use kanjo_store::checkpoint::CheckpointStore;
 use kanjo_store::log::{LogReader, ReadError};
 use kanjo_store::ranges::RangeStore;
 use kanjo_types::stored::decode_head;
 use kanjo_types::{ChainId, Genesis, Header, codec};
+use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -44,7 +45,8 @@ pub struct BackupReport {
 }
 
 /// Adds what is new in the data directory `dir` to the backup at `target`. `progress` is given the
-/// number of blocks in the backup and on the node.
+/// number of blocks in the backup and on the node. With `has_retention`, a new backup starts from
+/// the node's snapshot if the node lacks older blocks.
 ///
 /// # Errors
 /// Returns [`Error`]; the backup stays valid.
@@ -52,9 +54,10 @@ pub fn create(
     dir: &Path,
     target: &Target,
     key: &BackupKey,
+    has_retention: bool,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<BackupReport, Error> {
-    let mut session = Session::open(dir, target, key)?;
+    let mut session = Session { has_retention, ..Session::open(dir, target, key)? };
     session.writer.refresh()?;
     let is_running = is_running(dir);
     if !is_running {
@@ -140,12 +143,14 @@ fn check_outside(dir: &Path, target: &Target) -> Result<(), Error> {
 /// A data directory and its open backup.
 pub(super) struct Session {
     dir: PathBuf,
-    genesis: Genesis,
+    pub genesis: Genesis,
     name: String,
     sentinel_files: Vec<String>,
     pub writer: Writer,
     /// The running member, through which blocks that its logs lack are read.
     pub history: Weak<History>,
+    /// Whether the operator accepts a backup that lacks the oldest blocks.
+    pub has_retention: bool,
 }
 
 impl Session {
@@ -173,6 +178,7 @@ impl Session {
             sentinel_files,
             writer,
             history: Weak::new(),
+            has_retention: false,
         })
     }
 
@@ -192,6 +198,18 @@ impl Session {
         !is_cluster(&self.genesis) || !self.sentinel_files.is_empty()
     }
 
+    /// Stores the node's newest snapshot as the base of a new backup, and returns its height.
+    fn store_own_snapshot(&self, logs: &FinalLogs) -> Result<u64, Error> {
+        let snapshot = base::files(&self.dir, ReadOnlyDisk, &self.genesis).newest()?;
+        let snapshot = snapshot.ok_or(BackupError::Pruned(0))?;
+        let tip_ms = logs.record(logs.next_height.saturating_sub(1))?.tip.time_ms;
+        if tip_ms <= base::restorable_after_ms(&snapshot, &self.genesis) {
+            return Err(Error::RecentSnapshot(snapshot.height()));
+        }
+        base::store(&self.writer.backup, &self.genesis, &snapshot)?;
+        Ok(snapshot.height())
+    }
+
     /// Stores the node's files. With `blocks`, which tells whether the node is running, stores the
     /// blocks first. Refresh the writer before, so that the logs are read after the backup's end.
     pub(super) fn write(
@@ -205,10 +223,16 @@ impl Session {
             if logs.certificates.is_none() && logs.next_height < self.writer.next_height() {
                 return Err(Error::Behind(self.writer.next_height() - 1));
             }
-            let (path, chain) = (history_path(&self.dir), self.genesis.chain_id().0.0);
-            let ranges = RangeStore::open(Arc::new(ReadOnlyDisk), &path, None, chain)
-                .map_err(BackupError::io(&path))?;
-            let source = AllCopies { logs: &logs, ranges, history: &self.history };
+            let mut source = AllCopies {
+                logs: &logs,
+                dir: (history_path(&self.dir), self.genesis.chain_id()),
+                ranges: OnceCell::new(),
+                history: &self.history,
+                first_height: 0,
+            };
+            if self.has_retention && self.writer.tip().is_none() && source.lacks_old_blocks() {
+                source.first_height = self.store_own_snapshot(&logs)?;
+            }
             written =
                 self.writer.write_blocks(&source, &mut |done| progress(done, logs.next_height));
         }
@@ -302,11 +326,38 @@ fn record_of(header: &Header, entry: Vec<u8>, certificate: Option<Vec<u8>>) -> R
 /// A node's logs, and the other places in which a member finds a block.
 struct AllCopies<'a> {
     logs: &'a FinalLogs,
-    ranges: RangeStore,
+    /// The directory of the range files, which are opened only if the member is not at hand.
+    dir: (PathBuf, ChainId),
+    ranges: OnceCell<io::Result<RangeStore>>,
     history: &'a Weak<History>,
+    first_height: u64,
+}
+
+impl AllCopies<'_> {
+    fn ranges(&self) -> Result<&RangeStore, BackupError> {
+        let (path, chain) = &self.dir;
+        let open = || RangeStore::open(Arc::new(ReadOnlyDisk), path, None, chain.0.0);
+        let opened = self.ranges.get_or_init(open).as_ref();
+        opened.map_err(|error| BackupError::io(path)(io::Error::other(error.to_string())))
+    }
+
+    fn lacks_old_blocks(&self) -> bool {
+        let mut lacking = Heights::from(0..self.logs.log.first_held());
+        if let Some(history) = self.history.upgrade() {
+            return !lacking.is_empty() && history.census().complete_from() > 0;
+        }
+        if let Ok(ranges) = self.ranges() {
+            ranges.for_each(|file| lacking = lacking.without(&file.heights.clone().into()));
+        }
+        !lacking.is_empty()
+    }
 }
 
 impl Source for AllCopies<'_> {
+    fn first_height(&self) -> u64 {
+        self.first_height
+    }
+
     fn next_height(&self) -> u64 {
         self.logs.next_height
     }
@@ -319,7 +370,7 @@ impl Source for AllCopies<'_> {
                     Some(read) => read.map_err(|absence| unreadable(height, absence))?,
                     None => {
                         let bytes =
-                            self.ranges.read(height).map_err(|it| unreadable(height, it))?;
+                            self.ranges()?.read(height).map_err(|it| unreadable(height, it))?;
                         CertifiedEntry::decode(height, bytes.ok_or(error)?)
                             .map_err(|it| unreadable(height, it))?
                     }

@@ -230,21 +230,19 @@ impl BlockReader {
 
     /// Returns the header hashes of the heights in `range`.
     pub(crate) fn header_hashes(&self, range: Range<u64>) -> Result<Vec<HeaderHash>, ReadError> {
-        let Some(cluster) = &self.cluster else { return self.log.header_hashes(range) };
+        let log = self.cluster.as_ref().map_or(&self.log, |cluster| &cluster.certificates);
         // Read the in-memory certificates first: any that are evicted meanwhile are on disk by
         // then.
-        let unpersisted: Vec<HeaderHash> = {
+        let unpersisted: Vec<HeaderHash> = self.cluster.as_ref().map_or_else(Vec::new, |cluster| {
             let unpersisted = cluster.unpersisted.read();
             unpersisted.range(range.clone()).map(|(_, signed)| signed.header.hash().0).collect()
-        };
+        });
         let on_disk = range.end.saturating_sub(unpersisted.len() as u64).max(range.start);
         let prefix = &self.prefix;
         let within = |height: u64| height.min(prefix.len() as u64) as usize;
         let mut hashes =
             prefix.get(within(range.start)..within(range.end)).unwrap_or_default().to_vec();
-        hashes.extend(
-            cluster.certificates.header_hashes(range.start.max(prefix.len() as u64)..on_disk)?,
-        );
+        hashes.extend(log.header_hashes(range.start.max(prefix.len() as u64)..on_disk)?);
         hashes.extend(unpersisted);
         Ok(hashes)
     }

@@ -9,7 +9,7 @@ use crate::persist::checkpointer::CheckpointBases;
 use crate::persist::data::{self, DataError, Voter};
 use crate::persist::reindex;
 use crate::persist::repair::{self, Damage};
-use crate::persist::snapshot::{Snapshot, SnapshotError, remove_dir};
+use crate::persist::snapshot::{Snapshot, SnapshotError, SnapshotFiles, remove_dir};
 use crate::persist::spill::SpillFile;
 use crate::persist::store::Tip;
 use crate::priority::run_at_low_priority;
@@ -196,7 +196,7 @@ pub(crate) fn open(
     let chain = genesis.chain_id();
     let mut log = open_log(config, &disk, chain, &data::log_path(dir))?;
     let spill = open_spill(config, &disk);
-    let checkpoints = CheckpointStore::open(disk, &data::checkpoints_path(dir), chain.0.0)?;
+    let checkpoints = CheckpointStore::open(disk.clone(), &data::checkpoints_path(dir), chain.0.0)?;
     let index = open_index(&data::index_path(dir))?;
     check_nothing_lost(log.next_height(), &checkpoints, index.indexed_height())?;
     if log.next_height() == 0 {
@@ -204,7 +204,8 @@ pub(crate) fn open(
         block.certificate = voter.certify(&measurement(config.binary_hash), 0, &block.header);
         append_block(&mut log, &block)?;
     }
-    let blocks = BlockReader::new(chain, log.reader(), None);
+    let blocks =
+        SnapshotFiles::new(config, disk, chain).standalone_blocks(&genesis, log.reader())?;
     let state = restore_executor(&genesis, &blocks, &checkpoints, None, spill.as_ref())?;
     Ok((opened(genesis, state, blocks, index, checkpoints)?, log, voter))
 }

@@ -11,6 +11,7 @@ mod admin;
 mod api;
 mod archive;
 mod audit;
+mod backup_retention;
 mod clock;
 mod cluster;
 mod cluster_api;

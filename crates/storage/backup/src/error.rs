@@ -67,7 +67,8 @@ pub enum BackupError {
     /// The node has dropped a block that the backup needs, or never had it.
     #[error(
         "the backup needs block {0}, which this node has pruned or never had; back up from a \
-        node that has it, or start a member with --backup-to, which also reads from its peers"
+        node that has it, or start a member with --backup-to, which also reads from its peers. \
+        A new backup with a retention time (--keep, --backup-keep) can start from a snapshot"
     )]
     Pruned(u64),
     /// The node's block cannot be read.

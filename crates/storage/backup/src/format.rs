@@ -20,6 +20,9 @@ const TAG_BYTES: usize = 16;
 
 pub(crate) const LEDGER: &str = "ledger";
 pub(crate) const BLOCKS: &str = "blocks";
+pub(crate) const START: &str = "start";
+pub(crate) const BASES: &str = "bases";
+pub(crate) const SNAPSHOTS: &str = "snapshots";
 pub(crate) const NODES: &str = "nodes";
 
 pub(crate) fn numbered(dir: &str, number: u64) -> String {

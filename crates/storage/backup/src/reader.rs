@@ -116,7 +116,7 @@ impl Backup {
         &self.ledger
     }
 
-    fn segment(&self, first: u64) -> Result<Vec<Record>, BackupError> {
+    pub(crate) fn segment(&self, first: u64) -> Result<Vec<Record>, BackupError> {
         let name = numbered(BLOCKS, first);
         let records: Vec<Record> = self.cipher.open(&name, &self.store.get(&name)?)?;
         let mut heights = records.iter().zip(first..=u64::MAX);
@@ -132,12 +132,13 @@ impl Backup {
         Ok(self.segment(first)?.last().map(|record| (first, record.tip)))
     }
 
-    /// Returns the block at `height`. Only the segments from `from` on are listed.
-    pub(crate) fn block(&self, height: u64, from: u64) -> Result<Tip, BackupError> {
+    /// Returns the block at `height`, unless the backup starts later. Only the segments from `from`
+    /// on are listed.
+    pub(crate) fn block(&self, height: u64, from: u64) -> Result<Option<Tip>, BackupError> {
         let first = self.store.numbers(BLOCKS, from)?.into_iter().rfind(|first| *first <= height);
-        let records = first.map(|first| self.segment(first)).transpose()?.unwrap_or_default();
+        let Some(records) = first.map(|it| self.segment(it)).transpose()? else { return Ok(None) };
         let tip = records.iter().map(|record| record.tip).find(|tip| tip.height == height);
-        tip.ok_or(BackupError::MissingBlocks(height))
+        tip.ok_or(BackupError::MissingBlocks(height)).map(Some)
     }
 
     /// Returns the newest block, without checking the earlier ones.
@@ -148,29 +149,31 @@ impl Backup {
         Ok(self.last_segment(0)?.map(|(_, tip)| tip))
     }
 
-    /// Passes the blocks to `visit` in order, from height 0 until it returns `false`.
+    /// Passes the blocks to `visit` in order, from the [first](Self::first_height) until it returns
+    /// `false`.
     ///
     /// # Errors
     /// Fails if `visit` does, or at the first block that is damaged, missing or from another
     /// history. Blocks that a node's manifest shows to have existed count as missing.
     pub fn read_blocks<E: From<BackupError>>(
         &self,
+        first_height: u64,
         mut visit: impl FnMut(Record) -> Result<bool, E>,
     ) -> Result<(), E> {
         // Read the manifests first: a concurrent writer adds blocks before it mentions them.
         let nodes = self.nodes()?.into_iter().flatten();
         let expected = nodes.map(|node| node.next_height()).max().unwrap_or(0).max(1);
-        let (mut next, mut parent) = (0, Hash::ZERO);
-        for first in self.store.numbers(BLOCKS, 0)? {
+        let (mut next, mut parent) = (first_height, (first_height == 0).then_some(Hash::ZERO));
+        for first in self.store.numbers(BLOCKS, first_height)? {
             if first > next {
                 return Err(BackupError::MissingBlocks(next).into());
             }
             for record in self.segment(first)? {
-                if (record.tip.height, record.parent) != (next, parent) {
+                if record.tip.height != next || parent.is_some_and(|it| it != record.parent) {
                     let damage = Damage::OtherHistory(record.tip.height);
                     return Err(damage.of(&numbered(BLOCKS, first)).into());
                 }
-                (next, parent) = (next + 1, record.tip.header_hash);
+                (next, parent) = (next + 1, Some(record.tip.header_hash));
                 if !visit(record)? {
                     return Ok(());
                 }

@@ -4,7 +4,7 @@ use crate::{BackupError, Damage, s3};
 use futures_util::TryStreamExt as _;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectStore, PutMode};
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, PutMode};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -75,7 +75,8 @@ impl Store {
                 } else if !dir.is_dir() {
                     return Err(BackupError::NoBackup(target.to_string()));
                 }
-                (Box::new(LocalFileSystem::new_with_prefix(dir)?.with_fsync(true)), String::new())
+                let files = LocalFileSystem::new_with_prefix(dir)?.with_fsync(true);
+                (Box::new(files.with_automatic_cleanup(true)), String::new())
             }
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -155,8 +156,21 @@ impl Store {
         }
     }
 
+    /// Deletes an object, if it exists.
+    pub(crate) fn delete(&self, name: &str) -> Result<(), BackupError> {
+        match self.run(self.objects.delete(&self.path(name))) {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Returns the numbers of the objects in `dir`, from `first` on, in ascending order.
     pub(crate) fn numbers(&self, dir: &str, first: u64) -> Result<Vec<u64>, BackupError> {
+        Ok(self.sizes(dir, first)?.into_iter().map(|(number, _)| number).collect())
+    }
+
+    /// Works like [`Self::numbers`], and adds each object's size in bytes.
+    pub(crate) fn sizes(&self, dir: &str, first: u64) -> Result<Vec<(u64, u64)>, BackupError> {
         let prefix = self.path(dir);
         let listing = match first.checked_sub(1) {
             Some(before) => {
@@ -167,9 +181,9 @@ impl Store {
         };
         let numbers = listing.try_filter_map(|object| {
             let name = object.location.filename().filter(|name| name.len() == 20);
-            std::future::ready(Ok(name.and_then(|name| name.parse::<u64>().ok())))
+            std::future::ready(Ok(name.and_then(|name| Some((name.parse().ok()?, object.size)))))
         });
-        let mut numbers: Vec<u64> = self.run(numbers.try_collect())?;
+        let mut numbers: Vec<(u64, u64)> = self.run(numbers.try_collect())?;
         numbers.sort_unstable();
         Ok(numbers)
     }

@@ -2,7 +2,7 @@
 
 use crate::carryover::carried_over;
 use crate::format::{
-    BLOCKS, Cipher, FileEntry, LEDGER, Manifest, chunk_name, manifests_dir, numbered,
+    BLOCKS, Cipher, FileEntry, LEDGER, Manifest, START, chunk_name, manifests_dir, numbered,
 };
 use crate::target::Store;
 use crate::{Backup, BackupError, BackupKey, Ledger, Record, Target, Tip};
@@ -31,6 +31,12 @@ pub trait Source {
     /// # Errors
     /// Returns [`BackupError::Pruned`] or [`BackupError::Source`].
     fn record(&self, height: u64) -> Result<Record, BackupError>;
+
+    /// Returns the height at which a new backup starts: 0, or that of a stored
+    /// [base](Backup::write_base).
+    fn first_height(&self) -> u64 {
+        0
+    }
 }
 
 /// A file's inode, size and change time.
@@ -38,9 +44,10 @@ type FileVersion = (u64, u64, i64, i64);
 
 /// One node's connection to a backup. After an error, open a new one.
 pub struct Writer {
-    backup: Backup,
+    /// The backup.
+    pub backup: Backup,
     name: String,
-    node: Cipher,
+    pub(crate) node: Cipher,
     wrapped_key: Vec<u8>,
     /// The first height and the tip of the last segment.
     last_segment: Option<(u64, Tip)>,
@@ -141,11 +148,14 @@ impl Writer {
         progress: &mut dyn FnMut(u64),
     ) -> Result<(), BackupError> {
         while self.next_height() < source.next_height() {
-            let first = self.next_height();
+            let first = if self.tip().is_some() { self.next_height() } else { self.start(source)? };
+            if first >= source.next_height() {
+                break;
+            }
             let (mut records, mut bytes, mut tip) = (Vec::new(), 0, self.tip());
             for height in first..source.next_height() {
                 let record = source.record(height)?;
-                if record.parent != tip.map_or(Hash::ZERO, |tip| tip.header_hash) {
+                if tip.is_some_and(|tip| tip.header_hash != record.parent) {
                     return Err(BackupError::Diverged(height.saturating_sub(1)));
                 }
                 bytes += record.entry.len() + record.certificate.as_ref().map_or(0, Vec::len);
@@ -170,6 +180,16 @@ impl Writer {
         self.compare(source)
     }
 
+    /// Agrees with other writers on the first height of a new backup, or their segments could
+    /// overlap.
+    fn start(&mut self, source: &dyn Source) -> Result<u64, BackupError> {
+        let first = source.first_height();
+        // A node that lacks the block must not commit the others to it.
+        source.record(first)?;
+        self.create(START, &self.backup.cipher.seal(START, &first)?)?;
+        self.backup.cipher.open(START, &self.backup.store.get(START)?)
+    }
+
     /// Compares the newest block that both sides have. A node on another history may stay behind
     /// the backup for long, and none of its blocks are stored meanwhile.
     fn compare(&mut self, source: &dyn Source) -> Result<(), BackupError> {
@@ -182,7 +202,7 @@ impl Writer {
         };
         if own != tip && self.compared != Some(own) {
             let from = if first <= height { first } else { 0 };
-            if self.backup.block(height, from)? != own {
+            if self.backup.block(height, from)?.is_some_and(|stored| stored != own) {
                 return Err(BackupError::Diverged(height));
             }
             self.compared = Some(own);

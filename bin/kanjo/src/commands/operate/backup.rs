@@ -44,6 +44,9 @@ pub struct BackupArgs {
     /// The backup key.
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
+    /// Then delete what no restore to a time within this period needs, such as 90d.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    keep: Option<Duration>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -139,6 +142,9 @@ pub struct ContinuousArgs {
     /// Time between two backups (default: 1m).
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "backup_to")]
     backup_interval: Option<Duration>,
+    /// Delete what no restore to a time within this period needs (default: keep everything).
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "backup_to")]
+    backup_keep: Option<Duration>,
 }
 
 impl ContinuousArgs {
@@ -170,7 +176,7 @@ impl ContinuousArgs {
                 file.display()
             ));
         }
-        let backup = ContinuousBackup::start(&config.data, to, key, interval)?;
+        let backup = ContinuousBackup::start(&config.data, to, key, interval, self.backup_keep)?;
         config.backup = Some(backup.status());
         Ok(Some(backup))
     }
@@ -196,6 +202,8 @@ impl From<Error> for CliError {
                 .hint("restore to a --height below that block, or use another backup"),
             Error::AfterEnd(tip) => Self::new("after_end", &error)
                 .hint(format!("it is from {}; omit --height and --time", utc(tip.time_ms))),
+            Error::Expired(after_ms) => Self::new("backup_expired", &error)
+                .hint(format!("choose a block that is later than {}", utc(*after_ms))),
             Error::ChooseNode(_) => Self::usage(error).hint("pass --data DIR --member NAME"),
             Error::Impostor { .. } => Self::new("backup_damaged", error)
                 .hint("list the nodes with 'kanjo backup show', and pass --data DIR --member ID"),
@@ -239,8 +247,11 @@ fn tip_json(tip: Option<Tip>) -> Value {
     json!({ "height": height, "header_hash": header_hash, "time_ms": time_ms })
 }
 
-fn show_tip(chain: ChainId, tip: Option<Tip>) {
+fn show_blocks(chain: ChainId, first_height: u64, tip: Option<Tip>) {
     say!("  chain   {chain}");
+    if first_height > 0 {
+        say!("  from    block {}; a snapshot replaces the earlier ones", grouped(first_height));
+    }
     if let Some(tip) = tip {
         say!("  height  {}", grouped(tip.height));
         say!("  header  {}", tip.header_hash);
@@ -258,7 +269,7 @@ pub fn backup(ctx: &Context, args: &BackupArgs) -> CliResult {
     let (data, to) = (required(args.data.as_ref(), "--data")?, required(args.to.as_ref(), "--to")?);
     let key = read_key(required(args.key.as_ref(), "--key")?)?.backup_key();
     let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
-    let report = backup::create(data, to, &key, &mut |done, total| {
+    let report = backup::create(data, to, &key, args.keep.is_some(), &mut |done, total| {
         bar.set_length(total);
         bar.set_position(done);
     });
@@ -267,14 +278,22 @@ pub fn backup(ctx: &Context, args: &BackupArgs) -> CliResult {
     if !report.has_vote_key {
         note(&format!("warning: {NO_VOTE_KEY}"));
     }
+    let first_height = match args.keep {
+        Some(keep) => {
+            note("The new blocks are stored. Deleting the expired ones…");
+            backup::expire(data, to, &key, keep, Duration::ZERO)?
+        }
+        None => Backup::open(to, &key, None)?.first_height()?,
+    };
     let json = json!({
+        "first_height": first_height,
         "chain": report.chain, "node": report.node, "tip": tip_json(report.tip),
         "bytes_written": report.bytes_written, "vote_key": report.has_vote_key,
     });
     ctx.output(&json, || {
         let bytes = format::bytes(report.bytes_written);
         say!("{} Backed up {} to {to}: {bytes} written and read back.", green("✓"), report.node);
-        show_tip(report.chain, report.tip);
+        show_blocks(report.chain, first_height, report.tip);
     })
 }
 
@@ -299,14 +318,17 @@ fn keygen(ctx: &Context, dir: &Path) -> CliResult {
 
 fn show(ctx: &Context, from: &Target, key: &Path) -> CliResult {
     let backup = Backup::open(from, &read_key(key)?.backup_key(), None)?;
-    let (chain, tip) = (backup.ledger().chain, backup.tip()?);
+    let (chain, first_height, tip) = (backup.ledger().chain, backup.first_height()?, backup.tip()?);
     let nodes = backup.nodes()?.into_iter().collect::<Result<Vec<_>, _>>()?;
     let list =
         nodes.iter().map(|it| json!({ "name": it.name(), "id": it.id, "time_ms": it.time_ms() }));
-    let json = json!({ "chain": chain, "tip": tip_json(tip), "nodes": list.collect::<Vec<_>>() });
+    let json = json!({
+        "chain": chain, "first_height": first_height, "tip": tip_json(tip),
+        "nodes": list.collect::<Vec<_>>(),
+    });
     ctx.output(&json, || {
         say!("Backup in {from}.");
-        show_tip(chain, tip);
+        show_blocks(chain, first_height, tip);
         for node in &nodes {
             say!("  node    {} ({}), as of {}", node.name(), node.id, utc(node.time_ms()));
         }
@@ -391,12 +413,15 @@ fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliRe
     warn_of_missing(&report.missing);
     let tip = tip_json(Some(report.tip));
     ctx.output(
-        &json!({ "chain": chain, "tip": tip, "nodes": nodes, "missing_members": report.missing }),
+        &json!({
+            "chain": chain, "first_height": report.first_height, "tip": tip, "nodes": nodes,
+            "missing_members": report.missing,
+        }),
         || {
             for node in &report.nodes {
                 say!("{} Restored {} in {}.", green("✓"), node.name, node.dir.display());
             }
-            show_tip(chain, Some(report.tip));
+            show_blocks(chain, report.first_height, Some(report.tip));
             for node in &report.nodes {
                 say!("  files   of {} as of {}", node.name, utc(node.files_time_ms));
             }

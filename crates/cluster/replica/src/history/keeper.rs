@@ -19,14 +19,15 @@
 use super::placement::{self, PARTITIONS, Placement, heights_of, range_of, ranges_in};
 use super::scrubber::Store;
 use super::{Census, CertifiedEntry, Heights, History, Holder, Retention, Scrubber, Status};
+use crate::storage::layout::history_path;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_proof::proof::MembershipProof;
-use kanjo_store::disk::replace_durably;
+use kanjo_store::disk::{Disk, create_dir_durably, replace_durably};
 use kanjo_types::codec;
 use kanjo_types::hash::{Tag, digest};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,11 +95,22 @@ impl SavedState {
         read().unwrap_or_default()
     }
 
-    fn store(&self, history: &History) -> io::Result<()> {
+    fn store(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let mut bytes = codec::to_bytes(self);
         bytes.extend(digest(TAG_SAVED_STATE, &[&bytes]).0);
-        replace_durably(&*history.disk, &history.dir.join("state"), &bytes)
+        replace_durably(disk, &dir.join("state"), &bytes)
     }
+}
+
+/// Records in a new data directory that the blocks below a height were deleted on purpose, so that
+/// they do not count as lost.
+///
+/// # Errors
+/// Fails on an I/O error.
+pub fn mark_expired(disk: &dyn Disk, data: &Path, expired_below: u64) -> io::Result<()> {
+    let dir = history_path(data);
+    create_dir_durably(disk, &dir)?;
+    SavedState { expired_below, ..SavedState::default() }.store(disk, &dir)
 }
 
 #[derive(Default)]
@@ -451,7 +463,7 @@ impl Keeper {
             next.retentions.extend(peer.status.as_ref().map(|it| (*number, stable(it.retention))));
         }
         if next != self.saved {
-            next.store(&self.history)?;
+            next.store(&*self.history.disk, &self.history.dir)?;
             self.saved = next;
         }
         Ok(())

@@ -25,7 +25,7 @@ mod scrubber;
 pub use block::{CertifiedEntry, InvalidBlock, check_answers, check_proposal};
 pub use census::{Census, Holder};
 pub use heights::Heights;
-pub use keeper::{Keeper, Round};
+pub use keeper::{Keeper, Round, mark_expired};
 pub use protocol::{Peers, Retention, Status, decode_page, encode_page};
 pub use scrubber::Scrubber;
 

@@ -11,8 +11,8 @@
 //! and is only ever used with a tail so long that all of them have expired: crash recovery then
 //! fills both windows from the tail's certified blocks.
 //!
-//! A standalone node never recovers from its snapshot, and needs no such tail. It only reads the
-//! rows whose blocks it has [removed](super::archive).
+//! A standalone node needs such a tail only when it is restored from a backup. Otherwise it just
+//! reads the rows whose blocks it has [removed](super::archive).
 //!
 //! # Invariants
 //! - A member's durable certified tip is more than [`window_ms`] younger than every snapshot.
@@ -178,6 +178,25 @@ impl SnapshotFiles {
         if held.start == 0 { Ok(None) } else { Err(SnapshotError::Lost(held.start)) }
     }
 
+    /// Returns the reader of a standalone node's log. If that was restored without its oldest
+    /// blocks, their header hashes come from the snapshot.
+    pub(crate) fn standalone_blocks(
+        &self,
+        genesis: &Genesis,
+        log: LogReader,
+    ) -> Result<BlockReader, SnapshotError> {
+        let first = usize::try_from(log.first_height()).unwrap_or(usize::MAX);
+        let blocks = BlockReader::new(self.chain, log, None);
+        if first > 0
+            && let Some(snapshot) = self.standalone(genesis, &blocks)?
+        {
+            let mut header_hashes = snapshot.header_hashes()?;
+            header_hashes.truncate(first);
+            return Ok(blocks.with_prefix(header_hashes));
+        }
+        Ok(blocks)
+    }
+
     fn open(&self, height: u64) -> Result<Snapshot, SnapshotError> {
         let dir = self.path(height);
         let (manifest, chunks) = (read_manifest(&dir)?, self.open_chunks(&dir)?.reader());
@@ -204,13 +223,13 @@ impl SnapshotFiles {
         replace_durably(&*self.disk, path, bytes).map_err(io_error(path))
     }
 
-    /// Stores a peer's snapshot in the place of all others. `fetch` returns verified chunks from a
-    /// number on.
-    pub(crate) fn import(
+    /// Stores a fetched snapshot in the place of all others. `fetch` returns verified chunks from
+    /// a number on.
+    pub(crate) fn import<E: From<SnapshotError>>(
         &self,
         manifest: &Manifest,
-        fetch: &mut impl FnMut(u64) -> Result<Vec<Vec<u8>>, SnapshotError>,
-    ) -> Result<Snapshot, SnapshotError> {
+        fetch: &mut impl FnMut(u64) -> Result<Vec<Vec<u8>>, E>,
+    ) -> Result<Snapshot, E> {
         let dir = self.root().join("building");
         remove_dir(&dir)?;
         let mut chunks = self.open_chunks(&dir)?;
@@ -222,7 +241,7 @@ impl SnapshotFiles {
         self.write(&dir.join("manifest"), &codec::to_bytes(manifest))?;
         self.retain(|_| false)?;
         self.rename(&dir, &self.path(manifest.height()))?;
-        self.open(manifest.height())
+        Ok(self.open(manifest.height())?)
     }
 
     /// Verifies the file of a snapshot that holds chunk `from`, and with the first one also the

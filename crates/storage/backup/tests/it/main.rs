@@ -2,7 +2,7 @@
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
 use kanjo_backup::{
-    Backup, BackupError, Key, Ledger, Record, RestoreKey, Source, Target, Tip, Writer,
+    Backup, BackupError, Expiry, Key, Ledger, Record, RestoreKey, Source, Target, Tip, Writer,
 };
 use kanjo_types::{ChainId, Hash};
 use std::fs;
@@ -63,7 +63,7 @@ impl Fixture {
     fn read(&self) -> Result<(u64, Vec<u8>), BackupError> {
         let backup = Backup::open(&self.target("b"), &self.key.backup_key(), None)?;
         let (mut count, mut content) = (0, Vec::new());
-        backup.read_blocks(|_| {
+        backup.read_blocks(backup.first_height()?, |_| {
             count += 1;
             Ok::<_, BackupError>(true)
         })?;
@@ -264,4 +264,53 @@ fn an_audit_log_is_superseded_only_if_it_was_not_appended_to() {
     assert_eq!(paths_after(1, 10), [log, &truncated]);
     assert_eq!(paths_after(2, 20), [log, &truncated, &rewritten]);
     assert_eq!(paths_after(2, 30), [log, &truncated, &rewritten]);
+}
+
+#[test]
+fn a_base_leaves_every_retained_time_restorable_and_hides_no_blocks() {
+    let fixture = Fixture::new();
+    fixture.write("b", 1, &[10, 20, 30, 40, 50].map(|end| History(end, 99))).unwrap();
+    let backup = fixture.writer("b", 1, "a").unwrap().backup;
+    let next = |keep_from_ms, window_ms, step_ms, bytes_max| {
+        backup.next_base(&Expiry { keep_from_ms, window_ms, step_ms, bytes_max }).unwrap()
+    };
+    assert_eq!(next(35, 9, 20, u64::MAX), Some(20));
+    assert_eq!(next(35, 10, 0, u64::MAX), Some(10));
+    assert_eq!(next(35, 9, 0, 1), Some(10));
+    assert_eq!(next(9_999, 9, 0, u64::MAX), Some(30), "an idle ledger keeps a window");
+    assert_eq!([next(35, 9, 21, u64::MAX), next(15, 9, 0, u64::MAX)], [None, None]);
+
+    let write = |height, byte| {
+        backup.write_base(height, b"manifest", [Ok::<_, BackupError>(vec![byte])].into_iter())
+    };
+    for height in [20, 20, 40] {
+        write(height, 1).unwrap();
+    }
+    assert!(write(20, 2).is_err());
+    assert_eq!(fixture.read().unwrap().0, 50);
+    // A deletion is interrupted after its first object.
+    fs::remove_file(fixture.segment("b", 0)).unwrap();
+    assert_eq!(fixture.read().unwrap().0, 30);
+    backup.delete_below(40).unwrap();
+    assert!(backup.read_base(20, Some(0)).is_err() && !fixture.segment("b", 30).exists());
+    fixture.write("b", 1, &[History(5, 99), History(55, 99)]).unwrap();
+    assert_eq!(fixture.read().unwrap().0, 15);
+    fs::remove_file(fixture.segment("b", 40)).unwrap();
+    fixture.assert_refused("lacks the blocks from height 40");
+}
+
+#[test]
+fn replaced_files_expire_unless_their_content_is_current_again() {
+    let fixture = Fixture::new();
+    let mut writer = fixture.writer("b", 1, "a").unwrap();
+    writer.write_blocks(&History(1, 99), &mut |_| {}).unwrap();
+    for (now_ms, content) in (1..).zip(["a", "bb", "ccc", "a"]) {
+        fs::write(fixture.dir.path().join("log"), content).unwrap();
+        writer.write_files(fixture.dir.path(), &|| Ok(vec!["log".to_owned()]), now_ms).unwrap();
+    }
+    for (before_ms, left) in [(2, [4, 3]), (4, [2, 2]), (99, [1, 1])] {
+        writer.expire_files(before_ms).unwrap();
+        assert_eq!(["manifests", "chunks"].map(|it| fixture.node_objects(it).len()), left);
+        assert_eq!(fixture.read().unwrap().1, b"a");
+    }
 }
