@@ -7,6 +7,7 @@ use crate::health::HealthMonitor;
 use crate::persist::pacing::Pacing;
 use crate::persist::{data, reindex, repair};
 use crate::priority::lower_priority;
+use crate::query::lost_rows;
 use crate::query::reader::Reader;
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -178,7 +179,9 @@ impl Maintenance {
             let replaced = if store.index.is_damaged() {
                 reindex::mark_damaged(dir).map(|()| Some("the index is damaged"))
             } else if is_due && store.index_lacks_available_blocks() {
-                reindex::build(dir, store, &self.health)
+                let lost =
+                    |index: &_, height| lost_rows::index_entries(&self.reader, index, height);
+                reindex::build(dir, store, &lost, &self.health)
                     .map(|()| Some("the old blocks are indexed"))
             } else if Instant::now() >= scrub_at {
                 self.scrub_index();

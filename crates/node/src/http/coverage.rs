@@ -1,9 +1,8 @@
 //! History coverage: what a node that lacks old blocks may say does not exist.
 //!
-//! Pruning leaves the index complete, so it still tells an item that does not exist from one whose
-//! block is gone. The index has a *gap* if it was built without the oldest blocks: after a snapshot
-//! transfer, or when it was rebuilt after pruning. While other members have those blocks, the gap
-//! is being filled, and what depends on it is `index_behind`. A gateway then asks another member.
+//! The index has a *gap* if it has dropped pruned blocks, or was built without the oldest ones.
+//! While other members have those blocks, the gap is being filled, and what depends on it is
+//! `index_behind`. A gateway then asks another member.
 //!
 //! # Invariants
 //! - Whatever may be in blocks that are not held is `dropped`, never unknown or silently omitted.

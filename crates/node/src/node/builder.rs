@@ -29,6 +29,7 @@ use crate::pipeline::sealer::{CertifyMode, NextStage, SealerThread};
 use crate::pipeline::sequencer::{self, Batch, SequencerHandles, ToSequencer};
 use crate::pipeline::sub_chains::SubChainPool;
 use crate::priority::lower_priority;
+use crate::query::lost_rows;
 use crate::query::memberships::MembershipProofCache;
 use crate::query::reader::Reader;
 use crate::query::reversal_proof::{HeaderSource, PendingHeaders};
@@ -246,7 +247,9 @@ impl NodeBuilder {
         self.prepare_segments_of(log.preparer())?;
         self.start_clock_monitor()?;
         let (index, index_queue) = bounded(INDEX_QUEUE);
+        let reader = self.reader.clone();
         let indexer = Indexer {
+            lost_rows: Box::new(move |index, at| lost_rows::index_entries(&reader, index, at)),
             is_witness: self.is_witness(),
             store: self.reader.store.clone(),
             pacing: self.pacing.clone(),

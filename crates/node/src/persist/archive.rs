@@ -14,6 +14,7 @@ use crate::config::{Config, RetentionPolicy};
 use crate::health::HealthMonitor;
 use crate::persist::blocks::{BlockReader, HistoryError, MemberLogs};
 use crate::persist::data::{self, DataError};
+use crate::persist::index_pruning::prune_index;
 use crate::persist::snapshot::build::{Backlog, Compaction};
 use crate::persist::snapshot::{SnapshotError, SnapshotFiles, Snapshots};
 use crate::persist::store::BlockStore;
@@ -114,14 +115,14 @@ pub fn archive(
         true => Some(MemberLogs::open(dir, &disk, chain, log.reader())?),
         false => None,
     };
+    let (config, snapshots) = (Config::new(dir), Snapshots::default());
+    let files = SnapshotFiles::new(&config, disk.clone(), chain);
     let blocks = match &member {
         Some(member) => member.blocks().clone(),
-        None => BlockReader::new(chain, log.reader(), None),
+        None => files.standalone_blocks(&genesis, log.reader())?,
     };
-    let checkpoints = CheckpointStore::open(disk.clone(), &data::checkpoints_path(dir), chain.0.0)?;
+    let checkpoints = CheckpointStore::open(disk, &data::checkpoints_path(dir), chain.0.0)?;
     let index = Index::open(&data::index_path(dir))?;
-    let (config, snapshots) = (Config::new(dir), Snapshots::default());
-    let files = SnapshotFiles::new(&config, disk, chain);
     if let Some(to) = &archiving.to {
         log.preparer().relocate_archive(to)?;
     }
@@ -229,7 +230,8 @@ impl Archiver {
             tracing::warn!(%error, "the archive can't be used");
         }
         while !health.stopping() {
-            match self.archive_once(&chain, store.time_ms(clock), &|| health.stopping()) {
+            let watched = health.clone();
+            match self.archive_once(&chain, store.time_ms(clock), &move || watched.stopping()) {
                 Ok(done) if done.segments > 0 => {
                     let verb = if self.policy.to.is_some() { "archived" } else { "pruned" };
                     tracing::info!(done.segments, done.bytes, done.below, "old blocks {verb}");
@@ -248,7 +250,7 @@ impl Archiver {
         &self,
         chain: &StoredChain<'_>,
         now_ms: u64,
-        is_stopping: &dyn Fn() -> bool,
+        is_stopping: &(impl Fn() -> bool + Clone + Send + 'static),
     ) -> Result<ArchiveReport, ArchiveLedgerError> {
         let mut limit = chain.index.indexed_height().unwrap_or(0);
         if let Some(backup) = self.backup.as_ref().filter(|_| self.policy.to.is_none()) {
@@ -265,7 +267,12 @@ impl Archiver {
             return Ok(remove()?);
         }
         match self.snapshot_up_to(chain, below, is_stopping) {
-            Ok(()) => Ok(remove()?),
+            Ok(()) if self.policy.to.is_some() => Ok(remove()?),
+            Ok(()) => {
+                let (report, below) = (remove()?, chain.blocks.first_held());
+                prune_index(chain.index, chain.snapshots, below, is_stopping.clone())?;
+                Ok(report)
+            }
             // The disk may be full. Moving blocks frees space, and they stay readable.
             Err(_) if self.policy.to.is_some() => {
                 let report = remove()?;

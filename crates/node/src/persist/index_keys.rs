@@ -2,7 +2,7 @@
 //! indexed, and the groups in which users and wallets are listed.
 
 use kanjo_api::zones::order_payload;
-use kanjo_store::index::{Index, IndexEntry, IndexError, RowLocation, Subject};
+use kanjo_store::index::{Index, IndexEntry, IndexError, Lifetime, RowLocation, Subject};
 use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::{AdminAction, FreezeTarget, Scope};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
@@ -95,7 +95,7 @@ pub(crate) fn proposals(token: Option<TokenId>) -> Subject {
 }
 
 /// Returns the entry that marks the last block of a gap: a run of blocks that the index lacks,
-/// because they were not held when it was built.
+/// because they were not held when it was built or have been pruned since.
 pub(crate) fn gap_entry() -> IndexEntry {
     let (subject, table, key) = (subject(GAP, &[]), 0, [0; 32]);
     IndexEntry::RowOfSubject { subject, table, key, position: 0, row: 0, may_repeat: false }
@@ -104,6 +104,18 @@ pub(crate) fn gap_entry() -> IndexEntry {
 /// Returns the height after the last gap; 0 if there is none.
 pub(crate) fn first_indexed(index: &Index) -> Result<u64, IndexError> {
     Ok(index.rows_of(&subject(GAP, &[]), 0, 1, None)?.pop().map_or(0, |(at, _)| at.height + 1))
+}
+
+/// Returns for how long the index needs an entry. `is_current_order` tells whether the entry's
+/// order, if it has one, is still in the state.
+pub(crate) fn lifetime(subject: &Subject, table: u8, is_current_order: bool) -> Lifetime {
+    let retires = |it: &Table| *it as u8 == table && it.retires_items();
+    match subject {
+        [STATE_VERSION | REFERENCE, ..] => Lifetime::Block,
+        [ORDER | ZONE, ..] if !is_current_order => Lifetime::Block,
+        _ if Table::AUXILIARY.iter().any(retires) => Lifetime::UntilRetired,
+        _ => Lifetime::Unlimited,
+    }
 }
 
 fn state_version(key: (WalletId, TokenId), version: u64) -> Subject {

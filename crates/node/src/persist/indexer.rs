@@ -16,7 +16,7 @@ use crate::priority::lower_priority;
 use borsh::BorshDeserialize;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use kanjo_replica::history::Absence;
-use kanjo_store::index::{IndexEntry, IndexError};
+use kanjo_store::index::{Index, IndexEntry};
 use kanjo_store::log::ReadError;
 use kanjo_types::journal::PostingKind;
 use kanjo_types::stored::{Entry, Row};
@@ -38,16 +38,25 @@ pub(crate) fn index_entries(entries: &[Entry], genesis_rows: &[Row]) -> Vec<Inde
     index_items
 }
 
-/// Reads a block and returns its index entries. One that is lost leaves a gap, so that lookups do
-/// not deny what it may have held.
-pub(super) fn index_entries_at(
+/// Returns the entries that an index needs for the rows that the lost block at a height created.
+pub(crate) type LostRows<'a> =
+    dyn Fn(&Index, u64) -> Result<Vec<IndexEntry>, SnapshotError> + Send + 'a;
+
+/// Reads a block and records it in `index`. One that is lost leaves a gap, so that lookups do not
+/// deny what it may have held.
+pub(super) fn index_block(
     log: &BlockReader,
+    index: &Index,
     height: u64,
-) -> Result<Vec<IndexEntry>, HistoryError> {
-    match log.read(height) {
-        Err(HistoryError::Absent(_, Absence::Lost)) => Ok(vec![index_keys::gap_entry()]),
-        block => block.map(|block| index_entries(&block.entries, &block.genesis_rows)),
-    }
+    lost_rows: &LostRows<'_>,
+) -> Result<(), SnapshotError> {
+    let entries = match log.read(height) {
+        Err(HistoryError::Absent(_, Absence::Lost)) => {
+            [lost_rows(index, height)?, vec![index_keys::gap_entry()]].concat()
+        }
+        block => block.map(|block| index_entries(&block.entries, &block.genesis_rows))?,
+    };
+    Ok(index.record(height, &entries)?)
 }
 
 /// Appends the index entries of `entries`, and returns the number of their payments.
@@ -130,20 +139,10 @@ const INDEX_FAILURES_MAX: u32 = 30;
 /// never pauses completely, because a cluster without a quorum could then stall it indefinitely.
 const INDEX_SHARE_CATCH_UP: u32 = 100;
 
-/// A block could not be indexed.
-#[derive(Debug, thiserror::Error)]
-enum IndexingError {
-    #[error(transparent)]
-    Read(#[from] HistoryError),
-    #[error(transparent)]
-    Write(#[from] IndexError),
-    #[error(transparent)]
-    Snapshot(#[from] SnapshotError),
-}
-
 /// The indexer thread.
 pub(crate) struct Indexer {
     pub is_witness: bool,
+    pub lost_rows: Box<LostRows<'static>>,
     pub store: Arc<BlockStore>,
     pub pacing: Arc<dyn Pacing>,
     pub health: HealthMonitor,
@@ -171,10 +170,7 @@ impl Indexer {
                 return;
             }
             let is_waiting = self.health.current() == Health::StorageFull
-                || matches!(
-                    reason,
-                    IndexingError::Snapshot(SnapshotError::History(HistoryError::Absent(..)))
-                );
+                || matches!(reason, SnapshotError::History(HistoryError::Absent(..)));
             failures = if is_waiting { 0 } else { failures + 1 };
             if failures > INDEX_FAILURES_MAX {
                 return self.health.fail(format!("indexing failed: {reason}"));
@@ -183,16 +179,15 @@ impl Indexer {
         }
     }
 
-    /// Reads the block at `height` from the log and returns its index entries.
-    fn index_entries_at(&self, height: u64) -> Result<Vec<IndexEntry>, HistoryError> {
+    fn index_from_log(&self, height: u64) -> Result<(), SnapshotError> {
         if self.is_witness {
             // A witness serves blocks by height only, so its index records just the progress.
-            return Ok(Vec::new());
+            return Ok(self.store.index.record(height, &[])?);
         }
-        index_entries_at(&self.store.log, height)
+        index_block(&self.store.log, &self.store.index, height, &self.lost_rows)
     }
 
-    fn index_all(&self, blocks: &Receiver<IndexJob>, cpu: &CpuMeter) -> Result<(), IndexingError> {
+    fn index_all(&self, blocks: &Receiver<IndexJob>, cpu: &CpuMeter) -> Result<(), SnapshotError> {
         let (store, first) = (&self.store, self.store.snapshots.first_held());
         match seed_index(store, &store.index, first, self.is_witness, &|| self.health.stopping()) {
             Err(SnapshotError::Stopping) => return Ok(()),
@@ -205,19 +200,18 @@ impl Indexer {
             let is_closed = matches!(received, Err(RecvTimeoutError::Disconnected));
             while next < ready && !self.health.stopping() {
                 let since = Instant::now();
-                let index_items = match self.index_entries_at(next) {
-                    Ok(index_items) => index_items,
-                    Err(
+                match self.index_from_log(next) {
+                    Err(SnapshotError::History(
                         error @ (HistoryError::Absent(..)
+                        | HistoryError::Missing(_)
                         | HistoryError::Read(ReadError::ArchiveUnavailable { .. })),
-                    ) => {
+                    )) => {
                         tracing::error!(%error, "indexing is stalled until a block is available");
                         std::thread::sleep(INDEX_RETRY);
                         continue;
                     }
-                    Err(error) => return Err(error.into()),
-                };
-                self.store.index.record(next, &index_items)?;
+                    indexed => indexed?,
+                }
                 next += 1;
                 cpu.lap();
                 self.throttle_during_catch_up(since);

@@ -8,6 +8,7 @@ pub(crate) mod blocks;
 pub(crate) mod checkpointer;
 pub mod data;
 pub(crate) mod index_keys;
+pub(crate) mod index_pruning;
 pub(crate) mod indexer;
 pub(crate) mod operator;
 pub(crate) mod pacing;

@@ -12,7 +12,7 @@
 use crate::health::HealthMonitor;
 use crate::persist::data::index_path;
 use crate::persist::index_keys::first_indexed;
-use crate::persist::indexer::index_entries_at;
+use crate::persist::indexer::{LostRows, index_block};
 use crate::persist::snapshot::load::seed_index;
 use crate::persist::snapshot::{SnapshotError, io_error, remove_dir};
 use crate::persist::store::BlockStore;
@@ -71,6 +71,7 @@ pub(crate) fn remove_all(dir: &Path) -> Result<(), SnapshotError> {
 pub(crate) fn build(
     dir: &Path,
     store: &BlockStore,
+    lost_rows: &LostRows<'_>,
     health: &HealthMonitor,
 ) -> Result<(), SnapshotError> {
     let (path, complete_from) = (dir.join(NEXT), store.log.complete_from());
@@ -90,7 +91,7 @@ pub(crate) fn build(
             if health.stopping() {
                 return Err(SnapshotError::Stopping);
             }
-            index.record(height, &index_entries_at(&store.log, height)?)?;
+            index_block(&store.log, &index, height, lost_rows)?;
             height += 1;
             store.reindexed_to.store(height, Ordering::Relaxed);
         }

@@ -5,6 +5,7 @@ pub(crate) mod events;
 pub(crate) mod history;
 pub(crate) mod holders;
 pub(crate) mod journal;
+pub(crate) mod lost_rows;
 pub(crate) mod memberships;
 pub(crate) mod proofs;
 pub(crate) mod reader;

@@ -197,7 +197,7 @@ fn without_a_snapshot_blocks_are_moved_but_never_deleted() {
 }
 
 #[test]
-fn an_index_that_is_rebuilt_after_pruning_denies_nothing_that_it_lacks() {
+fn an_index_that_shrinks_or_is_rebuilt_after_pruning_denies_nothing_that_it_lacks() {
     let ledger = TestLedger::new(4);
     let (node, old) = (ledger.start(), ledger.pay(0, 1, 1));
     client(&node).submit(&old).expect("paid");
@@ -212,9 +212,8 @@ fn an_index_that_is_rebuilt_after_pruning_denies_nothing_that_it_lacks() {
         format!("/v1/wallets?owner={}", ledger.users[0]),
         "/v1/proposals".to_owned(),
     ];
-    for (is_rebuilt, expected) in
-        [(false, [404, 200, 200, 200, 200]), (true, [410, 410, 410, 200, 200])]
-    {
+    let expected = [410, 410, 410, 200, 200];
+    for is_rebuilt in [false, true] {
         if is_rebuilt {
             std::fs::remove_dir_all(ledger.data().join("index")).unwrap();
         }
@@ -227,9 +226,8 @@ fn an_index_that_is_rebuilt_after_pruning_denies_nothing_that_it_lacks() {
         let resent =
             common::post_binary(node.address(), &common::framed(std::slice::from_ref(&old)));
         let resent = serde_json::from_slice::<BatchSubmitResponse>(&resent.body).unwrap().outcomes;
-        let refusal = if is_rebuilt { Refusal::Overloaded } else { Refusal::AlreadyUsed };
         assert!(
-            matches!(resent[0], SubmitOutcome::Refused { refusal: it, .. } if it == refusal),
+            matches!(resent[0], SubmitOutcome::Refused { refusal: Refusal::Overloaded, .. }),
             "it was paid, so it did not expire: {resent:?}"
         );
         stop(node);

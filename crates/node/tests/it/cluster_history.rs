@@ -6,14 +6,14 @@ use crate::cluster_snapshots::{
     skip_days, status_of, submit, wait, wipe,
 };
 use crate::common::cluster::Cluster;
-use crate::common::{files_in, get};
+use crate::common::{VSM, files_in, get, key};
 use crate::events::poll;
 use kanjo_api::SubmitOutcome;
 use kanjo_api::cluster::HistoryStatus;
 use kanjo_api::events::EventId;
 use kanjo_client::Client;
 use kanjo_node::{Config, audit};
-use kanjo_types::TransactionId;
+use kanjo_types::{Amount, Operation, TransactionId};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -267,13 +267,31 @@ fn members_that_are_all_damaged_repair_each_other_and_name_what_is_lost() {
     let mut cluster = Cluster::new(3, 0, 4);
     cluster.start_all();
     let mut paid = Vec::new();
-    for _ in 0..12 {
+    for _ in 0..9 {
         paid.extend(payments(&mut cluster, 0, 1));
         // Each block then has a frame of its own.
         cluster.assert_agree(TIMEOUT);
     }
+    let (from, expires_ms) = (cluster.wallets[0], cluster.now_ms() + 86_400_000);
+    let hold = Operation::Reserve {
+        token: VSM,
+        from,
+        to: cluster.wallets[1],
+        amount: Amount(7),
+        expires_ms,
+        agent: None,
+        linked: false,
+        reference: String::new(),
+    };
+    let hold = cluster.draft(0).operation(hold).sign(&key(0)).unwrap();
+    let SubmitOutcome::Recorded { height: lost, .. } = submit(&mut cluster, 0, &hold) else {
+        panic!()
+    };
+    cluster.assert_agree(TIMEOUT);
+    pay(&mut cluster, 0, 2);
+    cluster.assert_agree(TIMEOUT);
     cluster.stop_all();
-    let (_, lost) = paid.remove(9);
+    std::fs::remove_dir_all(cluster.members[2].dir.join("index")).unwrap();
     for n in 0..3 {
         [paid[2 * n + 1].1, lost].into_iter().for_each(|height| damage_block(&cluster, n, height));
     }
@@ -287,6 +305,10 @@ fn members_that_are_all_damaged_repair_each_other_and_name_what_is_lost() {
     );
     pay(&mut cluster, 0, 3);
     (0..3).for_each(|n| assert_serves(&mut cluster, n, &paid));
+    // An index that never saw the block must not leave out the hold either.
+    let holds = format!("/v1/records/pending_payments?of={from}");
+    wait(&mut cluster, "it has indexed", |it| status_of(it, 2, &holds).0 != 503);
+    assert_eq!(status_of(&cluster, 2, &holds), (410, "block_lost".to_owned()));
     cluster.stop_all();
 }
 

@@ -25,6 +25,7 @@ pub(crate) const CODES: &[Code] = &[
     Code(404, "unknown_payment", "No such payment concerns this manager."),
     Code(404, "unknown_hold", "This manager has placed no such hold."),
     Code(404, "unknown_transaction", "No final block has such a transaction of this manager."),
+    Code(410, "dropped", "The answer may be in blocks that the ledger has pruned."),
     Code(422, "invalid_amount", "The amount has more decimal places than the token, or is too large."),
     Code(422, "idempotency_conflict", "The client has used this `Idempotency-Key` for another request."),
     Code(503, "outcome_unknown", "Money may have moved. Repeat with the same `Idempotency-Key`, or look up `transaction_id`."),
@@ -66,6 +67,7 @@ pub(crate) fn unknown(item: &str, field: &str) -> ApiError {
 pub(crate) fn of_query(error: ClientError) -> ApiError {
     match error {
         ClientError::Refused { status: 400, body } if body.code == "bad_request" => body.into(),
+        ClientError::Refused { status: 410, body } if body.code == "dropped" => body.into(),
         error => ledger_unavailable(error),
     }
 }

@@ -262,7 +262,8 @@ fn locate(ctx: &Context, args: &OrderArgs) -> CliResult<(Session, OrderView)> {
     let id = order_id(&session, &args.id)?;
     let error = match session.client.order(id, None, false) {
         Ok(view) => return Ok((session, view)),
-        Err(error) if error.is_not_found() && args.zone.is_none() => error,
+        Err(error) if args.zone.is_some() => return Err(error.into()),
+        Err(error) if error.is_not_found() || error.code() == Some("dropped") => error,
         Err(error) => return Err(error.into()),
     };
     for zone in session.client.zones()? {

@@ -13,6 +13,7 @@ use crate::cluster::snapshot::replacement::SnapshotSources;
 use crate::health::HealthMonitor;
 use crate::persist::archive::{ArchiveLedgerError, archivable_below, older_below};
 use crate::persist::blocks::HistoryError;
+use crate::persist::index_pruning::prune_index;
 use crate::persist::snapshot::build::{Backlog, Compaction};
 use crate::persist::snapshot::{SnapshotError, SnapshotFiles, window_ms};
 use crate::priority::lower_priority;
@@ -75,7 +76,9 @@ impl Compactor {
                     if is_damage { RETRY_DELAY / 12 } else { RETRY_DELAY }
                 }
             };
-            if let Err(error) = self.prune() {
+            if let Err(error) = self.prune().and_then(|()| self.prune_index())
+                && !self.health.stopping()
+            {
                 tracing::warn!(%error, "cannot prune old blocks");
                 pause = RETRY_DELAY;
             }
@@ -134,6 +137,12 @@ impl Compactor {
         *backlog = Backlog::after(backlog.height);
         self.files.retain(|height| height >= oldest)?;
         Ok(true)
+    }
+
+    fn prune_index(&self) -> Result<(), ArchiveLedgerError> {
+        let (store, health) = (&self.reader.store, self.health.clone());
+        let below = store.log.first_available();
+        Ok(prune_index(&store.index, &store.snapshots, below, move || health.stopping())?)
     }
 
     fn prune(&self) -> Result<(), ArchiveLedgerError> {

@@ -126,6 +126,17 @@ pub struct Retirement {
     pub at: (u64, u32),
 }
 
+/// For how long an [`IndexEntry::RowOfSubject`] is needed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lifetime {
+    /// Until its block is pruned.
+    Block,
+    /// Until the block that retired its row is pruned.
+    UntilRetired,
+    /// For as long as the index exists.
+    Unlimited,
+}
+
 /// An index failure. Always recoverable with [`Index::rebuild`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -234,7 +245,7 @@ impl MemoryLayers {
     }
 }
 
-/// The secondary index. Any thread may read; only one thread records.
+/// The secondary index. Any thread may read; only one thread records new heights.
 pub struct Index {
     path: PathBuf,
     database: Database,
@@ -498,6 +509,58 @@ impl Index {
             }
         }
         Ok(())
+    }
+
+    /// Rewrites the index without the transactions and retirements below height `below`, and
+    /// without the rows located there that `lifetime` does not keep. Lookups and recording go on
+    /// meanwhile. It fails once `is_stopping` returns `true`, and can be repeated.
+    pub fn prune(
+        &self,
+        below: u64,
+        lifetime: impl Fn(&Subject, u8, &RowKey) -> Lifetime + Send + 'static,
+        is_stopping: impl Fn() -> bool + Clone + Send + 'static,
+    ) -> Result<(), IndexError> {
+        type Test = Box<dyn Fn(&[u8], &[u8]) -> Option<bool> + Send>;
+        self.flush()?;
+        let retired = self.retired.clone();
+        let keeps_row = move |location: &[u8], key: &[u8]| {
+            if decode_row_location(location.try_into().ok()?)?.height >= below {
+                return Some(true);
+            }
+            let ((subject, rest), key) = (location.split_first_chunk()?, key.try_into().ok()?);
+            let table = *rest.first()?;
+            match lifetime(subject, table, key) {
+                Lifetime::Block => Some(false),
+                Lifetime::UntilRetired => {
+                    let old = retired_key(table, key, 0)..retired_key(table, key, below);
+                    retired.range(old).next().map_or(Some(true), |it| it.key().ok().map(|_| false))
+                }
+                Lifetime::Unlimited => Some(true),
+            }
+        };
+        // The rows come before the retirements that they look up.
+        let tests: [(&Keyspace, Test); 3] = [
+            (
+                &self.transactions,
+                Box::new(move |_, at| Some(decode_short_location(at)?.0 >= below)),
+            ),
+            (&self.rows, Box::new(keeps_row)),
+            (
+                &self.retired,
+                Box::new(move |key, _| Some(u64::from_be_bytes(*key.last_chunk()?) >= below)),
+            ),
+        ];
+        for (keyspace, test) in tests {
+            let is_stopping = is_stopping.clone();
+            let is_kept = move |key: &[u8], value: &[u8]| match is_stopping() {
+                true => Err(io::ErrorKind::Interrupted.into()),
+                false => test(key, value).ok_or_else(|| io::ErrorKind::InvalidData.into()),
+            };
+            compaction::retain(keyspace, is_kept).map_err(self.failed("prune"))?;
+        }
+        // fjall deletes replaced files only after a later write, when a memtable is rotated.
+        self.flush()?;
+        self.progress.rotate_memtable().map(drop).map_err(self.failed("prune"))
     }
 
     /// Returns whether a read has met damage. The index must then be rebuilt.

@@ -2,7 +2,7 @@
 //! rebuilt.
 
 use kanjo_store::faults::SeededRng;
-use kanjo_store::index::{Index, IndexEntry, IndexError, RowLocation};
+use kanjo_store::index::{Index, IndexEntry, IndexError, Lifetime, RowLocation};
 use std::path::{Path, PathBuf};
 
 fn id(n: u64) -> [u8; 32] {
@@ -326,4 +326,37 @@ fn retirements_are_paged_by_key_and_height_across_memory_and_disk() {
     assert_eq!(heights((0, 3), 255, 4), [3, 6, 1, 4]);
     assert_eq!(heights((1, 0), 1, 100), [1, 4, 7]);
     assert!(heights((2, 0), 1, 100).is_empty());
+}
+
+#[test]
+fn pruning_frees_the_disk_and_keeps_the_rows_that_are_still_needed() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = Index::open(dir.path()).unwrap();
+    (0..10).for_each(|height| index.record(height, &transactions(height, 1_000)).unwrap());
+    for (key, height) in [(1, 0), (2, 1), (3, 2), (4, 9)] {
+        index.record(height, &[0, 1, 2].map(|subject| row(subject, 5, key, 0, 0))).unwrap();
+    }
+    for (key, height) in [(1, 8), (2, 9)] {
+        index
+            .record(height, &[IndexEntry::Retired { table: 5, key: [key; 32], at: (3, 0) }])
+            .unwrap();
+    }
+    let lifetime = |subject: &[u8; 17], _, _: &_| {
+        [Lifetime::Block, Lifetime::UntilRetired, Lifetime::Unlimited][usize::from(subject[0])]
+    };
+    let bytes = || {
+        let mut files = Vec::new();
+        collect(&dir.path().join("keyspaces"), &mut files);
+        files.iter().flat_map(std::fs::metadata).map(|it| it.len()).sum::<u64>()
+    };
+    assert!(index.prune(9, lifetime, || true).is_err());
+    assert_finds(&index, 0..10, 10);
+    let before = bytes();
+    index.prune(9, lifetime, || false).unwrap();
+    assert!(bytes() < before / 3, "{} of {before}", bytes());
+    assert_eq!(index.find_transaction(&id(8 << 32)).unwrap(), None);
+    assert_finds(&index, 9..10, 1_000);
+    let keys = |subject| pages(&index, subject, 5, 9).iter().map(|it| it.0).collect::<Vec<_>>();
+    assert_eq!([0, 1, 2].map(keys), [vec![4], vec![4, 3, 2], vec![4, 3, 2, 1]]);
+    assert_eq!(index.retirements(5, ([0; 32], 0), [9; 32], 9).unwrap().len(), 1);
 }
