@@ -393,7 +393,8 @@ fn new_members_join_from_snapshots_before_and_after_a_recovery_and_report_it() {
     bank.kill(&["a", "d", "e"]);
     for node in ["d", "e"] {
         let report = bank.run(node, &format!("verify --data {node}"));
-        assert!(report["snapshot"].is_object(), "{report}");
+        let first_segment = bank.harness.dir.join(format!("{node}/log/{:020}.seg", 0));
+        assert!(!first_segment.exists(), "it joined from a snapshot");
         assert_eq!(report["recoveries"].as_array().unwrap().len(), 1, "{report}");
         assert_eq!(report["recoveries"][0]["header"], plan["header"]);
     }
