@@ -66,7 +66,7 @@ pub enum Timing {
 
 impl Timing {
     pub(crate) fn raft(self, is_witness: bool) -> RaftConfig {
-        let config = RaftConfig { write_mode: WriteMode::Inline, ..RaftConfig::default() };
+        let config = RaftConfig { write_mode: WriteMode::Task, ..RaftConfig::default() };
         let config = match self {
             Self::Production => config,
             Self::Short => RaftConfig {

@@ -16,7 +16,7 @@
 //! - A new leader's first entry is blank and takes a height.
 
 use crate::entry::{ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES, Entry, Proposal};
-use crate::log::{Log, LogParts, LogReader, WriteMode};
+use crate::log::{Log, LogParts, LogReader, WriteMode, WriterHandle};
 use crate::network::RpcError;
 use crate::network::{Network, Server};
 use crate::participation::Participation;
@@ -63,7 +63,7 @@ pub struct RaftConfig {
     pub append_timeout_ms: u64,
     /// Maximum entries per AppendEntries request.
     pub entries_per_append: u64,
-    /// Whether the log is written by a dedicated thread or inline.
+    /// Whether the log is written by a dedicated thread or by a task.
     pub write_mode: WriteMode,
 }
 
@@ -243,8 +243,9 @@ struct Inner<R: AsyncRuntime> {
     allows_campaigns: Mutex<bool>,
     /// Resolves once the state machine has been dropped and has released its files.
     machine_dropped: Mutex<Option<oneshot::Receiver<()>>>,
-    /// Threads to join on shutdown.
-    threads: Mutex<Vec<JoinHandle<()>>>,
+    writer: Mutex<Option<WriterHandle<R>>>,
+    /// The dedicated Raft thread, if there is one.
+    thread: Mutex<Option<JoinHandle<()>>>,
     /// Stops the dedicated Raft thread, if there is one.
     shutdown: Mutex<Option<oneshot::Sender<()>>>,
 }
@@ -273,7 +274,7 @@ impl<R: AsyncRuntime> RaftNode<R> {
             Log::<R>::open(id, log, Some(&genesis), signer.clone(), config.write_mode)
                 .map_err(start_error)?;
         let reader = log.reader();
-        let threads = Mutex::new(log.take_writer_thread().into_iter().collect());
+        let writer = Mutex::new(log.take_writer());
         let (machine, machine_dropped) =
             StateMachine::new(&reader, history, applied, sink).map_err(start_error)?;
         let machine_dropped = Mutex::new(Some(machine_dropped));
@@ -307,7 +308,8 @@ impl<R: AsyncRuntime> RaftNode<R> {
             state,
             allows_campaigns: Mutex::new(true),
             machine_dropped,
-            threads,
+            writer,
+            thread: Mutex::new(None),
             shutdown: end,
         };
         Ok(Self { inner: Arc::new(inner) })
@@ -556,8 +558,12 @@ impl<R: AsyncRuntime> RaftNode<R> {
             let _ = machine_dropped.await;
         }
         drop(self.inner.shutdown.lock().take());
-        let threads = std::mem::take(&mut *self.inner.threads.lock());
-        for thread in threads {
+        let writer = self.inner.writer.lock().take();
+        if let Some(writer) = writer {
+            writer.join().await;
+        }
+        let thread = self.inner.thread.lock().take();
+        if let Some(thread) = thread {
             // A panic has already been reported by the thread itself.
             let _ = thread.join();
         }
@@ -593,7 +599,7 @@ impl RaftNode<TokioRuntime> {
         let name = "kanjo-engine".to_owned();
         let thread = std::thread::Builder::new().name(name).spawn(run).map_err(start_error)?;
         let engine = result.recv().map_err(start_error)??;
-        engine.inner.threads.lock().push(thread);
+        *engine.inner.thread.lock() = Some(thread);
         *engine.inner.shutdown.lock() = Some(end);
         Ok(engine)
     }

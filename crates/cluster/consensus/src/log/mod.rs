@@ -23,6 +23,7 @@ mod writer;
 pub(crate) use voters::VoterHistory;
 pub use voters::reset_voters;
 pub use writer::WriteMode;
+pub(crate) use writer::WriterHandle;
 
 use crate::entry::{ENTRY_BYTES_MAX, Entry};
 use crate::participation::{HardState, LogPosition};
@@ -35,6 +36,7 @@ use kanjo_store::cursor::Cursor;
 use kanjo_store::disk::Disk;
 use kanjo_store::log::BlockLog;
 use kanjo_store::slots::SlotFile;
+use kanjo_transport::bus::BoxFuture;
 use kanjo_types::invariant::narrow;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::vote::RaftLeaderId as _;
@@ -80,10 +82,13 @@ struct Shared {
     is_disk_full: AtomicBool,
     write_mode: WriteMode,
     append_observer: std::sync::OnceLock<AppendObserver>,
+    write_delay: std::sync::OnceLock<WriteDelay>,
 }
 
 /// Receives the size in bytes and the duration of a group commit.
 type AppendObserver = Box<dyn Fn(usize, std::time::Duration) + Send + Sync>;
+/// Returns a future that completes when the next write may begin.
+type WriteDelay = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 struct State {
     cache: Cache,
@@ -149,6 +154,12 @@ impl LogReader {
         observer: impl Fn(usize, std::time::Duration) + Send + Sync + 'static,
     ) {
         let _ = self.shared.append_observer.set(Box::new(observer));
+    }
+
+    /// Has the writer await `delay` before each write, to simulate a slow or hung disk. Only the
+    /// first one is kept.
+    pub fn delay_writes(&self, delay: impl Fn() -> BoxFuture<'static, ()> + Send + Sync + 'static) {
+        let _ = self.shared.write_delay.set(Box::new(delay));
     }
 
     /// Returns the index after the last entry, durable or not.
@@ -346,6 +357,7 @@ impl<R: AsyncRuntime> Log<R> {
             is_disk_full,
             write_mode,
             append_observer: std::sync::OnceLock::new(),
+            write_delay: std::sync::OnceLock::new(),
         });
         let mut backend = Backend { log, vote, shared: shared.clone() };
         let reader = LogReader { shared };
@@ -367,10 +379,9 @@ impl<R: AsyncRuntime> Log<R> {
         self.reader.clone()
     }
 
-    /// Takes the writer thread's handle. The thread exits once the log is closed and its directory
-    /// may be reopened.
-    pub(crate) fn take_writer_thread(&mut self) -> Option<std::thread::JoinHandle<()>> {
-        self.writer.thread()
+    /// Takes the writer's handle. Join it before the log's directory is reopened.
+    pub(crate) fn take_writer(&mut self) -> Option<WriterHandle<R>> {
+        self.writer.handle.get_mut().take()
     }
 
     /// Obtains the sentinel's signature for the unsigned entries, which are this leader's new ones.

@@ -85,13 +85,8 @@ impl<R: AsyncRuntime> AnyStartLog<R> {
         if first == 0 || self.reader().next_index() != 0 {
             return;
         }
-        let mut old = self.log.take().unwrap();
+        let old = self.log.take().unwrap();
         let vote = old.reader.shared.state.lock().vote;
-        let thread = old.take_writer_thread();
-        drop(old);
-        if let Some(thread) = thread {
-            thread.join().unwrap();
-        }
         self.disk = FaultyDisk::new(1);
         let log = open::<R>(&self.disk, first, self.writing);
         log.reader.shared.state.lock().vote = vote;
@@ -267,7 +262,7 @@ async fn suite<R: AsyncRuntime>(writing: WriteMode) {
 
 #[test]
 fn openraft_suite_passes_in_simulation() {
-    SimRuntime::with_seed(1).block_on(suite::<SimRuntime>(WriteMode::Inline));
+    SimRuntime::with_seed(1).block_on(suite::<SimRuntime>(WriteMode::Task));
 }
 
 #[test]
@@ -328,7 +323,14 @@ fn a_log_of_another_genesis_is_refused() {
     let open = |voters| {
         let genesis = Entry::genesis(voters);
         let (parts, signer) = (parts(&disk, 0), Arc::new(StubSigner));
-        Log::<SimRuntime>::open(0, parts, Some(&genesis), signer, WriteMode::Inline).map(drop)
+        SimRuntime::with_seed(1).block_on(async {
+            let (mut log, _) =
+                Log::<SimRuntime>::open(0, parts, Some(&genesis), signer, WriteMode::Task)?;
+            let writer = log.take_writer().unwrap();
+            drop(log);
+            writer.join().await;
+            io::Result::Ok(())
+        })
     };
     open(3).unwrap();
     open(3).unwrap();

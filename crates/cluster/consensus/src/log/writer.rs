@@ -1,20 +1,19 @@
-//! The Raft log's single writer: a dedicated thread with group commit in production, inline in
-//! simulation.
+//! The Raft log's single writer, with group commit: a thread in production, a task in simulation.
 
 use super::Shared;
 use crate::entry::Entry;
 use crate::types::Types;
-use crossbeam_channel::{Receiver, Sender};
 use kanjo_store::BlockRef;
 use kanjo_store::log::{AppendError, BlockLog};
 use kanjo_store::slots::SlotFile;
 use openraft::AsyncRuntime;
 use openraft::storage::IOFlushed;
+use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 /// Size at which a group commit stops collecting further appends.
@@ -27,11 +26,11 @@ const DISK_FULL_WAIT: Duration = Duration::from_millis(100);
 /// Where log writes are performed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteMode {
-    /// On a dedicated thread, so that Raft keeps running and queued entries share one write.
-    /// Catch-up reads also move to the blocking pool, which requires the Tokio runtime.
+    /// On a dedicated thread. Catch-up reads also move to the blocking pool, which requires the
+    /// Tokio runtime.
     Thread,
-    /// On the calling task, which keeps simulations deterministic.
-    Inline,
+    /// On a task of Raft's runtime, which keeps simulations deterministic.
+    Task,
 }
 
 /// Entries to append, with the callback to invoke once they are durable.
@@ -42,8 +41,8 @@ pub(super) struct Group<R: AsyncRuntime> {
     pub(super) permit: OwnedSemaphorePermit,
 }
 
-/// A request to the writer thread.
-pub(super) enum Command<R: AsyncRuntime> {
+/// A request to the writer.
+enum Command<R: AsyncRuntime> {
     Append(Group<R>),
     Truncate(Option<u64>, oneshot::Sender<io::Result<()>>),
     Vote(Vec<u8>, oneshot::Sender<io::Result<()>>),
@@ -84,10 +83,26 @@ impl Backend {
     }
 }
 
-/// Dispatches writes to the writer thread, or performs them inline.
-pub(super) enum Writer<R: AsyncRuntime> {
-    Thread { commands: Sender<Command<R>>, thread: Option<JoinHandle<()>> },
-    Inline(Box<Backend>),
+/// The writer's thread or task, which ends once the log is dropped and its queue is written.
+pub(crate) enum WriterHandle<R: AsyncRuntime> {
+    Thread(std::thread::JoinHandle<()>),
+    Task(R::JoinHandle<()>),
+}
+
+impl<R: AsyncRuntime> WriterHandle<R> {
+    /// Waits until the writer has closed its files. A panic has been reported where it occurred.
+    pub(crate) async fn join(self) {
+        match self {
+            Self::Thread(thread) => drop(thread.join()),
+            Self::Task(task) => drop(task.await),
+        }
+    }
+}
+
+/// The sending end of the writer's queue.
+pub(super) struct Writer<R: AsyncRuntime> {
+    commands: Sender<Command<R>>,
+    pub(super) handle: Mutex<Option<WriterHandle<R>>>,
 }
 
 fn stopped() -> io::Error {
@@ -96,74 +111,55 @@ fn stopped() -> io::Error {
 
 impl<R: AsyncRuntime> Writer<R> {
     pub(super) fn start(backend: Backend, write_mode: WriteMode) -> io::Result<Self> {
-        if write_mode == WriteMode::Inline {
-            return Ok(Self::Inline(Box::new(backend)));
-        }
-        let (commands, received) = crossbeam_channel::bounded(COMMANDS_MAX);
-        let thread = std::thread::Builder::new()
-            .name("kanjo-log".to_owned())
-            .spawn(move || run(backend, &received))?;
-        Ok(Self::Thread { commands, thread: Some(thread) })
-    }
-
-    /// Takes the handle of the thread, which exits when the log is dropped.
-    pub(super) fn thread(&mut self) -> Option<JoinHandle<()>> {
-        match self {
-            Self::Thread { thread, .. } => thread.take(),
-            Self::Inline(_) => None,
-        }
+        let (commands, received) = mpsc::channel(COMMANDS_MAX);
+        let work = run(backend, received);
+        let handle = match write_mode {
+            WriteMode::Thread => {
+                let runtime =
+                    tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+                let thread = std::thread::Builder::new().name("kanjo-log".to_owned());
+                WriterHandle::Thread(thread.spawn(move || runtime.block_on(work))?)
+            }
+            WriteMode::Task => WriterHandle::Task(R::spawn(work)),
+        };
+        Ok(Self { commands, handle: Mutex::new(Some(handle)) })
     }
 
     /// Submits an append. The group's callback fires once it is durable.
     pub(super) async fn append(&mut self, group: Group<R>) -> io::Result<()> {
-        let backend = match self {
-            Self::Thread { commands, .. } => {
-                return commands.send(Command::Append(group)).map_err(|_| stopped());
-            }
-            Self::Inline(backend) => backend,
-        };
-        let entries: Vec<&Entry> = group.entries.iter().collect();
-        let result = loop {
-            match backend.append(&entries) {
-                Err(AppendError::DiskFull { .. }) => R::sleep(DISK_FULL_WAIT).await,
-                other => break other.map_err(io::Error::other),
-            }
-        };
-        group.callback.io_completed(result);
-        Ok(())
+        self.commands.send(Command::Append(group)).await.map_err(|_| stopped())
     }
 
     /// Removes all entries after the given index, or all entries if it is `None`.
     pub(super) async fn truncate(&mut self, after: Option<u64>) -> io::Result<()> {
-        match self {
-            Self::Thread { commands, .. } => {
-                let (done, result) = oneshot::channel();
-                commands.send(Command::Truncate(after, done)).map_err(|_| stopped())?;
-                result.await.map_err(|_| stopped())?
-            }
-            Self::Inline(backend) => backend.truncate(after),
-        }
+        let (done, result) = oneshot::channel();
+        self.commands.send(Command::Truncate(after, done)).await.map_err(|_| stopped())?;
+        result.await.map_err(|_| stopped())?
     }
 
     /// Durably stores the election vote.
     pub(super) async fn vote(&mut self, vote: Vec<u8>) -> io::Result<()> {
-        match self {
-            Self::Thread { commands, .. } => {
-                let (done, result) = oneshot::channel();
-                commands.send(Command::Vote(vote, done)).map_err(|_| stopped())?;
-                result.await.map_err(|_| stopped())?
-            }
-            Self::Inline(backend) => backend.save_vote(&vote),
-        }
+        let (done, result) = oneshot::channel();
+        self.commands.send(Command::Vote(vote, done)).await.map_err(|_| stopped())?;
+        result.await.map_err(|_| stopped())?
     }
 }
 
-/// Runs the writer thread until the command channel closes.
-fn run<R: AsyncRuntime>(mut backend: Backend, commands: &Receiver<Command<R>>) {
+/// Runs the writer until the command channel closes.
+async fn run<R: AsyncRuntime>(mut backend: Backend, mut commands: Receiver<Command<R>>) {
     let mut next = None;
-    while let Some(command) = next.take().or_else(|| commands.recv().ok()) {
+    loop {
+        if next.is_none() {
+            next = commands.recv().await;
+        }
+        let Some(command) = next.take() else { return };
+        if let Some(delay) = backend.shared.write_delay.get() {
+            delay().await;
+        }
         match command {
-            Command::Append(group) => next = append_groups(&mut backend, group, commands),
+            Command::Append(group) => {
+                next = append_groups(&mut backend, group, &mut commands).await
+            }
             // The receiver is gone if Raft has stopped in the meantime.
             Command::Truncate(after, done) => drop(done.send(backend.truncate(after))),
             Command::Vote(vote, done) => drop(done.send(backend.save_vote(&vote))),
@@ -173,10 +169,10 @@ fn run<R: AsyncRuntime>(mut backend: Backend, commands: &Receiver<Command<R>>) {
 
 /// Group commit: writes `first` and the appends queued behind it with one write and one fsync.
 /// Returns the non-append command that ended the batch, if any.
-fn append_groups<R: AsyncRuntime>(
+async fn append_groups<R: AsyncRuntime>(
     backend: &mut Backend,
     first: Group<R>,
-    commands: &Receiver<Command<R>>,
+    commands: &mut Receiver<Command<R>>,
 ) -> Option<Command<R>> {
     let size = |group: &Group<R>| group.entries.iter().map(|e| e.stored().len()).sum::<usize>();
     let mut bytes = size(&first);
@@ -199,7 +195,7 @@ fn append_groups<R: AsyncRuntime>(
     let result = loop {
         match backend.append(&entries) {
             // Nothing was written. Payments stall until disk space is available.
-            Err(AppendError::DiskFull { .. }) => std::thread::sleep(DISK_FULL_WAIT),
+            Err(AppendError::DiskFull { .. }) => R::sleep(DISK_FULL_WAIT).await,
             other => break other.map_err(|error| error.to_string()),
         }
     };

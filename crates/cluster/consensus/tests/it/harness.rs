@@ -233,7 +233,7 @@ pub fn config() -> RaftConfig {
         heartbeat_ms: 20,
         election_min_ms: 100,
         election_max_ms: 200,
-        write_mode: WriteMode::Inline,
+        write_mode: WriteMode::Task,
         ..RaftConfig::default()
     }
 }
