@@ -28,6 +28,8 @@ pub const PING_INTERVAL: Duration = Duration::from_millis(200);
 pub const STALENESS_MAX_MS: u64 = 2_000;
 /// Time without a new final block, while one is pending, after which finality has stalled.
 const STALL_MS: u64 = 3_000;
+/// Time without a certificate becoming durable, while one waits, after which the disk has stalled.
+const DISK_STALL_MS: u64 = 2_000;
 /// Time for which a leader may lack a trusted time: long enough for a round of pings.
 const CLOCK_GRACE_MS: u64 = 1_500;
 
@@ -88,6 +90,10 @@ pub enum StepDown {
     /// Followers refuse a block in its log, and so everything after it.
     #[error("its log holds an uncommitted block that is dated in the future")]
     FutureBlock,
+    /// Its log or its certificates are not being written. Raft would go on without its disk, but
+    /// it finalises only [`VOTES_AHEAD`](crate::finality::VOTES_AHEAD) blocks beyond that.
+    #[error("its disk has stalled")]
+    DiskStalled,
 }
 
 /// A member's state at one tick.
@@ -105,6 +111,8 @@ pub struct Observation<'a> {
     pub membership: &'a Membership,
     /// The lowest height that is not final on this member.
     pub next_final: u64,
+    /// The lowest final height whose entry or certificate waits for the disk.
+    pub unpersisted: Option<u64>,
     /// The time of the newest final block.
     pub last_block_ms: u64,
     /// Whether a block that this member has executed is not committed yet.
@@ -156,6 +164,8 @@ pub struct Watchdog {
     tail: ((u64, Option<u64>, Option<u64>), bool),
     /// The height and time of the last uncommitted block that was examined.
     uncommitted: Option<(u64, u64)>,
+    /// The lowest final height that waits for the disk, and since when it has been the lowest.
+    unpersisted: Option<(u64, u64)>,
 }
 
 /// Returns whether evidence from `at_ms` still counts.
@@ -205,7 +215,8 @@ impl Watchdog {
         // commit nothing.
         let has_future_block = self.uncommitted.is_some_and(|(_, at_ms)| clock.is_future(at_ms));
         let distrust = clock.block_time_ms(0).err();
-        let may_campaign = distrust.is_none() && !has_future_block;
+        let yields_for_disk = self.observe_disk(seen, now_ms) && self.is_replaceable(seen, now_ms);
+        let may_campaign = distrust.is_none() && !has_future_block && !yields_for_disk;
         if raft.role != Role::Leader {
             self.term = None;
             if let Some(problem) = distrust.filter(|_| clock.is_disputed()) {
@@ -239,11 +250,30 @@ impl Watchdog {
             Some(StepDown::QuorumLost)
         } else if has_future_block {
             Some(StepDown::FutureBlock)
+        } else if yields_for_disk {
+            Some(StepDown::DiskStalled)
         } else {
             let is_overdue = now_ms.abs_diff(term.trusted_ms) > CLOCK_GRACE_MS;
             distrust.filter(|_| is_overdue).map(StepDown::Clock)
         };
         Decision { step_down, may_campaign }
+    }
+
+    /// Records the disk's progress, and returns whether it has stalled.
+    fn observe_disk(&mut self, seen: &Observation<'_>, now_ms: u64) -> bool {
+        if self.unpersisted.map(|(height, _)| height) != seen.unpersisted {
+            self.unpersisted = seen.unpersisted.map(|height| (height, now_ms));
+        }
+        self.unpersisted.is_some_and(|(_, since_ms)| now_ms.abs_diff(since_ms) > DISK_STALL_MS)
+    }
+
+    /// Returns whether the peers could finalise blocks without this member.
+    fn is_replaceable(&self, seen: &Observation<'_>, now_ms: u64) -> bool {
+        seen.membership.is_quorum(|number| self.peer_can_sign(number, now_ms))
+    }
+
+    fn peer_can_sign(&self, peer: u16, now_ms: u64) -> bool {
+        self.signers.get(&peer).is_some_and(|at_ms| is_fresh(*at_ms, now_ms))
     }
 
     /// Returns the time as of which the leader's data is current.
@@ -258,7 +288,7 @@ impl Watchdog {
         let silence = seen.quorum_silence.filter(|_| executes).ok_or(NotReady::NoLeader)?;
         let can_sign = |number: u16| match number == seen.me {
             true => seen.can_sign,
-            false => self.signers.get(&number).is_some_and(|at_ms| is_fresh(*at_ms, now_ms)),
+            false => self.peer_can_sign(number, now_ms),
         };
         clock.block_time_ms(seen.last_block_ms).map_err(NotReady::Clock)?;
         if !seen.membership.is_quorum(can_sign) {

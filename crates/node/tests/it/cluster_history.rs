@@ -358,18 +358,21 @@ fn pruning_waits_for_a_backup_and_for_a_member_that_keeps_everything() {
 }
 
 #[test]
-fn a_leader_whose_log_hangs_finds_its_payments_and_stores_no_certificate_for_them() {
+fn a_leader_whose_log_hangs_finds_its_payment_stores_no_certificate_and_steps_down() {
     let mut cluster = Cluster::new(3, 0, 4);
     cluster.start_all();
     let leader = cluster.wait_leader();
     let dir = cluster.members[leader].dir.clone();
     cluster.members[leader].is_log_hung.store(true, Ordering::Release);
-    let paid = payments(&mut cluster, leader, 5);
+    // Only the first payment is certain to be final before the leader steps down.
+    let paid = payments(&mut cluster, leader, 1);
     for (id, height) in &paid {
         assert_eq!(status_of(&cluster, leader, &format!("/v1/blocks/{height}")).0, 200);
         let (status, code) = status_of(&cluster, leader, &format!("/v1/transactions/{id}"));
         assert!(status == 200 || code == "index_behind", "{code}");
     }
+    wait(&mut cluster, "it steps down", |cluster| !cluster.leads(leader));
+    assert_ne!(cluster.wait_leader(), leader, "another member takes payments");
     let certificates = std::fs::read(&files_in(&dir.join("certificates"), ".seg")[0]).unwrap();
     let frames = certificates.chunks(512).flat_map(kanjo_store::log::FrameHeader::decode);
     assert!(

@@ -43,13 +43,16 @@ impl<H: Host> ProposalCheck for SentinelSignatureCheck<H> {
 pub async fn watch_role<H: Host>(host: Arc<H>, raft: RaftNode<H::Runtime>) {
     let state = host.state();
     let (mut status, mut signing_blocked) = (raft.subscribe(), state.signing_blocked.subscribe());
+    let mut resigned_term = state.resigned_term.subscribe();
     loop {
         // A leader that cannot get its proposals signed counts as no longer leading.
         let is_blocked = *signing_blocked.borrow_and_update();
+        // Raft reports a step-down only once it is durable, which on a hung disk is never.
+        let resigned = *resigned_term.borrow_and_update();
         let (leads, term) = {
             let status = status.borrow_and_update();
             state.committed.store(status.committed.unwrap_or(0), Ordering::Relaxed);
-            (status.role == Role::Leader && !is_blocked, status.term)
+            (status.role == Role::Leader && !is_blocked && status.term > resigned, status.term)
         };
         let leading = if leads { term } else { 0 };
         let before = state.leading_term.swap(leading, Ordering::AcqRel);
@@ -65,6 +68,7 @@ pub async fn watch_role<H: Host>(host: Arc<H>, raft: RaftNode<H::Runtime>) {
         let is_over = tokio::select! {
             biased;
             changed = status.changed() => changed.is_err(),
+            changed = resigned_term.changed() => changed.is_err(),
             changed = signing_blocked.changed() => changed.is_err(),
         };
         if is_over {

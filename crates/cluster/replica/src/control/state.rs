@@ -58,6 +58,8 @@ pub struct ControlState<R: AsyncRuntime> {
     pub(super) sentinel: Mutex<SentinelState>,
     /// Whether Raft is blocked on an unavailable sentinel.
     pub(super) signing_blocked: watch::Sender<bool>,
+    /// The last term in which this member stepped down as leader; 0 if there is none.
+    pub(super) resigned_term: watch::Sender<u64>,
     /// When the signer last got back from the sentinel.
     pub(super) signing_seen_at: Mutex<Duration>,
     started_at: R::Instant,
@@ -93,6 +95,7 @@ impl<R: AsyncRuntime> ControlState<R> {
             certificates_blocked: AtomicBool::new(false),
             sentinel: Mutex::default(),
             signing_blocked: watch::Sender::new(false),
+            resigned_term: watch::Sender::new(0),
             signing_seen_at: Mutex::default(),
             started_at: Instant::now(),
             lowest_uncommitted: Mutex::default(),

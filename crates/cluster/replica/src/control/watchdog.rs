@@ -10,6 +10,7 @@ use kanjo_transport::bus::Topic;
 use kanjo_types::codec;
 use openraft::AsyncRuntime;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Number of evaluations per round of pings.
@@ -42,7 +43,7 @@ pub struct WatchdogTask<H: Host> {
 impl<H: Host> WatchdogTask<H> {
     /// Runs until the member stops.
     pub async fn run(self) {
-        let (mut resigned_term, mut logged) = (0, None);
+        let mut logged = None;
         let state = self.host.state();
         while !self.host.is_stopping() {
             watchdog::peers(&state.effective_membership(), state.me)
@@ -51,7 +52,7 @@ impl<H: Host> WatchdogTask<H> {
                 if self.host.is_stopping() {
                     return;
                 }
-                self.tick(&mut resigned_term);
+                self.tick();
                 sleep::<H>(PING_INTERVAL / TICKS_PER_PING).await;
             }
             // An election, or the start of a member, is not worth a warning.
@@ -66,7 +67,7 @@ impl<H: Host> WatchdogTask<H> {
         }
     }
 
-    fn tick(&self, resigned_term: &mut u64) {
+    fn tick(&self) {
         let (host, state) = (&self.host, self.host.state());
         let (raft, membership) = (self.raft.status(), state.membership());
         self.examine_log(&raft);
@@ -79,6 +80,7 @@ impl<H: Host> WatchdogTask<H> {
             quorum_timeout: self.quorum_timeout,
             membership: &membership,
             next_final: tip + 1,
+            unpersisted: self.unpersisted(tip),
             last_block_ms,
             has_uncommitted: state.uncommitted_for().is_some(),
             can_sign: membership.allows(&host.binary_hash())
@@ -87,14 +89,27 @@ impl<H: Host> WatchdogTask<H> {
         };
         let decision = host.with_clock(|clock| state.watchdog.lock().tick(clock, &seen));
         self.raft.allow_campaigns(decision.may_campaign);
-        if let Some(reason) = decision.step_down.filter(|_| *resigned_term < raft.term) {
+        if let Some(reason) =
+            decision.step_down.filter(|_| *state.resigned_term.borrow() < raft.term)
+        {
             tracing::warn!(term = raft.term, "stepping down as leader: {reason}");
-            *resigned_term = raft.term;
+            state.resigned_term.send_replace(raft.term);
             let (node, term) = (self.raft.clone(), raft.term);
             // Raft may be blocked on the sentinel or the disk. If it has stopped, the manager
             // reports that.
             drop(H::Runtime::spawn(async move { node.step_down(term).await }));
         }
+    }
+
+    /// Returns the lowest height up to `tip` that waits for the disk.
+    fn unpersisted(&self, tip: u64) -> Option<u64> {
+        let state = self.host.state();
+        // The manager hands over when the disk is full. If all are, a leader must stay to say so.
+        let is_full =
+            self.raft.is_disk_full() || state.certificates_blocked.load(Ordering::Acquire);
+        let height = state.persisted_to.load(Ordering::Acquire);
+        // The genesis is the tip even before it has a certificate.
+        (height <= tip && tip > 0 && !is_full).then_some(height)
     }
 
     fn examine_log(&self, raft: &RaftStatus) {

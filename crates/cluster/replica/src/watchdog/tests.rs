@@ -14,6 +14,9 @@ struct Member {
     now_ms: u64,
     acknowledged_ms: u64,
     next_final: u64,
+    unpersisted: Option<u64>,
+    /// The peers that are running.
+    up: Vec<u16>,
     /// The peers' clock error, signing ability and leadership; `None` while they are silent.
     peers: Option<(u64, bool, Result<u64, NotReady>)>,
 }
@@ -39,11 +42,13 @@ impl Member {
             now_ms: 0,
             acknowledged_ms: 0,
             next_final: 10,
+            unpersisted: None,
+            up: vec![1],
             peers: Some((0, true, Ok(10))),
         }
     }
 
-    /// Runs for `time_ms`, with member 2 down, and returns the last decision.
+    /// Runs for `time_ms`, and returns the last decision.
     fn run(&mut self, time_ms: u64) -> Decision {
         let mut decision = None;
         for _ in 0..time_ms / 100 {
@@ -54,7 +59,9 @@ impl Member {
                 let clock =
                     ClockReport { ledger_ms: time_ms, wall_ms: time_ms, is_confirmed: false };
                 let report = PeerReport { clock, can_sign, leadership };
-                self.watchdog.receive(&mut self.clock, 1, self.now_ms, report);
+                for peer in &self.up {
+                    self.watchdog.receive(&mut self.clock, *peer, self.now_ms, report);
+                }
                 self.acknowledged_ms = self.now_ms;
             }
             let seen = Observation {
@@ -64,6 +71,7 @@ impl Member {
                 quorum_timeout: Duration::from_millis(1_500),
                 membership: &self.membership,
                 next_final: self.next_final,
+                unpersisted: self.unpersisted,
                 last_block_ms: 0,
                 has_uncommitted: false,
                 can_sign: true,
@@ -146,6 +154,20 @@ fn a_leader_whose_time_is_disputed_steps_down_and_does_not_campaign() {
     assert_eq!(member.not_ready(), Some(NotReady::Clock(ClockProblem::NoMajority)));
     member.peers = Some((0, true, Ok(0)));
     assert_eq!(member.run(100), CARRY_ON);
+}
+
+#[test]
+fn a_leader_whose_disk_stalls_steps_down_if_the_others_can_go_on() {
+    let mut member = Member::new(Role::Leader);
+    member.unpersisted = Some(5);
+    assert_eq!(member.run(2 * DISK_STALL_MS), CARRY_ON, "member 2 is down");
+    member.up.push(2);
+    let step_down = Some(StepDown::DiskStalled);
+    assert_eq!(member.run(100), Decision { step_down, may_campaign: false });
+    for height in 6..9 {
+        member.unpersisted = Some(height);
+        assert_eq!(member.run(DISK_STALL_MS), CARRY_ON, "the disk is only slow");
+    }
 }
 
 #[test]
