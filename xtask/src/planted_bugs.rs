@@ -27,6 +27,9 @@ pub struct Arguments {
     /// Number of seeds for each bug.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
+    /// Run all seeds and count those that find a bug, instead of stopping at the first.
+    #[arg(long)]
+    count: bool,
     /// Plant only these bugs.
     #[arg(value_parser = BUGS.map(|bug| bug.name))]
     bugs: Vec<String>,
@@ -41,12 +44,12 @@ struct Bug {
 }
 
 /// The bugs that `docs/internals/simulation.md` describes.
-const BUGS: [Bug; 16] = [
+const BUGS: [Bug; 18] = [
     Bug {
         name: "early-refusal",
-        file: "crates/cluster/replica/src/finality/votes.rs",
-        original: "!next.has_block && next.needs < height",
-        wrong: "!next.has_block",
+        file: "crates/cluster/replica/src/finality/mod.rs",
+        original: "self.waiting.push_back(WaitingBatch { needs, has_block: false, batch })",
+        wrong: "self.emit(Action::Release { batch, is_newest: false })",
     },
     Bug {
         name: "mistaken-block",
@@ -101,6 +104,18 @@ const BUGS: [Bug; 16] = [
         file: "crates/cluster/replica/src/clock.rs",
         original: "is_committed && !self.is_corroborated()",
         wrong: "true",
+    },
+    Bug {
+        name: "certificate-before-entry",
+        file: "crates/cluster/replica/src/control/certificate_writer.rs",
+        original: "last.header.height >= entries.next_height()",
+        wrong: "false",
+    },
+    Bug {
+        name: "hung-leader",
+        file: "crates/cluster/replica/src/watchdog.rs",
+        original: "now_ms.abs_diff(since_ms) > DISK_STALL_MS",
+        wrong: "false",
     },
     Bug {
         name: "uncounted-release",
@@ -184,22 +199,25 @@ fn copy_sources() -> Result<()> {
 }
 
 /// Runs the seeds with the named bug enabled, and returns the reports that have a violation.
-fn failing_seeds(bug: &str, seeds: u64, is_history: bool) -> Result<Vec<SeedReport>> {
+fn failing_seeds(bug: &str, arguments: &Arguments, is_history: bool) -> Result<Vec<SeedReport>> {
+    let (seeds, fails_fast) = (arguments.seeds, !arguments.count);
     let mut simulator = Command::new(Path::new(COPY).join("target/release/kanjo-sim"));
     simulator.args(["--json", "--seeds", &seeds.to_string()]).env(VARIABLE, bug);
-    simulator.args(is_history.then_some("--history"));
+    simulator.args(is_history.then_some("--history")).args(fails_fast.then_some("--fail-fast"));
     // The simulator exits with an error after a violation, so its output decides.
     let finished = simulator.output().context("cannot start the simulator")?;
     let reports = serde_json::Deserializer::from_slice(&finished.stdout).into_iter();
     let mut reports: Vec<SeedReport> = reports.collect::<Result<_, _>>()?;
     let (count, status) = (reports.len() as u64, finished.status);
-    ensure!(count == seeds, "with bug {bug}, the simulator ended after {count} seeds: {status}");
     reports.retain(|report| !report.violations.is_empty());
+    let is_complete = count == seeds || (fails_fast && !reports.is_empty());
+    ensure!(is_complete, "with bug {bug}, the simulator ended after {count} seeds: {status}");
     Ok(reports)
 }
 
-/// Prints for each bug how many seeds find it. Fails if none does.
-pub fn measure(Arguments { seeds, bugs }: Arguments) -> Result<()> {
+/// Prints for each bug the first seed that finds it. Fails if none does.
+pub fn measure(arguments: Arguments) -> Result<()> {
+    let Arguments { seeds, count, bugs } = &arguments;
     copy_sources()?;
     let build = ["build", "--workspace", "--bin=kanjo-sim", "--target-dir=target"];
     run(Profile::Release
@@ -209,7 +227,7 @@ pub fn measure(Arguments { seeds, bugs }: Arguments) -> Result<()> {
     eprintln!("\n▸ {seeds} seeds without a bug, then with each bug");
     for is_history in [false, true] {
         if let Some(SeedReport { seed, violations }) =
-            failing_seeds("none", seeds, is_history)?.first()
+            failing_seeds("none", &arguments, is_history)?.first()
         {
             anyhow::bail!("seed {seed} fails without a planted bug: {violations:?}");
         }
@@ -219,8 +237,11 @@ pub fn measure(Arguments { seeds, bugs }: Arguments) -> Result<()> {
         if !bugs.is_empty() && !bugs.iter().any(|wanted| wanted == name) {
             continue;
         }
-        let failing = failing_seeds(name, seeds, file.contains("/history/"))?;
-        print!("{name:<22} {:>4} of {seeds}", failing.len());
+        let failing = failing_seeds(name, &arguments, file.contains("/history/"))?;
+        print!("{name:<24}");
+        if *count || failing.is_empty() {
+            print!(" {:>4} of {seeds}", failing.len());
+        }
         match failing.first() {
             Some(SeedReport { seed, violations }) => {
                 let first = violations.iter().flat_map(|text| text.lines()).next();

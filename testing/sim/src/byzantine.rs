@@ -8,7 +8,8 @@
 //! - **replayer**: resends old votes and proposals, its own and those of others;
 //! - **withholder**: sends no votes and serves no certificates;
 //! - **liar**: reports a wrong state root;
-//! - **postdater**: as leader, dates its blocks a day ahead.
+//! - **postdater**: as leader, dates its blocks 45 s ahead;
+//! - **saboteur**: is both a forger and a postdater.
 
 use crate::equivocator::{self, Equivocations};
 use crate::member::Member;
@@ -43,10 +44,12 @@ pub enum ByzantineBehaviour {
     Liar,
     /// Dates its blocks in the future.
     Postdater,
+    /// Forges and postdates.
+    Saboteur,
 }
 
 impl ByzantineBehaviour {
-    /// All behaviours.
+    /// All behaviours that are not combinations.
     pub const ALL: [Self; 6] = [
         Self::Equivocator,
         Self::Forger,
@@ -55,6 +58,10 @@ impl ByzantineBehaviour {
         Self::Liar,
         Self::Postdater,
     ];
+
+    pub(crate) fn includes(self, other: Self) -> bool {
+        self == other || (self == Self::Saboteur && matches!(other, Self::Forger | Self::Postdater))
+    }
 }
 
 /// Counts of Byzantine attempts by result.
@@ -177,7 +184,7 @@ pub(crate) async fn run(member: Arc<Member>, behaviour: ByzantineBehaviour) {
             continue;
         }
         match behaviour {
-            ByzantineBehaviour::Forger => forge(&member).await,
+            ByzantineBehaviour::Forger | ByzantineBehaviour::Saboteur => forge(&member).await,
             ByzantineBehaviour::Replayer => replay(&member).await,
             // These are implemented at the points where a correct member would act.
             ByzantineBehaviour::Equivocator
@@ -192,6 +199,16 @@ fn random_hash(rng: &SimRng) -> Hash {
     let mut bytes = [0; 32];
     bytes.iter_mut().for_each(|byte| *byte = rng.below_as(256));
     Hash(bytes)
+}
+
+/// At times, precedes the member's votes with copies in which only the signature is wrong.
+pub(crate) fn forge_own_votes(member: &Member, body: &Bytes) {
+    if member.rng.below(4) == 0
+        && let Ok(mut votes) = decode_votes(body.clone())
+    {
+        votes.iter_mut().for_each(|it| it.vote.signature.reverse());
+        member.publish(Topic::Votes, &encode_votes(&votes));
+    }
 }
 
 async fn forge(member: &Member) {

@@ -88,6 +88,7 @@ pub(crate) async fn check_isolated(sim: Arc<SimContext>, member: Arc<Member>) {
         if !member.is_alive()
             || !sim.net.is_cut_off(member.me)
             || sim.is_sentinel_unavailable(member.me)
+            || sim.hung_writer(member.me).is_some()
             || member.is_sole_voter()
             || member.raft().is_none_or(|raft| raft.is_disk_full())
         {

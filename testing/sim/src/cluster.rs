@@ -1,10 +1,11 @@
 //! The simulated cluster: node life cycles, disks that outlive processes, and fault injection.
 
 mod disk_loss;
+mod minority;
 
 use crate::clients::Clients;
 use crate::clocks;
-use crate::context::{NodeSettings, SimContext};
+use crate::context::{NodeSettings, SimContext, Writer};
 use crate::fixtures;
 use crate::member::{self, ExitReason, Member};
 use crate::net::Cut;
@@ -41,11 +42,15 @@ struct Node {
     start_at: Option<Duration>,
     /// When the node loses power, if its disk is set to fail mid-write.
     dies_at: Option<Duration>,
+    /// When the node loses power, if that is to happen while its disk hangs.
+    resets_at: Option<Duration>,
     /// Signals completion while the node is leaving the quorum.
     leave_result: Option<oneshot::Receiver<Result<(), LeaveError>>>,
     /// Whether the node hit a fatal error and must not be restarted.
     failed: bool,
     failed_starts: u32,
+    /// What was durable when its last process ended.
+    durable: disk_loss::DurableState,
 }
 
 /// All nodes of a run, and the fault injector.
@@ -82,9 +87,11 @@ impl Cluster {
             retained: None,
             start_at: Some(since_start()),
             dies_at: None,
+            resets_at: None,
             leave_result: None,
             failed: false,
             failed_starts: 0,
+            durable: disk_loss::DurableState::default(),
         };
         self.nodes.push(node);
     }
@@ -116,7 +123,7 @@ impl Cluster {
         self.return_stale_node();
         for index in 0..self.nodes.len() {
             let Some(node) = self.nodes.get_mut(index) else { continue };
-            if node.dies_at.is_some_and(|at| at <= now) {
+            if [node.dies_at, node.resets_at].into_iter().flatten().any(|at| at <= now) {
                 let restart_after = ms(self.rng.between(50, 1_000));
                 self.crash(index, Some(restart_after));
                 continue;
@@ -176,7 +183,7 @@ impl Cluster {
         let seed = self.rng.next_u64();
         let Some(node) = self.nodes.get_mut(index) else { return };
         self.sim.trace.record(format!("n{} loses power", node.number));
-        node.dies_at = None;
+        (node.dies_at, node.resets_at) = (None, None);
         node.retained = None;
         node.leave_result = None;
         node.take_down(&self.sim);
@@ -186,6 +193,15 @@ impl Cluster {
     }
 
     // ---- Faults ----
+
+    /// Prepares the faults: a Byzantine member does most harm as the leader, and a disk can be
+    /// restored only from a backup.
+    pub fn prepare_faults(&mut self) {
+        match self.plan.byzantine_node {
+            Some(_) => self.transfer_leadership(),
+            None => self.back_up(self.rng.below_as(self.nodes.len() as u64)),
+        }
+    }
 
     /// Injects one random fault from the plan.
     pub fn inject_fault(&mut self) {
@@ -210,6 +226,7 @@ impl Cluster {
                 self.sim.trace.record(format!("disk of n{number} is slow"));
                 self.sim.set_disk(number, (self.rng.below(3) > 0).then_some(max_us));
             }
+            Fault::HungDisk => self.hang_disk(index),
             Fault::FullDisk => self.fill_disk(index),
             Fault::Leave => self.leave(index),
             Fault::SentinelOutage => self.suspend_sentinel(index),
@@ -233,13 +250,16 @@ impl Cluster {
     fn isolate_leader(&mut self) {
         let leader = self.running().find(|member| member.is_leader()).cloned();
         let Some(leader) = leader.filter(|_| self.heals_at.is_none()) else { return };
-        let (me, (sends, receives)) = (
-            leader.me,
-            self.rng.pick(&[(false, false), (true, false), (false, true)]).unwrap_or_default(),
-        );
-        self.sim
-            .trace
-            .record(format!("leader n{me} is cut off: sends {sends}, receives {receives}"));
+        self.isolate(leader.me);
+        self.heals_at = Some(since_start() + ms(self.rng.between(2_400, 3_000)));
+        spawn(clocks::check_isolated(self.sim.clone(), leader));
+    }
+
+    /// Cuts a node off in one or both directions.
+    fn isolate(&self, me: u16) {
+        let (sends, receives) =
+            self.rng.pick(&[(false, false), (true, false), (false, true)]).unwrap_or_default();
+        self.sim.trace.record(format!("n{me} is cut off: sends {sends}, receives {receives}"));
         let cut = self.cut();
         for other in self.sim.net.others(me) {
             if !sends {
@@ -249,8 +269,6 @@ impl Cluster {
                 self.sim.net.block(other, me, cut);
             }
         }
-        self.heals_at = Some(since_start() + ms(self.rng.between(2_400, 3_000)));
-        spawn(clocks::check_isolated(self.sim.clone(), leader));
     }
 
     /// Chooses how a partition shows.
@@ -306,6 +324,19 @@ impl Cluster {
             self.sim.net.block(from, to, cut);
         }
         self.heals_at = Some(since_start() + ms(self.rng.between(150, 1_500)));
+    }
+
+    fn hang_disk(&mut self, index: usize) {
+        // A leader gets furthest ahead of its disk.
+        let leader = self.running().find(|it| it.is_leader()).filter(|_| self.rng.below(2) == 0);
+        let index = leader.map_or(index, |leader| usize::from(leader.me));
+        let (writer, time) = (Writer::pick(&self.rng), ms(self.rng.between(100, 3_000)));
+        let Some(node) = self.nodes.get_mut(index) else { return };
+        self.sim.trace.record(format!("disk of n{}: {writer:?} hangs for {time:?}", node.number));
+        self.sim.hang_writes(node.number, writer, since_start() + time);
+        if self.rng.below(2) == 0 {
+            node.resets_at = Some(since_start() + time / 2);
+        }
     }
 
     fn fill_disk(&mut self, index: usize) {
@@ -411,6 +442,7 @@ impl Cluster {
         let now = since_start();
         for node in &mut self.nodes {
             node.disk.set_space(None);
+            node.resets_at = None;
             if node.member.is_none() && !node.failed && node.dies_at.is_none() {
                 node.start_at = Some(now);
             }
@@ -480,6 +512,7 @@ impl Node {
     /// Ends the process immediately and signals its Raft tasks to stop.
     fn take_down(&mut self, sim: &SimContext) {
         let Some(member) = self.member.take() else { return };
+        self.durable = disk_loss::DurableState::of(&member);
         member.kill();
         sim.net.leave(self.number);
         spawn(async move {
@@ -519,6 +552,7 @@ impl Node {
             .await
         {
             Ok(member) => {
+                self.durable.check_start(&member);
                 self.member = Some(member);
                 self.failed_starts = 0;
             }

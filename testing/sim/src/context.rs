@@ -94,6 +94,24 @@ impl Timing {
     }
 }
 
+/// A part of a member whose disk writes can hang.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writer {
+    /// The Raft log and the election vote.
+    Log,
+    /// The certificate log.
+    Certificates,
+    /// The sentinel's double-sign guard.
+    Sentinel,
+}
+
+impl Writer {
+    /// Picks a writer, most often the log.
+    pub(crate) fn pick(rng: &SimRng) -> Self {
+        rng.pick(&[Self::Log, Self::Log, Self::Certificates, Self::Sentinel]).unwrap_or(Self::Log)
+    }
+}
+
 /// A node's settings, which persist across restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeSettings {
@@ -133,6 +151,8 @@ pub struct SimContext {
     pub storage: Mutex<StorageCounts>,
     /// Maximum write latency of each slow disk, in microseconds.
     slow_disks: Mutex<BTreeMap<u16, u64>>,
+    /// The writer that hangs on each node, and until when.
+    hung_writers: Mutex<BTreeMap<u16, (Writer, Duration)>>,
     /// The end of the outage of each unavailable sentinel.
     sentinel_outages: Mutex<BTreeMap<u16, Duration>>,
     is_adversary_active: AtomicBool,
@@ -159,6 +179,7 @@ impl SimContext {
             clocks: Clocks::default(),
             storage: Mutex::default(),
             slow_disks: Mutex::default(),
+            hung_writers: Mutex::default(),
             sentinel_outages: Mutex::default(),
             is_adversary_active: AtomicBool::new(true),
         }
@@ -180,6 +201,18 @@ impl SimContext {
         };
     }
 
+    /// Makes one of a node's writers hang until `until`.
+    pub fn hang_writes(&self, number: u16, writer: Writer, until: Duration) {
+        self.hung_writers.lock().insert(number, (writer, until));
+    }
+
+    /// Returns the writer that currently hangs on a node.
+    #[must_use]
+    pub fn hung_writer(&self, number: u16) -> Option<Writer> {
+        let (writer, until) = *self.hung_writers.lock().get(&number)?;
+        (until > since_start()).then_some(writer)
+    }
+
     /// Makes a node's sentinel unavailable until `until`.
     pub fn suspend_sentinel(&self, number: u16, until: Duration) {
         self.sentinel_outages.lock().insert(number, until);
@@ -194,6 +227,7 @@ impl SimContext {
     /// Restores the speed of all disks and ends all sentinel outages.
     pub fn clear_machine_faults(&self) {
         self.slow_disks.lock().clear();
+        self.hung_writers.lock().clear();
         self.sentinel_outages.lock().clear();
     }
 

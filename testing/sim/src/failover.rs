@@ -5,7 +5,7 @@ use crate::checker::InvariantChecker;
 use crate::clients::Clients;
 use crate::cluster::Cluster;
 use crate::collusion::run_for;
-use crate::context::{SimContext, Timing};
+use crate::context::{SimContext, Timing, Writer};
 use crate::net::Cut;
 use crate::plan::Plan;
 use crate::rng::SimRng;
@@ -21,13 +21,15 @@ const DEADLINE: Duration = ms(20_000);
 /// Number of recent events in a failure.
 const LINES_RETAINED: usize = 60;
 
-/// The direction in which the leader is cut off.
+/// The way in which the leader is cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
     /// The others hear it, but it hears nothing.
     Deaf,
     /// It hears the others, but they hear nothing.
     Mute,
+    /// The network works, but the writes to its log hang.
+    HungLog,
 }
 
 /// A run violated an invariant, or never finalised a block under a new leader.
@@ -68,11 +70,11 @@ async fn cut_off_leader(
 ) -> Option<Duration> {
     wait(cluster, |it| it.recovery_blocker().is_none() && sim.checker.counts().0 > 0).await?;
     let leader = cluster.running().find(|member| member.is_leader())?.me;
-    for other in sim.net.others(leader) {
-        match isolation {
-            Isolation::Deaf => sim.net.block(other, leader, Cut::Silent),
-            Isolation::Mute => sim.net.block(leader, other, Cut::Silent),
-        }
+    let others = sim.net.others(leader).into_iter();
+    match isolation {
+        Isolation::Deaf => others.for_each(|other| sim.net.block(other, leader, Cut::Silent)),
+        Isolation::Mute => others.for_each(|other| sim.net.block(leader, other, Cut::Silent)),
+        Isolation::HungLog => sim.hang_writes(leader, Writer::Log, Duration::MAX),
     }
     wait(cluster, |cluster| {
         cluster.running().any(|member| {

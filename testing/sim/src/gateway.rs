@@ -144,6 +144,11 @@ async fn request_member(
         return Some(Outcome::Refused(Refusal::NoLeader));
     }
     let answer = member.submit(raw).await?;
+    // The gateway's look-up would hide a refusal that comes too early.
+    if answer == Outcome::Refused(Refusal::AlreadyUsed) && sim.checker.inclusion_of(id).is_none() {
+        let text = format!("refused {id} as already used, but it is in no final block");
+        sim.checker.report_violation_by(&member, text);
+    }
     // Clients do not trust a Byzantine member's response: they wait for a proof.
     while member.byzantine.is_some() && !Clients::is_proven(sim, id, answer) {
         sleep(ms(10)).await;

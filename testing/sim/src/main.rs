@@ -21,6 +21,12 @@ struct Arguments {
     /// Duration of the fault phase in simulated milliseconds (default: derived from the seed).
     #[arg(long)]
     faults_ms: Option<u64>,
+    /// Leave out the phase in which a minority stays broken.
+    #[arg(long)]
+    no_outage: bool,
+    /// Stop after the first seed with a violation.
+    #[arg(long)]
+    fail_fast: bool,
     /// Inject a deliberate bug: guard-off, quorum-of-one, acknowledge-early, no-rollback,
     /// no-recovery, checkpoint-early, trust-wall-clock or no-step-down.
     #[arg(long)]
@@ -122,7 +128,8 @@ fn main() -> ExitCode {
     }
     let seeds = arguments.seed..arguments.seed.saturating_add(arguments.seeds);
     if arguments.history {
-        let failed = seeds.filter(|seed| !run_history(*seed, &arguments)).count();
+        let failing = seeds.filter(|seed| !run_history(*seed, &arguments));
+        let failed = failing.take(if arguments.fail_fast { 1 } else { usize::MAX }).count();
         return ExitCode::from(u8::from(failed > 0));
     }
     let injected_bug = match &arguments.inject_bug {
@@ -135,11 +142,20 @@ fn main() -> ExitCode {
             }
         },
     };
-    let Arguments { faults_ms, lines, live, control, .. } = arguments;
-    let options = Options { injected_bug, faults_ms, lines, live, is_control: control };
+    let Arguments { faults_ms, lines, live, control, no_outage, .. } = arguments;
+    let options = Options {
+        injected_bug,
+        faults_ms,
+        lines,
+        live,
+        is_control: control,
+        skips_outage: no_outage,
+    };
     let begin = Instant::now();
     let (mut failed_seeds, mut acknowledged, mut heights) = (Vec::new(), 0u64, 0u64);
+    let mut count = 0u64;
     for seed in seeds {
+        count += 1;
         let started = Instant::now();
         let report = simulate(seed, options);
         show(&report, &arguments, started.elapsed().as_millis());
@@ -147,13 +163,15 @@ fn main() -> ExitCode {
         heights += report.heights;
         if !report.violations.is_empty() {
             failed_seeds.push(seed);
+            if arguments.fail_fast {
+                break;
+            }
         }
     }
     if !arguments.json {
         println!(
-            "{} seeds in {} s: {heights} heights, {acknowledged} acknowledged \
+            "{count} seeds in {} s: {heights} heights, {acknowledged} acknowledged \
                 transactions, seeds with violations: {failed_seeds:?}",
-            arguments.seeds,
             begin.elapsed().as_secs(),
         );
     }

@@ -1,7 +1,7 @@
 //! The scenario of a run (cluster size, faults and Byzantine behaviour), generated from its seed.
 
 use crate::byzantine::ByzantineBehaviour;
-use crate::context::{InjectedBug, NodeSettings, Timing};
+use crate::context::{InjectedBug, NodeSettings, Timing, Writer};
 use crate::net::NetworkConditions;
 use crate::rng::SimRng;
 use kanjo_types::Genesis;
@@ -26,6 +26,8 @@ pub enum Fault {
     OneWay,
     /// A disk becomes slow.
     SlowDisk,
+    /// Some writes of a node hang, and it may lose power meanwhile.
+    HungDisk,
     /// A disk becomes full.
     FullDisk,
     /// A node leaves the quorum, stops and rejoins.
@@ -62,12 +64,13 @@ impl Fault {
                 | PowerCut
                 | ClockReboot
                 | Admit
+                | Self::HungDisk
                 | Self::DiskLoss
                 | Self::DiskLossWithStaleNode
         )
     }
 
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 18] = [
         Self::Crash,
         Self::TornCrash,
         Self::LongCrash,
@@ -75,6 +78,7 @@ impl Fault {
         Self::Partition,
         Self::OneWay,
         Self::SlowDisk,
+        Self::HungDisk,
         Self::FullDisk,
         Self::Leave,
         Self::SentinelOutage,
@@ -86,6 +90,17 @@ impl Fault {
         Self::ClockReboot,
         Self::IsolateLeader,
     ];
+}
+
+/// The way in which a minority stays broken while the others must make progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outage {
+    /// It has no power, and one member may return from a backup.
+    Down,
+    /// It cannot send, cannot receive, or neither.
+    CutOff,
+    /// These writes hang.
+    Hung(Writer),
 }
 
 /// The scenario of a run.
@@ -113,6 +128,8 @@ pub struct Plan {
     pub pause_ms: u64,
     /// Duration of the fault phase, in milliseconds.
     pub faults_ms: u64,
+    /// The outage of a minority that follows the fault phase, if any.
+    pub outage: Option<Outage>,
     /// Maximum clock skew, in milliseconds.
     pub skew_ms: u64,
     /// The node whose wall clock may be wrong. If `None`, all may be, and none reboots.
@@ -128,13 +145,7 @@ impl Plan {
     pub fn generate(rng: &SimRng, bug: Option<InjectedBug>, faults_ms: Option<u64>) -> Self {
         let executors = rng.pick(&[3, 3, 3, 4, 5]).unwrap_or(3);
         let witnesses = rng.pick(&[0, 0, 1]).unwrap_or(0);
-        let random_behaviour = rng.pick(&ByzantineBehaviour::ALL);
-        let byzantine = if rng.below(3) == 0 { random_behaviour } else { None };
-        let byzantine = match bug {
-            Some(InjectedBug::GuardOff) => Some(ByzantineBehaviour::Equivocator),
-            Some(_) => None,
-            None => byzantine,
-        };
+        let byzantine = Self::byzantine_behaviour(rng, bug);
         let number: u16 = rng.below_as(3);
         let severity = rng.below(3);
         let network = NetworkConditions {
@@ -167,6 +178,7 @@ impl Plan {
             2 if executors >= 4 => finality = FinalityMode::Byzantine,
             _ => {}
         }
+        let hung = Outage::Hung(Writer::pick(rng));
         let plan = Self {
             executors,
             witnesses,
@@ -188,6 +200,7 @@ impl Plan {
             faults,
             pause_ms: rng.between(100, 800),
             faults_ms: faults_ms.unwrap_or_else(|| rng.between(2_000, 6_000)),
+            outage: rng.pick(&[Outage::Down, Outage::CutOff, hung, hung]).filter(|_| bug.is_none()),
             skew_ms: rng.pick(&[0, 5, 200]).unwrap_or(0),
             timing: Timing::Short,
         };
@@ -204,6 +217,16 @@ impl Plan {
         // which needs exactly three voters.
         let (faults, network) = (vec![Fault::TransferLeadership], NetworkConditions::default());
         Self { executors: 3, witnesses: 0, faults, network, pause_ms: 300, ..plan }
+    }
+
+    fn byzantine_behaviour(rng: &SimRng, bug: Option<InjectedBug>) -> Option<ByzantineBehaviour> {
+        let single = rng.pick(&ByzantineBehaviour::ALL);
+        match (bug, rng.below(6)) {
+            (Some(InjectedBug::GuardOff), _) => Some(ByzantineBehaviour::Equivocator),
+            (None, 0 | 1) => single,
+            (None, 2) => Some(ByzantineBehaviour::Saboteur),
+            (Some(_), _) | (None, 3..) => None,
+        }
     }
 
     /// Returns the genesis of the run.

@@ -4,10 +4,11 @@ use crate::byzantine::ByzantineCounts;
 use crate::checker::InvariantChecker;
 use crate::clients::Clients;
 use crate::cluster::Cluster;
+use crate::collusion::run_for;
 use crate::context::{InjectedBug, SimContext};
 use crate::member::StorageCounts;
 use crate::panics;
-use crate::plan::Plan;
+use crate::plan::{Outage, Plan};
 use crate::rng::SimRng;
 use crate::time::{Rt, ms, since_start, sleep};
 use crate::trace::Trace;
@@ -36,6 +37,8 @@ pub struct Options {
     pub injected_bug: Option<InjectedBug>,
     /// Duration of the fault phase in simulated milliseconds. Derived from the seed if `None`.
     pub faults_ms: Option<u64>,
+    /// Whether to leave out the outage of a minority, for a shorter run.
+    pub skips_outage: bool,
     /// Number of recent events to retain for the report.
     pub lines: Option<usize>,
     /// Whether to print events to stderr as they happen, to debug a run that does not finish.
@@ -46,7 +49,8 @@ pub struct Options {
 
 impl Options {
     fn plan(&self, rng: &SimRng) -> Plan {
-        Plan::generate(rng, self.injected_bug, self.faults_ms)
+        let plan = Plan::generate(rng, self.injected_bug, self.faults_ms);
+        Plan { outage: plan.outage.filter(|_| !self.skips_outage), ..plan }
     }
 }
 
@@ -151,6 +155,9 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
     }
     run_fault_phase(&sim, &plan, &mut cluster).await;
     cluster.end_faults();
+    if let Some(outage) = plan.outage {
+        run_outage_phase(&sim, &mut cluster, outage).await;
+    }
     let recovery = recover(&sim, &plan, &mut cluster, &clients).await;
     clients.stop();
     sim.checker.finish();
@@ -194,9 +201,14 @@ async fn run_fault_phase(sim: &Arc<SimContext>, plan: &Plan, cluster: &mut Clust
     let end = since_start() + ms(plan.faults_ms);
     // Start with a fault-free period.
     let mut next = since_start() + ms(700);
+    let mut is_prepared = false;
     while since_start() < end && sim.checker.violations().is_empty() {
         cluster.supervise().await;
         sleep(TICK).await;
+        if !is_prepared && sim.checker.counts().0 > 0 {
+            is_prepared = true;
+            cluster.prepare_faults();
+        }
         if since_start() >= next {
             sim.net.set_conditions(plan.network);
             cluster.inject_fault();
@@ -204,6 +216,25 @@ async fn run_fault_phase(sim: &Arc<SimContext>, plan: &Plan, cluster: &mut Clust
             next = since_start() + ms(sim.rng.between(plan.pause_ms / 2, plan.pause_ms * 2));
         }
     }
+}
+
+/// Waits until the cluster is healthy, and then demands progress without a minority.
+async fn run_outage_phase(sim: &SimContext, cluster: &mut Cluster, outage: Outage) {
+    let deadline = since_start() + RECOVERY_TIMEOUT;
+    while sim.checker.violations().is_empty() {
+        match (cluster.recovery_blocker(), cluster.stable_leader()) {
+            (None, Some(leader)) => return cluster.run_without_minority(leader, outage).await,
+            (blocker, _) if since_start() > deadline => {
+                report_no_recovery(sim, cluster, blocker.as_deref().unwrap_or("no stable leader"));
+            }
+            _ => run_for(cluster, TICK).await,
+        }
+    }
+}
+
+fn report_no_recovery(sim: &SimContext, cluster: &Cluster, what: &str) {
+    let status = cluster.status_lines().join("\n      ");
+    sim.checker.report_violation(format!("no recovery: {what}\n      {status}"));
 }
 
 /// Waits until payments are acknowledged again and all replicas have converged. Returns the time
@@ -250,9 +281,7 @@ async fn recover(
             _ => {}
         }
         if passed > RECOVERY_TIMEOUT {
-            let status = cluster.status_lines().join("\n      ");
-            let what = missing.unwrap_or_else(|| "rest".to_owned());
-            sim.checker.report_violation(format!("no recovery: {what}\n      {status}"));
+            report_no_recovery(sim, cluster, missing.as_deref().unwrap_or("rest"));
             return None;
         }
     }

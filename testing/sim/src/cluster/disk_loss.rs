@@ -3,13 +3,15 @@
 //! operator.
 
 use super::Cluster;
+use crate::collusion::run_for;
 use crate::context::InjectedBug;
-use crate::member::COPY_MARK;
+use crate::member::{COPY_MARK, Member};
 use crate::time::{ms, since_start};
 use kanjo_store::disk::Disk;
 use kanjo_store::faults::FaultyDisk;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The part of a member's disk that is lost.
@@ -51,6 +53,34 @@ impl DiskLoss {
     }
 }
 
+/// The part of a member's durable state that no crash can take back.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct DurableState {
+    term: u64,
+    certificates: u64,
+}
+
+impl DurableState {
+    pub(super) fn of(member: &Member) -> Self {
+        let log = member.raft().and_then(|raft| raft.log().hard_state().ok());
+        let certificates = member.persisted_to.load(Ordering::Acquire);
+        Self { term: log.map_or(0, |log| log.term), certificates }
+    }
+
+    /// Checks that a starting member has this state or knows of its loss. A fork would show that
+    /// too, but only after a rare sequence of further faults.
+    pub(super) fn check_start(self, member: &Member) {
+        let found = Self::of(member);
+        let has_forgotten = found.term < self.term || found.certificates < self.certificates;
+        // That bug's scenario goes on until the fork.
+        let is_exempt = member.sim.injected_bug == Some(InjectedBug::NoRecovery);
+        if has_forgotten && !member.is_recovering() && !is_exempt {
+            let text = format!("starts as intact with {found:?}, but it had {self:?}");
+            member.sim.checker.report_violation_by(member, text);
+        }
+    }
+}
+
 impl Cluster {
     /// Returns whether the cluster can recover from the loss of one more disk.
     fn tolerates_disk_loss(&self) -> bool {
@@ -74,9 +104,20 @@ impl Cluster {
         self.back_up(index);
     }
 
-    fn back_up(&mut self, index: usize) {
+    pub(super) fn back_up(&mut self, index: usize) {
         let node = self.nodes.get(index).filter(|node| node.member.is_some());
         self.disk_loss.backup = node.map(|node| (index, node.disk.snapshot()));
+    }
+
+    /// Takes a node down and replaces its disk with a backup that is a few blocks old, if the
+    /// cluster can recover from that.
+    pub(super) async fn restore_recent_backup(&mut self, index: usize) {
+        if self.tolerates_disk_loss() {
+            self.back_up(index);
+            run_for(self, ms(100)).await;
+            self.crash(index, None);
+            self.damage(index, Damage::Restored("/"));
+        }
     }
 
     /// Takes a node down, so that it is stale when [`Self::return_stale_node`] brings it back.

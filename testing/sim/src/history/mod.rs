@@ -44,7 +44,8 @@ struct Chain {
 }
 
 static CHAIN: LazyLock<Chain> = LazyLock::new(|| {
-    let mut report = simulate(1, Options { faults_ms: Some(3_000), ..Options::default() });
+    let mut report =
+        simulate(1, Options { faults_ms: Some(3_000), skips_outage: true, ..Options::default() });
     assert!(report.chain.len() >= CHAIN_BLOCKS_MAX / 2, "too few blocks: {}", report.chain.len());
     report.chain.truncate(CHAIN_BLOCKS_MAX);
     Chain { genesis: report.plan.genesis(), blocks: report.chain }

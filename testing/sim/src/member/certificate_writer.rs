@@ -1,6 +1,7 @@
 //! The task that drives the production [`certificate_writer`], with the disk's latency.
 
 use super::{Event, ExitReason, Member};
+use crate::context::Writer;
 use crate::time::sleep;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_replica::control::certificate_writer::{self, GROUP_COMMIT_DELAY, GROUP_MAX, Step};
@@ -19,7 +20,8 @@ impl CertificateWriter {
     pub(crate) async fn run(mut self, mut inbox: UnboundedReceiver<Option<SignedHeader>>) {
         let member = &self.member;
         while let Some(Some(first)) = inbox.recv().await {
-            sleep(GROUP_COMMIT_DELAY + member.sim.disk_latency(member.me)).await;
+            sleep(GROUP_COMMIT_DELAY).await;
+            member.await_disk(Writer::Certificates).await;
             let mut group = vec![first];
             group.extend(std::iter::from_fn(|| inbox.try_recv().ok()?).take(GROUP_MAX - 1));
             let signed: Vec<&SignedHeader> = group.iter().collect();

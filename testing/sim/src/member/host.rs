@@ -6,7 +6,7 @@ use super::{Event, ExitReason, Member};
 use crate::byzantine::ByzantineBehaviour;
 use crate::context::InjectedBug;
 use crate::time::{Rt, ms, sleep};
-use crate::{equivocator, fixtures};
+use crate::{byzantine, equivocator, fixtures};
 use bytes::Bytes;
 use kanjo_consensus::vote::decode_votes;
 use kanjo_replica::clock::LedgerClock;
@@ -21,6 +21,8 @@ use std::time::Duration;
 
 /// Interval at which a member without a leader queries its peers for the membership.
 const DISCOVERY_INTERVAL: Duration = ms(500);
+/// Lead of a postdater's blocks. Payments must still be valid then, or it would make no blocks.
+const POSTDATE_MS: u64 = 45_000;
 
 impl Host for Member {
     type Runtime = Rt;
@@ -133,6 +135,9 @@ impl Bus for Member {
     }
 
     fn publish(&self, topic: Topic, body: Bytes) {
+        if topic == Topic::Votes && self.behaves_as(ByzantineBehaviour::Forger) {
+            byzantine::forge_own_votes(self, &body);
+        }
         let equivocates = self.is_alive() && self.behaves_as(ByzantineBehaviour::Equivocator);
         match (equivocates && topic == Topic::Votes).then(|| decode_votes(body.clone())) {
             Some(Ok(votes)) => equivocator::publish_votes(self, &votes),
@@ -153,7 +158,7 @@ impl Member {
             true => Some(clock.reading().wall_ms.max(last_ms)),
             // A Byzantine leader dates blocks as it likes.
             false if self.behaves_as(ByzantineBehaviour::Postdater) && !self.is_sole_voter() => {
-                Some(clock.time_ms().max(last_ms) + 86_400_000)
+                Some(last_ms.max(clock.time_ms() + POSTDATE_MS))
             }
             false => clock.block_time_ms(last_ms).ok(),
         })

@@ -32,7 +32,7 @@ use crate::byzantine::ByzantineBehaviour;
 use crate::context::{SimContext, Timing};
 use crate::error::RequestError;
 use crate::rng::SimRng;
-use crate::time::{self, Rt};
+use crate::time::Rt;
 use block_verifier::VerifierMessage;
 use bytes::Bytes;
 use kanjo_consensus::raft::{RaftNode, Role};
@@ -136,7 +136,7 @@ impl Member {
     /// Returns whether this member currently exhibits the given Byzantine behaviour.
     #[must_use]
     pub fn behaves_as(&self, byzantine: ByzantineBehaviour) -> bool {
-        self.byzantine == Some(byzantine) && self.sim.is_adversary_active()
+        self.byzantine.is_some_and(|it| it.includes(byzantine)) && self.sim.is_adversary_active()
     }
 
     /// Returns why the process ended on its own, if it did.
@@ -279,10 +279,6 @@ impl Member {
                 self.record_request(from, topic);
                 Box::pin(async move {
                     let Some(raft) = self.raft() else { return Err(RequestError::Starting) };
-                    if topic == Topic::Append {
-                        // Simulate disk latency.
-                        time::sleep(self.sim.disk_latency(self.me)).await;
-                    }
                     raft.handle(from, topic, body)
                         .await
                         .map_err(|error| RequestError::Raft(error.into()))

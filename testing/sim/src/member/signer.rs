@@ -2,7 +2,7 @@
 //! the production [`Signing`] with it.
 
 use super::{Event, Member};
-use crate::context::{InjectedBug, NodeSettings, SimContext};
+use crate::context::{InjectedBug, NodeSettings, SimContext, Writer};
 use crate::equivocator;
 use crate::error::{Cause, StartError};
 use crate::fixtures;
@@ -151,7 +151,7 @@ pub(super) async fn run(
     loop {
         let first = timeout(signing.patience(), inbox.recv()).await.flatten();
         // Simulate a write, an fsync and a counter increment.
-        sleep(member.sim.disk_latency(member.me)).await;
+        member.await_disk(Writer::Sentinel).await;
         if !member.is_alive() {
             return;
         }

@@ -6,7 +6,7 @@ use super::signer::Sentinel;
 use super::storage::{self, Storage};
 use super::{Event, Inboxes, Member, block_verifier, sealer, sequencer};
 use crate::byzantine::MemberBus;
-use crate::context::{InjectedBug, NodeSettings, SimContext};
+use crate::context::{InjectedBug, NodeSettings, SimContext, Writer};
 use crate::error::StartError;
 use crate::fixtures;
 use crate::time::{Rt, spawn};
@@ -162,6 +162,7 @@ pub async fn start(
         member.kill();
         StartError::Raft(error.into())
     })?;
+    delay_log_writes(&member, &raft);
     let vote_key = fixtures::certificate(me, settings.kind).vote_key;
     super::recovery::start(&member, &raft, vote_key, marks).map_err(|error| {
         member.kill();
@@ -181,6 +182,15 @@ pub async fn start(
         spawn(crate::byzantine::run(member.clone(), crime));
     }
     Ok(member)
+}
+
+/// Gives the log's writer the latency and the hangs of the member's disk.
+fn delay_log_writes(member: &Arc<Member>, raft: &RaftNode<Rt>) {
+    let member = member.clone();
+    raft.log().delay_writes(move || {
+        let member = member.clone();
+        Box::pin(async move { member.await_disk(Writer::Log).await })
+    });
 }
 
 /// Passes committed entries to the finality task, with backpressure from execution.

@@ -3,7 +3,7 @@
 
 use super::start::has_bug;
 use super::{Member, SequencerMessage};
-use crate::context::{InjectedBug, SimContext};
+use crate::context::{InjectedBug, SimContext, Writer};
 use crate::error::StartError;
 use crate::time::{monotonic, ms, sleep};
 use kanjo_consensus::entry::Entry;
@@ -163,6 +163,14 @@ pub(super) fn open(
 }
 
 impl Member {
+    /// Waits for as long as the next write of `writer` takes, or until the member dies.
+    pub(super) async fn await_disk(&self, writer: Writer) {
+        sleep(self.sim.disk_latency(self.me)).await;
+        while self.is_alive() && self.sim.hung_writer(self.me) == Some(writer) {
+            sleep(ms(10)).await;
+        }
+    }
+
     /// Returns the entries whose certificates are on disk.
     pub(crate) fn final_entries(&self) -> Vec<CertifiedEntry> {
         let read = |height| {

@@ -2,8 +2,8 @@
 
 use kanjo_sim::failover::{Isolation, measure};
 
-fn assert_replaced_within(isolation: Isolation, bound_ms: u128) {
-    let stalls = (0..4).map(|seed| measure(seed, isolation).map(|stall| stall.as_millis()));
+fn assert_replaced_within(isolation: Isolation, seeds: u64, bound_ms: u128) {
+    let stalls = (0..seeds).map(|seed| measure(seed, isolation).map(|stall| stall.as_millis()));
     let stalls_ms: Result<Vec<u128>, _> = stalls.collect();
     let summary = format!("{isolation:?}: {stalls_ms:?}");
     println!("{summary}");
@@ -12,10 +12,15 @@ fn assert_replaced_within(isolation: Isolation, bound_ms: u128) {
 
 #[test]
 fn a_leader_that_is_heard_but_hears_nothing_is_replaced_before_its_connections_time_out() {
-    assert_replaced_within(Isolation::Deaf, 2_500);
+    assert_replaced_within(Isolation::Deaf, 4, 2_500);
 }
 
 #[test]
 fn a_leader_that_is_not_heard_is_replaced_within_a_second() {
-    assert_replaced_within(Isolation::Mute, 1_000);
+    assert_replaced_within(Isolation::Mute, 4, 1_000);
+}
+
+#[test]
+fn a_leader_whose_log_hangs_is_replaced_within_three_seconds() {
+    assert_replaced_within(Isolation::HungLog, 1, 3_000);
 }
