@@ -304,17 +304,19 @@ mod tests {
         assert_eq!(appended(file, &[], &[]).expect("valid"), ["--verify-threads=1"]);
         assert_eq!(appended(file, &variable, &[]).expect("valid"), ["--verify-threads=2"]);
         assert!(appended(file, &variable, &["--verify-threads=3"]).expect("valid").is_empty());
-        let off = [("KANJO_NODE_SPILL_ROWS", "false"), ("KANJO_CRYPTO", "library")];
-        assert!(appended("spill-rows = true\ncrypto = 'simd'", &off, &[]).expect("ok").is_empty());
+        let off = [("KANJO_NODE_FULL_HISTORY", "false"), ("KANJO_CRYPTO", "library")];
+        assert!(
+            appended("full-history = true\ncrypto = 'simd'", &off, &[]).expect("ok").is_empty()
+        );
     }
 
     #[test]
     fn lists_switches_and_relative_paths_become_options() {
-        let file = "allow-host = ['a', 'b']\nspill-rows = true\ntls-key = 'k.pem'";
+        let file = "allow-host = ['a', 'b']\nfull-history = true\ntls-key = 'k.pem'";
         let added = appended(file, &[], &["--tls-cert", "c.pem"]).expect("valid");
         assert_eq!(
             added,
-            ["--tls-key=DIR/k.pem", "--allow-host=a", "--allow-host=b", "--spill-rows"]
+            ["--tls-key=DIR/k.pem", "--allow-host=a", "--allow-host=b", "--full-history"]
         );
         let added = appended("allow-host = ['a']", &[("KANJO_NODE_ALLOW_HOST", "c, d")], &[]);
         assert_eq!(added.expect("valid"), ["--allow-host=c", "--allow-host=d"]);
@@ -332,7 +334,7 @@ mod tests {
             ("", &[("KANJO_NODE_KEEP", "1d")], "_KEEP: 'keep' also needs 'archive' or 'prune'"),
             ("keep = '1d'\nprune = true\nfull-history = true", &[], "cannot be combined with '"),
             ("", &[("KANJO_NODE_CONFIG", "/dev/zero")], "/dev/zero: the file exceeds the limit"),
-            ("", &[("KANJO_NODE_SPILL_ROWS", "yes")], "KANJO_NODE_SPILL_ROWS: invalid value"),
+            ("", &[("KANJO_NODE_FULL_HISTORY", "yes")], "KANJO_NODE_FULL_HISTORY: invalid value"),
             ("listen = ['127.0.0.1:1']", &[], "must be a string"),
             ("[sql]", &[], "not a table"),
             ("confirm-clock = '2026-12-01T09:00:00Z'", &[], "one start only"),

@@ -62,9 +62,6 @@ pub struct Config {
     pub sub_chains_max: usize,
     /// The payments per second above which the chain, or a sub-chain, splits.
     pub split_rate: u64,
-    /// Whether to keep most user and wallet rows on disk once a table has about two million. This
-    /// saves memory, but payments then wait for disk reads. Off by default.
-    pub spill_rows: bool,
     /// Size of a block log segment, in bytes.
     pub segment_bytes: u64,
     /// The SQL process to which `POST /v1/sql/plan` is relayed, if this node has one.
@@ -160,7 +157,6 @@ impl Config {
             verify_threads: 0,
             sub_chains_max: 0,
             split_rate: 50_000,
-            spill_rows: false,
             segment_bytes: 64 << 20,
             sql_planner: None,
             limits: Limits::default(),

@@ -72,4 +72,3 @@ pub use kanjo_consensus::raft::RaftConfig;
 pub use kanjo_limits::Limits;
 pub use node::{RunningNode, StartError, StopError, StopReason, start, start_with};
 pub use persist::recovery::OpenLedgerError;
-pub use persist::spill::wait_for_cleanup;

@@ -10,8 +10,6 @@ use crate::ops::tables::RelationIndex;
 use crate::state::dedup::{DedupKey, DedupSnapshot, DedupWindow};
 use crate::state::idempotency::{IdempotencyWindow, KeyRecord};
 use crate::state::rows::{AuxiliaryRow, PackedLocation, StateRow, TokenRow, UserRow, WalletRow};
-use crate::state::spill::lazy::{RowFile, RowReader};
-use crate::state::spill::{Spill, SpillableRows};
 use crate::state::table::{IndexedRows, LeafGroup, PutResult, Row, Slot, Table};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_proof::chunked::Chunked;
@@ -28,9 +26,8 @@ use kanjo_types::stored::{Block, Entry, Location, Row as StoredRow};
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::zone::binding::is_zone_wallet_number;
 use kanjo_types::{Access, Amount, ChainId, Genesis, Hash, TokenId, UserId};
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::sync::Arc;
 
 /// The height and time of the block being executed.
@@ -70,25 +67,6 @@ pub struct AccountRows {
     wallets: Chunked<WalletRow>,
 }
 
-/// The users and wallets of a partition, read from a checkpoint. If there are many, most may
-/// stay in the file and be loaded on demand.
-pub struct CheckpointAccounts {
-    users: SpillableRows<UserRow>,
-    wallets: SpillableRows<WalletRow>,
-}
-
-impl CheckpointAccounts {
-    /// Reads serialized [`AccountRows`]. If `file` is given, `source` must be a reader over it,
-    /// and rows may stay in it. Otherwise all rows are loaded into memory.
-    ///
-    /// # Errors
-    /// An I/O error from `source`, or an error if the bytes are not valid rows.
-    pub fn read(source: &mut RowReader<'_>, file: Option<&Arc<dyn RowFile>>) -> io::Result<Self> {
-        let users = SpillableRows::from_checkpoint(source, file)?;
-        Ok(Self { users, wallets: SpillableRows::from_checkpoint(source, file)? })
-    }
-}
-
 /// Everything in a partition except its users and wallets.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct OtherRows {
@@ -112,8 +90,17 @@ pub struct PreparedPartition {
     idempotency_keys: Vec<KeyRecord>,
 }
 
-// Not generic, for the same reason as `RowReader`.
+// These are not generic, so the code for millions of rows is compiled once, in this crate.
 impl AccountRows {
+    /// Reads rows from their canonical encoding.
+    ///
+    /// # Errors
+    /// An I/O error from `source`, or an error if the bytes are not valid rows.
+    #[inline(never)]
+    pub fn read(source: &mut BufReader<&mut dyn Read>) -> io::Result<Self> {
+        Self::deserialize_reader(source)
+    }
+
     /// Writes the canonical encoding of the rows.
     ///
     /// # Errors
@@ -139,28 +126,16 @@ impl OtherRows {
     /// # Errors
     /// An I/O error from `source`, or an error if the bytes are not valid rows.
     #[inline(never)]
-    pub fn read(source: &mut RowReader<'_>) -> io::Result<Self> {
+    pub fn read(source: &mut BufReader<&mut dyn Read>) -> io::Result<Self> {
         Self::deserialize_reader(source)
     }
 }
 
 impl From<PartitionSnapshot> for PreparedPartition {
     fn from(PartitionSnapshot { accounts, others }: PartitionSnapshot) -> Self {
-        let (users, wallets) = (accounts.users.into(), accounts.wallets.into());
-        Self::new(CheckpointAccounts { users, wallets }, others)
-    }
-}
-
-/// The tables whose rows rarely change and may be spilled to disk.
-pub const ACCOUNT_TABLES: [record::Table; 2] = [record::Table::Users, record::Table::Wallets];
-
-impl PreparedPartition {
-    /// Sorts and indexes the two parts of a partition checkpoint.
-    #[must_use]
-    pub fn new(accounts: CheckpointAccounts, others: OtherRows) -> Self {
         Self {
-            users: IndexedRows::from_rows(accounts.users),
-            wallets: IndexedRows::from_rows(accounts.wallets),
+            users: IndexedRows::new(accounts.users),
+            wallets: IndexedRows::new(accounts.wallets),
             tokens: IndexedRows::new(others.tokens),
             states: IndexedRows::new(others.states),
             auxiliary: others.auxiliary.into_iter().map(IndexedRows::new).collect(),
@@ -168,9 +143,13 @@ impl PreparedPartition {
             idempotency_keys: others.idempotency_keys,
         }
     }
+}
 
-    /// Builds the state trees of [`ACCOUNT_TABLES`]. Call this before the partition is
-    /// [loaded](Ledger::load), which may spill the rows, so that none has to be read back.
+/// The tables whose rows rarely change.
+pub const ACCOUNT_TABLES: [record::Table; 2] = [record::Table::Users, record::Table::Wallets];
+
+impl PreparedPartition {
+    /// Builds the state trees of [`ACCOUNT_TABLES`].
     ///
     /// `base_levels` holds the stored base level of each tree, in the same order. If one is missing
     /// or does not match, all leaves of that tree are hashed.
@@ -256,7 +235,6 @@ pub struct Ledger {
     pub(crate) write_set: WriteSet,
     /// The undo log, or `None` if this ledger never rolls blocks back.
     pub(crate) undo: Option<UndoLog>,
-    spill: Option<Arc<dyn Spill>>,
 }
 
 impl Ledger {
@@ -303,7 +281,6 @@ impl Ledger {
             block_work: 0,
             write_set: WriteSet::default(),
             undo: None,
-            spill: None,
         }
     }
 
@@ -334,7 +311,6 @@ impl Ledger {
             fees: BTreeMap::new(),
             write_set: WriteSet::default(),
             undo: None,
-            spill: None,
             ..*self
         }
     }
@@ -818,8 +794,8 @@ impl Ledger {
     #[must_use]
     pub fn snapshot(&self, partition: u16) -> PartitionSnapshot {
         let accounts = AccountRows {
-            users: copy_rows(&self.users, partition),
-            wallets: copy_rows(&self.wallets, partition),
+            users: self.users.rows(partition).clone(),
+            wallets: self.wallets.rows(partition).clone(),
         };
         PartitionSnapshot { accounts, others: self.other_rows(partition) }
     }
@@ -829,9 +805,9 @@ impl Ledger {
     #[must_use]
     pub fn other_rows(&self, partition: u16) -> OtherRows {
         OtherRows {
-            tokens: copy_rows(&self.tokens, partition),
-            states: copy_rows(&self.states, partition),
-            auxiliary: self.auxiliary.iter().map(|table| copy_rows(table, partition)).collect(),
+            tokens: self.tokens.rows(partition).clone(),
+            states: self.states.rows(partition).clone(),
+            auxiliary: self.auxiliary.iter().map(|table| table.rows(partition).clone()).collect(),
             dedup_window: self.dedup_window.snapshot(partition),
             idempotency_keys: self.idempotency_window.snapshot(partition),
         }
@@ -882,31 +858,12 @@ impl Ledger {
         self.states.load(partition, ready.states);
         self.dedup_window.load(partition, ready.dedup_window);
         self.idempotency_window.load(partition, ready.idempotency_keys);
-        if let Some(spill) = self.spill.clone() {
-            self.spill_partition(partition, &spill);
-        }
-    }
-
-    /// Enables spilling: from now on, user and wallet rows move to `spill` once a table has more
-    /// than about two million rows.
-    pub fn spill_to(&mut self, spill: &Arc<dyn Spill>) {
-        partitions().for_each(|partition| self.spill_partition(partition, spill));
-        self.spill = Some(Arc::clone(spill));
-    }
-
-    fn spill_partition(&mut self, partition: u16, spill: &Arc<dyn Spill>) {
-        self.users.spill_to(partition, spill);
-        self.wallets.spill_to(partition, spill);
     }
 }
 
 /// Returns `true` if a row from the log belongs to a partition that `applies` selects.
 fn needs_redo(row: &StoredRow, applies: &impl Fn(u16) -> bool) -> bool {
     row.record.table_and_key().is_some_and(|(_, key)| applies(key.partition()))
-}
-
-fn copy_rows<R: Row>(table: &Table<R>, partition: u16) -> Chunked<R> {
-    Chunked::from_chunks(table.chunks(partition).map(Cow::into_owned))
 }
 
 /// Returns the decompression hint of a single-key user. This is cheap for a new user, whose key was

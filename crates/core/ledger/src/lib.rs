@@ -46,8 +46,8 @@ pub use execute::parallel::{PARALLEL_RUN_MAX, Parallelism, SubChainTask, SubChai
 pub use execute::work::{BLOCK_WORK_MAX, DUE_WORK_MAX, TRANSACTION_WORK_MAX};
 pub use genesis::genesis_rows;
 pub use ledger::{
-    ACCOUNT_TABLES, AccountRows, BlockContext, BlockEffects, CheckpointAccounts, Ledger, OtherRows,
-    PartitionSnapshot, PreparedPartition, SupplyMismatch,
+    ACCOUNT_TABLES, AccountRows, BlockContext, BlockEffects, Ledger, OtherRows, PartitionSnapshot,
+    PreparedPartition, SupplyMismatch,
 };
 pub use ops::governance::membership::NoticeError;
 pub use ops::tables::{Violation, expression};

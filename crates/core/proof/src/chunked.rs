@@ -8,7 +8,7 @@ use borsh::io::{self, Read, Write};
 use borsh::{BorshDeserialize, BorshSerialize};
 
 /// Number of items in a full chunk.
-pub const CHUNK_LEN: usize = 1 << 12;
+const CHUNK_LEN: usize = 1 << 12;
 
 /// A list stored in chunks of 4,096 items. All chunks except the last are full.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,28 +23,6 @@ impl<T> Default for Chunked<T> {
 }
 
 impl<T> Chunked<T> {
-    /// Builds a list from chunks.
-    ///
-    /// # Panics
-    /// Panics if a chunk other than the last is not full, or if the last is empty or too long.
-    pub fn from_chunks(chunks: impl Iterator<Item = Vec<T>>) -> Self {
-        let chunks: Vec<Vec<T>> = chunks.collect();
-        if let Some((last, full)) = chunks.split_last() {
-            let are_full = full.iter().all(|chunk| chunk.len() == CHUNK_LEN);
-            assert!(
-                are_full && (1..=CHUNK_LEN).contains(&last.len()),
-                "only the last chunk may be partly filled"
-            );
-        }
-        Self { chunks }
-    }
-
-    /// Consumes the list and returns its chunks.
-    #[must_use]
-    pub fn into_chunks(self) -> Vec<Vec<T>> {
-        self.chunks
-    }
-
     /// Returns the number of items.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -161,7 +139,6 @@ mod tests {
             let bytes = borsh::to_vec(&list).unwrap();
             assert_eq!(bytes, borsh::to_vec(&plain).unwrap());
             assert_eq!(borsh::from_slice::<Chunked<u16>>(&bytes).unwrap(), list);
-            assert_eq!(Chunked::from_chunks(list.clone().into_chunks().into_iter()), list);
         }
     }
 

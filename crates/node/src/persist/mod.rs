@@ -17,7 +17,6 @@ pub(crate) mod recovery;
 pub(crate) mod reindex;
 pub(crate) mod repair;
 pub(crate) mod snapshot;
-pub(crate) mod spill;
 pub(crate) mod store;
 pub(crate) mod timelines;
 pub(crate) mod watermark;

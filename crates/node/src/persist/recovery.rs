@@ -10,12 +10,10 @@ use crate::persist::data::{self, DataError, Voter};
 use crate::persist::reindex;
 use crate::persist::repair::{self, Damage};
 use crate::persist::snapshot::{Snapshot, SnapshotError, SnapshotFiles, remove_dir};
-use crate::persist::spill::SpillFile;
 use crate::persist::store::Tip;
 use crate::priority::run_at_low_priority;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::block::genesis_block;
-use kanjo_ledger::state::spill::Spill;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
@@ -176,12 +174,6 @@ fn open_log(
     Ok(log)
 }
 
-/// Returns the spill file if spilling is enabled. Always removes one left by an earlier run.
-fn open_spill(config: &Config, disk: &Arc<dyn Disk>) -> Option<Arc<dyn Spill>> {
-    let spill = SpillFile::in_dir(Arc::clone(disk), &config.data, "rows.tmp");
-    config.spill_rows.then_some(spill)
-}
-
 /// Opens the single-node ledger in `config.data`. Writes block 0 on the first start.
 pub(crate) fn open(
     config: &Config,
@@ -195,7 +187,6 @@ pub(crate) fn open(
     let voter = data::load_voter(dir, &genesis)?;
     let chain = genesis.chain_id();
     let mut log = open_log(config, &disk, chain, &data::log_path(dir))?;
-    let spill = open_spill(config, &disk);
     let checkpoints = CheckpointStore::open(disk.clone(), &data::checkpoints_path(dir), chain.0.0)?;
     let index = open_index(&data::index_path(dir))?;
     check_nothing_lost(log.next_height(), &checkpoints, index.indexed_height())?;
@@ -206,7 +197,7 @@ pub(crate) fn open(
     }
     let blocks =
         SnapshotFiles::new(config, disk, chain).standalone_blocks(&genesis, log.reader())?;
-    let state = restore_executor(&genesis, &blocks, &checkpoints, None, spill.as_ref())?;
+    let state = restore_executor(&genesis, &blocks, &checkpoints, None)?;
     Ok((opened(genesis, state, blocks, index, checkpoints)?, log, voter))
 }
 
@@ -231,7 +222,7 @@ pub(crate) fn open_member(
     }
     let mut log = open_log(config, &disk, chain, &data::log_path(dir))?;
     let certificates = open_log(config, &disk, chain, &data::certificates_path(dir))?;
-    let (spill, certified) = (open_spill(config, &disk), certificates.next_height());
+    let certified = certificates.next_height();
     let checkpoints = CheckpointStore::open(disk.clone(), &data::checkpoints_path(dir), chain.0.0)?;
     let (mut retained, index) = retained.map(|it| (it.state, it.index)).unzip();
     // The index holds only final blocks, which a rollback never undoes.
@@ -265,7 +256,7 @@ pub(crate) fn open_member(
         if is_witness {
             return Ok(restore::restore_witness(&genesis, &blocks, &checkpoints)?);
         }
-        restore_executor(&genesis, &blocks, &checkpoints, retained.take(), spill.as_ref())
+        restore_executor(&genesis, &blocks, &checkpoints, retained.take())
     };
     let state = match (restore(), checkpoints.remove_rejected()?) {
         // The snapshot now stands in for the damaged checkpoints.
@@ -317,10 +308,9 @@ fn restore_executor(
     blocks: &BlockReader,
     checkpoints: &CheckpointStore,
     retained: Option<restore::RetainedState>,
-    spill: Option<&Arc<dyn Spill>>,
 ) -> Result<RecoveredState, OpenLedgerError> {
     Ok(run_at_low_priority(|| {
-        restore::restore_executor(genesis, blocks, checkpoints, retained, spill, &AllCores)
+        restore::restore_executor(genesis, blocks, checkpoints, retained, &AllCores)
     })?)
 }
 

@@ -28,28 +28,29 @@ pub(crate) fn index_entries(
         };
         // A first version that is not final may still be rolled back, and the indexer will see it.
         let is_later = |is_first: bool, at: Location| is_first && at.height > lost;
-        for users in ledger.users().chunks(partition) {
-            let users = users.iter().filter(|it| !is_later(it.version == 1, it.location()));
-            users.for_each(|it| join(Group::Sponsor(it.sponsor), it.id.0, it.location()));
-        }
-        for wallets in ledger.wallets().chunks(partition) {
-            let wallets = wallets.iter().filter(|it| !is_later(it.version == 1, it.location()));
-            wallets.for_each(|it| join(Group::Owner(it.owner), it.id.0, it.location()));
-        }
+        let users = ledger
+            .users()
+            .rows(partition)
+            .iter()
+            .filter(|it| !is_later(it.version == 1, it.location()));
+        users.for_each(|it| join(Group::Sponsor(it.sponsor), it.id.0, it.location()));
+        let wallets = ledger
+            .wallets()
+            .rows(partition)
+            .iter()
+            .filter(|it| !is_later(it.version == 1, it.location()));
+        wallets.for_each(|it| join(Group::Owner(it.owner), it.id.0, it.location()));
         for table in Table::AUXILIARY {
-            for rows in ledger.auxiliary(table).chunks(partition) {
-                let rows =
-                    rows.iter().filter(|it| !is_later(it.record.version() == 1, it.location()));
-                for row in rows.filter(|it| it.location().height >= lost) {
-                    // Its number in its transaction is unknown, and only has to be unique.
-                    let (mut items, number) = (Vec::new(), changed.len().try_into().unwrap_or(0));
-                    let position =
-                        if row.location().height == lost { row.location().position } else { 0 };
-                    first_seen_items(&row.record, position, number, &mut items);
-                    changed.extend(
-                        (!items.is_empty()).then(|| (table, row.key, row.location(), items)),
-                    );
-                }
+            let rows = ledger.auxiliary(table).rows(partition);
+            let rows = rows.iter().filter(|it| !is_later(it.record.version() == 1, it.location()));
+            for row in rows.filter(|it| it.location().height >= lost) {
+                // Its number in its transaction is unknown, and only has to be unique.
+                let (mut items, number) = (Vec::new(), changed.len().try_into().unwrap_or(0));
+                let position =
+                    if row.location().height == lost { row.location().position } else { 0 };
+                first_seen_items(&row.record, position, number, &mut items);
+                changed
+                    .extend((!items.is_empty()).then(|| (table, row.key, row.location(), items)));
             }
         }
     }

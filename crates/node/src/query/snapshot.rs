@@ -38,11 +38,11 @@ fn row_at(ledger: &Ledger, table: Table, slot: Slot) -> Option<FeedRow> {
     Some(match table {
         Table::Users => {
             let row = ledger.users().at(slot)?;
-            feed_row(table, &*row, row.version, RowContent::User(row.access.clone(), row.sponsor))
+            feed_row(table, row, row.version, RowContent::User(row.access.clone(), row.sponsor))
         }
         Table::Wallets => {
             let row = ledger.wallets().at(slot)?;
-            feed_row(table, &*row, row.version.into(), RowContent::Wallet(row.owner))
+            feed_row(table, row, row.version.into(), RowContent::Wallet(row.owner))
         }
         Table::WalletStates => {
             let row = ledger.states().at(slot)?;

@@ -75,7 +75,7 @@ pub(super) fn scan<R: Row>(
                 let Some(row) = table(&ledger).at(Slot { partition, slot }) else {
                     continue 'partitions;
                 };
-                visit(&ledger, partition, &row);
+                visit(&ledger, partition, row);
             }
         }
     }

@@ -20,7 +20,7 @@
 //!   one has a fallback.
 //! - While the log is complete, a corrupt checkpoint never prevents startup: recovery uses an older
 //!   one, or none, and redoes more of the log.
-//! - A file is immutable once renamed, so a node may keep reading from it ([`PayloadLocation`]).
+//! - A file is immutable once renamed.
 
 use crate::ChainId;
 use crate::bytes::hex;
@@ -120,22 +120,13 @@ pub struct CheckpointError {
 /// A partition's checkpoints: maps each height to its base's height, if incremental.
 type Heights = BTreeMap<u64, Option<u64>>;
 
-/// The location of a payload, for reading it lazily later. The file is immutable and stays readable
-/// while this is held, even after the checkpoint is removed.
-pub struct PayloadLocation {
-    /// The checkpoint's file.
-    pub file: Arc<dyn DiskFile>,
-    /// The payload's offset in the file.
-    pub offset: u64,
-}
-
 /// The role of the payload being read.
 pub enum PayloadKind<T> {
     /// A full checkpoint, read on its own.
-    Full(PayloadLocation),
+    Full,
     /// The base of an incremental checkpoint. Trailing data that the latter replaces may be left
     /// unread.
-    Base(PayloadLocation),
+    Base,
     /// An incremental checkpoint, with the result of decoding its base.
     Incremental(T),
 }
@@ -504,20 +495,15 @@ impl CheckpointStore {
         parse_payload: impl Fn(&mut Payload<'_>, PayloadKind<T>) -> io::Result<T>,
     ) -> Result<Checkpoint<T>, RejectedCheckpoint> {
         let Some(base) = base else {
-            let parse_payload = |payload: &mut Payload<'_>, location| {
-                parse_payload(payload, PayloadKind::Full(location))
-            };
+            let parse_payload =
+                |payload: &mut Payload<'_>| parse_payload(payload, PayloadKind::Full);
             return self.read_file(partition, height, None, false, parse_payload);
         };
-        let parse_base = |payload: &mut Payload<'_>, location| {
-            parse_payload(payload, PayloadKind::Base(location))
-        };
+        let parse_base = |payload: &mut Payload<'_>| parse_payload(payload, PayloadKind::Base);
         let part = PayloadKind::Incremental(
             self.read_file(partition, base, None, true, parse_base)?.payload,
         );
-        self.read_file(partition, height, Some(base), false, |payload, _| {
-            parse_payload(payload, part)
-        })
+        self.read_file(partition, height, Some(base), false, |payload| parse_payload(payload, part))
     }
 
     fn read_file<T>(
@@ -526,7 +512,7 @@ impl CheckpointStore {
         height: u64,
         base: Option<u64>,
         is_base: bool,
-        parse_payload: impl FnOnce(&mut Payload<'_>, PayloadLocation) -> io::Result<T>,
+        parse_payload: impl FnOnce(&mut Payload<'_>) -> io::Result<T>,
     ) -> Result<Checkpoint<T>, RejectedCheckpoint> {
         let path = self.path(partition, height, base);
         let reject = |error: DecodeError| RejectedCheckpoint {
@@ -536,12 +522,9 @@ impl CheckpointStore {
         let failed = |error: io::Error| reject(DecodeError::Read(error.to_string()));
         let file = self.disk.open(&path).map_err(failed)?;
         let length = file.byte_len().map_err(failed)?;
-        // In an incremental checkpoint, the base's height precedes the payload.
-        let at = (HEADER_BYTES + base.map_or(0, |base| base.to_le_bytes().len())) as u64;
-        let location = PayloadLocation { file: Arc::clone(&file), offset: at };
         let mut unread = 0;
         let parse_payload = |payload: &mut Payload<'_>| {
-            parse_payload(payload, location).inspect(|_| unread = payload.get_ref().limit())
+            parse_payload(payload).inspect(|_| unread = payload.get_ref().limit())
         };
         let found = read(
             &mut SequentialReader { file: Arc::clone(&file), offset: 0 },

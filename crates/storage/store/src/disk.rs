@@ -12,9 +12,9 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 #[cfg(target_os = "linux")]
 use std::num::NonZeroU64;
+use std::os::unix::fs::FileExt;
 #[cfg(target_os = "linux")]
 use std::os::unix::fs::OpenOptionsExt;
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -41,22 +41,12 @@ pub trait DiskFile: Send + Sync {
     /// disk, and a later successful sync does not cover the writes before the error.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Starts asynchronous writeback of a range, where supported. Otherwise unsynced dirty pages
-    /// pile up until the kernel flushes them all at once, which stalls other fsyncs.
-    fn start_writeback(&self, _offset: u64, _len: u64) {}
-
     /// Advises the kernel to drop a synced range from the page cache.
     fn evict_from_cache(&self, _offset: u64, _len: u64) {}
 
     /// Allocates `len` bytes that read as zeros, without writing them (fallocate). Fails where
     /// unsupported; the file's length is then unspecified.
     fn preallocate(&self, _len: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    /// Truncates an unlinked file to `len` bytes, where supported. Not durable. Fails while the
-    /// file still has a name, because it may have been opened through a link to an unrelated file.
-    fn truncate_unlinked(&self, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
@@ -150,12 +140,6 @@ impl DiskFile for File {
     }
 
     #[cfg(target_os = "linux")]
-    fn start_writeback(&self, offset: u64, len: u64) {
-        // On Linux, `POSIX_FADV_DONTNEED` starts writeback of dirty pages and leaves them cached.
-        self.evict_from_cache(offset, len);
-    }
-
-    #[cfg(target_os = "linux")]
     fn evict_from_cache(&self, offset: u64, len: u64) {
         // This is only a hint, so failures are ignored.
         let _ = rustix::fs::fadvise(self, offset, NonZeroU64::new(len), Advice::DontNeed);
@@ -164,13 +148,6 @@ impl DiskFile for File {
     #[cfg(target_os = "linux")]
     fn preallocate(&self, len: u64) -> io::Result<()> {
         Ok(rustix::fs::fallocate(self, rustix::fs::FallocateFlags::empty(), 0, len)?)
-    }
-
-    fn truncate_unlinked(&self, len: u64) -> io::Result<()> {
-        if self.metadata()?.nlink() > 0 {
-            return Err(io::Error::other("only an unlinked file can be truncated"));
-        }
-        self.set_len(len)
     }
 
     fn byte_len(&self) -> io::Result<u64> {

@@ -134,7 +134,7 @@ pub(super) fn open(
     let mut state = if is_witness {
         restore::restore_witness(&sim.genesis, &blocks, &checkpoints)
     } else {
-        restore::restore_executor(&sim.genesis, &blocks, &checkpoints, retained, None, &OneThread)
+        restore::restore_executor(&sim.genesis, &blocks, &checkpoints, retained, &OneThread)
     }
     .map_err(unreadable)?;
     if let Some(stale) = stale {

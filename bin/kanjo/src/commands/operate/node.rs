@@ -84,10 +84,6 @@ pub struct NodeArgs {
     pub(super) member: MemberArgs,
     #[command(flatten)]
     confinement: ConfinementArgs,
-    /// Keep most user and wallet rows on disk once there are about two million. Saves memory, but
-    /// payments then wait for disk reads.
-    #[arg(long)]
-    spill_rows: bool,
     /// Confirm the system clock, after a jump or a long downtime, by giving the current time in UTC
     /// from an independent source. See 'kanjo node confirm-clock --help'.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
@@ -254,7 +250,6 @@ impl NodeArgs {
         }
         config.confirmed_time_ms = args.confirm_clock;
         config.downtime_max_ms = args.downtime_max.map_or(config.downtime_max_ms, millis);
-        config.spill_rows |= args.spill_rows;
         if let Some(bytes) = args.segment_bytes {
             config.segment_bytes = bytes;
         }
@@ -350,7 +345,6 @@ pub fn run_until_shutdown(node: RunningNode, sql: Sql, shutdown: &ShutdownSignal
     let ended = wait(&node, shutdown);
     drop(sql);
     let stopped = node.stop();
-    kanjo_node::wait_for_cleanup();
     if let Some(ended) = ended {
         return Err(unexpected_stop(&ended));
     }

@@ -188,7 +188,6 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
         prepare_stop(&node, &shutdown);
     }
     node.stop().map_err(|error| CliError::new("stop", error))?;
-    kanjo_node::wait_for_cleanup();
     backup.into_iter().for_each(kanjo_node::backup::ContinuousBackup::finish);
     if let Some(status) = sentinel_exit.filter(|_| !shutdown.is_requested()) {
         return Err(CliError::new("sentinel", format!("the sentinel ended with {status}"))

@@ -14,24 +14,19 @@ use crate::storage::witness::{self, WitnessState};
 use crate::witness::RowsMismatch;
 use borsh::BorshDeserialize;
 use kanjo_ledger::block::genesis_block;
-use kanjo_ledger::state::spill::Spill;
-use kanjo_ledger::state::spill::lazy::{RowFile, RowReader};
-use kanjo_ledger::{CheckpointAccounts, Ledger, OtherRows, PreparedPartition};
+use kanjo_ledger::{AccountRows, Ledger, OtherRows, PartitionSnapshot, PreparedPartition};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle::AppendTree;
 use kanjo_proof::state::StateTree;
 use kanjo_proof::{BaseLevel, BuiltTree};
-use kanjo_store::checkpoint::{
-    Checkpoint, CheckpointError, CheckpointStore, Payload, PayloadKind, PayloadLocation,
-};
-use kanjo_store::disk::DiskFile;
+use kanjo_store::checkpoint::{Checkpoint, CheckpointError, CheckpointStore, Payload, PayloadKind};
 use kanjo_types::membership::Membership;
 use kanjo_types::record::{PARTITIONS, Record, Table};
 use kanjo_types::signature::cache_keys;
 use kanjo_types::stored::Block;
 use kanjo_types::{Access, Certificate, Genesis, Hash};
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, BufRead, BufReader, Read};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -165,7 +160,7 @@ impl RecoveredState {
 }
 
 /// Recovers an executor's state: by rolling back `retained` if that is possible, or else from the
-/// disk. With `spill`, the rows of large tables stay on disk.
+/// disk.
 ///
 /// # Errors
 /// Returns [`RestoreError`] if the log cannot be read or does not lead to the last header.
@@ -174,7 +169,6 @@ pub fn restore_executor<B: FinalBlocks>(
     blocks: &B,
     checkpoints: &CheckpointStore,
     retained: Option<RetainedState>,
-    spill: Option<&Arc<dyn Spill>>,
     workers: &impl Workers,
 ) -> Result<RecoveredState, RestoreError<B::Error>> {
     let mut wrong = None;
@@ -186,11 +180,11 @@ pub fn restore_executor<B: FinalBlocks>(
         tracing::error!(%found, %expected, "the in-memory rollback gave the wrong state root");
         wrong = Some("the rollback");
     }
-    let state = match restore(genesis, blocks, Some(checkpoints), spill, workers) {
+    let state = match restore(genesis, blocks, Some(checkpoints), workers) {
         Err(RestoreError::StateMismatch { .. }) => {
             tracing::warn!("the checkpoints do not match the log; recovering from the log alone");
             wrong = Some("the checkpoints");
-            restore(genesis, blocks, None, spill, workers)
+            restore(genesis, blocks, None, workers)
         }
         restored => restored,
     }?;
@@ -272,6 +266,9 @@ pub fn evidence_of_lost_blocks(
     )
 }
 
+/// Size of a read from a checkpoint. It is small enough to stay in the CPU cache.
+const READ_BYTES: usize = 256 << 10;
+
 /// A loaded partition checkpoint.
 struct LoadedCheckpoint {
     height: u64,
@@ -279,72 +276,47 @@ struct LoadedCheckpoint {
     base_height: u64,
     transactions: u64,
     ready: PreparedPartition,
-    /// The trees of the tables whose rows do not stay in memory after loading.
+    /// The trees of the users and wallets.
     trees: Vec<(Table, BuiltTree)>,
 }
 
 /// The decoded content of a checkpoint or of its base: the transaction count up to its height, the
 /// rows, and the base levels that save rehashing users and wallets.
-type CheckpointParts = (u64, CheckpointAccounts, Option<OtherRows>, Vec<BaseLevel>);
+type CheckpointParts = (u64, AccountRows, Option<OtherRows>, Vec<BaseLevel>);
 
 /// Reads the base levels that follow a checkpoint's rows. Checkpoints of earlier builds have none.
-fn base_levels(payload: &mut RowReader<'_>) -> io::Result<Vec<BaseLevel>> {
-    if payload.peek(1)?.is_empty() {
+fn base_levels(payload: &mut impl BufRead) -> io::Result<Vec<BaseLevel>> {
+    if payload.fill_buf()?.is_empty() {
         return Ok(Vec::new());
     }
     let base_levels = BorshDeserialize::deserialize_reader(payload)?;
     // The store cannot detect trailing bytes, because this reader buffers more than it consumes.
-    let is_at_end = payload.peek(1)?.is_empty();
+    let is_at_end = payload.fill_buf()?.is_empty();
     is_at_end.then_some(base_levels).ok_or_else(|| io::Error::other("unexpected trailing bytes"))
 }
 
-/// Rows that are read lazily from a checkpoint file.
-struct CheckpointFile(Arc<dyn DiskFile>);
-
-impl RowFile for CheckpointFile {
-    fn read(&self, at: u64, bytes: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(bytes, at)
-    }
-}
-
-/// Reads the transaction count and the accounts at the start of a full checkpoint. If `file` is
-/// given, rows may stay in it.
-fn accounts(
-    payload: &mut RowReader<'_>,
-    file: Option<Arc<dyn DiskFile>>,
-) -> io::Result<(u64, CheckpointAccounts)> {
-    let transactions = u64::deserialize_reader(payload)?;
-    let file = file.map(|file| Arc::new(CheckpointFile(file)) as Arc<dyn RowFile>);
-    Ok((transactions, CheckpointAccounts::read(payload, file.as_ref())?))
-}
-
-/// Loads the newest valid checkpoint of a partition that is not above `tip_height`. With
-/// `is_lazy`, the rows of large tables stay in the file.
+/// Loads the newest valid checkpoint of a partition that is not above `tip_height`.
 fn read_checkpoint(
     store: &CheckpointStore,
     partition: u16,
     tip_height: u64,
-    is_lazy: bool,
 ) -> Result<Option<LoadedCheckpoint>, CheckpointError> {
-    let take = |payload: &mut Payload<'_>, part: PayloadKind<CheckpointParts>| match part {
-        PayloadKind::Full(PayloadLocation { file, offset: at }) => {
-            let mut payload = RowReader::new(payload, at);
-            let (transactions, accounts) = accounts(&mut payload, is_lazy.then_some(file))?;
-            let others = OtherRows::read(&mut payload)?;
-            Ok((transactions, accounts, Some(others), base_levels(&mut payload)?))
-        }
-        PayloadKind::Base(PayloadLocation { file, offset: at }) => {
-            let (transactions, accounts) =
-                accounts(&mut RowReader::new(payload, at), is_lazy.then_some(file))?;
-            Ok((transactions, accounts, None, Vec::new()))
-        }
-        PayloadKind::Incremental((_, accounts, ..)) => {
-            // Nothing is read lazily from this file, so its offsets do not matter.
-            let mut payload = RowReader::new(payload, 0);
-            let transactions = u64::deserialize_reader(&mut payload)?;
-            let others = OtherRows::read(&mut payload)?;
-            Ok((transactions, accounts, Some(others), base_levels(&mut payload)?))
-        }
+    let take = |payload: &mut Payload<'_>, part: PayloadKind<CheckpointParts>| {
+        let mut payload = BufReader::with_capacity(READ_BYTES, payload as &mut dyn Read);
+        let transactions = u64::deserialize_reader(&mut payload)?;
+        let accounts = match part {
+            PayloadKind::Base => {
+                return Ok((transactions, AccountRows::read(&mut payload)?, None, Vec::new()));
+            }
+            PayloadKind::Full => AccountRows::read(&mut payload)?,
+            PayloadKind::Incremental((_, accounts, ..)) => accounts,
+        };
+        Ok((
+            transactions,
+            accounts,
+            Some(OtherRows::read(&mut payload)?),
+            base_levels(&mut payload)?,
+        ))
     };
     let loaded = store.read_at_most(partition, tip_height, take)?;
     for rejected in &loaded.rejected {
@@ -353,7 +325,7 @@ fn read_checkpoint(
     }
     Ok(loaded.checkpoint.and_then(|Checkpoint { height, base, payload, .. }| {
         let (transactions, accounts, others, base_levels) = payload;
-        let ready = PreparedPartition::new(accounts, others?);
+        let ready = PreparedPartition::from(PartitionSnapshot { accounts, others: others? });
         let trees = ready.trees(partition, base_levels);
         Some(LoadedCheckpoint {
             height,
@@ -406,30 +378,20 @@ fn restore<B: FinalBlocks>(
     genesis: &Genesis,
     blocks: &B,
     checkpoints: Option<&CheckpointStore>,
-    spill: Option<&Arc<dyn Spill>>,
     workers: &impl Workers,
 ) -> Result<RecoveredState, RestoreError<B::Error>> {
     if blocks.next_height() == 0 {
         // A member whose genesis is not certified yet.
-        let mut state = RecoveredState::at_genesis(genesis);
-        if let Some(spill) = spill {
-            state.ledger.spill_to(spill);
-        }
-        return Ok(state);
+        return Ok(RecoveredState::at_genesis(genesis));
     }
     let mut ledger = Ledger::new(genesis);
-    if let Some(spill) = spill {
-        ledger.spill_to(spill);
-    }
     let tip_height = blocks.next_height().saturating_sub(1);
     // The first height that each partition still needs.
     let mut needs_from = [0u64; PARTITIONS];
     let (mut counted_to, mut transactions) = (None, 0u64);
     let (mut built, bases) = (BTreeMap::new(), CheckpointBases::default());
     let read = |partition| {
-        checkpoints.map_or(Ok(None), |store| {
-            read_checkpoint(store, partition, tip_height, spill.is_some())
-        })
+        checkpoints.map_or(Ok(None), |store| read_checkpoint(store, partition, tip_height))
     };
     let partitions: Vec<u16> = (0u16..).take(PARTITIONS).collect();
     workers.map_unordered(&partitions, &read, |partition, found| {

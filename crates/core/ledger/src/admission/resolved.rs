@@ -1,9 +1,8 @@
 //! Pre-resolved reads: look-ups that run on any thread before execution and are carried with the
 //! transaction.
 //!
-//! Users and wallets rarely change, and in a large ledger they are [spilled to
-//! disk](crate::state::spill). The single execution thread therefore reuses the earlier look-ups as
-//! long as no user or wallet has changed since.
+//! Users and wallets rarely change, and in a large ledger each look-up misses the CPU cache. The
+//! execution thread therefore reuses the earlier ones as long as no user or wallet has changed.
 //!
 //! # Invariants
 //! - A ledger gets a new [`Generation`] whenever an existing user or wallet changes or is removed.
@@ -102,7 +101,7 @@ impl Ledger {
         }
         let states = self.states.find_all(&wanted);
         let wallets: Vec<_> = states.iter().map(|state| self.wallet_of((*state)?)).collect();
-        self.prefetch_resident_wallets(&wallets);
+        self.prefetch_wallet_rows(&wallets);
         let read = |((wallet, _), slot): (_, Option<Slot>)| self.wallet_at(wallet, slot?);
         let mut wallets = wanted.into_iter().zip(wallets).map(read);
         for (resolved, state_slots) in payments.into_iter().zip(states.as_chunks().0) {

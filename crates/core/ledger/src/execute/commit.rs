@@ -114,7 +114,6 @@ impl Ledger {
     fn user_row(&self, id: UserId, write_set: &WriteSet, transaction: Hash) -> Option<Row> {
         let write = write_set.users.get(&id)?;
         let old = self.users.get(&id);
-        let old = old.as_deref();
         let record = Record::User(UserRecord {
             id,
             version: old.map_or(0, |row| row.version) + 1,

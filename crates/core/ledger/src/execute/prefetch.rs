@@ -30,9 +30,9 @@ fn touch<'a, const N: usize>(rows: impl Iterator<Item = [&'a u8; N]>) {
 }
 
 impl Ledger {
-    /// Prefetches the keys of those users that are in memory.
+    /// Prefetches the keys of these users.
     pub(crate) fn prefetch_users(&self, users: &[Option<Slot>]) {
-        let rows = users.iter().flatten().filter_map(|slot| self.users.in_memory(*slot));
+        let rows = users.iter().flatten().filter_map(|slot| self.users.at(*slot));
         let read = |row: &UserRow| {
             let is_single = matches!(row.access, Access::Single(_));
             u8::from(is_single) ^ row.sponsor.0[0] ^ row.hash.0[31]
@@ -61,9 +61,9 @@ impl Ledger {
         touch(rows.map(|row| [&row.hash.0[0], &row.transaction.0[0], &row.wallet.0[0]]));
     }
 
-    /// Prefetches those wallets that are in memory.
-    pub(crate) fn prefetch_resident_wallets(&self, wallets: &[Option<Slot>]) {
-        let rows = wallets.iter().flatten().filter_map(|slot| self.wallets.in_memory(*slot));
+    /// Prefetches these wallets.
+    pub(crate) fn prefetch_wallet_rows(&self, wallets: &[Option<Slot>]) {
+        let rows = wallets.iter().flatten().filter_map(|slot| self.wallets.at(*slot));
         black_box(rows.fold(0, |all, row| all ^ row.owner.0[0] ^ row.hash.0[0] ^ row.hash.0[31]));
     }
 

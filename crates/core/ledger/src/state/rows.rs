@@ -1,11 +1,9 @@
 //! In-memory rows: the latest version of each record, without the fields that only the block log
 //! needs to keep.
 
-use crate::state::spill::SpillableRows;
 use crate::state::table::Row;
 use borsh::io::{self, Read, Write};
 use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_proof::chunked::Chunked;
 use kanjo_proof::state::leaf_group_size;
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{Record, RowKey, StateExtra, Table, TokenRecord};
@@ -172,7 +170,6 @@ impl AuxiliaryRow {
 }
 
 impl Row for AuxiliaryRow {
-    type Rows = Chunked<Self>;
     type Key = RowKey;
 
     fn key(&self) -> RowKey {
@@ -193,10 +190,8 @@ impl Row for AuxiliaryRow {
 }
 
 impl Row for UserRow {
-    type Rows = SpillableRows<Self>;
     type Key = UserId;
     const LEAF_GROUP_LEN: u32 = leaf_group_size(Table::Users);
-    const SPILLED_BYTES: usize = 160;
 
     fn key(&self) -> UserId {
         self.id
@@ -216,10 +211,8 @@ impl Row for UserRow {
 }
 
 impl Row for WalletRow {
-    type Rows = SpillableRows<Self>;
     type Key = WalletId;
     const LEAF_GROUP_LEN: u32 = leaf_group_size(Table::Wallets);
-    const SPILLED_BYTES: usize = 92;
 
     fn key(&self) -> WalletId {
         self.id
@@ -239,7 +232,6 @@ impl Row for WalletRow {
 }
 
 impl Row for TokenRow {
-    type Rows = Chunked<Self>;
     type Key = TokenId;
 
     fn key(&self) -> TokenId {
@@ -260,7 +252,6 @@ impl Row for TokenRow {
 }
 
 impl Row for StateRow {
-    type Rows = Chunked<Self>;
     type Key = (WalletId, TokenId);
     const LEAF_GROUP_LEN: u32 = leaf_group_size(Table::WalletStates);
 

@@ -9,7 +9,6 @@
 //!   stores only slots (5 bytes per row; the key is in the row), so that it stays in the CPU cache.
 
 use crate::state::key_index::KeyIndex;
-use crate::state::spill::{Spill, SpillableRows};
 use borsh::{BorshDeserialize, BorshSerialize};
 use hashbrown::{DefaultHashBuilder, HashTable};
 use kanjo_proof::chunked::Chunked;
@@ -19,21 +18,15 @@ use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{self, PARTITIONS, RowKey};
 use kanjo_types::stored::Location;
 use smallvec::SmallVec;
-use std::borrow::Cow;
 use std::hash::BuildHasher as _;
-use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 /// A row that can be stored in a [`Table`].
 pub trait Row: Clone + BorshSerialize + BorshDeserialize + 'static {
-    /// The storage for one partition's rows.
-    type Rows: Rows<Self>;
     /// The key type. It must sort in the same order as its [`RowKey`].
     type Key: Copy + Ord + std::hash::Hash;
     /// The number of leaves that the table's state trees hash as one group.
     const LEAF_GROUP_LEN: u32 = 1;
-    /// The fixed size of a [spilled](crate::state::spill) row, in bytes.
-    const SPILLED_BYTES: usize = 0;
 
     /// Returns the row's key.
     fn key(&self) -> Self::Key;
@@ -45,77 +38,12 @@ pub trait Row: Clone + BorshSerialize + BorshDeserialize + 'static {
     fn location(&self) -> Location;
 }
 
-/// Storage for a partition's rows in order of creation, indexed by position from 0.
-pub trait Rows<R: Row>: Default + From<Chunked<R>> {
-    /// A reference to a row, or a temporary copy of it.
-    type RowRef<'a>: Deref<Target = R>
-    where
-        Self: 'a;
-
-    /// Returns the number of rows.
-    fn count(&self) -> usize;
-    /// Returns the row at position `at`.
-    fn get(&self, at: usize) -> Option<Self::RowRef<'_>>;
-    /// Returns the key of the row at position `at`.
-    fn key(&self, at: usize) -> Option<R::Key>;
-    /// Returns the hashes of the rows that exist in the range `at`.
-    fn hashes(&self, at: Range<usize>) -> SmallVec<[Hash; LEAF_GROUP_MAX]>;
-    /// Replaces the row at position `at` and returns the old one.
-    fn replace(&mut self, at: usize, row: R) -> Option<R>;
-    /// Appends a row.
-    fn push(&mut self, row: R);
-    /// Removes and returns the last row.
-    fn pop(&mut self) -> Option<R>;
-    /// Returns all rows, chunk by chunk.
-    fn chunks(&self) -> impl Iterator<Item = Cow<'_, [R]>>;
-}
-
-/// Storage that keeps all rows in memory.
-impl<R: Row> Rows<R> for Chunked<R> {
-    type RowRef<'a> = &'a R;
-
-    fn count(&self) -> usize {
-        self.len()
-    }
-
-    fn get(&self, at: usize) -> Option<&R> {
-        Chunked::get(self, at)
-    }
-
-    fn key(&self, at: usize) -> Option<R::Key> {
-        Chunked::get(self, at).map(R::key)
-    }
-
-    fn hashes(&self, at: Range<usize>) -> SmallVec<[Hash; LEAF_GROUP_MAX]> {
-        at.map_while(|at| Chunked::get(self, at)).map(R::hash).collect()
-    }
-
-    fn replace(&mut self, at: usize, row: R) -> Option<R> {
-        self.get_mut(at).map(|place| std::mem::replace(place, row))
-    }
-
-    fn push(&mut self, row: R) {
-        Chunked::push(self, row);
-    }
-
-    fn pop(&mut self) -> Option<R> {
-        Chunked::pop(self)
-    }
-
-    fn chunks(&self) -> impl Iterator<Item = Cow<'_, [R]>> {
-        Chunked::chunks(self).map(Cow::Borrowed)
-    }
-}
-
 /// The size of the largest leaf group, which is that of the users table.
-pub(crate) const LEAF_GROUP_MAX: usize = leaf_group_size(record::Table::Users) as usize;
+const LEAF_GROUP_MAX: usize = leaf_group_size(record::Table::Users) as usize;
 const _: () = assert!(leaf_group_size(record::Table::Wallets) as usize <= LEAF_GROUP_MAX);
 
 /// The leaves of one group.
 pub type LeafGroup = SmallVec<[Leaf; LEAF_GROUP_MAX]>;
-
-/// A borrowed row of a table: a plain reference, or a `Cow` if the table can spill to disk.
-pub type RowRef<'a, R> = <<R as Row>::Rows as Rows<R>>::RowRef<'a>;
 
 /// The address of a row in a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -127,7 +55,7 @@ pub struct Slot {
 }
 
 struct Partition<R: Row> {
-    rows: R::Rows,
+    rows: Chunked<R>,
     index: HashTable<u32>,
     hasher: DefaultHashBuilder,
     order: KeyIndex,
@@ -135,19 +63,19 @@ struct Partition<R: Row> {
     changes: u64,
 }
 
-fn key_at<R: Row>(rows: &R::Rows, slot: u32) -> Option<R::Key> {
-    rows.key((slot as usize).checked_sub(1)?)
+fn key_at<R: Row>(rows: &Chunked<R>, slot: u32) -> Option<R::Key> {
+    rows.get((slot as usize).checked_sub(1)?).map(R::key)
 }
 
 /// Returns the function from slots to keys that the ordered index needs.
-fn key_of<R: Row>(rows: &R::Rows) -> impl Fn(u32) -> RowKey {
-    |slot| key_at::<R>(rows, slot).map_or(RowKey::MIN, |key| R::row_key(&key))
+fn key_of<R: Row>(rows: &Chunked<R>) -> impl Fn(u32) -> RowKey {
+    |slot| key_at(rows, slot).map_or(RowKey::MIN, |key| R::row_key(&key))
 }
 
 impl<R: Row> Partition<R> {
     fn new() -> Self {
         Self {
-            rows: R::Rows::default(),
+            rows: Chunked::default(),
             index: HashTable::new(),
             hasher: DefaultHashBuilder::default(),
             order: KeyIndex::default(),
@@ -155,12 +83,12 @@ impl<R: Row> Partition<R> {
         }
     }
 
-    fn row(&self, slot: u32) -> Option<RowRef<'_, R>> {
+    fn row(&self, slot: u32) -> Option<&R> {
         self.rows.get((slot as usize).checked_sub(1)?)
     }
 
     fn key(&self, slot: u32) -> Option<R::Key> {
-        key_at::<R>(&self.rows, slot)
+        key_at(&self.rows, slot)
     }
 
     fn find(&self, key: &R::Key) -> Option<u32> {
@@ -171,36 +99,32 @@ impl<R: Row> Partition<R> {
     /// Adds the row at `slot`, which must exist, to the hash index.
     fn add_to_index(&mut self, slot: u32, key: &R::Key) {
         let (rows, hasher) = (&self.rows, &self.hasher);
-        let hash_of = |slot: &u32| key_at::<R>(rows, *slot).map_or(0, |key| hasher.hash_one(key));
+        let hash_of = |slot: &u32| key_at(rows, *slot).map_or(0, |key| hasher.hash_one(key));
         self.index.insert_unique(hasher.hash_one(key), slot, hash_of);
     }
 
-    /// Returns the leaf of `slot` with its row hash left at zero.
-    fn links(&self, slot: u32) -> Option<Leaf> {
-        let key = if slot == 0 { RowKey::MIN } else { R::row_key(&self.key(slot)?) };
+    fn leaf(&self, slot: u32) -> Option<Leaf> {
+        let (key, row) = match slot {
+            0 => (RowKey::MIN, Hash::ZERO),
+            _ => self.row(slot).map(|row| (R::row_key(&row.key()), row.hash()))?,
+        };
         let next = match self.order.successor(slot) {
             Some(next) => R::row_key(&self.key(next)?),
             None => RowKey::MAX,
         };
-        Some(Leaf { key, next, row: Hash::ZERO })
-    }
-
-    fn leaf(&self, slot: u32) -> Option<Leaf> {
-        let row = if slot == 0 { Hash::ZERO } else { self.row(slot)?.hash() };
-        Some(Leaf { row, ..self.links(slot)? })
+        Some(Leaf { key, next, row })
     }
 
     /// Returns the leaves in slot order, starting with the lower bound.
     fn leaves(&self) -> impl Iterator<Item = Leaf> {
         let Self { rows, order, .. } = self;
         // Successors are scattered in memory. A dense array of keys causes fewer cache misses.
-        let keys: Vec<Option<R::Key>> = (0..rows.count()).map(|at| rows.key(at)).collect();
+        let keys: Vec<R::Key> = rows.iter().map(R::key).collect();
         // A separate tight loop lets the CPU overlap the cache misses.
-        let next = order.links().map(|next| *keys.get((next? as usize).checked_sub(1)?)?);
+        let next = order.links().map(|next| keys.get((next? as usize).checked_sub(1)?).copied());
         let next: Vec<Option<R::Key>> = next.collect();
         // Stream the leaves: collecting them all would take as much memory as the rows.
-        let of = |row: &R| (R::row_key(&row.key()), row.hash());
-        let parts = rows.chunks().flat_map(move |chunk| chunk.iter().map(of).collect::<Vec<_>>());
+        let parts = rows.iter().map(|row| (R::row_key(&row.key()), row.hash()));
         let parts = std::iter::once((RowKey::MIN, Hash::ZERO)).chain(parts);
         parts.zip(next).map(|((key, row), next)| Leaf {
             key,
@@ -210,12 +134,12 @@ impl<R: Row> Partition<R> {
     }
 
     /// Builds a partition from its rows in slot order. Keys must be distinct.
-    fn from_rows(rows: R::Rows) -> Self {
-        let count: u32 = narrow(rows.count(), "slots have 32 bits");
-        let order = KeyIndex::build(count, key_of::<R>(&rows));
-        let index = HashTable::with_capacity(rows.count());
+    fn from_rows(rows: Chunked<R>) -> Self {
+        let count: u32 = narrow(rows.len(), "slots have 32 bits");
+        let order = KeyIndex::build(count, key_of(&rows));
+        let index = HashTable::with_capacity(rows.len());
         let mut partition = Self { rows, index, order, ..Self::new() };
-        for slot in (1..).take(partition.rows.count()) {
+        for slot in (1..).take(partition.rows.len()) {
             if let Some(key) = partition.key(slot) {
                 partition.add_to_index(slot, &key);
             }
@@ -226,7 +150,7 @@ impl<R: Row> Partition<R> {
     /// Replaces the row at `slot` and returns the old version.
     fn replace(&mut self, slot: u32, row: R) -> Option<R> {
         self.changes += 1;
-        self.rows.replace((slot as usize).checked_sub(1)?, row)
+        Some(std::mem::replace(self.rows.get_mut((slot as usize).checked_sub(1)?)?, row))
     }
 
     /// Appends a row with a new key; returns its slot and its predecessor's.
@@ -234,7 +158,7 @@ impl<R: Row> Partition<R> {
         let key = row.key();
         self.changes += 1;
         self.rows.push(row);
-        let (slot, before) = self.order.insert(&R::row_key(&key), key_of::<R>(&self.rows));
+        let (slot, before) = self.order.insert(&R::row_key(&key), key_of(&self.rows));
         self.add_to_index(slot, &key);
         (slot, before)
     }
@@ -245,9 +169,9 @@ impl<R: Row> Partition<R> {
         let (old_key, key) = (self.key(slot)?, row.key());
         let found = self.index.find_entry(self.hasher.hash_one(old_key), |other| *other == slot);
         found.ok()?.remove();
-        let old_before = self.order.unlink(slot, &R::row_key(&old_key), key_of::<R>(&self.rows));
+        let old_before = self.order.unlink(slot, &R::row_key(&old_key), key_of(&self.rows));
         let old = self.replace(slot, row)?;
-        let before = self.order.link(slot, &R::row_key(&key), key_of::<R>(&self.rows));
+        let before = self.order.link(slot, &R::row_key(&key), key_of(&self.rows));
         self.add_to_index(slot, &key);
         Some((old, [old_before, before]))
     }
@@ -257,11 +181,11 @@ impl<R: Row> Partition<R> {
     fn remove_last(&mut self) -> Option<(R, u32)> {
         let Self { rows, index, hasher, order, changes } = self;
         *changes += 1;
-        let slot = u32::try_from(rows.count()).ok()?;
-        let key = key_at::<R>(rows, slot)?;
+        let slot = u32::try_from(rows.len()).ok()?;
+        let key = key_at(rows, slot)?;
         let found = index.find_entry(hasher.hash_one(key), |other| *other == slot);
         found.ok()?.remove();
-        let before = order.remove_last(&R::row_key(&key), key_of::<R>(rows));
+        let before = order.remove_last(&R::row_key(&key), key_of(rows));
         Some((rows.pop()?, before))
     }
 }
@@ -271,15 +195,9 @@ impl<R: Row> Partition<R> {
 pub struct IndexedRows<R: Row>(Partition<R>);
 
 impl<R: Row> IndexedRows<R> {
-    /// Indexes in-memory rows, given in slot order. Keys must be distinct.
+    /// Indexes rows that are given in slot order. Keys must be distinct.
     #[must_use]
     pub fn new(rows: Chunked<R>) -> Self {
-        Self::from_rows(rows.into())
-    }
-
-    /// Indexes rows in any storage, given in slot order. Keys must be distinct.
-    #[must_use]
-    pub fn from_rows(rows: R::Rows) -> Self {
         Self(Partition::from_rows(rows))
     }
 
@@ -289,11 +207,9 @@ impl<R: Row> IndexedRows<R> {
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.0.rows.count()
+        self.0.rows.len()
     }
-}
 
-impl<R: Row<Rows = Chunked<R>>> IndexedRows<R> {
     /// Returns the rows in slot order.
     pub fn rows(&self) -> impl Iterator<Item = &R> {
         self.0.rows.iter()
@@ -380,7 +296,7 @@ impl<R: Row> Table<R> {
 
     /// Replaces a partition.
     pub fn load(&mut self, partition: u16, IndexedRows(ready): IndexedRows<R>) {
-        let (old, new) = (self.partition(partition).rows.count(), ready.rows.count());
+        let (old, new) = (self.partition(partition).rows.len(), ready.rows.len());
         let changes = self.changes(partition) + 1;
         *self.partition_mut(partition) = Partition { changes, ..ready };
         self.count = self.count - old + new;
@@ -419,13 +335,13 @@ impl<R: Row> Table<R> {
 
     /// Returns the row at `slot`.
     #[must_use]
-    pub fn at(&self, slot: Slot) -> Option<RowRef<'_, R>> {
+    pub fn at(&self, slot: Slot) -> Option<&R> {
         self.partition(slot.partition).row(slot.slot)
     }
 
     /// Returns the row with `key`.
     #[must_use]
-    pub fn get(&self, key: &R::Key) -> Option<RowRef<'_, R>> {
+    pub fn get(&self, key: &R::Key) -> Option<&R> {
         self.at(self.find(key)?)
     }
 
@@ -456,12 +372,12 @@ impl<R: Row> Table<R> {
         let mut touched = slots.clone();
         for (slot, old) in slots.into_iter().zip(rows).rev() {
             let new = self.replace(slot, old);
-            new.into_iter().for_each(|new| undone(&new, self.at(slot).as_deref()));
+            new.into_iter().for_each(|new| undone(&new, self.at(slot)));
         }
         for slot in added.into_iter().rev() {
             let part = self.partition_mut(slot.partition);
             assert_eq!(
-                part.rows.count(),
+                part.rows.len(),
                 slot.slot as usize,
                 "rows are removed in reverse order of insertion"
             );
@@ -507,12 +423,7 @@ impl<R: Row> Table<R> {
     pub fn leaf_group(&self, slot: Slot) -> LeafGroup {
         let part = self.partition(slot.partition);
         let first = slot.slot - slot.slot % R::LEAF_GROUP_LEN;
-        let bound = (first == 0).then_some(Hash::ZERO);
-        // A row's position is its slot minus one.
-        let last = first as usize + R::LEAF_GROUP_LEN as usize - 1;
-        let rows = part.rows.hashes((first as usize).saturating_sub(1)..last);
-        let leaf = |(slot, row)| Some(Leaf { row, ..part.links(slot)? });
-        (first..).zip(bound.into_iter().chain(rows)).filter_map(leaf).collect()
+        (first..).take(R::LEAF_GROUP_LEN as usize).map_while(|slot| part.leaf(slot)).collect()
     }
 
     /// Returns the leaves of a partition in slot order, starting with the lower bound.
@@ -520,17 +431,12 @@ impl<R: Row> Table<R> {
         self.partition(partition).leaves()
     }
 
-    /// Returns the rows of a partition in slot order, chunk by chunk.
-    pub fn chunks(&self, partition: u16) -> impl Iterator<Item = Cow<'_, [R]>> {
-        self.partition(partition).rows.chunks()
-    }
-
     /// Returns the slot of the greatest key at or below `key` in the partition, or slot 0 if there
     /// is none.
     #[must_use]
     pub fn floor(&self, partition: u16, key: &R::Key) -> Slot {
         let Partition { rows, order, .. } = self.partition(partition);
-        Slot { partition, slot: order.floor(&R::row_key(key), key_of::<R>(rows)) }
+        Slot { partition, slot: order.floor(&R::row_key(key), key_of(rows)) }
     }
 
     /// Returns the rows with keys from `first` to `last` in key order, within the partition of
@@ -539,7 +445,7 @@ impl<R: Row> Table<R> {
         &'a self,
         first: &R::Key,
         last: &R::Key,
-    ) -> impl Iterator<Item = RowRef<'a, R>> + use<'a, R> {
+    ) -> impl Iterator<Item = &'a R> + use<'a, R> {
         let (from, to) = (R::row_key(first), R::row_key(last));
         let start = self.floor(from.partition(), first);
         let slots = std::iter::successors(Some(start), |slot| self.successor(*slot));
@@ -564,7 +470,7 @@ impl<R: Row> Table<R> {
 
     /// Returns the number of rows in a partition.
     pub(crate) fn rows_in(&self, partition: u16) -> usize {
-        self.partition(partition).rows.count()
+        self.partition(partition).rows.len()
     }
 
     /// Returns the number of rows.
@@ -578,24 +484,10 @@ impl<R: Row> Table<R> {
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
-}
 
-impl<R: Row<Rows = Chunked<R>>> Table<R> {
     /// Returns the rows of a partition in slot order.
     #[must_use]
     pub fn rows(&self, partition: u16) -> &Chunked<R> {
         &self.partition(partition).rows
-    }
-}
-
-impl<R: Row<Rows = SpillableRows<R>>> Table<R> {
-    /// Enables spilling: from now on, the partition's rows move to `spill` when there are many.
-    pub(crate) fn spill_to(&mut self, partition: u16, spill: &Arc<dyn Spill>) {
-        self.partition_mut(partition).rows.spill_to(spill);
-    }
-
-    /// Returns the row at `slot` if it is in memory.
-    pub(crate) fn in_memory(&self, slot: Slot) -> Option<&R> {
-        self.partition(slot.partition).rows.in_memory((slot.slot as usize).checked_sub(1)?)
     }
 }

@@ -196,9 +196,9 @@ fn read_with_base(store: &CheckpointStore) -> (u64, Vec<u64>) {
         payload.read_exact(&mut height[..7])?;
         let mut all = match part {
             // Leave the rest of the base unread.
-            PayloadKind::Base(_) => return Ok(vec![u64::from_le_bytes(height)]),
+            PayloadKind::Base => return Ok(vec![u64::from_le_bytes(height)]),
             PayloadKind::Incremental(base) => base,
-            PayloadKind::Full(_) => Vec::new(),
+            PayloadKind::Full => Vec::new(),
         };
         payload.read_exact(&mut height[7..])?;
         all.push(u64::from_le_bytes(height));
@@ -261,7 +261,7 @@ fn only_data_that_is_not_read_again_is_evicted_from_the_page_cache() {
         checkpoints.write(1, height, base, &mut fill).unwrap();
     };
     let take = |payload: &mut Payload<'_>, part: PayloadKind<u64>| {
-        let wanted = if matches!(part, PayloadKind::Base(_)) { MIB } else { u64::MAX };
+        let wanted = if matches!(part, PayloadKind::Base) { MIB } else { u64::MAX };
         io::copy(&mut payload.take(wanted), &mut io::sink())
     };
     write(10, None, 6 * MIB);

@@ -374,22 +374,3 @@ fn old_large_frames_are_evicted_with_a_higher_limit_during_catch_up() {
         assert_eq!(evicted, expected, "{written:?}, catching up: {catching_up}");
     }
 }
-
-#[test]
-fn a_file_opened_through_a_link_is_not_truncated_until_unlinked() {
-    use kanjo_store::disk::Disk;
-    let dir = tempfile::tempdir().unwrap();
-    let (wanted, link) = (dir.path().join("wanted"), dir.path().join("rows.tmp"));
-    for is_symbolic in [true, false] {
-        std::fs::write(&wanted, [7; 64]).unwrap();
-        let make = if is_symbolic { std::os::unix::fs::symlink } else { std::fs::hard_link };
-        make(&wanted, &link).unwrap();
-        let file = Disk::open(&RealDisk, &link).unwrap();
-        std::fs::remove_file(&link).unwrap();
-        assert!(file.truncate_unlinked(1).is_err());
-        assert_eq!(std::fs::read(&wanted).unwrap(), [7; 64]);
-        std::fs::remove_file(&wanted).unwrap();
-        file.truncate_unlinked(1).unwrap();
-        assert_eq!(file.byte_len().unwrap(), 1);
-    }
-}
