@@ -8,16 +8,23 @@ use anyhow::{Result, ensure};
 
 /// Each layer, and the other layers that it may depend on.
 const LAYERS: &[(&str, &[&str])] = &[
+    ("runtime", &[]),
     ("crypto", &[]),
     ("core", &["crypto"]),
-    ("storage", &["crypto", "core"]),
-    ("api", &["crypto", "core"]),
-    ("cluster", &["crypto", "core", "storage", "api"]),
-    ("node", &["crypto", "core", "storage", "api", "cluster"]),
-    ("sql", &["crypto", "core", "storage", "api"]),
-    ("services", &["crypto", "core", "storage", "api", "cluster"]),
-    ("bin", &["crypto", "core", "storage", "api", "cluster", "node", "sql", "services"]),
-    ("testing", &["crypto", "core", "storage", "api", "cluster", "node", "sql", "services", "bin"]),
+    ("storage", &["runtime", "crypto", "core"]),
+    ("api", &["runtime", "crypto", "core"]),
+    ("cluster", &["runtime", "crypto", "core", "storage", "api"]),
+    ("node", &["runtime", "crypto", "core", "storage", "api", "cluster"]),
+    ("sql", &["runtime", "crypto", "core", "storage", "api"]),
+    ("services", &["runtime", "crypto", "core", "storage", "api", "cluster"]),
+    ("bin", &["runtime", "crypto", "core", "storage", "api", "cluster", "node", "sql", "services"]),
+    (
+        "testing",
+        &[
+            "runtime", "crypto", "core", "storage", "api", "cluster", "node", "sql", "services",
+            "bin",
+        ],
+    ),
     ("xtask", &[]),
 ];
 
