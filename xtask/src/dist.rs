@@ -75,6 +75,7 @@ pub fn dist(options: &Options) -> Result<()> {
     fs::write(path("SHA256SUMS"), format!("{sums}\n"))?;
 
     for file in files.iter().map(String::as_str).chain(["SHA256SUMS"]) {
+        #[expect(clippy::disallowed_methods, reason = "a build can be repeated")]
         fs::rename(path(file), options.out.join(file))?;
     }
     eprintln!("\nWrote {}:\n{sums}", options.out.display());

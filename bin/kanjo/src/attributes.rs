@@ -9,11 +9,12 @@
 
 use crate::error::{CliError, CliResult};
 use kanjo_client::AttributeOpening;
+use kanjo_files::Readers;
 use kanjo_types::{ChainId, UserId};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -65,13 +66,7 @@ impl AttributeStore {
         let json = Zeroizing::new(json);
         let staged = staged(&path);
         erase_file(&staged)?;
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&staged)
-            .map_err(failed)?;
-        file.write_all(&json).and_then(|()| file.sync_all()).map_err(failed)
+        kanjo_files::create(&staged, &json, Readers::Owner).map_err(failed)
     }
 
     /// Replaces the current attribute with the staged one if the ledger `accepted` the commitment,
@@ -83,7 +78,7 @@ impl AttributeStore {
             return Ok(());
         }
         erase_file(&path)?;
-        fs::rename(staged(&path), &path).map_err(|error| CliError::file(&path, error))
+        kanjo_files::rename(&staged(&path), &path).map_err(|error| CliError::file(&path, error))
     }
 
     /// Loads an attribute. Returns `None` if it is not stored.
@@ -132,9 +127,7 @@ fn erase_file(path: &Path) -> CliResult<bool> {
     let zeros = vec![0u8; usize::try_from(length).unwrap_or(0)];
     file.write_all(&zeros).and_then(|()| file.sync_all()).map_err(failed)?;
     fs::remove_file(path).map_err(failed)?;
-    if let Some(directory) = path.parent() {
-        File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
-    }
+    kanjo_files::sync_parent(path).map_err(failed)?;
     Ok(true)
 }
 

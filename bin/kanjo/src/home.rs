@@ -14,6 +14,7 @@ use crate::error::{CliError, CliResult};
 use crate::proven::TokenPins;
 use kanjo_client::keys::KeyStore;
 use kanjo_client::zones::ZonePair;
+use kanjo_files::Readers;
 use kanjo_types::{BridgeId, ChainId, Genesis, UserId, WalletId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -148,16 +149,14 @@ fn load_or_default<T: DeserializeOwned + Default>(path: &Path, hint: &str) -> Cl
     }
 }
 
-/// Writes `value` as JSON, by renaming a temporary file over the old one.
+/// Writes `value` as JSON, and creates the directory if necessary.
 pub(crate) fn save_atomically(path: &Path, value: &impl Serialize) -> CliResult {
     let failed = |error: std::io::Error| CliError::file(path, error);
     let json = serde_json::to_vec_pretty(value).map_err(|error| CliError::file(path, error))?;
     if let Some(directory) = path.parent() {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(failed)?;
     }
-    let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
-    fs::write(&temporary, json).map_err(failed)?;
-    fs::rename(&temporary, path).map_err(failed)
+    kanjo_files::replace(path, &json, Readers::Anyone).map_err(failed)
 }
 
 const BOOK_VERSION: u8 = 1;

@@ -12,13 +12,14 @@
 use crate::config::Config;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_api::health::{ClockStatus, Problem};
+use kanjo_files::Readers;
 pub use kanjo_replica::clock::Reading;
 use kanjo_replica::clock::{ClockProblem, LedgerClock, Prior};
 use kanjo_types::{Header, codec};
 use parking_lot::{Mutex, MutexGuard};
 use rustix::time::{ClockId, clock_gettime};
 use sha2::{Digest as _, Sha256};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -79,11 +80,8 @@ fn save(dir: &Path, source: &dyn Clock, checkpoint: Reading) -> io::Result<()> {
     let Reading { wall_ms: time_ms, monotonic_ms } = checkpoint;
     let boot_id = source.boot_id().unwrap_or_default();
     let bytes = codec::to_bytes(&Record { boot_id, monotonic_ms, time_ms });
-    let temporary = dir.join("clock.new");
-    let mut file = std::fs::File::create(&temporary)?;
-    file.write_all(&[bytes.as_slice(), &Sha256::digest(&bytes)].concat())?;
-    file.sync_all()?;
-    std::fs::rename(temporary, path(dir))
+    let content = [bytes.as_slice(), &Sha256::digest(&bytes)].concat();
+    kanjo_files::replace(&path(dir), &content, Readers::Anyone)
 }
 
 fn load(dir: &Path) -> Option<Record> {

@@ -4,6 +4,7 @@
 //! `cargo xtask sdks` installs and builds what these tests run; they download nothing.
 #![forbid(unsafe_code)]
 #![allow(
+    clippy::disallowed_methods,
     clippy::expect_used,
     clippy::indexing_slicing,
     clippy::panic,

@@ -1,6 +1,12 @@
 //! Integration tests of `kanjo-sql`, run through `kanjo` as users do.
 #![allow(missing_docs, dead_code, reason = "tests")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic
+)]
 
 mod client_tools;
 mod clients;

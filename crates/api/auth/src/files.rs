@@ -15,10 +15,11 @@
 //! Directories have mode 0700 and files 0600.
 
 use crate::AuthError;
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
-use std::io::{Read as _, Write as _};
+use kanjo_files::Readers;
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::Read as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -56,20 +57,7 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), AuthError> {
         let error = std::io::Error::other("it is a symbolic link; change its target instead");
         return Err(AuthError::io(path)(error));
     }
-    let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
-    let write = || {
-        // A leftover may have another mode, or be a link.
-        let _ = fs::remove_file(&temporary);
-        let mut options = OpenOptions::new();
-        let mut file = options.write(true).create_new(true).mode(0o600).open(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
-    };
-    let written = write().inspect_err(|_| drop(fs::remove_file(&temporary)));
-    written.map_err(AuthError::io(path))
+    kanjo_files::replace(path, bytes, Readers::Owner).map_err(AuthError::io(path))
 }
 
 /// Reads a file that only its owner can open, or that root shares with one group by mode 0440, as

@@ -29,15 +29,16 @@ use crate::rules::GuardState;
 use crate::signing::GuardedKey;
 use crate::tpm::{Address, TpmError};
 use ed25519_zebra::{SigningKey, VerificationKeyBytes};
+use kanjo_files::Readers;
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_store::slots::{SlotError, SlotFile};
 use kanjo_transport::keys::TransportKey;
 use kanjo_transport::session::ConnectionError;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, DirBuilder, OpenOptions, Permissions};
-use std::io::{self, Read, Write};
+use std::fs::{self, DirBuilder, Permissions};
+use std::io::{self, Read};
 use std::num::NonZeroU64;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -186,7 +187,7 @@ pub fn init(dir: &Path, settings: &Settings) -> Result<SentinelInfo, DirectoryEr
         path: dir.join("settings.json"),
         why: error.to_string(),
     })?;
-    write_file(&dir.join("settings.json"), text.as_bytes(), false)?;
+    write_file(&dir.join("settings.json"), text.as_bytes())?;
     write_seed(&vote_path, &seed)?;
     let channel_key = channel.public();
     let OpenAttestor { attestor, trust } = parts;
@@ -309,7 +310,7 @@ pub fn restore_guard(dir: &Path) -> Result<(), DirectoryError> {
     let (settings, path) =
         (Settings { attestor, ..read_settings(dir)? }, dir.join("settings.json"));
     let text = serde_json::to_vec_pretty(&settings).map_err(|it| file_error(&path)(it.into()))?;
-    write_file(&path, &text, false)?;
+    write_file(&path, &text)?;
     let key = VerificationKeyBytes::from(&SigningKey::from(*read_vote_seed(dir)?)).into();
     let mut attestor = open_attestor(dir, &settings.attestor, false)?.attestor;
     Guard::create(key, &mut guard, attestor.as_mut())?;
@@ -381,17 +382,11 @@ fn random_seed() -> Result<Zeroizing<[u8; 32]>, DirectoryError> {
 
 fn write_seed(path: &Path, seed: &[u8; 32]) -> Result<(), DirectoryError> {
     let text = Zeroizing::new(format!("{KEY_START}{}\n", hex::encode(seed)));
-    write_file(path, text.as_bytes(), true)
+    kanjo_files::create(path, text.as_bytes(), Readers::Owner).map_err(file_error(path))
 }
 
-/// Writes a file durably. With `new`, fails if the file already exists.
-fn write_file(path: &Path, content: &[u8], new: bool) -> Result<(), DirectoryError> {
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(!new).create_new(new).mode(0o600);
-    let mut file = options.open(path).map_err(file_error(path))?;
-    file.write_all(content).and_then(|()| file.sync_all()).map_err(file_error(path))?;
-    let dir = path.parent().unwrap_or(Path::new("."));
-    RealDisk.sync_dir(dir).map_err(file_error(dir))
+fn write_file(path: &Path, content: &[u8]) -> Result<(), DirectoryError> {
+    kanjo_files::replace(path, content, Readers::Owner).map_err(file_error(path))
 }
 
 fn read_vote_seed(dir: &Path) -> Result<Zeroizing<[u8; 32]>, DirectoryError> {

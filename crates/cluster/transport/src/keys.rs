@@ -1,10 +1,11 @@
 //! Static X25519 transport keys. A node's public key is part of its certificate.
 
 use crate::session::ConnectionError;
+use kanjo_files::Readers;
 use snow::params::DHChoice;
 use snow::resolvers::{CryptoResolver, DefaultResolver};
 use std::fs;
-use std::io::{Read, Write};
+use std::io::Read;
 use std::path::Path;
 use zeroize::Zeroizing;
 
@@ -110,11 +111,7 @@ impl TransportKey {
         text.extend_from_slice(FILE_START.as_bytes());
         text.extend_from_slice(digits.as_slice());
         text.push(b'\n');
-        let mut file = new_private_file(path).map_err(refused)?;
-        file.write_all(&text).and_then(|()| file.sync_all()).map_err(refused)?;
-        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let directory = fs::File::open(parent.unwrap_or(Path::new("."))).map_err(refused)?;
-        directory.sync_all().map_err(refused)
+        kanjo_files::create(path, &text, Readers::Owner).map_err(refused)
     }
 }
 
@@ -140,14 +137,6 @@ fn open_to_others(about: &fs::Metadata) -> bool {
 #[cfg(not(unix))]
 fn open_to_others(_: &fs::Metadata) -> bool {
     false
-}
-
-fn new_private_file(path: &Path) -> std::io::Result<fs::File> {
-    let mut options = fs::OpenOptions::new();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.open(path)
 }
 
 #[cfg(test)]

@@ -235,7 +235,7 @@ fn distribute(shared: &Path, members: &[(&NodeBackup, PathBuf)]) -> std::io::Res
     let Some(((_, first), others)) = members.split_first() else { return Ok(()) };
     others.iter().try_for_each(|(_, dir)| copy_content(shared, dir))?;
     for entry in fs::read_dir(shared)?.collect::<Result<Vec<_>, _>>()? {
-        fs::rename(entry.path(), first.join(entry.file_name()))?;
+        kanjo_files::rename(&entry.path(), &first.join(entry.file_name()))?;
     }
     fs::remove_dir(shared)
 }
@@ -520,7 +520,6 @@ impl LogWriter {
 /// The locked directory in which a restore is built. It is removed unless it is published.
 pub(super) struct Staging {
     pub path: PathBuf,
-    parent: PathBuf,
     is_published: bool,
     _lock: File,
 }
@@ -556,14 +555,14 @@ impl Staging {
                 if old.is_dir() { fs::remove_dir_all(&old) } else { fs::remove_file(&old) };
             removed.map_err(BackupError::io(&old))?;
         }
-        Ok(Self { path, parent: parent.to_owned(), is_published: false, _lock: lock })
+        Ok(Self { path, is_published: false, _lock: lock })
     }
 
     fn publish(mut self, destination: &Path) -> Result<(), BackupError> {
         sync_directories(&self.path).map_err(BackupError::io(&self.path))?;
-        fs::rename(&self.path, destination).map_err(BackupError::io(destination))?;
+        kanjo_files::rename(&self.path, destination).map_err(BackupError::io(destination))?;
         self.is_published = true;
-        RealDisk.sync_dir(&self.parent).map_err(BackupError::io(&self.parent))
+        Ok(())
     }
 }
 

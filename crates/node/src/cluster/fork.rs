@@ -14,6 +14,7 @@ use crate::persist::store::BlockStore;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use kanjo_consensus::participation::Participation;
+use kanjo_files::Readers;
 use kanjo_replica::fork::{CertifiedHash, proves_fork};
 use kanjo_replica::recovery::PeerRequest;
 use kanjo_replica::witness::membership_created_by;
@@ -21,7 +22,6 @@ use kanjo_transport::bus::Topic;
 use kanjo_types::codec;
 use kanjo_types::membership::Membership;
 use serde_json::json;
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,13 +39,8 @@ pub(crate) fn record(data: &Path, ours: &CertifiedHash, theirs: &CertifiedHash) 
     let side = |it: &CertifiedHash| json!({ "header": it.header, "certificate": it.certificate });
     let evidence = json!({ "height": ours.height, "ours": side(ours), "theirs": side(theirs) });
     let path = evidence_path(data);
-    let write = || -> io::Result<()> {
-        let mut file = std::fs::File::create(&path)?;
-        file.write_all(format!("{evidence:#}\n").as_bytes())?;
-        file.sync_all()?;
-        std::fs::File::open(data)?.sync_all()
-    };
-    let place = match write() {
+    let text = format!("{evidence:#}\n");
+    let place = match kanjo_files::replace(&path, text.as_bytes(), Readers::Anyone) {
         Ok(()) => format!("both certificates are in {}", path.display()),
         Err(error) => format!("cannot write {}: {error}; they are {evidence}", path.display()),
     };

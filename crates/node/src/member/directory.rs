@@ -20,6 +20,7 @@ use crate::persist::data;
 use kanjo_auth::files::private_dir;
 use kanjo_auth::{AuthDir, ClientAuth};
 use kanjo_client::{Client, Limits};
+use kanjo_files::Readers;
 use kanjo_proof::LightClient;
 use kanjo_proof::proof::MembershipProof;
 use kanjo_sentinel::client::{Signer, SignerError};
@@ -190,10 +191,8 @@ impl NewMember {
 
 pub(super) fn write(path: &Path, content: &impl Serialize) -> Result<(), MemberError> {
     let text = serde_json::to_string_pretty(content).map_err(json_error(path))?;
-    let temporary = path.with_extension("json.tmp");
-    fs::write(&temporary, format!("{text}\n")).map_err(io_error(&temporary))?;
-    fs::File::open(&temporary).and_then(|file| file.sync_all()).map_err(io_error(&temporary))?;
-    fs::rename(&temporary, path).map_err(io_error(path))
+    kanjo_files::replace(path, format!("{text}\n").as_bytes(), Readers::Anyone)
+        .map_err(io_error(path))
 }
 
 /// Reads `member.json` from `dir`.

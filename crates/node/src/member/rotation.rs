@@ -15,7 +15,6 @@ use crate::persist::read_only::is_running;
 use kanjo_auth::{AuthDir, ClientAuth};
 use kanjo_proof::LightClient;
 use kanjo_sentinel::directory::Settings;
-use kanjo_store::disk::{Disk as _, RealDisk};
 use kanjo_types::membership::{Attestor, NodeCertificate};
 use std::fs;
 use std::io;
@@ -94,8 +93,7 @@ pub fn switch_keys(dir: &Path) -> Result<Option<MemberFile>, MemberError> {
     directory::write(&dir.join("certificate.json"), &file.certificate)?;
     for name in ["sentinel", "transport.key", "member.json"] {
         if next.join(name).exists() {
-            fs::rename(next.join(name), dir.join(name)).map_err(io_error(dir))?;
-            RealDisk.sync_dir(dir).map_err(io_error(dir))?;
+            kanjo_files::rename(&next.join(name), &dir.join(name)).map_err(io_error(dir))?;
         }
     }
     remove_dir(&next)?;

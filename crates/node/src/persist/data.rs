@@ -14,14 +14,14 @@
 
 use kanjo_auth::AuthError;
 use kanjo_auth::files::private_dir;
+use kanjo_files::Readers;
 use kanjo_transport::keys::TransportKey;
 use kanjo_types::block::{Certificate, Header, Vote, challenge, integrity_answer, vote_digest};
 use kanjo_types::genesis::GenesisError;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{Genesis, Hash};
-use std::fs::{self, OpenOptions};
-use std::io::{self, Read as _, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 pub(crate) use kanjo_replica::storage::layout::{certificates_path, checkpoints_path, log_path};
@@ -131,12 +131,10 @@ pub fn create(dir: &Path, genesis: &Genesis, vote_secret: [u8; 32]) -> Result<()
         path: path.clone(),
         reason: error.to_string(),
     })?;
-    write_durably(&vote_key_path(dir), hex::encode(vote_secret).as_bytes(), 0o600)?;
+    write_durably(&vote_key_path(dir), hex::encode(vote_secret).as_bytes(), Readers::Owner)?;
     mark_original(dir)?;
     // Write the genesis last: without it, the directory does not count as a ledger.
-    write_durably(&path, json.as_bytes(), 0o644)?;
-    let handle = fs::File::open(dir).map_err(io_error(dir))?;
-    handle.sync_all().map_err(io_error(dir))
+    write_durably(&path, json.as_bytes(), Readers::Anyone)
 }
 
 /// Lets a standalone node sign from `dir`, whether or not it is a copy. Operators use
@@ -169,16 +167,11 @@ pub fn create_member(dir: &Path, genesis: &Genesis, link: &TransportKey) -> Resu
         path: key_path.clone(),
         source: io::Error::other(error),
     })?;
-    write_durably(&path, json.as_bytes(), 0o644)?;
-    let handle = fs::File::open(dir).map_err(io_error(dir))?;
-    handle.sync_all().map_err(io_error(dir))
+    write_durably(&path, json.as_bytes(), Readers::Anyone)
 }
 
-fn write_durably(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DataError> {
-    let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path);
-    let mut file = opened.map_err(io_error(path))?;
-    file.write_all(bytes).map_err(io_error(path))?;
-    file.sync_all().map_err(io_error(path))
+fn write_durably(path: &Path, bytes: &[u8], readers: Readers) -> Result<(), DataError> {
+    kanjo_files::replace(path, bytes, readers).map_err(io_error(path))
 }
 
 /// Reads and validates the genesis of the ledger in `dir`.

@@ -8,6 +8,7 @@
 //! # Invariants
 //! - A starting node discards both files, so no backup, flag or restart can repeat a request.
 
+use kanjo_files::Readers;
 use kanjo_replica::recovery::OperatorRequest;
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -52,9 +53,7 @@ pub enum OperatorError {
 }
 
 fn write(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let temporary = dir.join(format!("{name}.tmp"));
-    fs::write(&temporary, bytes)?;
-    fs::rename(&temporary, dir.join(name))
+    kanjo_files::replace(&dir.join(name), bytes, Readers::Anyone)
 }
 
 /// Removes any request and answer.

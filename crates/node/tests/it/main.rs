@@ -3,7 +3,13 @@
 //!
 //! They form one test binary, so that shared code is compiled and linked only once.
 #![allow(missing_docs, dead_code, reason = "tests")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic
+)]
 
 mod access;
 mod accounts;

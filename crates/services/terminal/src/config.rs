@@ -10,6 +10,7 @@
 
 use jiff::Timestamp;
 use kanjo_client::api::journal::Period;
+use kanjo_files::Readers;
 use kanjo_netting::bilateral::ChainError;
 use kanjo_netting::commitment::PairSecret;
 use kanjo_netting::roster::Member;
@@ -22,9 +23,9 @@ use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{Access, ChainId, Hash, PublicKey, TokenId, UserId, codec};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder};
+use std::io::ErrorKind;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -396,15 +397,14 @@ pub fn create(
         why: "the operating system's random number generator failed".to_owned(),
     })?;
     let digits = Zeroizing::new(hex::encode(secret.as_slice()) + "\n");
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
-    let mut file = file.map_err(|error| match error.kind() {
-        ErrorKind::AlreadyExists => SetupError::AlreadyExists(dir.to_path_buf()),
-        _ => io(&path)(error),
+    kanjo_files::create(&path, digits.as_bytes(), Readers::Owner).map_err(|error| {
+        match error.kind() {
+            ErrorKind::AlreadyExists => SetupError::AlreadyExists(dir.to_path_buf()),
+            _ => io(&path)(error),
+        }
     })?;
-    file.write_all(digits.as_bytes()).and_then(|()| file.sync_all()).map_err(io(&path))?;
     let card = MasterSecret(secret).card(name, bic, address)?;
     write_json(&dir.join("card.json"), &card)?;
-    fs::File::open(dir).and_then(|dir| dir.sync_all()).map_err(io(dir))?;
     Ok(card)
 }
 
@@ -450,11 +450,5 @@ pub fn write_json(path: &Path, value: &impl Serialize) -> Result<(), SetupError>
         path: path.to_path_buf(),
         why: error.to_string(),
     })?;
-    let new = path.with_extension("json.tmp");
-    let written = fs::File::create(&new).and_then(|mut file| {
-        file.write_all(text.as_bytes())?;
-        file.write_all(b"\n")?;
-        file.sync_all()
-    });
-    written.and_then(|()| fs::rename(&new, path)).map_err(io(path))
+    kanjo_files::replace(path, format!("{text}\n").as_bytes(), Readers::Anyone).map_err(io(path))
 }

@@ -82,9 +82,7 @@ impl PreferencesFile {
     /// # Errors
     /// [`SetupError::Io`] if writing or syncing fails.
     pub fn write(&self, dir: &Path) -> Result<(), SetupError> {
-        write_json(&dir.join(FILE), self)?;
-        let synced = std::fs::File::open(dir).and_then(|dir| dir.sync_all());
-        synced.map_err(|source| SetupError::Io { path: dir.to_path_buf(), source })
+        write_json(&dir.join(FILE), self)
     }
 
     /// Returns the preferences with `change` applied.

@@ -3,13 +3,13 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kanjo_custody::Limits;
+use kanjo_files::Readers;
 use kanjo_types::UserId;
 use pgwire::api::auth::sasl::scram::{ScramSecret, gen_salted_password};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
@@ -196,16 +196,7 @@ impl RoleFile {
         if let Some(directory) = path.parent() {
             kanjo_auth::files::private_dir(directory).map_err(std::io::Error::other).map_err(io)?;
         }
-        let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
-        let write = || {
-            let mut options = fs::OpenOptions::new();
-            let mut file =
-                options.write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-            file.write_all(&json)?;
-            file.sync_all()?;
-            fs::rename(&temporary, path)
-        };
-        write().map_err(io)
+        kanjo_files::replace(path, &json, Readers::Owner).map_err(io)
     }
 
     /// Returns the SCRAM secret for a role. An unknown role gets a mock secret that matches no

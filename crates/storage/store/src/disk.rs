@@ -207,6 +207,7 @@ impl Disk for RealDisk {
         fs::create_dir_all(dir)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "callers sync the directory")]
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to)
     }

@@ -6,11 +6,11 @@ use crate::output::text::{bold, note};
 use crate::say;
 use clap::Args;
 use kanjo_client::keys::{Features, KeyError, KeyFile, Sketch, SketchError};
+use kanjo_files::Readers;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::fs::File;
-use std::io::{Read as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -63,13 +63,7 @@ fn enroll(ctx: &Context, args: &BiometricArgs, features: &Features) -> CliResult
     }
     let (sketch, key) = Sketch::enroll(&args.name, features, &ctx.new_passphrase(&args.name)?)?;
     // Overwriting a sketch would lose the key that it belongs to.
-    let write = || {
-        let mut file =
-            File::options().write(true).create_new(true).mode(0o600).open(&args.sketch)?;
-        writeln!(file, "{:#}", json!(sketch))?;
-        file.sync_all()
-    };
-    write()
+    kanjo_files::create(&args.sketch, format!("{:#}\n", json!(sketch)).as_bytes(), Readers::Owner)
         .map_err(|error| CliError::file(&args.sketch, error).hint("name a new --sketch file"))?;
     ctx.home.keys().save(&key)?;
     Ok(key)

@@ -289,7 +289,7 @@ fn open_file(path: &Path) -> io::Result<File> {
     let file =
         options.create(true).truncate(false).read(true).write(true).mode(0o600).open(path)?;
     // Syncing a new file does not make its name durable.
-    path.parent().map(|directory| File::open(directory)?.sync_all()).transpose()?;
+    kanjo_files::sync_parent(path)?;
     Ok(file)
 }
 

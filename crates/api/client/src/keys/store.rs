@@ -1,9 +1,10 @@
 //! A directory of key files.
 
 use super::{KEY_FILE_VERSION, KeyError, KeyFile, check_name};
+use kanjo_files::Readers;
 use kanjo_types::PublicKey;
 use std::fs;
-use std::io::{Read, Write};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -49,18 +50,14 @@ impl KeyStore {
             path: path.clone(),
             problem: error.to_string(),
         })?;
-        let json = Zeroizing::new(json);
-        let mut file = match create_private_file(&path) {
+        let json = Zeroizing::new([Zeroizing::new(json).as_slice(), b"\n"].concat());
+        match kanjo_files::create(&path, &json, Readers::Owner) {
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
-                return Err(KeyError::Exists(key.name().to_owned()));
+                Err(KeyError::Exists(key.name().to_owned()))
             }
-            other => other.map_err(io(&path))?,
-        };
-        file.write_all(&json)
-            .and_then(|()| file.write_all(b"\n"))
-            .and_then(|()| file.sync_all())
-            .map_err(io(&path))?;
-        Ok(path)
+            Err(error) => Err(io(&path)(error)),
+            Ok(()) => Ok(path),
+        }
     }
 
     /// Reads the key `name`.
@@ -142,17 +139,6 @@ fn create_private_dir(path: &Path) -> std::io::Result<()> {
 #[cfg(not(unix))]
 fn create_private_dir(path: &Path) -> std::io::Result<()> {
     fs::create_dir_all(path)
-}
-
-#[cfg(unix)]
-fn create_private_file(path: &Path) -> std::io::Result<fs::File> {
-    use std::os::unix::fs::OpenOptionsExt;
-    fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
-}
-
-#[cfg(not(unix))]
-fn create_private_file(path: &Path) -> std::io::Result<fs::File> {
-    fs::OpenOptions::new().write(true).create_new(true).open(path)
 }
 
 #[cfg(test)]

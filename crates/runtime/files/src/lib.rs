@@ -1,0 +1,117 @@
+//! Durable changes to files.
+//!
+//! Syncing a file does not make its name durable, because the name belongs to the directory. After
+//! a power loss, a new key could be missing, or a revoked password could be valid again. So these
+//! functions sync the directory too, and `clippy.toml` forbids [`fs::rename`] elsewhere. The block
+//! store has its own disk interface, so that tests can inject faults.
+//!
+//! # Invariants
+//! - On Unix, a change survives a power loss once its function has returned `Ok`.
+//! - A reader of a replaced file sees all of the old content or all of the new.
+#![forbid(unsafe_code)]
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::Path;
+
+/// Who may read a new file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Readers {
+    /// Only its owner: mode 0600.
+    Owner,
+    /// Anyone whom the umask and the directory admit: mode 0644.
+    Anyone,
+}
+
+fn open_new(path: &Path, readers: Readers) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(
+        &mut options,
+        match readers {
+            Readers::Owner => 0o600,
+            Readers::Anyone => 0o644,
+        },
+    );
+    options.write(true).create_new(true).open(path)
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Makes the creation or removal of `path` durable.
+///
+/// # Errors
+/// Fails if its directory cannot be opened or synced.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
+    if cfg!(unix) { File::open(parent(path))?.sync_all() } else { Ok(()) }
+}
+
+/// Creates a file that must not exist, such as a key.
+///
+/// # Errors
+/// Fails with [`io::ErrorKind::AlreadyExists`] if the name is taken. A failed write leaves no file.
+pub fn create(path: &Path, bytes: &[u8], readers: Readers) -> io::Result<()> {
+    let mut file = open_new(path, readers)?;
+    let written = file.write_all(bytes).and_then(|()| file.sync_all());
+    written.inspect_err(|_| drop(fs::remove_file(path)))?;
+    sync_parent(path)
+}
+
+/// Creates or replaces a file atomically. A crash can leave a file `NAME.RANDOM.tmp` beside it.
+///
+/// # Errors
+/// Fails on an I/O error. The old content then stays, unless only the last sync failed.
+pub fn replace(path: &Path, bytes: &[u8], readers: Readers) -> io::Result<()> {
+    let mut prefix = path.file_name().unwrap_or_default().to_owned();
+    prefix.push(".");
+    let open = |temporary: &Path| open_new(temporary, readers);
+    let file =
+        tempfile::Builder::new().prefix(&prefix).suffix(".tmp").make_in(parent(path), open)?;
+    file.as_file().write_all(bytes)?;
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    sync_parent(path)
+}
+
+/// Renames a file or a directory. It does not sync the content.
+///
+/// # Errors
+/// Fails as [`fs::rename`] does, or if a directory cannot be synced.
+#[expect(clippy::disallowed_methods, reason = "this is the replacement")]
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    sync_parent(to)?;
+    if parent(from) == parent(to) { Ok(()) } else { sync_parent(from) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::MetadataExt as _;
+
+    #[test]
+    fn concurrent_replacements_are_whole_and_leave_nothing_behind() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = &dir.path().join("file");
+        create(path, b"first", Readers::Anyone).unwrap();
+        let again = create(path, b"second", Readers::Anyone).unwrap_err();
+        assert_eq!(again.kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(fs::read(path).unwrap(), b"first");
+        let write = |byte| {
+            for _ in 0..10 {
+                replace(path, &[byte; 9_000], Readers::Owner).unwrap();
+                let content = fs::read(path).unwrap();
+                assert!(content == [content[0]; 9_000]);
+            }
+        };
+        std::thread::scope(|scope| (0..4).for_each(|it| drop(scope.spawn(move || write(it)))));
+        assert_eq!(fs::metadata(path).unwrap().mode() & 0o777, 0o600);
+
+        let taken = dir.path().join("directory");
+        fs::create_dir(&taken).unwrap();
+        assert!(replace(&taken, b"secret", Readers::Owner).is_err());
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 2);
+    }
+}
