@@ -44,6 +44,14 @@ pub struct Restore {
     pub height: u64,
 }
 
+impl Restore {
+    /// Returns whether a block with this height and time is older than the restore, and not kept.
+    #[must_use]
+    pub fn abandons(&self, height: u64, time_ms: u64) -> bool {
+        self.height < height && time_ms < self.timeline
+    }
+}
+
 /// The restores of a ledger, oldest first. Before the first one, the timeline is 0.
 #[derive(
     Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize,

@@ -75,7 +75,7 @@ pub(crate) async fn read(
         headers.insert(FORWARDED_HEADER, HeaderValue::from_static("1"));
     }
     let deadline = Instant::now() + RESPONSE_HEADER_TIMEOUT;
-    let mut refused = None;
+    let (mut refused, mut gone) = (None, None);
     let mut readers = gateway.readers();
     if parts.uri.path() == ACTIVITY_PATH {
         let leader = gateway.leader();
@@ -103,6 +103,8 @@ pub(crate) async fn read(
         };
         match answer {
             Ok(response) if is_temporary(response.status()) => refused = Some(response),
+            // Another node's index may reach further back.
+            Ok(response) if response.status() == StatusCode::GONE => gone = gone.or(Some(response)),
             // Not every node has a SQL server. One that has and is unavailable says more.
             Ok(response) if is_sql && response.status() == StatusCode::NOT_FOUND => {
                 refused.get_or_insert(response);
@@ -117,7 +119,7 @@ pub(crate) async fn read(
             }
         }
     }
-    refused.map_or_else(no_node_response, stream)
+    gone.or(refused).map_or_else(no_node_response, stream)
 }
 
 /// Returns `true` if the request may succeed on another node.

@@ -149,6 +149,9 @@ pub fn restore(
             timelines::end_later_than(dir, tip.height, tip.time_ms)
                 .and_then(|()| mark_expired(&RealDisk, dir, ledger.first_height()))
                 .map_err(BackupError::io(dir))?;
+        } else {
+            timelines::forget_later_than(dir, tip.height, tip.time_ms)
+                .map_err(BackupError::io(dir))?;
         }
         let has_sentinel = dir.join("sentinel/vote.key").exists();
         if has_sentinel {

@@ -40,7 +40,7 @@ pub(super) fn still_indexing() -> ApiError {
 
 fn dropped(first: u64, what: &str) -> ApiError {
     let message = format!(
-        "Blocks below {first} are no longer held, and may hold {what}. A backup may have them."
+        "Some blocks below {first} were pruned or lost, and may hold {what}. A backup may have them."
     );
     ApiError::new(StatusCode::GONE, "dropped", message)
 }

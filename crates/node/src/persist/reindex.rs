@@ -25,6 +25,8 @@ use std::sync::atomic::Ordering;
 const NEXT: &str = "index-next";
 const COMPLETE: &str = "index-next.complete";
 const DAMAGED: &str = "index.damaged";
+/// Each lost block costs a scan of the state. With more of them, the index starts above the last.
+const LOST_MAX: u64 = 256;
 
 fn mark(dir: &Path, name: &str) -> Result<(), SnapshotError> {
     replace_durably(&RealDisk, &dir.join(name), &[]).map_err(io_error(dir))
@@ -75,7 +77,8 @@ pub(crate) fn build(
     health: &HealthMonitor,
 ) -> Result<(), SnapshotError> {
     let (path, complete_from) = (dir.join(NEXT), store.log.complete_from());
-    let first = complete_from.min(store.snapshots.height());
+    let census = store.log.history().map(|it| it.census()).filter(|it| it.lost.len() <= LOST_MAX);
+    let first = census.map_or(complete_from, |it| it.expired_below).min(store.snapshots.height());
     let is_usable = |index: &Index| {
         index.next_height() > Some(first)
             && first_indexed(index).is_ok_and(|it| it <= complete_from)

@@ -52,8 +52,16 @@ pub(crate) fn begin(dir: &Path, height: u64, now_ms: u64) -> io::Result<()> {
 /// Ends the timelines that began after the last restored block was made, and yet claim it. A backup
 /// has those if restored members have stored their files next to the blocks that they had lost.
 pub(crate) fn end_later_than(dir: &Path, height: u64, time_ms: u64) -> io::Result<()> {
-    let later = read(dir)?.0.into_iter().filter(|it| it.timeline > time_ms && it.height < height);
+    let later = read(dir)?.0.into_iter().filter(|it| it.abandons(height, time_ms));
     later.map(|restore| restore.height).min().map_or(Ok(()), |height| begin(dir, height, 0))
+}
+
+/// Forgets the same timelines, for a member that is restored alone. If its peers are on one of
+/// them, it then [notices](kanjo_replica::recovery::Recovery::abandoned_after).
+pub(crate) fn forget_later_than(dir: &Path, height: u64, time_ms: u64) -> io::Result<()> {
+    let mut timelines = read(dir)?;
+    let forgotten = timelines.0.extract_if(.., |it| it.abandons(height, time_ms)).count();
+    if forgotten > 0 { write(dir, &timelines) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -71,6 +79,8 @@ mod tests {
             end_later_than(dir, height, time_ms).unwrap();
             assert_eq!(read(dir).unwrap().common_height(5_000), common);
         }
+        forget_later_than(dir, 40, 5_000).unwrap();
+        assert_eq!(read(dir).unwrap().current(), 5_000);
         let text = std::fs::read_to_string(path(dir)).unwrap();
         std::fs::write(path(dir), text.replace(": 30", ": 31")).unwrap();
         assert_eq!(read(dir).unwrap_err().kind(), ErrorKind::InvalidData);

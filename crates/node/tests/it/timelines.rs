@@ -96,7 +96,7 @@ fn the_members_and_a_running_gateway_agree_on_the_timeline_of_a_restored_site() 
     let payer = Client::new(&gateway.url()).unwrap();
     (0..20).for_each(|_| assert!(succeeded(&payer.submit(&cluster.transaction(0, 1, 1)).unwrap())));
     cluster.stop_all();
-    shell(cluster.temp_dir.path(), "rm -r node-?; mv copy/* .");
+    shell(cluster.temp_dir.path(), "cp -a node-3 lost; rm -r node-?; mv copy/* .");
     (0..3).for_each(|n| cluster.start(n));
     for it in &cluster.members[..2] {
         member::request(&it.dir, OperatorRequest::AcceptLoss, TIMEOUT).unwrap();
@@ -121,5 +121,14 @@ fn the_members_and_a_running_gateway_agree_on_the_timeline_of_a_restored_site() 
         });
         assert_eq!(cluster.client(n).status().unwrap().restores, restores);
     }
+
+    cluster.stop(2);
+    shell(cluster.temp_dir.path(), "rm -r node-3; mv lost node-3");
+    cluster.start(2);
+    let stale = cluster.members[2].node.take().unwrap();
+    wait(&mut cluster, "the copy of the lost history stops", |_| stale.stop_reason().is_some());
+    let reason = stale.stop().unwrap_err().to_string();
+    assert!(reason.contains(&format!("--height {kept},")), "{reason}");
+    pay(&mut cluster, 0, 2);
     cluster.stop_all();
 }

@@ -221,10 +221,18 @@ impl<H: Host, I: RecoveryIo> RecoveryTask<H, I> {
                 self.machine.participation() == Participation::Full && request.is_none();
             if !is_settled || self.state().uptime() >= next_round {
                 next_round = self.state().uptime() + interval;
-                let reports = self.survey(interval).await;
+                let mut reports = self.survey(interval).await;
                 if self.host.is_stopping() {
                     return;
                 }
+                if let Some(kept) = self.machine.abandoned_after(self.host.tip(), &reports) {
+                    return self.host.perform(Effect::Fail(format!(
+                        "the other members were restored to block {kept}, and this copy has later \
+                        blocks from before that. Restore it again with --height {kept}, or from \
+                        their current backup"
+                    )));
+                }
+                reports.retain(|_, report| !self.machine.may_be_abandoned(report));
                 if let Err(error) = self.round(&reports, request).await {
                     tracing::warn!(%error, "cannot record this member's recovery; retrying");
                 }

@@ -27,8 +27,8 @@
 //!   the members that answer have stored it.
 //!
 //! # Limits
-//! - Reports are trusted as Raft's own messages are: a lying member can delay a recovery, or
-//!   announce a needless timeline, which makes clients read blocks again.
+//! - Reports are trusted as Raft's own messages are: a lying member can delay or stop a recovery,
+//!   or announce a needless timeline, which makes clients read blocks again.
 //! - With five or more voters, a vote request that stays in the network for a whole restart and
 //!   recovery could complete an election that the floor does not cover.
 

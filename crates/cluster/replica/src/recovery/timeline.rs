@@ -5,6 +5,8 @@
 //!
 //! # Invariants
 //! - A single peer cannot make an intact member disown a block that it has certified.
+//! - An old copy whose blocks a restore has abandoned stops by itself, before it takes part. The
+//!   others do not take it for a fork. An intact member with such blocks still stops them all.
 
 use super::{LocalState, Recovery, Report, Reports};
 use kanjo_api::timeline::{Restore, Timelines};
@@ -24,6 +26,23 @@ impl Recovery {
     #[must_use]
     pub fn timelines(&self) -> &Timelines {
         &self.timelines
+    }
+
+    /// Returns the last block that this member may keep, if it is recovering and its peers know a
+    /// restore that has abandoned its newest block. It must then not [step](Self::step).
+    #[must_use]
+    pub fn abandoned_after(&self, (height, time_ms): (u64, u64), reports: &Reports) -> Option<u64> {
+        self.watermark.loss?;
+        let unknown = reports.values().flat_map(|it| it.timelines.0.difference(&self.timelines.0));
+        unknown.filter(|it| it.abandons(height, time_ms)).map(|it| it.height).min()
+    }
+
+    /// Returns whether a recovering peer has blocks beyond a restore that it has not accepted yet.
+    #[must_use]
+    pub fn may_be_abandoned(&self, report: &Report) -> bool {
+        let height = report.tip.as_ref().map_or(0, |tip| tip.height);
+        let mut unknown = self.timelines.0.difference(&report.timelines.0);
+        !report.is_intact && unknown.any(|restore| restore.height < height)
     }
 
     pub(super) fn record_restores(&mut self, local: &LocalState, reports: &Reports) {
