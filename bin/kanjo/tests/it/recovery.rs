@@ -63,18 +63,20 @@ impl Site {
     fn start_members(&mut self, parent: &str, options: &str) -> [Member; 3] {
         let options = format!(
             "--backup-to {0}/b --backup-key {0}/keys/backup.key --backup-interval 1s \
-            --segment-bytes 65536 {options}",
+            --segment-bytes 16384 {options}",
             self.dir.path().display()
         );
-        let members = ["a", "b", "w"].map(|name| {
+        let mut members = ["a", "b", "w"].map(|name| {
             let mut member =
                 Member::open(&self.dir.path().join(parent).join(name), &binaries()).unwrap();
             member.node_args = options.split_whitespace().map(str::to_owned).collect();
             member.start(Component::Sentinel).unwrap();
             member.start(Component::Node).unwrap();
-            member.wait_ready().unwrap();
             member
         });
+        for member in &mut members {
+            member.wait_ready().unwrap();
+        }
         self.harness.apis = members.iter().map(|member| member.api().to_owned()).collect();
         members
     }
@@ -664,13 +666,22 @@ fn a_sharded_site_is_rebuilt_from_a_backup_whose_oldest_blocks_have_expired() {
     site.ok(&format!(
         "cluster init c {SHORT_WINDOWS} --executor a --executor b --witness w --copies 2"
     ));
-    let options = "--snapshot-interval 10 --backup-keep 4s";
+    let options = "--snapshot-interval 10 --checkpoint-interval-s 2 --backup-keep 4s";
     let mut members = site.start_members("c", options);
     site.ok("cluster found --data c/a");
     site.wait_ready();
     site.ok(REGISTER);
     site.wait_backed_up("b", site.height(), 3);
-    site.wait_expired("b", site.wait_expired("b", site.height()));
+    wait("the logs are sharded", || {
+        site.wait_expired("b", site.height());
+        members.iter().all(|it| !it.dir.join(format!("log/{:020}.seg", 0)).exists())
+    });
+    // Without any snapshot, the members still have each other's blocks.
+    members.iter_mut().for_each(kill);
+    site.shell("rm -r c/?/snapshots");
+    let mut members = site.start_members("c", options);
+    site.wait_ready();
+    site.wait_expired("b", site.height());
     site.harness.pay(0, "1");
     let balance = site.harness.balance(0);
     site.wait_backed_up("b", site.height(), 3);

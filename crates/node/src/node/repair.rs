@@ -16,7 +16,8 @@ use crate::persist::blocks::{BlockReader, ClusterLogs};
 use crate::persist::data;
 use crate::persist::recovery::{self, OpenLedgerError};
 use crate::persist::repair::{self, Damage};
-use crate::persist::snapshot::SnapshotFiles;
+use crate::persist::snapshot::build::{Backlog, Compaction};
+use crate::persist::snapshot::{SnapshotError, SnapshotFiles, remove_dir};
 use bytes::Bytes;
 use kanjo_replica::history::{History, Scrubber, salvage};
 use kanjo_store::checkpoint::CheckpointStore;
@@ -161,6 +162,43 @@ impl Repair<'_> {
         result
     }
 
+    /// Builds the snapshot at the start of the log from the older blocks, whoever holds them.
+    fn rebuild_snapshot(
+        &self,
+        genesis: &Genesis,
+        files: &SnapshotFiles,
+        blocks: BlockReader,
+    ) -> Result<(), SnapshotError> {
+        let (end, is_stopping) = (blocks.first_held(), self.should_stop);
+        tracing::warn!(height = end, "no member offers a snapshot; building it from old blocks");
+        let hash = |height| match is_stopping() {
+            true => Err(SnapshotError::Stopping),
+            false => Ok(blocks.signed_header(height)?.header.hash().0),
+        };
+        let prefix = (0..end).map(hash).collect::<Result<_, _>>()?;
+        let (blocks, mut newest, mut height) = (&blocks.with_prefix(prefix), None, 0);
+        let interval = self.config.snapshots.interval_transactions.get();
+        // The damaged ones stay until the end, in case a block turns out to be missing.
+        let scratch = &SnapshotFiles { data: files.data.join("snapshot-rebuild"), ..files.clone() };
+        while height < end {
+            scratch.retain(|kept| kept == height)?;
+            let step = Compaction {
+                files: scratch,
+                genesis,
+                blocks,
+                previous: newest.as_ref(),
+                is_stopping,
+            };
+            let mut backlog = Backlog::after(height);
+            step.count(&mut backlog, interval, u64::MAX)?;
+            height = backlog.height.clamp(height + 1, end);
+            newest = Some(step.build(height)?);
+        }
+        let built = newest.ok_or(SnapshotError::Missing(end))?;
+        files.import(&built.manifest, &mut |number| built.chunk(number).map(|it| vec![it]))?;
+        remove_dir(&scratch.data)
+    }
+
     fn fetch(
         &self,
         genesis: &Genesis,
@@ -189,10 +227,21 @@ impl Repair<'_> {
                     Damage::Block(height) => snapshots.first() > Some(&height),
                     Damage::Logs | Damage::Snapshot => true,
                 };
-                // A peer that has only just come up gets one more interval to send what is missing.
-                if sources.offers().values().any(replaces)
-                    && std::mem::replace(&mut has_offer, true)
+                let offers = sources.offers();
+                if matches!(damage, Damage::Snapshot)
+                    && offers.values().flatten().all(|it| *it < blocks.first_held())
                 {
+                    match self.rebuild_snapshot(
+                        genesis,
+                        files,
+                        blocks.clone().with_history(history.clone()),
+                    ) {
+                        Ok(()) => return Ok(true),
+                        Err(error) => tracing::warn!(%error, "cannot rebuild the snapshot"),
+                    }
+                }
+                // A peer that has only just come up gets one more interval to send what is missing.
+                if offers.values().any(replaces) && std::mem::replace(&mut has_offer, true) {
                     return Ok(false);
                 }
                 tracing::warn!(%missing, "cannot start: {damage}; waiting for a member that has a copy");

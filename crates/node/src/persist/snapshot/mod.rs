@@ -283,7 +283,7 @@ fn read_manifest(dir: &Path) -> Result<Manifest, SnapshotError> {
     Ok(Manifest::decode(&fs::read(&path).map_err(io_error(&path))?)?)
 }
 
-pub(super) fn remove_dir(path: &Path) -> Result<(), SnapshotError> {
+pub(crate) fn remove_dir(path: &Path) -> Result<(), SnapshotError> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_error(path)(error)),
         _ => Ok(()),
