@@ -103,14 +103,18 @@ impl Site {
         self.ok("status")["height"].as_u64().unwrap()
     }
 
+    fn try_pay(&self) {
+        // With a short replay window, a payment may expire on a busy machine.
+        self.command("pay operator alice 1 --token VSM").output().unwrap();
+        std::thread::sleep(std::time::Duration::from_millis(500));
+    }
+
     /// Pays until the backup has lost the blocks up to `height`, and returns its first height.
     fn wait_expired(&self, target: &str, height: u64) -> u64 {
         let show = format!("backup show --from {target} --key keys/backup.key");
         let first = || self.ok(&show)["first_height"].as_u64().unwrap();
         wait("blocks expire", || {
-            // With a short replay window, a payment may expire on a busy machine.
-            self.command("pay operator alice 1 --token VSM").output().unwrap();
-            std::thread::sleep(std::time::Duration::from_millis(500));
+            self.try_pay();
             first() > height
         });
         first()
@@ -449,6 +453,16 @@ fn a_whole_site_is_rebuilt_from_its_continuous_backup() {
     assert_eq!(site.harness.balance(1), "5000000");
     site.wait_backed_up("b", site.height(), 3);
     site.ok("verify --backup b --key keys/restore.key");
+
+    // The old target refuses a site that went back, even before its first payment.
+    members.iter_mut().for_each(kill);
+    site.ok(&format!(
+        "restore --from b --key keys/restore.key --site back --height {}",
+        height - 2
+    ));
+    let _members = site.start_members("back", "");
+    site.release("back");
+    site.fails("backup --data back/a --to b --key keys/backup.key", "diverged");
 }
 
 #[test]
@@ -661,19 +675,19 @@ fn a_backup_on_s3_keeps_its_retention_time_and_the_restored_node_starts_a_new_on
 
 #[test]
 #[ignore = "slow: cargo xtask e2e recovery"]
-fn a_sharded_site_is_rebuilt_from_a_backup_whose_oldest_blocks_have_expired() {
+fn a_sharded_site_survives_the_loss_of_its_snapshots_its_old_blocks_and_its_disks() {
     let mut site = Site::new();
     site.ok(&format!(
         "cluster init c {SHORT_WINDOWS} --executor a --executor b --witness w --copies 2"
     ));
-    let options = "--snapshot-interval 10 --checkpoint-interval-s 2 --backup-keep 4s";
+    let options = "--snapshot-interval 10 --checkpoint-interval-s 2";
     let mut members = site.start_members("c", options);
     site.ok("cluster found --data c/a");
     site.wait_ready();
     site.ok(REGISTER);
     site.wait_backed_up("b", site.height(), 3);
     wait("the logs are sharded", || {
-        site.wait_expired("b", site.height());
+        site.try_pay();
         members.iter().all(|it| !it.dir.join(format!("log/{:020}.seg", 0)).exists())
     });
     // Without any snapshot, the members still have each other's blocks.
@@ -681,7 +695,23 @@ fn a_sharded_site_is_rebuilt_from_a_backup_whose_oldest_blocks_have_expired() {
     site.shell("rm -r c/?/snapshots");
     let mut members = site.start_members("c", options);
     site.wait_ready();
+
+    // Without the old blocks, a new backup starts from a snapshot, and the old one has them.
+    members.iter_mut().for_each(kill);
+    site.shell("rm c/?/history/*.blk; mv b old");
+    let options = &format!("{options} --backup-keep 4s");
+    let mut members = site.start_members("c", options);
+    site.wait_ready();
+    site.harness.pay(0, "1");
+    site.wait_backed_up("b", site.height(), 3);
+    site.fails("block show 1", "block_lost");
+    site.ok("restore blocks --from old --key keys/backup.key --data c/b");
+    wait("the blocks are back", || {
+        site.try_pay();
+        !site.dir.path().join("c/b/restored-blocks").exists()
+    });
     site.wait_expired("b", site.height());
+    site.ok("block show 1");
     site.harness.pay(0, "1");
     let balance = site.harness.balance(0);
     site.wait_backed_up("b", site.height(), 3);

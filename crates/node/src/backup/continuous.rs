@@ -185,15 +185,16 @@ impl Task {
         session.has_retention = self.keep.is_some();
         session.writer.refresh()?;
         let next_height = session.writer.next_height();
+        let height = node.map_or(u64::MAX, |node| node.tip.borrow().height);
         let writes_blocks = node.is_none_or(|node| {
-            let height = node.tip.borrow().height;
             let [oldest, last] = self.earlier_heights;
             self.earlier_heights = [last, Some(height)];
             // A new session always compares the two histories.
             is_new || stores_blocks(node.has_backup_role(), height, oldest, next_height)
         });
         session.write(writes_blocks.then_some(node.is_some()), &mut |_, _| {})?;
-        let height = session.writer.next_height().saturating_sub(1);
+        // Pruning relies on this height, and later blocks in the backup have not been compared.
+        let height = height.min(session.writer.next_height().saturating_sub(1));
         self.status.height.set(i64::try_from(height).unwrap_or(i64::MAX));
         self.status.details.lock().has_blocks = session.writer.tip().is_some();
         self.session = Some(session);
@@ -220,9 +221,11 @@ impl Task {
 }
 
 /// Returns whether a node at `height`, which was at `oldest` two rounds ago, stores blocks in a
-/// backup that ends below `next_height`.
+/// backup that ends below `next_height`. A node that is behind the backup only compares them.
 fn stores_blocks(has_role: bool, height: u64, oldest: Option<u64>, next_height: u64) -> bool {
-    oldest >= Some(next_height) || (has_role && height.saturating_add(1) != next_height)
+    oldest >= Some(next_height)
+        || (has_role && height >= next_height)
+        || height.saturating_add(1) < next_height
 }
 
 #[cfg(test)]
@@ -235,5 +238,6 @@ mod tests {
         assert!(!stores_blocks(false, 10, Some(9), 10));
         assert!(stores_blocks(false, 10, Some(10), 10));
         assert!(!stores_blocks(true, 9, Some(9), 10));
+        assert!(stores_blocks(false, 8, Some(8), 10));
     }
 }

@@ -19,7 +19,7 @@ mod source;
 pub use continuous::ContinuousBackup;
 pub use expiry::expire;
 pub use restore::{Destination, RestoreOptions, RestorePoint, RestoreReport, RestoredNode};
-pub use restore::{VerifyReport, confirm, restore, verify};
+pub use restore::{VerifyReport, confirm, restore, restore_blocks, verify};
 pub use source::{BackupReport, check_continues, create, newest_block};
 
 use crate::audit::{AuditError, Report};
@@ -141,6 +141,9 @@ pub enum Error {
     /// Another process uses the directory.
     #[error("another node or restore is using {0}")]
     Busy(PathBuf),
+    /// Only a member takes single blocks.
+    #[error("{0} is a standalone node, which can only be restored as a whole")]
+    NotMember(PathBuf),
     /// Only a standalone node is confirmed.
     #[error(
         "{0} is a cluster member, which recovers from the others or by 'kanjo cluster recover'"

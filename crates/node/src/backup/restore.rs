@@ -8,7 +8,7 @@ use crate::backup::{Error, base};
 use crate::clock::{Clock as _, SystemClock};
 use crate::persist::read_only::{FinalLogs, is_cluster, is_running};
 use crate::persist::snapshot::{Snapshot, SnapshotError};
-use crate::persist::{data, timelines, watermark};
+use crate::persist::{data, repair, timelines, watermark};
 use kanjo_backup::{Backup, BackupError, Damage, Key, NodeBackup, Record, RestoreKey, Tip};
 use kanjo_consensus::entry::Entry;
 use kanjo_ledger::block::genesis_block;
@@ -21,6 +21,7 @@ use kanjo_types::Genesis;
 use kanjo_types::stored::encode_block;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::Write as _;
+use std::ops::RangeInclusive;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -171,10 +172,7 @@ pub fn restore(
         });
     }
     if let Some((_, dir)) = placed.first().filter(|_| options.audits) {
-        let report = audit::verify(dir, progress)?;
-        if !report.ok {
-            return Err(Error::Invalid(Box::new(report)));
-        }
+        require_valid(dir, progress)?;
     }
     staging.publish(root)?;
     Ok(RestoreReport {
@@ -184,6 +182,48 @@ pub fn restore(
         nodes: restored,
         missing,
     })
+}
+
+/// Hands the backup's blocks up to `height`, or all, to the member in `dir`, which may be running.
+/// It takes those that the cluster lacks, and then deletes the rest. Returns their heights.
+///
+/// # Errors
+/// Fails if the blocks are invalid or of another history, or `dir` is not a member's.
+pub fn restore_blocks(
+    backup: &Backup,
+    dir: &Path,
+    height: Option<u64>,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<RangeInclusive<u64>, Error> {
+    let genesis = data::load_genesis(dir)?;
+    let (found, expected) = (backup.ledger().chain, genesis.chain_id());
+    if found != expected {
+        return Err(BackupError::WrongLedger { found, expected }.into());
+    }
+    let own = FinalLogs::open(dir, &genesis, false)?;
+    let certificates = own.certificates.ok_or_else(|| Error::NotMember(dir.to_owned()))?;
+    let newest = backup.tip()?.ok_or(BackupError::MissingBlocks(0))?;
+    let restores = timelines::read(dir).map_err(BackupError::io(dir))?.0.into_iter();
+    let kept = restores.filter(|it| it.abandons(newest.height, newest.time_ms)).map(|it| it.height);
+    let last = height
+        .unwrap_or_else(|| kept.fold(newest.height, u64::min))
+        .min(own.next_height.saturating_sub(1));
+    let destination = repair::restored_blocks_path(dir);
+    let staging = Staging::create(&destination)?;
+    let ledger = write_ledger(backup, &staging.path, RestorePoint::Height(last), progress)?;
+    // A member that has this hash only in its snapshot compares it when it opens the blocks.
+    let own_hash = certificates.header_hashes(last..last + 1).unwrap_or_default().pop();
+    if own_hash.is_some_and(|hash| hash != ledger.tip.header_hash.0) {
+        return Err(BackupError::Diverged(last).into());
+    }
+    require_valid(&staging.path, progress)?;
+    staging.publish(&destination)?;
+    Ok(ledger.first_height()..=last)
+}
+
+fn require_valid(dir: &Path, progress: &mut dyn FnMut(Progress)) -> Result<(), Error> {
+    let report = audit::verify(dir, progress)?;
+    if report.ok { Ok(()) } else { Err(Error::Invalid(Box::new(report))) }
 }
 
 /// Writes the keys, credentials and audit logs of `node` into `dir`.

@@ -4,7 +4,7 @@ use crate::backup::{Error, base};
 use crate::clock::{Clock as _, SystemClock};
 use crate::member;
 use crate::persist::read_only::{FinalLogs, ReadOnlyDisk, holds_block, is_cluster, is_running};
-use crate::persist::{data, watermark};
+use crate::persist::{data, timelines, watermark};
 use kanjo_backup::{Backup, BackupError, BackupKey, Ledger, Record, Source, Target, Tip, Writer};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_replica::history::{Absence, CertifiedEntry, Heights, History};
@@ -198,6 +198,17 @@ impl Session {
         !is_cluster(&self.genesis) || !self.sentinel_files.is_empty()
     }
 
+    /// Fails if the backup goes on with blocks that a restore has abandoned. Comparing headers
+    /// would show that only once the node has made another block.
+    fn check_timeline(&self, next_height: u64) -> Result<(), BackupError> {
+        let Some(tip) = self.writer.tip().filter(|tip| tip.height >= next_height) else {
+            return Ok(());
+        };
+        let restores = timelines::read(&self.dir).map_err(BackupError::io(&self.dir))?.0;
+        let restore = restores.iter().find(|it| it.abandons(tip.height, tip.time_ms));
+        restore.map_or(Ok(()), |restore| Err(BackupError::Diverged(restore.height + 1)))
+    }
+
     /// Stores the node's newest snapshot as the base of a new backup, and returns its height.
     fn store_own_snapshot(&self, logs: &FinalLogs) -> Result<u64, Error> {
         let snapshot = base::files(&self.dir, ReadOnlyDisk, &self.genesis).newest()?;
@@ -223,6 +234,7 @@ impl Session {
             if logs.certificates.is_none() && logs.next_height < self.writer.next_height() {
                 return Err(Error::Behind(self.writer.next_height() - 1));
             }
+            self.check_timeline(logs.log.next_height())?;
             let mut source = AllCopies {
                 logs: &logs,
                 dir: (history_path(&self.dir), self.genesis.chain_id()),
@@ -230,7 +242,7 @@ impl Session {
                 history: &self.history,
                 first_height: 0,
             };
-            if self.has_retention && self.writer.tip().is_none() && source.lacks_old_blocks() {
+            if self.has_retention && self.writer.tip().is_none() && source.lacks_old_blocks()? {
                 source.first_height = self.store_own_snapshot(&logs)?;
             }
             written =
@@ -341,15 +353,21 @@ impl AllCopies<'_> {
         opened.map_err(|error| BackupError::io(path)(io::Error::other(error.to_string())))
     }
 
-    fn lacks_old_blocks(&self) -> bool {
+    fn lacks_old_blocks(&self) -> Result<bool, BackupError> {
         let mut lacking = Heights::from(0..self.logs.log.first_held());
         if let Some(history) = self.history.upgrade() {
-            return !lacking.is_empty() && history.census().complete_from() > 0;
+            // The start of a backup is final, so it waits until every block is found or lost.
+            let census = history.census();
+            let unknown = if census.copies == 0 { &lacking } else { &census.unreachable };
+            if let Some(height) = unknown.first() {
+                return Err(unreadable(height, Absence::Unreachable));
+            }
+            return Ok(!census.lost.is_empty() || (census.expired_below > 0 && !lacking.is_empty()));
         }
         if let Ok(ranges) = self.ranges() {
             ranges.for_each(|file| lacking = lacking.without(&file.heights.clone().into()));
         }
-        !lacking.is_empty()
+        Ok(!lacking.is_empty())
     }
 }
 

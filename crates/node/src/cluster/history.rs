@@ -81,9 +81,12 @@ impl Maintenance {
     /// Runs the keeper's rounds until the node stops.
     pub(crate) fn keep_history(self, mut keeper: Keeper, disk: &Arc<dyn kanjo_store::disk::Disk>) {
         lower_priority();
-        let mut unopened: BTreeSet<PathBuf> = repair::replaced_logs(&self.config.data);
+        let mut opened: BTreeSet<PathBuf> = BTreeSet::new();
         let mut logged_at: Option<Instant> = None;
         while !self.health.stopping() {
+            let present = repair::replaced_logs(&self.config.data);
+            opened.retain(|dir| present.contains(dir));
+            let mut unopened = &present - &opened;
             let (started_at, before, round) =
                 (Instant::now(), self.history.census(), self.round(!unopened.is_empty()));
             while let Some(dir) = round.is_current.then(|| unopened.pop_first()).flatten() {
@@ -91,6 +94,7 @@ impl Maintenance {
                 if !logs.is_some_and(|logs| self.history.add_replaced_logs(dir.clone(), logs)) {
                     tracing::warn!(dir = %dir.display(), "these logs are not read or deleted");
                 }
+                opened.insert(dir);
             }
             let result = keeper.run(&round).and_then(|has_copied| {
                 keeper.released_logs.drain(..).try_for_each(std::fs::remove_dir_all)?;

@@ -125,7 +125,12 @@ pub(crate) fn set_aside(files: &SnapshotFiles) -> Result<(), SnapshotError> {
     files.rename(&staging, &aside)
 }
 
-/// Returns the directories of the logs that a snapshot or a repair has replaced.
+/// Returns the directory in which a member finds blocks from a backup.
+pub(crate) fn restored_blocks_path(dir: &Path) -> PathBuf {
+    dir.join("restored-blocks")
+}
+
+/// Returns that directory, and those of the logs that a snapshot or a repair has replaced.
 pub(crate) fn replaced_logs(dir: &Path) -> BTreeSet<PathBuf> {
     let is_replaced = |entry: &std::fs::DirEntry| {
         let name = entry.file_name();
@@ -134,7 +139,8 @@ pub(crate) fn replaced_logs(dir: &Path) -> BTreeSet<PathBuf> {
             .any(|it| name.to_string_lossy().starts_with(it))
     };
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.filter(is_replaced).map(|entry| entry.path()).collect()
+    let restored = Some(restored_blocks_path(dir)).filter(|path| path.exists());
+    entries.filter(is_replaced).map(|entry| entry.path()).chain(restored).collect()
 }
 
 /// Opens what is intact of the logs in such a directory.

@@ -11,6 +11,7 @@ use indicatif::ProgressBar;
 use kanjo_auth::files::{private_dir, read_private, write_private};
 use kanjo_backup::{Backup, BackupError, Key, RestoreKey, Target, Tip};
 use kanjo_node::Config;
+use kanjo_node::audit::Progress;
 use kanjo_node::backup::{
     self, ContinuousBackup, Destination, Error, RestoreOptions, RestorePoint, RestoreReport,
 };
@@ -112,6 +113,24 @@ pub struct RestoreArgs {
 
 #[derive(Debug, Subcommand)]
 enum RestoreCommand {
+    /// Give a member, which may be running, the blocks that its cluster has lost.
+    #[command(
+        after_help = "Example:\n  kanjo restore blocks --from ./backup --key backup.key --data ./a"
+    )]
+    Blocks {
+        /// A directory or s3://BUCKET/PREFIX.
+        #[arg(long, value_name = "TARGET")]
+        from: Target,
+        /// The backup key or the restore key.
+        #[arg(long, value_name = "FILE")]
+        key: PathBuf,
+        /// Data directory of the member.
+        #[arg(long, value_name = "DIR")]
+        data: PathBuf,
+        /// Stop at this block, such as the last lost one, to save time and disk space.
+        #[arg(long, value_name = "N")]
+        height: Option<u64>,
+    },
     /// Let a restored or copied standalone node sign again. Stop the original for good first.
     #[command(
         after_help = "Example:\n  kanjo restore confirm --data ./bank --original-height 1200"
@@ -337,12 +356,24 @@ fn show(ctx: &Context, from: &Target, key: &Path) -> CliResult {
 
 /// Runs `kanjo restore`.
 pub fn restore(ctx: &Context, args: &RestoreArgs) -> CliResult {
-    if let Some(RestoreCommand::Confirm { data, original_height, accept_data_loss }) = &args.command
-    {
-        let height = backup::confirm(data, original_height.filter(|_| !accept_data_loss))?;
-        return ctx.output(&json!({ "height": height }), || {
-            say!("Confirmed. The node continues after block {}.", grouped(height));
-        });
+    match &args.command {
+        Some(RestoreCommand::Confirm { data, original_height, accept_data_loss }) => {
+            let height = backup::confirm(data, original_height.filter(|_| !accept_data_loss))?;
+            return ctx.output(&json!({ "height": height }), || {
+                say!("Confirmed. The node continues after block {}.", grouped(height));
+            });
+        }
+        Some(RestoreCommand::Blocks { from, key, data, height }) => {
+            let backup = Backup::open(from, &read_key(key)?.backup_key(), None)?;
+            let restored =
+                with_progress(ctx, |it| backup::restore_blocks(&backup, data, *height, it))?;
+            let (first, last) = restored.into_inner();
+            return ctx.output(&json!({ "first_height": first, "height": last }), || {
+                say!("Verified blocks {} to {}.", grouped(first), grouped(last));
+                say!("The member takes those that are lost. Watch 'kanjo cluster status'.");
+            });
+        }
+        None => {}
     }
     let destination = match &args.site {
         Some(site) => Destination::Site(site),
@@ -360,14 +391,19 @@ pub fn restore(ctx: &Context, args: &RestoreArgs) -> CliResult {
     let point = point.unwrap_or(RestorePoint::Latest);
     let backup = Backup::open(from, &key.backup_key(), args.expect_chain)?;
     let options = RestoreOptions { destination, point, audits: !args.skip_audit };
+    let report = with_progress(ctx, |progress| backup::restore(&backup, &key, &options, progress))?;
+    show_restored(ctx, backup.ledger().chain, &report)
+}
+
+fn with_progress<T>(ctx: &Context, work: impl FnOnce(&mut dyn FnMut(Progress)) -> T) -> T {
     let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
-    let report = backup::restore(&backup, &key, &options, &mut |progress| {
+    let outcome = work(&mut |progress| {
         bar.set_length(progress.blocks_total);
         bar.set_position(progress.blocks_done);
         bar.set_message(progress.phase);
     });
     bar.finish_and_clear();
-    show_restored(ctx, backup.ledger().chain, &report?)
+    outcome
 }
 
 /// Warns about the members that have never backed up to this target.

@@ -259,6 +259,12 @@ fn show(ctx: &Context, plan: &RecoveryPlan, genesis: &Genesis, next: &str) -> Cl
             floor.signers
         ));
     }
+    if genesis.cluster.copies.is_some() {
+        note(
+            "warning: the history is sharded, so the survivor may lack some old blocks. Keep the \
+            backup, and run 'kanjo restore blocks' after the recovery",
+        );
+    }
     if !rules.floor.meets(floor) {
         note(&format!("warning: with this floor, {} can forge proofs for ever", rules.floor));
     }
