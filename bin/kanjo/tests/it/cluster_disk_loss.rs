@@ -361,7 +361,8 @@ fn a_fork_is_reported_first_and_stops_every_node_that_sees_it() {
     bank.reset(2);
     bank.start(&[0, 2]);
     assert!(bank.operate("recover", 2, &["--accept-data-loss"]).0);
-    bank.pay(0);
+    // Until c passes the end of b's history, its own vote there would send it into recovery again.
+    (0..6).for_each(|_| bank.pay(0));
 
     // Cut off from its peers, b keeps running with the other history.
     bank.members[1].node_args =
