@@ -538,6 +538,7 @@ impl MemberThreads {
         if let Err(error) = joined.and(threads.join(Group::Finality)) {
             tracing::error!(%error, "a pipeline stage failed");
         }
+        self.host.cluster.is_raft_stopping.store(true, Ordering::Release);
         self.raft_runtime.block_on(self.raft.stop());
         self.transport.mesh.close();
         self.transport.router.close();

@@ -147,3 +147,19 @@ fn followers_lose_no_votes_while_their_sentinels_are_offline() {
     cluster.assert_agree(Duration::from_secs(10));
     cluster.stop_all();
 }
+
+#[test]
+fn a_leader_that_waits_for_its_sentinel_can_be_stopped() {
+    let mut cluster = Cluster::new(3, 0, 4);
+    cluster.start_all();
+    cluster.pay(0, 0, 1, 1);
+    cluster.assert_agree(Duration::from_secs(60));
+    let leader = cluster.wait_leader();
+    cluster.members[leader].is_sentinel_offline.store(true, Ordering::Release);
+    let (client, payment) = (cluster.client(leader), cluster.transaction(0, 1, 1));
+    std::thread::spawn(move || drop(client.submit(&payment)));
+    let node = cluster.members[leader].node.take().unwrap();
+    common::wait_until("its proposal is blocked", || !node.leads());
+    common::with_timeout("stop", move || node.stop()).unwrap();
+    cluster.stop_all();
+}

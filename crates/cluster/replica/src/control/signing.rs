@@ -18,6 +18,7 @@ use kanjo_types::Hash;
 use kanjo_types::membership::{Notice, NoticeSignature};
 use openraft::AsyncRuntime;
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -324,7 +325,8 @@ impl<H: Host> ProposalSigner for SentinelProposalSigner<H> {
                 host.perform(Effect::Sign(ToSign::Proposals { requests: requests.clone(), reply }));
                 let signed = answer.await.unwrap_or_else(|_| Err(stopping()));
                 let is_blocked = matches!(signed, Err(ProposalSignerError::Unreachable(_)))
-                    && !host.is_stopping();
+                    && !host.is_stopping()
+                    && !host.state().is_raft_stopping.load(Ordering::Acquire);
                 let update = |was: &mut bool| std::mem::replace(was, is_blocked) != is_blocked;
                 host.state().signing_blocked.send_if_modified(update);
                 if !is_blocked {

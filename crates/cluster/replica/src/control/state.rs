@@ -58,6 +58,8 @@ pub struct ControlState<R: AsyncRuntime> {
     pub(super) sentinel: Mutex<SentinelState>,
     /// Whether Raft is blocked on an unavailable sentinel.
     pub(super) signing_blocked: watch::Sender<bool>,
+    /// Whether Raft is being stopped, so that it must no longer wait for the sentinel.
+    pub is_raft_stopping: AtomicBool,
     /// The last term in which this member stepped down as leader; 0 if there is none.
     pub(super) resigned_term: watch::Sender<u64>,
     /// When the signer last got back from the sentinel.
@@ -95,6 +97,7 @@ impl<R: AsyncRuntime> ControlState<R> {
             certificates_blocked: AtomicBool::new(false),
             sentinel: Mutex::default(),
             signing_blocked: watch::Sender::new(false),
+            is_raft_stopping: AtomicBool::new(false),
             resigned_term: watch::Sender::new(0),
             signing_seen_at: Mutex::default(),
             started_at: Instant::now(),
