@@ -50,5 +50,5 @@ pub use ledger::{
     PreparedPartition, SupplyMismatch,
 };
 pub use ops::governance::membership::NoticeError;
-pub use ops::tables::{Violation, expression};
+pub use ops::tables::Violation;
 pub use state::idempotency::FirstOutcome;

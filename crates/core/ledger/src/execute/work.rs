@@ -11,14 +11,10 @@
 
 use crate::admission::PreparedTransaction;
 use crate::ledger::Ledger;
-use kanjo_types::invariant::narrow;
-use kanjo_types::outcome::ResultCode;
-use kanjo_types::row::Value;
 use kanjo_types::{Operation, SignedTransaction};
-use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The work budget of a transaction, in units.
-pub const TRANSACTION_WORK_MAX: u64 = 1 << 24;
+pub use kanjo_expression::{TRANSACTION_WORK_MAX, WorkBudget};
+
 /// The work after which a block takes no further transaction, in units.
 pub const BLOCK_WORK_MAX: u64 = 1 << 24;
 /// The work after which no further timer fires in a block, in units. The rest of the block's budget
@@ -38,55 +34,10 @@ pub(crate) const POSTING: usize = 50;
 pub(crate) const ROW_SCANNED: usize = 16;
 /// The price of checking and indexing a row for one constraint, apart from the key's values.
 pub(crate) const CONSTRAINT_KEY: usize = 64;
-/// The price of one step of an expression, apart from the bytes that it reads.
-pub(crate) const EXPRESSION_STEP: usize = 3;
-/// The additional price of a step of decimal arithmetic, apart from the length of its operands.
-pub(crate) const DECIMAL_STEP: usize = 60;
 /// The price of defining a relation.
 pub(crate) const DEFINITION: usize = 10_000;
 /// The price of an operation on elliptic curve points.
 pub(crate) const CURVE_OPERATION: usize = 5_000;
-
-/// The work that the current transaction has done.
-///
-/// It is charged through a shared reference, because most work is done while rows are borrowed. The
-/// counter is atomic only so that the ledger is `Sync`: one thread uses it.
-#[derive(Debug, Default)]
-pub struct WorkBudget(AtomicU64);
-
-impl WorkBudget {
-    /// Runs `task` with a budget of its own, of `units`, and adds what it used to this one.
-    pub(crate) fn within<T>(&self, units: u64, task: impl FnOnce(&Self) -> T) -> T {
-        let start = TRANSACTION_WORK_MAX - units;
-        let own = Self(AtomicU64::new(start));
-        let result = task(&own);
-        self.add(narrow(own.spent() - start, "a budget fits the address space"));
-        result
-    }
-
-    /// Counts work that is bounded by a constant. The next [`WorkBudget::charge`] enforces it.
-    pub(crate) fn add(&self, units: usize) {
-        let spent = self.0.load(Ordering::Relaxed);
-        self.0.store(spent.saturating_add(units as u64), Ordering::Relaxed);
-    }
-
-    /// Counts work that is about to be done, and fails if the budget does not cover it.
-    pub(crate) fn charge(&self, units: usize) -> Result<(), ResultCode> {
-        self.add(units);
-        self.check()
-    }
-
-    /// Fails if the budget is exceeded.
-    pub(crate) fn check(&self) -> Result<(), ResultCode> {
-        let is_exceeded = self.0.load(Ordering::Relaxed) > TRANSACTION_WORK_MAX;
-        if is_exceeded { Err(ResultCode::WorkLimit) } else { Ok(()) }
-    }
-
-    /// Returns the work done. Work beyond the budget was refused, so it does not count.
-    pub(crate) fn spent(&self) -> u64 {
-        self.0.load(Ordering::Relaxed).min(TRANSACTION_WORK_MAX)
-    }
-}
 
 /// Returns the price of recording a transaction of `bytes` bytes, whatever its result.
 pub(crate) fn of_transaction(transaction: &SignedTransaction, bytes: usize) -> usize {
@@ -101,11 +52,6 @@ pub(crate) fn of_transfer(transfer: &PreparedTransaction) -> u64 {
 /// Returns the price of writing a record of `bytes` bytes.
 pub(crate) fn of_record(bytes: usize) -> usize {
     ROW_WRITTEN + bytes / 4
-}
-
-/// Returns the price of encoding values as an index key.
-pub(crate) fn of_key<'a>(values: impl Iterator<Item = &'a Value>) -> usize {
-    values.map(|value| 2 + value.variable_bytes() / 8).sum()
 }
 
 impl Ledger {

@@ -8,7 +8,7 @@
 use super::expression::volatility;
 use crate::error::{Result, SqlError, code};
 use crate::values;
-use kanjo_ledger::expression::is_supported_pattern;
+use kanjo_expression::is_supported_pattern;
 use kanjo_sql_engine::bound::{ColumnId, Expr, ExprKind};
 use kanjo_sql_engine::execute;
 use kanjo_sql_types::cast::Context;

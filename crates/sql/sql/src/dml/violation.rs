@@ -5,7 +5,7 @@ use crate::error::{Result, SqlError, code};
 use crate::query::catalog::Relation;
 use crate::session::transaction::result_error;
 use crate::values;
-use kanjo_ledger::expression::{WorkBudget, holds, unique_key};
+use kanjo_expression::{WorkBudget, holds, unique_key};
 use kanjo_sql_types::{ErrorSubject, io};
 use kanjo_types::codec;
 use kanjo_types::expression::{Expression, Step};

@@ -267,15 +267,12 @@ fn date_ms(record: &ScheduleRecord, date: u32) -> Option<u64> {
 mod tests {
     use super::*;
     use kanjo_types::{Amount, TokenId, WalletId};
-    use time::{Date, Month};
 
     const HOUR_MS: u64 = 3_600_000;
 
-    fn at(year: i32, month: u8, day: u8, hour: u8) -> u64 {
-        let month = Month::try_from(month).unwrap();
-        let date = Date::from_calendar_date(year, month, day).unwrap();
-        let seconds = date.with_hms(hour, 0, 0).unwrap().assume_utc().unix_timestamp();
-        u64::try_from(seconds).unwrap() * 1_000
+    fn at(year: i16, month: i8, day: i8, hour: i8) -> u64 {
+        let time = jiff::civil::date(year, month, day).at(hour, 0, 0, 0);
+        jiff::tz::Offset::UTC.to_timestamp(time).unwrap().as_millisecond().try_into().unwrap()
     }
 
     fn schedule(

@@ -4,7 +4,7 @@
 use super::live;
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
-use crate::execute::work::{self, ROW_SCANNED};
+use crate::execute::work::ROW_SCANNED;
 use crate::ledger::Ledger;
 use crate::state::table::Row as _;
 use kanjo_types::money::Condition;
@@ -100,7 +100,7 @@ impl Ledger {
                 self.row_before(key).and_then(|row| live(&row.record)?.values.as_ref())
             {
                 let values = definition.values(values, &selection.columns);
-                work.charge(ROW_SCANNED + work::of_key(values.clone()))?;
+                work.charge(ROW_SCANNED + kanjo_expression::key_work(values.clone()))?;
                 selection.contains(&sort_key(values))
             } else {
                 false

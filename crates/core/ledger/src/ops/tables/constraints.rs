@@ -13,7 +13,7 @@ use super::index::{
 use super::references::Dependent;
 use super::write::validate_row;
 use super::{Failure, LinkTarget, live, working_rows};
-use crate::execute::work::{self, CONSTRAINT_KEY, ROW_SCANNED};
+use crate::execute::work::{CONSTRAINT_KEY, ROW_SCANNED};
 use crate::ledger::Ledger;
 use kanjo_types::RelationId;
 use kanjo_types::outcome::ResultCode;
@@ -192,7 +192,10 @@ impl<'a> Checker<'a> {
         self.ledger.check_unlocked(record)?;
         let definition = working_rows(record).ok_or(ResultCode::NoSuchRelation)?;
         let values = values.iter().copied();
-        self.ledger.write_set.work.charge(CONSTRAINT_KEY + work::of_key(values.clone()))?;
+        self.ledger
+            .write_set
+            .work
+            .charge(CONSTRAINT_KEY + kanjo_expression::key_work(values.clone()))?;
         if definition.key == columns {
             return Ok(
                 row_key(relation, values).filter(|key| self.ledger.current_row(*key).is_some())
@@ -279,7 +282,7 @@ impl<'a> Checker<'a> {
                 .find(*relation, columns, values)?
                 .map(|key| LinkTarget::Auxiliary(Table::Rows, key))),
             ForeignKeyTarget::Ledger(table) => {
-                work.charge(CONSTRAINT_KEY + work::of_key(values.iter().copied()))?;
+                work.charge(CONSTRAINT_KEY + kanjo_expression::key_work(values.iter().copied()))?;
                 Ok(values.first().and_then(|value| self.ledger.ledger_row(*table, value)))
             }
         }

@@ -6,7 +6,7 @@
 
 use super::index::references_of;
 use super::write::permits;
-use super::{Failure, expression, working_rows};
+use super::{Failure, working_rows};
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
 use crate::ledger::Ledger;
@@ -161,7 +161,7 @@ impl Ledger {
     ) -> OperationResult {
         kind.check()?;
         let RelationKind::Table(definition) = kind else { return Ok(()) };
-        expression::check_patterns(definition)?;
+        kanjo_expression::check_patterns(definition)?;
         for (_, key) in definition.foreign_keys() {
             let is_old =
                 old.is_some_and(|old| old.foreign_keys().any(|(_, old)| old.is_equivalent(key)));

@@ -11,12 +11,12 @@
 //!   a rebuild fills it at once.
 //! - `changes` holds exactly the rows that were written in a later block than their table's record.
 
-use super::expression::{WorkBudget, unique_key_within};
 use super::{live, mentioned_items, possible_rows, relation_of, working_rows};
 use crate::execute::work::CONSTRAINT_KEY;
 use crate::ledger::Ledger;
 use crate::state::rows::AuxiliaryRow;
 use crate::state::table::Row as _;
+use kanjo_expression::{WorkBudget, unique_key_within};
 use kanjo_types::hash::{self, TAG_ROW_KEY};
 use kanjo_types::invariant::narrow;
 use kanjo_types::record::{Record, RowKey, Table};

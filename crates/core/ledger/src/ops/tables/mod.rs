@@ -16,7 +16,6 @@
 mod condition;
 mod constraints;
 mod define;
-pub mod expression;
 mod index;
 mod lease;
 mod links;

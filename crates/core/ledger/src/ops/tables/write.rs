@@ -5,13 +5,13 @@
 //! against. Then, for each change: the row has the expected version; the row size; types and NOT
 //! NULL by column; CHECK by constraint; and for an insert, that its key is free.
 
-use super::expression::holds;
 use super::{Failure, Origin, working_kind, working_rows};
 use crate::execute::OperationResult;
 use crate::execute::context::ExecutionContext;
 use crate::execute::work::WorkBudget;
 use crate::ledger::Ledger;
 use crate::state::table::Row as _;
+use kanjo_expression::holds;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};

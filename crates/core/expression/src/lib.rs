@@ -4,7 +4,9 @@
 //! only compared, text is compared bytewise, and nothing depends on Unicode tables or time zones.
 //! [`kanjo_types::expression::Step`] defines the steps. A step whose operands it does not take
 //! fails with [`ResultCode::BadDefinition`].
+#![forbid(unsafe_code)]
 
+mod budget;
 mod calendar;
 mod evaluate;
 mod number;
@@ -12,11 +14,10 @@ mod pattern;
 mod regex;
 mod text;
 
-pub use crate::execute::work::WorkBudget;
+pub use budget::{TRANSACTION_WORK_MAX, WorkBudget, key_work};
 pub use evaluate::evaluate;
 pub use regex::is_supported_pattern;
 
-use crate::execute::work;
 use kanjo_types::expression::{Expression, Step};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::relation::{Definition, Rule, UniqueKey};
@@ -59,7 +60,10 @@ pub fn unique_key(
 }
 
 /// Like [`unique_key`]. It adds its work to `work`, on whose state the result does not depend.
-pub(super) fn unique_key_within(
+///
+/// # Errors
+/// See [`unique_key`].
+pub fn unique_key_within(
     definition: &Definition,
     key: &UniqueKey,
     values: &[Value],
@@ -76,12 +80,15 @@ pub(super) fn unique_key_within(
         |code| if code == ResultCode::WorkLimit { ResultCode::RowTooLarge } else { code };
     let Some(computed) = computed.map_err(too_large)? else { return Ok(None) };
     let parts = definition.values(values, &key.columns).chain(&computed);
-    work.add(work::of_key(parts.clone()));
+    work.add(key_work(parts.clone()));
     Ok((key.nulls_equal || !parts.clone().any(Value::is_null)).then(|| sort_key(parts)))
 }
 
 /// Checks that the ledger can match all regular expressions of a definition.
-pub(super) fn check_patterns(definition: &Definition) -> Result<(), ResultCode> {
+///
+/// # Errors
+/// [`ResultCode::BadDefinition`].
+pub fn check_patterns(definition: &Definition) -> Result<(), ResultCode> {
     let expressions = definition.constraints.iter().flat_map(|constraint| match &constraint.rule {
         Rule::Check { expression, .. } => vec![expression],
         Rule::Unique(key) => key.computed.iter().chain(&key.filter).collect(),

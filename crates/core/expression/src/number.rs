@@ -1,7 +1,7 @@
 //! Exact integer and decimal arithmetic, with PostgreSQL's result scales.
 
 use super::{ILL_TYPED, ValueResult, WorkBudget, text};
-use crate::execute::work::DECIMAL_STEP;
+use crate::budget::DECIMAL_STEP;
 use kanjo_types::expression::Step;
 use kanjo_types::invariant::narrow;
 use kanjo_types::outcome::ResultCode;

@@ -1,7 +1,7 @@
 //! Stack-based evaluator for expressions over a row.
 
 use super::{ILL_TYPED, ValueResult, WorkBudget, calendar, number, text};
-use crate::execute::work::EXPRESSION_STEP;
+use crate::budget::EXPRESSION_STEP;
 use kanjo_types::expression::{Expression, Step};
 use kanjo_types::invariant::narrow;
 use kanjo_types::outcome::ResultCode;

@@ -1,21 +1,22 @@
 //! Arithmetic on dates, times and timestamps without a time zone.
 
 use super::{ILL_TYPED, ValueResult};
+use jiff::Span;
+use jiff::civil::Date;
 use kanjo_types::expression::{DateField, Step};
 use kanjo_types::outcome::ResultCode::{self, NotComputable};
 use kanjo_types::relation::ColumnType;
 use kanjo_types::row::{DAY_MICROSECONDS, Value};
-use time::{Date, Month};
 
-/// The Julian day of 1970-01-01.
-const EPOCH: i64 = 2_440_588;
+const EPOCH: Date = Date::constant(1970, 1, 1);
+/// The first day of the Julian period, in 4714 BC, as days after [`EPOCH`].
+const FIRST_DAY: i64 = -2_440_588;
 
 /// Returns the date that is `days` after 1970-01-01. Only years from 4713 BC to AD 9999 are
 /// computable.
 fn civil(days: i64) -> Result<Date, ResultCode> {
-    let day =
-        i32::try_from(days.saturating_add(EPOCH)).ok().filter(|day| (0..=5_373_484).contains(day));
-    day.and_then(|day| Date::from_julian_day(day).ok()).ok_or(NotComputable)
+    let span = Span::new().try_days(days).ok().filter(|_| days >= FIRST_DAY);
+    span.and_then(|span| EPOCH.checked_add(span).ok()).ok_or(NotComputable)
 }
 
 fn date(days: i64) -> ValueResult {
@@ -31,23 +32,17 @@ fn timestamp(micros: Option<i64>) -> ValueResult {
 /// Adds months to a day, keeping the day of the month where that exists.
 fn add_months(days: i64, months: i64) -> Result<i64, ResultCode> {
     let from = civil(days)?;
-    let total = i64::from(from.year()) * 12 + i64::from(u8::from(from.month())) - 1 + months;
-    let year = i32::try_from(total.div_euclid(12))
-        .ok()
-        .filter(|year| *year <= 9_999)
-        .ok_or(NotComputable)?;
-    let month = Month::January.nth_next(u8::try_from(total.rem_euclid(12)).unwrap_or(0));
-    let to = Date::from_calendar_date(year, month, from.day().min(month.length(year)));
-    Ok(i64::from(to.map_err(|_| NotComputable)?.to_julian_day()) - EPOCH)
+    let to = Span::new().try_months(months).and_then(|months| from.checked_add(months));
+    Ok(to.map_err(|_| NotComputable)?.duration_since(EPOCH).as_hours() / 24)
 }
 
 fn extract(field: DateField, days: i64) -> ValueResult {
     let date = civil(days)?;
     Ok(Value::Integer(match field {
         DateField::Year => i64::from(date.year()) - i64::from(date.year() <= 0),
-        DateField::Month => u8::from(date.month()).into(),
+        DateField::Month => date.month().into(),
         DateField::Day => date.day().into(),
-        DateField::DayOfWeek => date.weekday().number_days_from_sunday().into(),
+        DateField::DayOfWeek => date.weekday().to_sunday_zero_offset().into(),
     }))
 }
 
