@@ -95,7 +95,7 @@ const BUGS: [Bug; 18] = [
     },
     Bug {
         name: "incomplete-rollback",
-        file: "crates/core/ledger/src/block/undo.rs",
+        file: "crates/core/ledger/src/state/undo.rs",
         original: "changes.ids.iter().for_each(|key| self.dedup_window.remove(*key))",
         wrong: "",
     },

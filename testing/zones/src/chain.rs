@@ -144,7 +144,7 @@ impl Chain {
         assert!(self.time_ms >= parent.time_ms, "time does not go back");
         let context = BlockContext { height: parent.height + 1, time_ms: self.time_ms };
         self.ledger.begin_block(context);
-        let mut entries = self.ledger.run_timers(context).expect("timers can be recorded");
+        let mut entries = self.ledger.run_timers(context);
         let mut outcomes = Vec::new();
         for transaction in transactions {
             let position = u32::try_from(entries.len()).expect("a small block");

@@ -7,8 +7,22 @@
 //!
 //! # Data flow
 //! `admission` (decoding, stateless validation) → `admission::verify` (batch signature
-//! verification) → [`Ledger::execute`] in block order → [`Ledger::end_block`] (changed leaves for
+//! verification) → [`Ledger::execute`] in block order → [`State::end_block`] (changed leaves for
 //! the state trees, supply checks).
+//!
+//! # Modules
+//! Each module imports only those above it. `cargo xtask lint` checks that against this table.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `work`, `receipts`, `genesis` | prices, the hashes of receipts, the rows of block 0 |
+//! | `state` | [`State`]: the rows, their indexes, checkpoints and the undo log |
+//! | `transaction` | what a rule can see and change; the one function that moves money |
+//! | `ops` | the rules, as functions of a transaction |
+//! | `admission` | decoding, and the verification of signatures and proofs |
+//! | `execute` | [`Ledger`]: refusals, timers, and the batched and parallel paths |
+//! | `block` | headers, and the validation of blocks |
+//! | `testing` | a small ledger for unit tests |
 //!
 //! # Invariants
 //! - Transactions are atomic. A failed transaction leaves only its receipt; a failed contract call
@@ -31,24 +45,30 @@ pub mod admission;
 pub mod block;
 mod execute;
 mod genesis;
-mod ledger;
 pub mod ops;
+mod receipts;
 pub mod state;
 #[cfg(test)]
 mod testing;
+mod transaction;
+mod work;
 
 pub use admission::{
     DecodedTransaction, PreparedTransaction, SignatureMismatch, VerifiedTransaction, decode,
     decode_all, prepare, prepare_value, verify, verify_one,
 };
-pub use block::undo::RollbackEffects;
+pub use execute::Ledger;
 pub use execute::parallel::{PARALLEL_RUN_MAX, Parallelism, SubChainTask, SubChainThreads};
-pub use execute::work::{BLOCK_WORK_MAX, DUE_WORK_MAX, TRANSACTION_WORK_MAX};
 pub use genesis::genesis_rows;
-pub use ledger::{
-    ACCOUNT_TABLES, AccountRows, BlockContext, BlockEffects, Ledger, OtherRows, PartitionSnapshot,
-    PreparedPartition, SupplyMismatch,
-};
+pub use kanjo_expression::TRANSACTION_WORK_MAX;
 pub use ops::governance::membership::NoticeError;
-pub use ops::tables::Violation;
+pub use state::changes::BlockEffects;
+pub use state::checkpoint::{
+    ACCOUNT_TABLES, AccountRows, OtherRows, PartitionSnapshot, PreparedPartition,
+};
 pub use state::idempotency::FirstOutcome;
+pub use state::supply::SupplyMismatch;
+pub use state::undo::RollbackEffects;
+pub use state::{BlockContext, State};
+pub use transaction::relations::Violation;
+pub use work::{BLOCK_WORK_MAX, DUE_WORK_MAX};

@@ -172,7 +172,7 @@ impl TestLedger {
         let height = self.blocks.len() as u64;
         let context = BlockContext { height, time_ms: self.time_ms };
         self.ledger.begin_block(context);
-        let entries = self.ledger.run_timers(context).expect("sound");
+        let entries = self.ledger.run_timers(context);
         self.close(context, entries.clone());
         entries
     }

@@ -598,7 +598,6 @@ impl Auditor {
         entries: &[Entry],
     ) -> Result<usize, Finding> {
         let due = self.ledger.run_timers(context);
-        let due = due.map_err(|error| finding_for("system transaction", error.to_string()))?;
         let mut found = entries.iter();
         for expected in &due {
             let check = |found: Option<&Entry>| {

@@ -165,7 +165,7 @@ impl LookupGroup {
     ) -> Result<Vec<EarlyRefusal>, TooExpensive> {
         let (before, mut cost_alone) = (self.to_verify.len(), 0);
         let mut authors = ledger.find_authors(items.iter().flatten()).into_iter();
-        ledger.dedup_window().prefetch(items.iter().flatten());
+        ledger.dedup_window().prefetch(items.iter().flatten().map(|it| it.dedup_key()));
         let take = |item: Result<PreparedTransaction, RefusalError>| {
             let item = match item {
                 Ok(item) => item,

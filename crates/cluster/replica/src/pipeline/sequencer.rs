@@ -796,10 +796,7 @@ impl<E: Environment> Sequencer<E> {
         self.open.context = Some(context);
         self.splitter.update(self.env.now());
         if self.due_ms.is_some_and(|due_ms| due_ms <= context.time_ms) {
-            let due = self.ledger.write().run_timers(context);
-            #[allow(clippy::expect_used)]
-            // A failure means that the ledger is corrupt, and nothing more may be built on it.
-            let entries = due.expect("system transactions can always be recorded");
+            let entries = self.ledger.write().run_timers(context);
             assert!(!entries.is_empty(), "a due timer yields a transaction");
             self.open.bytes += entries.iter().map(estimated_bytes).sum::<usize>();
             self.open.entries.extend(entries);

@@ -1,6 +1,6 @@
 //! Admission of Ethereum transactions. They never expire, and their nonce prevents replay.
 
-use crate::ledger::Ledger;
+use crate::state::State;
 use kanjo_evm::{EthereumError, EthereumTransaction};
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Address, Refusal, TransactionBody};
@@ -15,12 +15,13 @@ pub(crate) fn check_signature(body: &TransactionBody) -> Result<(), EthereumErro
     }
 }
 
-impl Ledger {
+impl State {
     /// Returns whether an address is registered, or may register itself, and is no contract
     /// (EIP-3607).
     pub(crate) fn may_send(&self, sender: Address) -> bool {
-        let is_deployer = || self.contracts.iter().any(|rules| rules.deployers.contains(&sender));
-        let is_admitted = match self.users.get(&sender.user(self.chain())) {
+        let is_deployer =
+            || self.settings.contracts.iter().any(|rules| rules.deployers.contains(&sender));
+        let is_admitted = match self.users().get(&sender.user(self.chain())) {
             Some(user) => user.access == sender.access(),
             None => self.open_registration() || is_deployer(),
         };
@@ -36,7 +37,7 @@ impl Ledger {
         may_be_early: bool,
     ) -> Result<(), RefusalError> {
         let transaction = EthereumTransaction::decode(raw)?;
-        transaction.check(self.contracts.as_ref().ok_or(EthereumError::Disabled)?)?;
+        transaction.check(self.settings.contracts.as_ref().ok_or(EthereumError::Disabled)?)?;
         let next = self.nonce(sender);
         let refusal = match transaction.nonce() {
             nonce if nonce < next => Refusal::NonceTooLow,

@@ -1,27 +1,30 @@
 //! Admission: decoding, stateless validation and batch signature verification, all of which precede
 //! execution.
 
-pub(crate) mod resolved;
+mod ethereum;
+mod evidence;
+pub(crate) mod netting;
 
-use crate::Ledger;
-use crate::admission::resolved::{ResolvedReads, StateSlots};
-use crate::ops::contract::ethereum;
 use crate::ops::money::refund::evidence_height;
-use crate::ops::netting;
-use crate::ops::zone::evidence;
+use crate::state::State;
+use crate::state::dedup::DedupKey;
 use crate::state::idempotency::Fingerprint;
+use crate::state::resolved::{ResolvedReads, StateSlots};
 use crate::state::table::Slot;
 use bytes::Bytes;
 use kanjo_types::access::KeySignature;
 use kanjo_types::hash::{self, TAG_SIGNERS};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
+use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::signature::{self, KeyHint, SignatureCheck};
-use kanjo_types::stored;
 use kanjo_types::transaction::{
     REVERSAL_BYTES_MAX, RefusalError, SignedTransaction, TRANSACTION_BYTES_MAX,
 };
-use kanjo_types::{Access, ChainId, Hash, Operation, PublicKey, TransactionId, UserId, codec};
+use kanjo_types::{
+    Access, ChainId, Hash, Operation, PublicKey, TransactionBody, TransactionId, UserId, codec,
+    stored,
+};
 use smallvec::SmallVec;
 use std::ops::Range;
 use std::vec::IntoIter;
@@ -54,6 +57,13 @@ impl PreparedTransaction {
         check_proofs(&self)?;
         self.proofs = 0;
         Ok(self)
+    }
+
+    /// Returns the key under which the transaction's id is remembered.
+    #[must_use]
+    pub fn dedup_key(&self) -> DedupKey {
+        let body = &self.transaction.body;
+        DedupKey::new(&self.id, body.author, body.valid_until_ms)
     }
 
     pub(crate) fn fingerprint(&self) -> Option<&Fingerprint> {
@@ -343,7 +353,7 @@ pub(crate) fn signers_record(signers: &[SignerRecord]) -> Hash {
     }
 }
 
-impl Ledger {
+impl State {
     /// Returns the keys that must sign `transaction` in the current state, or `None` if a signer is
     /// unknown.
     #[must_use]
@@ -364,8 +374,8 @@ impl Ledger {
         authors
     }
 
-    /// Like [`Ledger::author_keys`], with the author's slot [already looked
-    /// up](Ledger::find_authors).
+    /// Like [`State::author_keys`], with the author's slot [already looked
+    /// up](State::find_authors).
     #[must_use]
     pub fn author_keys_at(
         &self,
@@ -429,6 +439,56 @@ impl Ledger {
             }
             _ => None,
         }
+    }
+
+    /// Pre-resolves the wallet-state slots and the wallets of the single-transfer transactions in
+    /// `batch`.
+    pub fn resolve_reads(&self, batch: &mut [(PreparedTransaction, Option<AuthorKeys>)]) {
+        let mut payments = Vec::with_capacity(batch.len());
+        let mut wanted = Vec::with_capacity(2 * batch.len());
+        for (prepared, keys) in batch {
+            let operations = &prepared.transaction().body.operations[..];
+            if let ([Operation::Transfer { token, from, to, .. }], Some(keys)) = (operations, keys)
+                && self.is_current(&keys.resolved)
+            {
+                payments.push(&mut keys.resolved);
+                wanted.extend([(*from, *token), (*to, *token)]);
+            }
+        }
+        let states = self.states().find_all(&wanted);
+        let wallets: Vec<_> = states.iter().map(|state| self.wallet_of((*state)?)).collect();
+        self.prefetch_wallet_rows(&wallets);
+        let read = |((wallet, _), slot): (_, Option<Slot>)| self.wallet_at(wallet, slot?);
+        let mut wallets = wanted.into_iter().zip(wallets).map(read);
+        for (resolved, state_slots) in payments.into_iter().zip(states.as_chunks().0) {
+            let (payer, payee) = (wallets.next().flatten(), wallets.next().flatten());
+            (resolved.state_slots, resolved.wallets) =
+                (*state_slots, payer.zip(payee).map(Into::into));
+        }
+    }
+
+    /// Checks that no signer of a transaction is suspended. This takes one look-up per signer, so
+    /// admission runs it before it verifies signatures.
+    ///
+    /// # Errors
+    /// [`Refusal::SignerSuspended`].
+    pub fn check_not_suspended(&self, body: &TransactionBody) -> Result<(), RefusalError> {
+        let rows = self.auxiliary(Table::Suspensions);
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let is_suspended = |user: &UserId| {
+            let record = rows.get(&RowKey::user(*user)).map(|row| &row.record);
+            matches!(record, Some(Record::Suspension(record)) if record.suspended)
+        };
+        let field = if is_suspended(&body.author) {
+            "body.author"
+        } else if body.parties().iter().any(is_suspended) {
+            "body.operations[0].users"
+        } else {
+            return Ok(());
+        };
+        Err(RefusalError::new(Refusal::SignerSuspended, field))
     }
 }
 
@@ -518,7 +578,7 @@ pub struct SignatureMismatch {
 pub type VerificationBatch = Vec<(PreparedTransaction, Option<AuthorKeys>)>;
 
 /// Batch-verifies the signatures of the transactions, then verifies their proofs. The keys come
-/// from [`Ledger::author_keys`], where `None` means an unknown author. Results are in input order.
+/// from [`State::author_keys`], where `None` means an unknown author. Results are in input order.
 #[must_use]
 pub fn verify(
     items: VerificationBatch,

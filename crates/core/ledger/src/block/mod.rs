@@ -1,19 +1,22 @@
 //! Block construction: the Merkle roots over transactions and receipts, and the genesis block.
 
 pub mod chain;
-pub mod timers;
-pub(crate) mod undo;
 pub mod validate;
 
-use crate::{Ledger, genesis_rows};
+pub use crate::receipts::{receipt_hash, receipt_hashes, rows_root};
+
+use crate::execute::Ledger;
+use crate::genesis::genesis_rows;
+use crate::state::partitions;
+use crate::transaction::write_set::weight;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle;
 use kanjo_proof::proof::{MembershipProof, ProvenReceipt};
 use kanjo_proof::state::StateTree;
-use kanjo_types::block::{Certificate, HEADER_VERSION, Header, Receipt, SupplyChange};
+use kanjo_types::block::{Certificate, HEADER_VERSION, Header, SupplyChange};
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{Record, Table};
-use kanjo_types::stored::{Block, Entry, Row, genesis_receipt};
+use kanjo_types::stored::{Block, Entry, genesis_receipt};
 use kanjo_types::sub_chain::{SubBlock, SubChains};
 use kanjo_types::{Genesis, Hash, Membership};
 
@@ -33,38 +36,15 @@ pub struct Roots {
     pub receipts: Hash,
 }
 
-/// Returns the Merkle root over the hashes of record versions.
-#[must_use]
-pub fn rows_root(rows: &[Row]) -> Hash {
-    let hashes: Vec<Hash> = rows.iter().map(|row| row.hash).collect();
-    merkle::root(&hashes)
-}
-
 /// Estimates an entry's size in a block, in bytes: the transaction and its postings, plus the
 /// records other than wallet states that it changed, with an allowance for the balances that
 /// changed with them.
 #[must_use]
 pub fn estimated_bytes(entry: &Entry) -> usize {
     let other_rows = entry.rows.iter().filter(|row| !matches!(row.record, Record::WalletState(_)));
-    let weight: usize = other_rows.map(|row| crate::execute::write_set::weight(&row.record)).sum();
+    let weight: usize = other_rows.map(|row| weight(&row.record)).sum();
     let postings: usize = entry.stored_postings.iter().map(kanjo_types::codec::length).sum();
     (entry.raw.len() + postings).saturating_add(weight.saturating_mul(WEIGHT_BYTES))
-}
-
-/// Returns the hash of an entry's receipt.
-#[must_use]
-pub fn receipt_hash(entry: &Entry) -> Hash {
-    entry.receipt(rows_root(&entry.rows)).hash()
-}
-
-/// Computes [`receipt_hash`] for a batch of entries.
-#[must_use]
-pub fn receipt_hashes(entries: &[Entry]) -> Vec<Hash> {
-    let rows: Vec<Hash> =
-        entries.iter().flat_map(|entry| &entry.rows).map(|row| row.hash).collect();
-    let counts: Vec<usize> = entries.iter().map(|entry| entry.rows.len()).collect();
-    let receipts = entries.iter().zip(merkle::roots(&rows, &counts));
-    Receipt::hashes(receipts.map(|(entry, root)| entry.receipt(root)))
 }
 
 /// Computes the Merkle roots over `entries`.
@@ -158,7 +138,7 @@ pub fn membership_proof(block: &Block) -> Option<MembershipProof> {
 pub fn build_trees(ledger: &Ledger) -> StateTree {
     let mut trees = StateTree::new();
     for table in Table::ALL {
-        for partition in crate::ledger::partitions() {
+        for partition in partitions() {
             trees.load_partition(table, partition, ledger.leaves(table, partition));
         }
     }

@@ -8,15 +8,15 @@ use crate::admission::{
     AuthorKeys, DecodedTransaction, PreparedTransaction, SignatureMismatch, VerificationBatch,
     VerifiedTransaction, decode_all, verify_lists, verify_one,
 };
+use crate::execute::Ledger;
 use crate::execute::parallel::Parallelism;
-use crate::ledger::{BlockContext, Ledger};
+use crate::state::BlockContext;
 use bytes::Bytes;
-use kanjo_types::Hash;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::{Notice, NoticeSignature};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::{LEDGER, Operation, SignedTransaction};
-use kanjo_types::{ChainId, TransactionId, codec};
+use kanjo_types::{ChainId, Hash, TransactionId, codec};
 use std::collections::VecDeque;
 
 /// Byte range of the author in an encoded transaction, after the version and the chain id.
@@ -131,7 +131,7 @@ pub struct DecodedBlock {
 }
 
 impl DecodedBlock {
-    /// Decodes the transactions and finds their signers' keys with `look_up` ([`Ledger::look_up`]).
+    /// Decodes the transactions and finds their signers' keys with `look_up` ([`State::look_up`]).
     /// This can run on any thread, ahead of the block's execution.
     ///
     /// # Errors
@@ -217,7 +217,7 @@ fn invalid(position: u32, why: impl ToString) -> BlockMismatch {
     BlockMismatch::Transaction { position, why: why.to_string() }
 }
 
-/// Re-executes the transactions of a block. The caller must then call [`Ledger::end_block`] and
+/// Re-executes the transactions of a block. The caller must then call [`State::end_block`] and
 /// compare the header.
 ///
 /// After an error the ledger holds part of the block and must be rolled back.
@@ -260,7 +260,7 @@ impl<'a> Reexecution<'a> {
     ) -> Result<Self, BlockMismatch> {
         ledger.begin_block(block);
         entries.clear();
-        entries.extend(ledger.run_timers(block).map_err(|refused| invalid(0, refused))?);
+        entries.extend(ledger.run_timers(block));
         for (position, due) in (0u32..).zip(&*entries) {
             let expected = due.record.id;
             match transactions.take(0) {

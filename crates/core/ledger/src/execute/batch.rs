@@ -14,10 +14,11 @@
 //! - The results equal those of calling [`Ledger::execute`] on the same transactions one by one.
 
 use crate::admission::VerifiedTransaction;
-use crate::execute::commit::StateLocation;
-use crate::execute::{Attempt, TransactionParts, result_of};
-use crate::ledger::{BlockContext, Ledger};
+use crate::execute::{Attempt, Ledger};
 use crate::state::table::{Row as _, Slot};
+use crate::state::{BlockContext, State};
+use crate::transaction::commit::{StateLocation, TransactionParts, result_of};
+use crate::transaction::write_set::WriteSet;
 use kanjo_types::fast_path::FastPath;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Posting, shared_hashes};
@@ -26,6 +27,7 @@ use kanjo_types::stored::{Entry, Location};
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Hash, Operation, WalletId};
 use smallvec::SmallVec;
+use std::hint::black_box;
 
 /// Maximum batch size. This many hashes fill the widest SIMD registers.
 pub(super) const BATCH_MAX: usize = 16;
@@ -100,7 +102,14 @@ impl Ledger {
                 break;
             }
             admissions.push(self.attempt(block, next, transaction).map(|attempt| {
-                self.add_to_batch(&mut batch, block, next, transaction, &attempt);
+                self.state.add_to_batch(
+                    &mut self.writes,
+                    &mut batch,
+                    block,
+                    next,
+                    transaction,
+                    &attempt,
+                );
                 next = next.saturating_add(1);
             }));
         }
@@ -109,7 +118,9 @@ impl Ledger {
         let mut entry = |()| guaranteed(entries.next(), "an admitted transfer has an entry");
         admissions.into_iter().map(|admission| admission.map(&mut entry)).collect()
     }
+}
 
+impl State {
     /// Returns the leading simple transfers of `transactions` that have no wallet state in common.
     fn conflict_free_transfers<'a>(
         &self,
@@ -145,19 +156,43 @@ impl Ledger {
         };
         let [Some(payer), Some(payee)] = transaction.state_slots() else { return false };
         let is_plain = |slot: Slot, wallet: &WalletId| {
-            let row = self.states.at(slot);
+            let row = self.states().at(slot);
             row.is_some_and(|row| row.key() == (*wallet, *token) && row.extra.is_none())
         };
-        let has_rules = || self.tokens.get(token).is_none_or(|row| row.record.rules.is_some());
+        let has_rules = || self.tokens().get(token).is_none_or(|row| row.record.rules.is_some());
         is_plain(payer, from)
             && is_plain(payee, to)
             && !has_rules()
             && self.are_signers_current(transaction)
     }
 
+    /// Installs the wallet states of a hashed batch, and returns its entries.
+    pub(super) fn install_batch(&mut self, batch: TransferBatch) -> Vec<Entry> {
+        let mut locations = batch.locations.into_iter();
+        for Entry { record, rows, .. } in &batch.entries {
+            let at = Location { height: record.height, position: record.position };
+            for row in rows {
+                let location = guaranteed(locations.next(), "every state has a location");
+                self.install_state_row(row, location, at);
+            }
+        }
+        batch.entries
+    }
+
+    /// Prefetches what these payments need beyond their [pre-resolved
+    /// reads](crate::state::resolved): their wallet states and their entries in the
+    /// deduplication window.
+    pub(crate) fn prefetch_payments(&self, payments: &[&VerifiedTransaction]) {
+        self.prefetch_states(payments.iter().map(|payment| payment.state_slots()));
+        // During catch-up the reads were resolved long ago and have left the cache.
+        black_box(payments.iter().fold(0, |all, payment| all ^ payment.resolved().touch()));
+        self.dedup_window.prefetch(payments.iter().map(|payment| payment.prepared().dedup_key()));
+    }
+
     /// Adds the transfer in the write set to `batch`, with its hashes left at zero.
     pub(super) fn add_to_batch(
-        &mut self,
+        &self,
+        writes: &mut WriteSet,
         batch: &mut TransferBatch,
         block: BlockContext,
         position: u32,
@@ -165,24 +200,12 @@ impl Ledger {
         attempt: &Attempt,
     ) {
         let parts = TransactionParts::from_verified(transaction, attempt.author_record);
-        let (mut spent, mut rows) = (Vec::new(), Vec::with_capacity(2));
+        let (mut spent, mut rows) = (Vec::new(), Vec::new());
         if attempt.failure.is_none() {
-            let (spends, named) = self.spent(parts.operations);
-            spent = spends;
-            for ((key, write), named) in self.write_set.states.iter().zip(named) {
-                let wallet = self.write_set.resolved_wallets.get(&key.0).copied();
-                let (row, location) = self.state_row(*key, write, wallet, Hash::ZERO, named);
-                rows.push(row);
-                batch.locations.push(location);
-            }
-            self.write_set.assert_postings_explain_states();
-            let is_plain = rows.len() == 2
-                && self.write_set.postings.len() == 1
-                && rows.iter().all(|row| row.implied)
-                && self.write_set.order.is_empty()
-                && self.write_set.quotas.is_empty();
-            assert!(is_plain, "a simple transfer changes exactly its two wallet states");
-            batch.postings.extend(self.write_set.postings.pop());
+            let (spends, named) = writes.spent(parts.operations);
+            let (states, posting) = self.transfer_rows(writes, named, &mut batch.locations);
+            (spent, rows) = (spends, states);
+            batch.postings.push(posting);
         }
         let record = parts.record(block, position, spent);
         let (result, failed_operation) = result_of(attempt.failure);
@@ -197,18 +220,5 @@ impl Ledger {
             rows,
             stored_postings,
         });
-    }
-
-    /// Installs the wallet states of a hashed batch, and returns its entries.
-    pub(super) fn install_batch(&mut self, batch: TransferBatch) -> Vec<Entry> {
-        let mut locations = batch.locations.into_iter();
-        for Entry { record, rows, .. } in &batch.entries {
-            let at = Location { height: record.height, position: record.position };
-            for row in rows {
-                let location = guaranteed(locations.next(), "every state has a location");
-                self.install_state_row(row, location, at);
-            }
-        }
-        batch.entries
     }
 }

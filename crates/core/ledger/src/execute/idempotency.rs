@@ -5,18 +5,18 @@
 //! never submitted.
 
 use crate::admission::{PreparedTransaction, VerifiedTransaction};
-use crate::ledger::Ledger;
 use crate::state::idempotency::{Fingerprint, FirstOutcome, KEY_BYTES, KeyRecord};
-use kanjo_types::idempotency::{key_digest, may_have_key};
-use kanjo_types::invariant::narrow;
-use kanjo_types::outcome::Refusal;
-use kanjo_types::stored::{Entry, Location};
+use crate::state::{BlockContext, State};
+use crate::transaction::commit::result_of;
+use kanjo_types::UserId;
+use kanjo_types::idempotency::key_digest;
+use kanjo_types::outcome::{Refusal, ResultCode};
+use kanjo_types::stored::Location;
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{SignedTransaction, UserId, codec};
 
 const FIELD: &str = "body.idempotency_key";
 
-impl Ledger {
+impl State {
     /// Returns the outcome of the transaction that holds `author`'s key at `time_ms`.
     #[must_use]
     pub fn outcome_of_key(&self, author: UserId, key: &str, time_ms: u64) -> Option<FirstOutcome> {
@@ -67,49 +67,31 @@ impl Ledger {
         if window.find(&key, time_ms).is_some() {
             return Err(RefusalError::new(Refusal::IdempotencyConflict, FIELD));
         }
-        let limit = || self.recorded_quota(author).limits(self.default_quotas).storage_bytes;
+        let limit = || {
+            self.committed()
+                .recorded_quota(author)
+                .limits(self.settings.default_quotas)
+                .storage_bytes
+        };
         if self.is_operator(&author) || window.is_below(author, limit() / KEY_BYTES, time_ms) {
             return Ok(());
         }
         Err(RefusalError::new(Refusal::IdempotencyLimit, FIELD))
     }
 
-    /// Remembers the key of a transaction that is recorded at `time_ms`.
-    pub(crate) fn remember_key(
+    /// Remembers the outcome of a transaction under its idempotency key, if it has one.
+    pub(super) fn remember_outcome(
         &mut self,
-        fingerprint: Fingerprint,
-        FirstOutcome { id, at, result, failed_operation }: FirstOutcome,
-        time_ms: u64,
+        block: BlockContext,
+        position: u32,
+        prepared: &PreparedTransaction,
+        failure: Option<(ResultCode, u32)>,
     ) {
-        self.idempotency_window.insert(KeyRecord {
-            fingerprint,
-            expires_ms: time_ms + self.idempotency_window_ms + self.replay_window_ms,
-            id,
-            at: at.into(),
-            result,
-            failed_operation: failed_operation.map(|at| narrow(at, "at most 8,190 operations")),
-        });
-        if let Some(undo) = &mut self.undo {
-            undo.current().key_partitions.push(fingerprint.partition());
+        if let Some(fingerprint) = prepared.fingerprint() {
+            let (result, failed_operation) = result_of(failure);
+            let at = Location { height: block.height, position };
+            let outcome = FirstOutcome { id: prepared.id(), at, result, failed_operation };
+            self.remember_key(*fingerprint, outcome, block.time_ms);
         }
-    }
-
-    /// Remembers the key of an entry from the log, if it has one in a partition that `applies`.
-    pub(crate) fn redo_key(&mut self, entry: &Entry, applies: impl Fn(u16) -> bool) {
-        if !may_have_key(&entry.raw) {
-            return;
-        }
-        let signed = codec::from_bytes::<SignedTransaction>(&entry.raw).ok();
-        let fingerprint = signed.and_then(|signed| Fingerprint::of(&signed.body));
-        let Some(fingerprint) = fingerprint.filter(|it| applies(it.partition())) else { return };
-        let Entry { record, result, failed_operation, .. } = entry;
-        let at = Location { height: record.height, position: record.position };
-        let outcome = FirstOutcome {
-            id: record.id,
-            at,
-            result: *result,
-            failed_operation: *failed_operation,
-        };
-        self.remember_key(fingerprint, outcome, record.time_ms);
     }
 }

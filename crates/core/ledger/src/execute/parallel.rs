@@ -18,11 +18,13 @@
 //!   for every split and every interleaving of the threads.
 //! - Tasks only read the tables. Debit and credit are installed together, by the caller's thread.
 
-use crate::admission::VerifiedTransaction;
+use crate::admission::{PreparedTransaction, VerifiedTransaction};
 use crate::execute::batch::{BATCH_MAX, TransferBatch};
-use crate::execute::{Attempt, work};
-use crate::ledger::{BlockContext, Ledger};
+use crate::execute::{Attempt, Ledger};
 use crate::state::table::Slot;
+use crate::state::{BlockContext, State};
+use crate::transaction::write_set::WriteSet;
+use crate::work::{self, OPERATION};
 use hashbrown::HashMap;
 use kanjo_types::fast_path::FastPath;
 use kanjo_types::invariant::guaranteed;
@@ -63,7 +65,7 @@ struct ScheduledTransfer<'a> {
 
 /// One sub-chain's transfers of one wave.
 pub struct SubChainTask<'a> {
-    ledger: &'a Ledger,
+    state: &'a State,
     block: BlockContext,
     transfers: &'a [ScheduledTransfer<'a>],
     results: Vec<TransferBatch>,
@@ -78,9 +80,9 @@ impl SubChainTask<'_> {
 
     /// Executes the transfers.
     pub fn run(&mut self) {
-        let mut view = self.ledger.transfer_view();
-        let batches = self.transfers.chunks(BATCH_MAX);
-        self.results = batches.map(|batch| view.run_transfers(self.block, batch)).collect();
+        let mut writes = WriteSet::default();
+        let run = |batch| self.state.run_transfers(&mut writes, self.block, batch);
+        self.results = self.transfers.chunks(BATCH_MAX).map(run).collect();
     }
 }
 
@@ -134,13 +136,34 @@ impl Ledger {
         admissions.into_iter().zip(&run).map(result).collect()
     }
 
+    /// Executes a wave, which is sorted by sub-chain, without changing a table.
+    fn run_wave(
+        &mut self,
+        block: BlockContext,
+        wave: &[ScheduledTransfer<'_>],
+        threads: &dyn SubChainThreads,
+    ) -> Vec<TransferBatch> {
+        if wave.len() < threads.transfers_min() {
+            let run = |batch| self.state.run_transfers(&mut self.writes, block, batch);
+            return wave.chunks(BATCH_MAX).map(run).collect();
+        }
+        let task = |transfers| SubChainTask { state: self, block, transfers, results: Vec::new() };
+        let mut tasks: Vec<_> =
+            wave.chunk_by(|a, b| a.sub_chain == b.sub_chain).map(task).collect();
+        threads.run(&mut tasks);
+        tasks.into_iter().flat_map(|task| task.results).collect()
+    }
+}
+
+impl State {
     /// Returns the slots of the only two rows that a transaction can change, if there are such.
     fn parallel_slots(&self, transaction: &VerifiedTransaction, time_ms: u64) -> Option<[Slot; 2]> {
         let operations = &transaction.prepared().transaction().body.operations;
         let [Operation::Transfer { token, from, to, .. }] = operations.as_slice() else {
             return None;
         };
-        let has_fee = self.rules(*token, time_ms).is_some_and(|rules| rules.fee.is_some());
+        let rules = self.tokens().get(token).and_then(|row| row.record.rules.as_deref());
+        let has_fee = rules.is_some_and(|rules| rules.at(time_ms).fee.is_some());
         if has_fee || from == to || !self.are_signers_current(transaction) {
             return None;
         }
@@ -149,7 +172,7 @@ impl Ledger {
             [Some(payer), Some(payee)] if self.is_current(transaction.resolved()) => {
                 Some([payer, payee])
             }
-            _ => Some([self.states.find(&(*from, *token))?, self.states.find(&(*to, *token))?]),
+            _ => Some([self.states().find(&(*from, *token))?, self.states().find(&(*to, *token))?]),
         }
     }
 
@@ -165,14 +188,15 @@ impl Ledger {
         let mut admissions = Vec::with_capacity(run.len());
         let mut transfers = Vec::with_capacity(run.len());
         let mut last_waves: HashMap<Slot, usize> = HashMap::with_capacity(2 * run.len());
-        self.dedup_window.prefetch(run.iter().map(|(transaction, _)| transaction.prepared()));
+        self.dedup_window
+            .prefetch(run.iter().map(|(transaction, _)| transaction.prepared().dedup_key()));
         for (transaction, slots) in run {
             if self.is_block_full() {
                 break;
             }
             admissions.push(self.admit(block, transaction).map(|author_record| {
                 let prepared = transaction.prepared();
-                self.block_work += work::of_transfer(prepared);
+                self.changes.work += transfer_work(prepared);
                 // A repeat later in the run must find the key. A failure is filled in afterwards.
                 self.remember_outcome(block, position, prepared, None);
                 let earlier = slots.iter().filter_map(|slot| last_waves.get(slot));
@@ -193,35 +217,20 @@ impl Ledger {
         (admissions, transfers)
     }
 
-    /// Executes a wave, which is sorted by sub-chain, without changing a table.
-    fn run_wave(
-        &mut self,
-        block: BlockContext,
-        wave: &[ScheduledTransfer<'_>],
-        threads: &dyn SubChainThreads,
-    ) -> Vec<TransferBatch> {
-        if wave.len() < threads.transfers_min() {
-            return wave.chunks(BATCH_MAX).map(|batch| self.run_transfers(block, batch)).collect();
-        }
-        let task = |transfers| SubChainTask { ledger: self, block, transfers, results: Vec::new() };
-        let mut tasks: Vec<_> =
-            wave.chunk_by(|a, b| a.sub_chain == b.sub_chain).map(task).collect();
-        threads.run(&mut tasks);
-        tasks.into_iter().flat_map(|task| task.results).collect()
-    }
-
     fn run_transfers(
-        &mut self,
+        &self,
+        writes: &mut WriteSet,
         block: BlockContext,
         transfers: &[ScheduledTransfer<'_>],
     ) -> TransferBatch {
-        self.prefetch_states(transfers.iter().map(|it| it.transaction));
+        self.prefetch_states(transfers.iter().map(|it| it.transaction.state_slots()));
         let mut batch = TransferBatch::with_capacity(transfers.len());
         for &ScheduledTransfer { transaction, position, author_record, .. } in transfers {
-            let failure = self.run_operations(block, transaction);
-            let charged = work::of_transfer(transaction.prepared());
-            assert_eq!(self.transaction_work(), charged, "a transfer's work is known in advance");
+            let failure = self.run_operations(writes, block, transaction);
+            let charged = transfer_work(transaction.prepared());
+            assert_eq!(writes.work.spent(), charged, "a transfer's work is known in advance");
             self.add_to_batch(
+                writes,
                 &mut batch,
                 block,
                 position,
@@ -232,4 +241,9 @@ impl Ledger {
         batch.hash();
         batch
     }
+}
+
+/// Returns the whole price of a single transfer between existing balances without a fee.
+fn transfer_work(transfer: &PreparedTransaction) -> u64 {
+    (work::of_transaction(transfer.transaction(), transfer.raw().len()) + OPERATION) as u64
 }

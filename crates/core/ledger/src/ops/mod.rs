@@ -1,7 +1,7 @@
-//! Ledger rules, one module per family of operations.
+//! The rules of the ledger, one module per family of operations.
 //!
-//! A rule reads and writes rows only through the write set of its transaction, so a failed
-//! transaction changes nothing.
+//! A rule is a function of a [`Transaction`], and [`apply`] names the rule and the price of every
+//! operation. A rule that fails need not clean up, because its transaction is then discarded.
 
 pub(crate) mod bridge;
 pub(crate) mod contract;
@@ -10,3 +10,186 @@ pub mod money;
 pub(crate) mod netting;
 pub mod tables;
 pub(crate) mod zone;
+
+use crate::ops::bridge::apply_bridge;
+use crate::ops::contract::apply_contract;
+use crate::ops::governance::account::{create_user, create_wallet, rotate_keys, set_quota};
+use crate::ops::governance::approval::{
+    approve_action, finish_action, order_action, reject_action, set_guardians,
+};
+use crate::ops::governance::attribute::{erase_attribute, set_attribute};
+use crate::ops::governance::label::set_label;
+use crate::ops::governance::membership::change_membership;
+use crate::ops::governance::suspension::set_suspended;
+use crate::ops::money::bundle::{agree_bundle, decline_bundle, propose_bundle, require};
+use crate::ops::money::claim::settle_claim;
+use crate::ops::money::closure::close_wallet;
+use crate::ops::money::interest::pay_interest;
+use crate::ops::money::pending::{capture, expire_hold, hold, release};
+use crate::ops::money::queue::{limit_netting, net_payments};
+use crate::ops::money::refund::refund_payment;
+use crate::ops::money::schedule::{
+    cancel_schedule, cancel_schedules, create_schedule, run_schedule,
+};
+use crate::ops::money::supply::{create_token, issue, redeem};
+use crate::ops::money::transfer::transfer;
+use crate::ops::netting::{
+    create_netting, open_netting_round, pay_into_netting, pay_out_of_netting, post_to_netting,
+    settle_netting,
+};
+use crate::ops::tables::condition::require_unchanged;
+use crate::ops::tables::define::define;
+use crate::ops::tables::lease::apply_staging_step;
+use crate::ops::tables::purge::purge_relation;
+use crate::ops::tables::write::write_table;
+use crate::ops::zone::application::apply_zone;
+use crate::ops::zone::binding::add_postings_to_bindings;
+use crate::ops::zone::client::{register_zone, report_misbehaviour, revive_zone};
+use crate::ops::zone::packet::relay_packets;
+use crate::transaction::{OperationResult, Transaction};
+use crate::work::{self, CURVE_OPERATION, DEFINITION, OPERATION, ROW_WRITTEN};
+use kanjo_types::Operation;
+use kanjo_types::journal::Posting;
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::transaction::LEDGER;
+
+/// Applies an operation that a client submitted, and checks the transaction's limits.
+pub(crate) fn apply_within_limits(
+    tx: &mut Transaction<'_>,
+    operation: &Operation,
+) -> OperationResult {
+    tx.writes.postings.extend(Posting::implied_by(tx.operation(), operation));
+    let first_posting = tx.writes.postings.len();
+    apply(tx, operation)?;
+    add_postings_to_bindings(tx, first_posting)?;
+    tx.check_limits()
+}
+
+/// Charges the part of an operation's price that is known in advance, and runs its rule.
+#[expect(clippy::too_many_lines, reason = "one arm for each operation")]
+#[deny(clippy::wildcard_enum_match_arm)]
+pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
+    let (committed, is_system) = (tx.committed(), tx.author() == LEDGER);
+    // This takes `tx`, so an arm can run its rule only by stating the work beyond the base price.
+    let price = |units: usize| tx.charge_work(OPERATION + units).map(|()| tx);
+    match operation {
+        Operation::CreateUser { access, number } => {
+            create_user(price(2 * ROW_WRITTEN)?, access, *number)
+        }
+        Operation::CreateWallet { owner, number } => create_wallet(price(0)?, *owner, *number),
+        Operation::CreateToken { .. } => create_token(price(2 * ROW_WRITTEN)?, operation),
+        Operation::Issue { token, to, amount } => issue(price(0)?, *token, *to, *amount),
+        Operation::Redeem { token, from, amount } => redeem(price(0)?, *token, *from, *amount),
+        Operation::Transfer { token, from, to, amount, .. } => {
+            transfer(price(0)?, *token, *from, *to, *amount)
+        }
+        Operation::RotateKeys { user, access } => {
+            rotate_keys(price(2 * ROW_WRITTEN)?, *user, access)
+        }
+        Operation::SetQuota { user, resource, limit } => {
+            set_quota(price(0)?, *user, *resource, *limit)
+        }
+        Operation::SuspendUser { user, reason } => set_suspended(price(0)?, *user, true, reason),
+        Operation::ResumeUser { user, reason } => set_suspended(price(0)?, *user, false, reason),
+        Operation::Label { .. } => set_label(price(0)?, operation),
+        Operation::CloseWallet { wallet } => close_wallet(price(0)?, *wallet),
+        // The price covers reading the header hash and hashing the evidence.
+        Operation::Refund { evidence, .. } => {
+            refund_payment(price(5 * OPERATION + evidence.len() / 4)?, operation)
+        }
+        Operation::RegisterZone { name, peer, trust, slots } => {
+            register_zone(price(0)?, (name, *peer), **trust, *slots)
+        }
+        Operation::ReviveZone { client, trust } => revive_zone(price(0)?, *client, **trust),
+        // These prices cover decoding and the Merkle paths. The rules charge for the votes.
+        Operation::RelayPackets { client, evidence } => {
+            relay_packets(price(evidence.len() / 2)?, *client, evidence)
+        }
+        Operation::ReportMisbehaviour { client, evidence } => {
+            report_misbehaviour(price(evidence.len() / 2)?, *client, evidence)
+        }
+        Operation::Zone { operation } => apply_zone(price(0)?, operation),
+        Operation::Contract { operation } => apply_contract(price(0)?, operation),
+        Operation::Bridge { operation } => apply_bridge(price(0)?, operation),
+        Operation::Parties { .. } => price(0).map(drop),
+        Operation::Require { condition } => require(price(0)?, condition),
+        Operation::Reserve { .. } => hold(price(0)?, operation),
+        Operation::Post { pending, amount } => capture(price(0)?, *pending, *amount),
+        Operation::Void { pending } => release(price(0)?, *pending),
+        Operation::ProposeBundle { parties, conditions, legs, expires_ms } => {
+            propose_bundle(price(0)?, parties, conditions, legs, *expires_ms)
+        }
+        Operation::AgreeBundle { bundle } => agree_bundle(price(0)?, *bundle),
+        Operation::DeclineBundle { bundle } => decline_bundle(price(0)?, *bundle),
+        Operation::Schedule { .. } => create_schedule(price(0)?, operation),
+        Operation::CancelSchedule { schedule } => cancel_schedule(price(0)?, *schedule),
+        Operation::CancelSchedules { payer } => cancel_schedules(price(0)?, *payer),
+        Operation::SetAttribute { user, name, commitment } => {
+            set_attribute(price(0)?, *user, name, *commitment)
+        }
+        Operation::EraseAttribute { user, name } => erase_attribute(price(0)?, *user, name),
+        Operation::SetGuardians { grant, delay_ms } => set_guardians(price(0)?, grant, *delay_ms),
+        Operation::Action { request: order, evidence } => {
+            order_action(price(work::of_reversal(evidence))?, order, evidence)
+        }
+        Operation::ApproveAction { action, evidence } => {
+            approve_action(price(work::of_reversal(evidence))?, *action, evidence)
+        }
+        Operation::RejectAction { action } => reject_action(price(0)?, *action),
+        Operation::FinishAction { action } => finish_action(price(0)?, *action),
+        Operation::SettleClaim { claim } => settle_claim(price(0)?, *claim),
+        Operation::PayInterest { to, .. } => {
+            pay_interest(price(OPERATION / 2 * to.len())?, operation)
+        }
+        Operation::ChangeMembership { change } => {
+            change_membership(price(64 * committed.membership().members.len())?, change)
+        }
+        Operation::Define { relation, expected, change } => {
+            define(price(DEFINITION)?, *relation, *expected, change)
+        }
+        Operation::Write { relation, definition, changes } => {
+            write_table(price(0)?, *relation, *definition, changes)
+        }
+        Operation::RequireUnchanged { relation, height, rows } => {
+            require_unchanged(price(0)?, *relation, *height, rows)
+        }
+        Operation::Stage { step } => apply_staging_step(price(0)?, step),
+        Operation::CreateNetting { token, context, members, timeouts } => {
+            create_netting(price(1_000 * members.len())?, *token, *context, members, *timeouts)
+        }
+        Operation::PayIntoNetting { netting, member, from, amount } => {
+            pay_into_netting(price(CURVE_OPERATION)?, (*netting, *member), *from, *amount)
+        }
+        Operation::PayOutOfNetting { netting, member, to, amount, proof } => {
+            pay_out_of_netting(price(CURVE_OPERATION)?, (*netting, *member), *to, *amount, proof)
+        }
+        Operation::OpenNettingRound { netting, member } => {
+            open_netting_round(price(0)?, (*netting, *member))
+        }
+        Operation::PostToNetting { netting, member, round, message } => {
+            post_to_netting(price(0)?, (*netting, *member), *round, message)
+        }
+        // Each member's part has a signature to verify, and at least 800 bytes.
+        Operation::SettleNetting { netting, member, settlement } => settle_netting(
+            price(CURVE_OPERATION + 4 * settlement.len())?,
+            (*netting, *member),
+            settlement,
+        ),
+        Operation::NetPayments { token, schedules } => {
+            net_payments(price(OPERATION * schedules.len())?, *token, schedules)
+        }
+        Operation::LimitNetting { token, from, to, max_amount } => {
+            limit_netting(price(0)?, (*token, *from, *to), *max_amount)
+        }
+        Operation::ExpirePending { pending } if is_system => expire_hold(price(0)?, *pending),
+        Operation::RunSchedule { schedule, .. } if is_system => run_schedule(price(0)?, *schedule),
+        Operation::PurgeRelation { relation, .. } if is_system => {
+            purge_relation(price(0)?, *relation)
+        }
+        // Validation already refuses these from clients. Notices are applied by `execute::notice`.
+        Operation::ExpirePending { .. }
+        | Operation::RunSchedule { .. }
+        | Operation::PurgeRelation { .. }
+        | Operation::ApplyNotice { .. } => Err(ResultCode::NotPermitted),
+    }
+}

@@ -7,7 +7,6 @@
 //! `valid_until`, so eviction drops whole buckets. Only the first 16 bytes of an id are stored:
 //! finding a collision takes 2⁶⁴ work and only gets the attacker's own second transaction refused.
 
-use crate::PreparedTransaction;
 use borsh::{BorshDeserialize, BorshSerialize};
 use hashbrown::HashSet;
 use kanjo_types::record::{PARTITIONS, RowKey};
@@ -35,13 +34,6 @@ impl DedupKey {
         short.iter_mut().zip(id.0.0).for_each(|(to, from)| *to = from);
         let partition = RowKey::user(author).partition();
         Self { partition, bucket: valid_until_ms / BUCKET_MS, id: short }
-    }
-
-    /// Returns the key of a transaction.
-    #[must_use]
-    pub fn of(transaction: &PreparedTransaction) -> Self {
-        let body = &transaction.transaction().body;
-        Self::new(&transaction.id(), body.author, body.valid_until_ms)
     }
 
     pub(crate) fn partition(self) -> u16 {
@@ -84,10 +76,10 @@ impl DedupWindow {
         self.partitions.get(usize::from(key.partition))?.get(&key.bucket)
     }
 
-    /// Prefetches the memory that [`contains`](Self::contains) will read for these transactions.
-    pub fn prefetch<'a>(&self, transactions: impl Iterator<Item = &'a PreparedTransaction>) {
+    /// Prefetches the memory that [`contains`](Self::contains) will read for these keys.
+    pub fn prefetch(&self, keys: impl Iterator<Item = DedupKey>) {
         let probe = |key: DedupKey| Some((self.bucket(key)?, key.id));
-        let probes: SmallVec<[_; 16]> = transactions.map(DedupKey::of).filter_map(probe).collect();
+        let probes: SmallVec<[_; 16]> = keys.filter_map(probe).collect();
         std::hint::black_box(probes.iter().filter(|(bucket, id)| bucket.contains(id)).count());
     }
 

@@ -9,6 +9,7 @@
 //! - No answer depends on whether expired records have been evicted yet. A leader evicts after
 //!   executing a block and its followers before, and they must agree.
 
+use crate::state::partitions;
 use crate::state::rows::PackedLocation;
 use borsh::{BorshDeserialize, BorshSerialize};
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
@@ -18,7 +19,7 @@ use kanjo_types::record::{PARTITIONS, RowKey};
 use kanjo_types::stored::{Entry, Location};
 use kanjo_types::{ResultCode, TransactionBody, TransactionId, UserId};
 use std::collections::VecDeque;
-use std::hash::BuildHasher;
+use std::hash::BuildHasher as _;
 
 /// The memory that a key counts for, with its index entries, in bytes.
 pub const KEY_BYTES: u64 = 128;
@@ -220,7 +221,7 @@ impl IdempotencyWindow {
     /// Evicts and returns the keys that have expired by `time_ms`.
     pub(crate) fn evict_before(&mut self, time_ms: u64) -> Vec<KeyRecord> {
         let mut evicted = Vec::new();
-        for partition in crate::ledger::partitions() {
+        for partition in partitions() {
             let count = self.queue(partition).expired(time_ms).count();
             evicted.extend((0..count).map_while(|_| self.pop(End::Oldest, partition)));
         }

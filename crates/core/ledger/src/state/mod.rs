@@ -1,9 +1,270 @@
-//! In-memory ledger state: tables, their indexes, deduplication of transaction ids, idempotency
-//! keys, and retirement of finished rows.
+//! The state of a ledger: the latest version of every row, and what is derived from the rows.
+//!
+//! This layer knows no rule. It installs the versions that it is given, whether they come from
+//! execution or from the block log, and can roll them back.
 
+pub(crate) mod changes;
+pub(crate) mod checkpoint;
+pub(crate) mod committed;
+pub(crate) mod contracts;
 pub mod dedup;
 pub mod idempotency;
-pub(crate) mod key_index;
-pub(crate) mod retirement;
+mod key_index;
+mod membership;
+mod prefetch;
+pub(crate) mod relation_index;
+pub(crate) mod relations;
+pub(crate) mod resolved;
 pub mod rows;
+pub(crate) mod settings;
+pub(crate) mod supply;
 pub mod table;
+pub(crate) mod timers;
+pub(crate) mod undo;
+
+use crate::state::changes::BlockChanges;
+use crate::state::committed::Committed;
+use crate::state::dedup::DedupWindow;
+use crate::state::idempotency::IdempotencyWindow;
+use crate::state::relation_index::RelationIndex;
+use crate::state::resolved::Generation;
+use crate::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
+use crate::state::settings::Settings;
+use crate::state::table::{LeafGroup, Slot, Table};
+use crate::state::timers::TimerQueue;
+use crate::state::undo::UndoLog;
+use kanjo_proof::state::Leaf;
+use kanjo_types::membership::Membership;
+use kanjo_types::quota::Quotas;
+use kanjo_types::record::{self, PARTITIONS, Record, RowKey};
+use kanjo_types::{ChainId, Genesis, TokenId, UserId, WalletId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The height and time of the block being executed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BlockContext {
+    /// The block height.
+    pub height: u64,
+    /// The block time, in milliseconds since 1970-01-01 UTC.
+    pub time_ms: u64,
+}
+
+/// The complete state of a ledger.
+pub struct State {
+    pub(crate) settings: Settings,
+    users: Table<UserRow>,
+    wallets: Table<WalletRow>,
+    tokens: Table<TokenRow>,
+    states: Table<StateRow>,
+    /// One entry per auxiliary table, in the order of [`record::Table::AUXILIARY`].
+    auxiliary: Vec<Table<AuxiliaryRow>>,
+    pub(crate) dedup_window: DedupWindow,
+    pub(crate) idempotency_window: IdempotencyWindow,
+
+    // Derived from the rows.
+    membership: Arc<Membership>,
+    pub(crate) timers: TimerQueue,
+    relation_index: RelationIndex,
+    symbols: BTreeMap<String, TokenId>,
+    /// The sum of all balances and netting holdings, indexed by token number − 1.
+    circulating: Vec<u128>,
+    /// The generation of `users` and `wallets`, which invalidates pre-resolved reads.
+    generation: Generation,
+
+    /// The time of the latest block. Ids are evicted by this time, so it must never decrease.
+    time_ms: u64,
+    retirement_height: u64,
+    pub(crate) executed_height: u64,
+    pub(crate) changes: BlockChanges,
+    /// The undo log, or `None` if this ledger never rolls blocks back.
+    undo: Option<UndoLog>,
+}
+
+impl State {
+    /// Creates a state without rows.
+    pub(crate) fn new(genesis: &Genesis) -> Self {
+        let settings = Settings::new(genesis);
+        Self {
+            membership: Arc::clone(&settings.genesis_membership),
+            settings,
+            users: Table::default(),
+            wallets: Table::default(),
+            generation: Generation::new(),
+            tokens: Table::default(),
+            states: Table::default(),
+            auxiliary: record::Table::AUXILIARY.iter().map(|_| Table::default()).collect(),
+            timers: TimerQueue::default(),
+            relation_index: RelationIndex::default(),
+            symbols: BTreeMap::new(),
+            dedup_window: DedupWindow::default(),
+            idempotency_window: IdempotencyWindow::default(),
+            time_ms: 0,
+            retirement_height: 0,
+            executed_height: 0,
+            circulating: Vec::new(),
+            changes: BlockChanges::default(),
+            undo: None,
+        }
+    }
+
+    pub(crate) fn committed(&self) -> Committed<'_> {
+        Committed(self)
+    }
+
+    pub(crate) fn latest_block(&self) -> BlockContext {
+        BlockContext { height: self.executed_height, time_ms: self.time_ms }
+    }
+
+    /// Returns the chain id.
+    #[must_use]
+    pub fn chain(&self) -> ChainId {
+        self.settings.chain
+    }
+
+    /// Returns a height above which no block has changed a row. It may not be final yet.
+    #[must_use]
+    pub fn executed_height(&self) -> u64 {
+        self.executed_height
+    }
+
+    /// Returns a height above which no block has retired a row. It may not be final yet.
+    #[must_use]
+    pub fn retirement_height(&self) -> u64 {
+        self.retirement_height
+    }
+
+    /// Returns `true` if anyone may register as a user.
+    #[must_use]
+    pub fn open_registration(&self) -> bool {
+        self.settings.open_registration
+    }
+
+    /// Returns how far `valid_until_ms` may be ahead of the block time, in milliseconds.
+    #[must_use]
+    pub fn replay_window_ms(&self) -> u64 {
+        self.settings.replay_window_ms
+    }
+
+    /// Returns the limits of users for whom no operator has set others.
+    #[must_use]
+    pub fn default_quotas(&self) -> Quotas {
+        self.settings.default_quotas
+    }
+
+    /// Returns `true` if the user is one of the operators that the genesis names.
+    #[must_use]
+    pub fn is_operator(&self, user: &UserId) -> bool {
+        self.settings.is_operator(user)
+    }
+
+    /// Returns the table of current user rows.
+    #[must_use]
+    pub fn users(&self) -> &Table<UserRow> {
+        &self.users
+    }
+
+    /// Returns the table of current wallet rows.
+    #[must_use]
+    pub fn wallets(&self) -> &Table<WalletRow> {
+        &self.wallets
+    }
+
+    /// Returns the table of current token rows.
+    #[must_use]
+    pub fn tokens(&self) -> &Table<TokenRow> {
+        &self.tokens
+    }
+
+    /// Returns the token with this symbol.
+    #[must_use]
+    pub fn token_by_symbol(&self, symbol: &str) -> Option<TokenId> {
+        self.symbols.get(symbol).copied()
+    }
+
+    /// Returns the table of current wallet states.
+    #[must_use]
+    pub fn states(&self) -> &Table<StateRow> {
+        &self.states
+    }
+
+    /// Returns the current rows of an auxiliary table.
+    ///
+    /// # Panics
+    /// Panics if `table` is not in [`record::Table::AUXILIARY`].
+    #[must_use]
+    pub fn auxiliary(&self, table: record::Table) -> &Table<AuxiliaryRow> {
+        let found = auxiliary_index(table).and_then(|position| self.auxiliary.get(position));
+        #[allow(clippy::expect_used)] // Callers pass a constant table.
+        found.expect("the table is an auxiliary table")
+    }
+
+    pub(crate) fn auxiliary_mut(
+        &mut self,
+        table: record::Table,
+    ) -> Option<&mut Table<AuxiliaryRow>> {
+        self.auxiliary.get_mut(auxiliary_index(table)?)
+    }
+
+    /// Returns the transaction ids that are remembered for deduplication.
+    #[must_use]
+    pub fn dedup_window(&self) -> &DedupWindow {
+        &self.dedup_window
+    }
+
+    /// Returns whether a wallet is closed.
+    #[must_use]
+    pub fn is_closed(&self, wallet: WalletId) -> bool {
+        let row = self.auxiliary(record::Table::Closures).get(&RowKey::wallet(wallet));
+        says_closed(row.map(|row| &row.record))
+    }
+
+    pub(super) fn leaf_group(&self, table: record::Table, slot: Slot) -> LeafGroup {
+        match table {
+            record::Table::Users => self.users.leaf_group(slot),
+            record::Table::Wallets => self.wallets.leaf_group(slot),
+            record::Table::Tokens => self.tokens.leaf_group(slot),
+            record::Table::WalletStates => self.states.leaf_group(slot),
+            _ => self.auxiliary(table).leaf_group(slot),
+        }
+    }
+
+    pub(crate) fn rows_in(&self, table: record::Table, partition: u16) -> usize {
+        match table {
+            record::Table::Users => self.users.rows_in(partition),
+            record::Table::Wallets => self.wallets.rows_in(partition),
+            record::Table::Tokens => self.tokens.rows_in(partition),
+            record::Table::WalletStates => self.states.rows_in(partition),
+            _ => self.auxiliary(table).rows_in(partition),
+        }
+    }
+
+    /// Returns all leaves of one partition of a table in slot order, for building its tree in bulk.
+    #[must_use]
+    pub fn leaves(
+        &self,
+        table: record::Table,
+        partition: u16,
+    ) -> Box<dyn Iterator<Item = Leaf> + '_> {
+        match table {
+            record::Table::Users => Box::new(self.users.leaves(partition)),
+            record::Table::Wallets => Box::new(self.wallets.leaves(partition)),
+            record::Table::Tokens => Box::new(self.tokens.leaves(partition)),
+            record::Table::WalletStates => Box::new(self.states.leaves(partition)),
+            _ => Box::new(self.auxiliary(table).leaves(partition)),
+        }
+    }
+}
+
+fn auxiliary_index(table: record::Table) -> Option<usize> {
+    (table as usize).checked_sub(record::Table::PendingPayments as usize)
+}
+
+/// Returns all partition numbers.
+pub(crate) fn partitions() -> impl Iterator<Item = u16> {
+    (0..).take(PARTITIONS)
+}
+
+pub(crate) fn says_closed(record: Option<&Record>) -> bool {
+    matches!(record, Some(Record::Closure(record)) if record.closed)
+}

@@ -4,8 +4,8 @@
 //! CPU overlaps independent misses as long as little work lies between them, so these functions
 //! read what many transactions will need in tight loops and discard the results.
 
-use crate::admission::VerifiedTransaction;
-use crate::ledger::Ledger;
+use crate::state::State;
+use crate::state::resolved::StateSlots;
 use crate::state::rows::UserRow;
 use crate::state::table::Slot;
 use kanjo_proof::state::leaf_group_size;
@@ -29,7 +29,7 @@ fn touch<'a, const N: usize>(rows: impl Iterator<Item = [&'a u8; N]>) {
     black_box(rows.as_flattened().iter().fold(0, |all, byte| all ^ **byte));
 }
 
-impl Ledger {
+impl State {
     /// Prefetches the keys of these users.
     pub(crate) fn prefetch_users(&self, users: &[Option<Slot>]) {
         let rows = users.iter().flatten().filter_map(|slot| self.users.at(*slot));
@@ -40,22 +40,9 @@ impl Ledger {
         black_box(rows.fold(0, |all, row| all ^ read(row)));
     }
 
-    /// Prefetches what these payments need beyond their [pre-resolved
-    /// reads](crate::admission::resolved): their wallet states and their entries in the
-    /// deduplication window.
-    pub(crate) fn prefetch_payments(&self, payments: &[&VerifiedTransaction]) {
-        self.prefetch_states(payments.iter().copied());
-        // During catch-up the reads were resolved long ago and have left the cache.
-        black_box(payments.iter().fold(0, |all, payment| all ^ payment.resolved().touch()));
-        self.dedup_window.prefetch(payments.iter().map(|payment| payment.prepared()));
-    }
-
     /// Prefetches the wallet states of these payments.
-    pub(crate) fn prefetch_states<'a>(
-        &self,
-        payments: impl Iterator<Item = &'a VerifiedTransaction>,
-    ) {
-        let states = payments.flat_map(VerifiedTransaction::state_slots).flatten();
+    pub(crate) fn prefetch_states(&self, payments: impl Iterator<Item = StateSlots>) {
+        let states = payments.flatten().flatten();
         // A state spans two cache lines, and each of them holds one of these fields.
         let rows = states.filter_map(|slot| self.states.at(slot));
         touch(rows.map(|row| [&row.hash.0[0], &row.transaction.0[0], &row.wallet.0[0]]));

@@ -11,11 +11,12 @@
 //!   a rebuild fills it at once.
 //! - `changes` holds exactly the rows that were written in a later block than their table's record.
 
-use super::{live, mentioned_items, possible_rows, relation_of, working_rows};
-use crate::execute::work::CONSTRAINT_KEY;
-use crate::ledger::Ledger;
+use crate::state::committed::Committed;
+use crate::state::relations::{live, mentioned_items, possible_rows, relation_of, working_rows};
 use crate::state::rows::AuxiliaryRow;
 use crate::state::table::Row as _;
+use crate::state::{State, partitions};
+use crate::work::CONSTRAINT_KEY;
 use kanjo_expression::{WorkBudget, unique_key_within};
 use kanjo_types::hash::{self, TAG_ROW_KEY};
 use kanjo_types::invariant::narrow;
@@ -28,14 +29,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A short sort key, padded and followed by its length, or the digest of a long one. Indexes only
 /// test for equality, so their size need not depend on the size of the values.
-pub(super) type KeyBytes = [u8; 32];
+pub(crate) type KeyBytes = [u8; 32];
 /// Rows by key.
-pub(super) type Entries = BTreeSet<(KeyBytes, RowKey)>;
+pub(crate) type Entries = BTreeSet<(KeyBytes, RowKey)>;
 
 /// Number of entries of dropped indexes that are freed per block.
 const FREED_PER_BLOCK_MAX: usize = 16_384;
 
-pub(super) fn key_bytes(sort_key: &[u8]) -> KeyBytes {
+pub(crate) fn key_bytes(sort_key: &[u8]) -> KeyBytes {
     let (mut bytes, last) = match sort_key.len() {
         length @ ..32 => (std::array::from_fn(|at| sort_key.get(at).copied().unwrap_or(0)), length),
         _ => (hash::digest(TAG_ROW_KEY, &[b"index", sort_key]).0, 32),
@@ -45,7 +46,7 @@ pub(super) fn key_bytes(sort_key: &[u8]) -> KeyBytes {
 }
 
 /// Returns the key under which a row is indexed, or `None` if it has none, and adds the work.
-pub(super) fn index_key(
+pub(crate) fn index_key(
     definition: &Definition,
     key: &UniqueKey,
     values: &[Value],
@@ -57,23 +58,23 @@ pub(super) fn index_key(
 }
 
 /// Returns whether two keys give the same index.
-pub(super) fn is_same_index(a: &UniqueKey, b: &UniqueKey) -> bool {
+pub(crate) fn is_same_index(a: &UniqueKey, b: &UniqueKey) -> bool {
     (&a.columns, a.nulls_equal, &a.computed, &a.filter)
         == (&b.columns, b.nulls_equal, &b.computed, &b.filter)
 }
 
 /// Returns the key by which the rows with a foreign key over `columns` are indexed.
-pub(super) fn plain_key(columns: &[u16]) -> UniqueKey {
+pub(crate) fn plain_key(columns: &[u16]) -> UniqueKey {
     UniqueKey::new(UniqueKind::Constraint, columns.to_vec())
 }
 
 /// Returns whether the row key serves as the index for `key`.
-pub(super) fn is_row_key(definition: &Definition, key: &UniqueKey) -> bool {
+pub(crate) fn is_row_key(definition: &Definition, key: &UniqueKey) -> bool {
     key.is_plain() && key.columns == definition.key
 }
 
 /// Returns the keys by which a table is indexed, whether its lease is published or not.
-pub(super) fn indexed_keys(record: &RelationRecord) -> Vec<UniqueKey> {
+pub(crate) fn indexed_keys(record: &RelationRecord) -> Vec<UniqueKey> {
     let mut keys: Vec<UniqueKey> = Vec::new();
     for definition in possible_rows(record) {
         let unique = definition.unique_keys().map(|(_, key)| key.clone());
@@ -89,7 +90,7 @@ pub(super) fn indexed_keys(record: &RelationRecord) -> Vec<UniqueKey> {
 }
 
 /// Adds the work of indexing a row, or of removing it from the indexes, which commit does.
-pub(super) fn add_indexing_work(
+pub(crate) fn add_indexing_work(
     definition: &Definition,
     keys: &[UniqueKey],
     values: &[Value],
@@ -99,7 +100,7 @@ pub(super) fn add_indexing_work(
 }
 
 /// Returns the key from which a table's rows may be missing from its new indexes, if any can be.
-pub(super) fn unindexed_from(record: &RelationRecord) -> Option<RowKey> {
+pub(crate) fn unindexed_from(record: &RelationRecord) -> Option<RowKey> {
     match record.open_lease().filter(|lease| lease.checks_all)?.state {
         LeaseState::Writing => Some(RowKey::MIN),
         LeaseState::Indexing(from) => Some(from),
@@ -145,7 +146,7 @@ pub(crate) struct RelationIndex {
     /// The relations that an open lease is about to create.
     pub unpublished: BTreeSet<RelationId>,
     tables: BTreeMap<RelationId, TableIndexes>,
-    pub(super) references: References,
+    pub(crate) references: References,
     /// The number of times that each item is [mentioned](mentioned_items), unless that is zero.
     mentions: BTreeMap<(Table, RowKey), u64>,
     /// Discarded indexes, which iterating frees. Freeing a large one at once would stall a block.
@@ -153,10 +154,10 @@ pub(crate) struct RelationIndex {
 }
 
 /// Each table with each table that references it, in that order.
-pub(super) type References = BTreeSet<(RelationId, RelationId)>;
+pub(crate) type References = BTreeSet<(RelationId, RelationId)>;
 
 /// Returns the [`References`] of one referencing table.
-pub(super) fn references_of(
+pub(crate) fn references_of(
     record: &RelationRecord,
 ) -> impl Iterator<Item = (RelationId, RelationId)> {
     let keys = possible_rows(record).flat_map(Definition::foreign_keys);
@@ -208,13 +209,13 @@ impl RelationIndex {
     }
 
     /// Returns a table's index for a key.
-    pub(super) fn entries(&self, of: RelationId, key: &UniqueKey) -> Option<&Entries> {
+    pub(crate) fn entries(&self, of: RelationId, key: &UniqueKey) -> Option<&Entries> {
         let found = self.tables.get(&of)?.keys.iter().find(|(other, _)| is_same_index(other, key));
         found.map(|(_, entries)| entries)
     }
 
     /// Returns the rows written above `height`, which must be at least that of the table's record.
-    pub(super) fn changed_above(
+    pub(crate) fn changed_above(
         &self,
         of: RelationId,
         height: u64,
@@ -227,7 +228,7 @@ impl RelationIndex {
     /// Updates the indexes for a new version of a relation.
     fn index_relation(
         &mut self,
-        ledger: &Ledger,
+        rows: Committed<'_>,
         old: Option<&RelationRecord>,
         new: &RelationRecord,
     ) {
@@ -265,7 +266,7 @@ impl RelationIndex {
             (_, None) => (RowKey::MIN, None, keys.get_mut(kept..).unwrap_or_default()),
         };
         if !filled.is_empty() {
-            let rows = ledger.rows_between(number, from, RowKey::MAX);
+            let rows = rows.rows_between(number, from, RowKey::MAX);
             let rows = rows.take_while(|row| to.is_none_or(|to| row.key < to));
             rows.filter_map(|row| live(&row.record))
                 .for_each(|row| index_row(filled, definition, row, true));
@@ -276,12 +277,12 @@ impl RelationIndex {
     /// Updates the indexes for a new version of a row, which is written at `height`.
     fn index_version(
         &mut self,
-        ledger: &Ledger,
+        rows: Committed<'_>,
         old: Option<&AuxiliaryRow>,
         row: &RowRecord,
         height: u64,
     ) {
-        let Some((record, at)) = ledger.recorded_relation(row.relation) else { return };
+        let Some((record, at)) = rows.recorded_relation(row.relation) else { return };
         let Some((table, definition)) =
             self.tables.get_mut(&row.relation).zip(working_rows(record))
         else {
@@ -298,7 +299,7 @@ impl RelationIndex {
     }
 }
 
-impl Ledger {
+impl State {
     /// Updates the indexes for a record version that is about to be installed at `height`.
     pub(crate) fn update_relation_index(&mut self, record: &Record, height: u64) {
         if self.relation_index.stale || !matches!(record, Record::Relation(_) | Record::Row(_)) {
@@ -309,10 +310,10 @@ impl Ledger {
         index.count_mentions(old.map(|old| &old.record), record);
         match record {
             Record::Relation(new) => {
-                let old = self.recorded_relation(new.number).map(|(old, _)| old);
-                index.index_relation(self, old, new);
+                let old = self.committed().recorded_relation(new.number).map(|(old, _)| old);
+                index.index_relation(self.committed(), old, new);
             }
-            Record::Row(row) => index.index_version(self, old, row, height),
+            Record::Row(row) => index.index_version(self.committed(), old, row, height),
             _ => {}
         }
         self.relation_index = index;
@@ -324,17 +325,19 @@ impl Ledger {
             return;
         }
         let mut index = RelationIndex::default();
-        for partition in crate::ledger::partitions() {
+        for partition in partitions() {
             let tables = [Table::Relations, Table::Rows].map(|table| self.auxiliary(table));
             for stored in tables.into_iter().flat_map(|table| table.rows(partition)) {
                 index.count_mentions(None, &stored.record);
             }
             for stored in self.auxiliary(Table::Relations).rows(partition) {
                 let Some(relation) = relation_of(&stored.record) else { continue };
-                index.index_relation(self, None, relation);
+                index.index_relation(self.committed(), None, relation);
                 if let Some(table) = index.tables.get_mut(&relation.number) {
-                    let rows =
-                        self.rows_of(relation.number).map(|row| (row.location().height, row.key));
+                    let rows = self
+                        .committed()
+                        .rows_of(relation.number)
+                        .map(|row| (row.location().height, row.key));
                     table.changes =
                         rows.filter(|(height, _)| *height > stored.location().height).collect();
                 }

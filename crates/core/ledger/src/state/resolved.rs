@@ -9,11 +9,10 @@
 //!   Adding one invalidates nothing.
 //! - This is only a cache and never affects results: reads from another generation are repeated.
 
-use crate::admission::{AuthorKeys, PreparedTransaction, VerifiedTransaction};
-use crate::ledger::Ledger;
+use crate::state::State;
 use crate::state::table::Slot;
 use kanjo_types::fast_path::FastPath;
-use kanjo_types::{Hash, Operation, UserId, WalletId};
+use kanjo_types::{Hash, UserId, WalletId};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Identifies the users and wallets of one ledger for as long as none of them changes.
@@ -50,18 +49,18 @@ pub(crate) struct ResolvedReads {
     generation: Generation,
     pub state_slots: StateSlots,
     /// The payer's and the payee's wallet, for a single transfer whose two states both exist.
-    wallets: Option<[ResolvedWallet; 2]>,
+    pub wallets: Option<[ResolvedWallet; 2]>,
 }
 
 impl ResolvedReads {
-    /// Reads a byte from each cache line of this value, to [prefetch](crate::execute::prefetch) it.
+    /// Reads a byte from each cache line of this value, to [prefetch](super::prefetch) it.
     pub(crate) fn touch(&self) -> u8 {
         let wallets = self.wallets.iter().flatten();
         wallets.fold(0, |all, wallet| all ^ wallet.owner.0[0] ^ wallet.hash.0[31])
     }
 }
 
-impl Ledger {
+impl State {
     /// Returns empty reads of the current generation, for signers that are being looked up now.
     pub(crate) fn empty_reads(&self) -> ResolvedReads {
         ResolvedReads {
@@ -83,46 +82,5 @@ impl Ledger {
         assert!(row.id == wallet, "the wallet is in the slot where it was found");
         let (owner, is_zone_wallet) = (row.owner, row.is_zone_wallet);
         Some(ResolvedWallet { slot, owner, is_zone_wallet, hash: row.hash })
-    }
-
-    /// Pre-resolves the wallet-state slots and the wallets of the single-transfer transactions in
-    /// `batch`.
-    pub fn resolve_reads(&self, batch: &mut [(PreparedTransaction, Option<AuthorKeys>)]) {
-        let mut payments = Vec::with_capacity(batch.len());
-        let mut wanted = Vec::with_capacity(2 * batch.len());
-        for (prepared, keys) in batch {
-            let operations = &prepared.transaction().body.operations[..];
-            if let ([Operation::Transfer { token, from, to, .. }], Some(keys)) = (operations, keys)
-                && self.is_current(&keys.resolved)
-            {
-                payments.push(&mut keys.resolved);
-                wanted.extend([(*from, *token), (*to, *token)]);
-            }
-        }
-        let states = self.states.find_all(&wanted);
-        let wallets: Vec<_> = states.iter().map(|state| self.wallet_of((*state)?)).collect();
-        self.prefetch_wallet_rows(&wallets);
-        let read = |((wallet, _), slot): (_, Option<Slot>)| self.wallet_at(wallet, slot?);
-        let mut wallets = wanted.into_iter().zip(wallets).map(read);
-        for (resolved, state_slots) in payments.into_iter().zip(states.as_chunks().0) {
-            let (payer, payee) = (wallets.next().flatten(), wallets.next().flatten());
-            (resolved.state_slots, resolved.wallets) =
-                (*state_slots, payer.zip(payee).map(Into::into));
-        }
-    }
-
-    /// Seeds the empty write set with the transaction's pre-resolved reads.
-    pub(crate) fn load_resolved_reads(&mut self, transaction: &VerifiedTransaction) {
-        let resolved = transaction.resolved();
-        self.write_set.state_slots = resolved.state_slots;
-        let operations = &transaction.prepared().transaction().body.operations[..];
-        if let [Operation::Transfer { from, to, .. }] = operations
-            && let Some([payer, payee]) = resolved.wallets
-            && from != to
-            && self.is_current(resolved)
-        {
-            self.write_set.resolved_wallets.push(*from, payer);
-            self.write_set.resolved_wallets.push(*to, payee);
-        }
     }
 }

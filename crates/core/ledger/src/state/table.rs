@@ -19,7 +19,6 @@ use kanjo_types::record::{self, PARTITIONS, RowKey};
 use kanjo_types::stored::Location;
 use smallvec::SmallVec;
 use std::hash::BuildHasher as _;
-use std::sync::Arc;
 
 /// A row that can be stored in a [`Table`].
 pub trait Row: Clone + BorshSerialize + BorshDeserialize + 'static {
@@ -264,8 +263,7 @@ impl<R> TableUndo<R> {
 
 /// A table of the ledger, holding the latest version of each row.
 pub struct Table<R: Row> {
-    /// [Shared](Table::share) only while sub-chains execute.
-    partitions: Arc<[Partition<R>]>,
+    partitions: Box<[Partition<R>]>,
     count: usize,
 }
 
@@ -283,15 +281,9 @@ impl<R: Row> Table<R> {
     }
 
     fn partition_mut(&mut self, partition: u16) -> &mut Partition<R> {
-        let all = guaranteed(Arc::get_mut(&mut self.partitions), "a shared table is read-only");
-        let found = all.get_mut(usize::from(partition));
+        let found = self.partitions.get_mut(usize::from(partition));
         #[allow(clippy::expect_used)] // Partition numbers come from six bits of a key.
         found.expect("a partition number is below 64")
-    }
-
-    /// Returns a second handle to the same rows. Neither may modify them while both exist.
-    pub(crate) fn share(&self) -> Self {
-        Self { partitions: Arc::clone(&self.partitions), count: self.count }
     }
 
     /// Replaces a partition.

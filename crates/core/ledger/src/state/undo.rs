@@ -12,13 +12,14 @@
 //! - Derived state (timer queue, circulating totals, indexes, membership) is rolled back with the
 //!   rows.
 
-use crate::admission::resolved::Generation;
-use crate::block::timers::TimerKeys;
-use crate::ledger::{Ledger, held_by_netting};
 use crate::state::dedup::{DedupKey, EvictedBucket};
 use crate::state::idempotency::KeyRecord;
+use crate::state::resolved::Generation;
 use crate::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
+use crate::state::supply::held_by_netting;
 use crate::state::table::{Slot, TableUndo};
+use crate::state::timers::TimerKeys;
+use crate::state::{State, partitions};
 use kanjo_proof::state::LeafUpdate;
 use kanjo_types::record::{RowKey, Table};
 use std::collections::{BTreeMap, VecDeque};
@@ -88,7 +89,7 @@ pub struct RollbackEffects {
     pub leaves: Vec<LeafUpdate>,
 }
 
-impl Ledger {
+impl State {
     /// Enables the undo log for blocks above `height`.
     pub fn enable_undo(&mut self, height: u64) {
         let (blocks, current) = (VecDeque::new(), BlockUndo::default());
@@ -181,7 +182,13 @@ impl Ledger {
         changes.evicted.into_iter().for_each(|evicted| self.dedup_window.restore(evicted));
         changes.ids.iter().for_each(|key| self.dedup_window.remove(*key));
         self.idempotency_window.rollback(&changes.key_partitions, changes.evicted_keys);
-        time_ms.into_iter().for_each(|time_ms| self.set_time(time_ms));
+        self.time_ms = time_ms.unwrap_or(self.time_ms);
         touched
+    }
+
+    /// Rebuilds the index of token symbols from the rows.
+    pub(crate) fn rebuild_symbols(&mut self) {
+        let rows = partitions().flat_map(|partition| self.tokens.rows(partition));
+        self.symbols = rows.map(|row| (row.record.symbol.clone(), row.record.id)).collect();
     }
 }

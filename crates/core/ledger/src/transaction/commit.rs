@@ -1,17 +1,61 @@
 //! Commit of a successful transaction: turns its write set into new record versions.
 
-use crate::admission::resolved::ResolvedWallet;
-use crate::execute::write_set::{StateWrite, WriteKey, WriteSet};
-use crate::ledger::Ledger;
-use crate::state::retirement::SlotChooser;
+use crate::state::resolved::ResolvedWallet;
 use crate::state::table::{Row as _, Slot};
-use kanjo_types::journal::hash_journals;
+use crate::state::{BlockContext, State};
+use crate::transaction::relations::LinkTarget;
+use crate::transaction::retirement::SlotChooser;
+use crate::transaction::write_set::{PreviousState, StateWrite, WriteKey, WriteSet};
+use bytes::Bytes;
+use kanjo_types::fast_path::FastPath;
+use kanjo_types::invariant::guaranteed;
+use kanjo_types::journal::{Posting, hash_journals};
+use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{
-    Record, RowKey, Table, TransactionRecord, UserRecord, WalletRecord, WalletStateRecord,
+    Record, RowKey, SpentState, StateExtra, Table, TransactionRecord, UserRecord, WalletRecord,
+    WalletStateRecord,
 };
-use kanjo_types::stored::{Location, Row, hash_rows};
-use kanjo_types::{Hash, TokenId, UserId, WalletId};
+use kanjo_types::row::RowRecord;
+use kanjo_types::stored::{Entry, ImpliedKeys, Location, Row, hash_rows, spent_states};
+use kanjo_types::{Hash, Operation, TokenId, TransactionId, UserId, WalletId};
 use smallvec::SmallVec;
+
+/// For each written wallet state, whether it is the next one that the operations name.
+type NamedRows = smallvec::SmallVec<[bool; 2]>;
+
+/// The parts of a user or system transaction that are needed to record it.
+pub(crate) struct TransactionParts<'a> {
+    pub raw: &'a Bytes,
+    pub id: TransactionId,
+    pub witness: Hash,
+    pub author_record: Hash,
+    pub operations: &'a [Operation],
+}
+
+impl<'a> TransactionParts<'a> {
+    /// Builds the transaction record.
+    pub(crate) fn record(
+        &self,
+        block: BlockContext,
+        position: u32,
+        spent: Vec<SpentState>,
+    ) -> TransactionRecord {
+        TransactionRecord {
+            id: self.id,
+            witness: self.witness,
+            height: block.height,
+            position,
+            time_ms: block.time_ms,
+            author_record: self.author_record,
+            spent,
+        }
+    }
+}
+
+/// Converts a failure into the result code and the index of the failed operation.
+pub(crate) fn result_of(failure: Option<(ResultCode, u32)>) -> (ResultCode, Option<u32>) {
+    failure.map_or((ResultCode::Ok, None), |(code, number)| (code, Some(number)))
+}
 
 /// The slot of a wallet state's row (`None` if it needs a new one) and the slot of its wallet.
 #[derive(Clone, Copy)]
@@ -20,28 +64,59 @@ pub(crate) struct StateLocation {
     wallet_slot: u32,
 }
 
-impl Ledger {
+impl State {
+    /// Builds the transaction's entry and, if it succeeded, commits the write set.
+    pub(crate) fn conclude(
+        &mut self,
+        write_set: &WriteSet,
+        block: BlockContext,
+        position: u32,
+        parts: &TransactionParts<'_>,
+        failure: Option<(ResultCode, u32)>,
+    ) -> Entry {
+        let (spent, named) =
+            if failure.is_none() { write_set.spent(parts.operations) } else { Default::default() };
+        let record = parts.record(block, position, spent);
+        let hash = record.hash();
+        self.executed_height = block.height;
+        let (rows, stored_postings) = if failure.is_none() || write_set.survives_failure {
+            (self.commit(write_set, &record, hash, &named), write_set.stored_postings())
+        } else {
+            Default::default()
+        };
+        let (result, failed_operation) = result_of(failure);
+        Entry {
+            raw: parts.raw.clone(),
+            record,
+            hash,
+            result,
+            failed_operation,
+            rows,
+            stored_postings,
+        }
+    }
+
     /// Creates the new record versions and installs them in the tables. `named` indicates, for each
     /// written wallet state, whether it is the next one that the operations name.
-    pub(crate) fn commit(
+    fn commit(
         &mut self,
+        write_set: &WriteSet,
         record: &TransactionRecord,
         transaction: Hash,
         named: &[bool],
     ) -> Vec<Row> {
-        self.write_set.assert_postings_explain_states();
+        write_set.assert_postings_explain_states();
         let at = Location { height: record.height, position: record.position };
-        let write_set = std::mem::take(&mut self.write_set);
         let count = write_set.order.len() + write_set.states.iter().count();
         let mut rows = Vec::with_capacity(count);
-        let slot_chooser = SlotChooser::new(&write_set, record.time_ms);
+        let slot_chooser = SlotChooser::new(write_set, record.time_ms);
         for written in &write_set.order {
             let version = match written {
-                WriteKey::User(id) => self.user_row(*id, &write_set, transaction),
-                WriteKey::Wallet(id) => self.wallet_row(*id, &write_set, transaction),
-                WriteKey::Token(id) => self.token_row(*id, &write_set, transaction),
+                WriteKey::User(id) => self.user_row(*id, write_set, transaction),
+                WriteKey::Wallet(id) => self.wallet_row(*id, write_set, transaction),
+                WriteKey::Token(id) => self.token_row(*id, write_set, transaction),
                 WriteKey::Auxiliary(table, key) => {
-                    self.auxiliary_row(*table, *key, &write_set, transaction, &slot_chooser)
+                    self.auxiliary_row(*table, *key, write_set, transaction, &slot_chooser)
                 }
             };
             if let Some(row) = version {
@@ -67,8 +142,32 @@ impl Ledger {
         }
         assert_eq!(rows.len(), count, "every pending write produced a version");
         self.add_fees(&write_set.fees);
-        self.write_set = write_set;
         rows
+    }
+
+    /// Builds the wallet states of a simple transfer without their hashes, and appends their slots
+    /// to `locations`. Also returns the transfer's only posting.
+    pub(crate) fn transfer_rows(
+        &self,
+        write_set: &mut WriteSet,
+        named: NamedRows,
+        locations: &mut Vec<StateLocation>,
+    ) -> (Vec<Row>, Posting) {
+        let mut rows = Vec::with_capacity(2);
+        for ((key, write), named) in write_set.states.iter().zip(named) {
+            let wallet = write_set.resolved_wallets.get(&key.0).copied();
+            let (row, location) = self.state_row(*key, write, wallet, Hash::ZERO, named);
+            rows.push(row);
+            locations.push(location);
+        }
+        write_set.assert_postings_explain_states();
+        let is_plain = rows.len() == 2
+            && write_set.postings.len() == 1
+            && rows.iter().all(|row| row.implied)
+            && write_set.order.is_empty()
+            && write_set.quotas.is_empty();
+        let posting = write_set.postings.pop().filter(|_| is_plain);
+        (rows, guaranteed(posting, "a simple transfer changes exactly its two wallet states"))
     }
 
     /// Builds the next version of a wallet state, without its hash and that of its journal, and
@@ -81,7 +180,7 @@ impl Ledger {
         transaction: Hash,
         named: bool,
     ) -> (Row, StateLocation) {
-        let resolved = resolved.or_else(|| self.wallet_at(wallet, self.wallets.find(&wallet)?));
+        let resolved = resolved.or_else(|| self.wallet_at(wallet, self.wallets().find(&wallet)?));
         #[allow(clippy::expect_used)] // Operations write only states of existing wallets.
         let resolved = resolved.expect("the wallet of a written state exists");
         let before = write.before;
@@ -104,7 +203,7 @@ impl Ledger {
         (Row { hash: Hash::ZERO, record, previous_at, implied: named, retired: None }, location)
     }
 
-    /// Installs a row built by [`Ledger::state_row`], which must have been hashed since.
+    /// Installs a row built by [`State::state_row`], which must have been hashed since.
     pub(crate) fn install_state_row(&mut self, row: &Row, location: StateLocation, at: Location) {
         if let Record::WalletState(state) = &row.record {
             self.install_state(state, row.hash, at.into(), location.slot, location.wallet_slot);
@@ -113,7 +212,7 @@ impl Ledger {
 
     fn user_row(&self, id: UserId, write_set: &WriteSet, transaction: Hash) -> Option<Row> {
         let write = write_set.users.get(&id)?;
-        let old = self.users.get(&id);
+        let old = self.users().get(&id);
         let record = Record::User(UserRecord {
             id,
             version: old.map_or(0, |row| row.version) + 1,
@@ -128,7 +227,7 @@ impl Ledger {
 
     fn wallet_row(&self, id: WalletId, write_set: &WriteSet, transaction: Hash) -> Option<Row> {
         let write = write_set.wallets.get(&id)?;
-        let owner = self.users.get(&write.owner)?;
+        let owner = self.users().get(&write.owner)?;
         let record = Record::Wallet(WalletRecord {
             id,
             version: 1,
@@ -143,10 +242,10 @@ impl Ledger {
 
     fn token_row(&self, id: TokenId, write_set: &WriteSet, transaction: Hash) -> Option<Row> {
         let mut record = write_set.tokens.get(&id)?.clone();
-        let issuer = self.users.get(&record.issuer)?;
+        let issuer = self.users().get(&record.issuer)?;
         record.transaction = transaction;
         record.issuer_record = issuer.hash();
-        let old = self.tokens.get(&id);
+        let old = self.tokens().get(&id);
         let previous_at = old.map_or_else(Location::default, |row| row.at.into());
         Some(Row::new(Record::Token(record.into()), previous_at))
     }
@@ -171,5 +270,69 @@ impl Ledger {
         let previous_at = old.map_or_else(Location::default, |row| row.location());
         let retired = if old.is_none() { slot_chooser.choose(self, table, key) } else { None };
         Some(Row { retired: retired.map(Box::new), ..Row::new(record, previous_at) })
+    }
+
+    /// Returns the hash links of a written row, whose targets must already be installed.
+    pub(crate) fn references(&self, row: &RowRecord, writes: &WriteSet) -> Vec<Hash> {
+        let relation =
+            self.committed().auxiliary_hash(Table::Relations, RowKey::relation(row.relation));
+        let links = writes.relations.links.get(&row.key).into_iter().flatten();
+        let hash_of = |link: &LinkTarget| match link {
+            LinkTarget::Null => None,
+            LinkTarget::User(user) => self.users().get(user).map(|row| row.hash()),
+            LinkTarget::Wallet(wallet) => self.wallets().get(wallet).map(|row| row.hash()),
+            LinkTarget::Token(token) => self.tokens().get(token).map(|row| row.hash()),
+            LinkTarget::Auxiliary(table, key) => {
+                Some(self.committed().auxiliary_hash(*table, *key))
+            }
+        };
+        let targets = links.map(|link| hash_of(link).unwrap_or(Hash::ZERO));
+        std::iter::once(relation).chain(targets).collect()
+    }
+}
+
+impl WriteSet {
+    /// Returns the spent states and, for each written state, whether it is the next one that the
+    /// operations name.
+    pub(crate) fn spent(&self, operations: &[Operation]) -> (Vec<SpentState>, NamedRows) {
+        if FastPath::SimpleTransfers.enter()
+            && let Some(plain) = self.spent_by_single_transfer(operations)
+        {
+            return plain;
+        }
+        let mut walk = ImpliedKeys::new(operations);
+        let writes = || self.states.iter();
+        let named: NamedRows = writes().map(|(key, _)| walk.is_next(*key)).collect();
+        let kept = writes()
+            .zip(&named)
+            .map(|((key, write), named)| (*key, *named && write.extra.canonical().is_none()));
+        let spent_of = |key| {
+            let before = self.states.get(&key)?.before?;
+            Some(SpentState { state: before.hash, transaction: before.transaction })
+        };
+        let spent = spent_states(operations, kept).into_iter().filter_map(spent_of).collect();
+        (spent, named)
+    }
+
+    /// Fast path of `spent` for a single transfer that touched only its two wallets. Builds no
+    /// intermediate lists.
+    pub(super) fn spent_by_single_transfer(
+        &self,
+        operations: &[Operation],
+    ) -> Option<(Vec<SpentState>, NamedRows)> {
+        let [Operation::Transfer { token, from, to, .. }] = operations else { return None };
+        let mut writes = self.states.iter();
+        let (payer, payee) = (writes.next()?, writes.next()?);
+        let plain = writes.next().is_none()
+            && payer.0 == (*from, *token)
+            && payee.0 == (*to, *token)
+            && payer.1.extra == StateExtra::default()
+            && payee.1.extra == StateExtra::default();
+        let spent_of = |before: PreviousState| SpentState {
+            state: before.hash,
+            transaction: before.transaction,
+        };
+        let spent = || payer.1.before.map(spent_of).into_iter().collect();
+        plain.then(|| (spent(), smallvec::smallvec![true, true]))
     }
 }

@@ -4,28 +4,27 @@
 //! - The postings of a successful transaction explain exactly how its wallet states changed.
 //! - A fee's posting directly follows that of its payment.
 
-use crate::execute::context::ExecutionContext;
-use crate::execute::work::POSTING;
-use crate::execute::write_set::WriteSet;
-use crate::ledger::Ledger;
+use crate::transaction::Transaction;
+use crate::transaction::write_set::WriteSet;
+use crate::work::POSTING;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Balances, Posting, PostingKind};
 use kanjo_types::{Amount, WalletId};
 use smallvec::SmallVec;
 
-impl Ledger {
+impl Transaction<'_> {
     /// Adds a posting of the current operation, unless its amount is zero. The postings that
     /// operations imply are added before these run.
-    pub(crate) fn add_posting(&mut self, ctx: &ExecutionContext<'_>, posting: Posting) {
-        self.write_set.push_posting(Posting { operation: ctx.number, ..posting });
+    pub(crate) fn add_posting(&mut self, posting: Posting) {
+        self.writes.push_posting(Posting { operation: self.operation(), ..posting });
     }
 
     /// Adds the fee for the last posting, from the same account.
     pub(crate) fn add_fee_posting(&mut self, receiver: WalletId, amount: Amount) {
-        let payment = guaranteed(self.write_set.postings.last(), "a fee follows its payment");
+        let payment = guaranteed(self.writes.postings.last(), "a fee follows its payment");
         let (kind, to) = (PostingKind::Fee, Account::Balance(receiver));
         let fee = Posting { kind, to, amount, reference: String::new(), ..*payment };
-        self.write_set.push_posting(fee);
+        self.writes.push_posting(fee);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Per-user quotas: accounting of what each user makes the ledger keep or do later.
 //!
-//! Every auxiliary record passes through [`Ledger::account_for`], so a new kind of record is
+//! Every auxiliary record passes through [`Transaction::account_for`], so a new kind of record is
 //! covered by the storage quota without further code. The usage itself is a row of `quotas`, which
 //! makes it provable and restores it after a crash or rollback like any other row.
 //!
@@ -12,13 +12,10 @@
 //! - Operators are not counted. Neither is a user's own record, its wallet number 0, or a balance
 //!   in a token that only operators could have created, so a plain user has no row in `quotas`.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::execute::work;
-use crate::execute::write_set::QuotaWrite;
-use crate::ledger::Ledger;
-use kanjo_types::outcome::ResultCode;
-use kanjo_types::quota::{QuotaOverride, QuotaRecord, Quotas, Resource};
+use crate::transaction::Transaction;
+use crate::transaction::write_set::QuotaWrite;
+use crate::work;
+use kanjo_types::quota::{QuotaOverride, Resource};
 use kanjo_types::record::auxiliary::{ActionStatus, BundleStatus, PendingStatus, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::row::Value;
@@ -65,70 +62,49 @@ impl Holding {
     }
 }
 
-impl Ledger {
-    /// Returns the limits of users for whom no operator has set others.
-    #[must_use]
-    pub fn default_quotas(&self) -> Quotas {
-        self.default_quotas
-    }
-
-    /// Sets or removes an individual limit. Usage above a new limit stays, but cannot grow.
-    pub(crate) fn set_quota(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        user: UserId,
-        resource: Resource,
-        limit: Option<u64>,
-    ) -> OperationResult {
-        self.check_users_known(&[user])?;
-        self.signing_operator(ctx).ok_or(ResultCode::NotPermitted)?;
-        let write = self.stage_quota(user).ok_or(ResultCode::ProtectedUser)?;
-        let overrides = &mut write.record.overrides;
-        overrides.retain(|one| one.resource != resource);
-        overrides.extend(limit.map(|limit| QuotaOverride { resource, limit }));
-        overrides.sort_unstable_by_key(|one| one.resource);
-        Ok(())
-    }
-
-    /// Returns whether `user` may register users. Without open registration, an operator delegates
-    /// that right by giving a user a `users` quota of its own.
-    pub(crate) fn may_register_users(&self, user: UserId) -> bool {
-        let is_for_users = |one: &QuotaOverride| one.resource == Resource::Users;
-        self.open_registration()
-            || self.is_operator(&user)
-            || self.recorded_quota(user).overrides.iter().any(is_for_users)
-    }
-
-    pub(crate) fn recorded_quota(&self, user: UserId) -> QuotaRecord {
-        match self.auxiliary(Table::Quotas).get(&RowKey::user(user)).map(|row| &row.record) {
-            Some(Record::Quota(record)) => QuotaRecord::clone(record),
-            _ => QuotaRecord::unused(user),
+impl Transaction<'_> {
+    /// Stages the quota records that the transaction has changed. They follow its other records.
+    pub(crate) fn stage_quota_records(&mut self) {
+        if self.writes.quotas.is_empty() {
+            return;
+        }
+        let writes = self.writes.quotas.iter().map(|(_, write)| &write.record);
+        let changed =
+            writes.filter(|record| **record != self.committed().recorded_quota(record.user));
+        for record in changed.cloned().collect::<Vec<_>>() {
+            let key = RowKey::user(record.user);
+            self.stage_version(Table::Quotas, key, Record::Quota(Box::new(record)));
         }
     }
 
     /// Returns the pending write of a user's quota record, or `None` if the user has no quotas.
     fn stage_quota(&mut self, user: UserId) -> Option<&mut QuotaWrite> {
-        if user == LEDGER || self.is_operator(&user) {
+        if user == LEDGER || self.settings().is_operator(&user) {
             return None;
         }
-        if self.write_set.quotas.position(&user).is_none() {
-            let record = self.recorded_quota(user);
-            self.write_set.work.add(work::of_record(codec::length(&record)));
-            self.write_set.quotas.push(user, QuotaWrite { before: record.used, record });
+        if self.writes.quotas.position(&user).is_none() {
+            let record = self.committed().recorded_quota(user);
+            self.work().add(work::of_record(codec::length(&record)));
+            self.writes.quotas.push(user, QuotaWrite { before: record.used, record });
         }
-        self.write_set.quotas.get_mut(&user)
+        self.writes.quotas.get_mut(&user)
+    }
+
+    /// Stages a user's individual limits for a change. Returns `None` if the user has no quotas.
+    pub(crate) fn quota_overrides(&mut self, user: UserId) -> Option<&mut Vec<QuotaOverride>> {
+        self.stage_quota(user).map(|write| &mut write.record.overrides)
     }
 
     /// Adds to a user's usage. If that is then above both the limit and the usage before this
     /// transaction, the current operation fails when it ends.
     pub(crate) fn use_quota(&mut self, user: UserId, resource: Resource, amount: u64) {
-        let defaults = self.default_quotas;
+        let defaults = self.settings().default_quotas;
         let Some(QuotaWrite { before, record }) = self.stage_quota(user) else { return };
         let allowed = record.limits(defaults).get(resource).max(before.get(resource));
         let used = record.used.get_mut(resource);
         *used = used.saturating_add(amount);
         if *used > allowed {
-            self.write_set.is_over_quota = true;
+            self.writes.is_over_quota = true;
         }
     }
 
@@ -142,8 +118,8 @@ impl Ledger {
     /// Charges the author for a wallet's first state in a token, if anyone could have created that
     /// token. The receiver is never charged, so dust cannot keep real money out of a wallet.
     pub(crate) fn account_for_new_state(&mut self, token: TokenId) {
-        if self.open_tokens && token.0 as usize > self.genesis_tokens {
-            self.use_quota(self.write_set.author, Resource::StorageBytes, BALANCE_BYTES);
+        if self.settings().open_tokens && token.0 as usize > self.settings().genesis_tokens {
+            self.use_quota(self.writes.billed_user, Resource::StorageBytes, BALANCE_BYTES);
         }
     }
 
@@ -166,7 +142,7 @@ impl Ledger {
         // Governors must always be able to change the membership, and owners to close a wallet.
         // Slots are shared, and their number is bounded.
         if is_new && !matches!(table, Table::Memberships | Table::Closures | Table::ZonePackets) {
-            let author = self.write_set.author;
+            let author = self.writes.billed_user;
             self.use_quota(author, Resource::StorageBytes, permanent_bytes(record));
             if table == Table::Attributes {
                 self.use_quota(author, Resource::Attributes, 1);
@@ -213,18 +189,5 @@ impl Ledger {
             _ => return None,
         };
         Some(Holding { user, counted, storage_bytes: bytes as u64 })
-    }
-
-    /// Stages the quota records that the transaction has changed. They follow its other records.
-    pub(crate) fn stage_quota_records(&mut self) {
-        if self.write_set.quotas.is_empty() {
-            return;
-        }
-        let writes = self.write_set.quotas.iter().map(|(_, write)| &write.record);
-        let changed = writes.filter(|record| **record != self.recorded_quota(record.user));
-        for record in changed.cloned().collect::<Vec<_>>() {
-            let key = RowKey::user(record.user);
-            self.stage_version(Table::Quotas, key, Record::Quota(Box::new(record)));
-        }
     }
 }

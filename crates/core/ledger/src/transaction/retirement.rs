@@ -11,11 +11,11 @@
 //! - No rule permits more because a row is absent than because it is finished. Reversals, refunds
 //!   and external ids are what prevents a repeat, so they are never retired.
 
-use crate::execute::write_set::WriteSet;
-use crate::ledger::Ledger;
-use crate::ops::tables::mentioned_items;
+use crate::state::State;
+use crate::state::relations::mentioned_items;
 use crate::state::rows::AuxiliaryRow;
 use crate::state::table::{Row as _, Slot};
+use crate::transaction::write_set::WriteSet;
 use kanjo_types::invariant::narrow;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::RetiredRow;
@@ -56,30 +56,33 @@ impl<'a> SlotChooser<'a> {
     }
 
     /// Returns the row whose slot a new row with `key` takes, if any.
-    pub(crate) fn choose(&self, ledger: &Ledger, table: Table, key: RowKey) -> Option<RetiredRow> {
+    pub(crate) fn choose(&self, state: &State, table: Table, key: RowKey) -> Option<RetiredRow> {
         if !table.retires_rows() {
             return None;
         }
-        assert!(!ledger.relation_index.stale, "the indexes are rebuilt before a transaction");
-        let before_ms = self.time_ms.checked_sub(ledger.retention_ms(table))?;
-        let (rows, partition) = (ledger.auxiliary(table), key.partition());
+        assert!(
+            !state.committed().relation_index().stale,
+            "the indexes are rebuilt before a transaction"
+        );
+        let before_ms = self.time_ms.checked_sub(state.retention_ms(table))?;
+        let (rows, partition) = (state.auxiliary(table), key.partition());
         let slots = sampled_slots(key, narrow(rows.rows_in(partition), "slots have 32 bits"));
         let is_old = |row: &&AuxiliaryRow| row.finished_ms.is_some_and(|ms| ms < before_ms);
         let mut old = slots.filter_map(|slot| rows.at(Slot { partition, slot })).filter(is_old);
-        let row = old.find(|row| !self.is_needed(ledger, (table, row.key)))?;
+        let row = old.find(|row| !self.is_needed(state, (table, row.key)))?;
         Some(RetiredRow { key: row.key, at: row.location() })
     }
 
-    fn is_needed(&self, ledger: &Ledger, row: (Table, RowKey)) -> bool {
+    fn is_needed(&self, state: &State, row: (Table, RowKey)) -> bool {
         let writes = &self.write_set.auxiliary;
         let mentioned = || writes.iter().flat_map(|(_, record)| mentioned_items(record)).collect();
         writes.position(&row).is_some()
-            || ledger.relation_index.mentions(row)
+            || state.committed().relation_index().mentions(row)
             || self.mentioned.get_or_init(mentioned).contains(&row)
     }
 }
 
-impl Ledger {
+impl State {
     /// Returns the time for which a finished row of `table` stays at least, in milliseconds. It
     /// covers every repeat of the transaction that finished it.
     fn retention_ms(&self, table: Table) -> u64 {
@@ -88,12 +91,6 @@ impl Ledger {
             return 0;
         }
         let least_ms = if table == Table::Rows { DELETED_ROW_MIN_MS } else { 0 };
-        self.replay_window_ms + self.idempotency_window_ms.max(least_ms)
-    }
-
-    /// Returns a height above which no block has retired a row. It may not be final yet.
-    #[must_use]
-    pub fn retirement_height(&self) -> u64 {
-        self.retirement_height
+        self.settings.replay_window_ms + self.settings.idempotency_window_ms.max(least_ms)
     }
 }

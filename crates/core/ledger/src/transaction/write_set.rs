@@ -5,12 +5,13 @@
 //! change, so rolling back restores those and truncates the rest. Without a savepoint nothing is
 //! journalled. Work is the one thing that a rollback does not undo.
 
-use crate::admission::resolved::{ResolvedWallet, StateSlots};
-use crate::execute::work::WorkBudget;
-use crate::ops::contract::ContractTrace;
-use crate::ops::tables::RelationWrites;
+use crate::state::resolved::{ResolvedWallet, StateSlots};
 use crate::state::table::Slot;
+use crate::transaction::relations::RelationWrites;
 use hashbrown::HashMap;
+use kanjo_evm::GasBudget;
+use kanjo_expression::WorkBudget;
+use kanjo_types::contract::EvmCall;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Balances, Posting};
 use kanjo_types::money::AdminAction;
@@ -18,7 +19,9 @@ use kanjo_types::quota::{QuotaRecord, Quotas};
 use kanjo_types::record::{Record, RowKey, StateExtra, Table, TokenRecord};
 use kanjo_types::stored::Location;
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{Access, Amount, ClientId, Hash, PendingId, TokenId, UserId, WalletId, codec};
+use kanjo_types::{
+    Access, Address, Amount, ClientId, Hash, PendingId, TokenId, UserId, WalletId, codec,
+};
 use std::collections::BTreeSet;
 
 /// Up to this many pending writes of one kind are searched linearly. A simple transfer has two.
@@ -217,6 +220,19 @@ pub(crate) enum WriteKey {
     Auxiliary(Table, RowKey),
 }
 
+/// The contract calls and gas usage of the current transaction.
+#[derive(Default)]
+pub(crate) struct ContractTrace {
+    /// The key of the receipt.
+    pub hash: Hash,
+    /// The sender, if this is an Ethereum transaction.
+    pub sender: Option<Address>,
+    pub budget: GasBudget,
+    pub calls: Vec<EvmCall>,
+    /// The encoded size of their logs and outputs.
+    pub bytes: usize,
+}
+
 /// A savepoint of the write set, identified by its nesting depth from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Savepoint(usize);
@@ -241,13 +257,13 @@ struct SavedState {
 /// The uncommitted changes of the current transaction.
 #[derive(Default)]
 pub(crate) struct WriteSet {
-    pub users: WriteMap<UserId, UserWrite>,
-    pub wallets: WriteMap<WalletId, WalletWrite>,
-    pub tokens: WriteMap<TokenId, TokenRecord>,
-    pub states: WriteMap<(WalletId, TokenId), StateWrite>,
+    pub(super) users: WriteMap<UserId, UserWrite>,
+    pub(super) wallets: WriteMap<WalletId, WalletWrite>,
+    pub(super) tokens: WriteMap<TokenId, TokenRecord>,
+    pub(super) states: WriteMap<(WalletId, TokenId), StateWrite>,
     /// Auxiliary records. All their links are set except the one to the transaction.
-    pub auxiliary: WriteMap<(Table, RowKey), Record>,
-    pub order: Vec<WriteKey>,
+    pub(super) auxiliary: WriteMap<(Table, RowKey), Record>,
+    pub(super) order: Vec<WriteKey>,
     /// The fees collected.
     pub fees: Vec<(TokenId, Amount)>,
     /// The postings so far, in order of their numbers.
@@ -261,29 +277,31 @@ pub(crate) struct WriteSet {
     /// The clients that this transaction may have registered. `auxiliary` says whether it did.
     pub new_clients: Vec<ClientId>,
     /// Cached wallet look-ups, which are reused when the wallet states are committed.
-    pub resolved_wallets: WriteMap<WalletId, ResolvedWallet>,
+    pub(super) resolved_wallets: WriteMap<WalletId, ResolvedWallet>,
     /// Hints for the slots of the current transfer's wallet states.
     pub state_slots: StateSlots,
     /// Bookkeeping for user-defined tables.
     pub relations: RelationWrites,
     /// The quota records of the users whose usage or limits were touched.
-    pub quotas: WriteMap<UserId, QuotaWrite>,
+    pub(super) quotas: WriteMap<UserId, QuotaWrite>,
     /// Whether a user has exceeded a quota.
-    pub is_over_quota: bool,
+    pub(super) is_over_quota: bool,
     /// The user whose quota new rows are charged to.
-    pub author: UserId,
+    pub(super) billed_user: UserId,
     /// The work done so far.
     pub work: WorkBudget,
+    /// The work that the gas of contract calls adds to the block.
+    pub gas_work: u64,
     /// The trace of contract calls, if there were any.
     pub trace: Option<Box<ContractTrace>>,
     /// Whether these are the rows that a failed contract call leaves.
-    pub survives_failure: bool,
+    pub(super) survives_failure: bool,
     /// The open savepoints, outermost first.
     savepoints: Vec<SavedState>,
 }
 
 impl WriteSet {
-    pub(crate) fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.users.clear();
         self.wallets.clear();
         self.tokens.clear();
@@ -306,8 +324,9 @@ impl WriteSet {
         }
         self.quotas.clear();
         self.is_over_quota = false;
-        self.author = LEDGER;
+        self.billed_user = LEDGER;
         self.work = WorkBudget::default();
+        self.gas_work = 0;
         self.trace = None;
         self.survives_failure = false;
         self.savepoints.clear();
@@ -335,7 +354,8 @@ impl WriteSet {
             new_clients: _,
             resolved_wallets: _,
             state_slots: _,
-            author: _,
+            billed_user: _,
+            gas_work: _,
             work: _,
             trace: _,
             survives_failure: _,

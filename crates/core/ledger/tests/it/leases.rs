@@ -35,7 +35,7 @@ impl Fixture {
         for _ in 0..2 {
             replica.rollback(context.height - 1).expect("in the undo log");
             replica.begin_block(context);
-            let mut replayed = replica.run_timers(context).unwrap();
+            let mut replayed = replica.run_timers(context);
             replayed.push(
                 replica
                     .execute(context, u32::try_from(replayed.len()).unwrap(), &verified)

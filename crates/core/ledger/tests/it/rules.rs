@@ -34,7 +34,7 @@ fn fresh(run: &Run) -> Ledger {
 fn play_again(run: &Run, ledger: &mut Ledger, first: usize) {
     for executed in run.executed.iter().skip(first) {
         ledger.begin_block(executed.context);
-        let due = ledger.run_timers(executed.context).expect("recorded before");
+        let due = ledger.run_timers(executed.context);
         assert!(due == executed.due, "the same timers fire");
         let mut position = u32::try_from(due.len()).unwrap();
         for (verified, before) in &executed.items {
@@ -54,7 +54,7 @@ fn play_without_failures(run: &Run) {
     let mut ledger = fresh(run);
     for (executed, block) in run.executed.iter().zip(run.chain.blocks.iter().skip(1)) {
         ledger.begin_block(executed.context);
-        assert!(ledger.run_timers(executed.context).expect("recorded before") == executed.due);
+        assert!(ledger.run_timers(executed.context) == executed.due);
         for (verified, before) in &executed.items {
             let Ok(entry) = before else { continue };
             if entry.result.is_ok() {

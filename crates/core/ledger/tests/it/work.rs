@@ -123,7 +123,7 @@ fn a_dropped_table_is_purged_in_steps_and_its_slots_stay_charged() {
         for _ in 0..2 {
             ledger.rollback(context.height - 1).expect("in the undo log");
             ledger.begin_block(context);
-            assert!(ledger.run_timers(context).unwrap() == *entries);
+            assert!(ledger.run_timers(context) == *entries);
             ledger.end_block();
         }
         assert!(snapshots(&ledger) == snapshots(&fixture.chain.ledger));

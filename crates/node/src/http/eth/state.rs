@@ -121,7 +121,7 @@ impl Rpc<'_> {
     ) -> RpcResult<(Outcome, u64)> {
         let reader = self.api.reader.clone();
         let simulate = move || {
-            let (time_ms, mut ledger) = (reader.time_ms(), reader.ledger.write());
+            let (time_ms, ledger) = (reader.time_ms(), reader.ledger.read());
             let (start, height) =
                 (Instant::now(), ledger.executed_height().max(reader.tip().height));
             let result = ledger.simulate(BlockContext { height: height + ahead, time_ms }, message);

@@ -4,10 +4,13 @@
 //! committed, and the Patricia root is computed from the rows. The tests bring their own fork,
 //! block and gas limits, so the ledger's admission rules and budgets do not apply.
 
-use crate::execute::TransactionParts;
-use crate::execute::context::ExecutionContext;
-use crate::ledger::{BlockContext, Ledger, partitions};
+use super::host::with_host;
+use crate::execute::Ledger;
+use crate::state::{BlockContext, partitions};
 use crate::testing::TestLedger;
+use crate::transaction::commit::TransactionParts;
+use crate::transaction::write_set::WriteSet;
+use crate::transaction::{Context, Transaction};
 use alloy_consensus::{Transaction as _, TxEnvelope};
 use alloy_eips::{Decodable2718 as _, Typed2718 as _};
 use alloy_primitives::{B256, Bytes, Log, U256, keccak256};
@@ -16,7 +19,6 @@ use alloy_trie::{KECCAK_EMPTY, TrieAccount};
 use kanjo_evm::{Environment, EthereumTransaction, GasBudget, Host, to_alloy, word};
 use kanjo_types::contract::{EvmAccountRecord, EvmCodeRecord, EvmStorageRecord};
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Address, Hash, Record, Table, TransactionId};
 use revm::context::{BlockEnv, CfgEnv, TxEnv};
 use revm::primitives::hardfork::SpecId;
@@ -31,12 +33,12 @@ fn parse<T: FromStr<Err: std::fmt::Debug>>(value: &Value) -> T {
 /// Runs `change` on the host, and commits its writes as a transaction of block 2.
 fn commit<T>(ledger: &mut Ledger, change: impl FnOnce(&mut dyn Host) -> T) -> T {
     let (block, id) = (BlockContext { height: 2, time_ms: 0 }, TransactionId::default());
-    let ctx = ExecutionContext { block, id, number: 0, author: LEDGER, parties: &[], headers: &[] };
-    ledger.write_set.clear();
-    let result = ledger.with_host(&ctx, Address::ZERO, change);
+    let mut writes = WriteSet::default();
+    let mut tx = Transaction::begin(ledger, &mut writes, Context::system(block, id));
+    let result = with_host(&mut tx, Address::ZERO, change);
     let (raw, witness) = (&Default::default(), Hash::ZERO);
     let parts = TransactionParts { raw, id, witness, author_record: Hash::ZERO, operations: &[] };
-    ledger.conclude(block, 0, &parts, None);
+    ledger.conclude(&writes, block, 0, &parts, None);
     result
 }
 

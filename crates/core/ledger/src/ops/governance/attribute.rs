@@ -1,61 +1,55 @@
 //! Commitments to personal attributes, and their erasure.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::ledger::Ledger;
+use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{AttributeRecord, Links};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Hash, UserId};
 
-impl Ledger {
-    /// Stores a commitment to an attribute. The signer who is the user or its sponsor becomes the
-    /// attribute's custodian. If both sign, the author takes precedence.
-    pub(crate) fn set_attribute(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        user: UserId,
-        name: &str,
-        commitment: Hash,
-    ) -> OperationResult {
-        let sponsor = self.sponsor_of(&user).ok_or(ResultCode::UnknownUser)?;
-        let custodian = ctx.signers().find(|signer| [user, sponsor].contains(signer));
-        let record = AttributeRecord {
-            user,
-            name: name.to_owned(),
-            links: Links::default(),
-            commitment,
-            custodian: custodian.ok_or(ResultCode::NotCustodian)?,
-            erased_ms: None,
-        };
-        self.stage_auxiliary(Record::Attribute(Box::new(record)));
-        Ok(())
-    }
+/// Stores a commitment to an attribute. The signer who is the user or its sponsor becomes the
+/// attribute's custodian. If both sign, the author takes precedence.
+pub(crate) fn set_attribute(
+    tx: &mut Transaction<'_>,
+    user: UserId,
+    name: &str,
+    commitment: Hash,
+) -> OperationResult {
+    let sponsor = tx.sponsor_of(&user).ok_or(ResultCode::UnknownUser)?;
+    let custodian = tx.signers().find(|signer| [user, sponsor].contains(signer));
+    let record = AttributeRecord {
+        user,
+        name: name.to_owned(),
+        links: Links::default(),
+        commitment,
+        custodian: custodian.ok_or(ResultCode::NotCustodian)?,
+        erased_ms: None,
+    };
+    tx.stage_auxiliary(Record::Attribute(Box::new(record)));
+    Ok(())
+}
 
-    /// Records that the custodian's off-ledger copy of an attribute was erased. The commitment
-    /// remains, because it reveals nothing without the salt.
-    pub(crate) fn erase_attribute(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        user: UserId,
-        name: &str,
-    ) -> OperationResult {
-        if !self.user_known(&user) {
-            return Err(ResultCode::UnknownUser);
-        }
-        let key = RowKey::attribute(user, name);
-        let Some(Record::Attribute(record)) = self.auxiliary_record(Table::Attributes, key) else {
-            return Err(ResultCode::UnknownAttribute);
-        };
-        if !ctx.signed_by(&record.custodian) && !ctx.signed_by(&user) {
-            return Err(ResultCode::NotCustodian);
-        }
-        if record.erased_ms.is_some() {
-            return Err(ResultCode::AttributeErased);
-        }
-        let mut erased = record.clone();
-        erased.erased_ms = Some(ctx.time_ms());
-        self.stage_auxiliary(Record::Attribute(erased));
-        Ok(())
+/// Records that the custodian's off-ledger copy of an attribute was erased. The commitment
+/// remains, because it reveals nothing without the salt.
+pub(crate) fn erase_attribute(
+    tx: &mut Transaction<'_>,
+    user: UserId,
+    name: &str,
+) -> OperationResult {
+    if !tx.user_known(&user) {
+        return Err(ResultCode::UnknownUser);
     }
+    let key = RowKey::attribute(user, name);
+    let Some(Record::Attribute(record)) = tx.auxiliary_record(Table::Attributes, key) else {
+        return Err(ResultCode::UnknownAttribute);
+    };
+    if !tx.signed_by(&record.custodian) && !tx.signed_by(&user) {
+        return Err(ResultCode::NotCustodian);
+    }
+    if record.erased_ms.is_some() {
+        return Err(ResultCode::AttributeErased);
+    }
+    let mut erased = record.clone();
+    erased.erased_ms = Some(tx.time_ms());
+    tx.stage_auxiliary(Record::Attribute(erased));
+    Ok(())
 }

@@ -4,85 +4,77 @@
 //! - An external id never changes what it names.
 //! - A label that a sponsor has set is changed only by that sponsor.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::ledger::Ledger;
+use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::label::{ExternalIdRecord, Label, LabelRecord, LabelSubject, LabelTarget};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Operation, UserId};
 
-impl Ledger {
-    pub(crate) fn label(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        operation: &Operation,
-    ) -> OperationResult {
-        let (target, label) = operation.as_label().ok_or(ResultCode::NotPermitted)?;
-        let (subject, holder) = match target {
-            LabelTarget::User(user) => (LabelSubject::User(user), Some(user)),
-            LabelTarget::Wallet(wallet) => {
-                let owner = self.owner_of(wallet).ok_or(ResultCode::UnknownWallet)?;
-                (LabelSubject::Wallet(wallet), Some(owner))
-            }
-            LabelTarget::Operation(operation) => {
-                (LabelSubject::Payment { transaction: ctx.id, operation }, None)
-            }
-        };
-        if let Some(holder) = holder {
-            self.stage_label(ctx.author, holder, subject, label)?;
+pub(crate) fn set_label(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
+    let (target, label) = operation.as_label().ok_or(ResultCode::NotPermitted)?;
+    let (subject, holder) = match target {
+        LabelTarget::User(user) => (LabelSubject::User(user), Some(user)),
+        LabelTarget::Wallet(wallet) => {
+            let owner = tx.owner_of(wallet).ok_or(ResultCode::UnknownWallet)?;
+            (LabelSubject::Wallet(wallet), Some(owner))
         }
-        label.external_id.map_or(Ok(()), |id| self.assign_external_id(ctx.author, id, subject))
+        LabelTarget::Operation(operation) => {
+            (LabelSubject::Payment { transaction: tx.id(), operation }, None)
+        }
+    };
+    if let Some(holder) = holder {
+        stage_label(tx, tx.author(), holder, subject, label)?;
     }
+    label.external_id.map_or(Ok(()), |id| assign_external_id(tx, tx.author(), id, subject))
+}
 
-    /// Stages the label of `holder` or of one of its wallets.
-    fn stage_label(
-        &mut self,
-        author: UserId,
-        holder: UserId,
-        subject: LabelSubject,
-        label: Label<'_>,
-    ) -> OperationResult {
-        let sponsor = self.sponsor_of(&holder).ok_or(ResultCode::UnknownUser)?;
-        let old = match self.auxiliary_record(Table::Labels, RowKey::label(subject)) {
-            Some(Record::Label(old)) => Some(old),
-            _ => None,
-        };
-        let is_sponsors = old.is_some_and(|old| old.namespace == sponsor);
-        if author != sponsor && (author != holder || is_sponsors) {
-            return Err(ResultCode::NotLabeller);
-        }
-        let own = old.filter(|old| old.namespace == author);
-        let assigned = own.and_then(|old| old.external_id.as_deref());
-        if assigned.zip(label.external_id).is_some_and(|(assigned, new)| assigned != new) {
-            return Err(ResultCode::ExternalIdPermanent);
-        }
-        let record = LabelRecord {
-            subject,
-            links: Links::default(),
-            namespace: author,
-            external_id: label.external_id.or(assigned).map(str::to_owned),
-            category: label.category.map(str::to_owned),
-            metadata: label.metadata.clone(),
-        };
-        self.stage_auxiliary(Record::Label(Box::new(record)));
-        Ok(())
+/// Stages the label of `holder` or of one of its wallets.
+fn stage_label(
+    tx: &mut Transaction<'_>,
+    author: UserId,
+    holder: UserId,
+    subject: LabelSubject,
+    label: Label<'_>,
+) -> OperationResult {
+    let sponsor = tx.sponsor_of(&holder).ok_or(ResultCode::UnknownUser)?;
+    let old = match tx.auxiliary_record(Table::Labels, RowKey::label(subject)) {
+        Some(Record::Label(old)) => Some(old),
+        _ => None,
+    };
+    let is_sponsors = old.is_some_and(|old| old.namespace == sponsor);
+    if author != sponsor && (author != holder || is_sponsors) {
+        return Err(ResultCode::NotLabeller);
     }
+    let own = old.filter(|old| old.namespace == author);
+    let assigned = own.and_then(|old| old.external_id.as_deref());
+    if assigned.zip(label.external_id).is_some_and(|(assigned, new)| assigned != new) {
+        return Err(ResultCode::ExternalIdPermanent);
+    }
+    let record = LabelRecord {
+        subject,
+        links: Links::default(),
+        namespace: author,
+        external_id: label.external_id.or(assigned).map(str::to_owned),
+        category: label.category.map(str::to_owned),
+        metadata: label.metadata.clone(),
+    };
+    tx.stage_auxiliary(Record::Label(Box::new(record)));
+    Ok(())
+}
 
-    fn assign_external_id(
-        &mut self,
-        namespace: UserId,
-        external_id: &str,
-        subject: LabelSubject,
-    ) -> OperationResult {
-        let key = RowKey::external_id(subject.kind(), external_id, namespace);
-        if let Some(Record::ExternalId(old)) = self.auxiliary_record(Table::ExternalIds, key) {
-            return if old.subject == subject { Ok(()) } else { Err(ResultCode::ExternalIdTaken) };
-        }
-        let (external_id, links) = (external_id.to_owned(), Links::default());
-        let record = ExternalIdRecord { namespace, external_id, links, subject };
-        self.stage_auxiliary(Record::ExternalId(Box::new(record)));
-        Ok(())
+fn assign_external_id(
+    tx: &mut Transaction<'_>,
+    namespace: UserId,
+    external_id: &str,
+    subject: LabelSubject,
+) -> OperationResult {
+    let key = RowKey::external_id(subject.kind(), external_id, namespace);
+    if let Some(Record::ExternalId(old)) = tx.auxiliary_record(Table::ExternalIds, key) {
+        return if old.subject == subject { Ok(()) } else { Err(ResultCode::ExternalIdTaken) };
     }
+    let (external_id, links) = (external_id.to_owned(), Links::default());
+    let record = ExternalIdRecord { namespace, external_id, links, subject };
+    tx.stage_auxiliary(Record::ExternalId(Box::new(record)));
+    Ok(())
 }

@@ -20,23 +20,19 @@
 //! - An ejection must lower the quorum, so it happens only where it helps. A quorum of the voters
 //!   must sign it, so two halves of a cluster cannot eject each other.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::ledger::{BlockContext, Ledger};
-use kanjo_types::block::{Certificate, Vote};
+use crate::state::BlockContext;
+use crate::transaction::{OperationResult, Transaction};
+use kanjo_types::Operation;
 use kanjo_types::membership::{
     CertificateError, MEASUREMENTS_MAX, MEMBERS_MAX, Member, MemberStatus, Membership,
-    MembershipChange, NodeCertificate, Notice, NoticeSignature, notice_digest,
+    MembershipChange, NodeCertificate, Notice, NoticeSignature,
 };
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::quorum::{Quorum, QuorumRules};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::signature::verify;
 use kanjo_types::stored::{Entry, decode_signed};
-use kanjo_types::transaction::{LEDGER, RefusalError};
-use kanjo_types::{Hash, Operation, PublicKey};
-use std::sync::Arc;
+use kanjo_types::transaction::LEDGER;
 
 /// The reason why a notice was rejected. The ledger is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -138,9 +134,6 @@ pub enum NoticeError {
     /// Governors could not order this change in a transaction either.
     #[error("{}", .0.message())]
     Change(ResultCode),
-    /// The notice could not be recorded. This does not happen in a consistent ledger.
-    #[error("the notice can't be recorded: {0}")]
-    NotRecorded(#[from] RefusalError),
 }
 
 /// Extracts the notice from the canonical bytes of a system transaction. Returns `None` for any
@@ -167,7 +160,7 @@ pub fn is_recovery(entries: &[Entry]) -> bool {
 }
 
 /// Returns a copy of `membership` as the starting point of the next epoch.
-fn successor(membership: &Membership, block: BlockContext) -> Membership {
+pub(crate) fn successor(membership: &Membership, block: BlockContext) -> Membership {
     Membership {
         epoch: membership.epoch + 1,
         links: Links::default(),
@@ -176,11 +169,16 @@ fn successor(membership: &Membership, block: BlockContext) -> Membership {
     }
 }
 
-fn has_executing_voter(membership: &Membership) -> bool {
+pub(crate) fn has_executing_voter(membership: &Membership) -> bool {
     membership.voters().any(|(_, member)| member.executes())
 }
 
-fn set_status(membership: &mut Membership, member: u16, status: MemberStatus, reason: &str) {
+pub(crate) fn set_status(
+    membership: &mut Membership,
+    member: u16,
+    status: MemberStatus,
+    reason: &str,
+) {
     let since_epoch = membership.epoch;
     if let Some(member) = membership.members.get_mut(usize::from(member)) {
         (member.status, member.since_epoch) = (status, since_epoch);
@@ -295,7 +293,7 @@ fn change(
 
 /// Applies a recovery as the governors' changes that it consists of, except that every member
 /// that remains or is admitted votes at once.
-fn recover(
+pub(crate) fn recover(
     next: &mut Membership,
     (keep, admit): (&[u16], &[NodeCertificate]),
     (floor, reason): (Option<Quorum>, &str),
@@ -340,278 +338,41 @@ fn recover(
     }
 }
 
-impl Ledger {
-    /// Returns the latest membership, which is in force for blocks above the one that created it.
-    /// For past heights use [`Ledger::membership_at`].
-    #[must_use]
-    pub fn membership(&self) -> &Arc<Membership> {
-        &self.membership
+pub(crate) fn check_governors(tx: &Transaction<'_>) -> OperationResult {
+    match tx.signers().filter(|user| tx.settings().governors.contains(user)).count() {
+        0 => Err(ResultCode::NotPermitted),
+        signing if signing < tx.settings().governors_needed => Err(ResultCode::GovernorsNeeded),
+        _ => Ok(()),
     }
+}
 
-    /// Returns the membership of `epoch`, or `None` if that epoch does not exist.
-    #[must_use]
-    pub fn membership_of(&self, epoch: u64) -> Option<&Membership> {
-        if epoch == self.membership.epoch {
-            return Some(&self.membership);
-        }
-        if epoch == 0 {
-            return Some(&self.genesis_membership);
-        }
-        match &self.auxiliary(Table::Memberships).get(&RowKey::epoch(epoch))?.record {
-            Record::Membership(membership) => Some(membership),
-            _ => None,
-        }
+/// Returns the next epoch's membership, including changes by earlier operations of this
+/// transaction.
+fn staged_membership(tx: &Transaction<'_>, block: BlockContext) -> Membership {
+    let key = RowKey::epoch(tx.committed().membership().epoch + 1);
+    match tx.auxiliary_record(Table::Memberships, key) {
+        Some(Record::Membership(write)) => write.as_ref().clone(),
+        _ => successor(tx.committed().membership(), block),
     }
+}
 
-    /// Returns the membership whose voters certify `height`: the latest one created below it.
-    #[must_use]
-    pub fn membership_at(&self, height: u64) -> Arc<Membership> {
-        if self.membership.height < height {
-            return Arc::clone(&self.membership);
-        }
-        let earlier = (1..self.membership.epoch).rev().map(|epoch| self.membership_of(epoch));
-        let found = earlier.flatten().find(|membership| membership.height < height);
-        found.map_or_else(|| Arc::clone(&self.genesis_membership), |found| Arc::new(found.clone()))
+pub(crate) fn change_membership(
+    tx: &mut Transaction<'_>,
+    by: &MembershipChange,
+) -> OperationResult {
+    let mut next = staged_membership(tx, tx.block());
+    check_references(&next, by)?;
+    check_governors(tx)?;
+    if tx.committed().membership_changed(tx.block()) {
+        return Err(ResultCode::MembershipChanged);
     }
-
-    /// Makes `membership` the latest one if its epoch is newer.
-    pub(crate) fn update_membership(&mut self, membership: &Membership) {
-        if membership.epoch > self.membership.epoch {
-            self.membership = Arc::new(membership.clone());
-        }
+    change(&mut next, by, tx.settings().genesis_membership.rules)?;
+    if !has_executing_voter(&next) {
+        return Err(ResultCode::LastVoter);
     }
-
-    /// Recomputes the latest membership from the rows.
-    pub(crate) fn rebuild_membership(&mut self) {
-        let table = self.auxiliary(Table::Memberships);
-        let rows = crate::ledger::partitions().flat_map(|partition| table.rows(partition));
-        let memberships = rows.filter_map(|row| match &row.record {
-            Record::Membership(membership) => Some(membership),
-            _ => None,
-        });
-        let newest = memberships.max_by_key(|membership| membership.epoch);
-        self.membership = newest.map_or_else(
-            || Arc::clone(&self.genesis_membership),
-            |newest| Arc::new(newest.as_ref().clone()),
-        );
+    if !next.is_quorum(|_| true) {
+        return Err(ResultCode::QuorumFloor);
     }
-
-    pub(crate) fn check_governors(&self, ctx: &ExecutionContext<'_>) -> OperationResult {
-        match ctx.signers().filter(|user| self.governors.contains(user)).count() {
-            0 => Err(ResultCode::NotPermitted),
-            signing if signing < self.governors_needed => Err(ResultCode::GovernorsNeeded),
-            _ => Ok(()),
-        }
-    }
-
-    /// Returns the next epoch's membership, including changes by earlier operations of this
-    /// transaction.
-    fn staged_membership(&self, block: BlockContext) -> Membership {
-        let key = (Table::Memberships, RowKey::epoch(self.membership.epoch + 1));
-        match self.write_set.auxiliary.get(&key) {
-            Some(Record::Membership(write)) => write.as_ref().clone(),
-            _ => successor(&self.membership, block),
-        }
-    }
-
-    fn membership_changed(&self, block: BlockContext) -> bool {
-        self.membership.height >= block.height
-    }
-
-    pub(crate) fn change_membership(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        by: &MembershipChange,
-    ) -> OperationResult {
-        let mut next = self.staged_membership(ctx.block);
-        check_references(&next, by)?;
-        self.check_governors(ctx)?;
-        if self.membership_changed(ctx.block) {
-            return Err(ResultCode::MembershipChanged);
-        }
-        change(&mut next, by, self.genesis_membership.rules)?;
-        if !has_executing_voter(&next) {
-            return Err(ResultCode::LastVoter);
-        }
-        if !next.is_quorum(|_| true) {
-            return Err(ResultCode::QuorumFloor);
-        }
-        self.stage_auxiliary(Record::Membership(Box::new(next)));
-        Ok(())
-    }
-
-    /// Applies a notice as a system transaction at `position` in `block`. The result depends only
-    /// on the state, the block and the notice, so any replica can reproduce and compare it.
-    ///
-    /// # Errors
-    /// [`NoticeError`] names the violated rule. Nothing is changed or recorded.
-    pub fn apply_notice(
-        &mut self,
-        block: BlockContext,
-        position: u32,
-        notice: Notice,
-        signatures: Vec<NoticeSignature>,
-    ) -> Result<Entry, NoticeError> {
-        let next = self.validate_notice(block, &notice, &signatures)?;
-        // Salting with the epoch keeps the id unique if the same notice recurs in a later epoch.
-        let salt = self.membership.epoch;
-        let operation = Operation::ApplyNotice { notice: Box::new(notice), signatures };
-        self.write_set.clear();
-        self.stage_auxiliary(Record::Membership(Box::new(next)));
-        let transaction = self.system_transaction(block, salt, operation);
-        Ok(self.record_system_transaction(block, position, &transaction)?)
-    }
-
-    /// Validates a notice and returns the membership that would result, without changing anything.
-    ///
-    /// # Errors
-    /// See [`Ledger::apply_notice`].
-    pub fn validate_notice(
-        &self,
-        block: BlockContext,
-        notice: &Notice,
-        statements: &[NoticeSignature],
-    ) -> Result<Membership, NoticeError> {
-        if self.membership_changed(block) {
-            return Err(NoticeError::AlreadyChanged);
-        }
-        let is_unsigned = matches!(notice, Notice::Quarantine { .. } | Notice::Recover { .. });
-        if is_unsigned && !statements.is_empty() {
-            return Err(NoticeError::Signers { needed: 0, found: statements.len() });
-        }
-        let mut next = successor(&self.membership, block);
-        match notice {
-            Notice::Leave { member } => {
-                self.check_status(*member, &[MemberStatus::Voting])?;
-                self.check_self_signed(*member, notice, statements)?;
-                set_status(&mut next, *member, MemberStatus::Left, "");
-            }
-            Notice::Rejoin { member } => {
-                let allowed = [MemberStatus::Standby, MemberStatus::Left, MemberStatus::Ejected];
-                self.check_status(*member, &allowed)?;
-                self.check_self_signed(*member, notice, statements)?;
-                set_status(&mut next, *member, MemberStatus::Voting, "");
-                next.rules.grow(next.size());
-            }
-            Notice::Eject { members } => {
-                self.check_ejection(members, notice, statements)?;
-                for member in members {
-                    set_status(&mut next, *member, MemberStatus::Ejected, "could not be reached");
-                }
-                let (before, after) = (self.membership.quorum().signers, next.quorum().signers);
-                if after >= before {
-                    return Err(NoticeError::Quorum { before, after });
-                }
-            }
-            Notice::Quarantine { height, voted, vote, certified, certificate } => {
-                self.check_status(vote.voter, &[MemberStatus::Voting])?;
-                let headers = (*voted, *certified);
-                self.check_wrong_vote(block, *height, headers, vote, certificate)?;
-                let reason = format!("voted for another header at height {height}");
-                set_status(&mut next, vote.voter, MemberStatus::Quarantined, &reason);
-            }
-            Notice::Recover { keep, admit, floor, reason } => {
-                let genesis = self.genesis_membership.rules;
-                recover(&mut next, (keep, admit), (*floor, reason), genesis)?;
-            }
-        }
-        if !has_executing_voter(&next) {
-            return Err(NoticeError::LastVoter);
-        }
-        if next.is_quorum(|_| true) { Ok(next) } else { Err(NoticeError::Floor(next.rules.floor)) }
-    }
-
-    fn check_status(&self, member: u16, allowed: &[MemberStatus]) -> Result<(), NoticeError> {
-        let found = self.membership.member(member);
-        let status = found.ok_or(NoticeError::UnknownMember(member))?.status;
-        if allowed.contains(&status) { Ok(()) } else { Err(NoticeError::Status { member, status }) }
-    }
-
-    /// Checks that the notice is signed by `member` and nobody else.
-    fn check_self_signed(
-        &self,
-        member: u16,
-        notice: &Notice,
-        statements: &[NoticeSignature],
-    ) -> Result<(), NoticeError> {
-        match statements {
-            [statement] if statement.member == member => self.check_statement(notice, statement),
-            [statement] => Err(NoticeError::Signer(statement.member)),
-            _ => Err(NoticeError::Signers { needed: 1, found: statements.len() }),
-        }
-    }
-
-    fn check_statement(&self, notice: &Notice, by: &NoticeSignature) -> Result<(), NoticeError> {
-        let member = self.membership.member(by.member);
-        let member = member.ok_or(NoticeError::UnknownMember(by.member))?;
-        let key = PublicKey::Ed25519(member.certificate.vote_key);
-        let digest = notice_digest(self.chain(), self.membership.epoch, notice);
-        let is_valid = verify(&key, &digest, &by.signature);
-        if is_valid { Ok(()) } else { Err(NoticeError::Signature(by.member)) }
-    }
-
-    /// Checks that the ejection is signed by a quorum of the voters, none of whom it ejects.
-    fn check_ejection(
-        &self,
-        members: &[u16],
-        notice: &Notice,
-        statements: &[NoticeSignature],
-    ) -> Result<(), NoticeError> {
-        let is_ordered = members.is_sorted_by(|a, b| a < b)
-            && statements.is_sorted_by(|a, b| a.member < b.member);
-        if members.is_empty() || !is_ordered {
-            return Err(NoticeError::Order);
-        }
-        for member in members {
-            self.check_status(*member, &[MemberStatus::Voting])?;
-        }
-        let quorum = self.membership.quorum();
-        let (needed, found) = (usize::from(quorum.signers), statements.len());
-        if found < needed {
-            return Err(NoticeError::Signers { needed, found });
-        }
-        for statement in statements {
-            let signer = self.membership.member(statement.member);
-            if !signer.is_some_and(Member::votes) || members.contains(&statement.member) {
-                return Err(NoticeError::Signer(statement.member));
-            }
-            self.check_statement(notice, statement)?;
-        }
-        let signers = statements.iter().filter_map(|by| self.membership.member(by.member));
-        let (needed, found) = (quorum.executors, Quorum::of(signers).executors);
-        if found < needed { Err(NoticeError::Executors { needed, found }) } else { Ok(()) }
-    }
-
-    /// Checks the proof of a wrong vote, which is the voter's own signed vote. It may be from any
-    /// epoch since the member became a voter, because other members may have joined or left
-    /// meanwhile. Votes from before its last readmission no longer count.
-    fn check_wrong_vote(
-        &self,
-        block: BlockContext,
-        height: u64,
-        (voted, certified): (Hash, Hash),
-        vote: &Vote,
-        certificate: &Certificate,
-    ) -> Result<(), NoticeError> {
-        let member = self.membership.member(vote.voter);
-        let first = member.ok_or(NoticeError::UnknownMember(vote.voter))?.since_epoch;
-        let (epoch, last) = (certificate.epoch, self.membership.epoch);
-        let outside = NoticeError::Epoch { found: epoch, first, last };
-        if !(first..=last).contains(&epoch) {
-            return Err(outside);
-        }
-        let then = self.membership_of(epoch).ok_or(outside)?;
-        let next = self.membership_of(epoch.saturating_add(1)).map(|next| next.height);
-        let is_below = height < block.height && next.is_none_or(|next| height <= next);
-        // The genesis voters also certify height 0.
-        if !is_below || (epoch > 0 && height <= then.height) {
-            return Err(NoticeError::Height { epoch, height });
-        }
-        if voted == certified {
-            return Err(NoticeError::SameHeader);
-        }
-        then.check(height, &certified, certificate)?;
-        then.check_vote(height, &voted, vote)?;
-        Ok(())
-    }
+    tx.stage_auxiliary(Record::Membership(Box::new(next)));
+    Ok(())
 }

@@ -1,10 +1,10 @@
 //! Administrative operations: maker-checker approvals, roles and freezes, attributes, labels,
 //! quotas, suspensions and cluster membership.
 
+pub(crate) mod account;
 pub(crate) mod admin;
 pub(crate) mod approval;
 pub(crate) mod attribute;
 pub(crate) mod label;
 pub mod membership;
-pub(crate) mod quota;
 pub(crate) mod suspension;

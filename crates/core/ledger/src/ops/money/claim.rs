@@ -4,9 +4,7 @@
 //! claim is settled, which anyone may request. Settlement is part of the reversal: freezes, fees
 //! and limits do not apply.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::ledger::Ledger;
+use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{ClaimRecord, Links};
@@ -21,68 +19,61 @@ pub(crate) struct Debt {
     pub amount: u128,
 }
 
-impl Ledger {
-    pub(crate) fn settle_claim(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        claim: ClaimId,
-    ) -> OperationResult {
-        let mut record = self.claim_record(claim).ok_or(ResultCode::UnknownClaim)?.clone();
-        let outstanding = record.amount.0.saturating_sub(record.paid.0);
-        if outstanding == 0 {
-            return Err(ResultCode::ClaimSettled);
-        }
-        let (token, debtor, creditor) = (record.token, record.debtor, record.creditor);
-        let (balance, _) = self.current_state(debtor, token);
-        let paid = Amount(balance.0.min(outstanding));
-        if paid == Amount::ZERO {
-            return Err(ResultCode::NothingToPay);
-        }
-        self.wallet_owner(debtor, token).ok_or(ResultCode::UnknownSourceWallet)?;
-        self.wallet_owner(creditor, token).ok_or(ResultCode::UnknownTargetWallet)?;
-        let write = self.stage_state(debtor, token);
-        write.balance = Amount(write.balance.0.saturating_sub(paid.0));
-        write.extra.claims = Amount(write.extra.claims.0.saturating_sub(paid.0));
-        self.reopen(ctx, creditor);
-        self.credit(creditor, token, paid)?;
-        let accounts = (Account::Balance(debtor), Account::Balance(creditor));
-        let posting = Posting::new(PostingKind::Claim, token, accounts, paid);
-        self.add_posting(ctx, posting.with_item(Item::Claim(claim)));
-        record.paid = Amount(record.paid.0.saturating_add(paid.0));
-        self.stage_auxiliary(Record::Claim(Box::new(record)));
-        Ok(())
+pub(crate) fn settle_claim(tx: &mut Transaction<'_>, claim: ClaimId) -> OperationResult {
+    let mut record = claim_record(tx, claim).ok_or(ResultCode::UnknownClaim)?.clone();
+    let outstanding = record.amount.0.saturating_sub(record.paid.0);
+    if outstanding == 0 {
+        return Err(ResultCode::ClaimSettled);
     }
+    let (token, debtor, creditor) = (record.token, record.debtor, record.creditor);
+    let (balance, _) = tx.current_state(debtor, token);
+    let paid = Amount(balance.0.min(outstanding));
+    if paid == Amount::ZERO {
+        return Err(ResultCode::NothingToPay);
+    }
+    tx.wallet_owner(debtor, token).ok_or(ResultCode::UnknownSourceWallet)?;
+    tx.wallet_owner(creditor, token).ok_or(ResultCode::UnknownTargetWallet)?;
+    let write = tx.stage_state(debtor, token);
+    write.balance = Amount(write.balance.0.saturating_sub(paid.0));
+    write.extra.claims = Amount(write.extra.claims.0.saturating_sub(paid.0));
+    tx.reopen(creditor);
+    tx.credit(creditor, token, paid)?;
+    let accounts = (Account::Balance(debtor), Account::Balance(creditor));
+    let posting = Posting::new(PostingKind::Claim, token, accounts, paid);
+    tx.add_posting(posting.with_item(Item::Claim(claim)));
+    record.paid = Amount(record.paid.0.saturating_add(paid.0));
+    tx.stage_auxiliary(Record::Claim(Box::new(record)));
+    Ok(())
+}
 
-    fn claim_record(&self, claim: ClaimId) -> Option<&ClaimRecord> {
-        match self.auxiliary_record(Table::Claims, RowKey::item(claim.0)) {
-            Some(Record::Claim(record)) => Some(record),
-            _ => None,
-        }
+fn claim_record<'t>(tx: &'t Transaction<'_>, claim: ClaimId) -> Option<&'t ClaimRecord> {
+    match tx.auxiliary_record(Table::Claims, RowKey::item(claim.0)) {
+        Some(Record::Claim(record)) => Some(record),
+        _ => None,
     }
+}
 
-    /// Creates a claim for each debt.
-    pub(crate) fn create_claims(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        token: TokenId,
-        action: ActionId,
-        debt: &[Debt],
-    ) -> OperationResult {
-        for (part, debt) in (0u32..).zip(debt) {
-            let amount = Amount(debt.amount);
-            let extra = &mut self.stage_state(debt.debtor, token).extra;
-            extra.claims = extra.claims.checked_add(amount).ok_or(ResultCode::BalanceOverflow)?;
-            self.stage_auxiliary(Record::Claim(Box::new(ClaimRecord {
-                id: ClaimId::derive(ctx.id, ctx.number, part),
-                links: Links::default(),
-                token,
-                debtor: debt.debtor,
-                creditor: debt.creditor,
-                amount,
-                paid: Amount::ZERO,
-                action,
-            })));
-        }
-        Ok(())
+/// Creates a claim for each debt.
+pub(crate) fn create_claims(
+    tx: &mut Transaction<'_>,
+    token: TokenId,
+    action: ActionId,
+    debt: &[Debt],
+) -> OperationResult {
+    for (part, debt) in (0u32..).zip(debt) {
+        let amount = Amount(debt.amount);
+        let extra = &mut tx.stage_state(debt.debtor, token).extra;
+        extra.claims = extra.claims.checked_add(amount).ok_or(ResultCode::BalanceOverflow)?;
+        tx.stage_auxiliary(Record::Claim(Box::new(ClaimRecord {
+            id: ClaimId::derive(tx.id(), tx.operation(), part),
+            links: Links::default(),
+            token,
+            debtor: debt.debtor,
+            creditor: debt.creditor,
+            amount,
+            paid: Amount::ZERO,
+            action,
+        })));
     }
+    Ok(())
 }

@@ -1,8 +1,7 @@
 //! Interest payments on current balances.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::ledger::Ledger;
+use crate::ops::money::supply::check_issuer;
+use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::share_of;
@@ -24,68 +23,61 @@ impl Rate {
     }
 }
 
-impl Ledger {
-    /// Pays interest to each wallet in order, on its balance at that point. The paying wallet gets
-    /// none, and a wallet that is listed twice is paid twice. Fees and limits do not apply.
-    pub(crate) fn pay_interest(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        operation: &Operation,
-    ) -> OperationResult {
-        let Operation::PayInterest { token, from, to, rate_ppm, days, year } = operation else {
-            return Err(ResultCode::NotPermitted);
-        };
-        let (token, from) = (*token, *from);
-        self.token_record(token).ok_or(ResultCode::UnknownToken)?;
-        let owner = self.owner_of(from).ok_or(ResultCode::UnknownSourceWallet)?;
-        let target = |wallet: &WalletId| Some((*wallet, self.owner_of(*wallet)?));
-        let targets: Option<Vec<(WalletId, UserId)>> = to.iter().map(target).collect();
-        let mut targets = targets.ok_or(ResultCode::UnknownTargetWallet)?;
-        targets.retain(|(wallet, _)| *wallet != from);
-        self.check_issuer(ctx, token)?;
-        if !ctx.signed_by(&owner) {
-            return Err(ResultCode::NotWalletOwner);
-        }
-        self.check_open(token, &[from])?;
-        self.check_interest(ctx, token, (from, owner), &targets)?;
-        let rate = Rate { ppm: *rate_ppm, days: *days, year: *year };
-        let mut paid = false;
-        for (wallet, _) in targets {
-            let (balance, _) = self.current_state(wallet, token);
-            // On overflow, no wallet could hold enough to pay the interest.
-            let interest = rate.interest_on(balance).ok_or(ResultCode::InsufficientFunds)?;
-            if interest == Amount::ZERO {
-                continue;
-            }
-            self.charge(ctx, from, token, interest)?;
-            self.credit(wallet, token, interest)?;
-            let accounts = (Account::Balance(from), Account::Balance(wallet));
-            self.add_posting(ctx, Posting::new(PostingKind::Interest, token, accounts, interest));
-            paid = true;
-        }
-        if paid { Ok(()) } else { Err(ResultCode::NothingToPay) }
+/// Pays interest to each wallet in order, on its balance at that point. The paying wallet gets
+/// none, and a wallet that is listed twice is paid twice. Fees and limits do not apply.
+pub(crate) fn pay_interest(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
+    let Operation::PayInterest { token, from, to, rate_ppm, days, year } = operation else {
+        return Err(ResultCode::NotPermitted);
+    };
+    let (token, from) = (*token, *from);
+    tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
+    let owner = tx.owner_of(from).ok_or(ResultCode::UnknownSourceWallet)?;
+    let target = |wallet: &WalletId| Some((*wallet, tx.owner_of(*wallet)?));
+    let targets: Option<Vec<(WalletId, UserId)>> = to.iter().map(target).collect();
+    let mut targets = targets.ok_or(ResultCode::UnknownTargetWallet)?;
+    targets.retain(|(wallet, _)| *wallet != from);
+    check_issuer(tx, token)?;
+    if !tx.signed_by(&owner) {
+        return Err(ResultCode::NotWalletOwner);
     }
+    tx.check_open(token, &[from])?;
+    check_interest(tx, token, (from, owner), &targets)?;
+    let rate = Rate { ppm: *rate_ppm, days: *days, year: *year };
+    let mut paid = false;
+    for (wallet, _) in targets {
+        let (balance, _) = tx.current_state(wallet, token);
+        // On overflow, no wallet could hold enough to pay the interest.
+        let interest = rate.interest_on(balance).ok_or(ResultCode::InsufficientFunds)?;
+        if interest == Amount::ZERO {
+            continue;
+        }
+        tx.charge(from, token, interest)?;
+        tx.credit(wallet, token, interest)?;
+        let accounts = (Account::Balance(from), Account::Balance(wallet));
+        tx.add_posting(Posting::new(PostingKind::Interest, token, accounts, interest));
+        paid = true;
+    }
+    if paid { Ok(()) } else { Err(ResultCode::NothingToPay) }
+}
 
-    /// Checks that neither the payer nor any receiver is frozen and that the payer owes no claims.
-    fn check_interest(
-        &self,
-        ctx: &ExecutionContext<'_>,
-        token: TokenId,
-        from: (WalletId, UserId),
-        targets: &[(WalletId, UserId)],
-    ) -> OperationResult {
-        let Some(rules) = self.rules(token, ctx.time_ms()) else { return Ok(()) };
-        if rules.freezable {
-            self.check_freezes(token, ctx.time_ms(), Some(from), None)?;
-            for target in targets {
-                self.check_freezes(token, ctx.time_ms(), None, Some(*target))?;
-            }
+/// Checks that neither the payer nor any receiver is frozen and that the payer owes no claims.
+fn check_interest(
+    tx: &Transaction<'_>,
+    token: TokenId,
+    from: (WalletId, UserId),
+    targets: &[(WalletId, UserId)],
+) -> OperationResult {
+    let Some(rules) = tx.rules(token, tx.time_ms()) else { return Ok(()) };
+    if rules.freezable {
+        tx.check_freezes(token, tx.time_ms(), Some(from), None)?;
+        for target in targets {
+            tx.check_freezes(token, tx.time_ms(), None, Some(*target))?;
         }
-        if self.current_state(from.0, token).1.claims.0 > 0 {
-            return Err(ResultCode::ClaimOpen);
-        }
-        Ok(())
     }
+    if tx.current_state(from.0, token).1.claims.0 > 0 {
+        return Err(ResultCode::ClaimOpen);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

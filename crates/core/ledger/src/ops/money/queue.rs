@@ -12,11 +12,10 @@
 //!   netting limits.
 //! - Each settled payment has its own posting, so a running balance can be negative between them.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::ledger::Ledger;
-use crate::ops::money::payment::PaymentRules;
-use crate::ops::money::schedule;
+use crate::ops::money::schedule::{self, stage_schedule};
+use crate::transaction::money::PaymentRules;
+use crate::transaction::write_set::WEIGHT_MAX;
+use crate::transaction::{OperationResult, Transaction};
 use kanjo_netting::gridlock::{AMOUNT_MAX, Limits, QueuedPayment, resolve};
 use kanjo_types::invariant::narrow;
 use kanjo_types::journal::{Balances, PostingKind};
@@ -30,204 +29,188 @@ use std::collections::BTreeMap;
 
 const _: () = assert!(WAITING_MAX.0 <= AMOUNT_MAX);
 // Each payment adds at most 6 to the weight: one read, its schedule, and two limits on each side.
-const _: () = assert!(NETTED_MAX * 6 <= crate::execute::write_set::WEIGHT_MAX);
+const _: () = assert!(NETTED_MAX * 6 <= WEIGHT_MAX);
 
 /// Net flows from one wallet to another, or to all others (`None`).
 type Flows = BTreeMap<(WalletId, Option<WalletId>), i128>;
 
-impl Ledger {
-    pub(crate) fn limit_netting(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        (token, from, to): (TokenId, WalletId, Option<WalletId>),
-        max_amount: Option<Amount>,
-    ) -> OperationResult {
-        self.token_record(token).ok_or(ResultCode::UnknownToken)?;
-        let owner = self.owner_of(from).ok_or(ResultCode::UnknownSourceWallet)?;
-        if to.is_some_and(|to| self.owner_of(to).is_none()) {
-            return Err(ResultCode::UnknownTargetWallet);
-        }
-        if !ctx.signed_by(&owner) {
-            return Err(ResultCode::NotWalletOwner);
-        }
-        let remaining = max_amount.unwrap_or_default();
-        let limit =
-            NettingLimit { token, from, to, links: Links::default(), max_amount, remaining };
-        self.stage_auxiliary(Record::NettingLimit(Box::new(limit)));
-        Ok(())
+pub(crate) fn limit_netting(
+    tx: &mut Transaction<'_>,
+    (token, from, to): (TokenId, WalletId, Option<WalletId>),
+    max_amount: Option<Amount>,
+) -> OperationResult {
+    tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
+    let owner = tx.owner_of(from).ok_or(ResultCode::UnknownSourceWallet)?;
+    if to.is_some_and(|to| tx.owner_of(to).is_none()) {
+        return Err(ResultCode::UnknownTargetWallet);
     }
-
-    /// Returns the netting limit from `from` to `to`, if one is in force.
-    fn netting_limit(
-        &self,
-        token: TokenId,
-        (from, to): (WalletId, Option<WalletId>),
-    ) -> Option<&NettingLimit> {
-        match self.auxiliary_record(Table::NettingLimits, RowKey::netting_limit(token, from, to)) {
-            Some(Record::NettingLimit(limit)) => limit.max_amount.is_some().then_some(&**limit),
-            _ => None,
-        }
+    if !tx.signed_by(&owner) {
+        return Err(ResultCode::NotWalletOwner);
     }
+    let remaining = max_amount.unwrap_or_default();
+    let limit = NettingLimit { token, from, to, links: Links::default(), max_amount, remaining };
+    tx.stage_auxiliary(Record::NettingLimit(Box::new(limit)));
+    Ok(())
+}
 
-    pub(crate) fn net_payments(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        token: TokenId,
-        schedules: &[ScheduleId],
-    ) -> OperationResult {
-        self.token_record(token).ok_or(ResultCode::UnknownToken)?;
-        self.write_set.weight = self.write_set.weight.saturating_add(schedules.len());
-        let rules = self.rules(token, ctx.time_ms());
-        // Reversals, limits and fees apply to individual payments, which netting merges.
-        let charter = self.token_record(token).and_then(|record| record.rules.as_deref());
-        let is_reversible = charter.is_some_and(|rules| rules.charter.reversal.is_some());
-        if is_reversible || rules.is_some_and(|rules| rules.limited || rules.fee.is_some()) {
-            return Err(ResultCode::PolicyForbids);
-        }
-        let mut waiting = self.waiting(ctx, (token, rules), schedules)?;
-        waiting.sort_unstable_by_key(|one| (one.first_ms, one.id));
-        let queued = |one: &ScheduleRecord| {
-            let (payer, payee, amount) = (one.from, one.to, one.amount.0);
-            let OnInsufficientFunds::Wait { priority } = one.on_insufficient_funds else {
-                return None;
-            };
-            Some(QueuedPayment { payer, payee, amount, priority })
+/// Returns the netting limit from `from` to `to`, if one is in force.
+fn netting_limit<'t>(
+    tx: &'t Transaction<'_>,
+    token: TokenId,
+    (from, to): (WalletId, Option<WalletId>),
+) -> Option<&'t NettingLimit> {
+    match tx.auxiliary_record(Table::NettingLimits, RowKey::netting_limit(token, from, to)) {
+        Some(Record::NettingLimit(limit)) => limit.max_amount.is_some().then_some(&**limit),
+        _ => None,
+    }
+}
+
+pub(crate) fn net_payments(
+    tx: &mut Transaction<'_>,
+    token: TokenId,
+    schedules: &[ScheduleId],
+) -> OperationResult {
+    tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
+    tx.writes.weight = tx.writes.weight.saturating_add(schedules.len());
+    let rules = tx.rules(token, tx.time_ms());
+    // Reversals, limits and fees apply to individual payments, which netting merges.
+    let charter = tx.token_record(token).and_then(|record| record.rules.as_deref());
+    let is_reversible = charter.is_some_and(|rules| rules.charter.reversal.is_some());
+    if is_reversible || rules.is_some_and(|rules| rules.limited || rules.fee.is_some()) {
+        return Err(ResultCode::PolicyForbids);
+    }
+    let mut waiting = waiting_payments(tx, (token, rules), schedules)?;
+    waiting.sort_unstable_by_key(|one| (one.first_ms, one.id));
+    let queued = |one: &ScheduleRecord| {
+        let (payer, payee, amount) = (one.from, one.to, one.amount.0);
+        let OnInsufficientFunds::Wait { priority } = one.on_insufficient_funds else {
+            return None;
         };
-        let queue: Vec<QueuedPayment<WalletId>> = waiting.iter().filter_map(queued).collect();
-        assert_eq!(
-            queue.len(),
-            waiting.len(),
-            "only payments that are allowed to wait are waiting"
-        );
-        let resolved = resolve(&queue, &self.netting_limits(ctx, token, &queue));
-        if !resolved.settles.contains(&true) {
-            return Err(ResultCode::NothingSettles);
-        }
-        let settled = || resolved.settles.iter().copied();
-        let paid =
-            || queue.iter().zip(settled()).filter_map(|(one, settles)| settles.then_some(one));
-        self.stage_gross(token, paid())?;
-        for (wallet, net) in &resolved.nets {
-            self.apply_net(ctx, token, *wallet, *net)?;
-        }
-        self.update_netting_limits(token, &flows(paid()));
-        for (mut record, _) in waiting.into_iter().zip(settled()).filter(|(_, settles)| *settles) {
-            let (due_ms, at_ms) = (record.first_ms, ctx.time_ms());
-            record.last_attempt = Some(ScheduleAttempt { due_ms, at_ms, result: ResultCode::Ok });
-            record.paid = record.paid.saturating_add(1);
-            record.status = ScheduleStatus::Ended;
-            record.failures = 0;
-            self.add_posting(ctx, schedule::posting(&record, PostingKind::Netting));
-            self.stage_schedule(record);
-            self.write_set.work.check()?;
-        }
-        Ok(())
+        Some(QueuedPayment { payer, payee, amount, priority })
+    };
+    let queue: Vec<QueuedPayment<WalletId>> = waiting.iter().filter_map(queued).collect();
+    assert_eq!(queue.len(), waiting.len(), "only payments that are allowed to wait are waiting");
+    let resolved = resolve(&queue, &netting_limits(tx, token, &queue));
+    if !resolved.settles.contains(&true) {
+        return Err(ResultCode::NothingSettles);
     }
-
-    /// Returns those of `schedules` that are waiting and are blocked only by a lack of funds.
-    fn waiting(
-        &self,
-        ctx: &ExecutionContext<'_>,
-        (token, rules): (TokenId, Option<PaymentRules>),
-        schedules: &[ScheduleId],
-    ) -> Result<Vec<ScheduleRecord>, ResultCode> {
-        let mut waiting = Vec::new();
-        for id in schedules {
-            let record = match self.auxiliary_record(Table::Schedules, RowKey::item(id.0)) {
-                Some(Record::Schedule(record)) if record.token == token => record,
-                _ => return Err(ResultCode::UnknownSchedule),
-            };
-            if record.status != ScheduleStatus::Waiting || self.is_suspended(record.payer) {
-                continue;
-            }
-            let ScheduleRecord { from, to, amount, .. } = **record;
-            let payment = self.future_payment(token, from, to, amount)?;
-            let is_permitted = |rules| self.check_can_pay(ctx, rules, &payment).is_ok();
-            if self.check_open(token, &[from, to]).is_ok() && rules.is_none_or(is_permitted) {
-                waiting.push(ScheduleRecord::clone(record));
-            }
-        }
-        Ok(waiting)
+    let settled = || resolved.settles.iter().copied();
+    let paid = || queue.iter().zip(settled()).filter_map(|(one, settles)| settles.then_some(one));
+    stage_gross(tx, token, paid())?;
+    for (wallet, net) in &resolved.nets {
+        apply_net(tx, token, *wallet, *net)?;
     }
-
-    /// Collects the funds and netting limits of the payers in `queue`.
-    fn netting_limits(
-        &self,
-        ctx: &ExecutionContext<'_>,
-        token: TokenId,
-        queue: &[QueuedPayment<WalletId>],
-    ) -> Limits<WalletId> {
-        let mut limits = Limits::default();
-        for QueuedPayment { payer, payee, .. } in queue {
-            if !limits.funds.contains_key(payer) {
-                limits.funds.insert(*payer, self.spendable(ctx, *payer, token).0);
-                if let Some(limit) = self.netting_limit(token, (*payer, None)) {
-                    limits.multilateral.insert(*payer, limit.remaining.0);
-                }
-            }
-            if let Some(limit) = self.netting_limit(token, (*payer, Some(*payee))) {
-                limits.bilateral.entry(*payer).or_default().insert(*payee, limit.remaining.0);
-            }
-        }
-        limits
+    update_netting_limits(tx, token, &flows(paid()));
+    for (mut record, _) in waiting.into_iter().zip(settled()).filter(|(_, settles)| *settles) {
+        let (due_ms, at_ms) = (record.first_ms, tx.time_ms());
+        record.last_attempt = Some(ScheduleAttempt { due_ms, at_ms, result: ResultCode::Ok });
+        record.paid = record.paid.saturating_add(1);
+        record.status = ScheduleStatus::Ended;
+        record.failures = 0;
+        tx.add_posting(schedule::posting(&record, PostingKind::Netting));
+        stage_schedule(tx, record);
+        tx.work().check()?;
     }
+    Ok(())
+}
 
-    /// Stages the states of all payers and payees, including those whose net is zero, because each
-    /// gets postings. Checks that their running balances stay in range.
-    fn stage_gross<'a>(
-        &mut self,
-        token: TokenId,
-        payments: impl Iterator<Item = &'a QueuedPayment<WalletId>>,
-    ) -> OperationResult {
-        let mut running = BTreeMap::new();
-        for QueuedPayment { payer, payee, amount, .. } in payments {
-            let amount = SignedAmount::from(Amount(*amount));
-            for (wallet, change) in [(*payer, amount.negated()), (*payee, amount)] {
-                let write = self.stage_state(wallet, token);
-                let before = Balances::new(write.balance, &write.extra).balance;
-                let balance = running.entry(wallet).or_insert(before);
-                *balance = balance.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
-            }
+/// Returns those of `schedules` that are waiting and are blocked only by a lack of funds.
+fn waiting_payments(
+    tx: &Transaction<'_>,
+    (token, rules): (TokenId, Option<PaymentRules>),
+    schedules: &[ScheduleId],
+) -> Result<Vec<ScheduleRecord>, ResultCode> {
+    let mut waiting = Vec::new();
+    for id in schedules {
+        let record = match tx.auxiliary_record(Table::Schedules, RowKey::item(id.0)) {
+            Some(Record::Schedule(record)) if record.token == token => record,
+            _ => return Err(ResultCode::UnknownSchedule),
+        };
+        if record.status != ScheduleStatus::Waiting || tx.is_suspended(record.payer) {
+            continue;
         }
-        Ok(())
-    }
-
-    /// Credits or debits a wallet's net amount.
-    fn apply_net(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        token: TokenId,
-        wallet: WalletId,
-        net: i128,
-    ) -> OperationResult {
-        let amount = Amount(net.unsigned_abs());
-        if net == 0 {
-            return Ok(());
-        }
-        self.wallet_owner(wallet, token).ok_or(ResultCode::UnknownSourceWallet)?;
-        if net > 0 {
-            return self.credit(wallet, token, amount);
-        }
-        match self.rules(token, ctx.time_ms()) {
-            None => self.debit(wallet, token, amount),
-            Some(_) => self.charge(ctx, wallet, token, amount),
+        let ScheduleRecord { from, to, amount, .. } = **record;
+        let payment = tx.future_payment(token, from, to, amount)?;
+        let is_permitted = |rules| tx.check_can_pay(rules, &payment).is_ok();
+        if tx.check_open(token, &[from, to]).is_ok() && rules.is_none_or(is_permitted) {
+            waiting.push(ScheduleRecord::clone(record));
         }
     }
+    Ok(waiting)
+}
 
-    /// Subtracts net outflows from the netting limits in force, and adds net inflows back.
-    fn update_netting_limits(&mut self, token: TokenId, flows: &Flows) {
-        for (between, flow) in flows {
-            let Some(limit) = self.netting_limit(token, *between) else { continue };
-            let mut limit = limit.clone();
-            let size = flow.unsigned_abs();
-            let left = limit.remaining.0;
-            limit.remaining = Amount(if *flow > 0 {
-                left.saturating_sub(size)
-            } else {
-                left.saturating_add(size)
-            });
-            self.stage_auxiliary(Record::NettingLimit(Box::new(limit)));
+/// Collects the funds and netting limits of the payers in `queue`.
+fn netting_limits(
+    tx: &Transaction<'_>,
+    token: TokenId,
+    queue: &[QueuedPayment<WalletId>],
+) -> Limits<WalletId> {
+    let mut limits = Limits::default();
+    for QueuedPayment { payer, payee, .. } in queue {
+        if !limits.funds.contains_key(payer) {
+            limits.funds.insert(*payer, tx.spendable(*payer, token).0);
+            if let Some(limit) = netting_limit(tx, token, (*payer, None)) {
+                limits.multilateral.insert(*payer, limit.remaining.0);
+            }
         }
+        if let Some(limit) = netting_limit(tx, token, (*payer, Some(*payee))) {
+            limits.bilateral.entry(*payer).or_default().insert(*payee, limit.remaining.0);
+        }
+    }
+    limits
+}
+
+/// Stages the states of all payers and payees, including those whose net is zero, because each
+/// gets postings. Checks that their running balances stay in range.
+fn stage_gross<'a>(
+    tx: &mut Transaction<'_>,
+    token: TokenId,
+    payments: impl Iterator<Item = &'a QueuedPayment<WalletId>>,
+) -> OperationResult {
+    let mut running = BTreeMap::new();
+    for QueuedPayment { payer, payee, amount, .. } in payments {
+        let amount = SignedAmount::from(Amount(*amount));
+        for (wallet, change) in [(*payer, amount.negated()), (*payee, amount)] {
+            let write = tx.stage_state(wallet, token);
+            let before = Balances::new(write.balance, &write.extra).balance;
+            let balance = running.entry(wallet).or_insert(before);
+            *balance = balance.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
+        }
+    }
+    Ok(())
+}
+
+/// Credits or debits a wallet's net amount.
+fn apply_net(
+    tx: &mut Transaction<'_>,
+    token: TokenId,
+    wallet: WalletId,
+    net: i128,
+) -> OperationResult {
+    let amount = Amount(net.unsigned_abs());
+    if net == 0 {
+        return Ok(());
+    }
+    tx.wallet_owner(wallet, token).ok_or(ResultCode::UnknownSourceWallet)?;
+    if net > 0 {
+        return tx.credit(wallet, token, amount);
+    }
+    match tx.rules(token, tx.time_ms()) {
+        None => tx.debit(wallet, token, amount),
+        Some(_) => tx.charge(wallet, token, amount),
+    }
+}
+
+/// Subtracts net outflows from the netting limits in force, and adds net inflows back.
+fn update_netting_limits(tx: &mut Transaction<'_>, token: TokenId, flows: &Flows) {
+    for (between, flow) in flows {
+        let Some(limit) = netting_limit(tx, token, *between) else { continue };
+        let mut limit = limit.clone();
+        let size = flow.unsigned_abs();
+        let left = limit.remaining.0;
+        limit.remaining =
+            Amount(if *flow > 0 { left.saturating_sub(size) } else { left.saturating_add(size) });
+        tx.stage_auxiliary(Record::NettingLimit(Box::new(limit)));
     }
 }
 
@@ -272,7 +255,7 @@ mod tests {
     }
 
     fn record(bench: &TestLedger, id: ScheduleId) -> ScheduleRecord {
-        let found = bench.ledger.auxiliary_record(Table::Schedules, RowKey::item(id.0));
+        let found = bench.ledger.committed().record(Table::Schedules, RowKey::item(id.0));
         let Some(Record::Schedule(record)) = found else { panic!("the schedule exists") };
         ScheduleRecord::clone(record)
     }

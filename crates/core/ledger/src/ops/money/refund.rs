@@ -8,11 +8,9 @@
 //! Refunds and a reversal together never return more than was paid: a reversal leaves out what was
 //! refunded, and a transaction that was reversed or followed cannot be refunded.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::execute::work::ROW_SCANNED;
-use crate::ledger::Ledger;
-use crate::ops::money::payment::{Payment, PaymentRules};
+use crate::transaction::money::{Payment, PaymentRules};
+use crate::transaction::{OperationResult, Transaction};
+use crate::work::ROW_SCANNED;
 use borsh::BorshDeserialize;
 use kanjo_proof::payment::PaymentEvidence;
 use kanjo_types::journal::{Item, PostingKind};
@@ -28,7 +26,7 @@ pub(crate) fn evidence_height(mut evidence: &[u8]) -> Option<u64> {
 
 /// Verifies that `evidence` proves a payment that `refund` goes back along, and returns its amount.
 fn proven_amount(
-    ctx: &ExecutionContext<'_>,
+    tx: &Transaction<'_>,
     (id, evidence): (PaymentId, &[u8]),
     refund: &Payment,
 ) -> Result<Amount, ResultCode> {
@@ -37,7 +35,7 @@ fn proven_amount(
     if evidence.version.journal.posting(id.posting).is_some_and(|it| !it.kind.is_payment()) {
         return Err(ResultCode::NotRefundable);
     }
-    let header = ctx.headers.iter().find(|(height, _)| *height == evidence.header.height);
+    let header = tx.headers().iter().find(|(height, _)| *height == evidence.header.height);
     let paid = header.and_then(|(_, hash)| evidence.check(*hash, id));
     let paid = paid.ok_or(ResultCode::BadEvidence)?;
     let is_return = paid.token == refund.token
@@ -53,70 +51,67 @@ fn as_refund(record: &Record) -> Option<&RefundRecord> {
     }
 }
 
-impl Ledger {
-    pub(crate) fn refund(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        operation: &Operation,
-    ) -> OperationResult {
-        let &Operation::Refund { payment, token, from, to, amount, ref reference, ref evidence } =
-            operation
-        else {
-            return Err(ResultCode::NotPermitted);
-        };
-        let refund = self.payment(token, from, to, amount)?;
-        if !ctx.signed_by(&refund.from_owner) {
-            return Err(ResultCode::NotWalletOwner);
-        }
-        let paid = proven_amount(ctx, (payment, evidence), &refund)?;
-        let reversal = RowKey::reversal(payment.transaction, token);
-        if self.auxiliary_record(Table::Reversals, reversal).is_some() {
-            return Err(ResultCode::AlreadyReversed);
-        }
-        let earlier = self.refunds_of(payment).map_or(Amount::ZERO, |record| record.refunded);
-        let refunded = earlier.checked_add(amount).filter(|refunded| *refunded <= paid);
-        let refunded = refunded.ok_or(ResultCode::RefundExceedsPayment)?;
-        let posting = refund.posting(PostingKind::Refund).with_reference(reference);
-        self.add_posting(ctx, posting.with_item(Item::Payment(payment)));
-        let exempt = |rules| PaymentRules { limited: false, fee: None, ..rules };
-        self.pay_under(ctx, self.rules(token, ctx.time_ms()).map(exempt), &refund)?;
-        self.check_balance_limit(to, token, ctx.time_ms())?;
-        let links = Links::default();
-        let record = RefundRecord { payment, links, token, payer: to, payee: from, paid, refunded };
-        self.stage_auxiliary(Record::Refund(Box::new(record)));
-        Ok(())
+pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
+    let &Operation::Refund { payment, token, from, to, amount, ref reference, ref evidence } =
+        operation
+    else {
+        return Err(ResultCode::NotPermitted);
+    };
+    let refund = tx.payment(token, from, to, amount)?;
+    if !tx.signed_by(&refund.from_owner) {
+        return Err(ResultCode::NotWalletOwner);
     }
+    let paid = proven_amount(tx, (payment, evidence), &refund)?;
+    let reversal = RowKey::reversal(payment.transaction, token);
+    if tx.auxiliary_record(Table::Reversals, reversal).is_some() {
+        return Err(ResultCode::AlreadyReversed);
+    }
+    let earlier = refunds_of(tx, payment).map_or(Amount::ZERO, |record| record.refunded);
+    let refunded = earlier.checked_add(amount).filter(|refunded| *refunded <= paid);
+    let refunded = refunded.ok_or(ResultCode::RefundExceedsPayment)?;
+    let posting = refund.posting(PostingKind::Refund).with_reference(reference);
+    tx.add_posting(posting.with_item(Item::Payment(payment)));
+    let exempt = |rules| PaymentRules { limited: false, fee: None, ..rules };
+    tx.pay_under(tx.rules(token, tx.time_ms()).map(exempt), &refund)?;
+    tx.check_balance_limit(to, token, tx.time_ms())?;
+    let links = Links::default();
+    let record = RefundRecord { payment, links, token, payer: to, payee: from, paid, refunded };
+    tx.stage_auxiliary(Record::Refund(Box::new(record)));
+    Ok(())
+}
 
-    fn refunds_of(&self, payment: PaymentId) -> Option<&RefundRecord> {
-        self.auxiliary_record(Table::Refunds, RowKey::refund(payment)).and_then(as_refund)
-    }
+fn refunds_of<'t>(tx: &'t Transaction<'_>, payment: PaymentId) -> Option<&'t RefundRecord> {
+    tx.auxiliary_record(Table::Refunds, RowKey::refund(payment)).and_then(as_refund)
+}
 
-    /// Returns the refunds of all of a transaction's payments in `token`, including pending writes.
-    pub(crate) fn refunds_of_transaction(
-        &self,
-        transaction: TransactionId,
-        token: TokenId,
-    ) -> Result<Vec<&RefundRecord>, ResultCode> {
-        let key = |posting| RowKey::refund(PaymentId { transaction, posting });
-        let recorded = self.auxiliary(Table::Refunds).range(&key(0), &key(u32::MAX));
-        let is_unchanged =
-            |key| self.write_set.auxiliary.position(&(Table::Refunds, key)).is_none();
-        let unchanged = recorded.filter(|row| is_unchanged(row.key)).map(|row| &row.record);
-        let mut refunds = Vec::new();
-        for record in unchanged.chain(self.write_set.auxiliary.iter().map(|(_, record)| record)) {
-            self.write_set.work.charge(ROW_SCANNED)?;
-            let is_wanted =
-                |it: &&RefundRecord| (it.payment.transaction, it.token) == (transaction, token);
-            refunds.extend(as_refund(record).filter(is_wanted));
-        }
-        Ok(refunds)
+/// Returns the refunds of all of a transaction's payments in `token`, including pending writes.
+pub(crate) fn refunds_of_transaction<'t>(
+    tx: &'t Transaction<'_>,
+    transaction: TransactionId,
+    token: TokenId,
+) -> Result<Vec<&'t RefundRecord>, ResultCode> {
+    let key = |posting| RowKey::refund(PaymentId { transaction, posting });
+    let recorded = tx.committed().range(Table::Refunds, key(0), key(u32::MAX));
+    let is_unchanged = |key| !tx.is_staged((Table::Refunds, key));
+    let unchanged = recorded.filter(|row| is_unchanged(row.key)).map(|row| &row.record);
+    let mut refunds = Vec::new();
+    for record in unchanged.chain(tx.staged().map(|(_, record)| record)) {
+        tx.charge_work(ROW_SCANNED)?;
+        let is_wanted =
+            |it: &&RefundRecord| (it.payment.transaction, it.token) == (transaction, token);
+        refunds.extend(as_refund(record).filter(is_wanted));
     }
+    Ok(refunds)
+}
 
-    /// Makes `amount` of a payment refundable again, because its refund is being reversed.
-    pub(crate) fn cancel_refund(&mut self, payment: PaymentId, amount: Amount) -> OperationResult {
-        let mut record = self.refunds_of(payment).ok_or(ResultCode::BadEvidence)?.clone();
-        record.refunded = record.refunded.checked_sub(amount).ok_or(ResultCode::BadEvidence)?;
-        self.stage_auxiliary(Record::Refund(Box::new(record)));
-        Ok(())
-    }
+/// Makes `amount` of a payment refundable again, because its refund is being reversed.
+pub(crate) fn cancel_refund(
+    tx: &mut Transaction<'_>,
+    payment: PaymentId,
+    amount: Amount,
+) -> OperationResult {
+    let mut record = refunds_of(tx, payment).ok_or(ResultCode::BadEvidence)?.clone();
+    record.refunded = record.refunded.checked_sub(amount).ok_or(ResultCode::BadEvidence)?;
+    tx.stage_auxiliary(Record::Refund(Box::new(record)));
+    Ok(())
 }

@@ -11,10 +11,10 @@
 //! failing therefore backs off exponentially, passes over the dates that fall into its pause, and
 //! stops after [`SCHEDULE_FAILURES_MAX`] failures in a row.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::execute::work::ROW_SCANNED;
-use crate::ledger::Ledger;
+use crate::ops::money::transfer::transfer;
+use crate::state::timers::is_open;
+use crate::transaction::{OperationResult, Transaction};
+use crate::work::ROW_SCANNED;
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::{
     CANCELLED_SCHEDULES_MAX, INTERVAL_MIN_MS, OnInsufficientFunds, Recurrence,
@@ -31,11 +31,6 @@ const FAILURES_WITHOUT_PAUSE: u8 = 2;
 /// The longest pause, in milliseconds. A daily schedule thus never passes over a date.
 const PAUSE_MAX_MS: u64 = 256 * INTERVAL_MIN_MS;
 
-/// Returns `true` if the schedule can still pay.
-pub(crate) fn is_open(schedule: &ScheduleRecord) -> bool {
-    matches!(schedule.status, ScheduleStatus::Active | ScheduleStatus::Waiting)
-}
-
 /// Returns the posting of one of the schedule's payments.
 pub(crate) fn posting(schedule: &ScheduleRecord, kind: PostingKind) -> Posting {
     let accounts = (Account::Balance(schedule.from), Account::Balance(schedule.to));
@@ -43,37 +38,34 @@ pub(crate) fn posting(schedule: &ScheduleRecord, kind: PostingKind) -> Posting {
     posting.with_reference(&schedule.reference).with_item(Item::Schedule(schedule.id))
 }
 
-impl Ledger {
-    pub(crate) fn schedule(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        operation: &Operation,
-    ) -> OperationResult {
-        let Operation::Schedule {
-            token,
-            from,
-            to,
-            amount,
-            first_ms,
-            every,
-            times,
-            on_insufficient_funds,
-            reference,
-        } = operation
-        else {
-            return Err(ResultCode::NotPermitted);
-        };
-        let payment = self.future_payment(*token, *from, *to, *amount)?;
-        if !ctx.signed_by(&payment.from_owner) {
-            return Err(ResultCode::NotWalletOwner);
-        }
-        self.check_open(*token, &[*from, *to])?;
-        let ahead = first_ms.checked_sub(ctx.time_ms());
-        if ahead.is_none_or(|ahead| ahead == 0 || ahead > DURATION_MAX_MS) {
-            return Err(ResultCode::InvalidTime);
-        }
-        self.stage_schedule(ScheduleRecord {
-            id: ScheduleId::derive(ctx.id, ctx.number, 0),
+pub(crate) fn create_schedule(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
+    let Operation::Schedule {
+        token,
+        from,
+        to,
+        amount,
+        first_ms,
+        every,
+        times,
+        on_insufficient_funds,
+        reference,
+    } = operation
+    else {
+        return Err(ResultCode::NotPermitted);
+    };
+    let payment = tx.future_payment(*token, *from, *to, *amount)?;
+    if !tx.signed_by(&payment.from_owner) {
+        return Err(ResultCode::NotWalletOwner);
+    }
+    tx.check_open(*token, &[*from, *to])?;
+    let ahead = first_ms.checked_sub(tx.time_ms());
+    if ahead.is_none_or(|ahead| ahead == 0 || ahead > DURATION_MAX_MS) {
+        return Err(ResultCode::InvalidTime);
+    }
+    stage_schedule(
+        tx,
+        ScheduleRecord {
+            id: ScheduleId::derive(tx.id(), tx.operation(), 0),
             links: Links::default(),
             payer: payment.from_owner,
             token: *token,
@@ -92,102 +84,79 @@ impl Ledger {
             paid: 0,
             last_attempt: None,
             status: ScheduleStatus::Active,
-        });
-        Ok(())
-    }
+        },
+    );
+    Ok(())
+}
 
-    pub(crate) fn cancel_schedule(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        schedule: ScheduleId,
-    ) -> OperationResult {
-        let record = self.schedule_at(RowKey::item(schedule.0))?;
-        let is_signed = ctx.signed_by(&record.payer)
-            || self.owner_of(record.to).is_some_and(|payee| ctx.signed_by(&payee))
-            || self.signing_operator(ctx).is_some();
-        if !is_signed {
-            return Err(ResultCode::NotScheduleOwner);
-        }
-        if !is_open(record) {
-            return Err(ResultCode::ScheduleEnded);
-        }
-        self.stage_schedule(ScheduleRecord { status: ScheduleStatus::Cancelled, ..record.clone() });
-        Ok(())
+pub(crate) fn cancel_schedule(tx: &mut Transaction<'_>, schedule: ScheduleId) -> OperationResult {
+    let record = schedule_at(tx, RowKey::item(schedule.0))?;
+    let is_signed = tx.signed_by(&record.payer)
+        || tx.owner_of(record.to).is_some_and(|payee| tx.signed_by(&payee))
+        || tx.signing_operator().is_some();
+    if !is_signed {
+        return Err(ResultCode::NotScheduleOwner);
     }
+    if !is_open(record) {
+        return Err(ResultCode::ScheduleEnded);
+    }
+    stage_schedule(tx, ScheduleRecord { status: ScheduleStatus::Cancelled, ..record.clone() });
+    Ok(())
+}
 
-    /// Cancels open schedules that `payer` had before this transaction, in the order of their ids.
-    pub(crate) fn cancel_schedules(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        payer: UserId,
-    ) -> OperationResult {
-        self.check_users_known(&[payer])?;
-        if !ctx.signed_by(&payer) && self.signing_operator(ctx).is_none() {
-            return Err(ResultCode::NotScheduleOwner);
-        }
-        let mut open = Vec::new();
-        for key in self.timers.schedules_of(payer) {
-            self.write_set.work.charge(ROW_SCANNED)?;
-            open.extend(Some(self.schedule_at(key)?).filter(|record| is_open(record)).cloned());
-            if open.len() == CANCELLED_SCHEDULES_MAX {
-                break;
-            }
-        }
-        if open.is_empty() {
-            return Err(ResultCode::ScheduleEnded);
-        }
-        for record in open {
-            self.stage_schedule(ScheduleRecord { status: ScheduleStatus::Cancelled, ..record });
-            self.check_limits()?;
-        }
-        Ok(())
+/// Cancels open schedules that `payer` had before this transaction, in the order of their ids.
+pub(crate) fn cancel_schedules(tx: &mut Transaction<'_>, payer: UserId) -> OperationResult {
+    tx.check_users_known(&[payer])?;
+    if !tx.signed_by(&payer) && tx.signing_operator().is_none() {
+        return Err(ResultCode::NotScheduleOwner);
     }
+    let mut open = Vec::new();
+    for key in tx.committed().schedules_of(payer) {
+        tx.charge_work(ROW_SCANNED)?;
+        open.extend(Some(schedule_at(tx, key)?).filter(|record| is_open(record)).cloned());
+        if open.len() == CANCELLED_SCHEDULES_MAX {
+            break;
+        }
+    }
+    if open.is_empty() {
+        return Err(ResultCode::ScheduleEnded);
+    }
+    for record in open {
+        stage_schedule(tx, ScheduleRecord { status: ScheduleStatus::Cancelled, ..record });
+        tx.check_limits()?;
+    }
+    Ok(())
+}
 
-    /// Executes a scheduled payment with the authority of the paying wallet's owner. Runs as a
-    /// system transaction for an active schedule, and cannot fail then: if the payment fails, only
-    /// the schedule's new version is written, which records the reason.
-    pub(crate) fn run_schedule(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        schedule: ScheduleId,
-    ) -> OperationResult {
-        let mut record = self.schedule_at(RowKey::item(schedule.0))?.clone();
-        let ctx = ExecutionContext { author: record.payer, ..*ctx };
-        self.write_set.author = record.payer;
-        let before_payment = self.write_set.savepoint();
-        let result = self.pay_scheduled(&ctx, &record);
-        if result.is_err() {
-            self.write_set.rollback_to(before_payment);
-        }
-        self.write_set.release(before_payment);
-        record_run(&mut record, result.err().unwrap_or(ResultCode::Ok), ctx.time_ms());
-        self.stage_schedule(record);
-        Ok(())
-    }
+/// Executes a scheduled payment with the authority of the paying wallet's owner. Runs as a
+/// system transaction for an active schedule, and cannot fail then: if the payment fails, only
+/// the schedule's new version is written, which records the reason.
+pub(crate) fn run_schedule(tx: &mut Transaction<'_>, schedule: ScheduleId) -> OperationResult {
+    let mut record = schedule_at(tx, RowKey::item(schedule.0))?.clone();
+    let result = tx.on_behalf_of(record.payer, |tx| tx.atomically(|tx| pay_scheduled(tx, &record)));
+    record_run(&mut record, result.err().unwrap_or(ResultCode::Ok), tx.time_ms());
+    stage_schedule(tx, record);
+    Ok(())
+}
 
-    fn pay_scheduled(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        record: &ScheduleRecord,
-    ) -> OperationResult {
-        if self.is_suspended(record.payer) {
-            return Err(ResultCode::UserSuspended);
-        }
-        self.add_posting(ctx, posting(record, PostingKind::Schedule));
-        self.transfer(ctx, record.token, record.from, record.to, record.amount)?;
-        self.check_limits()
+fn pay_scheduled(tx: &mut Transaction<'_>, record: &ScheduleRecord) -> OperationResult {
+    if tx.is_suspended(record.payer) {
+        return Err(ResultCode::UserSuspended);
     }
+    tx.add_posting(posting(record, PostingKind::Schedule));
+    transfer(tx, record.token, record.from, record.to, record.amount)?;
+    tx.check_limits()
+}
 
-    fn schedule_at(&self, key: RowKey) -> Result<&ScheduleRecord, ResultCode> {
-        match self.auxiliary_record(Table::Schedules, key) {
-            Some(Record::Schedule(schedule)) => Ok(schedule),
-            _ => Err(ResultCode::UnknownSchedule),
-        }
+fn schedule_at<'t>(tx: &'t Transaction<'_>, key: RowKey) -> Result<&'t ScheduleRecord, ResultCode> {
+    match tx.auxiliary_record(Table::Schedules, key) {
+        Some(Record::Schedule(schedule)) => Ok(schedule),
+        _ => Err(ResultCode::UnknownSchedule),
     }
+}
 
-    pub(crate) fn stage_schedule(&mut self, schedule: ScheduleRecord) {
-        self.stage_auxiliary(Record::Schedule(Box::new(schedule)));
-    }
+pub(crate) fn stage_schedule(tx: &mut Transaction<'_>, schedule: ScheduleRecord) {
+    tx.stage_auxiliary(Record::Schedule(Box::new(schedule)));
 }
 
 /// Records the result of a run in the schedule and determines its next run, if any.

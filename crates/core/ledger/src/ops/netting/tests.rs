@@ -1,6 +1,7 @@
 //! Tests of netting rounds with the ledger as the bulletin board.
 
 use super::*;
+use crate::admission::netting::check_proofs;
 use crate::testing::{TOKEN, TestLedger, order};
 use kanjo_netting::Obligation;
 use kanjo_netting::commitment::PairSecret;
@@ -11,6 +12,7 @@ use kanjo_types::money::{AdminAction, Direction};
 use kanjo_types::policy::Policy;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{KeySignature, TransactionBody, UserId};
+use kanjo_types::{Operation, Refusal, SignedTransaction};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -108,7 +110,7 @@ impl Fixture {
     }
 
     fn netting(&self) -> NettingRecord {
-        self.bench.ledger.netting(self.id).expect("the netting exists").clone()
+        self.bench.ledger.read(|tx| find_netting(tx, self.id).cloned()).expect("the netting exists")
     }
 
     /// Returns the public state of the netting, as every member reads it from the ledger.
@@ -116,7 +118,11 @@ impl Fixture {
         let roster = Arc::new(self.banks[0].roster().clone());
         let (mut balances, mut settled) = (BTreeMap::new(), BTreeMap::new());
         for number in 0..3 {
-            let account = self.bench.ledger.netting_account(self.id, number).expect("a member");
+            let account = self
+                .bench
+                .ledger
+                .read(|tx| netting_account(tx, self.id, number).cloned())
+                .expect("a member");
             balances.insert(Party(number), account.balance);
             for SettledObligations { to, count, total } in
                 account.settled_obligations.iter().copied()

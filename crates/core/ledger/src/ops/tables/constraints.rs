@@ -6,15 +6,18 @@
 //! referenced; within each, by table, row key and constraint. Under a lease, the same checks run
 //! later, in [steps](super::lease).
 
-use super::index::{
+use crate::ops::tables::links::ledger_row;
+use crate::ops::tables::references::{Dependent, dependents_of};
+use crate::ops::tables::write::validate_row;
+use crate::ops::tables::{Failure, check_unlocked, current_row, latest_relation};
+use crate::state::relation_index::{
     Entries, KeyBytes, add_indexing_work, index_key, indexed_keys, is_row_key, is_same_index,
     key_bytes, plain_key, unindexed_from,
 };
-use super::references::Dependent;
-use super::write::validate_row;
-use super::{Failure, LinkTarget, live, working_rows};
-use crate::execute::work::{CONSTRAINT_KEY, ROW_SCANNED};
-use crate::ledger::Ledger;
+use crate::state::relations::{live, working_rows};
+use crate::transaction::Transaction;
+use crate::transaction::relations::LinkTarget;
+use crate::work::{CONSTRAINT_KEY, ROW_SCANNED};
 use kanjo_types::RelationId;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{RowKey, Table};
@@ -29,7 +32,7 @@ pub(super) type TableOf<'a> = (RelationId, &'a Definition);
 
 /// Looks up rows as they are at the end of the transaction.
 pub(super) struct Checker<'a> {
-    ledger: &'a Ledger,
+    tx: &'a Transaction<'a>,
     /// For each table, the entries that its recorded indexes lack: those of the written rows, or of
     /// all rows if the index is new.
     overlays: BTreeMap<RelationId, Vec<(UniqueKey, Entries)>>,
@@ -47,92 +50,92 @@ fn values_of(row: &RowRecord) -> &[Value] {
     row.values.as_deref().unwrap_or_default()
 }
 
-impl Ledger {
-    /// Checks the constraints, and returns the targets of the written rows' foreign keys.
-    pub(super) fn check_constraints(&self) -> Result<BTreeMap<RowKey, Vec<LinkTarget>>, Failure> {
-        let writes = &self.write_set.relations;
-        let written = writes.rows.keys().map(|key| relation_of_key(*key));
-        let numbers: BTreeSet<RelationId> =
-            written.chain(writes.relations.keys().copied()).collect();
-        let mut checker = Checker::new(self);
-        let mut tables = Vec::new();
-        for number in numbers {
-            tables.extend(checker.prepare(number).map_err(|code| Failure::new(code, number))?);
-        }
-        let rows = || tables.iter().flat_map(|of| of.rows.iter().map(move |row| (of, *row)));
-        let is_staged = writes.lease.is_some();
-        if !is_staged {
-            rows()
-                .filter(|(of, _)| of.is_all)
-                .try_for_each(|(of, row)| checker.check_row(of.table, row))?;
-            rows().try_for_each(|(of, row)| checker.check_unique(of.table, row))?;
-        }
-        let mut links = BTreeMap::new();
-        for (of, row) in rows() {
-            let targets = checker.targets(of.table, row, is_staged)?;
-            if !targets.is_empty() && writes.rows.contains_key(&row.key) {
-                links.insert(row.key, targets);
-            }
-        }
-        for CheckedRows { table, .. } in tables.iter().filter(|_| !is_staged) {
-            let mut replaced = writes
-                .rows_of(table.0)
-                .filter_map(|key| live(&self.row_before(key)?.record))
-                .peekable();
-            if replaced.peek().is_some() {
-                let dependents =
-                    self.dependents(table.0).map_err(|code| Failure::new(code, table.0))?;
-                replaced.try_for_each(|old| {
-                    checker.check_released(*table, &dependents, old.key, values_of(old))
-                })?;
-            }
-        }
-        Ok(links)
+/// Checks the constraints, and returns the targets of the written rows' foreign keys.
+pub(super) fn check_constraints(
+    tx: &Transaction<'_>,
+) -> Result<BTreeMap<RowKey, Vec<LinkTarget>>, Failure> {
+    let writes = &tx.writes.relations;
+    let written = writes.rows.keys().map(|key| relation_of_key(*key));
+    let numbers: BTreeSet<RelationId> = written.chain(writes.relations.keys().copied()).collect();
+    let mut checker = Checker::new(tx);
+    let mut tables = Vec::new();
+    for number in numbers {
+        tables.extend(checker.prepare(number).map_err(|code| Failure::new(code, number))?);
     }
+    let rows = || tables.iter().flat_map(|of| of.rows.iter().map(move |row| (of, *row)));
+    let is_staged = writes.lease.is_some();
+    if !is_staged {
+        rows()
+            .filter(|(of, _)| of.is_all)
+            .try_for_each(|(of, row)| checker.check_row(of.table, row))?;
+        rows().try_for_each(|(of, row)| checker.check_unique(of.table, row))?;
+    }
+    let mut links = BTreeMap::new();
+    for (of, row) in rows() {
+        let targets = checker.targets(of.table, row, is_staged)?;
+        if !targets.is_empty() && writes.rows.contains_key(&row.key) {
+            links.insert(row.key, targets);
+        }
+    }
+    for CheckedRows { table, .. } in tables.iter().filter(|_| !is_staged) {
+        let mut replaced = writes
+            .rows_of(table.0)
+            .filter_map(|key| live(&tx.committed().row_before(key)?.record))
+            .peekable();
+        if replaced.peek().is_some() {
+            let dependents =
+                dependents_of(tx, table.0).map_err(|code| Failure::new(code, table.0))?;
+            replaced.try_for_each(|old| {
+                checker.check_released(*table, &dependents, old.key, values_of(old))
+            })?;
+        }
+    }
+    Ok(links)
+}
 
-    /// Returns whether all rows of a table must be checked at the end of this transaction.
-    fn needs_scan(&self, (number, definition): TableOf<'_>) -> bool {
-        let writes = &self.write_set.relations;
-        let old = self.recorded_relation(number).and_then(|(old, _)| working_rows(old));
-        let is_defined = writes.lease.is_none() && writes.relations.contains_key(&number);
-        is_defined
-            && (writes.rescanned.contains(&number)
-                || old.is_some_and(|old| !definition.admits_rows_of(old)))
-    }
+/// Returns whether all rows of a table must be checked at the end of this transaction.
+fn needs_scan(tx: &Transaction<'_>, (number, definition): TableOf<'_>) -> bool {
+    let writes = &tx.writes.relations;
+    let old = tx.committed().recorded_relation(number).and_then(|(old, _)| working_rows(old));
+    let is_defined = writes.lease.is_none() && writes.relations.contains_key(&number);
+    is_defined
+        && (writes.rescanned.contains(&number)
+            || old.is_some_and(|old| !definition.admits_rows_of(old)))
 }
 
 impl<'a> Checker<'a> {
-    pub(super) fn new(ledger: &'a Ledger) -> Self {
-        Self { ledger, overlays: BTreeMap::new() }
+    pub(super) fn new(tx: &'a Transaction<'a>) -> Self {
+        Self { tx, overlays: BTreeMap::new() }
     }
 
     /// Collects the rows of a table to check, indexes them, and charges for what commit will do to
     /// the recorded indexes.
     fn prepare(&mut self, number: RelationId) -> Result<Option<CheckedRows<'a>>, ResultCode> {
-        let (ledger, writes, work) =
-            (self.ledger, &self.ledger.write_set.relations, &self.ledger.write_set.work);
-        let Some(record) = ledger.latest_relation(number) else { return Ok(None) };
+        let (tx, writes, work) = (self.tx, &self.tx.writes.relations, self.tx.work());
+        let Some(record) = latest_relation(tx, number) else { return Ok(None) };
         let Some(definition) = working_rows(record) else { return Ok(None) };
         let mut rows: Vec<&RowRecord> =
-            writes.rows_of(number).filter_map(|key| ledger.current_row(key)).collect();
-        let is_all = ledger.needs_scan((number, definition));
+            writes.rows_of(number).filter_map(|key| current_row(tx, key)).collect();
+        let is_all = needs_scan(tx, (number, definition));
         if is_all {
-            let count = ledger.rows_of(number).take(CHECKED_ROWS_MAX + 1).count();
+            let count = tx.committed().rows_of(number).take(CHECKED_ROWS_MAX + 1).count();
             work.charge(ROW_SCANNED * count)?;
             if count > CHECKED_ROWS_MAX {
                 return Err(ResultCode::WorkLimit);
             }
-            let recorded = ledger.rows_of(number).filter_map(|row| live(&row.record));
+            let recorded = tx.committed().rows_of(number).filter_map(|row| live(&row.record));
             rows.extend(recorded.filter(|row| !writes.rows.contains_key(&row.key)));
             rows.sort_unstable_by_key(|row| row.key);
         }
         let keys = indexed_keys(record);
-        for old in writes.rows_of(number).filter_map(|key| live(&ledger.row_before(key)?.record)) {
+        for old in
+            writes.rows_of(number).filter_map(|key| live(&tx.committed().row_before(key)?.record))
+        {
             add_indexing_work(definition, &keys, values_of(old), work);
             work.check()?;
         }
         for key in keys {
-            let is_new = ledger.relation_index.entries(number, &key).is_none();
+            let is_new = tx.committed().relation_index().entries(number, &key).is_none();
             let mut entries = Entries::new();
             for row in rows.iter().filter(|row| is_new || writes.rows.contains_key(&row.key)) {
                 let bytes = index_key(definition, &key, values_of(row), work).ok().flatten();
@@ -151,7 +154,7 @@ impl<'a> Checker<'a> {
         bytes: KeyBytes,
         except: Option<RowKey>,
     ) -> Result<Option<RowKey>, ResultCode> {
-        let ledger = self.ledger;
+        let tx = self.tx;
         let rows_in = |entries: &'_ Entries| {
             let rows = entries.range((bytes, RowKey::MIN)..=(bytes, RowKey::MAX));
             rows.map(|(_, row)| *row).find(|row| Some(*row) != except)
@@ -165,15 +168,19 @@ impl<'a> Checker<'a> {
         if let Some(row) = overlay.and_then(|(_, entries)| rows_in(entries)) {
             return Ok(Some(row));
         }
-        let is_complete =
-            ledger.recorded_relation(relation).and_then(|(of, _)| unindexed_from(of)).is_none();
-        let recorded = ledger.relation_index.entries(relation, key).filter(|_| is_complete);
+        let is_complete = tx
+            .committed()
+            .recorded_relation(relation)
+            .and_then(|(of, _)| unindexed_from(of))
+            .is_none();
+        let recorded =
+            tx.committed().relation_index().entries(relation, key).filter(|_| is_complete);
         for (_, row) in recorded
             .into_iter()
             .flat_map(|of| of.range((bytes, RowKey::MIN)..=(bytes, RowKey::MAX)))
         {
-            ledger.write_set.work.charge(ROW_SCANNED)?;
-            if Some(*row) != except && !ledger.write_set.relations.rows.contains_key(row) {
+            tx.charge_work(ROW_SCANNED)?;
+            if Some(*row) != except && !tx.writes.relations.rows.contains_key(row) {
                 return Ok(Some(*row));
             }
         }
@@ -188,18 +195,13 @@ impl<'a> Checker<'a> {
         columns: &[u16],
         values: &[&Value],
     ) -> Result<Option<RowKey>, ResultCode> {
-        let record = self.ledger.latest_relation(relation).ok_or(ResultCode::NoSuchRelation)?;
-        self.ledger.check_unlocked(record)?;
+        let record = latest_relation(self.tx, relation).ok_or(ResultCode::NoSuchRelation)?;
+        check_unlocked(self.tx, record)?;
         let definition = working_rows(record).ok_or(ResultCode::NoSuchRelation)?;
         let values = values.iter().copied();
-        self.ledger
-            .write_set
-            .work
-            .charge(CONSTRAINT_KEY + kanjo_expression::key_work(values.clone()))?;
+        self.tx.charge_work(CONSTRAINT_KEY + kanjo_expression::key_work(values.clone()))?;
         if definition.key == columns {
-            return Ok(
-                row_key(relation, values).filter(|key| self.ledger.current_row(*key).is_some())
-            );
+            return Ok(row_key(relation, values).filter(|key| current_row(self.tx, *key).is_some()));
         }
         let plain = plain_key(columns);
         let key = definition.unique_over(columns).map_or(&plain, |(_, key)| key);
@@ -212,7 +214,7 @@ impl<'a> Checker<'a> {
         (relation, definition): TableOf<'_>,
         row: &RowRecord,
     ) -> Result<(), Failure> {
-        let work = &self.ledger.write_set.work;
+        let work = self.tx.work();
         // The price of deriving the row key.
         work.add(CONSTRAINT_KEY);
         match validate_row(relation, definition, values_of(row), work) {
@@ -227,7 +229,7 @@ impl<'a> Checker<'a> {
         (relation, definition): TableOf<'_>,
         row: &RowRecord,
     ) -> Result<(), Failure> {
-        let work = &self.ledger.write_set.work;
+        let work = self.tx.work();
         for (constraint, key) in
             definition.unique_keys().filter(|(_, key)| !is_row_key(definition, key))
         {
@@ -240,7 +242,7 @@ impl<'a> Checker<'a> {
                     self.indexed((relation, key), bytes, Some(row.key)).map_err(failure)?
             {
                 // Of two written rows, the later change is at fault.
-                let origin = |key: &RowKey| self.ledger.write_set.relations.rows.get(key).copied();
+                let origin = |key: &RowKey| self.tx.writes.relations.rows.get(key).copied();
                 let later = [row.key, other].into_iter().max_by_key(origin).unwrap_or(row.key);
                 return Err(failure(ResultCode::NotUnique).row(later));
             }
@@ -272,7 +274,7 @@ impl<'a> Checker<'a> {
         key: &ForeignKey,
         values: &[&Value],
     ) -> Result<Option<LinkTarget>, ResultCode> {
-        let work = &self.ledger.write_set.work;
+        let work = self.tx.work();
         work.charge(ROW_SCANNED)?;
         if values.iter().any(|value| value.is_null()) {
             return Ok(Some(LinkTarget::Null));
@@ -283,7 +285,7 @@ impl<'a> Checker<'a> {
                 .map(|key| LinkTarget::Auxiliary(Table::Rows, key))),
             ForeignKeyTarget::Ledger(table) => {
                 work.charge(CONSTRAINT_KEY + kanjo_expression::key_work(values.iter().copied()))?;
-                Ok(values.first().and_then(|value| self.ledger.ledger_row(*table, value)))
+                Ok(values.first().and_then(|value| ledger_row(self.tx, *table, value)))
             }
         }
     }
@@ -299,7 +301,7 @@ impl<'a> Checker<'a> {
         for Dependent { table, constraint, key, target } in dependents {
             let failure =
                 |code| Failure::new(code, table.number).constraint(&constraint.name).row(row);
-            self.ledger.write_set.work.charge(ROW_SCANNED).map_err(failure)?;
+            self.tx.charge_work(ROW_SCANNED).map_err(failure)?;
             let values: Vec<&Value> = definition.values(old, target).collect();
             let is_released = !values.iter().any(|value| value.is_null())
                 && self.find(relation, target, &values).map_err(failure)?.is_none();

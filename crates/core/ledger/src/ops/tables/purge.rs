@@ -6,12 +6,12 @@
 //! their slots' share of the storage quota remains for good. After a lease, it restores or
 //! forgets the values that staged rows replaced, and the last step unlocks the table.
 
-use super::index::{add_indexing_work, indexed_keys};
-use super::working_rows;
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::execute::work::{self, DUE_WORK_MAX, ROW_SCANNED};
-use crate::ledger::Ledger;
+use crate::ops::tables::latest_relation;
+use crate::ops::tables::lease::abort_lease;
+use crate::state::relation_index::{add_indexing_work, indexed_keys};
+use crate::state::relations::working_rows;
+use crate::transaction::{OperationResult, Transaction};
+use crate::work::{self, DUE_WORK_MAX, ROW_SCANNED};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{Record, RowKey};
 use kanjo_types::relation::{Purge, RelationRecord};
@@ -52,55 +52,49 @@ fn purged(table: &RelationRecord, row: &RowRecord) -> Option<RowRecord> {
     }
 }
 
-impl Ledger {
-    /// Turns `record` into the record of a dropped relation.
-    pub(super) fn drop_relation(&self, ctx: &ExecutionContext<'_>, record: &mut RelationRecord) {
-        let number = record.number;
-        let has_rows = self.rows_of(number).next().is_some()
-            || self.write_set.relations.rows_of(number).next().is_some();
-        record.dropped = true;
-        record.purge =
-            has_rows.then(|| Purge { from: relation_bounds(number).0, due_ms: ctx.time_ms() });
-        record.kind = record.kind.emptied();
-        (record.lease, record.comment) = (None, None);
-    }
+/// Turns `record` into the record of a dropped relation.
+pub(super) fn drop_relation(tx: &Transaction<'_>, record: &mut RelationRecord) {
+    let number = record.number;
+    let has_rows = tx.committed().rows_of(number).next().is_some()
+        || tx.writes.relations.rows_of(number).next().is_some();
+    record.dropped = true;
+    record.purge =
+        has_rows.then(|| Purge { from: relation_bounds(number).0, due_ms: tx.time_ms() });
+    record.kind = record.kind.emptied();
+    (record.lease, record.comment) = (None, None);
+}
 
-    /// Aborts an expired lease, or runs one purge step. It is a system transaction for a relation
-    /// whose timer is due, and cannot fail then.
-    pub(crate) fn purge_relation(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        relation: RelationId,
-    ) -> OperationResult {
-        let mut record = self.latest_relation(relation).ok_or(ResultCode::NoSuchRelation)?.clone();
-        if let Some(lease) = record.open_lease() {
-            self.abort_lease(ctx, &lease.relations);
-            return Ok(());
-        }
-        let from = record.purge.ok_or(ResultCode::NoSuchRelation)?.from;
-        let (work, keys) = (&self.write_set.work, indexed_keys(&record));
-        // `writing` is the work that writing the versions will add.
-        let (mut versions, mut writing, mut next) = (Vec::new(), 0, None);
-        for stored in self.rows_between(relation, from, RowKey::MAX) {
-            if work.spent() + writing >= STEP_WORK {
-                next = Some(stored.key);
-                break;
-            }
-            work.add(ROW_SCANNED);
-            let Record::Row(row) = &stored.record else { continue };
-            let Some(version) = purged(&record, row) else { continue };
-            if let Some(definition) = working_rows(&record) {
-                let both = row.values.iter().chain(&version.values);
-                both.for_each(|values| add_indexing_work(definition, &keys, values, work));
-            }
-            writing += work::of_record(codec::length(&version)) as u64;
-            versions.push(version);
-        }
-        // The next step queues behind the timers that are already due.
-        record.purge = next.map(|from| Purge { from, due_ms: ctx.time_ms() });
-        record.lease = record.lease.filter(|_| next.is_some());
-        self.stage_auxiliary(Record::Relation(Box::new(record)));
-        versions.into_iter().for_each(|row| self.stage_auxiliary(Record::Row(Box::new(row))));
-        Ok(())
+/// Aborts an expired lease, or runs one purge step. It is a system transaction for a relation
+/// whose timer is due, and cannot fail then.
+pub(crate) fn purge_relation(tx: &mut Transaction<'_>, relation: RelationId) -> OperationResult {
+    let mut record = latest_relation(tx, relation).ok_or(ResultCode::NoSuchRelation)?.clone();
+    if let Some(lease) = record.open_lease() {
+        abort_lease(tx, &lease.relations);
+        return Ok(());
     }
+    let from = record.purge.ok_or(ResultCode::NoSuchRelation)?.from;
+    let (work, keys) = (tx.work(), indexed_keys(&record));
+    // `writing` is the work that writing the versions will add.
+    let (mut versions, mut writing, mut next) = (Vec::new(), 0, None);
+    for stored in tx.committed().rows_between(relation, from, RowKey::MAX) {
+        if work.spent() + writing >= STEP_WORK {
+            next = Some(stored.key);
+            break;
+        }
+        work.add(ROW_SCANNED);
+        let Record::Row(row) = &stored.record else { continue };
+        let Some(version) = purged(&record, row) else { continue };
+        if let Some(definition) = working_rows(&record) {
+            let both = row.values.iter().chain(&version.values);
+            both.for_each(|values| add_indexing_work(definition, &keys, values, work));
+        }
+        writing += work::of_record(codec::length(&version)) as u64;
+        versions.push(version);
+    }
+    // The next step queues behind the timers that are already due.
+    record.purge = next.map(|from| Purge { from, due_ms: tx.time_ms() });
+    record.lease = record.lease.filter(|_| next.is_some());
+    tx.stage_auxiliary(Record::Relation(Box::new(record)));
+    versions.into_iter().for_each(|row| tx.stage_auxiliary(Record::Row(Box::new(row))));
+    Ok(())
 }

@@ -5,13 +5,14 @@
 //! against. Then, for each change: the row has the expected version; the row size; types and NOT
 //! NULL by column; CHECK by constraint; and for an insert, that its key is free.
 
-use super::{Failure, Origin, working_kind, working_rows};
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::execute::work::WorkBudget;
-use crate::ledger::Ledger;
+use crate::ops::tables::{
+    Failure, current_relation, current_row, latest_relation, note, relation_before,
+};
+use crate::state::relations::{working_kind, working_rows};
 use crate::state::table::Row as _;
-use kanjo_expression::holds;
+use crate::transaction::relations::Origin;
+use crate::transaction::{OperationResult, Transaction};
+use kanjo_expression::{WorkBudget, holds};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
@@ -31,163 +32,158 @@ fn right_for(change: &RowChange) -> u8 {
 }
 
 /// Returns whether a signer has a right on a relation.
-pub(super) fn permits(ctx: &ExecutionContext<'_>, record: &RelationRecord, right: u8) -> bool {
-    ctx.signers().any(|signer| record.permits(&signer, right))
+pub(super) fn permits(tx: &Transaction<'_>, record: &RelationRecord, right: u8) -> bool {
+    tx.signers().any(|signer| record.permits(&signer, right))
 }
 
-impl Ledger {
-    pub(crate) fn write(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        relation: RelationId,
-        definition: Hash,
-        changes: &[RowChange],
-    ) -> OperationResult {
-        let checked = self.current_relation(relation).and_then(|record| {
-            self.check_rights(ctx, record, changes)?;
-            match record.lease {
-                Some(_) => Err(ResultCode::TableLocked),
-                None if self.relation_before(relation) != definition => {
-                    Err(ResultCode::DefinitionChanged)
-                }
-                None => Ok(()),
+pub(crate) fn write_table(
+    tx: &mut Transaction<'_>,
+    relation: RelationId,
+    definition: Hash,
+    changes: &[RowChange],
+) -> OperationResult {
+    let checked = current_relation(tx, relation).and_then(|record| {
+        check_rights(tx, record, changes)?;
+        match record.lease {
+            Some(_) => Err(ResultCode::TableLocked),
+            None if relation_before(tx, relation) != definition => {
+                Err(ResultCode::DefinitionChanged)
             }
-        });
-        checked.map_err(|code| self.note(Failure::new(code, relation)))?;
-        self.write_rows(ctx, relation, changes)
-    }
-
-    /// Adds the row versions that the changes produce to the write set.
-    pub(super) fn write_rows(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        relation: RelationId,
-        changes: &[RowChange],
-    ) -> OperationResult {
-        for (change, number) in changes.iter().zip(0u32..) {
-            let row = self.new_row_version(ctx, relation, change).map_err(|mut failure| {
-                failure.violation.change = Some(number);
-                self.note(failure)
-            })?;
-            let origin = Origin { operation: ctx.number, change: number };
-            self.write_set.relations.rows.insert(row.key, origin);
-            self.stage_auxiliary(Record::Row(Box::new(row)));
-            self.check_limits()?;
+            None => Ok(()),
         }
-        Ok(())
-    }
+    });
+    checked.map_err(|code| note(tx, Failure::new(code, relation)))?;
+    write_rows(tx, relation, changes)
+}
 
-    pub(super) fn check_rights(
-        &self,
-        ctx: &ExecutionContext<'_>,
-        record: &RelationRecord,
-        changes: &[RowChange],
-    ) -> OperationResult {
-        let is_permitted = match working_kind(record) {
-            Some(RelationKind::Table(_)) => {
-                let needed = changes.iter().fold(0, |all, change| all | right_for(change));
-                let mut rights = [RIGHT_INSERT, RIGHT_UPDATE, RIGHT_DELETE].into_iter();
-                rights.all(|right| needed & right == 0 || permits(ctx, record, right))
-            }
-            Some(RelationKind::Sequence(sequence)) => {
-                permits(ctx, record, RIGHT_UPDATE)
-                    || self.may_advance(ctx, record, sequence, changes)
-            }
-            _ => return Err(ResultCode::NotATable),
-        };
-        if is_permitted { Ok(()) } else { Err(ResultCode::NotPermitted) }
+/// Adds the row versions that the changes produce to the write set.
+pub(super) fn write_rows(
+    tx: &mut Transaction<'_>,
+    relation: RelationId,
+    changes: &[RowChange],
+) -> OperationResult {
+    for (change, number) in changes.iter().zip(0u32..) {
+        let row = new_row_version(tx, relation, change).map_err(|mut failure| {
+            failure.violation.change = Some(number);
+            note(tx, failure)
+        })?;
+        let origin = Origin { operation: tx.operation(), change: number };
+        tx.writes.relations.rows.insert(row.key, origin);
+        tx.stage_auxiliary(Record::Row(Box::new(row)));
+        tx.check_limits()?;
     }
+    Ok(())
+}
 
-    /// Returns whether the changes only advance a sequence, for a signer who may insert into it or
-    /// into the table that owns it.
-    fn may_advance(
-        &self,
-        ctx: &ExecutionContext<'_>,
-        record: &RelationRecord,
-        sequence: &Sequence,
-        changes: &[RowChange],
-    ) -> bool {
-        let ([RowChange::Insert { values }] | [RowChange::Update { values, .. }]) = changes else {
-            return false;
-        };
-        let position = |values| {
-            let counter = sequence.counter(values);
-            (
-                i128::from(counter.last_value) * i128::from(sequence.increment.signum()),
-                counter.is_called,
-            )
-        };
-        let old = self.current_row(Sequence::counter_key(record.number));
-        let is_forward =
-            position(Some(values)) >= position(old.and_then(|row| row.values.as_deref()));
-        let table = sequence.owned_by.and_then(|owner| self.current_relation(owner.relation).ok());
-        let may_insert = table.into_iter().chain([record]).any(|of| permits(ctx, of, RIGHT_INSERT));
-        may_insert && (is_forward || sequence.cycle)
-    }
+pub(super) fn check_rights(
+    tx: &Transaction<'_>,
+    record: &RelationRecord,
+    changes: &[RowChange],
+) -> OperationResult {
+    let is_permitted = match working_kind(record) {
+        Some(RelationKind::Table(_)) => {
+            let needed = changes.iter().fold(0, |all, change| all | right_for(change));
+            let mut rights = [RIGHT_INSERT, RIGHT_UPDATE, RIGHT_DELETE].into_iter();
+            rights.all(|right| needed & right == 0 || permits(tx, record, right))
+        }
+        Some(RelationKind::Sequence(sequence)) => {
+            permits(tx, record, RIGHT_UPDATE) || may_advance(tx, record, sequence, changes)
+        }
+        _ => return Err(ResultCode::NotATable),
+    };
+    if is_permitted { Ok(()) } else { Err(ResultCode::NotPermitted) }
+}
 
-    /// Validates a change and returns the row version that it produces.
-    fn new_row_version(
-        &self,
-        ctx: &ExecutionContext<'_>,
-        relation: RelationId,
-        change: &RowChange,
-    ) -> Result<RowRecord, Failure> {
-        let failure = |code| Failure::new(code, relation);
-        let record = self.latest_relation(relation).ok_or(failure(ResultCode::NoSuchRelation))?;
-        let definition = working_rows(record).ok_or(failure(ResultCode::NotATable))?;
-        let validate =
-            |values| validate_new_row(relation, definition, values, &self.write_set.work);
-        let (key, values) = match change {
-            RowChange::Insert { values } => {
-                let key = validate(values)?;
-                if self.current_row(key).is_some() {
-                    return Err(failure(ResultCode::RowExists));
-                }
-                (key, Some(values.clone()))
-            }
-            RowChange::Update { key, expected, values } => {
-                self.check_expected(relation, *key, *expected).map_err(failure)?;
-                if validate(values)? != *key {
-                    return Err(failure(ResultCode::KeyChanged));
-                }
-                (*key, Some(values.clone()))
-            }
-            RowChange::Delete { key, expected } => {
-                self.check_expected(relation, *key, *expected).map_err(failure)?;
-                (*key, None)
-            }
-        };
-        let origin = self.origin_of(record, key).map_err(failure)?;
-        let (links, references) = (Links::default(), Vec::new());
-        Ok(RowRecord { relation, key, links, writer: ctx.author, values, references, origin })
-    }
+/// Returns whether the changes only advance a sequence, for a signer who may insert into it or
+/// into the table that owns it.
+fn may_advance(
+    tx: &Transaction<'_>,
+    record: &RelationRecord,
+    sequence: &Sequence,
+    changes: &[RowChange],
+) -> bool {
+    let ([RowChange::Insert { values }] | [RowChange::Update { values, .. }]) = changes else {
+        return false;
+    };
+    let position = |values| {
+        let counter = sequence.counter(values);
+        (
+            i128::from(counter.last_value) * i128::from(sequence.increment.signum()),
+            counter.is_called,
+        )
+    };
+    let old = current_row(tx, Sequence::counter_key(record.number));
+    let is_forward = position(Some(values)) >= position(old.and_then(|row| row.values.as_deref()));
+    let table = sequence.owned_by.and_then(|owner| current_relation(tx, owner.relation).ok());
+    let may_insert = table.into_iter().chain([record]).any(|of| permits(tx, of, RIGHT_INSERT));
+    may_insert && (is_forward || sequence.cycle)
+}
 
-    /// Returns the origin of a row's next version. Fails if the row is already staged.
-    fn origin_of(&self, table: &RelationRecord, key: RowKey) -> Result<RowOrigin, ResultCode> {
-        let Some(lease) = table.open_lease() else { return Ok(RowOrigin::Direct) };
-        let replaced = match self.auxiliary_record(Table::Rows, key) {
-            Some(Record::Row(old)) if old.is_unpublished(table) => {
-                return Err(ResultCode::RowChanged);
+/// Validates a change and returns the row version that it produces.
+fn new_row_version(
+    tx: &Transaction<'_>,
+    relation: RelationId,
+    change: &RowChange,
+) -> Result<RowRecord, Failure> {
+    let failure = |code| Failure::new(code, relation);
+    let record = latest_relation(tx, relation).ok_or(failure(ResultCode::NoSuchRelation))?;
+    let definition = working_rows(record).ok_or(failure(ResultCode::NotATable))?;
+    let validate = |values| validate_new_row(relation, definition, values, tx.work());
+    let (key, values) = match change {
+        RowChange::Insert { values } => {
+            let key = validate(values)?;
+            if current_row(tx, key).is_some() {
+                return Err(failure(ResultCode::RowExists));
             }
-            Some(Record::Row(old)) => old.values.clone().map(|values| {
-                Box::new(ReplacedRow {
-                    writer: old.writer,
-                    values,
-                    references: old.references.clone(),
-                })
-            }),
-            _ => None,
-        };
-        Ok(RowOrigin::Staged { tag: lease.tag, replaced })
-    }
+            (key, Some(values.clone()))
+        }
+        RowChange::Update { key, expected, values } => {
+            check_expected(tx, relation, *key, *expected).map_err(failure)?;
+            if validate(values)? != *key {
+                return Err(failure(ResultCode::KeyChanged));
+            }
+            (*key, Some(values.clone()))
+        }
+        RowChange::Delete { key, expected } => {
+            check_expected(tx, relation, *key, *expected).map_err(failure)?;
+            (*key, None)
+        }
+    };
+    let origin = origin_of(tx, record, key).map_err(failure)?;
+    let (links, references) = (Links::default(), Vec::new());
+    Ok(RowRecord { relation, key, links, writer: tx.author(), values, references, origin })
+}
 
-    /// Checks that the row exists and that its version before this transaction is the one that the
-    /// author read.
-    fn check_expected(&self, relation: RelationId, key: RowKey, expected: Hash) -> OperationResult {
-        let exists = self.current_row(key).is_some_and(|row| row.relation == relation);
-        let before = self.row_before(key).map_or(Hash::ZERO, |row| row.hash());
-        if exists && before == expected { Ok(()) } else { Err(ResultCode::RowChanged) }
-    }
+/// Returns the origin of a row's next version. Fails if the row is already staged.
+fn origin_of(
+    tx: &Transaction<'_>,
+    table: &RelationRecord,
+    key: RowKey,
+) -> Result<RowOrigin, ResultCode> {
+    let Some(lease) = table.open_lease() else { return Ok(RowOrigin::Direct) };
+    let replaced = match tx.auxiliary_record(Table::Rows, key) {
+        Some(Record::Row(old)) if old.is_unpublished(table) => {
+            return Err(ResultCode::RowChanged);
+        }
+        Some(Record::Row(old)) => old.values.clone().map(|values| {
+            Box::new(ReplacedRow { writer: old.writer, values, references: old.references.clone() })
+        }),
+        _ => None,
+    };
+    Ok(RowOrigin::Staged { tag: lease.tag, replaced })
+}
+
+/// Checks that the row exists and that its version before this transaction is the one that the
+/// author read.
+fn check_expected(
+    tx: &Transaction<'_>,
+    relation: RelationId,
+    key: RowKey,
+    expected: Hash,
+) -> OperationResult {
+    let exists = current_row(tx, key).is_some_and(|row| row.relation == relation);
+    let before = tx.committed().row_before(key).map_or(Hash::ZERO, |row| row.hash());
+    if exists && before == expected { Ok(()) } else { Err(ResultCode::RowChanged) }
 }
 
 /// Checks the values of a change, and returns the row's key.

@@ -8,10 +8,9 @@
 //! - An older header of the client's epoch is valid evidence but does not move the client, so
 //!   relayers cannot invalidate each other's work, and a replay does not delay expiry.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::execute::work::{CURVE_OPERATION, ROW_SCANNED};
-use crate::ledger::{Ledger, partitions};
+use crate::ops::governance::membership::check_governors;
+use crate::transaction::{OperationResult, Transaction};
+use crate::work::{CURVE_OPERATION, ROW_SCANNED};
 use kanjo_proof::SignedHeader;
 use kanjo_proof::evidence::{Misbehaviour, PacketEvidence, Succession};
 use kanjo_types::outcome::ResultCode;
@@ -65,162 +64,161 @@ fn contradiction(client: &ClientRecord, evidence: &PacketEvidence) -> Option<u64
     early_end.or(rival).map(|header| header.height)
 }
 
-impl Ledger {
-    /// Checks that those who govern zones signed: the governors, or an operator if there are none.
-    pub(crate) fn check_zone_governors(&self, ctx: &ExecutionContext<'_>) -> OperationResult {
-        if self.governors.is_empty() {
-            return self.signing_operator(ctx).map(drop).ok_or(ResultCode::NotPermitted);
-        }
-        self.check_governors(ctx)
+/// Checks that those who govern zones signed: the governors, or an operator if there are none.
+pub(crate) fn check_zone_governors(tx: &Transaction<'_>) -> OperationResult {
+    if tx.settings().governors.is_empty() {
+        return tx.signing_operator().map(drop).ok_or(ResultCode::NotPermitted);
     }
+    check_governors(tx)
+}
 
-    /// Returns all clients, including those that this transaction has registered, in order of id.
-    pub(crate) fn clients(&self) -> Vec<&ClientRecord> {
-        let table = self.auxiliary(Table::ZoneClients);
-        let stored = partitions().flat_map(|partition| table.rows(partition));
-        let stored = stored.filter_map(|row| Some(as_client(&row.record)?.id));
-        let mut ids: Vec<_> = stored.chain(self.write_set.new_clients.iter().copied()).collect();
-        self.write_set.work.add(ROW_SCANNED * ids.len());
-        ids.sort_unstable();
-        ids.into_iter().filter_map(|id| self.client(id).ok()).collect()
+/// Returns all clients, including those that this transaction has registered, in order of id.
+pub(crate) fn all_clients<'t>(tx: &'t Transaction<'_>) -> Vec<&'t ClientRecord> {
+    let stored = tx.committed().all(Table::ZoneClients);
+    let stored = stored.filter_map(|row| Some(as_client(&row.record)?.id));
+    let mut ids: Vec<_> = stored.chain(tx.writes.new_clients.iter().copied()).collect();
+    tx.work().add(ROW_SCANNED * ids.len());
+    ids.sort_unstable();
+    ids.into_iter().filter_map(|id| find_client(tx, id).ok()).collect()
+}
+
+/// Returns a client, whatever its status.
+pub(crate) fn find_client<'t>(
+    tx: &'t Transaction<'_>,
+    id: ClientId,
+) -> Result<&'t ClientRecord, ResultCode> {
+    let record = tx.auxiliary_record(Table::ZoneClients, RowKey::item(id.0));
+    record.and_then(as_client).ok_or(ResultCode::UnknownZone)
+}
+
+/// Returns a client that is neither frozen nor expired.
+pub(crate) fn active_client<'t>(
+    tx: &'t Transaction<'_>,
+    id: ClientId,
+) -> Result<&'t ClientRecord, ResultCode> {
+    let client = find_client(tx, id)?;
+    match client.status(tx.time_ms()) {
+        ClientStatus::Active => Ok(client),
+        ClientStatus::Frozen => Err(ResultCode::ZoneFrozen),
+        ClientStatus::Expired => Err(ResultCode::ZoneExpired),
     }
+}
 
-    /// Returns a client, whatever its status.
-    pub(crate) fn client(&self, id: ClientId) -> Result<&ClientRecord, ResultCode> {
-        let record = self.auxiliary_record(Table::ZoneClients, RowKey::item(id.0));
-        record.and_then(as_client).ok_or(ResultCode::UnknownZone)
+/// Changes an existing client. Only a transaction's first change is charged, so that a batch of
+/// packets pays for one row.
+pub(super) fn change_client(
+    tx: &mut Transaction<'_>,
+    id: ClientId,
+    change: impl FnOnce(&mut ClientRecord),
+) {
+    if let Some(staged) = tx.staged_client(id) {
+        change(staged);
+    } else if let Ok(mut client) = find_client(tx, id).cloned() {
+        change(&mut client);
+        tx.stage_auxiliary(Record::ZoneClient(Box::new(client)));
     }
+}
 
-    /// Returns a client that is neither frozen nor expired.
-    pub(crate) fn active_client(
-        &self,
-        ctx: &ExecutionContext<'_>,
-        id: ClientId,
-    ) -> Result<&ClientRecord, ResultCode> {
-        let client = self.client(id)?;
-        match client.status(ctx.time_ms()) {
-            ClientStatus::Active => Ok(client),
-            ClientStatus::Frozen => Err(ResultCode::ZoneFrozen),
-            ClientStatus::Expired => Err(ResultCode::ZoneExpired),
-        }
+pub(crate) fn register_zone(
+    tx: &mut Transaction<'_>,
+    (name, peer): (&str, ChainId),
+    trust: ClientTrust,
+    slots: Option<u32>,
+) -> OperationResult {
+    check_zone_governors(tx)?;
+    let (id, clients) = (ClientId::derive(tx.chain(), peer), all_clients(tx));
+    // Row keys and wallet numbers hold only the start of a client id.
+    let is_taken = |other: &&ClientRecord| {
+        other.name == name || other.id.0.first_chunk::<4>() == id.0.first_chunk()
+    };
+    if peer == tx.chain() || clients.iter().any(is_taken) {
+        return Err(ResultCode::ZoneExists);
     }
-
-    /// Changes an existing client. Only a transaction's first change is charged, so that a batch of
-    /// packets pays for one row.
-    pub(super) fn change_client(&mut self, id: ClientId, change: impl FnOnce(&mut ClientRecord)) {
-        let key = (Table::ZoneClients, RowKey::item(id.0));
-        if let Some(Record::ZoneClient(staged)) = self.write_set.auxiliary.get_mut(&key) {
-            change(staged);
-        } else if let Ok(mut client) = self.client(id).cloned() {
-            change(&mut client);
-            self.stage_auxiliary(Record::ZoneClient(Box::new(client)));
-        }
+    if clients.len() >= CLIENTS_MAX {
+        return Err(ResultCode::TooManyZones);
     }
+    tx.writes.new_clients.push(id);
+    tx.stage_auxiliary(Record::ZoneClient(Box::new(ClientRecord {
+        id,
+        links: Links::default(),
+        name: name.to_owned(),
+        peer,
+        counterparty: ClientId::derive(peer, tx.chain()),
+        trust,
+        height: trust.height,
+        header: Hash::ZERO,
+        updated_ms: tx.time_ms(),
+        frozen_height: None,
+        slots: slots.unwrap_or(SLOTS_MAX),
+        slots_used: 0,
+        next_slot: 0,
+        next_sequence: 1,
+        in_flight: 0,
+        received: 0,
+    })));
+    Ok(())
+}
 
-    pub(crate) fn register_zone(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        (name, peer): (&str, ChainId),
-        trust: ClientTrust,
-        slots: Option<u32>,
-    ) -> OperationResult {
-        self.check_zone_governors(ctx)?;
-        let (id, clients) = (ClientId::derive(self.chain(), peer), self.clients());
-        // Row keys and wallet numbers hold only the start of a client id.
-        let is_taken = |other: &&ClientRecord| {
-            other.name == name || other.id.0.first_chunk::<4>() == id.0.first_chunk()
-        };
-        if peer == self.chain() || clients.iter().any(is_taken) {
-            return Err(ResultCode::ZoneExists);
-        }
-        if clients.len() >= CLIENTS_MAX {
-            return Err(ResultCode::TooManyZones);
-        }
-        self.write_set.new_clients.push(id);
-        self.stage_auxiliary(Record::ZoneClient(Box::new(ClientRecord {
-            id,
-            links: Links::default(),
-            name: name.to_owned(),
-            peer,
-            counterparty: ClientId::derive(peer, self.chain()),
-            trust,
-            height: trust.height,
-            header: Hash::ZERO,
-            updated_ms: ctx.time_ms(),
-            frozen_height: None,
-            slots: slots.unwrap_or(SLOTS_MAX),
-            slots_used: 0,
-            next_slot: 0,
-            next_sequence: 1,
-            in_flight: 0,
-            received: 0,
-        })));
-        Ok(())
+pub(crate) fn revive_zone(
+    tx: &mut Transaction<'_>,
+    id: ClientId,
+    trust: ClientTrust,
+) -> OperationResult {
+    let client = find_client(tx, id)?;
+    check_zone_governors(tx)?;
+    // Otherwise anyone could submit the same conflict again, or packets of the other branch.
+    let repeats_conflict = client.frozen_height.is_some_and(|height| trust.height < height);
+    if repeats_conflict && trust.membership == client.trust.membership {
+        return Err(ResultCode::StaleHeader);
     }
+    let time_ms = tx.time_ms();
+    change_client(tx, id, |client| {
+        (client.trust, client.height, client.header) = (trust, trust.height, Hash::ZERO);
+        (client.updated_ms, client.frozen_height) = (time_ms, None);
+    });
+    Ok(())
+}
 
-    pub(crate) fn revive_zone(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        id: ClientId,
-        trust: ClientTrust,
-    ) -> OperationResult {
-        let client = self.client(id)?;
-        self.check_zone_governors(ctx)?;
-        // Otherwise anyone could submit the same conflict again, or packets of the other branch.
-        let repeats_conflict = client.frozen_height.is_some_and(|height| trust.height < height);
-        if repeats_conflict && trust.membership == client.trust.membership {
-            return Err(ResultCode::StaleHeader);
-        }
-        self.change_client(id, |client| {
-            (client.trust, client.height, client.header) = (trust, trust.height, Hash::ZERO);
-            (client.updated_ms, client.frozen_height) = (ctx.time_ms(), None);
+pub(crate) fn report_misbehaviour(
+    tx: &mut Transaction<'_>,
+    id: ClientId,
+    evidence: &[u8],
+) -> OperationResult {
+    let evidence: Misbehaviour = codec::from_bytes(evidence).or(Err(ResultCode::WrongZone))?;
+    tx.charge_work(CURVE_OPERATION * evidence.votes())?;
+    let Misbehaviour { succession, first, second } = &evidence;
+    check_trust(active_client(tx, id)?, succession, &[first, second])?;
+    change_client(tx, id, |client| client.frozen_height = Some(first.header.height));
+    Ok(())
+}
+
+/// Advances a client to the header of `evidence`, or freezes it if that contradicts its newest
+/// header. Returns whether the client is still active.
+pub(super) fn follow_peer(
+    tx: &mut Transaction<'_>,
+    id: ClientId,
+    evidence: &PacketEvidence,
+) -> Result<bool, ResultCode> {
+    tx.charge_work(CURVE_OPERATION * evidence.votes())?;
+    let (client, header) = (active_client(tx, id)?, &evidence.proof.at.header);
+    check_trust(client, &evidence.succession, &[&evidence.proof.at])?;
+    if let Some(height) = contradiction(client, evidence) {
+        change_client(tx, id, |client| client.frozen_height = Some(height));
+        return Ok(false);
+    }
+    if header.time_ms.saturating_sub(tx.time_ms()) > CLOCK_DRIFT_MAX_MS {
+        return Err(ResultCode::FutureHeader);
+    }
+    if tx.time_ms().saturating_sub(header.time_ms) > client.trust.trusting_period_ms {
+        return Err(ResultCode::StaleHeader);
+    }
+    if header.height > client.height {
+        let newest = evidence.succession.newest();
+        change_client(tx, id, |client| {
+            (client.trust.epoch, client.trust.membership) = (newest.epoch, newest.hash());
+            (client.height, client.header) = (header.height, header.hash());
+            client.updated_ms = client.updated_ms.max(header.time_ms);
         });
-        Ok(())
     }
-
-    pub(crate) fn report_misbehaviour(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        id: ClientId,
-        evidence: &[u8],
-    ) -> OperationResult {
-        let evidence: Misbehaviour = codec::from_bytes(evidence).or(Err(ResultCode::WrongZone))?;
-        self.write_set.work.charge(CURVE_OPERATION * evidence.votes())?;
-        let Misbehaviour { succession, first, second } = &evidence;
-        check_trust(self.active_client(ctx, id)?, succession, &[first, second])?;
-        self.change_client(id, |client| client.frozen_height = Some(first.header.height));
-        Ok(())
-    }
-
-    /// Advances a client to the header of `evidence`, or freezes it if that contradicts its newest
-    /// header. Returns whether the client is still active.
-    pub(super) fn follow_peer(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        id: ClientId,
-        evidence: &PacketEvidence,
-    ) -> Result<bool, ResultCode> {
-        self.write_set.work.charge(CURVE_OPERATION * evidence.votes())?;
-        let (client, header) = (self.active_client(ctx, id)?, &evidence.proof.at.header);
-        check_trust(client, &evidence.succession, &[&evidence.proof.at])?;
-        if let Some(height) = contradiction(client, evidence) {
-            self.change_client(id, |client| client.frozen_height = Some(height));
-            return Ok(false);
-        }
-        if header.time_ms.saturating_sub(ctx.time_ms()) > CLOCK_DRIFT_MAX_MS {
-            return Err(ResultCode::FutureHeader);
-        }
-        if ctx.time_ms().saturating_sub(header.time_ms) > client.trust.trusting_period_ms {
-            return Err(ResultCode::StaleHeader);
-        }
-        if header.height > client.height {
-            let newest = evidence.succession.newest();
-            self.change_client(id, |client| {
-                (client.trust.epoch, client.trust.membership) = (newest.epoch, newest.hash());
-                (client.height, client.header) = (header.height, header.hash());
-                client.updated_ms = client.updated_ms.max(header.time_ms);
-            });
-        }
-        Ok(true)
-    }
+    Ok(true)
 }

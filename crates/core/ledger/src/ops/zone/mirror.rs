@@ -9,11 +9,11 @@
 //! - A mirror token has no rules and no overdrafts, so no sum of its balances can overflow.
 //! - A sync writes only the rows of its own mirror user and mirror token.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::execute::work::{CURVE_OPERATION, ROW_SCANNED};
-use crate::execute::write_set::{UserWrite, WalletWrite};
-use crate::ledger::Ledger;
+use crate::ops::zone::client::{check_zone_governors, find_client};
+use crate::transaction::restrictions::as_mirror_token;
+use crate::transaction::write_set::{UserWrite, WalletWrite};
+use crate::transaction::{OperationResult, Transaction};
+use crate::work::{CURVE_OPERATION, ROW_SCANNED};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::money::Reason;
@@ -32,228 +32,206 @@ use kanjo_types::{Amount, ClientId, TokenId, UserId, WalletId};
 /// The reason code of a suspension that follows the financial zone's.
 const FINANCIAL_ZONE: &str = "FINANCIAL_ZONE";
 
-impl Ledger {
-    pub(crate) fn mirror_token(&self, token: TokenId) -> Option<&MirrorTokenRecord> {
-        self.auxiliary_record(Table::MirrorTokens, RowKey::token(token)).and_then(as_mirror_token)
-    }
-
-    pub(crate) fn mirror(&self, user: UserId) -> Option<&MirrorRecord> {
-        match self.auxiliary_record(Table::Mirrors, RowKey::user(user))? {
-            Record::Mirror(mirror) => Some(mirror),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn check_not_mirror_user(&self, user: UserId) -> OperationResult {
-        self.mirror(user).map_or(Ok(()), |_| Err(ResultCode::MirrorUser))
-    }
-
-    /// Returns the latest versions of all mirror tokens.
-    fn mirror_tokens(&self) -> Vec<&MirrorTokenRecord> {
-        let (first, last) = (RowKey::token(TokenId(1)), RowKey::token(TokenId(u32::MAX)));
-        let earlier = self.auxiliary(Table::MirrorTokens).range(&first, &last);
-        let earlier = earlier.filter_map(|row| Some(as_mirror_token(&row.record)?.token));
-        let staged = self.write_set.tokens.iter().filter(|(_, record)| record.version == 1);
-        let tokens: Vec<_> = earlier.chain(staged.map(|(token, _)| *token)).collect();
-        self.write_set.work.add(ROW_SCANNED * tokens.len());
-        tokens.into_iter().filter_map(|token| self.mirror_token(token)).collect()
-    }
-
-    fn mirror_of(&self, client: ClientId, origin: TokenId) -> Option<&MirrorTokenRecord> {
-        self.mirror_tokens().into_iter().find(|it| (it.client, it.origin) == (client, origin))
-    }
-
-    pub(super) fn create_mirror_token(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        (client, origin): (ClientId, TokenId),
-        description: (&str, &str, u8),
-        wallets_max: u32,
-    ) -> OperationResult {
-        self.client(client)?;
-        self.check_zone_governors(ctx)?;
-        let record = if let Some(existing) = self.mirror_of(client, origin) {
-            let token = self.token_record(existing.token).ok_or(ResultCode::UnknownToken)?;
-            if (token.symbol.as_str(), token.name.as_str(), token.decimals) != description {
-                return Err(ResultCode::MirrorDiffers);
-            }
-            MirrorTokenRecord { wallets_max, ..existing.clone() }
-        } else {
-            if self.mirror_tokens().len() >= MIRROR_TOKENS_MAX {
-                return Err(ResultCode::MirrorLimit);
-            }
-            // The author is the issuer in name only: see `check_not_zone_money`.
-            let token = self.stage_new_token(description, ctx.author, &Policy::default())?;
-            let links = Links::default();
-            MirrorTokenRecord { token, links, client, origin, wallets: 0, wallets_max }
-        };
-        self.stage_auxiliary(Record::MirrorToken(Box::new(record)));
-        Ok(())
-    }
-
-    /// Applies those parts of a sync that no newer one has overtaken.
-    pub(super) fn receive_sync(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        client: ClientId,
-        sequence: u64,
-        sync: &SyncPayload,
-    ) -> OperationResult {
-        let user = mirror_user(self.client(client)?.peer, sync.owner);
-        let mut mirror = self.mirror(user).cloned().unwrap_or_else(|| MirrorRecord {
-            user,
-            links: Links::default(),
-            client,
-            owner: sync.owner,
-            wallet: WalletId::derive(self.chain(), user, 0),
-            suspended: false,
-            balances: Vec::new(),
-        });
-        let position = mirror.balances.iter().position(|it| it.origin == sync.token);
-        let mut balance = match position.and_then(|position| mirror.balances.get(position)) {
-            Some(balance) if balance.sequence >= sequence => return Ok(()),
-            Some(balance) => *balance,
-            None => self.admit_mirror_wallet(client, sync.token)?,
-        };
-        if self.token_record(balance.token).map(|token| token.decimals) != Some(sync.decimals) {
-            return Err(ResultCode::MirrorDiffers);
-        }
-        if mirror.balances.iter().all(|other| other.sequence < sequence) {
-            self.follow_keys(&mirror, sync)?;
-            self.follow_suspension(ctx, user, sync.suspended);
-            mirror.suspended = sync.suspended;
-        }
-        let change = sync.totals.since(balance.totals).checked_sub(balance.shortfall.into());
-        let change = change.ok_or(ResultCode::SupplyOverflow)?;
-        self.issue_mirror_money(ctx, mirror.wallet, balance.token, Amount(change.gain()))?;
-        (balance.sequence, balance.totals) = (sequence, sync.totals);
-        balance.shortfall = Amount(change.loss());
-        self.take_shortfall(ctx, mirror.wallet, &mut balance);
-        match position.and_then(|position| mirror.balances.get_mut(position)) {
-            Some(earlier) => *earlier = balance,
-            None => mirror.balances.push(balance),
-        }
-        self.stage_auxiliary(Record::Mirror(Box::new(mirror)));
-        Ok(())
-    }
-
-    /// Counts another wallet of a mirror token, and returns its entry before the first sync.
-    fn admit_mirror_wallet(
-        &mut self,
-        client: ClientId,
-        origin: TokenId,
-    ) -> Result<MirrorBalance, ResultCode> {
-        let mut record = self.mirror_of(client, origin).ok_or(ResultCode::NotMirrored)?.clone();
-        if record.wallets >= record.wallets_max {
-            return Err(ResultCode::MirrorLimit);
-        }
-        record.wallets += 1;
-        let (token, totals) = (record.token, ZoneTotals::default());
-        self.stage_auxiliary(Record::MirrorToken(Box::new(record)));
-        Ok(MirrorBalance { token, origin, sequence: 0, totals, shortfall: Amount::ZERO })
-    }
-
-    /// Creates the mirror user and its wallet, or replaces its keys if they differ.
-    fn follow_keys(&mut self, mirror: &MirrorRecord, sync: &SyncPayload) -> OperationResult {
-        let (user, is_new) = (mirror.user, mirror.balances.is_empty());
-        if is_new && self.user_known(&user) {
-            return Err(ResultCode::UserExists);
-        }
-        let is_current = match self.write_set.users.get(&user) {
-            Some(write) => write.access == sync.access,
-            None => self.users.get(&user).is_some_and(|row| row.access == sync.access),
-        };
-        if !is_current {
-            sync.access.check().map_err(|_| ResultCode::InvalidPacket)?;
-            self.write_set.work.add(CURVE_OPERATION * sync.access.keys().len());
-            self.stage_user(user, UserWrite { access: sync.access.clone(), sponsor: user });
-        }
-        if is_new {
-            self.stage_wallet(mirror.wallet, WalletWrite { owner: user, number: 0 });
-        }
-        Ok(())
-    }
-
-    /// Suspends or resumes a mirror user, unless an operator of this ledger has suspended it.
-    fn follow_suspension(&mut self, ctx: &ExecutionContext<'_>, user: UserId, suspended: bool) {
-        let by = self.suspension(user).filter(|it| it.suspended).map(|it| it.operator);
-        if by == (!suspended).then_some(LEDGER) {
-            self.stage_auxiliary(Record::Suspension(Box::new(SuspensionRecord {
-                user,
-                links: Links::default(),
-                suspended,
-                since_ms: ctx.time_ms(),
-                operator: LEDGER,
-                reason: Reason { code: FINANCIAL_ZONE.to_owned(), reference: String::new() },
-            })));
-        }
-    }
-
-    fn issue_mirror_money(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        wallet: WalletId,
-        token: TokenId,
-        amount: Amount,
-    ) -> OperationResult {
-        if amount == Amount::ZERO {
-            return Ok(());
-        }
-        let record = self.stage_token(token).ok_or(ResultCode::UnknownToken)?;
-        record.issued = record.issued.checked_add(amount).ok_or(ResultCode::SupplyOverflow)?;
-        let accounts = (Account::Issuance, Account::Balance(wallet));
-        self.add_posting(ctx, Posting::new(PostingKind::Sync, token, accounts, amount));
-        self.reopen(ctx, wallet);
-        self.credit(wallet, token, amount)
-    }
-
-    /// Books money that the caller has taken out of a wallet as redeemed.
-    pub(crate) fn book_redemption(&mut self, ctx: &ExecutionContext<'_>, posting: Posting) {
-        if posting.amount > Amount::ZERO {
-            let record = guaranteed(self.stage_token(posting.token), "the token exists");
-            let redeemed = record.redeemed.checked_add(posting.amount);
-            record.redeemed = guaranteed(redeemed, "no more is redeemed than was issued");
-            self.add_posting(ctx, posting);
-        }
-    }
-
-    /// Redeems as much of the shortfall as the wallet's balance covers.
-    fn take_shortfall(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        wallet: WalletId,
-        balance: &mut MirrorBalance,
-    ) {
-        let token = balance.token;
-        let taken = balance.shortfall.min(self.current_state(wallet, token).0);
-        if taken > Amount::ZERO {
-            balance.shortfall.0 -= taken.0;
-            self.stage_state(wallet, token).balance.0 -= taken.0;
-            let accounts = (Account::Balance(wallet), Account::Issuance);
-            self.book_redemption(ctx, Posting::new(PostingKind::Sync, token, accounts, taken));
-        }
-    }
-
-    /// Covers a mirror user's shortfall, if it has one, with money that an order has brought.
-    pub(super) fn cover_shortfall(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        user: UserId,
-        token: TokenId,
-    ) {
-        let is_short = |it: &MirrorBalance| it.token == token && it.shortfall > Amount::ZERO;
-        let mirror = self.mirror(user).filter(|mirror| mirror.balances.iter().any(is_short));
-        let Some(mut mirror) = mirror.cloned() else { return };
-        for balance in mirror.balances.iter_mut().filter(|balance| is_short(balance)) {
-            self.take_shortfall(ctx, mirror.wallet, balance);
-        }
-        self.stage_auxiliary(Record::Mirror(Box::new(mirror)));
+pub(crate) fn find_mirror<'t>(tx: &'t Transaction<'_>, user: UserId) -> Option<&'t MirrorRecord> {
+    match tx.auxiliary_record(Table::Mirrors, RowKey::user(user))? {
+        Record::Mirror(mirror) => Some(mirror),
+        _ => None,
     }
 }
 
-fn as_mirror_token(record: &Record) -> Option<&MirrorTokenRecord> {
-    match record {
-        Record::MirrorToken(token) => Some(token),
-        _ => None,
+pub(crate) fn check_not_mirror_user(tx: &Transaction<'_>, user: UserId) -> OperationResult {
+    find_mirror(tx, user).map_or(Ok(()), |_| Err(ResultCode::MirrorUser))
+}
+
+/// Returns the latest versions of all mirror tokens.
+fn mirror_tokens<'t>(tx: &'t Transaction<'_>) -> Vec<&'t MirrorTokenRecord> {
+    let (first, last) = (RowKey::token(TokenId(1)), RowKey::token(TokenId(u32::MAX)));
+    let earlier = tx.committed().range(Table::MirrorTokens, first, last);
+    let earlier = earlier.filter_map(|row| Some(as_mirror_token(&row.record)?.token));
+    let staged = tx.staged_tokens().filter(|(_, record)| record.version == 1);
+    let tokens: Vec<_> = earlier.chain(staged.map(|(token, _)| *token)).collect();
+    tx.work().add(ROW_SCANNED * tokens.len());
+    tokens.into_iter().filter_map(|token| tx.mirror_token(token)).collect()
+}
+
+fn mirror_of<'t>(
+    tx: &'t Transaction<'_>,
+    client: ClientId,
+    origin: TokenId,
+) -> Option<&'t MirrorTokenRecord> {
+    mirror_tokens(tx).into_iter().find(|it| (it.client, it.origin) == (client, origin))
+}
+
+pub(super) fn create_mirror_token(
+    tx: &mut Transaction<'_>,
+    (client, origin): (ClientId, TokenId),
+    description: (&str, &str, u8),
+    wallets_max: u32,
+) -> OperationResult {
+    find_client(tx, client)?;
+    check_zone_governors(tx)?;
+    let record = if let Some(existing) = mirror_of(tx, client, origin) {
+        let token = tx.token_record(existing.token).ok_or(ResultCode::UnknownToken)?;
+        if (token.symbol.as_str(), token.name.as_str(), token.decimals) != description {
+            return Err(ResultCode::MirrorDiffers);
+        }
+        MirrorTokenRecord { wallets_max, ..existing.clone() }
+    } else {
+        if mirror_tokens(tx).len() >= MIRROR_TOKENS_MAX {
+            return Err(ResultCode::MirrorLimit);
+        }
+        // The author is the issuer in name only: see `check_not_zone_money`.
+        let token = tx.stage_new_token(description, tx.author(), &Policy::default())?;
+        let links = Links::default();
+        MirrorTokenRecord { token, links, client, origin, wallets: 0, wallets_max }
+    };
+    tx.stage_auxiliary(Record::MirrorToken(Box::new(record)));
+    Ok(())
+}
+
+/// Applies those parts of a sync that no newer one has overtaken.
+pub(super) fn receive_sync(
+    tx: &mut Transaction<'_>,
+    client: ClientId,
+    sequence: u64,
+    sync: &SyncPayload,
+) -> OperationResult {
+    let user = mirror_user(find_client(tx, client)?.peer, sync.owner);
+    let mut mirror = find_mirror(tx, user).cloned().unwrap_or_else(|| MirrorRecord {
+        user,
+        links: Links::default(),
+        client,
+        owner: sync.owner,
+        wallet: WalletId::derive(tx.chain(), user, 0),
+        suspended: false,
+        balances: Vec::new(),
+    });
+    let position = mirror.balances.iter().position(|it| it.origin == sync.token);
+    let mut balance = match position.and_then(|position| mirror.balances.get(position)) {
+        Some(balance) if balance.sequence >= sequence => return Ok(()),
+        Some(balance) => *balance,
+        None => admit_mirror_wallet(tx, client, sync.token)?,
+    };
+    if tx.token_record(balance.token).map(|token| token.decimals) != Some(sync.decimals) {
+        return Err(ResultCode::MirrorDiffers);
     }
+    if mirror.balances.iter().all(|other| other.sequence < sequence) {
+        follow_keys(tx, &mirror, sync)?;
+        follow_suspension(tx, user, sync.suspended);
+        mirror.suspended = sync.suspended;
+    }
+    let change = sync.totals.since(balance.totals).checked_sub(balance.shortfall.into());
+    let change = change.ok_or(ResultCode::SupplyOverflow)?;
+    issue_mirror_money(tx, mirror.wallet, balance.token, Amount(change.gain()))?;
+    (balance.sequence, balance.totals) = (sequence, sync.totals);
+    balance.shortfall = Amount(change.loss());
+    take_shortfall(tx, mirror.wallet, &mut balance);
+    match position.and_then(|position| mirror.balances.get_mut(position)) {
+        Some(earlier) => *earlier = balance,
+        None => mirror.balances.push(balance),
+    }
+    tx.stage_auxiliary(Record::Mirror(Box::new(mirror)));
+    Ok(())
+}
+
+/// Counts another wallet of a mirror token, and returns its entry before the first sync.
+fn admit_mirror_wallet(
+    tx: &mut Transaction<'_>,
+    client: ClientId,
+    origin: TokenId,
+) -> Result<MirrorBalance, ResultCode> {
+    let mut record = mirror_of(tx, client, origin).ok_or(ResultCode::NotMirrored)?.clone();
+    if record.wallets >= record.wallets_max {
+        return Err(ResultCode::MirrorLimit);
+    }
+    record.wallets += 1;
+    let (token, totals) = (record.token, ZoneTotals::default());
+    tx.stage_auxiliary(Record::MirrorToken(Box::new(record)));
+    Ok(MirrorBalance { token, origin, sequence: 0, totals, shortfall: Amount::ZERO })
+}
+
+/// Creates the mirror user and its wallet, or replaces its keys if they differ.
+fn follow_keys(
+    tx: &mut Transaction<'_>,
+    mirror: &MirrorRecord,
+    sync: &SyncPayload,
+) -> OperationResult {
+    let (user, is_new) = (mirror.user, mirror.balances.is_empty());
+    if is_new && tx.user_known(&user) {
+        return Err(ResultCode::UserExists);
+    }
+    if tx.keys_of(user) != Some(&sync.access) {
+        sync.access.check().map_err(|_| ResultCode::InvalidPacket)?;
+        tx.work().add(CURVE_OPERATION * sync.access.keys().len());
+        tx.stage_user(user, UserWrite { access: sync.access.clone(), sponsor: user });
+    }
+    if is_new {
+        tx.stage_wallet(mirror.wallet, WalletWrite { owner: user, number: 0 });
+    }
+    Ok(())
+}
+
+/// Suspends or resumes a mirror user, unless an operator of this ledger has suspended it.
+fn follow_suspension(tx: &mut Transaction<'_>, user: UserId, suspended: bool) {
+    let by = tx.suspension(user).filter(|it| it.suspended).map(|it| it.operator);
+    if by == (!suspended).then_some(LEDGER) {
+        tx.stage_auxiliary(Record::Suspension(Box::new(SuspensionRecord {
+            user,
+            links: Links::default(),
+            suspended,
+            since_ms: tx.time_ms(),
+            operator: LEDGER,
+            reason: Reason { code: FINANCIAL_ZONE.to_owned(), reference: String::new() },
+        })));
+    }
+}
+
+fn issue_mirror_money(
+    tx: &mut Transaction<'_>,
+    wallet: WalletId,
+    token: TokenId,
+    amount: Amount,
+) -> OperationResult {
+    if amount == Amount::ZERO {
+        return Ok(());
+    }
+    let record = tx.stage_token(token).ok_or(ResultCode::UnknownToken)?;
+    record.issued = record.issued.checked_add(amount).ok_or(ResultCode::SupplyOverflow)?;
+    let accounts = (Account::Issuance, Account::Balance(wallet));
+    tx.add_posting(Posting::new(PostingKind::Sync, token, accounts, amount));
+    tx.reopen(wallet);
+    tx.credit(wallet, token, amount)
+}
+
+/// Books money that the caller has taken out of a wallet as redeemed.
+pub(crate) fn book_redemption(tx: &mut Transaction<'_>, posting: Posting) {
+    if posting.amount > Amount::ZERO {
+        let record = guaranteed(tx.stage_token(posting.token), "the token exists");
+        let redeemed = record.redeemed.checked_add(posting.amount);
+        record.redeemed = guaranteed(redeemed, "no more is redeemed than was issued");
+        tx.add_posting(posting);
+    }
+}
+
+/// Redeems as much of the shortfall as the wallet's balance covers.
+fn take_shortfall(tx: &mut Transaction<'_>, wallet: WalletId, balance: &mut MirrorBalance) {
+    let token = balance.token;
+    let taken = balance.shortfall.min(tx.current_state(wallet, token).0);
+    if taken > Amount::ZERO {
+        balance.shortfall.0 -= taken.0;
+        tx.stage_state(wallet, token).balance.0 -= taken.0;
+        let accounts = (Account::Balance(wallet), Account::Issuance);
+        book_redemption(tx, Posting::new(PostingKind::Sync, token, accounts, taken));
+    }
+}
+
+/// Covers a mirror user's shortfall, if it has one, with money that an order has brought.
+pub(super) fn cover_shortfall(tx: &mut Transaction<'_>, user: UserId, token: TokenId) {
+    let is_short = |it: &MirrorBalance| it.token == token && it.shortfall > Amount::ZERO;
+    let mirror = find_mirror(tx, user).filter(|mirror| mirror.balances.iter().any(is_short));
+    let Some(mut mirror) = mirror.cloned() else { return };
+    for balance in mirror.balances.iter_mut().filter(|balance| is_short(balance)) {
+        take_shortfall(tx, mirror.wallet, balance);
+    }
+    tx.stage_auxiliary(Record::Mirror(Box::new(mirror)));
 }

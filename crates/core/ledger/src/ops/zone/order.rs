@@ -9,12 +9,13 @@
 //! - A receiver that has closed its wallet gets it reopened, and its first state is paid for.
 //! - Freezes, limits and fees are those that were in force at acceptance.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::execute::work::OPERATION;
-use crate::ledger::Ledger;
-use crate::ops::money::payment::PaymentRules;
-use crate::ops::zone::packet::OutgoingPacket;
+use crate::ops::money::pending::reserve_money;
+use crate::ops::zone::client::find_client;
+use crate::ops::zone::mirror::{book_redemption, cover_shortfall, find_mirror};
+use crate::ops::zone::packet::{OutgoingPacket, send_packet};
+use crate::transaction::money::PaymentRules;
+use crate::transaction::{OperationResult, Transaction};
+use crate::work::OPERATION;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::Account::{self, Balance, Issuance, Reserved};
 use kanjo_types::journal::{Item, Posting, PostingKind};
@@ -45,188 +46,176 @@ fn reserved_sum(amount: Amount, fee: Amount) -> Amount {
     guaranteed(amount.checked_add(fee), "a reservation fits in an amount")
 }
 
-impl Ledger {
-    pub(crate) fn accept_order(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        id: OrderId,
-        operation: &ZoneOperation,
-    ) -> OperationResult {
-        let &ZoneOperation::Order {
-            token,
-            payer,
-            payee,
-            amount,
-            max_fee,
-            ref reference,
-            ref goods,
-        } = operation
-        else {
-            return Err(ResultCode::NotPermitted);
-        };
-        self.token_record(token).ok_or(ResultCode::UnknownToken)?;
-        let mirror = self.mirror_token(token).ok_or(ResultCode::NotMirrored)?;
-        let (client, origin) = (mirror.client, mirror.origin);
-        let financial = self.client(client)?.peer;
-        let bound = |owner| {
-            let mirror = self.mirror(mirror_user(financial, owner));
-            mirror.filter(|it| it.balance(token).is_some()).map(|it| (it.user, it.wallet))
-        };
-        let (user, wallet) = bound(payer).ok_or(ResultCode::NotBound)?;
-        let receiver = match payee {
-            Payee::User(payee) => Some(bound(payee).ok_or(ResultCode::PayeeNotBound)?.0),
-            Payee::Wallet(_) => None,
-        };
-        let signer = self.users.get(&user).filter(|_| ctx.signed_by(&user));
-        let payer_keys = keys_digest(&signer.ok_or(ResultCode::NotWalletOwner)?.access);
-        let total = amount.checked_add(max_fee).ok_or(ResultCode::InsufficientFunds)?;
-        self.debit(wallet, token, total)?;
-        let reserved = &mut self.stage_state(wallet, token).extra.reserved;
-        *reserved = reserved.checked_add(total).ok_or(ResultCode::BalanceOverflow)?;
+/// Holds the money and goods of an order, and sends it to the financial zone. The payer must sign,
+/// unless a contract makes the order and `has_allowance` for it.
+pub(crate) fn accept_order(
+    tx: &mut Transaction<'_>,
+    id: OrderId,
+    operation: &ZoneOperation,
+    has_allowance: bool,
+) -> OperationResult {
+    let &ZoneOperation::Order { token, payer, payee, amount, max_fee, ref reference, ref goods } =
+        operation
+    else {
+        return Err(ResultCode::NotPermitted);
+    };
+    tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
+    let mirror = tx.mirror_token(token).ok_or(ResultCode::NotMirrored)?;
+    let (client, origin) = (mirror.client, mirror.origin);
+    let financial = find_client(tx, client)?.peer;
+    let bound = |owner| {
+        let mirror = find_mirror(tx, mirror_user(financial, owner));
+        mirror.filter(|it| it.balance(token).is_some()).map(|it| (it.user, it.wallet))
+    };
+    let (user, wallet) = bound(payer).ok_or(ResultCode::NotBound)?;
+    let receiver = match payee {
+        Payee::User(payee) => Some(bound(payee).ok_or(ResultCode::PayeeNotBound)?.0),
+        Payee::Wallet(_) => None,
+    };
+    let signer = tx.committed().user(user).filter(|_| has_allowance || tx.signed_by(&user));
+    let payer_keys = keys_digest(&signer.ok_or(ResultCode::NotWalletOwner)?.access);
+    let total = amount.checked_add(max_fee).ok_or(ResultCode::InsufficientFunds)?;
+    tx.debit(wallet, token, total)?;
+    let reserved = &mut tx.stage_state(wallet, token).extra.reserved;
+    *reserved = reserved.checked_add(total).ok_or(ResultCode::BalanceOverflow)?;
+    let (entry, accounts) =
+        (Entry { order: id, token, reference }, (Balance(wallet), Reserved(wallet)));
+    tx.add_posting(entry.posting(PostingKind::Hold, accounts, total));
+    let goods = reserve_goods(tx, id, goods)?;
+    let accepted_ms = tx.time_ms();
+    let held = OrderReservation { token, payer: user, payee: receiver, accepted_ms, goods };
+    let (token, reference) = (origin, reference.clone());
+    let order = OrderPayload { id, token, payer, payer_keys, payee, amount, max_fee, reference };
+    // A contract's order has not passed stateless validation.
+    if !order.is_valid() {
+        return Err(ResultCode::InvalidPacket);
+    }
+    let packet = OutgoingPacket {
+        payload: ZonePayload::Order(order).encode(),
+        context: codec::to_bytes(&held),
+        lifetime_s: ORDER_TIMEOUT_SECONDS,
+        sender: user,
+    };
+    send_packet(tx, client, packet).map(|_| ())
+}
+
+fn reserve_goods(
+    tx: &mut Transaction<'_>,
+    order: OrderId,
+    goods: &[Leg],
+) -> Result<Vec<ReservedLeg>, ResultCode> {
+    tx.charge_work(OPERATION * goods.len())?;
+    let mut reserved = Vec::<ReservedLeg>::with_capacity(goods.len());
+    for leg in goods {
+        let Leg { token, from, to, amount, ref reference } = *leg;
+        let payment = tx.future_payment(token, from, to, amount)?;
+        if !tx.signed_by(&payment.from_owner) {
+            return Err(ResultCode::NotWalletOwner);
+        }
+        let rules = tx.token_record(token).and_then(|record| record.rules.as_deref());
+        if rules.is_some_and(|rules| rules.charter.credit) {
+            return Err(ResultCode::InvalidGoods);
+        }
+        let fee = reserve_money(tx, &payment)?;
         let (entry, accounts) =
-            (Entry { order: id, token, reference }, (Balance(wallet), Reserved(wallet)));
-        self.add_posting(ctx, entry.posting(PostingKind::Hold, accounts, total));
-        let goods = self.reserve_goods(ctx, id, goods)?;
-        let accepted_ms = ctx.time_ms();
-        let held = OrderReservation { token, payer: user, payee: receiver, accepted_ms, goods };
-        let (token, reference) = (origin, reference.clone());
-        let order =
-            OrderPayload { id, token, payer, payer_keys, payee, amount, max_fee, reference };
-        // A contract's order has not passed stateless validation.
-        if !order.is_valid() {
-            return Err(ResultCode::InvalidPacket);
-        }
-        let packet = OutgoingPacket {
-            payload: ZonePayload::Order(order).encode(),
-            context: codec::to_bytes(&held),
-            lifetime_s: ORDER_TIMEOUT_SECONDS,
-            sender: user,
-        };
-        self.send_packet(ctx, client, packet).map(|_| ())
-    }
-
-    fn reserve_goods(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        order: OrderId,
-        goods: &[Leg],
-    ) -> Result<Vec<ReservedLeg>, ResultCode> {
-        self.write_set.work.charge(OPERATION * goods.len())?;
-        let mut reserved = Vec::<ReservedLeg>::with_capacity(goods.len());
-        for leg in goods {
-            let Leg { token, from, to, amount, ref reference } = *leg;
-            let payment = self.future_payment(token, from, to, amount)?;
-            if !ctx.signed_by(&payment.from_owner) {
-                return Err(ResultCode::NotWalletOwner);
-            }
-            let rules = self.token_record(token).and_then(|record| record.rules.as_deref());
-            if rules.is_some_and(|rules| rules.charter.credit) {
-                return Err(ResultCode::InvalidGoods);
-            }
-            let fee = self.reserve_money(ctx, &payment)?;
-            let (entry, accounts) =
-                (Entry { order, token, reference }, (Balance(from), Reserved(from)));
-            self.add_posting(
-                ctx,
-                entry.posting(PostingKind::Hold, accounts, reserved_sum(amount, fee)),
-            );
-            let fee_receiver =
-                self.rules(token, ctx.time_ms()).and_then(PaymentRules::fee_receiver);
-            reserved.push(ReservedLeg { leg: leg.clone(), fee, fee_receiver });
-            let alike = reserved.iter().filter(|it| (it.leg.token, it.leg.to) == (token, to));
-            let incoming = alike.fold(0u128, |sum, it| sum.saturating_add(it.leg.amount.0));
-            self.check_room((to, to), token, ctx.time_ms(), Amount(incoming))?;
-            if self.states.find(&(to, token)).is_none() {
-                self.account_for_new_state(token);
-            }
-        }
-        Ok(reserved)
-    }
-
-    /// Moves the mirror money and the goods of an order that was settled for `fee`.
-    pub(super) fn deliver_order(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        (order, held): (&OrderPayload, &OrderReservation),
-        fee: Amount,
-    ) {
-        let (token, from) = (held.token, self.wallet_of_mirror(held.payer));
-        let entry = Entry { order: order.id, token, reference: &order.reference };
-        match held.payee.map(|payee| self.wallet_of_mirror(payee)) {
-            Some(to) => self.pay_reserved(ctx, entry, PostingKind::Order, (from, to), order.amount),
-            None => self.redeem_reserved(ctx, entry, PostingKind::Redeem, from, order.amount),
-        }
-        self.redeem_reserved(ctx, Entry { reference: "", ..entry }, PostingKind::Fee, from, fee);
-        let unused = guaranteed(order.max_fee.checked_sub(fee), "the fee is at most the maximum");
-        self.pay_reserved(ctx, entry, PostingKind::Release, (from, from), unused);
-        for user in std::iter::once(held.payer).chain(held.payee) {
-            self.cover_shortfall(ctx, user, token);
-        }
-        for ReservedLeg { leg, fee, fee_receiver } in &held.goods {
-            let entry = Entry { order: order.id, token: leg.token, reference: &leg.reference };
-            self.pay_reserved(ctx, entry, PostingKind::Order, (leg.from, leg.to), leg.amount);
-            if let Some(receiver) = fee_receiver.filter(|_| *fee > Amount::ZERO) {
-                let entry = Entry { reference: "", ..entry };
-                self.pay_reserved(ctx, entry, PostingKind::Fee, (leg.from, receiver), *fee);
-                self.write_set.fees.push((leg.token, *fee));
-            }
+            (Entry { order, token, reference }, (Balance(from), Reserved(from)));
+        tx.add_posting(entry.posting(PostingKind::Hold, accounts, reserved_sum(amount, fee)));
+        let fee_receiver = tx.rules(token, tx.time_ms()).and_then(PaymentRules::fee_receiver);
+        reserved.push(ReservedLeg { leg: leg.clone(), fee, fee_receiver });
+        let alike = reserved.iter().filter(|it| (it.leg.token, it.leg.to) == (token, to));
+        let incoming = alike.fold(0u128, |sum, it| sum.saturating_add(it.leg.amount.0));
+        tx.check_room((to, to), token, tx.time_ms(), Amount(incoming))?;
+        if tx.committed().state_hash(to, token).is_none() {
+            tx.account_for_new_state(token);
         }
     }
+    Ok(reserved)
+}
 
-    /// Gives back all that a refused or timed-out order holds.
-    pub(super) fn return_order(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        (order, held): (&OrderPayload, &OrderReservation),
-    ) {
-        let (token, wallet) = (held.token, self.wallet_of_mirror(held.payer));
-        let entry = Entry { order: order.id, token, reference: &order.reference };
-        let total = reserved_sum(order.amount, order.max_fee);
-        self.pay_reserved(ctx, entry, PostingKind::Release, (wallet, wallet), total);
-        self.cover_shortfall(ctx, held.payer, token);
-        for ReservedLeg { leg, fee, .. } in &held.goods {
-            let Leg { token, from, amount, ref reference, .. } = *leg;
-            let (entry, total) =
-                (Entry { order: order.id, token, reference }, reserved_sum(amount, *fee));
-            self.pay_reserved(ctx, entry, PostingKind::Release, (from, from), total);
-            self.uncount_payment((from, token), amount, held.accepted_ms, ctx.time_ms());
+/// Moves the mirror money and the goods of an order that was settled for `fee`.
+pub(super) fn deliver_order(
+    tx: &mut Transaction<'_>,
+    (order, held): (&OrderPayload, &OrderReservation),
+    fee: Amount,
+) {
+    let (token, from) = (held.token, wallet_of_mirror(tx, held.payer));
+    let entry = Entry { order: order.id, token, reference: &order.reference };
+    match held.payee.map(|payee| wallet_of_mirror(tx, payee)) {
+        Some(to) => pay_reserved(tx, entry, PostingKind::Order, (from, to), order.amount),
+        None => redeem_reserved(tx, entry, PostingKind::Redeem, from, order.amount),
+    }
+    redeem_reserved(tx, Entry { reference: "", ..entry }, PostingKind::Fee, from, fee);
+    let unused = guaranteed(order.max_fee.checked_sub(fee), "the fee is at most the maximum");
+    pay_reserved(tx, entry, PostingKind::Release, (from, from), unused);
+    for user in std::iter::once(held.payer).chain(held.payee) {
+        cover_shortfall(tx, user, token);
+    }
+    for ReservedLeg { leg, fee, fee_receiver } in &held.goods {
+        let entry = Entry { order: order.id, token: leg.token, reference: &leg.reference };
+        pay_reserved(tx, entry, PostingKind::Order, (leg.from, leg.to), leg.amount);
+        if let Some(receiver) = fee_receiver.filter(|_| *fee > Amount::ZERO) {
+            let entry = Entry { reference: "", ..entry };
+            pay_reserved(tx, entry, PostingKind::Fee, (leg.from, receiver), *fee);
+            tx.writes.fees.push((leg.token, *fee));
         }
     }
+}
 
-    fn wallet_of_mirror(&self, user: UserId) -> WalletId {
-        guaranteed(self.mirror(user), "an order's mirror users exist").wallet
+/// Gives back all that a refused or timed-out order holds.
+pub(super) fn return_order(
+    tx: &mut Transaction<'_>,
+    (order, held): (&OrderPayload, &OrderReservation),
+) {
+    let (token, wallet) = (held.token, wallet_of_mirror(tx, held.payer));
+    let entry = Entry { order: order.id, token, reference: &order.reference };
+    let total = reserved_sum(order.amount, order.max_fee);
+    pay_reserved(tx, entry, PostingKind::Release, (wallet, wallet), total);
+    cover_shortfall(tx, held.payer, token);
+    for ReservedLeg { leg, fee, .. } in &held.goods {
+        let Leg { token, from, amount, ref reference, .. } = *leg;
+        let (entry, total) =
+            (Entry { order: order.id, token, reference }, reserved_sum(amount, *fee));
+        pay_reserved(tx, entry, PostingKind::Release, (from, from), total);
+        tx.uncount_payment((from, token), amount, held.accepted_ms, tx.time_ms());
     }
+}
 
-    pub(crate) fn unreserve(&mut self, wallet: WalletId, token: TokenId, amount: Amount) {
-        let reserved = &mut self.stage_state(wallet, token).extra.reserved;
-        *reserved = guaranteed(reserved.checked_sub(amount), "funds stay reserved");
-    }
+fn wallet_of_mirror(tx: &Transaction<'_>, user: UserId) -> WalletId {
+    guaranteed(find_mirror(tx, user), "an order's mirror users exist").wallet
+}
 
-    /// Moves reserved funds to a wallet's balance, whatever the token's rules now say.
-    fn pay_reserved(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        entry: Entry<'_>,
-        kind: PostingKind,
-        (from, to): (WalletId, WalletId),
-        amount: Amount,
-    ) {
-        self.unreserve(from, entry.token, amount);
-        self.reopen(ctx, to);
-        assert!(self.credit(to, entry.token, amount).is_ok(), "no balance exceeds the supply");
-        self.add_posting(ctx, entry.posting(kind, (Reserved(from), Balance(to)), amount));
-    }
+pub(crate) fn unreserve(
+    tx: &mut Transaction<'_>,
+    wallet: WalletId,
+    token: TokenId,
+    amount: Amount,
+) {
+    let reserved = &mut tx.stage_state(wallet, token).extra.reserved;
+    *reserved = guaranteed(reserved.checked_sub(amount), "funds stay reserved");
+}
 
-    /// Redeems reserved mirror money whose original has left the zone.
-    fn redeem_reserved(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        entry: Entry<'_>,
-        kind: PostingKind,
-        from: WalletId,
-        amount: Amount,
-    ) {
-        self.unreserve(from, entry.token, amount);
-        self.book_redemption(ctx, entry.posting(kind, (Reserved(from), Issuance), amount));
-    }
+/// Moves reserved funds to a wallet's balance, whatever the token's rules now say.
+fn pay_reserved(
+    tx: &mut Transaction<'_>,
+    entry: Entry<'_>,
+    kind: PostingKind,
+    (from, to): (WalletId, WalletId),
+    amount: Amount,
+) {
+    unreserve(tx, from, entry.token, amount);
+    tx.reopen(to);
+    assert!(tx.credit(to, entry.token, amount).is_ok(), "no balance exceeds the supply");
+    tx.add_posting(entry.posting(kind, (Reserved(from), Balance(to)), amount));
+}
+
+/// Redeems reserved mirror money whose original has left the zone.
+fn redeem_reserved(
+    tx: &mut Transaction<'_>,
+    entry: Entry<'_>,
+    kind: PostingKind,
+    from: WalletId,
+    amount: Amount,
+) {
+    unreserve(tx, from, entry.token, amount);
+    book_redemption(tx, entry.posting(kind, (Reserved(from), Issuance), amount));
 }

@@ -14,11 +14,12 @@
 //! - No row of a peer can make a relaying transaction fail. What is already handled or cannot be
 //!   recorded is skipped, and what exceeds the budget is left for the next transaction.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::execute::work::{OPERATION, ROW_SCANNED, TRANSACTION_WORK_MAX};
-use crate::execute::write_set::WEIGHT_MAX;
-use crate::ledger::Ledger;
+use crate::ops::zone::application::{on_finish, on_receive};
+use crate::ops::zone::client::{active_client, change_client, find_client, follow_peer};
+use crate::transaction::write_set::WEIGHT_MAX;
+use crate::transaction::{OperationResult, Transaction};
+use crate::work::{OPERATION, ROW_SCANNED};
+use kanjo_expression::TRANSACTION_WORK_MAX;
 use kanjo_proof::evidence::PacketEvidence;
 use kanjo_proof::ranges::ProvenRange;
 use kanjo_types::outcome::ResultCode;
@@ -87,199 +88,172 @@ fn outcome(sent: &Packet, receipt: Option<&PacketReceipt>, time_ms: u64) -> Opti
     Some(PacketStatus::Acknowledged(Acknowledgement::new(answer)))
 }
 
-impl Ledger {
-    fn packet_in(&self, client: ClientId, slot: u32) -> Option<&PacketRecord> {
-        match self.auxiliary_record(Table::ZonePackets, RowKey::slot(client, slot))? {
-            Record::ZonePacket(record) => Some(record),
-            _ => None,
+fn packet_in<'t>(tx: &'t Transaction<'_>, client: ClientId, slot: u32) -> Option<&'t PacketRecord> {
+    match tx.auxiliary_record(Table::ZonePackets, RowKey::slot(client, slot))? {
+        Record::ZonePacket(record) => Some(record),
+        _ => None,
+    }
+}
+
+/// Returns the next free slot. A client cycles through twice as many slots as it has packets in
+/// flight, so the search is short and the rows are few, whatever its limit.
+fn free_slot(tx: &Transaction<'_>, client: &ClientRecord) -> Result<u32, ResultCode> {
+    if client.in_flight >= client.slots {
+        return Err(ResultCode::ZoneBusy);
+    }
+    let ring = (2 * client.in_flight).max(RING_MIN).min(client.slots);
+    let start = client.next_slot.min(ring);
+    for slot in (start..ring).chain(0..start).chain(ring..client.slots) {
+        tx.charge_work(ROW_SCANNED)?;
+        // A transaction records one version of a row, which must be the packet's outcome.
+        let key = (Table::ZonePackets, RowKey::slot(client.id, slot));
+        if !tx.is_staged(key)
+            && !packet_in(tx, client.id, slot).is_some_and(PacketRecord::is_in_flight)
+        {
+            return Ok(slot);
         }
     }
+    Err(ResultCode::ZoneBusy)
+}
 
-    /// Returns the next free slot. A client cycles through twice as many slots as it has packets in
-    /// flight, so the search is short and the rows are few, whatever its limit.
-    fn free_slot(&self, client: &ClientRecord) -> Result<u32, ResultCode> {
-        if client.in_flight >= client.slots {
-            return Err(ResultCode::ZoneBusy);
-        }
-        let ring = (2 * client.in_flight).max(RING_MIN).min(client.slots);
-        let start = client.next_slot.min(ring);
-        for slot in (start..ring).chain(0..start).chain(ring..client.slots) {
-            self.write_set.work.charge(ROW_SCANNED)?;
-            // A transaction records one version of a row, which must be the packet's outcome.
-            let key = (Table::ZonePackets, RowKey::slot(client.id, slot));
-            if self.write_set.auxiliary.position(&key).is_none()
-                && !self.packet_in(client.id, slot).is_some_and(PacketRecord::is_in_flight)
-            {
-                return Ok(slot);
-            }
-        }
-        Err(ResultCode::ZoneBusy)
+/// Puts a packet into a free slot of an active client, and returns its sequence. Changes
+/// nothing if it fails.
+pub(crate) fn send_packet(
+    tx: &mut Transaction<'_>,
+    id: ClientId,
+    outgoing: OutgoingPacket,
+) -> Result<u64, ResultCode> {
+    let OutgoingPacket { payload, context, lifetime_s, sender } = outgoing;
+    let client = active_client(tx, id)?;
+    if !payload.is_valid() {
+        return Err(ResultCode::InvalidPacket);
     }
+    let (slot, sequence) = (free_slot(tx, client)?, client.next_sequence);
+    let packet = Packet {
+        sequence,
+        source_client: id,
+        destination_client: client.counterparty,
+        timeout_s: tx.time_ms() / 1_000 + lifetime_s,
+        payload,
+    };
+    change_client(tx, id, |client| {
+        client.next_sequence += 1;
+        client.in_flight += 1;
+        client.next_slot = slot + 1;
+        client.slots_used = client.slots_used.max(slot + 1);
+    });
+    tx.work().add(OPERATION);
+    tx.stage_auxiliary(Record::ZonePacket(Box::new(PacketRecord {
+        commitment: packet.commitment(),
+        packet,
+        slot,
+        links: Links::default(),
+        sender,
+        context,
+        sent_height: tx.block().height,
+        sent_ms: tx.time_ms(),
+        finished_height: None,
+        status: PacketStatus::InFlight,
+    })));
+    Ok(sequence)
+}
 
-    /// Puts a packet into a free slot of an active client, and returns its sequence. Changes
-    /// nothing if it fails.
-    pub(crate) fn send_packet(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        id: ClientId,
-        outgoing: OutgoingPacket,
-    ) -> Result<u64, ResultCode> {
-        let OutgoingPacket { payload, context, lifetime_s, sender } = outgoing;
-        let client = self.active_client(ctx, id)?;
-        if !payload.is_valid() {
-            return Err(ResultCode::InvalidPacket);
-        }
-        let (slot, sequence) = (self.free_slot(client)?, client.next_sequence);
-        let packet = Packet {
-            sequence,
-            source_client: id,
-            destination_client: client.counterparty,
-            timeout_s: ctx.time_ms() / 1_000 + lifetime_s,
-            payload,
-        };
-        self.change_client(id, |client| {
-            client.next_sequence += 1;
-            client.in_flight += 1;
-            client.next_slot = slot + 1;
-            client.slots_used = client.slots_used.max(slot + 1);
-        });
-        self.write_set.work.add(OPERATION);
-        self.stage_auxiliary(Record::ZonePacket(Box::new(PacketRecord {
-            commitment: packet.commitment(),
-            packet,
-            slot,
-            links: Links::default(),
-            sender,
-            context,
-            sent_height: ctx.block.height,
-            sent_ms: ctx.time_ms(),
-            finished_height: None,
-            status: PacketStatus::InFlight,
-        })));
-        Ok(sequence)
+/// Updates a client from evidence that is known to be consistent, and handles all its rows.
+pub(crate) fn relay_packets(
+    tx: &mut Transaction<'_>,
+    id: ClientId,
+    evidence: &[u8],
+) -> OperationResult {
+    let evidence: PacketEvidence = codec::from_bytes(evidence).or(Err(ResultCode::WrongZone))?;
+    if !follow_peer(tx, id, &evidence)? {
+        return Ok(());
     }
-
-    /// Updates a client from evidence that is known to be consistent, and handles all its rows.
-    pub(crate) fn relay_packets(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        id: ClientId,
-        evidence: &[u8],
-    ) -> OperationResult {
-        let evidence: PacketEvidence =
-            codec::from_bytes(evidence).or(Err(ResultCode::WrongZone))?;
-        if !self.follow_peer(ctx, id, &evidence)? {
-            return Ok(());
-        }
-        let (counterparty, proof) = (self.client(id)?.counterparty, &evidence.proof);
-        let unsigned = ExecutionContext { author: LEDGER, parties: &[], ..*ctx };
-        self.write_set.author = LEDGER;
+    let (counterparty, proof) = (find_client(tx, id)?.counterparty, &evidence.proof);
+    tx.on_behalf_of(LEDGER, |tx| {
         for range in &proof.ranges {
             let slots = slots_of(range, counterparty).ok_or(ResultCode::WrongZone)?;
             if range.table == Table::ZoneReceipts {
-                self.finish_packets(&unsigned, id, (range, slots), proof.at.header.time_ms)?;
+                finish_packets(tx, id, (range, slots), proof.at.header.time_ms)?;
                 continue;
             }
             for row in &range.rows {
-                if let (Record::ZonePacket(sent), true) = (&row.record, self.can_relay_more()) {
-                    self.receive_packet(&unsigned, id, sent)?;
+                if let (Record::ZonePacket(sent), true) = (&row.record, can_relay_more(tx)) {
+                    receive_packet(tx, id, sent)?;
                 }
             }
         }
-        self.write_set.author = ctx.author;
         Ok(())
-    }
+    })
+}
 
-    fn can_relay_more(&self) -> bool {
-        self.write_set.work.spent() < RELAY_WORK_MAX && self.write_set.weight < RELAY_WEIGHT_MAX
-    }
+fn can_relay_more(tx: &Transaction<'_>) -> bool {
+    tx.work().spent() < RELAY_WORK_MAX && tx.writes.weight < RELAY_WEIGHT_MAX
+}
 
-    /// Executes a packet of the peer, unless it is not new or has timed out.
-    fn receive_packet(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        id: ClientId,
-        sent: &PacketRecord,
-    ) -> OperationResult {
-        let PacketRecord { packet, slot, .. } = sent;
-        self.write_set.work.add(ROW_SCANNED);
-        let last = match self.auxiliary_record(Table::ZoneReceipts, RowKey::slot(id, *slot)) {
-            Some(Record::ZoneReceipt(receipt)) => receipt.packet.sequence,
-            _ => 0,
-        };
-        let can_be_recorded = packet.destination_client == id
-            && *slot < SLOTS_MAX
-            && packet.sequence.max(packet.timeout_s) <= NUMBER_MAX;
-        let is_due = sent.is_in_flight() && !packet.is_timed_out(ctx.time_ms());
-        if !can_be_recorded || !is_due || packet.sequence <= last {
-            return Ok(());
+/// Executes a packet of the peer, unless it is not new or has timed out.
+fn receive_packet(tx: &mut Transaction<'_>, id: ClientId, sent: &PacketRecord) -> OperationResult {
+    let PacketRecord { packet, slot, .. } = sent;
+    tx.work().add(ROW_SCANNED);
+    let last = match tx.auxiliary_record(Table::ZoneReceipts, RowKey::slot(id, *slot)) {
+        Some(Record::ZoneReceipt(receipt)) => receipt.packet.sequence,
+        _ => 0,
+    };
+    let can_be_recorded = packet.destination_client == id
+        && *slot < SLOTS_MAX
+        && packet.sequence.max(packet.timeout_s) <= NUMBER_MAX;
+    let is_due = sent.is_in_flight() && !packet.is_timed_out(tx.time_ms());
+    if !can_be_recorded || !is_due || packet.sequence <= last {
+        return Ok(());
+    }
+    tx.work().add(2 * OPERATION);
+    let answer = if packet.payload.is_valid() && packet.commitment() == sent.commitment {
+        tx.atomically(|tx| on_receive(tx, packet))
+    } else {
+        Err(ResultCode::InvalidPacket)
+    };
+    // The application's failure must not depend on what else the relayer has put here.
+    tx.work().check()?;
+    let acknowledgement = Acknowledgement::new(answer);
+    change_client(tx, id, |client| client.received += 1);
+    tx.stage_auxiliary(Record::ZoneReceipt(Box::new(PacketReceipt {
+        packet: as_recorded(packet, acknowledgement.result),
+        slot: *slot,
+        links: Links::default(),
+        commitment: acknowledgement_commitment(&acknowledgement.value),
+        acknowledgement,
+        received_height: tx.block().height,
+        received_ms: tx.time_ms(),
+    })));
+    Ok(())
+}
+
+/// Finishes the packets in `slots` whose outcome the peer's receipts at `time_ms` decide.
+fn finish_packets(
+    tx: &mut Transaction<'_>,
+    id: ClientId,
+    (receipts, slots): (&ProvenRange, RangeInclusive<u32>),
+    time_ms: u64,
+) -> OperationResult {
+    let receipts = receipts.rows.iter().filter_map(|row| match &row.record {
+        Record::ZoneReceipt(receipt) => Some(receipt.as_ref()),
+        _ => None,
+    });
+    let (mut receipts, used) = (receipts.peekable(), find_client(tx, id)?.slots_used);
+    for slot in slots.take_while(|slot| *slot < used) {
+        if !can_relay_more(tx) {
+            break;
         }
-        self.write_set.work.add(2 * OPERATION);
-        let answer = if packet.payload.is_valid() && packet.commitment() == sent.commitment {
-            self.run_application(ctx, packet)
-        } else {
-            Err(ResultCode::InvalidPacket)
-        };
-        // The application's failure must not depend on what else the relayer has put here.
-        self.write_set.work.check()?;
-        let acknowledgement = Acknowledgement::new(answer);
-        self.change_client(id, |client| client.received += 1);
-        self.stage_auxiliary(Record::ZoneReceipt(Box::new(PacketReceipt {
-            packet: as_recorded(packet, acknowledgement.result),
-            slot: *slot,
-            links: Links::default(),
-            commitment: acknowledgement_commitment(&acknowledgement.value),
-            acknowledgement,
-            received_height: ctx.block.height,
-            received_ms: ctx.time_ms(),
-        })));
-        Ok(())
+        tx.work().add(ROW_SCANNED);
+        let receipt = receipts.next_if(|receipt| receipt.slot == slot);
+        let sent = packet_in(tx, id, slot).filter(|sent| sent.is_in_flight());
+        let Some(sent) = sent else { continue };
+        let Some(status) = outcome(&sent.packet, receipt, time_ms) else { continue };
+        let finished_height = Some(tx.block().height);
+        let finished = PacketRecord { status, finished_height, ..sent.clone() };
+        tx.work().add(OPERATION);
+        change_client(tx, id, |client| client.in_flight -= 1);
+        tx.stage_auxiliary(Record::ZonePacket(Box::new(finished.clone())));
+        on_finish(tx, &finished);
     }
-
-    /// Passes a packet to its application, and discards the effects if that refuses it.
-    fn run_application(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        packet: &Packet,
-    ) -> Result<Vec<u8>, ResultCode> {
-        let savepoint = self.write_set.savepoint();
-        let answer = self.on_receive(ctx, packet);
-        if answer.is_err() {
-            self.write_set.rollback_to(savepoint);
-        }
-        self.write_set.release(savepoint);
-        answer
-    }
-
-    /// Finishes the packets in `slots` whose outcome the peer's receipts at `time_ms` decide.
-    fn finish_packets(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        id: ClientId,
-        (receipts, slots): (&ProvenRange, RangeInclusive<u32>),
-        time_ms: u64,
-    ) -> OperationResult {
-        let receipts = receipts.rows.iter().filter_map(|row| match &row.record {
-            Record::ZoneReceipt(receipt) => Some(receipt.as_ref()),
-            _ => None,
-        });
-        let (mut receipts, used) = (receipts.peekable(), self.client(id)?.slots_used);
-        for slot in slots.take_while(|slot| *slot < used) {
-            if !self.can_relay_more() {
-                break;
-            }
-            self.write_set.work.add(ROW_SCANNED);
-            let receipt = receipts.next_if(|receipt| receipt.slot == slot);
-            let sent = self.packet_in(id, slot).filter(|sent| sent.is_in_flight());
-            let Some(sent) = sent else { continue };
-            let Some(status) = outcome(&sent.packet, receipt, time_ms) else { continue };
-            let finished_height = Some(ctx.block.height);
-            let finished = PacketRecord { status, finished_height, ..sent.clone() };
-            self.write_set.work.add(OPERATION);
-            self.change_client(id, |client| client.in_flight -= 1);
-            self.stage_auxiliary(Record::ZonePacket(Box::new(finished.clone())));
-            self.on_finish(ctx, &finished);
-        }
-        Ok(())
-    }
+    Ok(())
 }

@@ -4,17 +4,16 @@
 //! authorization of the signers, closures, freezes, allow-list approval, open claims, payment
 //! limits, funds, and the receiver's balance limit.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::execute::write_set::{PreviousState, StateWrite};
-use crate::ledger::Ledger;
 use crate::state::table::{Row as _, Slot};
+use crate::transaction::restrictions::Terms;
+use crate::transaction::write_set::{PreviousState, StateWrite};
+use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::journal::{Account, Balances, Posting, PostingKind};
-use kanjo_types::money::{Direction, FreezeTarget, Role, Scope};
+use kanjo_types::money::{Direction, FreezeTarget};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{Fee, Policy};
-use kanjo_types::record::auxiliary::{AuthorityRecord, Freeze};
-use kanjo_types::record::{Record, RowKey, StateExtra, Table, TokenRecord};
+use kanjo_types::record::StateExtra;
+use kanjo_types::record::auxiliary::Freeze;
 use kanjo_types::{Amount, TokenId, UserId, WalletId};
 
 /// One day of ledger time, in milliseconds.
@@ -44,23 +43,6 @@ impl PaymentRules {
     }
 }
 
-/// The terms that the approver set for a wallet. The default applies if it set none.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Terms {
-    pub approved: bool,
-    pub class: u8,
-    pub credit: Amount,
-    pub floor: Amount,
-}
-
-/// The holders of a role, how many of them must approve an action, and the delay before it then
-/// takes effect.
-pub(crate) struct RoleAssignment<'a> {
-    pub users: &'a [UserId],
-    pub threshold: usize,
-    pub delay_ms: u64,
-}
-
 /// A payment whose wallets and their owners have been looked up.
 #[derive(Clone, Copy)]
 pub(crate) struct Payment {
@@ -80,58 +62,30 @@ impl Payment {
     }
 }
 
-impl Ledger {
-    /// Returns the latest record of a token, including this transaction's pending writes.
-    pub(crate) fn token_record(&self, token: TokenId) -> Option<&TokenRecord> {
-        if !self.write_set.tokens.is_empty()
-            && let Some(write) = self.write_set.tokens.get(&token)
-        {
-            return Some(write);
-        }
-        self.tokens.get(&token).map(|row| &row.record)
-    }
-
-    /// Returns the token record whose policy applies to this transaction. A policy change takes
-    /// effect only from the next transaction, so that records always refer to the policy under
-    /// which they were created.
-    fn policy_record(&self, token: TokenId) -> Option<&TokenRecord> {
-        let recorded = self.tokens.get(&token).map(|row| &row.record);
-        recorded.or_else(|| self.write_set.tokens.get(&token))
-    }
-
-    /// Returns the policy in force at `time_ms`, or `None` if the token is unknown or has no rules.
-    pub(crate) fn policy(&self, token: TokenId, time_ms: u64) -> Option<&Policy> {
-        let rules = self.policy_record(token)?.rules.as_deref();
-        rules.map(|rules| rules.at(time_ms))
-    }
-
+impl Transaction<'_> {
     /// Returns the payment rules of a token, or `None` if it has none.
     pub(crate) fn rules(&self, token: TokenId, time_ms: u64) -> Option<PaymentRules> {
         self.policy(token, time_ms).map(PaymentRules::of)
     }
 
-    /// Returns the owner of a wallet, including this transaction's pending writes. Writes nothing.
-    pub(crate) fn owner_of(&self, wallet: WalletId) -> Option<UserId> {
-        let write = self.write_set.wallets.get(&wallet).map(|write| write.owner);
-        write.or_else(|| self.wallets.get(&wallet).map(|row| row.owner))
-    }
-
     /// Returns the owner of a wallet whose state in `token` the caller is about to change. Caches
     /// the wallet's slot, and adds the state to the write set if it exists.
     pub(crate) fn wallet_owner(&mut self, wallet: WalletId, token: TokenId) -> Option<UserId> {
-        if !self.write_set.wallets.is_empty()
-            && let Some(write) = self.write_set.wallets.get(&wallet)
+        if !self.writes.wallets.is_empty()
+            && let Some(write) = self.writes.wallets.get(&wallet)
         {
             return Some(write.owner);
         }
         // Always stage the state here, so that writes are in order of first access: the payer
         // first.
         let wallet_slot = self.stage_existing_state(wallet, token);
-        if let Some(found) = self.write_set.resolved_wallets.get(&wallet) {
+        if let Some(found) = self.writes.resolved_wallets.get(&wallet) {
             return Some(found.owner);
         }
-        let found = self.wallet_at(wallet, wallet_slot.or_else(|| self.wallets.find(&wallet))?)?;
-        self.write_set.resolved_wallets.push(wallet, found);
+        let found = self
+            .state
+            .wallet_at(wallet, wallet_slot.or_else(|| self.state.wallets().find(&wallet))?)?;
+        self.writes.resolved_wallets.push(wallet, found);
         Some(found.owner)
     }
 
@@ -139,13 +93,14 @@ impl Ledger {
     /// the slot of its wallet.
     fn stage_existing_state(&mut self, wallet: WalletId, token: TokenId) -> Option<Slot> {
         let key = (wallet, token);
-        if self.write_set.states.position(&key).is_some() {
+        if self.writes.states.position(&key).is_some() {
             return None;
         }
-        let is_here = |slot: &Slot| self.states.at(*slot).is_some_and(|row| row.key() == key);
-        let known = self.write_set.state_slots.into_iter().flatten().find(is_here);
-        let slot = known.or_else(|| self.states.find(&key))?;
-        let row = self.states.at(slot)?;
+        let is_here =
+            |slot: &Slot| self.state.states().at(*slot).is_some_and(|row| row.key() == key);
+        let known = self.writes.state_slots.into_iter().flatten().find(is_here);
+        let slot = known.or_else(|| self.state.states().find(&key))?;
+        let row = self.state.states().at(slot)?;
         let before = PreviousState {
             hash: row.hash,
             version: row.version,
@@ -156,7 +111,7 @@ impl Ledger {
         };
         let write = StateWrite { before: Some(before), balance: row.balance, extra: row.extra() };
         let wallet_slot = Slot { partition: slot.partition, slot: row.wallet_slot };
-        self.write_set.states.push(key, write);
+        self.writes.states.push(key, write);
         Some(wallet_slot)
     }
 
@@ -164,7 +119,7 @@ impl Ledger {
     /// access.
     pub(crate) fn stage_state(&mut self, wallet: WalletId, token: TokenId) -> &mut StateWrite {
         let key = (wallet, token);
-        let position = match self.write_set.states.position(&key) {
+        let position = match self.writes.states.position(&key) {
             Some(position) => position,
             None => {
                 self.stage_existing_state(wallet, token);
@@ -173,16 +128,16 @@ impl Ledger {
                     balance: Amount::ZERO,
                     extra: StateExtra::default(),
                 };
-                match self.write_set.states.position(&key) {
+                match self.writes.states.position(&key) {
                     Some(position) => position,
                     None => {
                         self.account_for_new_state(token);
-                        self.write_set.states.push(key, new)
+                        self.writes.states.push(key, new)
                     }
                 }
             }
         };
-        let write = self.write_set.states.at_mut(position);
+        let write = self.writes.states.at_mut(position);
         #[allow(clippy::expect_used)] // The position was found or created just above.
         write.expect("the pending write is at its position")
     }
@@ -191,37 +146,11 @@ impl Ledger {
     /// pending writes. Writes nothing.
     pub(crate) fn current_state(&self, wallet: WalletId, token: TokenId) -> (Amount, StateExtra) {
         let key = (wallet, token);
-        if let Some(write) = self.write_set.states.get(&key) {
+        if let Some(write) = self.writes.states.get(&key) {
             return (write.balance, write.extra);
         }
-        let row = self.states.get(&key);
+        let row = self.state.states().get(&key);
         row.map_or((Amount::ZERO, StateExtra::default()), |row| (row.balance, row.extra()))
-    }
-
-    /// Returns the terms that the approver set for a wallet.
-    pub(crate) fn terms(&self, wallet: WalletId, token: TokenId) -> Terms {
-        match self.auxiliary_record(Table::Terms, RowKey::wallet_state(wallet, token)) {
-            Some(Record::Terms(terms)) => Terms {
-                approved: terms.approved,
-                class: terms.class,
-                credit: terms.credit,
-                floor: terms.floor,
-            },
-            _ => Terms::default(),
-        }
-    }
-
-    /// Returns the freeze on `target` that is in force at `time_ms`.
-    pub(crate) fn freeze_at(
-        &self,
-        token: TokenId,
-        target: FreezeTarget,
-        time_ms: u64,
-    ) -> Option<Freeze> {
-        match self.auxiliary_record(Table::Freezes, RowKey::freeze(token, target)) {
-            Some(Record::Freeze(record)) => record.at(time_ms),
-            _ => None,
-        }
     }
 
     /// Checks that no freeze blocks money from leaving `from` or reaching `to`. Each is a wallet
@@ -287,14 +216,9 @@ impl Ledger {
 
     /// Returns a wallet's terms, without the credit or floor if the policy in force does not permit
     /// them.
-    fn terms_in_force(
-        &self,
-        ctx: &ExecutionContext<'_>,
-        wallet: WalletId,
-        token: TokenId,
-    ) -> Terms {
+    fn terms_in_force(&self, wallet: WalletId, token: TokenId) -> Terms {
         let mut terms = self.terms(wallet, token);
-        let policy = self.policy(token, ctx.time_ms());
+        let policy = self.policy(token, self.time_ms());
         if !policy.is_some_and(|policy| policy.credit) {
             terms.credit = Amount::ZERO;
         }
@@ -304,14 +228,9 @@ impl Ledger {
         terms
     }
 
-    /// Returns the largest amount that [`Ledger::charge`] can debit from a wallet.
-    pub(crate) fn spendable(
-        &self,
-        ctx: &ExecutionContext<'_>,
-        wallet: WalletId,
-        token: TokenId,
-    ) -> Amount {
-        let terms = self.terms_in_force(ctx, wallet, token);
+    /// Returns the largest amount that [`Transaction::charge`] can debit from a wallet.
+    pub(crate) fn spendable(&self, wallet: WalletId, token: TokenId) -> Amount {
+        let terms = self.terms_in_force(wallet, token);
         let (balance, extra) = self.current_state(wallet, token);
         if terms.floor > Amount::ZERO {
             return Amount(balance.0.saturating_sub(terms.floor.0));
@@ -323,12 +242,11 @@ impl Ledger {
     /// Debits a wallet, down to its floor or into its credit line.
     pub(crate) fn charge(
         &mut self,
-        ctx: &ExecutionContext<'_>,
         wallet: WalletId,
         token: TokenId,
         amount: Amount,
     ) -> OperationResult {
-        let terms = self.terms_in_force(ctx, wallet, token);
+        let terms = self.terms_in_force(wallet, token);
         let write = self.stage_state(wallet, token);
         let Some(balance) = write.balance.checked_sub(amount) else {
             let missing = Amount(amount.0 - write.balance.0);
@@ -377,14 +295,10 @@ impl Ledger {
     }
 
     /// Checks the limits of the payer's class and adds the payment to its daily total.
-    pub(crate) fn count_payment(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        payment: &Payment,
-    ) -> OperationResult {
+    pub(crate) fn count_payment(&mut self, payment: &Payment) -> OperationResult {
         let Payment { token, from, amount, .. } = *payment;
         let class = self.terms(from, token).class;
-        let Some(policy) = self.policy(token, ctx.time_ms()) else { return Ok(()) };
+        let Some(policy) = self.policy(token, self.time_ms()) else { return Ok(()) };
         let limits = policy.limits(class);
         // Count in every class if any has a daily limit, because a wallet can change class during
         // the day.
@@ -396,7 +310,7 @@ impl Ledger {
             return Ok(());
         }
         let limit = limits.max_day.unwrap_or(Amount(u128::MAX));
-        let day = day_of(ctx.time_ms());
+        let day = day_of(self.time_ms());
         let extra = &mut self.stage_state(from, token).extra;
         let before = if extra.day == day { extra.paid_today } else { Amount::ZERO };
         let paid = before.checked_add(amount).filter(|paid| *paid <= limit);
@@ -429,7 +343,7 @@ impl Ledger {
         amount: Amount,
     ) -> Option<Amount> {
         match fee {
-            Some(fee) if fee.receiver != from && !self.is_closed_now(fee.receiver) => {
+            Some(fee) if fee.receiver != from && !self.is_closed(fee.receiver) => {
                 fee.for_amount(amount)
             }
             _ => Some(Amount::ZERO),
@@ -445,30 +359,29 @@ impl Ledger {
     ) -> OperationResult {
         let Some(receiver) = receiver.filter(|_| amount.0 > 0) else { return Ok(()) };
         self.credit(receiver, token, amount)?;
-        self.write_set.fees.push((token, amount));
+        self.writes.fees.push((token, amount));
         self.add_fee_posting(receiver, amount);
         Ok(())
     }
 
     /// Executes a payment, under the token's rules if it has any. The caller must check
     /// authorization, and add the payment's posting first.
-    pub(crate) fn pay(&mut self, ctx: &ExecutionContext<'_>, payment: &Payment) -> OperationResult {
-        self.pay_under(ctx, self.rules(payment.token, ctx.time_ms()), payment)
+    pub(crate) fn pay(&mut self, payment: &Payment) -> OperationResult {
+        self.pay_under(self.rules(payment.token, self.time_ms()), payment)
     }
 
-    /// Like [`Ledger::pay`], under the given rules.
+    /// Like [`Transaction::pay`], under the given rules.
     pub(crate) fn pay_under(
         &mut self,
-        ctx: &ExecutionContext<'_>,
         rules: Option<PaymentRules>,
         payment: &Payment,
     ) -> OperationResult {
         let Payment { token, to, amount, .. } = *payment;
-        let fee = self.charge_payment(ctx, rules, payment)?;
+        let fee = self.charge_payment(rules, payment)?;
         self.credit(to, token, amount)?;
         let Some(rules) = rules else { return Ok(()) };
         if rules.limited {
-            self.check_balance_limit(to, token, ctx.time_ms())?;
+            self.check_balance_limit(to, token, self.time_ms())?;
         }
         self.collect_fee(token, rules.fee_receiver(), fee)
     }
@@ -476,18 +389,16 @@ impl Ledger {
     /// Runs the checks on the payer's side, then debits the amount and the fee. Returns the fee.
     pub(crate) fn charge_payment(
         &mut self,
-        ctx: &ExecutionContext<'_>,
         rules: Option<PaymentRules>,
         payment: &Payment,
     ) -> Result<Amount, ResultCode> {
         self.check_open(payment.token, &[payment.from, payment.to])?;
-        self.charge_payer(ctx, rules, payment)
+        self.charge_payer(rules, payment)
     }
 
-    /// Like [`Ledger::charge_payment`], but does not check that the wallets are open.
+    /// Like [`Transaction::charge_payment`], but does not check that the wallets are open.
     pub(crate) fn charge_payer(
         &mut self,
-        ctx: &ExecutionContext<'_>,
         rules: Option<PaymentRules>,
         payment: &Payment,
     ) -> Result<Amount, ResultCode> {
@@ -496,24 +407,19 @@ impl Ledger {
             self.debit(from, token, amount)?;
             return Ok(Amount::ZERO);
         };
-        self.check_can_pay(ctx, rules, payment)?;
+        self.check_can_pay(rules, payment)?;
         if rules.limited {
-            self.count_payment(ctx, payment)?;
+            self.count_payment(payment)?;
         }
         let fee = self.fee_of(rules.fee, from, amount).ok_or(ResultCode::InsufficientFunds)?;
         let total = amount.checked_add(fee).ok_or(ResultCode::InsufficientFunds)?;
-        self.charge(ctx, from, token, total)?;
+        self.charge(from, token, total)?;
         Ok(fee)
     }
 
     /// Checks freezes, the receiver's approval and the payer's open claims.
-    pub(crate) fn check_can_pay(
-        &self,
-        ctx: &ExecutionContext<'_>,
-        rules: PaymentRules,
-        payment: &Payment,
-    ) -> OperationResult {
-        self.check_freezes_and_approval(ctx, rules, payment)?;
+    pub(crate) fn check_can_pay(&self, rules: PaymentRules, payment: &Payment) -> OperationResult {
+        self.check_freezes_and_approval(rules, payment)?;
         if self.current_state(payment.from, payment.token).1.claims.0 > 0 {
             return Err(ResultCode::ClaimOpen);
         }
@@ -524,37 +430,18 @@ impl Ledger {
     /// are posted.
     pub(crate) fn check_freezes_and_approval(
         &self,
-        ctx: &ExecutionContext<'_>,
         rules: PaymentRules,
         payment: &Payment,
     ) -> OperationResult {
         let Payment { token, from, from_owner, to, to_owner, .. } = *payment;
         if rules.freezable {
             let (from, to) = (Some((from, from_owner)), Some((to, to_owner)));
-            self.check_freezes(token, ctx.time_ms(), from, to)?;
+            self.check_freezes(token, self.time_ms(), from, to)?;
         }
         if rules.allow_list && !self.terms(to, token).approved {
             return Err(ResultCode::NotApproved);
         }
         Ok(())
-    }
-
-    pub(crate) fn transfer(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        token: TokenId,
-        from: WalletId,
-        to: WalletId,
-        amount: Amount,
-    ) -> OperationResult {
-        let record = self.policy_record(token).ok_or(ResultCode::UnknownToken)?;
-        let rules = record.rules.as_deref().map(|rules| PaymentRules::of(rules.at(ctx.time_ms())));
-        let from_owner = self.wallet_owner(from, token).ok_or(ResultCode::UnknownSourceWallet)?;
-        let to_owner = self.wallet_owner(to, token).ok_or(ResultCode::UnknownTargetWallet)?;
-        if !ctx.signed_by(&from_owner) {
-            return Err(ResultCode::NotWalletOwner);
-        }
-        self.pay_under(ctx, rules, &Payment { token, from, from_owner, to, to_owner, amount })
     }
 
     /// Looks up the token and wallets of a payment that is about to be executed, and stages their
@@ -572,7 +459,7 @@ impl Ledger {
         Ok(Payment { token, from, from_owner, to, to_owner, amount })
     }
 
-    /// Like [`Ledger::payment`], but for a payment that executes later, so no wallet state is
+    /// Like [`Transaction::payment`], but for a payment that executes later, so no wallet state is
     /// staged.
     pub(crate) fn future_payment(
         &self,
@@ -585,42 +472,6 @@ impl Ledger {
         let from_owner = self.owner_of(from).ok_or(ResultCode::UnknownSourceWallet)?;
         let to_owner = self.owner_of(to).ok_or(ResultCode::UnknownTargetWallet)?;
         Ok(Payment { token, from, from_owner, to, to_owner, amount })
-    }
-
-    /// Returns the record of a role's holders as it was before this transaction. Like new keys, new
-    /// holders take effect from the next transaction. For a token created in this transaction,
-    /// returns its initial holders.
-    pub(crate) fn authority_record(&self, scope: Scope, role: Role) -> Option<&AuthorityRecord> {
-        let key = RowKey::authority(scope, role);
-        let is_new = matches!(scope, Scope::Token(token) if self.tokens.find(&token).is_none());
-        let record = if is_new {
-            self.auxiliary_record(Table::Authorities, key)
-        } else {
-            self.auxiliary(Table::Authorities).get(&key).map(|row| &row.record)
-        };
-        match record {
-            Some(Record::Authority(record)) => Some(record),
-            _ => None,
-        }
-    }
-
-    /// Returns the holders of a role. Without an authority record, a token's roles are held by its
-    /// issuer alone, and a user has no guardians (`None`).
-    pub(crate) fn role_assignment(&self, scope: Scope, role: Role) -> Option<RoleAssignment<'_>> {
-        if let Some(record) = self.authority_record(scope, role) {
-            return Some(RoleAssignment {
-                users: &record.holders,
-                threshold: usize::from(record.threshold),
-                delay_ms: record.delay_ms,
-            });
-        }
-        match scope {
-            Scope::Token(token) => {
-                let users = std::slice::from_ref(&self.token_record(token)?.issuer);
-                Some(RoleAssignment { users, threshold: 1, delay_ms: 0 })
-            }
-            Scope::User(_) => None,
-        }
     }
 }
 

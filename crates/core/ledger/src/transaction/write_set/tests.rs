@@ -1,7 +1,7 @@
 //! Property test of savepoints against a model that replays only the effects that survive.
 
 use super::*;
-use crate::ops::tables::{Origin, Violation};
+use crate::transaction::relations::{Origin, Violation};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::row::{RowRecord, Value};
 use kanjo_types::{PublicKey, RelationId};

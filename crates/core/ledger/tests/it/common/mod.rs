@@ -244,7 +244,7 @@ impl Chain {
         let context = BlockContext { height: self.height() + 1, time_ms };
         self.ledger.begin_block(context);
         let mut outcomes = Vec::new();
-        let mut entries = self.ledger.run_timers(context).expect("due timers can be recorded");
+        let mut entries = self.ledger.run_timers(context);
         self.due = entries.len();
         while let Some(transaction) = transactions.get(outcomes.len()) {
             let position = u32::try_from(entries.len()).unwrap();
@@ -278,7 +278,7 @@ impl Chain {
             transactions.iter().map(|it| self.with_headers(it.clone())).collect();
         let ledger = &mut self.split;
         ledger.begin_block(context);
-        let due = ledger.run_timers(context).unwrap().len();
+        let due = ledger.run_timers(context).len();
         let parallelism = Parallelism { sub_chains, threads: &split::TestThreads::default() };
         let found = split::execute_split(ledger, context, due, &transactions, parallelism);
         assert!(found == expected, "{sub_chains:?} give the serial results");
@@ -294,7 +294,7 @@ impl Chain {
     ) -> Vec<Result<Entry, NoticeError>> {
         let context = BlockContext { height: self.height() + 1, time_ms };
         self.ledger.begin_block(context);
-        let mut entries = self.ledger.run_timers(context).expect("due timers can be recorded");
+        let mut entries = self.ledger.run_timers(context);
         let mut outcomes = Vec::new();
         for (notice, statements) in notices {
             let position = u32::try_from(entries.len()).unwrap();

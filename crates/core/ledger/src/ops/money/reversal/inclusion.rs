@@ -9,7 +9,7 @@
 //! The ledger state holds no history, so a reversal's proposer supplies the proof. Nothing in
 //! it is trusted unless it follows from the header hash.
 
-use crate::block::{receipt_hashes, rows_root};
+use crate::receipts::{receipt_hashes, rows_root};
 use kanjo_proof::merkle;
 use kanjo_types::block::Header;
 use kanjo_types::journal::Balances;

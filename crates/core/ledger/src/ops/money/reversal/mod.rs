@@ -11,12 +11,11 @@
 //!
 //! What a receiver has already refunded is not taken from it again.
 
-use crate::execute::OperationResult;
-use crate::execute::context::ExecutionContext;
-use crate::ledger::Ledger;
-use crate::ops::money::claim::Debt;
+use crate::ops::money::claim::{Debt, create_claims};
+use crate::ops::money::refund::{cancel_refund, refunds_of_transaction};
 use crate::ops::money::reversal::inclusion::{Change, ProvenEffects};
 use crate::state::table::Row as _;
+use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
@@ -32,280 +31,277 @@ type NetPositions = BTreeMap<WalletId, SignedAmount>;
 /// Wallets with the amounts that they still owe or are still owed.
 type WalletAmounts = Vec<(WalletId, u128)>;
 
-impl Ledger {
-    /// Reverses `originals` (newest first). `trail` (oldest first) lists the payments that moved
-    /// their money on.
-    pub(crate) fn reverse(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        action: ActionId,
-        token: TokenId,
-        (originals, trail): (&[TransactionId], &[TransactionId]),
-        evidence: &[ReversalEvidence],
-    ) -> OperationResult {
-        let policy = self.policy(token, ctx.time_ms());
-        let rule = policy.and_then(|policy| policy.reversal).ok_or(ResultCode::PolicyForbids)?;
-        let (mut originals, mut trail) = verify_proofs(ctx, token, (originals, trail), evidence)?;
-        // A refund is newer than its payment, so if both are reversed, it is cancelled first.
-        for original in &mut originals {
-            self.deduct_refunds(token, original)?;
-            self.check_original(ctx, token, rule, original)?;
-            for (payment, amount) in &original.refunds {
-                self.cancel_refund(*payment, *amount)?;
-            }
+/// Reverses `originals` (newest first). `trail` (oldest first) lists the payments that moved
+/// their money on.
+pub(crate) fn reverse(
+    tx: &mut Transaction<'_>,
+    action: ActionId,
+    token: TokenId,
+    (originals, trail): (&[TransactionId], &[TransactionId]),
+    evidence: &[ReversalEvidence],
+) -> OperationResult {
+    let policy = tx.policy(token, tx.time_ms());
+    let rule = policy.and_then(|policy| policy.reversal).ok_or(ResultCode::PolicyForbids)?;
+    let (mut originals, mut trail) = verify_proofs(tx, token, (originals, trail), evidence)?;
+    // A refund is newer than its payment, so if both are reversed, it is cancelled first.
+    for original in &mut originals {
+        deduct_refunds(tx, token, original)?;
+        check_original(tx, token, rule, original)?;
+        for (payment, amount) in &original.refunds {
+            cancel_refund(tx, *payment, *amount)?;
         }
-        for followed in &mut trail {
-            self.deduct_refunds(token, followed)?;
-            self.check_reversible(token, followed)?;
-        }
-        let mut net = net_of(&originals)?;
-        let followed = self.follow(token, &mut net, &originals, &trail)?;
-        for original in &originals {
-            let moves = original.changes.iter().map(undone).collect();
-            self.stage_reversal(action, token, original, ReversalKind::Reversed, moves);
-        }
-        for (payment, moves) in trail.iter().zip(followed) {
-            self.stage_reversal(action, token, payment, ReversalKind::Followed, moves);
-        }
-        let payers = net.values().filter(|delta| delta.loss() > 0).count();
-        let has_one_payer = originals.len() == 1 && trail.is_empty() && payers == 1;
-        self.claw_back(ctx, action, token, rule.clawback, &net, has_one_payer)
     }
+    for followed in &mut trail {
+        deduct_refunds(tx, token, followed)?;
+        check_reversible(tx, token, followed)?;
+    }
+    let mut net = net_of(&originals)?;
+    let followed = follow(tx, token, &mut net, &originals, &trail)?;
+    for original in &originals {
+        let moves = original.changes.iter().map(undone).collect();
+        stage_reversal(tx, action, token, original, ReversalKind::Reversed, moves);
+    }
+    for (payment, moves) in trail.iter().zip(followed) {
+        stage_reversal(tx, action, token, payment, ReversalKind::Followed, moves);
+    }
+    let payers = net.values().filter(|delta| delta.loss() > 0).count();
+    let has_one_payer = originals.len() == 1 && trail.is_empty() && payers == 1;
+    claw_back(tx, action, token, rule.clawback, &net, has_one_payer)
+}
 
-    /// Reduces a transaction's effects by the refunds of its payments, and drops the wallets on
-    /// which it then has none.
-    fn deduct_refunds(&self, token: TokenId, transaction: &mut ProvenEffects) -> OperationResult {
-        let mut returned = NetPositions::new();
-        for refund in self.refunds_of_transaction(transaction.id, token)? {
-            let amount = SignedAmount::from(refund.refunded);
-            for (wallet, change) in [(refund.payer, amount), (refund.payee, amount.negated())] {
-                let sum = returned.entry(wallet).or_default();
-                *sum = sum.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
-            }
+/// Reduces a transaction's effects by the refunds of its payments, and drops the wallets on
+/// which it then has none.
+fn deduct_refunds(
+    tx: &Transaction<'_>,
+    token: TokenId,
+    transaction: &mut ProvenEffects,
+) -> OperationResult {
+    let mut returned = NetPositions::new();
+    for refund in refunds_of_transaction(tx, transaction.id, token)? {
+        let amount = SignedAmount::from(refund.refunded);
+        for (wallet, change) in [(refund.payer, amount), (refund.payee, amount.negated())] {
+            let sum = returned.entry(wallet).or_default();
+            *sum = sum.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
         }
-        for Change { wallet, delta, .. } in &mut transaction.changes {
-            let returned = returned.get(wallet).copied().unwrap_or_default();
-            *delta = delta.checked_add(returned).ok_or(ResultCode::BalanceOverflow)?;
-        }
-        transaction.changes.retain(|change| !change.delta.is_zero());
-        Ok(())
     }
+    for Change { wallet, delta, .. } in &mut transaction.changes {
+        let returned = returned.get(wallet).copied().unwrap_or_default();
+        *delta = delta.checked_add(returned).ok_or(ResultCode::BalanceOverflow)?;
+    }
+    transaction.changes.retain(|change| !change.delta.is_zero());
+    Ok(())
+}
 
-    fn check_original(
-        &self,
-        ctx: &ExecutionContext<'_>,
-        token: TokenId,
-        rule: ReversalRule,
-        original: &ProvenEffects,
-    ) -> OperationResult {
-        if original.time_ms.saturating_add(rule.window_ms) < ctx.time_ms() {
-            return Err(ResultCode::ReversalTooLate);
-        }
-        self.check_reversible(token, original)?;
-        // The changes sum to zero, unless the transaction issued or redeemed.
-        let sum = original
-            .changes
-            .iter()
-            .try_fold(SignedAmount::default(), |sum, change| sum.checked_add(change.delta));
-        if original.changes.is_empty() || sum.is_none_or(|sum| !sum.is_zero()) {
-            return Err(ResultCode::NotReversible);
-        }
-        Ok(())
+fn check_original(
+    tx: &Transaction<'_>,
+    token: TokenId,
+    rule: ReversalRule,
+    original: &ProvenEffects,
+) -> OperationResult {
+    if original.time_ms.saturating_add(rule.window_ms) < tx.time_ms() {
+        return Err(ResultCode::ReversalTooLate);
     }
+    check_reversible(tx, token, original)?;
+    // The changes sum to zero, unless the transaction issued or redeemed.
+    let sum = original
+        .changes
+        .iter()
+        .try_fold(SignedAmount::default(), |sum, change| sum.checked_add(change.delta));
+    if original.changes.is_empty() || sum.is_none_or(|sum| !sum.is_zero()) {
+        return Err(ResultCode::NotReversible);
+    }
+    Ok(())
+}
 
-    /// Checks that the transaction succeeded, has not been reversed or followed before, and is
-    /// not a reversal, a batch of orders or a transfer over a bridge.
-    fn check_reversible(&self, token: TokenId, transaction: &ProvenEffects) -> OperationResult {
-        let key = RowKey::reversal(transaction.id, token);
-        if self.auxiliary_record(Table::Reversals, key).is_some() {
-            return Err(ResultCode::AlreadyReversed);
-        }
-        let is_permanent = transaction.is_order_batch || transaction.crosses_bridge;
-        if !transaction.result.is_ok() || transaction.is_reversal || is_permanent {
-            return Err(ResultCode::NotReversible);
-        }
-        Ok(())
+/// Checks that the transaction succeeded, has not been reversed or followed before, and is
+/// not a reversal, a batch of orders or a transfer over a bridge.
+fn check_reversible(
+    tx: &Transaction<'_>,
+    token: TokenId,
+    transaction: &ProvenEffects,
+) -> OperationResult {
+    let key = RowKey::reversal(transaction.id, token);
+    if tx.auxiliary_record(Table::Reversals, key).is_some() {
+        return Err(ResultCode::AlreadyReversed);
     }
+    let is_permanent = transaction.is_order_batch || transaction.crosses_bridge;
+    if !transaction.result.is_ok() || transaction.is_reversal || is_permanent {
+        return Err(ResultCode::NotReversible);
+    }
+    Ok(())
+}
 
-    /// Follows the money along the trail, payment by payment. A wallet that is short because it
-    /// paid the money on passes the obligation to return it to its payees. Returns the amounts that
-    /// each payment passed on.
-    fn follow(
-        &self,
-        token: TokenId,
-        net: &mut NetPositions,
-        originals: &[ProvenEffects],
-        trail: &[ProvenEffects],
-    ) -> Result<Vec<Vec<ReversalMove>>, ResultCode> {
-        let mut earlier = originals.iter().rev().peekable();
-        let mut held = BTreeMap::new();
-        let mut followed = Vec::with_capacity(trail.len());
-        for payment in trail {
-            while let Some(original) = earlier.next_if(|original| original.at < payment.at) {
-                for change in &original.changes {
-                    let sum: &mut u128 = held.entry(change.wallet).or_default();
-                    *sum = sum.saturating_add(change.delta.gain());
-                }
+/// Follows the money along the trail, payment by payment. A wallet that is short because it
+/// paid the money on passes the obligation to return it to its payees. Returns the amounts that
+/// each payment passed on.
+fn follow(
+    tx: &Transaction<'_>,
+    token: TokenId,
+    net: &mut NetPositions,
+    originals: &[ProvenEffects],
+    trail: &[ProvenEffects],
+) -> Result<Vec<Vec<ReversalMove>>, ResultCode> {
+    let mut earlier = originals.iter().rev().peekable();
+    let mut held = BTreeMap::new();
+    let mut followed = Vec::with_capacity(trail.len());
+    for payment in trail {
+        while let Some(original) = earlier.next_if(|original| original.at < payment.at) {
+            for change in &original.changes {
+                let sum: &mut u128 = held.entry(change.wallet).or_default();
+                *sum = sum.saturating_add(change.delta.gain());
             }
-            let moves = self.follow_payment(token, net, &mut held, payment)?;
-            // This also rejects a payment that was made before the followed money arrived.
-            if moves.is_empty() {
-                return Err(ResultCode::BadEvidence);
-            }
-            followed.push(moves);
         }
-        Ok(followed)
+        let moves = follow_payment(tx, token, net, &mut held, payment)?;
+        // This also rejects a payment that was made before the followed money arrived.
+        if moves.is_empty() {
+            return Err(ResultCode::BadEvidence);
+        }
+        followed.push(moves);
     }
+    Ok(followed)
+}
 
-    /// Follows one payment of the trail. `held` is the amount of followed money that each wallet
-    /// had received by then. No payee becomes liable for more than passed through this payment.
-    fn follow_payment(
-        &self,
-        token: TokenId,
-        net: &mut NetPositions,
-        held: &mut BTreeMap<WalletId, u128>,
-        payment: &ProvenEffects,
-    ) -> Result<Vec<ReversalMove>, ResultCode> {
-        let mut moves = Vec::new();
-        let mut receivers: Vec<(&Change, u128)> = payment
-            .changes
-            .iter()
-            .filter(|change| change.delta.gain() > 0)
-            .map(|change| (change, 0))
-            .collect();
-        // The receivers fill up in order. Skipping the full ones keeps this linear.
-        let mut first_open = 0;
-        for payer in payment.changes.iter().filter(|change| change.delta.loss() > 0) {
-            let (balance, _) = self.current_state(payer.wallet, token);
-            let owed = net.get(&payer.wallet).copied().unwrap_or_default().gain();
-            let got = held.get(&payer.wallet).copied().unwrap_or_default();
-            let passable = owed.saturating_sub(balance.0).min(payer.delta.loss()).min(got);
-            let mut left = passable;
-            while left > 0
-                && let Some((receiver, passed)) = receivers.get_mut(first_open)
-            {
-                let part = left.min(receiver.delta.gain() - *passed);
-                left -= part;
-                *passed += part;
-                transfer_obligation(net, held, payer.wallet, receiver.wallet, part)?;
-                if *passed == receiver.delta.gain() {
-                    first_open += 1;
-                }
-            }
-            let given = passable - left;
-            if given > 0 {
-                let (wallet, undone) = (payer.wallet, payer.state);
-                moves.push(ReversalMove {
-                    wallet,
-                    undone,
-                    taken: Amount::ZERO,
-                    given: Amount(given),
-                });
+/// Follows one payment of the trail. `held` is the amount of followed money that each wallet
+/// had received by then. No payee becomes liable for more than passed through this payment.
+fn follow_payment(
+    tx: &Transaction<'_>,
+    token: TokenId,
+    net: &mut NetPositions,
+    held: &mut BTreeMap<WalletId, u128>,
+    payment: &ProvenEffects,
+) -> Result<Vec<ReversalMove>, ResultCode> {
+    let mut moves = Vec::new();
+    let mut receivers: Vec<(&Change, u128)> = payment
+        .changes
+        .iter()
+        .filter(|change| change.delta.gain() > 0)
+        .map(|change| (change, 0))
+        .collect();
+    // The receivers fill up in order. Skipping the full ones keeps this linear.
+    let mut first_open = 0;
+    for payer in payment.changes.iter().filter(|change| change.delta.loss() > 0) {
+        let (balance, _) = tx.current_state(payer.wallet, token);
+        let owed = net.get(&payer.wallet).copied().unwrap_or_default().gain();
+        let got = held.get(&payer.wallet).copied().unwrap_or_default();
+        let passable = owed.saturating_sub(balance.0).min(payer.delta.loss()).min(got);
+        let mut left = passable;
+        while left > 0
+            && let Some((receiver, passed)) = receivers.get_mut(first_open)
+        {
+            let part = left.min(receiver.delta.gain() - *passed);
+            left -= part;
+            *passed += part;
+            transfer_obligation(net, held, payer.wallet, receiver.wallet, part)?;
+            if *passed == receiver.delta.gain() {
+                first_open += 1;
             }
         }
-        let passed = receivers.into_iter().filter(|(_, passed)| *passed > 0);
-        moves.extend(passed.map(|(receiver, passed)| ReversalMove {
-            wallet: receiver.wallet,
-            undone: receiver.state,
-            taken: Amount(passed),
-            given: Amount::ZERO,
-        }));
-        Ok(moves)
+        let given = passable - left;
+        if given > 0 {
+            let (wallet, undone) = (payer.wallet, payer.state);
+            moves.push(ReversalMove { wallet, undone, taken: Amount::ZERO, given: Amount(given) });
+        }
     }
+    let passed = receivers.into_iter().filter(|(_, passed)| *passed > 0);
+    moves.extend(passed.map(|(receiver, passed)| ReversalMove {
+        wallet: receiver.wallet,
+        undone: receiver.state,
+        taken: Amount(passed),
+        given: Amount::ZERO,
+    }));
+    Ok(moves)
+}
 
-    fn stage_reversal(
-        &mut self,
-        action: ActionId,
-        token: TokenId,
-        transaction: &ProvenEffects,
-        kind: ReversalKind,
-        moves: Vec<ReversalMove>,
-    ) {
-        let token_record = self.tokens.get(&token).map_or(Hash::ZERO, |row| row.hash());
-        self.stage_auxiliary(Record::Reversal(Box::new(ReversalRecord {
-            original: transaction.id,
-            token,
-            links: Links::default(),
-            kind,
-            original_record: transaction.record,
-            token_record,
-            action,
-            moves,
-        })));
-    }
+fn stage_reversal(
+    tx: &mut Transaction<'_>,
+    action: ActionId,
+    token: TokenId,
+    transaction: &ProvenEffects,
+    kind: ReversalKind,
+    moves: Vec<ReversalMove>,
+) {
+    let token_record = tx.committed().token(token).map_or(Hash::ZERO, |row| row.hash());
+    tx.stage_auxiliary(Record::Reversal(Box::new(ReversalRecord {
+        original: transaction.id,
+        token,
+        links: Links::default(),
+        kind,
+        original_record: transaction.record,
+        token_record,
+        action,
+        moves,
+    })));
+}
 
-    /// Claws the money back and returns it, creating claims for any shortfall if the policy allows.
-    /// Freezes, limits and the allow list do not apply. Unless the money goes back to the only
-    /// payer of one transaction, it passes through clearing, so that strangers are not shown to
-    /// each other as counterparties.
-    fn claw_back(
-        &mut self,
-        ctx: &ExecutionContext<'_>,
-        action: ActionId,
-        token: TokenId,
-        clawback: ClawbackPolicy,
-        net: &NetPositions,
-        has_one_payer: bool,
-    ) -> OperationResult {
-        let (taken, shortfalls) = self.collect(token, clawback, net)?;
-        let collected = taken.iter().try_fold(0u128, |sum, (_, amount)| sum.checked_add(*amount));
-        let mut collected = collected.ok_or(ResultCode::BalanceOverflow)?;
-        let (mut given, mut missing) = (WalletAmounts::new(), WalletAmounts::new());
-        for (wallet, delta) in net.iter().filter(|(_, delta)| delta.loss() > 0) {
-            let now = collected.min(delta.loss());
-            collected -= now;
-            if now > 0 {
-                self.wallet_owner(*wallet, token).ok_or(ResultCode::UnknownTargetWallet)?;
-                self.reopen(ctx, *wallet);
-                self.credit(*wallet, token, Amount(now))?;
-                given.push((*wallet, now));
-            }
-            if now < delta.loss() {
-                missing.push((*wallet, delta.loss() - now));
-            }
+/// Claws the money back and returns it, creating claims for any shortfall if the policy allows.
+/// Freezes, limits and the allow list do not apply. Unless the money goes back to the only
+/// payer of one transaction, it passes through clearing, so that strangers are not shown to
+/// each other as counterparties.
+fn claw_back(
+    tx: &mut Transaction<'_>,
+    action: ActionId,
+    token: TokenId,
+    clawback: ClawbackPolicy,
+    net: &NetPositions,
+    has_one_payer: bool,
+) -> OperationResult {
+    let (taken, shortfalls) = collect(tx, token, clawback, net)?;
+    let collected = taken.iter().try_fold(0u128, |sum, (_, amount)| sum.checked_add(*amount));
+    let mut collected = collected.ok_or(ResultCode::BalanceOverflow)?;
+    let (mut given, mut missing) = (WalletAmounts::new(), WalletAmounts::new());
+    for (wallet, delta) in net.iter().filter(|(_, delta)| delta.loss() > 0) {
+        let now = collected.min(delta.loss());
+        collected -= now;
+        if now > 0 {
+            tx.wallet_owner(*wallet, token).ok_or(ResultCode::UnknownTargetWallet)?;
+            tx.reopen(*wallet);
+            tx.credit(*wallet, token, Amount(now))?;
+            given.push((*wallet, now));
         }
-        let payer = given.first().filter(|_| has_one_payer);
-        let to = payer.map_or(Account::Clearing, |(wallet, _)| Account::Balance(*wallet));
-        let debits =
-            taken.iter().map(|(wallet, amount)| ((Account::Balance(*wallet), to), *amount));
-        let credits = given.iter().filter(|_| !has_one_payer);
-        let credits = credits.map(|(wallet, amount)| ((to, Account::Balance(*wallet)), *amount));
-        for (accounts, amount) in debits.chain(credits) {
-            let posting = Posting::new(PostingKind::Reversal, token, accounts, Amount(amount));
-            self.add_posting(ctx, posting.with_item(Item::Action(action)));
+        if now < delta.loss() {
+            missing.push((*wallet, delta.loss() - now));
         }
-        self.create_claims(ctx, token, action, &match_debts(&shortfalls, &missing))
     }
+    let payer = given.first().filter(|_| has_one_payer);
+    let to = payer.map_or(Account::Clearing, |(wallet, _)| Account::Balance(*wallet));
+    let debits = taken.iter().map(|(wallet, amount)| ((Account::Balance(*wallet), to), *amount));
+    let credits = given.iter().filter(|_| !has_one_payer);
+    let credits = credits.map(|(wallet, amount)| ((to, Account::Balance(*wallet)), *amount));
+    for (accounts, amount) in debits.chain(credits) {
+        let posting = Posting::new(PostingKind::Reversal, token, accounts, Amount(amount));
+        tx.add_posting(posting.with_item(Item::Action(action)));
+    }
+    create_claims(tx, token, action, &match_debts(&shortfalls, &missing))
+}
 
-    /// Debits what the wallets must return. Returns the amounts taken, and the shortfalls.
-    fn collect(
-        &mut self,
-        token: TokenId,
-        clawback: ClawbackPolicy,
-        net: &NetPositions,
-    ) -> Result<(WalletAmounts, WalletAmounts), ResultCode> {
-        let (mut taken, mut shortfalls) = (WalletAmounts::new(), WalletAmounts::new());
-        for (wallet, delta) in net.iter().filter(|(_, delta)| delta.gain() > 0) {
-            self.wallet_owner(*wallet, token).ok_or(ResultCode::UnknownSourceWallet)?;
-            let write = self.stage_state(*wallet, token);
-            let available = write.balance.0.min(delta.gain());
-            write.balance = Amount(write.balance.0 - available);
-            taken.push((*wallet, available));
-            if available < delta.gain() {
-                if clawback != ClawbackPolicy::Claim {
-                    return Err(ResultCode::FundsMoved);
-                }
-                shortfalls.push((*wallet, delta.gain() - available));
+/// Debits what the wallets must return. Returns the amounts taken, and the shortfalls.
+fn collect(
+    tx: &mut Transaction<'_>,
+    token: TokenId,
+    clawback: ClawbackPolicy,
+    net: &NetPositions,
+) -> Result<(WalletAmounts, WalletAmounts), ResultCode> {
+    let (mut taken, mut shortfalls) = (WalletAmounts::new(), WalletAmounts::new());
+    for (wallet, delta) in net.iter().filter(|(_, delta)| delta.gain() > 0) {
+        tx.wallet_owner(*wallet, token).ok_or(ResultCode::UnknownSourceWallet)?;
+        let write = tx.stage_state(*wallet, token);
+        let available = write.balance.0.min(delta.gain());
+        write.balance = Amount(write.balance.0 - available);
+        taken.push((*wallet, available));
+        if available < delta.gain() {
+            if clawback != ClawbackPolicy::Claim {
+                return Err(ResultCode::FundsMoved);
             }
+            shortfalls.push((*wallet, delta.gain() - available));
         }
-        Ok((taken, shortfalls))
     }
+    Ok((taken, shortfalls))
 }
 
 /// Verifies all reversal proofs and their order: the originals strictly newest first, the trail
 /// strictly oldest first.
 fn verify_proofs(
-    ctx: &ExecutionContext<'_>,
+    tx: &Transaction<'_>,
     token: TokenId,
     (originals, trail): (&[TransactionId], &[TransactionId]),
     evidence: &[ReversalEvidence],
@@ -317,7 +313,7 @@ fn verify_proofs(
         .iter()
         .chain(trail)
         .zip(evidence)
-        .map(|(id, evidence)| inclusion::check(evidence, *id, token, ctx.headers))
+        .map(|(id, evidence)| inclusion::check(evidence, *id, token, tx.headers()))
         .collect();
     let mut originals_proven = proven.ok_or(ResultCode::BadEvidence)?;
     let trail_proven = originals_proven.split_off(originals.len());

@@ -1,0 +1,135 @@
+//! The checks that can refuse a transaction. A refused transaction changes nothing and is not
+//! recorded, unlike one whose operations fail.
+
+use crate::admission::{
+    PreparedTransaction, SignerRecord, VerifiedTransaction, signers_record, unknown_author,
+    verify_again,
+};
+use crate::state::{BlockContext, State};
+use kanjo_types::outcome::Refusal;
+use kanjo_types::transaction::RefusalError;
+use kanjo_types::{Hash, TransactionBody};
+
+impl State {
+    /// Runs every check that can refuse the transaction, and marks its id as used. Returns the hash
+    /// of its signers' records.
+    pub(super) fn admit(
+        &mut self,
+        block: BlockContext,
+        transaction: &VerifiedTransaction,
+    ) -> Result<Hash, RefusalError> {
+        let prepared = transaction.prepared();
+        self.check_admissible(block, transaction)?;
+        // A leader executes transactions before `begin_block` is called.
+        self.rebuild_stale_indexes();
+        let body = &prepared.transaction().body;
+        let author_record = self.author_record(transaction)?;
+        if let Some(fingerprint) = prepared.fingerprint() {
+            self.check_key_available(fingerprint, block.time_ms)?;
+        }
+        if body.ethereum().is_none() {
+            self.remember_id(prepared.dedup_key());
+        }
+        self.executed_height = block.height;
+        Ok(author_record)
+    }
+
+    pub(super) fn check_admissible(
+        &self,
+        block: BlockContext,
+        transaction: &VerifiedTransaction,
+    ) -> Result<(), RefusalError> {
+        let prepared = transaction.prepared();
+        let body = &prepared.transaction().body;
+        if body.chain != self.chain() {
+            return Err(RefusalError::new(Refusal::WrongChain, "body.chain"));
+        }
+        self.check_not_repeated(transaction, block.time_ms)?;
+        self.check_validity(prepared, block.time_ms)?;
+        body.ethereum().map_or(Ok(()), |ethereum| self.check_ethereum(ethereum, false))?;
+        if self.is_block_full() {
+            return Err(RefusalError::new(
+                Refusal::Overloaded,
+                "block: its work budget is used up",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Runs the checks at `time_ms` that need no signature verification.
+    ///
+    /// # Errors
+    /// The first of [`Refusal::Expired`], [`Refusal::ValidTooLong`], [`Refusal::AlreadyUsed`] and
+    /// [`Refusal::SignerSuspended`] that applies. An Ethereum transaction has
+    /// [`Refusal::InvalidEthereum`] and [`Refusal::NonceTooLow`] in place of the first three.
+    pub fn check_validity(
+        &self,
+        transaction: &PreparedTransaction,
+        time_ms: u64,
+    ) -> Result<(), RefusalError> {
+        let body = &transaction.transaction().body;
+        if let Some(ethereum) = body.ethereum() {
+            self.check_ethereum(ethereum, true)?;
+            return self.check_not_suspended(body);
+        }
+        if body.valid_until_ms < time_ms {
+            return Err(RefusalError::new(Refusal::Expired, "body.valid_until_ms"));
+        }
+        self.check_within_replay_window(body, time_ms)?;
+        if self.dedup_window.contains(transaction.dedup_key()) {
+            return Err(RefusalError::new(Refusal::AlreadyUsed, "id"));
+        }
+        self.check_not_suspended(body)
+    }
+
+    pub(super) fn check_within_replay_window(
+        &self,
+        body: &TransactionBody,
+        time_ms: u64,
+    ) -> Result<(), RefusalError> {
+        if body.valid_until_ms.saturating_sub(time_ms) > self.settings.replay_window_ms {
+            return Err(RefusalError::new(Refusal::ValidTooLong, "body.valid_until_ms"));
+        }
+        Ok(())
+    }
+
+    /// Returns the cost of re-verifying the signatures during execution, in units of one Ed25519
+    /// verification. It is 0 unless a signer's keys have changed since verification.
+    #[must_use]
+    pub fn reverification_cost(&self, transaction: &VerifiedTransaction) -> usize {
+        if self.are_signers_current(transaction) {
+            return 0;
+        }
+        let keys = self.author_keys(transaction.prepared().transaction());
+        keys.map_or(0, |keys| keys.cost())
+    }
+
+    /// Returns `true` if the signatures were verified against the signers' current records.
+    pub(crate) fn are_signers_current(&self, transaction: &VerifiedTransaction) -> bool {
+        let is_unchanged = self.is_current(transaction.resolved());
+        let is_current = |signer: &SignerRecord| {
+            let is_at = |slot| self.users().at(slot).is_some_and(|row| row.hash == signer.record);
+            signer.slot.is_some_and(|slot| is_unchanged || is_at(slot))
+        };
+        transaction.signers().iter().all(is_current)
+    }
+
+    /// Returns the hash of the author's current record, after re-verifying the signatures if the
+    /// keys have changed. The hash is zero for a self-registering user. With several signers it is
+    /// a digest of all their records.
+    pub(super) fn author_record(
+        &self,
+        transaction: &VerifiedTransaction,
+    ) -> Result<Hash, RefusalError> {
+        let checked = transaction.signers();
+        if self.are_signers_current(transaction) {
+            return Ok(signers_record(checked));
+        }
+        let prepared = transaction.prepared();
+        let keys = self.author_keys(prepared.transaction()).ok_or_else(unknown_author)?;
+        if keys.signers() != checked {
+            verify_again(prepared, &keys)?;
+        }
+        Ok(signers_record(keys.signers()))
+    }
+}

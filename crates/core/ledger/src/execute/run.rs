@@ -1,0 +1,90 @@
+//! Runs the operations of a transaction against a write set, without changing the state.
+
+use crate::admission::VerifiedTransaction;
+use crate::ops::apply_within_limits;
+use crate::ops::contract::{finish_calls, run_message};
+use crate::ops::tables::finish_relations;
+use crate::state::resolved::StateSlots;
+use crate::state::{BlockContext, State};
+use crate::transaction::write_set::WriteSet;
+use crate::transaction::{Context, Transaction};
+use crate::work;
+use kanjo_evm::{Message, Outcome};
+use kanjo_types::fast_path::FastPath;
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::{Operation, TransactionId};
+
+/// Number of operations whose wallet states are looked up in one batch.
+const LOOK_AHEAD_MAX: usize = 32;
+
+type LookAhead = smallvec::SmallVec<[StateSlots; LOOK_AHEAD_MAX]>;
+
+impl State {
+    /// Runs the operations, and leaves their effects in `writes`. Returns the failure code and the
+    /// index of the failed operation, if there is one.
+    pub(super) fn run_operations(
+        &self,
+        writes: &mut WriteSet,
+        block: BlockContext,
+        transaction: &VerifiedTransaction,
+    ) -> Option<(ResultCode, u32)> {
+        let prepared = transaction.prepared();
+        let body = &prepared.transaction().body;
+        let (author, parties, headers) = (body.author, body.parties(), transaction.headers());
+        let context = Context { block, id: prepared.id(), author, parties, headers };
+        let mut tx = Transaction::begin(self, writes, context);
+        tx.work().add(work::of_transaction(prepared.transaction(), prepared.raw().len()));
+        tx.use_resolved_reads(transaction.resolved(), &body.operations);
+        let mut failure = None;
+        let mut ahead = LookAhead::new();
+        for (number, operation) in (0u32..).zip(&body.operations) {
+            tx.begin_operation(number);
+            if body.operations.len() > 1 && FastPath::ResolvedReads.enter() {
+                if ahead.is_empty() {
+                    let rest = body.operations.get(number as usize..).unwrap_or_default();
+                    ahead = self.look_ahead(rest);
+                }
+                tx.writes.state_slots = ahead.pop().unwrap_or_default();
+            }
+            if let Err(code) = apply_within_limits(&mut tx, operation) {
+                failure = Some((code, number));
+                break;
+            }
+        }
+        if failure.is_none() && !tx.writes.relations.is_untouched() {
+            failure = finish_relations(&mut tx).err();
+        }
+        if let Some(trace) = tx.writes.trace.take() {
+            failure = finish_calls(&mut tx, *trace, failure);
+        }
+        tx.finish();
+        failure
+    }
+
+    /// Runs a message as if its caller had signed it, and discards the effects. Also returns the
+    /// gas that it spent before refunds.
+    #[must_use]
+    pub fn simulate(&self, block: BlockContext, message: Message) -> (Outcome, u64) {
+        let wallet = self.wallets().get(&message.from.wallet(self.chain()));
+        let author = wallet.map_or_else(|| message.from.user(self.chain()), |row| row.owner);
+        let context = Context { author, ..Context::system(block, TransactionId::default()) };
+        let mut writes = WriteSet::default();
+        let outcome = run_message(&mut Transaction::begin(self, &mut writes, context), message);
+        (outcome, writes.trace.map_or(0, |trace| trace.budget.spent()))
+    }
+
+    /// Looks up the wallet-state slots of the next operations, in reverse order. The look-ups are
+    /// independent, so their cache misses overlap and a batch takes a fraction of the time.
+    pub(super) fn look_ahead(&self, operations: &[Operation]) -> LookAhead {
+        let next = operations.get(..LOOK_AHEAD_MAX).unwrap_or(operations);
+        let slots = |operation: &Operation| match operation {
+            Operation::Transfer { token, from, to, .. } => {
+                [*from, *to].map(|wallet| self.states().find(&(wallet, *token)))
+            }
+            _ => StateSlots::default(),
+        };
+        let ahead: LookAhead = next.iter().rev().map(slots).collect();
+        self.prefetch_wallets(ahead.iter().flatten().flatten().copied());
+        ahead
+    }
+}

@@ -1,0 +1,146 @@
+//! The one interface through which rules read the state.
+//!
+//! It offers rows by key or by range, and the derived indexes. It hides slots and partitions, and
+//! cannot change anything.
+
+use crate::state::relation_index::RelationIndex;
+use crate::state::relations::{live, relation_of};
+use crate::state::rows::{AuxiliaryRow, TokenRow, UserRow, WalletRow};
+use crate::state::{BlockContext, State, partitions};
+use kanjo_types::membership::Membership;
+use kanjo_types::quota::QuotaRecord;
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::relation::RelationRecord;
+use kanjo_types::{Address, Hash, RelationId, TokenId, UserId, WalletId};
+
+/// The state as it was before the current transaction.
+#[derive(Clone, Copy)]
+pub(crate) struct Committed<'a>(pub(super) &'a State);
+
+impl<'a> Committed<'a> {
+    pub(crate) fn user(self, id: UserId) -> Option<&'a UserRow> {
+        self.0.users.get(&id)
+    }
+
+    pub(crate) fn wallet(self, id: WalletId) -> Option<&'a WalletRow> {
+        self.0.wallets.get(&id)
+    }
+
+    pub(crate) fn token(self, id: TokenId) -> Option<&'a TokenRow> {
+        self.0.tokens.get(&id)
+    }
+
+    pub(crate) fn token_by_symbol(self, symbol: &str) -> Option<TokenId> {
+        self.0.token_by_symbol(symbol)
+    }
+
+    /// Returns the hash of a wallet's state in a token, if it has one.
+    pub(crate) fn state_hash(self, wallet: WalletId, token: TokenId) -> Option<Hash> {
+        self.0.states.get(&(wallet, token)).map(|row| row.hash)
+    }
+
+    /// Returns the tokens in which a wallet has a state, in ascending order.
+    pub(crate) fn tokens_of(self, wallet: WalletId) -> impl Iterator<Item = TokenId> {
+        let states = self.0.states.range(&(wallet, TokenId(0)), &(wallet, TokenId(u32::MAX)));
+        states.map(|row| row.token)
+    }
+
+    /// Returns a row of an auxiliary table.
+    pub(crate) fn row(self, table: Table, key: RowKey) -> Option<&'a AuxiliaryRow> {
+        // Most tables are empty in most ledgers, and then the key need not be hashed.
+        Some(self.0.auxiliary(table)).filter(|rows| !rows.is_empty())?.get(&key)
+    }
+
+    pub(crate) fn record(self, table: Table, key: RowKey) -> Option<&'a Record> {
+        self.row(table, key).map(|row| &row.record)
+    }
+
+    /// Returns the hash of a row of an auxiliary table, or zero if there is none.
+    pub(crate) fn auxiliary_hash(self, table: Table, key: RowKey) -> Hash {
+        self.row(table, key).map_or(Hash::ZERO, |row| row.hash)
+    }
+
+    /// Returns the rows from `first` to `last` in key order. Both must be in one partition.
+    pub(crate) fn range(
+        self,
+        table: Table,
+        first: RowKey,
+        last: RowKey,
+    ) -> impl Iterator<Item = &'a AuxiliaryRow> {
+        self.0.auxiliary(table).range(&first, &last)
+    }
+
+    /// Returns all rows of a table, whose size must be bounded.
+    pub(crate) fn all(self, table: Table) -> impl Iterator<Item = &'a AuxiliaryRow> {
+        partitions().flat_map(move |partition| self.0.auxiliary(table).rows(partition))
+    }
+
+    pub(crate) fn count(self, table: Table) -> usize {
+        self.0.auxiliary(table).len()
+    }
+
+    pub(crate) fn is_empty(self, table: Table) -> bool {
+        self.0.auxiliary(table).is_empty()
+    }
+
+    /// Returns the keys of a payer's active and waiting schedules, in ascending order.
+    pub(crate) fn schedules_of(self, payer: UserId) -> impl Iterator<Item = RowKey> {
+        self.0.timers.schedules_of(payer)
+    }
+
+    pub(crate) fn may_deploy(self, from: Address) -> bool {
+        self.0.may_deploy(from)
+    }
+
+    pub(crate) fn storage(self, address: Address, slot: Hash) -> Hash {
+        self.0.storage(address, slot)
+    }
+
+    pub(crate) fn relation_index(self) -> &'a RelationIndex {
+        &self.0.relation_index
+    }
+
+    pub(crate) fn membership(self) -> &'a Membership {
+        &self.0.membership
+    }
+
+    pub(crate) fn recorded_quota(self, user: UserId) -> QuotaRecord {
+        match self.0.auxiliary(Table::Quotas).get(&RowKey::user(user)).map(|row| &row.record) {
+            Some(Record::Quota(record)) => QuotaRecord::clone(record),
+            _ => QuotaRecord::unused(user),
+        }
+    }
+
+    /// Returns a relation as it was before this transaction, even if it was dropped, and its row.
+    pub(crate) fn recorded_relation(
+        self,
+        relation: RelationId,
+    ) -> Option<(&'a RelationRecord, &'a AuxiliaryRow)> {
+        let row = self.0.auxiliary(Table::Relations).get(&RowKey::relation(relation))?;
+        Some((relation_of(&row.record)?, row))
+    }
+
+    /// Returns a row as it was before this transaction, unless it was deleted.
+    pub(crate) fn row_before(self, key: RowKey) -> Option<&'a AuxiliaryRow> {
+        self.0.auxiliary(Table::Rows).get(&key).filter(|row| live(&row.record).is_some())
+    }
+
+    /// See [`State::rows_between`].
+    pub(crate) fn rows_between(
+        self,
+        relation: RelationId,
+        from: RowKey,
+        to: RowKey,
+    ) -> impl Iterator<Item = &'a AuxiliaryRow> {
+        self.0.rows_between(relation, from, to)
+    }
+
+    /// Returns all recorded rows of a table in ascending order, including tombstones.
+    pub(crate) fn rows_of(self, relation: RelationId) -> impl Iterator<Item = &'a AuxiliaryRow> {
+        self.rows_between(relation, RowKey::MIN, RowKey::MAX)
+    }
+
+    pub(crate) fn membership_changed(self, block: BlockContext) -> bool {
+        self.0.membership.height >= block.height
+    }
+}

@@ -1,0 +1,88 @@
+//! Functions on the records of user-defined tables, which both the indexes and the rules need.
+
+use crate::state::State;
+use crate::state::rows::AuxiliaryRow;
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::relation::{Definition, RelationKind, RelationRecord};
+use kanjo_types::row::{RowRecord, Value, relation_bounds};
+use kanjo_types::{ActionId, BundleId, ClaimId, PendingId, RelationId, ScheduleId};
+
+/// Returns the definition that a relation has once its open lease, if any, is published.
+pub(crate) fn working_kind(record: &RelationRecord) -> Option<&RelationKind> {
+    let recorded = Some(&record.kind).filter(|_| !record.dropped);
+    record.open_lease().map(|lease| &lease.kind).or(recorded)
+}
+
+/// Returns the definition of the rows under the [`working_kind`].
+pub(crate) fn working_rows(record: &RelationRecord) -> Option<&Definition> {
+    working_kind(record)?.rows()
+}
+
+/// Returns the definitions that a table can have after its lease, or the one that it has.
+pub(crate) fn possible_rows(record: &RelationRecord) -> impl Iterator<Item = &Definition> {
+    let recorded = record.kind.rows().filter(|_| !record.dropped);
+    recorded.into_iter().chain(record.open_lease().and_then(|lease| lease.kind.rows()))
+}
+
+/// Returns the row record, unless it is a tombstone or another kind of record.
+pub(crate) fn live(record: &Record) -> Option<&RowRecord> {
+    match record {
+        Record::Row(row) if row.values.is_some() => Some(row),
+        _ => None,
+    }
+}
+
+pub(crate) fn relation_of(record: &Record) -> Option<&RelationRecord> {
+    match record {
+        Record::Relation(relation) => Some(relation),
+        _ => None,
+    }
+}
+
+/// The length of the text form of an item's id.
+const ITEM_ID_LEN: usize = 36;
+
+/// Returns the row of the item whose id a value is.
+fn item_of(value: &Value) -> Option<(Table, RowKey)> {
+    let Value::Text(text) = value else { return None };
+    let (table, id) = match text.get(..4).filter(|_| text.len() == ITEM_ID_LEN)? {
+        "kjp1" => (Table::PendingPayments, text.parse::<PendingId>().ok()?.0),
+        "kjb1" => (Table::Bundles, text.parse::<BundleId>().ok()?.0),
+        "kjs1" => (Table::Schedules, text.parse::<ScheduleId>().ok()?.0),
+        "kja1" => (Table::Actions, text.parse::<ActionId>().ok()?.0),
+        "kjc1" => (Table::Claims, text.parse::<ClaimId>().ok()?.0),
+        _ => return None,
+    };
+    Some((table, RowKey::item(id)))
+}
+
+/// Returns the items whose ids a record gives to rows of a user table, now or after a lease. Unlike
+/// the targets of foreign keys, these do not depend on another record.
+pub(crate) fn mentioned_items(record: &Record) -> impl Iterator<Item = (Table, RowKey)> {
+    let row = if let Record::Row(row) = record { Some(row) } else { None };
+    let values = row.and_then(|row| row.values.as_ref());
+    let replaced = row.and_then(|row| row.replaced()).map(|old| &old.values);
+    let columns =
+        relation_of(record).into_iter().flat_map(possible_rows).flat_map(|it| &it.columns);
+    let added = columns.filter_map(|column| column.added.as_ref());
+    values.into_iter().chain(replaced).flatten().chain(added).filter_map(item_of)
+}
+
+impl State {
+    /// Returns the recorded rows of a table from `from` to `to` inclusive, in ascending order,
+    /// including tombstones.
+    pub fn rows_between(
+        &self,
+        relation: RelationId,
+        from: RowKey,
+        to: RowKey,
+    ) -> impl Iterator<Item = &AuxiliaryRow> {
+        let (first, last) = relation_bounds(relation);
+        let (from, to) = (from.max(first), to.min(last));
+        let rows = self.auxiliary(Table::Rows);
+        let floor = rows.floor(first.partition(), &from);
+        let slots = std::iter::successors(Some(floor), |slot| rows.successor(*slot));
+        let found = slots.filter_map(|slot| rows.at(slot)).skip_while(move |row| row.key < from);
+        found.take_while(move |row| row.key <= to)
+    }
+}

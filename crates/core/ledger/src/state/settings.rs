@@ -1,0 +1,51 @@
+//! The settings that the genesis fixes for the life of a ledger.
+
+use kanjo_types::contract::ContractRules;
+use kanjo_types::membership::Membership;
+use kanjo_types::quota::Quotas;
+use kanjo_types::{ChainId, Genesis, UserId};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The rules of the genesis, with user names resolved to ids.
+pub(crate) struct Settings {
+    pub chain: ChainId,
+    pub replay_window_ms: u64,
+    pub idempotency_window_ms: u64,
+    pub open_registration: bool,
+    pub open_tokens: bool,
+    operators: BTreeSet<UserId>,
+    pub default_quotas: Quotas,
+    pub contracts: Option<ContractRules>,
+    /// The number of tokens that the genesis created.
+    pub genesis_tokens: usize,
+    /// The users who may change the membership. `governors_needed` of them must sign together.
+    pub governors: BTreeSet<UserId>,
+    pub governors_needed: usize,
+    pub genesis_membership: Arc<Membership>,
+}
+
+impl Settings {
+    pub(super) fn new(genesis: &Genesis) -> Self {
+        let ids =
+            |names: &[String]| names.iter().filter_map(|name| genesis.user_id(name)).collect();
+        Self {
+            chain: genesis.chain_id(),
+            replay_window_ms: genesis.rules.replay_window_ms,
+            idempotency_window_ms: genesis.rules.idempotency_window_ms,
+            open_registration: genesis.rules.open_registration,
+            open_tokens: genesis.rules.open_tokens,
+            operators: ids(&genesis.rules.operators),
+            default_quotas: genesis.rules.quotas,
+            contracts: genesis.rules.contracts.clone(),
+            genesis_tokens: genesis.tokens.len(),
+            governors: ids(&genesis.cluster.governors),
+            governors_needed: usize::from(genesis.cluster.threshold),
+            genesis_membership: Arc::new(Membership::from_genesis(genesis)),
+        }
+    }
+
+    pub(crate) fn is_operator(&self, user: &UserId) -> bool {
+        self.operators.contains(user)
+    }
+}

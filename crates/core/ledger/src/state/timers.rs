@@ -1,0 +1,134 @@
+//! The timer queue: an index of the rows that fall due at a ledger time. It is derived from the rows.
+
+use crate::state::State;
+use kanjo_types::record::auxiliary::{PendingStatus, ScheduleRecord, ScheduleStatus};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::{ClientId, Operation, UserId};
+use std::collections::BTreeSet;
+
+/// Returns `true` if the schedule can still pay.
+pub(crate) fn is_open(schedule: &ScheduleRecord) -> bool {
+    matches!(schedule.status, ScheduleStatus::Active | ScheduleStatus::Waiting)
+}
+
+/// Returns the ledger time, in milliseconds, at which the record's timer fires, or `None` if it has
+/// no timer.
+fn due_ms(record: &Record) -> Option<u64> {
+    match record {
+        // The first payment of a linked chain carries the timer for the whole chain.
+        Record::Pending(pending)
+            if pending.status == PendingStatus::Open && pending.chain == pending.id =>
+        {
+            pending.expires_ms.checked_add(1)
+        }
+        Record::Schedule(schedule) if schedule.status == ScheduleStatus::Active => {
+            Some(schedule.next_ms)
+        }
+        Record::Relation(relation) => match relation.open_lease() {
+            Some(lease) => lease.expires_ms,
+            None => relation.purge.map(|purge| purge.due_ms),
+        },
+        _ => None,
+    }
+}
+
+/// The keys under which one version of a row is in the [`TimerQueue`].
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct TimerKeys {
+    due_ms: Option<u64>,
+    /// For a schedule that is active or waiting, its payer.
+    payer: Option<UserId>,
+    /// For a binding that needs a sync, its client and the time from which that is due.
+    sync: Option<(ClientId, u64)>,
+}
+
+impl TimerKeys {
+    pub(crate) fn of(record: &Record) -> Self {
+        let payer = match record {
+            Record::Schedule(schedule) if is_open(schedule) => Some(schedule.payer),
+            _ => None,
+        };
+        let sync = match record {
+            Record::Binding(binding) => {
+                binding.sync_due_ms().map(|due_ms| (binding.client, due_ms))
+            }
+            _ => None,
+        };
+        Self { due_ms: due_ms(record), payer, sync }
+    }
+}
+
+/// The timers in order of due time, the open schedules of each payer, and the syncs that each zone
+/// waits for. Derived from the rows.
+#[derive(Default)]
+pub(crate) struct TimerQueue {
+    due: BTreeSet<(u64, Table, RowKey)>,
+    schedules: BTreeSet<(UserId, RowKey)>,
+    syncs: BTreeSet<((ClientId, u64), RowKey)>,
+}
+
+impl TimerQueue {
+    /// Replaces the entries of a row's `old` version by those of its `new` one.
+    pub(crate) fn replace(&mut self, table: Table, key: RowKey, old: TimerKeys, new: TimerKeys) {
+        if let Some(due_ms) = old.due_ms {
+            self.due.remove(&(due_ms, table, key));
+        }
+        if let Some(payer) = old.payer {
+            self.schedules.remove(&(payer, key));
+        }
+        if let Some(sync) = old.sync {
+            self.syncs.remove(&(sync, key));
+        }
+        self.syncs.extend(new.sync.map(|sync| (sync, key)));
+        self.due.extend(new.due_ms.map(|due_ms| (due_ms, table, key)));
+        self.schedules.extend(new.payer.map(|payer| (payer, key)));
+    }
+
+    /// Removes the entries of all rows in a partition.
+    pub(crate) fn clear_partition(&mut self, partition: u16) {
+        self.due.retain(|(_, _, key)| key.partition() != partition);
+        self.schedules.retain(|(_, key)| key.partition() != partition);
+        self.syncs.retain(|(_, key)| key.partition() != partition);
+    }
+
+    /// Returns the rows whose timers are due at `time_ms`, earliest first.
+    pub(crate) fn due_at(&self, time_ms: u64) -> impl Iterator<Item = (Table, RowKey)> + '_ {
+        let due = self.due.iter().take_while(move |(due_ms, _, _)| *due_ms <= time_ms);
+        due.map(|(_, table, key)| (*table, *key))
+    }
+
+    /// Returns the keys of a payer's active and waiting schedules, in ascending order.
+    pub(crate) fn schedules_of(&self, payer: UserId) -> impl Iterator<Item = RowKey> + '_ {
+        self.schedules.range((payer, RowKey::MIN)..=(payer, RowKey::MAX)).map(|(_, key)| *key)
+    }
+}
+
+impl State {
+    /// Returns the keys of a client's bindings whose sync is due at `time_ms`. Those whose last
+    /// sync failed come last.
+    pub fn due_syncs(&self, client: ClientId, time_ms: u64) -> impl Iterator<Item = RowKey> + '_ {
+        let (first, last) = (((client, 0), RowKey::MIN), ((client, time_ms), RowKey::MAX));
+        self.timers.syncs.range(first..=last).map(|(_, key)| *key)
+    }
+
+    /// Returns the time of the earliest timer, in milliseconds.
+    #[must_use]
+    pub fn next_due_ms(&self) -> Option<u64> {
+        self.timers.due.first().map(|(due_ms, _, _)| *due_ms)
+    }
+
+    pub(crate) fn timer_operation(&self, table: Table, key: RowKey) -> Option<Operation> {
+        match &self.auxiliary(table).get(&key)?.record {
+            Record::Pending(pending) => Some(Operation::ExpirePending { pending: pending.id }),
+            Record::Schedule(schedule) => Some(Operation::RunSchedule {
+                schedule: schedule.id,
+                version: schedule.links.version,
+            }),
+            Record::Relation(relation) => Some(Operation::PurgeRelation {
+                relation: relation.number,
+                version: relation.links.version,
+            }),
+            _ => None,
+        }
+    }
+}

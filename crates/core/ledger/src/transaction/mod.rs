@@ -1,0 +1,208 @@
+//! A running transaction: all that a rule can see and change.
+//!
+//! A [`Transaction`] borrows the [`State`] immutably and collects its effects in a write set. Only
+//! [`commit`] applies a write set, so dropping a transaction discards everything that it did.
+//!
+//! # Invariants
+//! - Rules read the state only through the transaction or through [`Committed`].
+//! - Every row that a rule writes is charged to the work budget and to the quotas.
+//! - Balances and supplies are private to [`money`].
+
+pub(crate) mod commit;
+pub(crate) mod money;
+mod postings;
+mod quota;
+pub(crate) mod relations;
+pub(crate) mod restrictions;
+mod retirement;
+mod rows;
+pub(crate) mod write_set;
+
+use crate::state::committed::Committed;
+use crate::state::resolved::ResolvedReads;
+use crate::state::settings::Settings;
+use crate::state::{BlockContext, State};
+use crate::transaction::write_set::{WEIGHT_MAX, WriteSet};
+use kanjo_expression::WorkBudget;
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::transaction::LEDGER;
+use kanjo_types::{ChainId, Hash, Operation, TransactionId, UserId};
+
+/// The result of one operation.
+pub(crate) type OperationResult = Result<(), ResultCode>;
+
+/// Who signed a transaction, and when it executes.
+#[derive(Clone, Copy)]
+pub(crate) struct Context<'a> {
+    pub block: BlockContext,
+    pub id: TransactionId,
+    pub author: UserId,
+    /// The signers other than the author.
+    pub parties: &'a [UserId],
+    /// The header hashes of the blocks that evidence refers to, in ascending order of height.
+    pub headers: &'a [(u64, Hash)],
+}
+
+impl Context<'_> {
+    /// Returns the context of a system transaction, which nobody signs.
+    pub(crate) fn system(block: BlockContext, id: TransactionId) -> Self {
+        Self { block, id, author: LEDGER, parties: &[], headers: &[] }
+    }
+}
+
+/// A transaction that is being executed.
+pub(crate) struct Transaction<'a> {
+    state: &'a State,
+    context: Context<'a>,
+    operation: u32,
+    /// Borrowed, so that consecutive transactions reuse its allocations.
+    pub writes: &'a mut WriteSet,
+}
+
+impl<'a> Transaction<'a> {
+    /// Begins a transaction, and discards what `writes` held.
+    pub(crate) fn begin(state: &'a State, writes: &'a mut WriteSet, context: Context<'a>) -> Self {
+        writes.clear();
+        writes.billed_user = context.author;
+        Self { state, context, operation: 0, writes }
+    }
+
+    /// Seeds the caches with what admission has already looked up.
+    pub(crate) fn use_resolved_reads(
+        &mut self,
+        resolved: &ResolvedReads,
+        operations: &[Operation],
+    ) {
+        self.writes.state_slots = resolved.state_slots;
+        if let [Operation::Transfer { from, to, .. }] = operations
+            && let Some([payer, payee]) = resolved.wallets
+            && from != to
+            && self.state.is_current(resolved)
+        {
+            self.writes.resolved_wallets.push(*from, payer);
+            self.writes.resolved_wallets.push(*to, payee);
+        }
+    }
+
+    pub(crate) fn begin_operation(&mut self, index: u32) {
+        self.operation = index;
+    }
+
+    /// Returns the index of the current operation.
+    pub(crate) fn operation(&self) -> u32 {
+        self.operation
+    }
+
+    pub(crate) fn committed(&self) -> Committed<'a> {
+        self.state.committed()
+    }
+
+    pub(crate) fn settings(&self) -> &'a Settings {
+        &self.state.settings
+    }
+
+    pub(crate) fn chain(&self) -> ChainId {
+        self.settings().chain
+    }
+
+    /// Returns the transaction id, from which the ids of the items that it creates are derived.
+    pub(crate) fn id(&self) -> TransactionId {
+        self.context.id
+    }
+
+    pub(crate) fn block(&self) -> BlockContext {
+        self.context.block
+    }
+
+    pub(crate) fn time_ms(&self) -> u64 {
+        self.context.block.time_ms
+    }
+
+    pub(crate) fn headers(&self) -> &'a [(u64, Hash)] {
+        self.context.headers
+    }
+
+    pub(crate) fn author(&self) -> UserId {
+        self.context.author
+    }
+
+    /// Returns all signers, the author first.
+    pub(crate) fn signers(&self) -> impl Iterator<Item = UserId> + use<'a> {
+        std::iter::once(self.author()).chain(self.context.parties.iter().copied())
+    }
+
+    pub(crate) fn signed_by(&self, user: &UserId) -> bool {
+        self.author() == *user || self.context.parties.contains(user)
+    }
+
+    /// Runs `rule` as if `user` were the only signer, and charges new rows to that user's quota.
+    /// With [`LEDGER`], it has nobody's authority and nobody is charged.
+    pub(crate) fn on_behalf_of<T>(&mut self, user: UserId, rule: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = (self.context, self.writes.billed_user);
+        self.context = Context { author: user, parties: &[], ..self.context };
+        self.writes.billed_user = user;
+        let result = rule(self);
+        (self.context, self.writes.billed_user) = outer;
+        result
+    }
+
+    /// Runs `rule`, and discards its effects if it fails. Its work counts either way.
+    pub(crate) fn atomically<T>(
+        &mut self,
+        rule: impl FnOnce(&mut Self) -> Result<T, ResultCode>,
+    ) -> Result<T, ResultCode> {
+        let savepoint = self.writes.savepoint();
+        let result = rule(self);
+        if result.is_err() {
+            self.writes.rollback_to(savepoint);
+        }
+        self.writes.release(savepoint);
+        result
+    }
+
+    /// Discards all effects of a transaction that has failed. The rows that it writes from now on
+    /// are committed despite the failure, and are charged to no quota.
+    pub(crate) fn restart_after_failure(&mut self) {
+        let work = (std::mem::take(&mut self.writes.work), self.writes.gas_work);
+        self.writes.clear();
+        (self.writes.work, self.writes.gas_work) = work;
+        self.writes.survives_failure = true;
+    }
+
+    /// Completes the write set for the commit.
+    pub(crate) fn finish(mut self) {
+        self.stage_quota_records();
+    }
+
+    pub(crate) fn work(&self) -> &WorkBudget {
+        &self.writes.work
+    }
+
+    /// Counts work that is about to be done, and fails if the budget does not cover it.
+    pub(crate) fn charge_work(&self, units: usize) -> OperationResult {
+        self.writes.work.charge(units)
+    }
+
+    /// Checks that the transaction is still within its work budget, the weight limit and the
+    /// quotas.
+    pub(crate) fn check_limits(&self) -> OperationResult {
+        self.work().check()?;
+        if self.writes.weight > WEIGHT_MAX {
+            return Err(ResultCode::WorkLimit);
+        }
+        if self.writes.is_over_quota { Err(ResultCode::QuotaExceeded) } else { Ok(()) }
+    }
+
+    /// Returns the first signer who is an operator.
+    pub(crate) fn signing_operator(&self) -> Option<UserId> {
+        self.signers().find(|signer| self.settings().is_operator(signer))
+    }
+}
+
+impl State {
+    /// Runs a query with the look-ups of the rules, on an empty write set.
+    pub(crate) fn read<T>(&self, query: impl FnOnce(&Transaction<'_>) -> T) -> T {
+        let context = Context::system(self.latest_block(), TransactionId::default());
+        query(&Transaction::begin(self, &mut WriteSet::default(), context))
+    }
+}

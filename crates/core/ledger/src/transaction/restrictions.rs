@@ -1,0 +1,130 @@
+//! What can restrict a wallet: terms, freezes, suspension, closure, and being bound to a zone.
+
+use crate::state::says_closed;
+use crate::transaction::{OperationResult, Transaction};
+use kanjo_types::money::FreezeTarget;
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::quota::SuspensionRecord;
+use kanjo_types::record::auxiliary::{ClosureRecord, Freeze, Links};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::zone::binding::{MirrorTokenRecord, is_zone_wallet_number};
+use kanjo_types::{Amount, TokenId, UserId, WalletId};
+
+/// The terms that the approver set for a wallet. The default applies if it set none.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Terms {
+    pub approved: bool,
+    pub class: u8,
+    pub credit: Amount,
+    pub floor: Amount,
+}
+
+pub(crate) fn as_mirror_token(record: &Record) -> Option<&MirrorTokenRecord> {
+    match record {
+        Record::MirrorToken(token) => Some(token),
+        _ => None,
+    }
+}
+
+impl Transaction<'_> {
+    /// Returns the terms that the approver set for a wallet.
+    pub(crate) fn terms(&self, wallet: WalletId, token: TokenId) -> Terms {
+        match self.auxiliary_record(Table::Terms, RowKey::wallet_state(wallet, token)) {
+            Some(Record::Terms(terms)) => Terms {
+                approved: terms.approved,
+                class: terms.class,
+                credit: terms.credit,
+                floor: terms.floor,
+            },
+            _ => Terms::default(),
+        }
+    }
+
+    /// Returns the freeze on `target` that is in force at `time_ms`.
+    pub(crate) fn freeze_at(
+        &self,
+        token: TokenId,
+        target: FreezeTarget,
+        time_ms: u64,
+    ) -> Option<Freeze> {
+        match self.auxiliary_record(Table::Freezes, RowKey::freeze(token, target)) {
+            Some(Record::Freeze(record)) => record.at(time_ms),
+            _ => None,
+        }
+    }
+
+    /// Returns a user's latest suspension or resumption, including pending writes.
+    pub(crate) fn suspension(&self, user: UserId) -> Option<&SuspensionRecord> {
+        match self.auxiliary_record(Table::Suspensions, RowKey::user(user))? {
+            Record::Suspension(record) => Some(record),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_suspended(&self, user: UserId) -> bool {
+        self.suspension(user).is_some_and(|record| record.suspended)
+    }
+
+    /// Like [`State::is_closed`], including this transaction's pending writes.
+    pub(crate) fn is_closed(&self, wallet: WalletId) -> bool {
+        says_closed(self.auxiliary_record(Table::Closures, RowKey::wallet(wallet)))
+    }
+
+    /// Reopens a wallet, if it is closed, before it receives money that must not be stopped.
+    pub(crate) fn reopen(&mut self, wallet: WalletId) {
+        if self.is_closed(wallet) {
+            self.stage_closure(wallet, false);
+        }
+    }
+
+    pub(crate) fn stage_closure(&mut self, wallet: WalletId, closed: bool) {
+        let (links, since_ms) = (Links::default(), self.time_ms());
+        let record = ClosureRecord { wallet, links, closed, since_ms };
+        self.stage_auxiliary(Record::Closure(Box::new(record)));
+    }
+
+    /// Checks that the wallets are open to ordinary payments in `token`: none is closed or a zone
+    /// wallet, and the token is no mirror.
+    pub(crate) fn check_open(&self, token: TokenId, wallets: &[WalletId]) -> OperationResult {
+        self.check_not_zone_money(token, wallets)?;
+        if self.writes.auxiliary.is_empty() && self.committed().is_empty(Table::Closures) {
+            return Ok(());
+        }
+        let is_closed = |wallet: &WalletId| {
+            self.current_state(*wallet, token).0 == Amount::ZERO && self.is_closed(*wallet)
+        };
+        if wallets.iter().any(is_closed) { Err(ResultCode::WalletClosed) } else { Ok(()) }
+    }
+
+    pub(crate) fn mirror_token(&self, token: TokenId) -> Option<&MirrorTokenRecord> {
+        self.auxiliary_record(Table::MirrorTokens, RowKey::token(token)).and_then(as_mirror_token)
+    }
+
+    /// Checks that the token is no mirror and none of the wallets is a zone wallet.
+    pub(crate) fn check_not_zone_money(
+        &self,
+        token: TokenId,
+        wallets: &[WalletId],
+    ) -> OperationResult {
+        if self.may_have_rows(Table::MirrorTokens) && self.mirror_token(token).is_some() {
+            return Err(ResultCode::MirrorToken);
+        }
+        wallets.iter().try_for_each(|wallet| self.check_not_zone_wallet(*wallet))
+    }
+
+    pub(crate) fn check_not_zone_wallet(&self, wallet: WalletId) -> OperationResult {
+        let is_zone_wallet = self.may_have_rows(Table::Bindings) && self.is_zone_wallet(wallet);
+        if is_zone_wallet { Err(ResultCode::ZoneWallet) } else { Ok(()) }
+    }
+
+    /// The wallets of a transfer are already resolved, so for them this reads no row.
+    pub(crate) fn is_zone_wallet(&self, wallet: WalletId) -> bool {
+        if let Some(resolved) = self.writes.resolved_wallets.get(&wallet) {
+            return resolved.is_zone_wallet;
+        }
+        match self.writes.wallets.get(&wallet) {
+            Some(write) => is_zone_wallet_number(write.number),
+            None => self.committed().wallet(wallet).is_some_and(|row| row.is_zone_wallet),
+        }
+    }
+}
