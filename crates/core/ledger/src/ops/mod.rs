@@ -49,7 +49,6 @@ use crate::ops::zone::packet::relay_packets;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{self, CURVE_OPERATION, DEFINITION, OPERATION, ROW_WRITTEN};
 use kanjo_types::Operation;
-use kanjo_types::journal::Posting;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::transaction::LEDGER;
 
@@ -58,8 +57,7 @@ pub(crate) fn apply_within_limits(
     tx: &mut Transaction<'_>,
     operation: &Operation,
 ) -> OperationResult {
-    tx.writes.postings.extend(Posting::implied_by(tx.operation(), operation));
-    let first_posting = tx.writes.postings.len();
+    let first_posting = tx.postings().len();
     apply(tx, operation)?;
     add_postings_to_bindings(tx, first_posting)?;
     tx.check_limits()
@@ -80,8 +78,8 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::CreateToken { .. } => create_token(price(2 * ROW_WRITTEN)?, operation),
         Operation::Issue { token, to, amount } => issue(price(0)?, *token, *to, *amount),
         Operation::Redeem { token, from, amount } => redeem(price(0)?, *token, *from, *amount),
-        Operation::Transfer { token, from, to, amount, .. } => {
-            transfer(price(0)?, *token, *from, *to, *amount)
+        Operation::Transfer { token, from, to, amount, reference } => {
+            transfer(price(0)?, *token, *from, *to, *amount, reference)
         }
         Operation::RotateKeys { user, access } => {
             rotate_keys(price(2 * ROW_WRITTEN)?, *user, access)

@@ -15,7 +15,9 @@
 //! - A member's account changes only with its signature.
 //! - A settlement is atomic across all members in it.
 
-use crate::ops::money::supply::{check_issuer, deposit, withdraw};
+use crate::ops::money::supply::check_issuer;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_netting::settlement::{
     Accounts, Pair, Payout, SettledPrefix, Settlement, SettlementError, paid_in,
@@ -166,9 +168,9 @@ pub(crate) fn pay_into_netting(
     if !tx.signed_by(&owner) {
         return Err(ResultCode::NotWalletOwner);
     }
-    withdraw(tx, netting.token, from, amount)?;
     let accounts = (Account::Balance(from), Account::Netting(id));
-    tx.add_posting(Posting::new(PostingKind::PayIn, netting.token, accounts, amount));
+    let posting = Posting::new(PostingKind::PayIn, netting.token, accounts, amount);
+    tx.move_money(Movement::new(MoveReason::IntoNetting, posting))?;
     let held = netting.held.checked_add(amount).filter(|held| held.0 <= HELD_MAX);
     netting.held = held.ok_or(ResultCode::BalanceOverflow)?;
     let units = u64::try_from(amount.0).map_err(|_| ResultCode::BalanceOverflow)?;
@@ -197,9 +199,10 @@ pub(crate) fn pay_out_of_netting(
     account.balance = after.ok_or(ResultCode::NettingBalanceChanged)?;
     let held = netting.held.checked_sub(amount);
     netting.held = held.ok_or(ResultCode::InsufficientFunds)?;
-    deposit(tx, netting.token, to, amount)?;
+    tx.owner_of(to).ok_or(ResultCode::UnknownTargetWallet)?;
     let accounts = (Account::Netting(id), Account::Balance(to));
-    tx.add_posting(Posting::new(PostingKind::PayOut, netting.token, accounts, amount));
+    let posting = Posting::new(PostingKind::PayOut, netting.token, accounts, amount);
+    tx.move_money(Movement::new(MoveReason::OutOfNetting, posting))?;
     stage_netting(tx, netting);
     tx.stage_auxiliary(Record::NettingAccount(Box::new(account)));
     Ok(())

@@ -3,9 +3,10 @@
 use crate::state::resolved::ResolvedWallet;
 use crate::state::table::{Row as _, Slot};
 use crate::state::{BlockContext, State};
+use crate::transaction::money::balance::{PreviousState, StateWrite};
 use crate::transaction::relations::LinkTarget;
 use crate::transaction::retirement::SlotChooser;
-use crate::transaction::write_set::{PreviousState, StateWrite, WriteKey, WriteSet};
+use crate::transaction::write_set::{WriteKey, WriteSet};
 use bytes::Bytes;
 use kanjo_types::fast_path::FastPath;
 use kanjo_types::invariant::guaranteed;
@@ -192,8 +193,8 @@ impl State {
             wallet,
             token,
             version: before.map_or(0, |before| before.version) + 1,
-            balance: write.balance,
-            extra: write.extra.canonical(),
+            balance: write.balance(),
+            extra: write.extra().canonical(),
             previous: before.map_or(Hash::ZERO, |before| before.hash),
             transaction,
             wallet_record: resolved.hash,
@@ -305,7 +306,7 @@ impl WriteSet {
         let named: NamedRows = writes().map(|(key, _)| walk.is_next(*key)).collect();
         let kept = writes()
             .zip(&named)
-            .map(|((key, write), named)| (*key, *named && write.extra.canonical().is_none()));
+            .map(|((key, write), named)| (*key, *named && write.extra().canonical().is_none()));
         let spent_of = |key| {
             let before = self.states.get(&key)?.before?;
             Some(SpentState { state: before.hash, transaction: before.transaction })
@@ -326,8 +327,8 @@ impl WriteSet {
         let plain = writes.next().is_none()
             && payer.0 == (*from, *token)
             && payee.0 == (*to, *token)
-            && payer.1.extra == StateExtra::default()
-            && payee.1.extra == StateExtra::default();
+            && *payer.1.extra() == StateExtra::default()
+            && *payee.1.extra() == StateExtra::default();
         let spent_of = |before: PreviousState| SpentState {
             state: before.hash,
             transaction: before.transaction,

@@ -10,7 +10,6 @@
 
 pub(crate) mod commit;
 pub(crate) mod money;
-mod postings;
 mod quota;
 pub(crate) mod relations;
 pub(crate) mod restrictions;
@@ -55,6 +54,8 @@ pub(crate) struct Transaction<'a> {
     state: &'a State,
     context: Context<'a>,
     operation: u32,
+    /// Whether [`Transaction::move_netted`] is running, which checks the funds at its end.
+    defers_funds_check: bool,
     /// Borrowed, so that consecutive transactions reuse its allocations.
     pub writes: &'a mut WriteSet,
 }
@@ -64,7 +65,7 @@ impl<'a> Transaction<'a> {
     pub(crate) fn begin(state: &'a State, writes: &'a mut WriteSet, context: Context<'a>) -> Self {
         writes.clear();
         writes.billed_user = context.author;
-        Self { state, context, operation: 0, writes }
+        Self { state, context, operation: 0, defers_funds_check: false, writes }
     }
 
     /// Seeds the caches with what admission has already looked up.

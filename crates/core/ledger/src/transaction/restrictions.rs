@@ -70,13 +70,6 @@ impl Transaction<'_> {
         says_closed(self.auxiliary_record(Table::Closures, RowKey::wallet(wallet)))
     }
 
-    /// Reopens a wallet, if it is closed, before it receives money that must not be stopped.
-    pub(crate) fn reopen(&mut self, wallet: WalletId) {
-        if self.is_closed(wallet) {
-            self.stage_closure(wallet, false);
-        }
-    }
-
     pub(crate) fn stage_closure(&mut self, wallet: WalletId, closed: bool) {
         let (links, since_ms) = (Links::default(), self.time_ms());
         let record = ClosureRecord { wallet, links, closed, since_ms };

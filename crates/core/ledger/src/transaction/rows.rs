@@ -74,22 +74,6 @@ impl Transaction<'_> {
         rules.map(|rules| rules.at(time_ms))
     }
 
-    /// Returns the pending write of a token, creating it from the current row on first access.
-    pub(crate) fn stage_token(&mut self, token: TokenId) -> Option<&mut TokenRecord> {
-        let position = match self.writes.tokens.position(&token) {
-            Some(position) => position,
-            None => {
-                let row = self.committed().token(token)?;
-                let mut record = row.record.clone();
-                record.version += 1;
-                record.previous = row.hash();
-                self.writes.order.push(WriteKey::Token(token));
-                self.writes.tokens.push(token, record)
-            }
-        };
-        self.writes.tokens.at_mut(position)
-    }
-
     /// Stages a token under the next id, and returns that id. The caller must check authorization.
     pub(crate) fn stage_new_token(
         &mut self,

@@ -6,18 +6,17 @@
 //! journalled. Work is the one thing that a rollback does not undo.
 
 use crate::state::resolved::{ResolvedWallet, StateSlots};
-use crate::state::table::Slot;
+use crate::transaction::money::balance::StateWrite;
 use crate::transaction::relations::RelationWrites;
 use hashbrown::HashMap;
 use kanjo_evm::GasBudget;
 use kanjo_expression::WorkBudget;
 use kanjo_types::contract::EvmCall;
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Balances, Posting};
+use kanjo_types::journal::Posting;
 use kanjo_types::money::AdminAction;
 use kanjo_types::quota::{QuotaRecord, Quotas};
-use kanjo_types::record::{Record, RowKey, StateExtra, Table, TokenRecord};
-use kanjo_types::stored::Location;
+use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{
     Access, Address, Amount, ClientId, Hash, PendingId, TokenId, UserId, WalletId, codec,
@@ -184,25 +183,6 @@ pub(crate) struct WalletWrite {
     pub number: u64,
 }
 
-/// The previous version of a wallet state, which the new version links to.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct PreviousState {
-    pub hash: Hash,
-    pub version: u64,
-    pub transaction: Hash,
-    pub at: Location,
-    pub slot: Slot,
-    pub balances: Balances,
-}
-
-/// A pending write of a wallet state.
-#[derive(Debug, Clone)]
-pub(crate) struct StateWrite {
-    pub before: Option<PreviousState>,
-    pub balance: Amount,
-    pub extra: StateExtra,
-}
-
 /// A pending write of a user's quota record.
 #[derive(Debug, Clone)]
 pub(crate) struct QuotaWrite {
@@ -265,9 +245,9 @@ pub(crate) struct WriteSet {
     pub(super) auxiliary: WriteMap<(Table, RowKey), Record>,
     pub(super) order: Vec<WriteKey>,
     /// The fees collected.
-    pub fees: Vec<(TokenId, Amount)>,
+    pub(super) fees: Vec<(TokenId, Amount)>,
     /// The postings so far, in order of their numbers.
-    pub postings: Vec<Posting>,
+    pub(super) postings: Vec<Posting>,
     /// The total [`weight`] of the writes so far.
     pub weight: usize,
     /// The head of the chain of this transaction's last reservation, which the next one may join.

@@ -16,8 +16,10 @@ mod relay;
 use crate::ops::bridge::relay::relay_batch;
 use crate::ops::contract::address::stage_keyless_user;
 use crate::ops::money::supply::check_issuer;
+use crate::ops::money::transfer::Payment;
 use crate::ops::zone::client::check_zone_governors;
-use crate::transaction::money::PaymentRules;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
 use kanjo_evm::bridge::GUEST_PREFIX;
@@ -196,10 +198,8 @@ fn send_outbound(
     timeout_s: u32,
 ) -> OperationResult {
     let mut bridge = find_bridge(tx, id)?;
-    let payment = tx.payment(token, from, bridge.escrow, amount)?;
-    if !tx.signed_by(&payment.from_owner) {
-        return Err(ResultCode::NotWalletOwner);
-    }
+    let payment = Payment::now(tx, token, from, bridge.escrow, amount)?;
+    payment.check_signed(tx)?;
     let mut bridged = bridged_token(tx, id, token).ok_or(ResultCode::NotBridged)?;
     let BridgeLimits { daily, minimum } = bridged.limits;
     let usage = bridged.outbound.after(amount, daily, tx.time_ms());
@@ -220,15 +220,11 @@ fn send_outbound(
         result: None,
     };
     let accounts = (Account::Balance(from), Account::Reserved(bridge.escrow));
-    tx.add_posting(bridge_posting(&transfer, token, accounts));
-    // By allowing the bridge, the issuer has approved its escrow.
-    let rules = tx.rules(token, tx.time_ms());
-    let rules = rules.map(|rules| PaymentRules { allow_list: false, ..rules });
-    tx.check_open(token, &[from])?;
-    let fee = tx.charge_payer(rules, &payment)?;
-    tx.stage_state(bridge.escrow, token).extra.reserved.0 += amount.0;
+    tx.move_money(Movement::new(
+        MoveReason::BridgeOutbound,
+        bridge_posting(&transfer, token, accounts),
+    ))?;
     bridged.in_flight.0 += amount.0;
-    tx.collect_fee(token, rules.and_then(PaymentRules::fee_receiver), fee)?;
     tx.stage_auxiliary(Record::Bridge(bridge));
     tx.stage_auxiliary(Record::BridgeToken(bridged));
     tx.stage_auxiliary(Record::BridgeTransfer(Box::new(transfer)));

@@ -6,9 +6,8 @@
 
 use crate::ops::bridge::{bridge_posting, bridged_token, find_bridge, guest_token};
 use crate::ops::contract::address::wallet_at_address;
-use crate::ops::money::supply::{deposit, issue_to};
-use crate::ops::zone::mirror::book_redemption;
-use crate::ops::zone::order::unreserve;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{CURVE_OPERATION, OPERATION};
 use kanjo_evm::bridge::{
@@ -98,13 +97,12 @@ fn finish_outbound(
     if !result.is_ok() {
         // Otherwise transfers that are bound to fail could exhaust the limit at no cost.
         bridged.outbound.used.0 = bridged.outbound.used.0.saturating_sub(sent.amount.0);
-        unreserve(tx, bridge.escrow, token, sent.amount);
-        tx.reopen(wallet);
-        assert!(tx.credit(wallet, token, sent.amount).is_ok(), "no balance exceeds the supply");
-        tx.add_posting(bridge_posting(&sent, token, (Reserved(bridge.escrow), Balance(wallet))));
-    } else if bridged.guest.is_some() {
-        unreserve(tx, bridge.escrow, token, sent.amount);
-        book_redemption(tx, bridge_posting(&sent, token, (Reserved(bridge.escrow), Issuance)));
+    }
+    // A token of this ledger that has arrived stays in the escrow.
+    let to = if result.is_ok() { bridged.guest.map(|_| Issuance) } else { Some(Balance(wallet)) };
+    if let Some(to) = to {
+        let posting = bridge_posting(&sent, token, (Reserved(bridge.escrow), to));
+        tx.move_guaranteed(Movement::new(MoveReason::BridgeOutcome, posting));
     }
     tx.stage_auxiliary(Record::BridgeToken(bridged));
     tx.stage_auxiliary(Record::BridgeTransfer(sent));
@@ -164,18 +162,17 @@ fn pay_inbound(
     let usage = bridged.inbound.after(amount, bridged.limits.daily, tx.time_ms());
     bridged.inbound = usage.ok_or(ResultCode::BridgeLimit)?;
     let from = if bridged.guest.is_some() {
-        issue_to(tx, token, to, amount)?;
         Issuance
     } else {
         let (_, escrow) = tx.current_state(bridge.escrow, token);
         if amount.0 > escrow.reserved.0 - bridged.in_flight.0 {
             return Err(ResultCode::EscrowExceeded);
         }
-        unreserve(tx, bridge.escrow, token, amount);
-        deposit(tx, token, to, amount)?;
         Reserved(bridge.escrow)
     };
-    tx.add_posting(bridge_posting(transfer, token, (from, Balance(to))));
+    tx.owner_of(to).ok_or(ResultCode::UnknownTargetWallet)?;
+    let posting = bridge_posting(transfer, token, (from, Balance(to)));
+    tx.move_money(Movement::new(MoveReason::BridgeInbound, posting))?;
     tx.stage_auxiliary(Record::BridgeToken(bridged));
     Ok(())
 }

@@ -1,9 +1,12 @@
-//! The ledger as the EVM's host. A contract's payment is [`Transaction::pay`], like any other.
+//! The ledger as the EVM's host. A contract's payment follows the token's rules like any other.
 
 use crate::ops::contract::address::{current_address_of, open_address, wallet_at_address};
+use crate::ops::money::transfer::Payment;
 use crate::ops::zone::mirror::find_mirror;
 use crate::ops::zone::order::accept_order;
 use crate::transaction::Transaction;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::write_set::Savepoint;
 use crate::work::OPERATION;
 use kanjo_evm::{Fee, Host, Order, Transfer, facade};
@@ -75,18 +78,13 @@ impl Host for LedgerHost<'_, '_> {
             ResultCode::NotPermitted => ResultCode::UnknownTargetWallet,
             other => other,
         })?;
-        let payment = tx.payment(transfer.token, from, to, transfer.amount)?;
-        // An allowance must not outlast the right to sign.
-        if tx.is_suspended(payment.from_owner) {
-            return Err(ResultCode::UserSuspended);
-        }
+        let payment = Payment::now(tx, transfer.token, from, to, transfer.amount)?;
         let posting =
             payment.posting(PostingKind::Payment).with_item(Item::Contract(self.contract));
-        tx.add_posting(posting);
-        tx.pay(&payment)?;
-        let fee = tx.writes.postings.last().filter(|last| last.kind == PostingKind::Fee);
-        Ok(fee.map_or_else(Fee::default, |fee| {
-            let receiver = fee.to.wallet().and_then(|wallet| current_address_of(tx, wallet));
+        let fee = tx.move_money(Movement::new(MoveReason::Contract, posting))?;
+        let receiver = fee.receiver.filter(|_| fee.amount > Amount::ZERO);
+        Ok(receiver.map_or_else(Fee::default, |wallet| {
+            let receiver = current_address_of(tx, wallet);
             Fee { amount: fee.amount, receiver: guaranteed(receiver, "a wallet receives the fee") }
         }))
     }

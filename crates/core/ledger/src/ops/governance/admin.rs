@@ -3,9 +3,11 @@
 
 use crate::ops::governance::approval::stage_grant;
 use crate::ops::money::reversal::reverse;
-use crate::ops::money::supply::{check_fee_receiver, issue_to, redeem_from};
+use crate::ops::money::supply::check_fee_receiver;
 use crate::ops::zone::binding::touch_bindings_of;
 use crate::ops::zone::mirror::check_not_mirror_user;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::write_set::UserWrite;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
@@ -100,8 +102,8 @@ pub(crate) fn execute_action(
         AdminAction::Issue { token, to, amount } => {
             let accounts = (Account::Issuance, Account::Balance(*to));
             let posting = Posting::new(PostingKind::Issue, *token, accounts, *amount);
-            tx.add_posting(posting.with_item(Item::Action(record.id)));
-            issue_to(tx, *token, *to, *amount)
+            let posting = posting.with_item(Item::Action(record.id));
+            tx.move_money(Movement::new(MoveReason::Issue, posting)).map(drop)
         }
         AdminAction::Redeem { token, from, amount } => {
             let owner = tx.wallet_owner(*from, *token);
@@ -111,8 +113,8 @@ pub(crate) fn execute_action(
             }
             let accounts = (Account::Balance(*from), Account::Issuance);
             let posting = Posting::new(PostingKind::Redeem, *token, accounts, *amount);
-            tx.add_posting(posting.with_item(Item::Action(record.id)));
-            redeem_from(tx, *token, *from, *amount)
+            let posting = posting.with_item(Item::Action(record.id));
+            tx.move_money(Movement::new(MoveReason::ApprovedRedeem, posting)).map(drop)
         }
         AdminAction::Freeze { token, target, direction, until_ms } => {
             let freeze = Freeze { direction: *direction, until_ms: *until_ms };
@@ -203,8 +205,7 @@ fn set_terms(tx: &mut Transaction<'_>, action: &ActionRecord) {
 /// period. Any previously announced policy is discarded.
 fn set_policy(tx: &mut Transaction<'_>, token: TokenId, policy: &Policy) -> OperationResult {
     let time_ms = tx.time_ms();
-    let record = tx.stage_token(token).ok_or(ResultCode::UnknownToken)?;
-    let rules = record.rules.as_deref_mut().ok_or(ResultCode::PolicyForbids)?;
+    let rules = tx.token_rules_mut(token).ok_or(ResultCode::PolicyForbids)?;
     change_policy(rules, policy, time_ms);
     Ok(())
 }

@@ -1,7 +1,10 @@
 //! Bundles (atomic multi-party payments whose approvals are collected on the ledger) and
 //! conditions.
 
+use crate::ops::money::transfer::Payment;
 use crate::ops::tables::condition::require_rows;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{OPERATION, ROW_SCANNED};
 use kanjo_types::journal::{Item, PostingKind};
@@ -73,7 +76,7 @@ pub(crate) fn propose_bundle(
     let is_party = |user: &UserId| *user == tx.author() || parties.contains(user);
     let mut all_payers_in = true;
     for leg in legs {
-        let payment = tx.future_payment(leg.token, leg.from, leg.to, leg.amount)?;
+        let payment = Payment::later(tx, leg.token, leg.from, leg.to, leg.amount)?;
         all_payers_in &= is_party(&payment.from_owner);
     }
     if !all_payers_in {
@@ -150,10 +153,10 @@ fn pay_when_agreed(tx: &mut Transaction<'_>, mut bundle: BundleRecord) -> Operat
             require(tx, condition)?;
         }
         for leg in &bundle.legs {
-            let payment = tx.payment(leg.token, leg.from, leg.to, leg.amount)?;
+            let payment = Payment::now(tx, leg.token, leg.from, leg.to, leg.amount)?;
             let posting = payment.posting(PostingKind::Bundle).with_reference(&leg.reference);
-            tx.add_posting(posting.with_item(Item::Bundle(bundle.id)));
-            tx.pay(&payment)?;
+            let posting = posting.with_item(Item::Bundle(bundle.id));
+            tx.move_money(Movement::new(MoveReason::Bundle, posting))?;
         }
         bundle.status = BundleStatus::Done;
     }

@@ -4,6 +4,8 @@
 //! claim is settled, which anyone may request. Settlement is part of the reversal: freezes, fees
 //! and limits do not apply.
 
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
@@ -31,16 +33,11 @@ pub(crate) fn settle_claim(tx: &mut Transaction<'_>, claim: ClaimId) -> Operatio
     if paid == Amount::ZERO {
         return Err(ResultCode::NothingToPay);
     }
-    tx.wallet_owner(debtor, token).ok_or(ResultCode::UnknownSourceWallet)?;
-    tx.wallet_owner(creditor, token).ok_or(ResultCode::UnknownTargetWallet)?;
-    let write = tx.stage_state(debtor, token);
-    write.balance = Amount(write.balance.0.saturating_sub(paid.0));
-    write.extra.claims = Amount(write.extra.claims.0.saturating_sub(paid.0));
-    tx.reopen(creditor);
-    tx.credit(creditor, token, paid)?;
+    let claims = tx.claims_mut(debtor, token);
+    claims.0 = claims.0.saturating_sub(paid.0);
     let accounts = (Account::Balance(debtor), Account::Balance(creditor));
     let posting = Posting::new(PostingKind::Claim, token, accounts, paid);
-    tx.add_posting(posting.with_item(Item::Claim(claim)));
+    tx.move_money(Movement::new(MoveReason::Reversal, posting.with_item(Item::Claim(claim))))?;
     record.paid = Amount(record.paid.0.saturating_add(paid.0));
     tx.stage_auxiliary(Record::Claim(Box::new(record)));
     Ok(())
@@ -62,8 +59,8 @@ pub(crate) fn create_claims(
 ) -> OperationResult {
     for (part, debt) in (0u32..).zip(debt) {
         let amount = Amount(debt.amount);
-        let extra = &mut tx.stage_state(debt.debtor, token).extra;
-        extra.claims = extra.claims.checked_add(amount).ok_or(ResultCode::BalanceOverflow)?;
+        let claims = tx.claims_mut(debt.debtor, token);
+        *claims = claims.checked_add(amount).ok_or(ResultCode::BalanceOverflow)?;
         tx.stage_auxiliary(Record::Claim(Box::new(ClaimRecord {
             id: ClaimId::derive(tx.id(), tx.operation(), part),
             links: Links::default(),

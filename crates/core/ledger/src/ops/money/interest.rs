@@ -1,11 +1,13 @@
 //! Interest payments on current balances.
 
 use crate::ops::money::supply::check_issuer;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::share_of;
-use kanjo_types::{Amount, Operation, TokenId, UserId, WalletId};
+use kanjo_types::{Amount, Operation, TokenId, WalletId};
 
 /// An annual rate in parts per million, applied for `days` out of a `year` of days.
 #[derive(Clone, Copy)]
@@ -32,52 +34,51 @@ pub(crate) fn pay_interest(tx: &mut Transaction<'_>, operation: &Operation) -> O
     let (token, from) = (*token, *from);
     tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
     let owner = tx.owner_of(from).ok_or(ResultCode::UnknownSourceWallet)?;
-    let target = |wallet: &WalletId| Some((*wallet, tx.owner_of(*wallet)?));
-    let targets: Option<Vec<(WalletId, UserId)>> = to.iter().map(target).collect();
-    let mut targets = targets.ok_or(ResultCode::UnknownTargetWallet)?;
-    targets.retain(|(wallet, _)| *wallet != from);
+    if to.iter().any(|wallet| tx.owner_of(*wallet).is_none()) {
+        return Err(ResultCode::UnknownTargetWallet);
+    }
+    let targets: Vec<WalletId> = to.iter().copied().filter(|wallet| *wallet != from).collect();
     check_issuer(tx, token)?;
     if !tx.signed_by(&owner) {
         return Err(ResultCode::NotWalletOwner);
     }
-    tx.check_open(token, &[from])?;
-    check_interest(tx, token, (from, owner), &targets)?;
+    check_interest(tx, token, from, &targets)?;
     let rate = Rate { ppm: *rate_ppm, days: *days, year: *year };
     let mut paid = false;
-    for (wallet, _) in targets {
+    for wallet in targets {
         let (balance, _) = tx.current_state(wallet, token);
         // On overflow, no wallet could hold enough to pay the interest.
         let interest = rate.interest_on(balance).ok_or(ResultCode::InsufficientFunds)?;
         if interest == Amount::ZERO {
             continue;
         }
-        tx.charge(from, token, interest)?;
-        tx.credit(wallet, token, interest)?;
-        let accounts = (Account::Balance(from), Account::Balance(wallet));
-        tx.add_posting(Posting::new(PostingKind::Interest, token, accounts, interest));
+        tx.move_money(interest_payment(token, from, Account::Balance(wallet), interest))?;
         paid = true;
     }
     if paid { Ok(()) } else { Err(ResultCode::NothingToPay) }
 }
 
-/// Checks that neither the payer nor any receiver is frozen and that the payer owes no claims.
+fn interest_payment(token: TokenId, from: WalletId, to: Account, amount: Amount) -> Movement {
+    let accounts = (Account::Balance(from), to);
+    Movement::new(
+        MoveReason::Interest,
+        Posting::new(PostingKind::Interest, token, accounts, amount),
+    )
+}
+
+/// Checks the payer and every receiver, including those whose interest will round to zero. As in
+/// a single payment, a frozen receiver is reported before the payer's open claim.
 fn check_interest(
     tx: &Transaction<'_>,
     token: TokenId,
-    from: (WalletId, UserId),
-    targets: &[(WalletId, UserId)],
+    from: WalletId,
+    targets: &[WalletId],
 ) -> OperationResult {
-    let Some(rules) = tx.rules(token, tx.time_ms()) else { return Ok(()) };
-    if rules.freezable {
-        tx.check_freezes(token, tx.time_ms(), Some(from), None)?;
-        for target in targets {
-            tx.check_freezes(token, tx.time_ms(), None, Some(*target))?;
-        }
-    }
-    if tx.current_state(from.0, token).1.claims.0 > 0 {
-        return Err(ResultCode::ClaimOpen);
-    }
-    Ok(())
+    // No rule applies to the clearing account, so the first check is of the payer alone.
+    let receivers = targets.iter().map(|wallet| Account::Balance(*wallet));
+    let check = |to| tx.check_movement(&interest_payment(token, from, to, Amount::ZERO)).err();
+    let failures = std::iter::once(Account::Clearing).chain(receivers).filter_map(check);
+    failures.min_by_key(|code| *code == ResultCode::ClaimOpen).map_or(Ok(()), Err)
 }
 
 #[cfg(test)]

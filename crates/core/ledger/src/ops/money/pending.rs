@@ -5,7 +5,9 @@
 //! A wallet's reserved amount in a token equals the sum of the amounts and fees of its open pending
 //! payments in that token, including those in chains, and of what its orders in flight hold.
 
-use crate::transaction::money::Payment;
+use crate::ops::money::transfer::Payment;
+use crate::transaction::money::reason::MoveReason;
+use crate::transaction::money::{FeeCharge, Movement};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::OPERATION;
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
@@ -22,20 +24,17 @@ pub(crate) fn hold(tx: &mut Transaction<'_>, operation: &Operation) -> Operation
     else {
         return Err(ResultCode::NotPermitted);
     };
-    let payment = tx.future_payment(*token, *from, *to, *amount)?;
+    let payment = Payment::later(tx, *token, *from, *to, *amount)?;
     if agent.is_some_and(|agent| !tx.user_known(&agent)) {
         return Err(ResultCode::UnknownUser);
     }
-    if !tx.signed_by(&payment.from_owner) {
-        return Err(ResultCode::NotWalletOwner);
-    }
+    payment.check_signed(tx)?;
     let latest = tx.time_ms().saturating_add(DURATION_MAX_MS);
     if !(tx.time_ms()..=latest).contains(expires_ms) {
         return Err(ResultCode::InvalidTime);
     }
     let id = PendingId::derive(tx.id(), tx.operation(), 0);
     let chain = if *linked { join_chain(tx, id, *expires_ms)? } else { id };
-    let fee = reserve_money(tx, &payment)?;
     tx.writes.chain = Some(chain);
     let pending = PendingRecord {
         id,
@@ -44,7 +43,7 @@ pub(crate) fn hold(tx: &mut Transaction<'_>, operation: &Operation) -> Operation
         from: *from,
         to: *to,
         amount: *amount,
-        fee,
+        fee: Amount::ZERO,
         created_ms: tx.time_ms(),
         expires_ms: *expires_ms,
         agent: *agent,
@@ -54,9 +53,9 @@ pub(crate) fn hold(tx: &mut Transaction<'_>, operation: &Operation) -> Operation
         status: PendingStatus::Open,
     };
     let accounts = (Account::Balance(*from), Account::Reserved(*from));
-    let total = amount.checked_add(fee).ok_or(ResultCode::InsufficientFunds)?;
-    tx.add_posting(posting(&pending, PostingKind::Hold, accounts, total));
-    stage_pending(tx, pending);
+    let hold = movement(&pending, (MoveReason::Hold, PostingKind::Hold), accounts, *amount);
+    let fee = tx.move_money(Movement { beneficiary: Some(*to), ..hold })?.amount;
+    stage_pending(tx, PendingRecord { fee, ..pending });
     Ok(())
 }
 
@@ -80,23 +79,6 @@ fn join_chain(
     head.members.push(id);
     stage_pending(tx, head);
     Ok(chain)
-}
-
-/// Runs the checks of a payment, then moves the amount and the fee from the payer's balance to
-/// its reserved funds. Returns the fee.
-pub(crate) fn reserve_money(
-    tx: &mut Transaction<'_>,
-    payment: &Payment,
-) -> Result<Amount, ResultCode> {
-    let Payment { token, from, amount, .. } = *payment;
-    let fee = tx.charge_payment(tx.rules(token, tx.time_ms()), payment)?;
-    let total = amount.checked_add(fee).ok_or(ResultCode::InsufficientFunds)?;
-    // With a credit line, more can be reserved than was ever issued, so this can overflow.
-    let write = tx.stage_state(from, token);
-    let reserved = write.extra.reserved.checked_add(total);
-    write.extra.reserved = reserved.ok_or(ResultCode::BalanceOverflow)?;
-    let held = write.balance.checked_add(write.extra.reserved);
-    held.map(|_| fee).ok_or(ResultCode::BalanceOverflow)
 }
 
 /// Posts a pending payment, or all payments of a chain in order.
@@ -124,34 +106,21 @@ fn capture_one(
     amount: Amount,
 ) -> OperationResult {
     let PendingRecord { token, from, to, .. } = pending;
-    let payment = tx.payment(token, from, to, amount)?;
-    tx.check_open(token, &[to])?;
-    let rules = tx.rules(token, tx.time_ms());
-    // Charge the current fee, capped at the fee that was reserved.
-    let fee = match rules {
-        None => Amount::ZERO,
-        Some(rules) => {
-            tx.check_freezes_and_approval(rules, &payment)?;
-            let fee = tx.fee_of(rules.fee, from, amount);
-            fee.map_or(pending.fee, |fee| fee.min(pending.fee))
-        }
-    };
+    Payment::now(tx, token, from, to, amount)?;
+    // The payer pays the current fee, but no more than was held for it.
+    let tariff = tx.policy(token, tx.time_ms()).and_then(|policy| policy.fee);
+    let fee = tx.fee_amount(tariff, from, amount).map_or(pending.fee, |fee| fee.min(pending.fee));
     release_rest(tx, &pending, PostingKind::Release, amount, fee)?;
     let accounts = (Account::Reserved(from), Account::Balance(to));
-    tx.add_posting(posting(&pending, PostingKind::Capture, accounts, amount));
-    tx.credit(to, token, amount)?;
-    if let Some(rules) = rules {
-        if rules.limited {
-            tx.check_balance_limit(to, token, tx.time_ms())?;
-        }
-        tx.collect_fee(token, rules.fee_receiver(), fee)?;
-    }
+    let capture = movement(&pending, (MoveReason::Capture, PostingKind::Capture), accounts, amount);
+    let held_fee = FeeCharge { amount: fee, receiver: tariff.map(|fee| fee.receiver) };
+    tx.move_money(Movement { held_fee, ..capture })?;
     stage_pending(tx, PendingRecord { status: PendingStatus::Posted(amount), ..pending });
     Ok(())
 }
 
-/// Releases a reservation. The caller must credit `paid` and `fee` to their receivers. The rest
-/// returns to the payer, and the unpaid amount to its daily limit.
+/// Returns to the payer what a hold has beyond `paid` and `fee`. The unpaid amount no longer counts
+/// towards its daily limit.
 fn release_rest(
     tx: &mut Transaction<'_>,
     pending: &PendingRecord,
@@ -160,18 +129,12 @@ fn release_rest(
     fee: Amount,
 ) -> OperationResult {
     let PendingRecord { token, from, .. } = *pending;
-    let total = pending.amount.checked_add(pending.fee);
-    let total = total.ok_or(ResultCode::BalanceOverflow)?;
     let unpaid = pending.amount.checked_sub(paid).ok_or(ResultCode::ExceedsReserved)?;
     let unneeded = pending.fee.checked_sub(fee).ok_or(ResultCode::ExceedsReserved)?;
-    let extra = &mut tx.stage_state(from, token).extra;
-    let reserved = extra.reserved.checked_sub(total);
-    extra.reserved = reserved.ok_or(ResultCode::InsufficientFunds)?;
     let back = unpaid.checked_add(unneeded).ok_or(ResultCode::BalanceOverflow)?;
-    tx.credit(from, token, back)?;
     let accounts = (Account::Reserved(from), Account::Balance(from));
-    tx.add_posting(posting(pending, kind, accounts, back));
-    tx.uncount_payment((from, token), unpaid, pending.created_ms, tx.time_ms());
+    tx.move_money(movement(pending, (MoveReason::Release, kind), accounts, back))?;
+    tx.uncount_payment(from, token, unpaid, pending.created_ms);
     Ok(())
 }
 
@@ -238,15 +201,16 @@ fn stage_pending(tx: &mut Transaction<'_>, pending: PendingRecord) {
     tx.stage_auxiliary(Record::Pending(Box::new(pending)));
 }
 
-/// Returns a posting that a pending payment causes.
-fn posting(
+/// Returns a movement that a hold causes.
+fn movement(
     pending: &PendingRecord,
-    kind: PostingKind,
+    (reason, kind): (MoveReason, PostingKind),
     accounts: (Account, Account),
     amount: Amount,
-) -> Posting {
+) -> Movement {
     let posting = Posting::new(kind, pending.token, accounts, amount);
-    posting.with_reference(&pending.reference).with_item(Item::Pending(pending.id))
+    let posting = posting.with_reference(&pending.reference).with_item(Item::Pending(pending.id));
+    Movement { delegate: pending.agent, ..Movement::new(reason, posting) }
 }
 
 /// Checks the preconditions of posting: the payment has not expired, a chain is posted in full, and

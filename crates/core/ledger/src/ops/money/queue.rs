@@ -12,19 +12,18 @@
 //!   netting limits.
 //! - Each settled payment has its own posting, so a running balance can be negative between them.
 
-use crate::ops::money::schedule::{self, stage_schedule};
-use crate::transaction::money::PaymentRules;
+use crate::ops::money::schedule::{scheduled_payment, stage_schedule};
 use crate::transaction::write_set::WEIGHT_MAX;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_netting::gridlock::{AMOUNT_MAX, Limits, QueuedPayment, resolve};
 use kanjo_types::invariant::narrow;
-use kanjo_types::journal::{Balances, PostingKind};
+use kanjo_types::journal::PostingKind;
 use kanjo_types::money::{OnInsufficientFunds, WAITING_MAX};
 use kanjo_types::netting::{NETTED_MAX, NettingLimit};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{Links, ScheduleAttempt, ScheduleRecord, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{Amount, ScheduleId, SignedAmount, TokenId, WalletId};
+use kanjo_types::{Amount, ScheduleId, TokenId, WalletId};
 use std::collections::BTreeMap;
 
 const _: () = assert!(WAITING_MAX.0 <= AMOUNT_MAX);
@@ -72,14 +71,14 @@ pub(crate) fn net_payments(
 ) -> OperationResult {
     tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
     tx.writes.weight = tx.writes.weight.saturating_add(schedules.len());
-    let rules = tx.rules(token, tx.time_ms());
+    let policy = tx.policy(token, tx.time_ms());
     // Reversals, limits and fees apply to individual payments, which netting merges.
     let charter = tx.token_record(token).and_then(|record| record.rules.as_deref());
     let is_reversible = charter.is_some_and(|rules| rules.charter.reversal.is_some());
-    if is_reversible || rules.is_some_and(|rules| rules.limited || rules.fee.is_some()) {
+    if is_reversible || policy.is_some_and(|it| !it.classes.is_empty() || it.fee.is_some()) {
         return Err(ResultCode::PolicyForbids);
     }
-    let mut waiting = waiting_payments(tx, (token, rules), schedules)?;
+    let mut waiting = waiting_payments(tx, token, schedules)?;
     waiting.sort_unstable_by_key(|one| (one.first_ms, one.id));
     let queued = |one: &ScheduleRecord| {
         let (payer, payee, amount) = (one.from, one.to, one.amount.0);
@@ -96,10 +95,8 @@ pub(crate) fn net_payments(
     }
     let settled = || resolved.settles.iter().copied();
     let paid = || queue.iter().zip(settled()).filter_map(|(one, settles)| settles.then_some(one));
-    stage_gross(tx, token, paid())?;
-    for (wallet, net) in &resolved.nets {
-        apply_net(tx, token, *wallet, *net)?;
-    }
+    let records = waiting.iter().zip(settled()).filter(|(_, settles)| *settles);
+    tx.move_netted(records.map(|(it, _)| scheduled_payment(it, PostingKind::Netting)).collect())?;
     update_netting_limits(tx, token, &flows(paid()));
     for (mut record, _) in waiting.into_iter().zip(settled()).filter(|(_, settles)| *settles) {
         let (due_ms, at_ms) = (record.first_ms, tx.time_ms());
@@ -107,7 +104,6 @@ pub(crate) fn net_payments(
         record.paid = record.paid.saturating_add(1);
         record.status = ScheduleStatus::Ended;
         record.failures = 0;
-        tx.add_posting(schedule::posting(&record, PostingKind::Netting));
         stage_schedule(tx, record);
         tx.work().check()?;
     }
@@ -117,7 +113,7 @@ pub(crate) fn net_payments(
 /// Returns those of `schedules` that are waiting and are blocked only by a lack of funds.
 fn waiting_payments(
     tx: &Transaction<'_>,
-    (token, rules): (TokenId, Option<PaymentRules>),
+    token: TokenId,
     schedules: &[ScheduleId],
 ) -> Result<Vec<ScheduleRecord>, ResultCode> {
     let mut waiting = Vec::new();
@@ -126,13 +122,8 @@ fn waiting_payments(
             Some(Record::Schedule(record)) if record.token == token => record,
             _ => return Err(ResultCode::UnknownSchedule),
         };
-        if record.status != ScheduleStatus::Waiting || tx.is_suspended(record.payer) {
-            continue;
-        }
-        let ScheduleRecord { from, to, amount, .. } = **record;
-        let payment = tx.future_payment(token, from, to, amount)?;
-        let is_permitted = |rules| tx.check_can_pay(rules, &payment).is_ok();
-        if tx.check_open(token, &[from, to]).is_ok() && rules.is_none_or(is_permitted) {
+        let payment = scheduled_payment(record, PostingKind::Netting);
+        if record.status == ScheduleStatus::Waiting && tx.check_movement(&payment).is_ok() {
             waiting.push(ScheduleRecord::clone(record));
         }
     }
@@ -158,47 +149,6 @@ fn netting_limits(
         }
     }
     limits
-}
-
-/// Stages the states of all payers and payees, including those whose net is zero, because each
-/// gets postings. Checks that their running balances stay in range.
-fn stage_gross<'a>(
-    tx: &mut Transaction<'_>,
-    token: TokenId,
-    payments: impl Iterator<Item = &'a QueuedPayment<WalletId>>,
-) -> OperationResult {
-    let mut running = BTreeMap::new();
-    for QueuedPayment { payer, payee, amount, .. } in payments {
-        let amount = SignedAmount::from(Amount(*amount));
-        for (wallet, change) in [(*payer, amount.negated()), (*payee, amount)] {
-            let write = tx.stage_state(wallet, token);
-            let before = Balances::new(write.balance, &write.extra).balance;
-            let balance = running.entry(wallet).or_insert(before);
-            *balance = balance.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
-        }
-    }
-    Ok(())
-}
-
-/// Credits or debits a wallet's net amount.
-fn apply_net(
-    tx: &mut Transaction<'_>,
-    token: TokenId,
-    wallet: WalletId,
-    net: i128,
-) -> OperationResult {
-    let amount = Amount(net.unsigned_abs());
-    if net == 0 {
-        return Ok(());
-    }
-    tx.wallet_owner(wallet, token).ok_or(ResultCode::UnknownSourceWallet)?;
-    if net > 0 {
-        return tx.credit(wallet, token, amount);
-    }
-    match tx.rules(token, tx.time_ms()) {
-        None => tx.debit(wallet, token, amount),
-        Some(_) => tx.charge(wallet, token, amount),
-    }
 }
 
 /// Subtracts net outflows from the netting limits in force, and adds net inflows back.

@@ -8,7 +8,9 @@
 //! Refunds and a reversal together never return more than was paid: a reversal leaves out what was
 //! refunded, and a transaction that was reversed or followed cannot be refunded.
 
-use crate::transaction::money::{Payment, PaymentRules};
+use crate::ops::money::transfer::Payment;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
 use borsh::BorshDeserialize;
@@ -57,10 +59,8 @@ pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Operation) ->
     else {
         return Err(ResultCode::NotPermitted);
     };
-    let refund = tx.payment(token, from, to, amount)?;
-    if !tx.signed_by(&refund.from_owner) {
-        return Err(ResultCode::NotWalletOwner);
-    }
+    let refund = Payment::now(tx, token, from, to, amount)?;
+    refund.check_signed(tx)?;
     let paid = proven_amount(tx, (payment, evidence), &refund)?;
     let reversal = RowKey::reversal(payment.transaction, token);
     if tx.auxiliary_record(Table::Reversals, reversal).is_some() {
@@ -70,10 +70,7 @@ pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Operation) ->
     let refunded = earlier.checked_add(amount).filter(|refunded| *refunded <= paid);
     let refunded = refunded.ok_or(ResultCode::RefundExceedsPayment)?;
     let posting = refund.posting(PostingKind::Refund).with_reference(reference);
-    tx.add_posting(posting.with_item(Item::Payment(payment)));
-    let exempt = |rules| PaymentRules { limited: false, fee: None, ..rules };
-    tx.pay_under(tx.rules(token, tx.time_ms()).map(exempt), &refund)?;
-    tx.check_balance_limit(to, token, tx.time_ms())?;
+    tx.move_money(Movement::new(MoveReason::Refund, posting.with_item(Item::Payment(payment))))?;
     let links = Links::default();
     let record = RefundRecord { payment, links, token, payer: to, payee: from, paid, refunded };
     tx.stage_auxiliary(Record::Refund(Box::new(record)));

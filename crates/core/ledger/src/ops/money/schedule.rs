@@ -11,8 +11,10 @@
 //! failing therefore backs off exponentially, passes over the dates that fall into its pause, and
 //! stops after [`SCHEDULE_FAILURES_MAX`] failures in a row.
 
-use crate::ops::money::transfer::transfer;
+use crate::ops::money::transfer::Payment;
 use crate::state::timers::is_open;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
@@ -31,11 +33,12 @@ const FAILURES_WITHOUT_PAUSE: u8 = 2;
 /// The longest pause, in milliseconds. A daily schedule thus never passes over a date.
 const PAUSE_MAX_MS: u64 = 256 * INTERVAL_MIN_MS;
 
-/// Returns the posting of one of the schedule's payments.
-pub(crate) fn posting(schedule: &ScheduleRecord, kind: PostingKind) -> Posting {
+/// Returns one of the schedule's payments.
+pub(crate) fn scheduled_payment(schedule: &ScheduleRecord, kind: PostingKind) -> Movement {
     let accounts = (Account::Balance(schedule.from), Account::Balance(schedule.to));
     let posting = Posting::new(kind, schedule.token, accounts, schedule.amount);
-    posting.with_reference(&schedule.reference).with_item(Item::Schedule(schedule.id))
+    let posting = posting.with_reference(&schedule.reference);
+    Movement::new(MoveReason::Schedule, posting.with_item(Item::Schedule(schedule.id)))
 }
 
 pub(crate) fn create_schedule(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
@@ -53,10 +56,8 @@ pub(crate) fn create_schedule(tx: &mut Transaction<'_>, operation: &Operation) -
     else {
         return Err(ResultCode::NotPermitted);
     };
-    let payment = tx.future_payment(*token, *from, *to, *amount)?;
-    if !tx.signed_by(&payment.from_owner) {
-        return Err(ResultCode::NotWalletOwner);
-    }
+    let payment = Payment::later(tx, *token, *from, *to, *amount)?;
+    payment.check_signed(tx)?;
     tx.check_open(*token, &[*from, *to])?;
     let ahead = first_ms.checked_sub(tx.time_ms());
     if ahead.is_none_or(|ahead| ahead == 0 || ahead > DURATION_MAX_MS) {
@@ -140,11 +141,8 @@ pub(crate) fn run_schedule(tx: &mut Transaction<'_>, schedule: ScheduleId) -> Op
 }
 
 fn pay_scheduled(tx: &mut Transaction<'_>, record: &ScheduleRecord) -> OperationResult {
-    if tx.is_suspended(record.payer) {
-        return Err(ResultCode::UserSuspended);
-    }
-    tx.add_posting(posting(record, PostingKind::Schedule));
-    transfer(tx, record.token, record.from, record.to, record.amount)?;
+    Payment::now(tx, record.token, record.from, record.to, record.amount)?;
+    tx.move_money(scheduled_payment(record, PostingKind::Schedule))?;
     tx.check_limits()
 }
 

@@ -1,7 +1,10 @@
 //! Token supply: creating tokens, issuance and redemption.
 
 use crate::ops::governance::approval::{role_assignment, stage_grant};
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
+use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::money::{Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::Policy;
@@ -27,52 +30,9 @@ pub(crate) fn issue(
     tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
     tx.wallet_owner(to, token).ok_or(ResultCode::UnknownTargetWallet)?;
     check_issuer(tx, token)?;
-    issue_to(tx, token, to, amount)
-}
-
-/// Issues `amount` to a wallet. The caller must check authorization.
-pub(crate) fn issue_to(
-    tx: &mut Transaction<'_>,
-    token: TokenId,
-    to: WalletId,
-    amount: Amount,
-) -> OperationResult {
-    deposit(tx, token, to, amount)?;
-    let cap = tx.policy(token, tx.time_ms()).and_then(|policy| policy.supply_cap);
-    let record = tx.stage_token(token).ok_or(ResultCode::UnknownToken)?;
-    record.issued = record.issued.checked_add(amount).ok_or(ResultCode::SupplyOverflow)?;
-    let circulating = record.issued.0.checked_sub(record.redeemed.0);
-    if cap.is_some_and(|cap| circulating.is_none_or(|circulating| circulating > cap.0)) {
-        return Err(ResultCode::SupplyCap);
-    }
-    Ok(())
-}
-
-/// Credits money that does not come from another wallet: an issuance or a payout from a
-/// netting.
-pub(crate) fn deposit(
-    tx: &mut Transaction<'_>,
-    token: TokenId,
-    to: WalletId,
-    amount: Amount,
-) -> OperationResult {
-    let owner = tx.wallet_owner(to, token).ok_or(ResultCode::UnknownTargetWallet)?;
-    tx.check_open(token, &[to])?;
-    let time_ms = tx.time_ms();
-    let rules = tx.rules(token, time_ms);
-    if let Some(rules) = rules {
-        if rules.freezable {
-            tx.check_freezes(token, time_ms, None, Some((to, owner)))?;
-        }
-        if rules.allow_list && !tx.terms(to, token).approved {
-            return Err(ResultCode::NotApproved);
-        }
-    }
-    tx.credit(to, token, amount)?;
-    if rules.is_some_and(|rules| rules.limited) {
-        tx.check_balance_limit(to, token, time_ms)?;
-    }
-    Ok(())
+    let accounts = (Account::Issuance, Account::Balance(to));
+    let posting = Posting::new(PostingKind::Issue, token, accounts, amount);
+    tx.move_money(Movement::new(MoveReason::Issue, posting)).map(drop)
 }
 
 pub(crate) fn redeem(
@@ -87,48 +47,9 @@ pub(crate) fn redeem(
     if !tx.signed_by(&owner) {
         return Err(ResultCode::NotWalletOwner);
     }
-    redeem_from(tx, token, from, amount)
-}
-
-/// Redeems `amount` from a wallet. The caller must check authorization.
-pub(crate) fn redeem_from(
-    tx: &mut Transaction<'_>,
-    token: TokenId,
-    from: WalletId,
-    amount: Amount,
-) -> OperationResult {
-    withdraw(tx, token, from, amount)?;
-    let record = tx.stage_token(token).ok_or(ResultCode::UnknownToken)?;
-    record.redeemed = record.redeemed.checked_add(amount).ok_or(ResultCode::SupplyOverflow)?;
-    // With overdrafts, wallets can hold more than was issued.
-    if record.redeemed > record.issued {
-        return Err(ResultCode::NothingIssued);
-    }
-    Ok(())
-}
-
-/// Debits money that does not go to another wallet: a redemption or a payment into a netting.
-pub(crate) fn withdraw(
-    tx: &mut Transaction<'_>,
-    token: TokenId,
-    from: WalletId,
-    amount: Amount,
-) -> OperationResult {
-    let owner = tx.wallet_owner(from, token).ok_or(ResultCode::UnknownSourceWallet)?;
-    tx.check_open(token, &[from])?;
-    match tx.rules(token, tx.time_ms()) {
-        None => tx.debit(from, token, amount)?,
-        Some(rules) => {
-            if rules.freezable {
-                tx.check_freezes(token, tx.time_ms(), Some((from, owner)), None)?;
-            }
-            if tx.current_state(from, token).1.claims.0 > 0 {
-                return Err(ResultCode::ClaimOpen);
-            }
-            tx.charge(from, token, amount)?;
-        }
-    }
-    Ok(())
+    let accounts = (Account::Balance(from), Account::Issuance);
+    let posting = Posting::new(PostingKind::Redeem, token, accounts, amount);
+    tx.move_money(Movement::new(MoveReason::Redeem, posting)).map(drop)
 }
 
 pub(crate) fn create_token(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {

@@ -14,11 +14,12 @@
 use crate::ops::money::supply::check_issuer;
 use crate::ops::zone::client::{all_clients, find_client};
 use crate::ops::zone::mirror::check_not_mirror_user;
-use crate::transaction::money::Payment;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::write_set::WalletWrite;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
-use kanjo_types::journal::{PostingKind, Side};
+use kanjo_types::journal::{Account, Posting, PostingKind, Side};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
@@ -103,7 +104,6 @@ pub(super) fn charge_zone(
 ) -> OperationResult {
     let binding = own_binding(tx, client, owner, token)?;
     check_zone_allowed(tx, client, token)?;
-    tx.check_open(token, &[binding.home])?;
     move_own_money(tx, PostingKind::Charge, &binding, amount)
 }
 
@@ -117,7 +117,6 @@ pub(super) fn recall(
     if amount == Amount::ZERO {
         return Err(ResultCode::InsufficientFunds);
     }
-    tx.reopen(binding.home);
     move_own_money(tx, PostingKind::Recall, &binding, amount)
 }
 
@@ -141,31 +140,27 @@ fn move_own_money(
     binding: &BindingRecord,
     amount: Amount,
 ) -> OperationResult {
-    let BindingRecord { owner, token, wallet, home, .. } = *binding;
-    let (from, to) = if kind == PostingKind::Charge { (home, wallet) } else { (wallet, home) };
-    let payment = Payment { token, from, from_owner: owner, to, to_owner: owner, amount };
-    check_freezes_and_claims(tx, &payment)?;
-    tx.add_posting(payment.posting(kind));
-    tx.charge(from, token, amount)?;
-    tx.credit(to, token, amount)?;
-    tx.check_room((to, home), token, tx.time_ms(), Amount::ZERO)
-}
-
-/// Like [`Transaction::check_can_pay`], without the allow-list, on which no zone wallet is.
-pub(super) fn check_freezes_and_claims(tx: &Transaction<'_>, payment: &Payment) -> OperationResult {
-    let Some(mut rules) = tx.rules(payment.token, tx.time_ms()) else { return Ok(()) };
-    rules.allow_list = false;
-    tx.check_can_pay(rules, payment)
+    let BindingRecord { token, wallet, home, .. } = *binding;
+    let (reason, from, to) = if kind == PostingKind::Charge {
+        (MoveReason::ZoneCharge, home, wallet)
+    } else {
+        (MoveReason::ZoneRecall, wallet, home)
+    };
+    let posting = Posting::new(kind, token, (Account::Balance(from), Account::Balance(to)), amount);
+    tx.move_money(Movement { homes: Some((home, home)), ..Movement::new(reason, posting) })
+        .map(drop)
 }
 
 /// Adds the postings from number `first` on to the totals of the zone wallets that they touch,
 /// except those of orders, which the business zone books itself.
 pub(crate) fn add_postings_to_bindings(tx: &mut Transaction<'_>, first: usize) -> OperationResult {
-    if first == tx.writes.postings.len() || !tx.may_have_rows(Table::Bindings) {
+    let postings = tx.postings().get(first..).unwrap_or_default();
+    // Transfers, issuances and redemptions refuse zone wallets.
+    if postings.iter().all(Posting::is_implied) || !tx.may_have_rows(Table::Bindings) {
         return Ok(());
     }
     let mut changes = Vec::new();
-    for posting in tx.writes.postings.iter().skip(first) {
+    for posting in postings {
         // No zone wallet receives fees, and only an order makes one pay a fee.
         if !matches!(posting.kind, PostingKind::Order | PostingKind::Fee) {
             let sides = posting.sides().into_iter();

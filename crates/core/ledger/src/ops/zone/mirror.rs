@@ -10,11 +10,12 @@
 //! - A sync writes only the rows of its own mirror user and mirror token.
 
 use crate::ops::zone::client::{check_zone_governors, find_client};
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::restrictions::as_mirror_token;
 use crate::transaction::write_set::{UserWrite, WalletWrite};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{CURVE_OPERATION, ROW_SCANNED};
-use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Posting, PostingKind};
 use kanjo_types::money::Reason;
 use kanjo_types::outcome::ResultCode;
@@ -195,22 +196,11 @@ fn issue_mirror_money(
     if amount == Amount::ZERO {
         return Ok(());
     }
-    let record = tx.stage_token(token).ok_or(ResultCode::UnknownToken)?;
-    record.issued = record.issued.checked_add(amount).ok_or(ResultCode::SupplyOverflow)?;
+    let issued = tx.token_record(token).ok_or(ResultCode::UnknownToken)?.issued;
+    issued.checked_add(amount).ok_or(ResultCode::SupplyOverflow)?;
     let accounts = (Account::Issuance, Account::Balance(wallet));
-    tx.add_posting(Posting::new(PostingKind::Sync, token, accounts, amount));
-    tx.reopen(wallet);
-    tx.credit(wallet, token, amount)
-}
-
-/// Books money that the caller has taken out of a wallet as redeemed.
-pub(crate) fn book_redemption(tx: &mut Transaction<'_>, posting: Posting) {
-    if posting.amount > Amount::ZERO {
-        let record = guaranteed(tx.stage_token(posting.token), "the token exists");
-        let redeemed = record.redeemed.checked_add(posting.amount);
-        record.redeemed = guaranteed(redeemed, "no more is redeemed than was issued");
-        tx.add_posting(posting);
-    }
+    let posting = Posting::new(PostingKind::Sync, token, accounts, amount);
+    tx.move_money(Movement::new(MoveReason::MirrorUpdate, posting)).map(drop)
 }
 
 /// Redeems as much of the shortfall as the wallet's balance covers.
@@ -219,9 +209,9 @@ fn take_shortfall(tx: &mut Transaction<'_>, wallet: WalletId, balance: &mut Mirr
     let taken = balance.shortfall.min(tx.current_state(wallet, token).0);
     if taken > Amount::ZERO {
         balance.shortfall.0 -= taken.0;
-        tx.stage_state(wallet, token).balance.0 -= taken.0;
         let accounts = (Account::Balance(wallet), Account::Issuance);
-        book_redemption(tx, Posting::new(PostingKind::Sync, token, accounts, taken));
+        let posting = Posting::new(PostingKind::Sync, token, accounts, taken);
+        tx.move_guaranteed(Movement::new(MoveReason::MirrorUpdate, posting));
     }
 }
 

@@ -9,11 +9,12 @@
 //! - A receiver that has closed its wallet gets it reopened, and its first state is paid for.
 //! - Freezes, limits and fees are those that were in force at acceptance.
 
-use crate::ops::money::pending::reserve_money;
+use crate::ops::money::transfer::Payment;
 use crate::ops::zone::client::find_client;
-use crate::ops::zone::mirror::{book_redemption, cover_shortfall, find_mirror};
+use crate::ops::zone::mirror::{cover_shortfall, find_mirror};
 use crate::ops::zone::packet::{OutgoingPacket, send_packet};
-use crate::transaction::money::PaymentRules;
+use crate::transaction::money::reason::MoveReason;
+use crate::transaction::money::{FeeCharge, Movement};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::OPERATION;
 use kanjo_types::invariant::guaranteed;
@@ -35,9 +36,29 @@ struct Entry<'a> {
 }
 
 impl Entry<'_> {
-    fn posting(self, kind: PostingKind, accounts: (Account, Account), amount: Amount) -> Posting {
+    fn movement(
+        self,
+        (reason, kind): (MoveReason, PostingKind),
+        accounts: (Account, Account),
+        amount: Amount,
+    ) -> Movement {
         let posting = Posting::new(kind, self.token, accounts, amount);
-        posting.with_reference(self.reference).with_item(Item::Order(self.order))
+        Movement::new(
+            reason,
+            posting.with_reference(self.reference).with_item(Item::Order(self.order)),
+        )
+    }
+
+    fn hold(self, reason: MoveReason, wallet: WalletId, amount: Amount) -> Movement {
+        self.movement((reason, PostingKind::Hold), (Balance(wallet), Reserved(wallet)), amount)
+    }
+
+    fn release(self, wallet: WalletId, amount: Amount) -> Movement {
+        self.movement(
+            (MoveReason::Release, PostingKind::Release),
+            (Reserved(wallet), Balance(wallet)),
+            amount,
+        )
     }
 }
 
@@ -75,12 +96,11 @@ pub(crate) fn accept_order(
     let signer = tx.committed().user(user).filter(|_| has_allowance || tx.signed_by(&user));
     let payer_keys = keys_digest(&signer.ok_or(ResultCode::NotWalletOwner)?.access);
     let total = amount.checked_add(max_fee).ok_or(ResultCode::InsufficientFunds)?;
-    tx.debit(wallet, token, total)?;
-    let reserved = &mut tx.stage_state(wallet, token).extra.reserved;
-    *reserved = reserved.checked_add(total).ok_or(ResultCode::BalanceOverflow)?;
-    let (entry, accounts) =
-        (Entry { order: id, token, reference }, (Balance(wallet), Reserved(wallet)));
-    tx.add_posting(entry.posting(PostingKind::Hold, accounts, total));
+    tx.move_money(Entry { order: id, token, reference }.hold(
+        MoveReason::MirrorHold,
+        wallet,
+        total,
+    ))?;
     let goods = reserve_goods(tx, id, goods)?;
     let accepted_ms = tx.time_ms();
     let held = OrderReservation { token, payer: user, payee: receiver, accepted_ms, goods };
@@ -108,23 +128,21 @@ fn reserve_goods(
     let mut reserved = Vec::<ReservedLeg>::with_capacity(goods.len());
     for leg in goods {
         let Leg { token, from, to, amount, ref reference } = *leg;
-        let payment = tx.future_payment(token, from, to, amount)?;
-        if !tx.signed_by(&payment.from_owner) {
-            return Err(ResultCode::NotWalletOwner);
-        }
+        let payment = Payment::later(tx, token, from, to, amount)?;
+        payment.check_signed(tx)?;
         let rules = tx.token_record(token).and_then(|record| record.rules.as_deref());
         if rules.is_some_and(|rules| rules.charter.credit) {
             return Err(ResultCode::InvalidGoods);
         }
-        let fee = reserve_money(tx, &payment)?;
-        let (entry, accounts) =
-            (Entry { order, token, reference }, (Balance(from), Reserved(from)));
-        tx.add_posting(entry.posting(PostingKind::Hold, accounts, reserved_sum(amount, fee)));
-        let fee_receiver = tx.rules(token, tx.time_ms()).and_then(PaymentRules::fee_receiver);
-        reserved.push(ReservedLeg { leg: leg.clone(), fee, fee_receiver });
         let alike = reserved.iter().filter(|it| (it.leg.token, it.leg.to) == (token, to));
-        let incoming = alike.fold(0u128, |sum, it| sum.saturating_add(it.leg.amount.0));
-        tx.check_room((to, to), token, tx.time_ms(), Amount(incoming))?;
+        let expected = Amount(alike.fold(amount.0, |sum, it| sum.saturating_add(it.leg.amount.0)));
+        let hold = Entry { order, token, reference }.hold(MoveReason::GoodsHold, from, amount);
+        let fee = tx.move_money(Movement { beneficiary: Some(to), expected, ..hold })?;
+        reserved.push(ReservedLeg {
+            leg: leg.clone(),
+            fee: fee.amount,
+            fee_receiver: fee.receiver,
+        });
         if tx.committed().state_hash(to, token).is_none() {
             tx.account_for_new_state(token);
         }
@@ -140,24 +158,32 @@ pub(super) fn deliver_order(
 ) {
     let (token, from) = (held.token, wallet_of_mirror(tx, held.payer));
     let entry = Entry { order: order.id, token, reference: &order.reference };
-    match held.payee.map(|payee| wallet_of_mirror(tx, payee)) {
-        Some(to) => pay_reserved(tx, entry, PostingKind::Order, (from, to), order.amount),
-        None => redeem_reserved(tx, entry, PostingKind::Redeem, from, order.amount),
-    }
-    redeem_reserved(tx, Entry { reference: "", ..entry }, PostingKind::Fee, from, fee);
+    // Mirror money is redeemed if its original has left the zone wallets, as a fee always does.
+    let (kind, to) = match held.payee {
+        Some(payee) => (PostingKind::Order, Balance(wallet_of_mirror(tx, payee))),
+        None => (PostingKind::Redeem, Issuance),
+    };
+    let mut pay = |entry: Entry<'_>, kind, to, amount| {
+        tx.move_guaranteed(entry.movement(
+            (MoveReason::MirrorUpdate, kind),
+            (Reserved(from), to),
+            amount,
+        ));
+    };
+    pay(entry, kind, to, order.amount);
+    pay(Entry { reference: "", ..entry }, PostingKind::Fee, Issuance, fee);
     let unused = guaranteed(order.max_fee.checked_sub(fee), "the fee is at most the maximum");
-    pay_reserved(tx, entry, PostingKind::Release, (from, from), unused);
+    tx.move_guaranteed(entry.release(from, unused));
     for user in std::iter::once(held.payer).chain(held.payee) {
         cover_shortfall(tx, user, token);
     }
     for ReservedLeg { leg, fee, fee_receiver } in &held.goods {
         let entry = Entry { order: order.id, token: leg.token, reference: &leg.reference };
-        pay_reserved(tx, entry, PostingKind::Order, (leg.from, leg.to), leg.amount);
-        if let Some(receiver) = fee_receiver.filter(|_| *fee > Amount::ZERO) {
-            let entry = Entry { reference: "", ..entry };
-            pay_reserved(tx, entry, PostingKind::Fee, (leg.from, receiver), *fee);
-            tx.writes.fees.push((leg.token, *fee));
-        }
+        let accounts = (Reserved(leg.from), Balance(leg.to));
+        let delivery =
+            entry.movement((MoveReason::GoodsDelivery, PostingKind::Order), accounts, leg.amount);
+        let held_fee = FeeCharge { amount: *fee, receiver: *fee_receiver };
+        tx.move_guaranteed(Movement { held_fee, ..delivery });
     }
 }
 
@@ -169,53 +195,17 @@ pub(super) fn return_order(
     let (token, wallet) = (held.token, wallet_of_mirror(tx, held.payer));
     let entry = Entry { order: order.id, token, reference: &order.reference };
     let total = reserved_sum(order.amount, order.max_fee);
-    pay_reserved(tx, entry, PostingKind::Release, (wallet, wallet), total);
+    tx.move_guaranteed(entry.release(wallet, total));
     cover_shortfall(tx, held.payer, token);
     for ReservedLeg { leg, fee, .. } in &held.goods {
         let Leg { token, from, amount, ref reference, .. } = *leg;
         let (entry, total) =
             (Entry { order: order.id, token, reference }, reserved_sum(amount, *fee));
-        pay_reserved(tx, entry, PostingKind::Release, (from, from), total);
-        tx.uncount_payment((from, token), amount, held.accepted_ms, tx.time_ms());
+        tx.move_guaranteed(entry.release(from, total));
+        tx.uncount_payment(from, token, amount, held.accepted_ms);
     }
 }
 
 fn wallet_of_mirror(tx: &Transaction<'_>, user: UserId) -> WalletId {
     guaranteed(find_mirror(tx, user), "an order's mirror users exist").wallet
-}
-
-pub(crate) fn unreserve(
-    tx: &mut Transaction<'_>,
-    wallet: WalletId,
-    token: TokenId,
-    amount: Amount,
-) {
-    let reserved = &mut tx.stage_state(wallet, token).extra.reserved;
-    *reserved = guaranteed(reserved.checked_sub(amount), "funds stay reserved");
-}
-
-/// Moves reserved funds to a wallet's balance, whatever the token's rules now say.
-fn pay_reserved(
-    tx: &mut Transaction<'_>,
-    entry: Entry<'_>,
-    kind: PostingKind,
-    (from, to): (WalletId, WalletId),
-    amount: Amount,
-) {
-    unreserve(tx, from, entry.token, amount);
-    tx.reopen(to);
-    assert!(tx.credit(to, entry.token, amount).is_ok(), "no balance exceeds the supply");
-    tx.add_posting(entry.posting(kind, (Reserved(from), Balance(to)), amount));
-}
-
-/// Redeems reserved mirror money whose original has left the zone.
-fn redeem_reserved(
-    tx: &mut Transaction<'_>,
-    entry: Entry<'_>,
-    kind: PostingKind,
-    from: WalletId,
-    amount: Amount,
-) {
-    unreserve(tx, from, entry.token, amount);
-    book_redemption(tx, entry.posting(kind, (Reserved(from), Issuance), amount));
 }

@@ -53,7 +53,7 @@ fn apply(set: &mut WriteSet, (kind, key, value): Effect) {
         1 => put(&mut set.wallets, wallet, WalletWrite { owner: user, number: value.into() }),
         2 => put(&mut set.tokens, id, token(id, value)),
         3 => {
-            let write = StateWrite { before: None, balance: amount, extra: StateExtra::default() };
+            let write = StateWrite::with_balance(amount);
             put(&mut set.states, (wallet, id), write);
         }
         4 => {

@@ -15,6 +15,8 @@ use crate::ops::money::claim::{Debt, create_claims};
 use crate::ops::money::refund::{cancel_refund, refunds_of_transaction};
 use crate::ops::money::reversal::inclusion::{Change, ProvenEffects};
 use crate::state::table::Row as _;
+use crate::transaction::money::Movement;
+use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::ReversalEvidence;
@@ -253,9 +255,6 @@ fn claw_back(
         let now = collected.min(delta.loss());
         collected -= now;
         if now > 0 {
-            tx.wallet_owner(*wallet, token).ok_or(ResultCode::UnknownTargetWallet)?;
-            tx.reopen(*wallet);
-            tx.credit(*wallet, token, Amount(now))?;
             given.push((*wallet, now));
         }
         if now < delta.loss() {
@@ -267,14 +266,17 @@ fn claw_back(
     let debits = taken.iter().map(|(wallet, amount)| ((Account::Balance(*wallet), to), *amount));
     let credits = given.iter().filter(|_| !has_one_payer);
     let credits = credits.map(|(wallet, amount)| ((to, Account::Balance(*wallet)), *amount));
-    for (accounts, amount) in debits.chain(credits) {
+    for (accounts, amount) in debits.chain(credits).filter(|(_, amount)| *amount > 0) {
         let posting = Posting::new(PostingKind::Reversal, token, accounts, Amount(amount));
-        tx.add_posting(posting.with_item(Item::Action(action)));
+        tx.move_money(Movement::new(
+            MoveReason::Reversal,
+            posting.with_item(Item::Action(action)),
+        ))?;
     }
     create_claims(tx, token, action, &match_debts(&shortfalls, &missing))
 }
 
-/// Debits what the wallets must return. Returns the amounts taken, and the shortfalls.
+/// Returns what can be taken from the wallets that must return money, and their shortfalls.
 fn collect(
     tx: &mut Transaction<'_>,
     token: TokenId,
@@ -283,10 +285,8 @@ fn collect(
 ) -> Result<(WalletAmounts, WalletAmounts), ResultCode> {
     let (mut taken, mut shortfalls) = (WalletAmounts::new(), WalletAmounts::new());
     for (wallet, delta) in net.iter().filter(|(_, delta)| delta.gain() > 0) {
-        tx.wallet_owner(*wallet, token).ok_or(ResultCode::UnknownSourceWallet)?;
-        let write = tx.stage_state(*wallet, token);
-        let available = write.balance.0.min(delta.gain());
-        write.balance = Amount(write.balance.0 - available);
+        tx.touch_state(*wallet, token);
+        let available = tx.current_state(*wallet, token).0.0.min(delta.gain());
         taken.push((*wallet, available));
         if available < delta.gain() {
             if clawback != ClawbackPolicy::Claim {

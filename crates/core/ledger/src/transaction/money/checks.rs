@@ -1,0 +1,113 @@
+//! The rules that can stop a movement without looking at the payer's funds. They change nothing.
+
+use crate::transaction::money::reason::{Rule, Rules};
+use crate::transaction::money::{Actor, Movement};
+use crate::transaction::{OperationResult, Transaction};
+use kanjo_types::invariant::guaranteed;
+use kanjo_types::money::{Direction, FreezeTarget};
+use kanjo_types::outcome::ResultCode;
+use kanjo_types::policy::Policy;
+use kanjo_types::record::Table;
+use kanjo_types::{Amount, TokenId, UserId, WalletId};
+
+impl Transaction<'_> {
+    pub(super) fn check_suspension(&self, movement: &Movement, rules: Rules) -> OperationResult {
+        let payer = movement.payer_under(rules.suspension);
+        if payer.is_some_and(|payer| self.is_suspended(self.owner_of_actor(payer.wallet))) {
+            return Err(ResultCode::UserSuspended);
+        }
+        Ok(())
+    }
+
+    /// Checks closures, freezes, the allow list and claims.
+    pub(super) fn check_restrictions(
+        &self,
+        movement: &Movement,
+        rules: Rules,
+        policy: Option<&Policy>,
+    ) -> OperationResult {
+        let token = movement.posting.token;
+        match (movement.payer_under(rules.payer_open), movement.payee_under(rules.payee_open)) {
+            (Some(payer), Some(payee)) => self.check_open(token, &[payer.home, payee.home])?,
+            (Some(one), None) | (None, Some(one)) => self.check_open(token, &[one.home])?,
+            (None, None) => {}
+        }
+        let Some(policy) = policy else { return Ok(()) };
+        let check = |rules: Rules, wallet_of: fn(Actor) -> WalletId| {
+            if policy.freezable {
+                let payer = movement.payer_under(rules.payer_freeze).map(wallet_of);
+                let payee = movement.payee_under(rules.payee_freeze).map(wallet_of);
+                let delegate = movement.delegate.filter(|_| rules.delegate_freeze.applies());
+                self.check_freezes(token, payer, payee, delegate)?;
+            }
+            let payee = movement.payee_under(rules.allow_list).filter(|_| policy.allow_list);
+            if payee.is_some_and(|payee| !self.terms(payee.home, token).approved) {
+                return Err(ResultCode::NotApproved);
+            }
+            let payer = movement.payer_under(rules.claims).map(wallet_of);
+            if payer.is_some_and(|payer| self.current_state(payer, token).1.claims > Amount::ZERO) {
+                return Err(ResultCode::ClaimOpen);
+            }
+            Ok(())
+        };
+        if [rules.payer_freeze, rules.payee_freeze, rules.claims].contains(&Rule::Both) {
+            check(Rules { allow_list: Rule::Na, ..rules }, |actor| actor.wallet)?;
+            return check(rules, |actor| actor.home);
+        }
+        check(rules, |actor| actor.wallet)
+    }
+
+    fn check_freezes(
+        &self,
+        token: TokenId,
+        payer: Option<WalletId>,
+        payee: Option<WalletId>,
+        delegate: Option<UserId>,
+    ) -> OperationResult {
+        if !self.may_have_rows(Table::Freezes) {
+            return Ok(());
+        }
+        let direction = |target| Some(self.freeze_at(token, target, self.time_ms())?.direction);
+        let stops_outgoing = |target| direction(target).is_some_and(Direction::stops_outgoing);
+        let stops_incoming = |target| direction(target).is_some_and(Direction::stops_incoming);
+        if (payer.is_some() && stops_outgoing(FreezeTarget::Token))
+            || (payee.is_some() && stops_incoming(FreezeTarget::Token))
+        {
+            return Err(ResultCode::TokenFrozen);
+        }
+        let targets = |wallet| {
+            [FreezeTarget::Wallet(wallet), FreezeTarget::User(self.owner_of_actor(wallet))]
+        };
+        let mut senders =
+            payer.into_iter().flat_map(targets).chain(delegate.map(FreezeTarget::User));
+        if senders.any(stops_outgoing) {
+            return Err(ResultCode::SourceFrozen);
+        }
+        if payee.into_iter().flat_map(targets).any(stops_incoming) {
+            return Err(ResultCode::TargetFrozen);
+        }
+        Ok(())
+    }
+
+    /// Checks that the payee's balance, its held funds and `expected` fit the limit of its class.
+    pub(super) fn check_balance_limit(
+        &self,
+        payee: Actor,
+        token: TokenId,
+        expected: Amount,
+    ) -> OperationResult {
+        let Some(policy) = self.policy(token, self.time_ms()) else { return Ok(()) };
+        let limit = policy.limits(self.terms(payee.home, token).class).max_balance;
+        let (balance, extra) = self.current_state(payee.wallet, token);
+        let total = balance.checked_add(extra.reserved).and_then(|sum| sum.checked_add(expected));
+        if limit.is_some_and(|limit| total.is_none_or(|total| total > limit)) {
+            return Err(ResultCode::BalanceLimit);
+        }
+        Ok(())
+    }
+
+    fn owner_of_actor(&self, wallet: WalletId) -> UserId {
+        let cached = self.writes.resolved_wallets.get(&wallet).map(|resolved| resolved.owner);
+        guaranteed(cached.or_else(|| self.owner_of(wallet)), "the wallets of a movement exist")
+    }
+}

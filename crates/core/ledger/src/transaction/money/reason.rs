@@ -1,0 +1,189 @@
+//! The reasons for which money moves, and the one table of the rules that apply to each.
+//!
+//! `docs/reference/money-rules.md` shows this table to compliance officers, and a test keeps the
+//! two equal. A new reason does not compile until it states every rule, and a new rule does not
+//! compile until every reason states it.
+
+/// How a rule treats the movements of one reason.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rule {
+    /// It applies.
+    Yes,
+    /// The movement is exempt.
+    No,
+    /// Not applicable: the movement has no such party, or its token cannot have this rule.
+    Na,
+    /// Of suspension: the payer must sign, and a suspended user's signature is refused.
+    Sign,
+    /// It was applied when the money was put on hold.
+    Held,
+    /// Of a closed payee: the movement reopens the wallet.
+    Open,
+    /// It applies to the zone wallet and to its home wallet.
+    Both,
+}
+
+impl Rule {
+    /// Returns whether [`move_money`](crate::transaction::Transaction::move_money) checks it.
+    pub(super) fn applies(self) -> bool {
+        match self {
+            Self::Yes | Self::Both => true,
+            Self::No | Self::Na | Self::Sign | Self::Held | Self::Open => false,
+        }
+    }
+}
+
+/// One row of the table. The rules are checked in the order of these fields.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rules {
+    /// The payer's owner is not suspended.
+    pub suspension: Rule,
+    /// The payer is neither closed nor a zone wallet, and the token is no mirror.
+    pub payer_open: Rule,
+    /// The same for the payee.
+    pub payee_open: Rule,
+    /// No freeze of the token, the payer or its owner stops outgoing money.
+    pub payer_freeze: Rule,
+    /// No freeze of the token, the payee or its owner stops incoming money.
+    pub payee_freeze: Rule,
+    /// The agent or spender who moves the payer's money is not frozen.
+    pub delegate_freeze: Rule,
+    /// The payee is on the token's allow list.
+    pub allow_list: Rule,
+    /// The payer owes no claim.
+    pub claims: Rule,
+    /// The amount is within the payer's limits per payment and per day, and counts for the day.
+    pub payment_limits: Rule,
+    /// The payer pays the token's fee.
+    pub fee: Rule,
+    /// The payer keeps its floor, and may use its credit line.
+    pub terms: Rule,
+    /// The payee stays within its balance limit.
+    pub balance_limit: Rule,
+}
+
+macro_rules! reasons {
+    ($(#[doc = $description:literal] $reason:ident: $($rule:ident)+;)+) => {
+        /// Why money moves, which decides the rules that apply.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum MoveReason {
+            $(#[doc = $description] $reason,)+
+        }
+
+        impl MoveReason {
+            #[cfg(test)]
+            pub(super) const ALL: &[(Self, &str)] = &[$((Self::$reason, $description)),+];
+
+            pub(super) fn row(self) -> [Rule; 12] {
+                match self {
+                    $(Self::$reason => [$(Rule::$rule),+],)+
+                }
+            }
+        }
+    };
+}
+
+reasons! {
+    //                      open      freeze
+    //                 susp from to   from to   dele list clms lims fee  term bal
+    /// Transfer
+    Transfer:          Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
+    /// Payment of a bundle
+    Bundle:            No   Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
+    /// Scheduled payment, also when it is settled from the queue
+    Schedule:          Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
+    /// Payment by a contract, or under an allowance
+    Contract:          Yes  Yes  Yes  Yes  Yes  No   Yes  Yes  Yes  Yes  Yes  Yes;
+    /// Refund
+    Refund:            Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Yes  Yes;
+    /// Interest
+    Interest:          Sign Yes  No   Yes  Yes  Na   No   Yes  No   No   Yes  No;
+    /// Hold
+    Hold:              Sign Yes  Yes  Yes  Yes  No   Yes  Yes  Yes  Yes  Yes  No;
+    /// Capture of a hold
+    Capture:           Held Held Yes  Yes  Yes  No   Yes  Held Held Held Held Yes;
+    /// Release of a hold, or of what an order holds
+    Release:           No   Na   Na   No   No   No   No   No   No   No   Na   Na;
+    /// Issuance
+    Issue:             Na   Na   Yes  Na   Yes  Na   Yes  Na   Na   Na   Na   Yes;
+    /// Redemption
+    Redeem:            Sign Yes  Na   Yes  Na   Na   Na   Yes  No   No   Yes  Na;
+    /// Redemption that completes an approved proposal
+    ApprovedRedeem:    No   Yes  Na   Yes  Na   Na   Na   Yes  No   No   Yes  Na;
+    /// Reversal, or settlement of its claim
+    Reversal:          No   No   Open No   No   Na   No   No   No   No   No   No;
+    /// Payment into a netting
+    IntoNetting:       Sign Yes  Na   Yes  No   Na   Na   Yes  No   No   Yes  Na;
+    /// Payment out of a netting
+    OutOfNetting:      Sign Na   Yes  No   Yes  Na   Yes  Na   No   No   Na   Yes;
+    /// Transfer into a bridge's escrow
+    BridgeOutbound:    Sign Yes  Na   Yes  Yes  Na   No   Yes  Yes  Yes  Yes  No;
+    /// Transfer that arrives over a bridge
+    BridgeInbound:     Na   Na   Yes  No   Yes  Na   Yes  Na   No   No   Na   Yes;
+    /// Return of a refused outbound transfer, or redemption of a guest token that has left
+    BridgeOutcome:     Na   Na   Open No   No   Na   No   Na   No   No   Na   No;
+    /// Charge of a zone wallet
+    ZoneCharge:        Sign Yes  Na   Yes  Yes  Na   No   Yes  No   No   Yes  Yes;
+    /// Recall from a zone wallet
+    ZoneRecall:        Sign Na   Open Yes  Yes  Na   No   Yes  No   No   Na   Yes;
+    /// Settlement of an order in the financial zone
+    OrderSettlement:   Yes  Yes  Yes  Both Both No   Yes  Both Yes  Yes  Na   Yes;
+    /// Hold of an order's goods in a business zone
+    GoodsHold:         Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
+    /// Delivery of an order's goods
+    GoodsDelivery:     Held Held Open Held Held Na   Held Held Held Held Held Held;
+    /// Hold of an order's mirror money
+    MirrorHold:        Sign Na   No   Na   Na   Na   Na   Na   Na   Na   Na   Na;
+    /// Mirror money that follows a sync or a settled order
+    MirrorUpdate:      No   Na   Open Na   Na   Na   Na   Na   Na   Na   Na   Na;
+}
+
+impl MoveReason {
+    pub(super) fn rules(self) -> Rules {
+        let row = self.row();
+        Rules {
+            suspension: row[0],
+            payer_open: row[1],
+            payee_open: row[2],
+            payer_freeze: row[3],
+            payee_freeze: row[4],
+            delegate_freeze: row[5],
+            allow_list: row[6],
+            claims: row[7],
+            payment_limits: row[8],
+            fee: row[9],
+            terms: row[10],
+            balance_limit: row[11],
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn word(rule: Rule) -> &'static str {
+        match rule {
+            Rule::Yes => "yes",
+            Rule::No => "**exempt**",
+            Rule::Na => "–",
+            Rule::Sign => "signer",
+            Rule::Held => "at hold",
+            Rule::Open => "**reopens**",
+            Rule::Both => "both",
+        }
+    }
+
+    #[test]
+    fn the_documentation_shows_this_table() {
+        let line = |(reason, description): &(MoveReason, &str)| {
+            format!("|{description} | {} |\n", reason.row().map(word).join(" | "))
+        };
+        let table: String = MoveReason::ALL.iter().map(line).collect();
+        let page = include_str!("../../../../../../docs/reference/money-rules.md");
+        assert!(
+            page.contains(&format!("---|\n{table}\n")),
+            "the page must have these rows:\n{table}"
+        );
+    }
+}
