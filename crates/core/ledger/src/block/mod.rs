@@ -8,7 +8,7 @@ pub use crate::receipts::{receipt_hash, receipt_hashes, rows_root};
 use crate::execute::Ledger;
 use crate::genesis::genesis_rows;
 use crate::state::partitions;
-use crate::transaction::write_set::weight;
+use crate::transaction::cost::Cost;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::merkle;
 use kanjo_proof::proof::{MembershipProof, ProvenReceipt};
@@ -42,7 +42,7 @@ pub struct Roots {
 #[must_use]
 pub fn estimated_bytes(entry: &Entry) -> usize {
     let other_rows = entry.rows.iter().filter(|row| !matches!(row.record, Record::WalletState(_)));
-    let weight: usize = other_rows.map(|row| weight(&row.record)).sum();
+    let weight: usize = other_rows.map(|row| Cost::of(&row.record).weight).sum();
     let postings: usize = entry.stored_postings.iter().map(kanjo_types::codec::length).sum();
     (entry.raw.len() + postings).saturating_add(weight.saturating_mul(WEIGHT_BYTES))
 }

@@ -9,6 +9,7 @@
 //! - Balances and supplies are private to [`money`].
 
 pub(crate) mod commit;
+pub(crate) mod cost;
 pub(crate) mod money;
 mod quota;
 pub(crate) mod relations;
@@ -21,7 +22,8 @@ use crate::state::committed::Committed;
 use crate::state::resolved::ResolvedReads;
 use crate::state::settings::Settings;
 use crate::state::{BlockContext, State};
-use crate::transaction::write_set::{WEIGHT_MAX, WriteSet};
+use crate::transaction::cost::WEIGHT_MAX;
+use crate::transaction::write_set::WriteSet;
 use kanjo_expression::WorkBudget;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::transaction::LEDGER;

@@ -1,8 +1,7 @@
 //! Per-user quotas: accounting of what each user makes the ledger keep or do later.
 //!
-//! Every auxiliary record passes through [`Transaction::account_for`], so a new kind of record is
-//! covered by the storage quota without further code. The usage itself is a row of `quotas`, which
-//! makes it provable and restores it after a crash or rollback like any other row.
+//! Every auxiliary record passes through [`Transaction::account_for`]. The usage itself is a row of
+//! `quotas`, so it is provable, and is restored after a crash or rollback like any other row.
 //!
 //! # Invariants
 //! - Only a user who signed is charged, so nobody can use up the quota of another. The one
@@ -13,54 +12,17 @@
 //!   in a token that only operators could have created, so a plain user has no row in `quotas`.
 
 use crate::transaction::Transaction;
+use crate::transaction::cost::{Cost, Holder, Holding};
 use crate::transaction::write_set::QuotaWrite;
 use crate::work;
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::quota::{QuotaOverride, Resource};
-use kanjo_types::record::auxiliary::{ActionStatus, BundleStatus, PendingStatus, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::row::Value;
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{TokenId, UserId, codec};
 
-/// The memory that a row takes apart from its content: its slot, links, index entries and state
-/// tree nodes. In bytes.
-const ROW_BYTES: usize = 512;
 /// The memory of a wallet state, in bytes.
 const BALANCE_BYTES: u64 = 160;
-/// The storage that a relation id counts for, in bytes. Ids are few and are never used again.
-const RELATION_ID_BYTES: usize = 64 << 10;
-/// The size up to which an EVM receipt is free, in bytes. The next blocks reuse its slot.
-const FREE_RECEIPT_BYTES: usize = 4_096;
-
-/// The share of a user's quotas that a row holds until a later version releases it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Holding {
-    user: UserId,
-    /// The resource of which it holds one.
-    counted: Option<Resource>,
-    storage_bytes: u64,
-}
-
-/// Returns the storage that a new row is charged for good. Retiring the row does not release it,
-/// because a row does not record who was charged.
-fn permanent_bytes(record: &Record) -> u64 {
-    let bytes = match record {
-        Record::Row(_) | Record::Label(_) => ROW_BYTES,
-        Record::Relation(_) => RELATION_ID_BYTES,
-        // A wallet's nonce. Paying needs no storage, also through a facade.
-        Record::EvmAccount(account) if account.address.is_reserved() => 0,
-        Record::EvmReceipt(_) => codec::length(record).saturating_sub(FREE_RECEIPT_BYTES),
-        _ => ROW_BYTES + codec::length(record),
-    };
-    bytes as u64
-}
-
-impl Holding {
-    fn of_values(user: UserId, values: &[Value]) -> Self {
-        let bytes: usize = values.iter().map(Value::memory_bytes).sum();
-        Self { user, counted: None, storage_bytes: bytes as u64 }
-    }
-}
 
 impl Transaction<'_> {
     /// Stages the quota records that the transaction has changed. They follow its other records.
@@ -124,70 +86,34 @@ impl Transaction<'_> {
     }
 
     /// Updates the usage for a version of an auxiliary row that is about to be staged.
-    pub(crate) fn account_for(&mut self, table: Table, key: RowKey, record: &Record) {
-        let old = self.auxiliary_record(table, key);
-        let is_new = old.is_none();
-        let (before, after) =
-            (old.map(|old| self.holdings(old)).unwrap_or_default(), self.holdings(record));
-        if before != after {
-            for Holding { user, counted, storage_bytes } in before.into_iter().flatten() {
-                counted.into_iter().for_each(|resource| self.release_quota(user, resource, 1));
-                self.release_quota(user, Resource::StorageBytes, storage_bytes);
-            }
-            for Holding { user, counted, storage_bytes } in after.into_iter().flatten() {
-                counted.into_iter().for_each(|resource| self.use_quota(user, resource, 1));
-                self.use_quota(user, Resource::StorageBytes, storage_bytes);
-            }
+    pub(super) fn account_for(&mut self, table: Table, key: RowKey, cost: &Cost) {
+        let old = self.auxiliary_record(table, key).map(|old| Cost::of(old).holdings);
+        let before = old.unwrap_or_default();
+        if before != cost.holdings {
+            self.for_each_resource(before, Self::release_quota);
+            self.for_each_resource(cost.holdings, Self::use_quota);
         }
-        // Governors must always be able to change the membership, and owners to close a wallet.
-        // Slots are shared, and their number is bounded.
-        if is_new && !matches!(table, Table::Memberships | Table::Closures | Table::ZonePackets) {
-            let author = self.writes.billed_user;
-            self.use_quota(author, Resource::StorageBytes, permanent_bytes(record));
+        if let (None, Some(bytes)) = (old, cost.permanent_bytes) {
+            let user = self.writes.billed_user;
+            self.use_quota(user, Resource::StorageBytes, bytes as u64);
             if table == Table::Attributes {
-                self.use_quota(author, Resource::Attributes, 1);
+                self.use_quota(user, Resource::Attributes, 1);
             }
         }
     }
 
-    /// Returns what a record holds. The values that a staged row replaces stay charged, so that an
-    /// abort takes nobody over a quota.
-    fn holdings(&self, record: &Record) -> [Option<Holding>; 2] {
-        let Record::Row(row) = record else { return [self.holding(record), None] };
-        [
-            row.values.as_deref().map(|values| Holding::of_values(row.writer, values)),
-            row.replaced().map(|old| Holding::of_values(old.writer, &old.values)),
-        ]
-    }
-
-    fn holding(&self, record: &Record) -> Option<Holding> {
-        let (user, counted, bytes) = match record {
-            Record::Pending(pending) if pending.status == PendingStatus::Open => {
-                (self.owner_of(pending.from)?, Some(Resource::PendingPayments), 0)
-            }
-            Record::ZonePacket(sent) if sent.is_in_flight() => {
-                (sent.sender, Some(Resource::PendingPayments), 0)
-            }
-            Record::Schedule(schedule) if schedule.status == ScheduleStatus::Active => {
-                (schedule.payer, Some(Resource::Schedules), 0)
-            }
-            Record::Bundle(bundle) if bundle.status == BundleStatus::Open => {
-                (bundle.proposer, Some(Resource::Bundles), 0)
-            }
-            Record::Action(action)
-                if matches!(action.status, ActionStatus::Proposed | ActionStatus::Waiting(_)) =>
-            {
-                (action.maker, Some(Resource::Proposals), 0)
-            }
-            Record::Label(label) => (label.namespace, None, codec::length(label.as_ref())),
-            Record::Relation(relation) if !relation.dropped || relation.open_lease().is_some() => {
-                let pending = relation.open_lease().map_or(0, |lease| codec::length(&lease.kind));
-                let comment = relation.comment.as_ref().map_or(0, String::len);
-                let bytes = codec::length(&relation.kind).max(pending) + comment;
-                (relation.creator, Some(Resource::Relations), bytes)
-            }
-            _ => return None,
-        };
-        Some(Holding { user, counted, storage_bytes: bytes as u64 })
+    fn for_each_resource(
+        &mut self,
+        holdings: [Option<Holding>; 2],
+        update: fn(&mut Self, UserId, Resource, u64),
+    ) {
+        for Holding { holder, counted, storage_bytes } in holdings.into_iter().flatten() {
+            let user = match holder {
+                Holder::User(user) => user,
+                Holder::OwnerOf(wallet) => guaranteed(self.owner_of(wallet), "the payer exists"),
+            };
+            counted.into_iter().for_each(|resource| update(self, user, resource, 1));
+            update(self, user, Resource::StorageBytes, storage_bytes as u64);
+        }
     }
 }

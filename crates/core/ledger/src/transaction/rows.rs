@@ -1,14 +1,15 @@
 //! The rows as a transaction sees them: its own pending writes first, then the committed state.
 
 use crate::state::table::Row as _;
-use crate::transaction::write_set::{UserWrite, WalletWrite, WriteKey, weight};
+use crate::transaction::cost::Cost;
+use crate::transaction::write_set::{UserWrite, WalletWrite, WriteKey};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{Policy, TokenRules};
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
 use kanjo_types::zone::client::ClientRecord;
-use kanjo_types::{Access, Amount, ClientId, Hash, TokenId, UserId, WalletId, codec};
+use kanjo_types::{Access, Amount, ClientId, Hash, TokenId, UserId, WalletId};
 
 impl Transaction<'_> {
     pub(crate) fn user_known(&self, id: &UserId) -> bool {
@@ -126,9 +127,10 @@ impl Transaction<'_> {
     /// Stages a new version of an auxiliary row, and charges its weight, work and quotas.
     pub(crate) fn stage_auxiliary(&mut self, record: Record) {
         let Some((table, key)) = record.table_and_key() else { return };
-        self.writes.weight = self.writes.weight.saturating_add(weight(&record));
-        self.work().add(work::of_record(codec::length(&record)));
-        self.account_for(table, key, &record);
+        let cost = Cost::of(&record);
+        self.writes.weight = self.writes.weight.saturating_add(cost.weight);
+        self.work().add(work::of_record(cost.bytes));
+        self.account_for(table, key, &cost);
         self.stage_version(table, key, record);
     }
 

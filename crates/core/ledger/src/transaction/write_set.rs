@@ -14,13 +14,10 @@ use kanjo_expression::WorkBudget;
 use kanjo_types::contract::EvmCall;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::Posting;
-use kanjo_types::money::AdminAction;
 use kanjo_types::quota::{QuotaRecord, Quotas};
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{
-    Access, Address, Amount, ClientId, Hash, PendingId, TokenId, UserId, WalletId, codec,
-};
+use kanjo_types::{Access, Address, Amount, ClientId, Hash, PendingId, TokenId, UserId, WalletId};
 use std::collections::BTreeSet;
 
 /// Up to this many pending writes of one kind are searched linearly. A simple transfer has two.
@@ -138,37 +135,6 @@ impl<K: Copy + Eq + std::hash::Hash, D: Clone> WriteMap<K, D> {
     }
 }
 
-/// Limit on the total [`weight`] of the auxiliary records that one transaction writes. The
-/// transaction's size alone is no bound, because a small operation can change a lot of existing
-/// state, such as 64 linked pending payments or a bundle with all its legs.
-pub(crate) const WEIGHT_MAX: usize = 16_384;
-
-/// Returns the weight of a record: 1, plus 1 for each part of a variable-size record. A part is at
-/// most 128 bytes.
-pub(crate) fn weight(record: &Record) -> usize {
-    1 + match record {
-        Record::Bundle(bundle) => bundle.legs.len() + bundle.conditions.len(),
-        Record::Action(action) => match &action.action {
-            AdminAction::Reverse { originals, trail, .. } => (originals.len() + trail.len()) / 4,
-            _ => 0,
-        },
-        // A member has four texts and two keys; a measurement has a hash and a text.
-        Record::Membership(membership) => {
-            5 * membership.members.len() + 2 * membership.measurements.len()
-        }
-        Record::Relation(relation) => codec::length(relation.as_ref()) / 128,
-        Record::Row(row) => codec::length(row.as_ref()) / 128,
-        Record::Label(label) => codec::length(label.as_ref()) / 128,
-        Record::ZonePacket(packet) => codec::length(packet.as_ref()) / 128,
-        Record::ZoneReceipt(receipt) => codec::length(receipt.as_ref()) / 128,
-        Record::Netting(netting) => codec::length(netting.as_ref()) / 128,
-        Record::NettingAccount(account) => codec::length(account.as_ref()) / 128,
-        Record::EvmCode(code) => code.code.len() / 128,
-        Record::EvmReceipt(receipt) => codec::length(receipt.as_ref()) / 128,
-        _ => 0,
-    }
-}
-
 /// A pending write of a user.
 #[derive(Debug, Clone)]
 pub(crate) struct UserWrite {
@@ -248,7 +214,7 @@ pub(crate) struct WriteSet {
     pub(super) fees: Vec<(TokenId, Amount)>,
     /// The postings so far, in order of their numbers.
     pub(super) postings: Vec<Posting>,
-    /// The total [`weight`] of the writes so far.
+    /// The total weight of the writes so far.
     pub weight: usize,
     /// The head of the chain of this transaction's last reservation, which the next one may join.
     pub chain: Option<PendingId>,

@@ -240,7 +240,13 @@ fn permits(policy: &Policy, action: &AdminAction) -> bool {
             .reversal
             .is_some_and(|rule| trail.is_empty() || rule.clawback == ClawbackPolicy::Follow),
         // Unfreezing is always permitted, even if the policy has changed since the freeze.
-        _ => true,
+        AdminAction::Unfreeze { .. }
+        | AdminAction::Issue { .. }
+        | AdminAction::Redeem { .. }
+        | AdminAction::SetPolicy { .. }
+        | AdminAction::SetRole { .. }
+        | AdminAction::Recover { .. }
+        | AdminAction::Audit { .. } => true,
     }
 }
 

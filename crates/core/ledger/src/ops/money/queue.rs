@@ -13,7 +13,7 @@
 //! - Each settled payment has its own posting, so a running balance can be negative between them.
 
 use crate::ops::money::schedule::{scheduled_payment, stage_schedule};
-use crate::transaction::write_set::WEIGHT_MAX;
+use crate::transaction::cost::WEIGHT_MAX;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_netting::gridlock::{AMOUNT_MAX, Limits, QueuedPayment, resolve};
 use kanjo_types::invariant::narrow;

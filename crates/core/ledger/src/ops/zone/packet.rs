@@ -16,7 +16,7 @@
 
 use crate::ops::zone::application::{on_finish, on_receive};
 use crate::ops::zone::client::{active_client, change_client, find_client, follow_peer};
-use crate::transaction::write_set::WEIGHT_MAX;
+use crate::transaction::cost::WEIGHT_MAX;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{OPERATION, ROW_SCANNED};
 use kanjo_expression::TRANSACTION_WORK_MAX;
