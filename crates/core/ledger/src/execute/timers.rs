@@ -1,4 +1,4 @@
-//! Timers and system transactions: expiry of pending payments, execution of scheduled payments,
+//! Timers and system transactions: expiry of holds, execution of scheduled payments,
 //! expiry of leases, and the purge of tables.
 //!
 //! System transactions have the author [`LEDGER`] and no signatures. Those fired by timers come

@@ -24,8 +24,8 @@ use crate::ops::governance::suspension::set_suspended;
 use crate::ops::money::bundle::{agree_bundle, decline_bundle, propose_bundle, require};
 use crate::ops::money::claim::settle_claim;
 use crate::ops::money::closure::close_wallet;
+use crate::ops::money::hold::{capture, expire_hold, hold, release};
 use crate::ops::money::interest::pay_interest;
-use crate::ops::money::pending::{capture, expire_hold, hold, release};
 use crate::ops::money::queue::{limit_netting, net_payments};
 use crate::ops::money::refund::refund_payment;
 use crate::ops::money::schedule::{

@@ -11,7 +11,7 @@ use kanjo_types::{UserId, WalletId, codec};
 
 /// Limit on the total [weight](Cost::weight) of the auxiliary records that one transaction writes. The
 /// transaction's size alone is no bound, because a small operation can change a lot of existing
-/// state, such as 64 linked pending payments or a bundle with all its legs.
+/// state, such as 64 linked holds or a bundle with all its legs.
 pub(crate) const WEIGHT_MAX: usize = 16_384;
 /// The memory that a row takes apart from its content: its slot, links, index entries and state
 /// tree nodes. In bytes.

@@ -1,11 +1,11 @@
-//! Operations that move money: payments and fees, supply, pending payments, bundles, schedules,
+//! Operations that move money: transfers, supply, holds, bundles, schedules,
 //! interest, refunds, reversals, claims and closures.
 
 pub(crate) mod bundle;
 pub(crate) mod claim;
 pub(crate) mod closure;
+pub(crate) mod hold;
 pub(crate) mod interest;
-pub(crate) mod pending;
 pub(crate) mod queue;
 pub(crate) mod refund;
 pub mod reversal;

@@ -51,7 +51,7 @@ pub(crate) struct OutgoingPacket {
     pub context: Vec<u8>,
     /// How long the receiver has to take it, in seconds.
     pub lifetime_s: u64,
-    /// The signer who is charged a pending payment while it is in flight, or [`LEDGER`].
+    /// The signer who is charged a hold while it is in flight, or [`LEDGER`].
     pub sender: UserId,
 }
 

@@ -1,9 +1,11 @@
-//! Pending (two-phase) payments: reserve, then post, void or expire, either singly or as a linked
-//! chain.
+//! Holds: money is set aside, and later captured, released or left to expire. Holds that are
+//! linked into a chain end together.
+//!
+//! The formats call these `pending`, `reserve`, `post` and `void`.
 //!
 //! # Invariant
-//! A wallet's reserved amount in a token equals the sum of the amounts and fees of its open pending
-//! payments in that token, including those in chains, and of what its orders in flight hold.
+//! A wallet's held funds in a token equal the amounts and fees of its open holds in that token,
+//! plus what its orders in flight hold.
 
 use crate::ops::money::transfer::Payment;
 use crate::transaction::money::reason::MoveReason;
@@ -59,16 +61,16 @@ pub(crate) fn hold(tx: &mut Transaction<'_>, operation: &Operation) -> Operation
     Ok(())
 }
 
-/// Links a pending payment to the chain of the previous reservation in this transaction.
+/// Links a hold to the chain of the previous hold in this transaction.
 /// Returns the head of the chain.
 fn join_chain(
     tx: &mut Transaction<'_>,
     id: PendingId,
     expires_ms: u64,
 ) -> Result<PendingId, ResultCode> {
-    let head = tx.writes.chain.and_then(|head| find_pending(tx, head));
+    let head = tx.writes.chain.and_then(|head| find_hold(tx, head));
     let mut head = head.ok_or(ResultCode::InvalidChain)?.clone();
-    // This transaction may already have posted or voided the chain.
+    // This transaction may already have captured or released the chain.
     let can_join = head.status == PendingStatus::Open
         && head.expires_ms == expires_ms
         && head.members.len() + 1 < CHAIN_MAX;
@@ -81,7 +83,7 @@ fn join_chain(
     Ok(chain)
 }
 
-/// Posts a pending payment, or all payments of a chain in order.
+/// Captures a hold, or all payments of a chain in order.
 pub(crate) fn capture(
     tx: &mut Transaction<'_>,
     pending: PendingId,
@@ -92,7 +94,7 @@ pub(crate) fn capture(
     tx.charge_work(OPERATION * (chain.len() - 1))?;
     for (number, pending) in chain.into_iter().enumerate() {
         if number == 0 {
-            check_post(&pending, is_single, amount, tx.time_ms())?;
+            check_capture(&pending, is_single, amount, tx.time_ms())?;
         }
         let amount = amount.unwrap_or(pending.amount);
         capture_one(tx, pending, amount)?;
@@ -143,8 +145,8 @@ pub(crate) fn release(tx: &mut Transaction<'_>, pending: PendingId) -> Operation
     release_chain(tx, chain, PendingStatus::Voided)
 }
 
-/// Releases an expired reservation. Runs as a system transaction for the head of an open chain,
-/// and cannot fail then, because balance plus reserved funds never overflows.
+/// Releases an expired hold. Runs as a system transaction for the head of an open chain,
+/// and cannot fail then, because balance plus held funds never overflows.
 pub(crate) fn expire_hold(tx: &mut Transaction<'_>, pending: PendingId) -> OperationResult {
     let chain = chain_of(tx, pending).ok_or(ResultCode::UnknownPending)?;
     release_chain(tx, chain, PendingStatus::Expired)
@@ -165,7 +167,7 @@ fn release_chain(
 }
 
 /// Returns the payments of a chain, head first, provided that it is open and the signers may
-/// post or void it.
+/// capture or release it.
 fn open_chain(tx: &Transaction<'_>, head: PendingId) -> Result<Vec<PendingRecord>, ResultCode> {
     let chain = chain_of(tx, head).ok_or(ResultCode::UnknownPending)?;
     let signed = |pending: &PendingRecord| {
@@ -182,15 +184,15 @@ fn open_chain(tx: &Transaction<'_>, head: PendingId) -> Result<Vec<PendingRecord
     Ok(chain)
 }
 
-/// Returns a pending payment and those linked to it, or `None` if `head` is not the head of a
+/// Returns a hold and those linked to it, or `None` if `head` is not the head of a
 /// chain.
 fn chain_of(tx: &Transaction<'_>, head: PendingId) -> Option<Vec<PendingRecord>> {
-    let head = find_pending(tx, head).filter(|pending| pending.chain == pending.id)?;
-    let members = head.members.iter().map(|member| find_pending(tx, *member));
+    let head = find_hold(tx, head).filter(|pending| pending.chain == pending.id)?;
+    let members = head.members.iter().map(|member| find_hold(tx, *member));
     std::iter::once(Some(head)).chain(members).map(|pending| pending.cloned()).collect()
 }
 
-fn find_pending<'t>(tx: &'t Transaction<'_>, id: PendingId) -> Option<&'t PendingRecord> {
+fn find_hold<'t>(tx: &'t Transaction<'_>, id: PendingId) -> Option<&'t PendingRecord> {
     match tx.auxiliary_record(Table::PendingPayments, RowKey::item(id.0))? {
         Record::Pending(pending) => Some(pending),
         _ => None,
@@ -213,9 +215,9 @@ fn movement(
     Movement { delegate: pending.agent, ..Movement::new(reason, posting) }
 }
 
-/// Checks the preconditions of posting: the payment has not expired, a chain is posted in full, and
-/// the amount does not exceed the reservation.
-fn check_post(
+/// Checks the preconditions of a capture: the hold has not expired, a chain is captured in full,
+/// and the amount does not exceed the hold.
+fn check_capture(
     head: &PendingRecord,
     is_single: bool,
     amount: Option<Amount>,
