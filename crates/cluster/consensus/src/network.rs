@@ -159,8 +159,9 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
         let last = entries.last().map(Entry::id);
         self.streamed = self.streamed.saturating_add(1);
         match response {
-            // The follower has installed a snapshot. Skip what that covers, or all history would be
-            // sent after all. openraft allows that in a stream, but not in a probe.
+            // The follower is ahead of these entries because it has installed a snapshot. Skip to
+            // its position, or it would be sent the whole log. openraft allows the skip while it
+            // streams entries, but not while it probes for the end of the follower's log.
             AppendEntriesResponse::PartialSuccess(Some(to))
                 if last.is_some_and(|last| last.index < to.index) =>
             {

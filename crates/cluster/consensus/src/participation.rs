@@ -66,19 +66,20 @@ impl Participation {
     }
 }
 
-/// Rejects a leader whose log contradicts an applied entry. That takes a fork, and Raft would
-/// resolve it by truncating what may be the only copy of final blocks.
+/// Rejects a leader whose log contradicts an applied entry. That can happen only after a fork, and
+/// Raft would resolve it by truncating what may be the only copy of final blocks.
 pub(crate) fn check_against_applied<R: AsyncRuntime>(
     log: &LogReader,
     request: &AppendEntriesRequest<Types<R>>,
 ) -> Result<(), RpcError> {
     let (term, applied_to) = log.term_and_applied();
-    // A deposed leader may differ, and Raft's answer tells it of the newer term.
+    // A deposed leader's log may differ without a fork. Let Raft reject it with the newer term.
     if request.vote.leader_id().term() < term {
         return Ok(());
     }
     let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.id()));
-    // By the log matching property, the highest of them stands for all.
+    // Compare only the highest applied entry: if it matches, so do all earlier ones (Raft's log
+    // matching property).
     let Some(theirs) = ids.take_while(|id| id.index < applied_to).last() else { return Ok(()) };
     match log.id_at(theirs.index) {
         Ok(Some(ours)) if ours != theirs => Err(RpcError::ContradictsApplied(theirs.index)),

@@ -91,8 +91,8 @@ impl RaftConfig {
         Self { election_min_ms: self.election_max_ms.saturating_sub(1), ..self }
     }
 
-    /// Returns the silence of its quorum after which a leader steps down. Its lease has expired by
-    /// then, so Raft has stopped accepting proposals.
+    /// Returns how long a leader may go without a response from a quorum before it steps down. Its
+    /// lease has expired by then, so Raft has stopped accepting proposals.
     #[must_use]
     pub fn quorum_timeout(&self) -> Duration {
         Duration::from_millis(self.election_max_ms.saturating_mul(3) / 2)
@@ -327,7 +327,8 @@ impl<R: AsyncRuntime> RaftNode<R> {
     /// # Errors
     /// Returns [`ConsensusError::Stopped`] if Raft has stopped.
     pub async fn raise_term(&self, term: u64) -> Result<(), ConsensusError> {
-        // A vote for a candidate that does not exist, which no lease or log can outweigh.
+        // Spend the term's vote on a candidate that does not exist. The request claims the newest
+        // possible log and a leadership transfer, so neither the log check nor a lease refuses it.
         let vote = LeaderVote::new(term, u64::from(u16::MAX));
         let last_log_id = Some(entry_id(u64::MAX, 0));
         let request = VoteRequest { vote, last_log_id, leadership_transfer: true };

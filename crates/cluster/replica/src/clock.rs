@@ -145,10 +145,10 @@ struct Sample {
 pub struct LedgerClock {
     now: Reading,
     offset: i128,
-    /// The offset against which steps are measured. It trails `offset` at the allowed drift, so
-    /// that small steps add up.
+    /// The offset against which steps of the wall clock are measured. It follows `offset` only at
+    /// the allowed drift rate, so that many small steps count as one large jump.
     reference: i128,
-    /// The monotonic time up to which `reference` has trailed.
+    /// The monotonic time up to which drift has been applied to `reference`.
     reference_at_ms: u64,
     /// While the time is unconfirmed: the offsets that would need no confirmation.
     plausible: Option<RangeInclusive<i128>>,
@@ -211,7 +211,8 @@ impl LedgerClock {
         if is_within(wall, self.reference, STEP_MAX_MS + drift_ms) {
             self.offset = wall;
         } else if (before_ms..self.time_ms()).contains(&now.wall_ms) {
-            // Both clocks have advanced, the monotonic one further. The earlier time is safe.
+            // The wall clock has advanced, but much less than the monotonic clock. Follow the wall
+            // clock: the earlier of the two times cannot make anything fall due too soon.
             return self.set(wall);
         }
         let drift = i128::from(drift_ms);
@@ -347,8 +348,9 @@ impl LedgerClock {
         self.peers.values().filter(move |peer| peer.at_ms.abs_diff(now_ms) <= SAMPLE_AGE_MAX_MS)
     }
 
-    /// Returns the latest offset that a majority has reached, and the earliest that a majority has
-    /// not passed. Both are the median if all of an odd number of members respond.
+    /// Returns two offsets: the highest such that a majority's clocks are at or ahead of it, and
+    /// the lowest such that a majority's are at or behind it. Both are the median if all of an odd
+    /// number of members respond.
     fn bounds(&self, own: i128, of: fn(&Sample) -> i128) -> Option<(i128, i128)> {
         if self.majority == 1 {
             return None;

@@ -40,8 +40,9 @@ pub enum MembershipRequest {
 /// Returns the Raft voters and learners that a leader needs for `membership`. Every non-voter that
 /// is not removed is a learner, so that a quarantined member's state can be compared again.
 ///
-/// A learner is promoted only once its log has that membership. A disaster recovery makes empty
-/// members vote, which as Raft voters would wait for each other as if they had lost their disks.
+/// A learner is promoted only once its log contains the block that created `membership`. After a
+/// disaster recovery, the membership has voters whose logs are still empty. As Raft voters, they
+/// would all be recovering, and each would wait for the others to become intact.
 #[must_use]
 pub fn raft_members(raft: &RaftStatus, membership: &Membership) -> (BTreeSet<u16>, BTreeSet<u16>) {
     let is_ready = |number: &u16| {

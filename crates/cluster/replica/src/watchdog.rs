@@ -90,8 +90,9 @@ pub enum StepDown {
     /// Followers refuse a block in its log, and so everything after it.
     #[error("its log holds an uncommitted block that is dated in the future")]
     FutureBlock,
-    /// Its log or its certificates are not being written. Raft would go on without its disk, but
-    /// it finalises only [`VOTES_AHEAD`](crate::finality::VOTES_AHEAD) blocks beyond that.
+    /// Its log or its certificates are not being written. The followers could still commit its
+    /// entries, but it votes at most [`VOTES_AHEAD`](crate::finality::VOTES_AHEAD) heights beyond
+    /// the certificates on its disk, so payments would stall.
     #[error("its disk has stalled")]
     DiskStalled,
 }
@@ -185,7 +186,8 @@ pub fn peers(membership: &Membership, me: u16) -> impl Iterator<Item = u16> {
 
 impl Watchdog {
     /// Returns `true` if the driver should now look up the log's last uncommitted block and pass it
-    /// to [`Self::set_uncommitted`]. That is once whenever the log stands still. Call it each tick.
+    /// to [`Self::set_uncommitted`]. That happens once each time the log stops changing between two
+    /// ticks. Call it each tick.
     pub fn should_examine_log(&mut self, raft: &RaftStatus) -> bool {
         let tail = (raft.term, raft.committed, raft.last_log);
         let is_still = self.tail.0 == tail;
@@ -211,8 +213,8 @@ impl Watchdog {
             std::mem::replace(&mut self.next_final, seen.next_final) < seen.next_final;
         self.reach_targets();
         self.uncommitted.take_if(|(height, _)| raft.committed >= Some(*height));
-        // With such a block a member would win elections, since its log is longest, and then
-        // commit nothing.
+        // A member whose log ends in a block dated in the future must not campaign. It would win,
+        // since its log is longest, and then commit nothing, since followers refuse that block.
         let has_future_block = self.uncommitted.is_some_and(|(_, at_ms)| clock.is_future(at_ms));
         let distrust = clock.block_time_ms(0).err();
         let yields_for_disk = self.observe_disk(seen, now_ms) && self.is_replaceable(seen, now_ms);
@@ -306,7 +308,8 @@ impl Watchdog {
     #[must_use]
     pub fn report(&self, clock: &LedgerClock, next_final: u64) -> PeerReport {
         let now_ms = clock.reading().monotonic_ms;
-        // Readiness is passed on only while it is young, because each hop adds to the staleness.
+        // Followers stay ready for a while on the strength of this report. So report a height only
+        // if a quorum has confirmed this leader within half of the allowed staleness.
         let is_young = |at_ms: u64| at_ms.abs_diff(now_ms) <= STALENESS_MAX_MS / 2;
         let leadership = match (self.term, self.obstacle) {
             (Some(_), None) if self.current_ms.is_some_and(is_young) => Ok(next_final),

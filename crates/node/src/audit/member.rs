@@ -86,7 +86,8 @@ impl MemberLogs {
 }
 
 fn read(blocks: &BlockReader, height: u64) -> Result<(Block, Entry), Finding> {
-    // Another copy must not hide damage, nor the name of the damaged file.
+    // Read the block from the file that should hold it. Falling back on another copy would hide the
+    // damage, or the name of the damaged file.
     let logs = blocks.logs_only();
     let blocks = match blocks.history().map(|it| it.ranges.read(height)).transpose() {
         Err(error) => return Err(finding_for("block", error.to_string())),

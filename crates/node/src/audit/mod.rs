@@ -409,7 +409,8 @@ fn check_end(
     // Unreadable checkpoints prove nothing either way.
     let lost = store.ok().and_then(|store| check_nothing_lost(next_height, &store, None).err());
     let lost = lost.map(|lost| lost.to_string()).or_else(|| {
-        // A restore can end early on purpose, and a member's watermark is about its Raft log.
+        // Compare the watermark only on a standalone node that was not restored. A restore can end
+        // early on purpose, and a member's watermark counts entries, not certificates.
         let mark = watermark::peek(dir).filter(|_| !data::has_certificate_log(dir))?;
         (mark.loss.is_none() && mark.height >= next_height).then(|| {
             format!("acknowledged blocks are missing: the node had reached block {}", mark.height)
@@ -473,7 +474,8 @@ impl Auditor {
         let verified =
             verified.map_err(|error| finding_for("header or certificate", error.to_string()))?;
         if block.certificate.is_recovery() {
-            // Not only blocks with a notice, or governors could certify others unnoticed.
+            // Report every run of blocks that governors certified, even without a recovery notice.
+            // Otherwise they could certify ordinary blocks without the audit showing it.
             self.recoveries
                 .pop_if(|last| last.epoch == verified.epoch && last.height + 1 == height);
             self.recoveries.push(verified);

@@ -153,7 +153,8 @@ impl Task {
         {
             return Ok(());
         }
-        // As with new blocks, the other members only step in.
+        // Members without the backup role wait until twice as much has expired, so they delete
+        // blocks only if the member with the role fails to.
         let step = keep / if node.has_backup_role() { 4 } else { 2 };
         let (dir, target, key) = (self.dir.clone(), self.target.clone(), self.key.clone());
         let status = self.status.clone();
@@ -193,7 +194,8 @@ impl Task {
             is_new || stores_blocks(node.has_backup_role(), height, oldest, next_height)
         });
         session.write(writes_blocks.then_some(node.is_some()), &mut |_, _| {})?;
-        // Pruning relies on this height, and later blocks in the backup have not been compared.
+        // Report at most this node's own height. Pruning relies on the report, and any later blocks
+        // in the backup have not been compared with this node's.
         let height = height.min(session.writer.next_height().saturating_sub(1));
         self.status.height.set(i64::try_from(height).unwrap_or(i64::MAX));
         self.status.details.lock().has_blocks = session.writer.tip().is_some();

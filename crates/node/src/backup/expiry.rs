@@ -37,13 +37,15 @@ pub fn expire(
     let (backup, millis) =
         (&writer.backup, |it: Duration| it.as_millis().try_into().unwrap_or(u64::MAX));
     backup.check_deletable()?;
-    // The earlier time, so that neither a wrong clock nor a forged block can expire everything.
+    // Measure ages from the earlier of the newest block's time and the wall clock, so that neither
+    // a wrong clock nor a forged block can expire everything.
     let now_ms = backup.tip()?.map_or(0, |tip| tip.time_ms).min(SystemClock.read().wall_ms);
     let expiry = Expiry {
         keep_from_ms: now_ms.saturating_sub(millis(keep)),
         window_ms: window_ms(&genesis),
         step_ms: millis(step),
-        // The blocks are on disk twice, and the node needs the rest.
+        // Use an eighth of the free disk space: building a base stores the downloaded blocks twice,
+        // and the running node needs space too.
         bytes_max: (data::disk_free(dir).unwrap_or(0) / 8).min(STEP_BYTES_MAX),
     };
     while let Some(height) = backup.next_base(&expiry)? {

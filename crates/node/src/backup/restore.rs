@@ -234,7 +234,8 @@ fn write_files(
     dir: &Path,
 ) -> Result<(), Error> {
     create_dir(dir)?;
-    // First, so that not even the remains of an interrupted restore can sign.
+    // Mark the directory before writing its keys, so that it cannot sign even if the restore is
+    // interrupted.
     watermark::mark_restored(dir, 0).map_err(BackupError::io(dir))?;
     for (path, chunks) in backup.files(node, key)?.iter() {
         write_file(&dir.join(path), chunks)?;
@@ -342,7 +343,8 @@ pub fn confirm(dir: &Path, original_height: Option<u64>) -> Result<u64, Error> {
     if let Some(given) = original_height.filter(|given| *given < found) {
         return Err(Error::StaleHeight { found, given });
     }
-    // Also if nothing is said to be lost: the operator's source may be as old as the backup.
+    // Start a timeline even if the operator's height shows no loss, because that height may be as
+    // out of date as the backup.
     timelines::begin(dir, found, SystemClock.read().wall_ms).map_err(BackupError::io(dir))?;
     data::mark_original(dir)?;
     Ok(found)

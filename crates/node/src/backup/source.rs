@@ -248,7 +248,8 @@ impl Session {
             written =
                 self.writer.write_blocks(&source, &mut |done| progress(done, logs.next_height));
         }
-        // A node that has pruned blocks still has keys to store. One on another history must not.
+        // Store the node's files even if it has pruned blocks that the backup needs. After any
+        // other error, do not: the node may be on a different history from the backup's.
         if matches!(written, Ok(()) | Err(BackupError::Pruned(_))) {
             let list = || {
                 let mut files = self.sentinel_files.clone();
@@ -356,7 +357,8 @@ impl AllCopies<'_> {
     fn lacks_old_blocks(&self) -> Result<bool, BackupError> {
         let mut lacking = Heights::from(0..self.logs.log.first_held());
         if let Some(history) = self.history.upgrade() {
-            // The start of a backup is final, so it waits until every block is found or lost.
+            // Older blocks cannot be added to a backup later. So fail for now, unless each block is
+            // known to be either available or lost.
             let census = history.census();
             let unknown = if census.copies == 0 { &lacking } else { &census.unreachable };
             if let Some(height) = unknown.first() {

@@ -96,7 +96,8 @@ impl ForkDetector {
         }
         self.cluster.raft().inspect(|raft| raft.set_participation(Participation::Suspended));
         let (membership, reason) = (self.cluster.membership(), record(&self.data, &ours, &theirs));
-        // Each peer is on one side of the fork, and could no longer ask this node once it stops.
+        // Send both certificates to every peer before stopping. Each peer knows only one side of
+        // the fork, and cannot fetch the other from a node that has stopped.
         let peers =
             membership.numbered().map(|(number, _)| number).filter(|it| *it != self.cluster.me);
         let peers: Vec<u16> = peers.collect();

@@ -38,7 +38,8 @@ const INDEX_SCRUB_STEP_BYTES: usize = 100 << 10;
 pub(crate) struct BusPeers {
     pub bus: Arc<dyn Bus>,
     pub runtime: Handle,
-    /// Weak, because the cluster state outlives no node, and a member under repair has none.
+    /// Weak, so that it does not keep a stopped node's state alive. It is empty during a repair
+    /// before the start, when there is no cluster state yet.
     pub cluster: Weak<ClusterState>,
 }
 

@@ -158,7 +158,8 @@ impl Search {
                     caller.ask(&api, |viewer, rows| viewer.may_read(rows, &found.version.record))
                 };
                 match OrderVersion::newest(&api, table, client, id)?.filter(is_readable) {
-                    // This ledger derived the id itself, so no other zone's claim to it counts.
+                    // An order that this ledger sent takes precedence over one with the same id
+                    // from another zone, which can choose its ids freely.
                     Some(sent) if table == Table::ZonePackets => return Ok(Some(sent)),
                     Some(_) if received.is_some() => {
                         let message = "Several zones have used this id; specify one as `zone`.";

@@ -158,7 +158,8 @@ pub(super) async fn sign_up(State(api): State<Arc<Api>>, caller: Caller) -> ApiR
         }
         Err(error) if error.body.code == ResultCode::UserExists.code() => {}
         Err(mut error) => {
-            // The ledger's message speaks of the author, whom the client would take for itself.
+            // The ledger's message refers to the transaction's author. Say that this is the
+            // sponsor, or the client would think that it is meant.
             error.body.detail.insert_str(0, "This node's sponsor could not register you. ");
             return Err(error);
         }
@@ -178,7 +179,8 @@ async fn submit_as_sponsor(
         chain,
         author: UserId::derive(chain, &Access::Single(sponsor.key.public()), 0),
         valid_until_ms: time_ms + (api.reader.genesis.rules.replay_window_ms / 2).min(60_000),
-        // Two nodes that register one user at once must not both believe that they did.
+        // With a fixed salt, two nodes that register one user at once could build the same
+        // transaction, and both would see it succeed.
         salt: getrandom::u64().unwrap_or(time_ms),
         operations,
         idempotency_key: None,

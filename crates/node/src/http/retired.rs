@@ -44,7 +44,7 @@ pub(super) async fn newest_locations(
     let (store, keys) = (Arc::clone(&api.reader.store), keys.to_vec());
     blocking(move || {
         for (at, key) in found.iter_mut().zip(keys).filter(|(at, _)| at.is_none()) {
-            // A key is retired at most once in a retention period.
+            // The list needs no limit: a key is retired at most once per retention period.
             let all = store.index.retirements(table as u8, (key.0.0, 0), key.0.0, usize::MAX);
             let last = all.map_err(|error| index_error(&error))?.pop();
             *at = last.map(|last| Location { height: last.at.0, position: last.at.1 });

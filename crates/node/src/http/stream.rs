@@ -115,7 +115,7 @@ pub(super) async fn check_reached(api: &Api, id: EventId, field: &str) -> Result
         return Err(ApiError::bad_request(message, field));
     }
     wait_reached(api, id.height, field).await?;
-    // A restore may be what has let this member reach the height.
+    // Check the timeline after the wait, during which this member may have learned of a restore.
     timeline::check(api, id.timeline, Some(id.height), field)
 }
 

@@ -57,7 +57,8 @@ pub(super) async fn check_headers(
     if let Some(timeline) = number_in(headers, TIMELINE_HEADER)?
         && let Err(ended) = check(api, timeline, None, TIMELINE_HEADER)
     {
-        // An event id is more exact: a consumer that has lost nothing need not be interrupted.
+        // Let requests with an event id pass. The id is checked later and includes a height, so a
+        // consumer that has seen no lost block can continue.
         let has_event_ids = match path {
             "/v1/stream/blocks" => headers.contains_key(LAST_EVENT_ID_HEADER),
             _ => path == "/v1/events" || path.starts_with("/v1/stream/"),

@@ -110,7 +110,8 @@ fn view(
     if !visible.has_all_operations() {
         let body = &mut transaction.body;
         body.operations = only(std::mem::take(&mut body.operations), &visible.operations);
-        // With the salt, the id would confirm a guess of what is missing.
+        // Hide the salt. With it, a client could guess the hidden operations and check the guess
+        // against the transaction id.
         body.salt = 0;
         // The key is often the same order number as the external id of a withheld label.
         if !caller.0.viewer().may_read_user(body.author) {

@@ -91,7 +91,8 @@ impl MembershipDiscovery {
             let mut advanced = self.light_client.clone();
             // Ignore errors: the proofs verified before the error still count.
             let _ = fetch_from_peer(&api, &self.auth, &mut advanced);
-            // The voters of an epoch that this node has seen end could invent another succession.
+            // The peer's memberships must include `known`. Otherwise the voters of an earlier epoch
+            // could forge a different chain of memberships.
             let follows = advanced.membership(known.epoch).is_some_and(|same| **same == *known);
             if advanced.epoch() > before && follows {
                 self.light_client = advanced;

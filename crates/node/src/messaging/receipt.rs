@@ -118,7 +118,8 @@ impl<'a> Prover<'a> {
 
     async fn prove(&mut self, height: u64, position: u32) -> Result<ProofFile, HistoryError> {
         let reader = self.reader;
-        // The leader may have answered before the block is final here. The store keeps the sender.
+        // The leader may have answered before the block is final here. The wait cannot fail,
+        // because the store owns the sending end of the channel.
         let _ = reader.store.watch_tip().wait_for(|tip| tip.height >= height).await;
         let block = match self.last.take().filter(|it| it.block.header.height == height) {
             Some(block) => block,

@@ -113,7 +113,8 @@ impl Repair<'_> {
             salvage::open_logs(disk, dir, options, final_below, &mut || repair::record_loss(dir));
         let Some(logs) = logs.map_err(failed)? else { return Ok(None) };
         let [entries, certificates] = logs.each_ref().map(BlockLog::preparer);
-        // A stub that was rewritten no longer names its archive.
+        // Salvage may have rewritten the stub of an archived segment without the archive's
+        // location, so set that again.
         if let Some(Err(error)) = config.archive().map(|to| entries.relocate_archive(&to)) {
             tracing::warn!(%error, "the archive can't be used");
         }

@@ -1,7 +1,8 @@
 //! Shrinking the index after its blocks have been pruned.
 //!
 //! # Invariants
-//! - The index has a gap on disk before it loses an entry, so no lookup denies what it has lost.
+//! - The index durably records its gap before it drops an entry, so a lookup of a dropped entry
+//!   never reports that the item does not exist.
 //! - Every row of the state stays listed.
 
 use crate::persist::index_keys::{first_indexed, first_seen_items, gap_entry, lifetime};

@@ -42,8 +42,8 @@ pub(crate) fn index_entries(entries: &[Entry], genesis_rows: &[Row]) -> Vec<Inde
 pub(crate) type LostRows<'a> =
     dyn Fn(&Index, u64) -> Result<Vec<IndexEntry>, SnapshotError> + Send + 'a;
 
-/// Reads a block and records it in `index`. One that is lost leaves a gap, so that lookups do not
-/// deny what it may have held.
+/// Reads a block and records it in `index`. One that is lost leaves a gap, so that lookups answer
+/// `dropped` instead of reporting that its transactions do not exist.
 pub(super) fn index_block(
     log: &BlockReader,
     index: &Index,

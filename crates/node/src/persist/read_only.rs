@@ -91,7 +91,8 @@ impl Disk for ReadOnlyDisk {
 pub(crate) fn is_running(dir: &Path) -> bool {
     let Ok(lock) = File::open(data::log_path(dir).join("LOCK")) else { return false };
     let locked = lock.try_lock_shared();
-    // Closing would not be enough while another thread spawns a process.
+    // Unlock explicitly. A process that another thread is spawning briefly shares this descriptor,
+    // and would keep the lock after it is closed here.
     let _ = lock.unlock();
     matches!(locked, Err(TryLockError::WouldBlock))
 }

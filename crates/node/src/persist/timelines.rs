@@ -49,15 +49,17 @@ pub(crate) fn begin(dir: &Path, height: u64, now_ms: u64) -> io::Result<()> {
     write(dir, &timelines)
 }
 
-/// Ends the timelines that began after the last restored block was made, and yet claim it. A backup
-/// has those if restored members have stored their files next to the blocks that they had lost.
+/// Starts a new timeline if the last restored block, with this height and time, is one that an
+/// earlier restore had abandoned. That happens if the members kept their backup target after that
+/// restore: it then holds their new list of timelines, but the old timeline's blocks.
 pub(crate) fn end_later_than(dir: &Path, height: u64, time_ms: u64) -> io::Result<()> {
     let later = read(dir)?.0.into_iter().filter(|it| it.abandons(height, time_ms));
     later.map(|restore| restore.height).min().map_or(Ok(()), |height| begin(dir, height, 0))
 }
 
-/// Forgets the same timelines, for a member that is restored alone. If its peers are on one of
-/// them, it then [notices](kanjo_replica::recovery::Recovery::abandoned_after).
+/// Forgets the timelines that abandoned the last restored block, for a member that is restored
+/// alone. If its peers are on one of them, it then
+/// [notices](kanjo_replica::recovery::Recovery::abandoned_after).
 pub(crate) fn forget_later_than(dir: &Path, height: u64, time_ms: u64) -> io::Result<()> {
     let mut timelines = read(dir)?;
     let forgotten = timelines.0.extract_if(.., |it| it.abandons(height, time_ms)).count();

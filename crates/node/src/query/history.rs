@@ -58,7 +58,8 @@ pub(crate) fn version_at(
         Err(dropped) if dropped.is_not_held() => {
             let view =
                 snapshot.map_or(Ok(None), |reader| snapshot_version(reader, table, key, at))?;
-            // The previous version is not held either, so any other place in this block will do.
+            // The snapshot does not say where the previous version is. Return a position that does
+            // not exist in this missing block, so that reading it fails as not held.
             return Ok((view.ok_or(dropped)?, Location { position: u32::MAX, ..at }));
         }
         block => block?,

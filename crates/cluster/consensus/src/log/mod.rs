@@ -278,8 +278,9 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
             _ => self.entries(start, end, READ_BYTES_MAX),
         };
         match read {
-            // An error would stop this leader, and then each of its successors. Given no entries,
-            // openraft sends a heartbeat and reads again.
+            // Returning the error would stop Raft on this leader, and on any later leader that
+            // cannot read the entry. Return no entries instead: openraft then sends a heartbeat and
+            // tries the read again.
             Err(error) if start < self.term_and_applied().1 => {
                 tracing::warn!(%error, "a follower waits for an entry to be repaired or mounted");
                 self.shared.state.lock().failed_reads += 1;

@@ -40,8 +40,8 @@ impl LogReader {
         Ok(true)
     }
 
-    /// Makes the reads with which Raft starts on a log that is purged up to `first`. Returns an
-    /// index at which they meet damage.
+    /// Tries the reads that Raft will make at startup if the log is purged up to `first`. Returns
+    /// the index of a damaged entry that they hit, if any.
     fn find_damage<R: AsyncRuntime>(&self, first: u64, last: u64) -> Option<u64> {
         let ids =
             [first, first + u64::from(first > 0), last].map(|it| self.id_at(it).ok().flatten());

@@ -43,7 +43,8 @@ pub struct RecoveryState {
 }
 
 impl RecoveryState {
-    /// Records this node's votes. Call it before they are sent, or they would look forgotten.
+    /// Records this node's votes. Call it before they are sent: a peer's certificate with a vote
+    /// that is not recorded here would make this member conclude that it has lost data.
     pub(super) fn record_votes(&self, votes: &[SignedVote]) {
         let mut sentinel = self.sentinel.lock();
         sentinel.voted = sentinel.voted.max(votes.iter().map(|vote| vote.height).max());

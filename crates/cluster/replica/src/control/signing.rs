@@ -237,7 +237,8 @@ impl Signing {
                     match self.vote_once(state, std::slice::from_ref(request)) {
                         Ok(votes) => signed.extend(votes),
                         Err(error) if is_transient(&error) => return Step::Retry(RETRY_DELAY),
-                        // This node is catching up; an epoch ends only when all of it is final.
+                        // This node is catching up through an epoch that has ended. All blocks of
+                        // that epoch are final, so the vote is not needed.
                         Err(SignerError::Refused(Refusal::StaleEpoch { .. })) => {}
                         Err(error) => mark_refusing(state, request.height, &error),
                     }
@@ -290,7 +291,7 @@ fn mark_refusing<R: AsyncRuntime>(state: &ControlState<R>, height: u64, error: &
     if !matches!(error, SignerError::Refused(Refusal::StaleVote { .. })) {
         tracing::error!(height, %error, "the sentinel refused to sign a vote");
     } else if !matches!(before, SentinelState::Refusing(_)) {
-        // A member that has lost certificates executes thousands of such heights again.
+        // Warn only once: a member that has lost certificates executes thousands of such heights.
         tracing::warn!(height, %error, "not voting on heights that the sentinel has passed");
     }
 }

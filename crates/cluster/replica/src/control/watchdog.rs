@@ -36,7 +36,7 @@ pub struct WatchdogTask<H: Host> {
     pub host: Arc<H>,
     /// Its Raft node.
     pub raft: RaftNode<H::Runtime>,
-    /// The silence of its quorum after which a leader steps down.
+    /// How long a leader may go without a response from a quorum before it steps down.
     pub quorum_timeout: Duration,
 }
 
@@ -104,7 +104,8 @@ impl<H: Host> WatchdogTask<H> {
     /// Returns the lowest height up to `tip` that waits for the disk.
     fn unpersisted(&self, tip: u64) -> Option<u64> {
         let state = self.host.state();
-        // The manager hands over when the disk is full. If all are, a leader must stay to say so.
+        // A full disk does not count as a stall, because the manager transfers leadership for it.
+        // If every member's disk is full, one must remain the leader to report that to clients.
         let is_full =
             self.raft.is_disk_full() || state.certificates_blocked.load(Ordering::Acquire);
         let height = state.persisted_to.load(Ordering::Acquire);

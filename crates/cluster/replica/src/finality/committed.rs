@@ -133,8 +133,9 @@ pub fn assign_header(
     (assigned, recovery)
 }
 
-/// Returns whether a block records or claims a recovery without the governors' certificate. One
-/// that hides its membership change from this check differs from its execution, and so is void too.
+/// Returns whether a block records or claims a recovery without the governors' certificate. A block
+/// could evade this check by keeping the old membership hash in its header, but executing it then
+/// gives another header, which also makes it void.
 fn is_false_recovery(
     chain: &Chain,
     governors: &Governors,

@@ -1,8 +1,9 @@
 //! The keeper: decides in rounds which old blocks this member copies and which it releases.
 //!
-//! Without sharding, a member wants every block within its own retention time. With it, a member
-//! wants its partitions within the longest retention time, and the live member with the lowest
-//! number chooses the placement.
+//! A member *releases* a block by deleting its own copy. Without sharding, a member wants every
+//! block within its own retention time. With sharding, it wants the blocks of its partitions that
+//! are within the longest retention time of any member. The live member with the lowest number
+//! chooses the placement. `docs/internals/cluster.md` has an example.
 //!
 //! # Invariants
 //! - A member stops listing a block as kept *before* the poll in which it counts the others that
@@ -117,7 +118,7 @@ pub fn mark_expired(disk: &dyn Disk, data: &Path, expired_below: u64) -> io::Res
 struct Peer {
     /// Its last response.
     status: Option<Status>,
-    /// The time of the first of the polls that it has missed since.
+    /// When it first missed a poll after that response; `None` if it answered the last poll.
     silent_since: Option<Duration>,
 }
 
@@ -127,7 +128,7 @@ struct Inventory {
     wanted: Heights,
     /// The wanted blocks that it has not stored yet.
     missing: Heights,
-    /// The heights that need at least 1, 2, … kept copies before anybody releases them.
+    /// Element `i` holds the heights of which members must keep at least `i + 1` copies.
     needed: Vec<Heights>,
     /// The height from which each member retains blocks.
     retained_from: Vec<u64>,
@@ -245,7 +246,8 @@ impl Keeper {
             match own.or_else(|| Some(history.read(height).ok()?.signed)) {
                 Some(signed) if signed.header.time_ms >= before_ms => high = height,
                 Some(_) => (known, low) = (height + 1, height + 1),
-                // It may be pruned, or young and out of reach. Only a later block can tell.
+                // The block is unreadable, so its age is unknown: it may be pruned, or recent and
+                // on an unreachable member. Advance `known` only if a later block proves to be old.
                 None => low = height + 1,
             }
             step = step.saturating_mul(16).max(1);
@@ -358,7 +360,8 @@ impl Keeper {
             self.recent.pop_front();
         }
         let oldest = own.retained_from.iter().copied().min().unwrap_or(0);
-        // The second highest claim, so that one member alone cannot pass off a loss as pruning.
+        // Peers report the height below which blocks have expired. Use the second highest report,
+        // so that one lying member cannot make lost blocks look as if they had been pruned.
         let mut claims: Vec<u64> = self.responses().map(|it| it.expired_below).collect();
         claims.sort_unstable();
         let claimed =
@@ -366,7 +369,8 @@ impl Keeper {
         let expired = oldest.min(self.backed_up_to(round)).min(round.snapshot_height);
         let expired_below = own.status.expired_below.max(expired).max(claimed);
         let counted = Heights::from(expired_below..self.recent.front().map_or(0, |it| it.1));
-        // A block that only waits for a backup or a snapshot is kept, but nobody copies it again.
+        // Blocks past every retention time stay until a backup and a snapshot cover them. Their
+        // copies are not restored, so they do not count towards `copies_min`.
         let retained = counted.within(oldest..u64::MAX);
         let live: BTreeMap<u16, &Status> =
             self.live(round).chain([(self.me, &own.status)]).collect();
@@ -374,7 +378,8 @@ impl Keeper {
         let held = levels.first().cloned().unwrap_or_default();
         let (unheld, is_complete) =
             (counted.without(&held), self.responses().count() == round.peers.len());
-        // Two rounds must agree, because a poll is not atomic.
+        // A block is lost only if two rounds in a row find no copy. Members answer at different
+        // moments, so one poll can miss a block that is moving between them.
         let confirmed = if is_complete { self.unheld.clone() } else { Heights::default() };
         let lost = unheld.intersection(&confirmed.union(&self.history.census().lost));
         let lost = live.values().fold(lost, |lost, it| lost.without(&it.offline));
@@ -418,7 +423,8 @@ impl Keeper {
 
     /// Chooses the placement for the next round, or adopts the coordinator's.
     fn revise_placement(&mut self, round: &Round, own: &Status) {
-        // A member that has just started would take those that it has not heard yet for lost.
+        // After a start, wait until each peer has answered or timed out. Otherwise this member
+        // would reassign the partitions of healthy peers.
         let is_unknown = |peer: &Peer| peer.status.is_none() && !peer.is_silent(round);
         if round.copies.is_none() || self.peers.values().any(is_unknown) {
             return;
@@ -457,7 +463,8 @@ impl Keeper {
         let mut next =
             SavedState { memberships, expired_below, retentions: self.saved.retentions.clone() };
         for (number, peer) in &self.peers {
-            // The backup's height changes all the time, and 0 is a safe guess after a restart.
+            // Save the backup's height as 0, so that the file is not rewritten whenever it changes.
+            // After a restart, 0 only prevents releases until the peer answers.
             let stable =
                 |it: Retention| Retention { backed_up_to: it.backed_up_to.map(|_| 0), ..it };
             next.retentions.extend(peer.status.as_ref().map(|it| (*number, stable(it.retention))));

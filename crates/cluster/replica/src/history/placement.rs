@@ -1,11 +1,12 @@
 //! The placement: which member is to hold which old blocks.
 //!
-//! Each doubling of the chain's height is divided into 64 equal ranges, one for each partition. A
-//! member's share therefore stays a short list of ranges, however long the chain grows.
+//! The heights between two consecutive powers of two are divided into 64 equal ranges, one for each
+//! partition. For example, heights 512 to 1,023 form ranges of 8 blocks, and 1,024 to 2,047 ranges
+//! of 16. A member's share therefore stays a short list of ranges, however long the chain grows.
 //!
-//! The partitions form a ring. A line that goes round it once per copy is cut into one piece per
-//! member, with a size in proportion to that member's disk. With three equal members and two
-//! copies, the pieces are AB, CA and BC.
+//! The partitions form a ring. To place them, list the ring once per copy, and cut that list into
+//! one piece per member, in proportion to the members' disks. For example, call the thirds of the
+//! ring A, B and C. Two copies give the list ABCABC, and three equal members get AB, CA and BC.
 //!
 //! # Invariants
 //! - The partition of a block follows from its height alone.

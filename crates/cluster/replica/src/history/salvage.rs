@@ -42,7 +42,8 @@ pub fn open_logs(
         }
     };
     let entries = open(&log_path(data), record_loss)?;
-    // A certificate is no promise to anybody, and can be fetched or signed again.
+    // Losing certificates is not recorded as a loss: Raft's safety does not depend on them, and
+    // they can be fetched or signed again.
     let certificates = open(&certificates_path(data), &mut || Ok(()))?;
     let Some((entries, certificates)) = entries.zip(certificates) else { return Ok(None) };
     let end = certificates.next_height().max(final_below);
@@ -63,9 +64,10 @@ pub fn open_logs(
     Ok(Some(logs))
 }
 
-/// Turns those entries before each gap in the Raft log into placeholders that their certificates do
-/// not confirm. A frame that was lost may have superseded them. With `has_loss`, the end of the
-/// log counts as a gap too.
+/// Discards the entries that may be a deposed leader's. A later frame of the log can replace
+/// earlier entries, so losing that frame brings the replaced ones back. From each gap in the Raft
+/// log, this walks backwards and turns entries into placeholders until one matches its certificate.
+/// With `has_loss`, the end of the log counts as a gap too.
 ///
 /// # Errors
 /// Fails on an I/O error.
@@ -86,7 +88,8 @@ pub fn discard_unconfirmed(
         block.is_some_and(|block| {
             match known.light_client.membership(block.signed.certificate.epoch) {
                 _ if block.signed.header.transactions > 0 => block.block().is_ok(),
-                // Only the integrity answers tie an empty header to its entry.
+                // An empty header fits any entry. Only the votes' integrity answers identify the
+                // entry, and they can be checked only if the membership lists its binaries.
                 Some(voters) => {
                     !voters.measurements.is_empty() && block.verify(&known.light_client).is_ok()
                 }

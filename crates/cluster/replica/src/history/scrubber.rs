@@ -233,7 +233,8 @@ impl Scrubber {
                     header_hash: entry.digest().0,
                     bytes: entry.stored().to_vec(),
                 };
-                // If any binary is allowed, no vote ties an empty header to its entry.
+                // Unless the membership lists its binaries, the certificate of an empty header does
+                // not identify the entry. So also compare the digest that this log has stored.
                 let is_same = |it: &Block| {
                     let known = history.logs.entries.header_hashes(it.height..it.height + 1);
                     !known.is_ok_and(|known| known != [it.header_hash])
@@ -271,7 +272,7 @@ fn find_copies(history: &History, heights: &Heights) -> Vec<Vec<CertifiedEntry>>
     let heights = heights.without(&census.lost).without(&census.unreachable);
     let (mut runs, mut misses, mut bytes_left) = (Vec::new(), 0, BYTES_MAX);
     for mut range in heights.ranges() {
-        // A peer may lack the start of a range and have its end, so the steps grow.
+        // A peer may have only the end of a range, so skip ahead twice as far after each miss.
         let mut step = 1;
         while !range.is_empty() && misses < MISSES_MAX {
             let run = history.collect(range.clone(), bytes_left);

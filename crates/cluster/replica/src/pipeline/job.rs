@@ -143,7 +143,8 @@ pub fn precheck(
     }
     match ledger.first_outcome(item, now_ms) {
         Some(first) if first.id == item.id() => Err(RefusalError::new(Refusal::AlreadyUsed, "id")),
-        // Proofs are too expensive to verify on the chance that the first one is still queued.
+        // This may repeat a transaction that is still queued. Check it anyway, because its proofs
+        // are too expensive to verify for a transaction that will probably be refused.
         None if item.proofs() > 0 => check(),
         _ => Ok(()),
     }

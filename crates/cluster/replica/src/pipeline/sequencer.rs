@@ -459,7 +459,8 @@ impl<E: Environment> Sequencer<E> {
         (leads && self.is_last_split).then(|| self.splitter.window_end())
     }
 
-    /// Joins the sub-chains in an empty block once the load has gone. No other block may come.
+    /// Joins the sub-chains in an empty block once the load has gone. An idle ledger would
+    /// otherwise stay split, because it makes no block that could record the join.
     fn join_if_idle(&mut self) {
         if self.next_join_check().is_none() {
             return;
@@ -883,8 +884,9 @@ impl<E: Environment> Sequencer<E> {
                 let mut ledger = self.ledger.write();
                 ledger.prune_undo(final_height);
                 let work = ledger.block_work();
-                // Call this only for a block that is really produced. Ids expired at a time that no
-                // block records could be accepted twice if the clock is set back.
+                // Call this only for a block that is really produced, because it forgets the ids
+                // that have expired by the block's time. If no block recorded that time and the
+                // clock were set back, those transactions could be accepted a second time.
                 ledger.begin_block(context);
                 let effects = ledger.end_block();
                 self.due_ms = ledger.next_due_ms();

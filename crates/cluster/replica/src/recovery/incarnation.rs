@@ -1,8 +1,10 @@
-//! Incarnation numbers, which expose the original of a copied directory.
+//! Incarnation numbers: detect that a member's directory is out of date because a copy of it has
+//! run in its place.
 //!
-//! A copy knows that it is one, but its original does not. Each recovery therefore takes a new
-//! number, and waits until the members that it recovers from have stored it. One of them is in
-//! every majority that the original could join.
+//! A copy notices that it is one from its watermark, but nothing in the original directory changes.
+//! Each recovery therefore takes a new number, and waits until the members that it recovers from
+//! have stored it. If the original is started again, every majority that it could join includes one
+//! of those members, which reports the higher number.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::Hash;

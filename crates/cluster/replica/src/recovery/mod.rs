@@ -12,9 +12,10 @@
 //! raises Raft's term to [`Recovery::term_floor`], stores the [`Watermark`] if that is
 //! urgent, and only then applies [`Recovery::participation`].
 //!
-//! Every quorum that this member was part of has another member among any half of the voters. The
-//! newest term and log that so many intact voters report, the *floor*, therefore cover every vote
-//! and acknowledgement that it has forgotten.
+//! A member that has lost data needs reports from half of the voters, rounded up, all of them
+//! intact. Every majority that it was part of includes one of those. The newest term and log that
+//! they report, the *floor*, therefore cover every vote and acknowledgement that it has forgotten.
+//! `docs/internals/cluster.md` has an example.
 //!
 //! # Invariants
 //! - Until it knows the floor, a member appends nothing, so it neither commits nor certifies.
@@ -379,7 +380,8 @@ impl Recovery {
 
     /// Returns the floor, once enough voters have stored this recovery's incarnation.
     fn floor(&mut self, local: &LocalState, reports: &Reports) -> Result<Floor, Waiting> {
-        // Only so many reports are certain to include the previous incarnation.
+        // Choose the new number only once enough voters have reported. With fewer, all those that
+        // stored the previous incarnation could be missing, and its number would be used again.
         survey::floor(self.identity.number, &local.voters, reports)?;
         self.reincarnate(reports);
         let own = self.watermark.incarnations.get(&self.identity.number);
@@ -388,8 +390,9 @@ impl Recovery {
         survey::floor(self.identity.number, &local.voters, &informed)
     }
 
-    /// Returns whether `tip` proves a rollback of everything, such as a restored machine image. It
-    /// takes this member's own signature, so that no peer can suspend it by lying.
+    /// Returns whether `tip` holds a vote of this member that its sentinel does not remember. That
+    /// reveals a restore of all its files at once, as from a machine image. The vote's signature is
+    /// verified, so that no peer can suspend this member by lying.
     fn has_forgotten_vote_in(&self, tip: &CertifiedHash, local: &LocalState) -> bool {
         let CertifiedHash { height, header, certificate } = tip;
         let own = certificate.votes.iter().find(|vote| vote.voter == self.identity.number);

@@ -5,8 +5,9 @@
 //!
 //! # Invariants
 //! - A single peer cannot make an intact member disown a block that it has certified.
-//! - An old copy whose blocks a restore has abandoned stops by itself, before it takes part. The
-//!   others do not take it for a fork. An intact member with such blocks still stops them all.
+//! - A recovering member that has blocks which a restore abandoned stops before it takes part, and
+//!   the others do not treat those blocks as a fork. If an intact member has such blocks, that is a
+//!   fork, and all members stop.
 
 use super::{LocalState, Recovery, Report, Reports};
 use kanjo_api::timeline::{Restore, Timelines};
@@ -69,12 +70,13 @@ impl Recovery {
         last: u64,
         now_ms: u64,
     ) -> BTreeSet<u16> {
-        // Above its certificates, a log may differ from what the lost members made final.
+        // The timelines share only the certified blocks. The lost members may have finalised other
+        // blocks in place of the uncertified entries.
         let certified = |it: &Report| {
             it.persisted_to.saturating_sub(1).max(it.tip.as_ref().map_or(0, |tip| tip.height))
         };
         let height = reports.values().map(certified).max().unwrap_or(0).min(last);
-        // An operator releases several members in turn, and that is one restore.
+        // An operator accepts the loss on several members in turn. They share one new timeline.
         let current = Restore { timeline: self.timelines.current(), height };
         let is_begun = reports.values().any(|report| report.accepted == Some(current));
         let restore = if is_begun { current } else { self.timelines.begin(height, now_ms) };

@@ -1,5 +1,6 @@
-//! Loss detection at start: a member's Raft state, its sentinel and its watermark each bound the
-//! others from below, so losing or rolling back any one of them shows.
+//! Loss detection at start. A member's Raft state, its sentinel and its watermark each record how
+//! far it had come, so one that was lost or restored is behind the others. For example, a log that
+//! ends at height 300 has lost entries if the sentinel has voted at height 500.
 
 use super::{Incarnations, LocalState};
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -38,7 +39,7 @@ pub enum Loss {
     /// A peer knows a later incarnation of this member.
     #[error("a copy of its directory has run since this one did")]
     Superseded,
-    /// A file that records its promises failed its checksum.
+    /// A file that records its votes or acknowledged entries failed its checksum.
     #[error("its Raft vote, its watermark, its timelines or the end of its log was damaged")]
     Damaged,
 }

@@ -126,8 +126,8 @@ impl CheckpointBases {
 }
 
 /// Captures a partition for a checkpoint. A single-node ledger passes no `bases` and so uses only
-/// full checkpoints: it may have pruned old blocks, so one damaged checkpoint must not invalidate
-/// two others.
+/// full checkpoints: a damaged base would invalidate both retained checkpoints, and the node may
+/// have pruned the blocks from which it could rebuild them.
 pub(crate) fn capture(
     bases: Option<&CheckpointBases>,
     ledger: &Ledger,

@@ -401,7 +401,8 @@ fn restore<B: FinalBlocks>(
             return Ok(());
         };
         ledger.load(partition, ready);
-        // Record the base before the redo, so that the log's changes count against it.
+        // Record the base before the redo. If the redo changes a user or wallet, the next
+        // checkpoint then sees the difference and is a full one.
         bases.record(partition, ledger.account_changes(partition), base_height);
         built.extend(trees.into_iter().map(|(table, tree)| ((table, partition), tree)));
         if let Some(needs_from) = needs_from.get_mut(usize::from(partition)) {

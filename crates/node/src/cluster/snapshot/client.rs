@@ -112,7 +112,8 @@ impl SnapshotClient {
                 continue;
             }
             let (offers, is_complete) = self.offers();
-            // Once the log has brought this member this far, no false offer holds it up again.
+            // Stop preferring a snapshot once replication has reached the first tip that the leader
+            // reported. Otherwise a peer could keep pausing replication with false offers.
             let leader = self.cluster.live_leader().and_then(|leader| offers.get(&leader));
             leader_tip = leader_tip.or(leader.map(|offer| offer.tip));
             self.prefers_snapshot &= leader_tip.is_none_or(|leader_tip| tip < leader_tip);
@@ -395,7 +396,8 @@ impl Transfer<'_> {
         if tail.time_ms <= manifest.at.header.time_ms.saturating_add(window_ms(&reader.genesis)) {
             return Err(TransferError::Behind("they do not cover the idempotency window"));
         }
-        // The voters of an epoch that this member has seen end could invent another succession.
+        // The peer's memberships must include the newest one that this member knows. Otherwise the
+        // voters of an earlier epoch could forge a different chain of memberships.
         let known = cluster.membership();
         match tail.light_client.membership(known.epoch) {
             None => return Err(TransferError::Behind("this member knows a later membership")),

@@ -2,7 +2,8 @@
 //! refill.
 //!
 //! A first attempt demands a fast link, so that a slow or silent peer soon makes way for another.
-//! Each timeout halves the demand on that peer, so that a transfer also succeeds if all are slow.
+//! Each timeout halves the throughput that is required of that peer, so that a transfer still
+//! succeeds if all peers are slow.
 //!
 //! # Invariants
 //! - The bucket has a capacity, so a peer that was fast cannot be silent for longer afterwards.
@@ -14,7 +15,7 @@ const CAPACITY_FIRST: Duration = Duration::from_secs(5);
 const CAPACITY_MAX: Duration = Duration::from_secs(120);
 /// The throughput that keeps the bucket full at a first attempt.
 const BYTES_PER_S_FIRST: u32 = 4 << 20;
-/// The number of timeouts after which the demand stays the same: at 64 KiB/s.
+/// The number of timeouts after which the required throughput stops halving, at 64 KiB/s.
 const HALVINGS_MAX: u32 = 6;
 
 /// The time for which one attempt may still wait for its peer.

@@ -45,7 +45,8 @@ pub(crate) fn answer(store: &BlockStore, body: &[u8]) -> Result<Bytes, RequestEr
     match codec::from_bytes(body)? {
         Request::Offer => {
             let height = |snapshot: &Arc<Snapshot>| snapshot.height();
-            // A follower cannot get past a block that this member can neither read nor repair.
+            // Report the log as starting above any block that this member can neither read nor
+            // repair. A follower that needs such a block then fetches a snapshot instead.
             let census = store.log.history().map(|history| history.census()).unwrap_or_default();
             let lost = census.damaged.intersection(&census.lost.union(&census.unreachable)).end();
             let offer = Offer {

@@ -98,7 +98,7 @@ impl Compaction<'_> {
         let dir = self.files.root().join("building");
         remove_dir(&dir)?;
         let built = self.build_in(&dir, height);
-        // A failed attempt must not keep a full disk full.
+        // Delete the files of a failed attempt, which may be what has filled the disk.
         remove_dir(&dir)?;
         built?;
         let snapshot = self.files.open(height)?;
