@@ -9,6 +9,7 @@
 use super::control::{self, WorkerConfig, WorkerStatus};
 use crate::error::{CliError, CliResult};
 use crate::output::text::note;
+use kanjo_backoff::Backoff;
 use kanjo_node::PlannerAddress;
 use std::io;
 use std::net::{Shutdown, TcpListener};
@@ -21,10 +22,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Delay before the first restart. It doubles with each one that follows.
-const BACKOFF_FIRST: Duration = Duration::from_millis(100);
-/// Maximum delay before a restart.
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// The delays before restarts.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 /// Uptime after which the backoff is reset.
 const STABLE_UPTIME: Duration = Duration::from_mins(1);
 /// Time within which the process must accept or refuse its configuration.
@@ -80,7 +79,7 @@ impl Launcher {
     /// Keeps the process running until `stop` is disconnected.
     fn supervise(&self, first: Worker, stop: &Receiver<()>) {
         let is_stopped_within = |time| stop.recv_timeout(time) != Err(RecvTimeoutError::Timeout);
-        let (mut launched, mut backoff) = (Ok(first), BACKOFF_FIRST);
+        let (mut launched, mut backoff) = (Ok(first), BACKOFF);
         loop {
             let started = Instant::now();
             let problem = match launched {
@@ -96,13 +95,13 @@ impl Launcher {
             };
             self.planner.set(None);
             if started.elapsed() >= STABLE_UPTIME {
-                backoff = BACKOFF_FIRST;
+                backoff.reset();
             }
-            note(&format!("warning: the SQL server {problem}; restarting it in {backoff:?}"));
-            if is_stopped_within(backoff) {
+            let delay = backoff.next_delay();
+            note(&format!("warning: the SQL server {problem}; restarting it in {delay:?}"));
+            if is_stopped_within(delay) {
                 return;
             }
-            backoff = (backoff * 2).min(BACKOFF_MAX);
             launched = self.launch();
         }
     }

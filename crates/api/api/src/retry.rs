@@ -19,12 +19,12 @@
 //! - If any transaction is in doubt at the deadline, the result is *unknown*.
 
 use crate::{ErrorBody, SubmitOutcome};
+use kanjo_backoff::Backoff;
 use kanjo_types::outcome::Refusal;
+use std::time::Duration;
 
-/// Initial delay of the exponential backoff, in milliseconds. It doubles on each retry.
-const BACKOFF_INITIAL_MS: u64 = 10;
-/// Upper limit of the backoff delay, in milliseconds.
-const BACKOFF_MAX_MS: u64 = 500;
+/// The delays before resends and look-ups.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 /// Number of unsuccessful look-ups after which the submission is resent, because a failed leader
 /// may have lost its in-flight transactions.
 const LOOKUPS_MAX: u32 = 4;
@@ -126,7 +126,7 @@ struct TransactionState {
 pub struct Submission {
     transactions: Vec<TransactionState>,
     attempts: u32,
-    backoff_exponent: u32,
+    backoff: Backoff,
     lookups: u32,
     /// The refusal of the whole request in the latest attempt, if any.
     request_refusal: Option<Refusal>,
@@ -143,7 +143,7 @@ impl Submission {
         Self {
             transactions: vec![TransactionState::default(); count],
             attempts: 1,
-            backoff_exponent: 0,
+            backoff: BACKOFF,
             lookups: 0,
             request_refusal: None,
             is_composed: false,
@@ -179,7 +179,7 @@ impl Submission {
         if std::mem::take(&mut self.last_attempt_failed) {
             // The backoff grew while there was no leader. Reset it: receipts may be final right
             // away.
-            self.backoff_exponent = 0;
+            self.backoff.reset();
         }
         for (transaction, outcome) in self.transactions.iter_mut().zip(outcomes) {
             transaction.record_outcome(outcome);
@@ -279,10 +279,7 @@ impl Submission {
     }
 
     fn next_backoff_ms(&mut self) -> u64 {
-        let doubled =
-            BACKOFF_INITIAL_MS.checked_shl(self.backoff_exponent).unwrap_or(BACKOFF_MAX_MS);
-        self.backoff_exponent = (self.backoff_exponent + 1).min(16);
-        doubled.min(BACKOFF_MAX_MS)
+        u64::try_from(self.backoff.next_delay().as_millis()).unwrap_or(u64::MAX)
     }
 
     fn at_deadline(&self) -> Verdict {

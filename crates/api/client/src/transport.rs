@@ -7,6 +7,7 @@ use kanjo_api::events::{EventId, LAST_EVENT_ID_HEADER};
 use kanjo_api::timeline::{LEDGER_RESTORED, TIMELINE_HEADER};
 use kanjo_api::{AT_LEAST_HEADER, BINARY_MEDIA_TYPE, ErrorBody};
 use kanjo_auth::{ClientAuth, is_safe_for_secrets};
+use kanjo_backoff::Backoff;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -57,11 +58,8 @@ impl Limits {
     /// none.
     #[must_use]
     pub fn backoff_before(&self, attempt: u32) -> Duration {
-        if attempt == 0 {
-            return Duration::ZERO;
-        }
-        let factor = 1u32.checked_shl(attempt - 1).unwrap_or(u32::MAX);
-        self.backoff_first.saturating_mul(factor).min(self.backoff_max)
+        let backoff = Backoff::new(self.backoff_first, self.backoff_max);
+        attempt.checked_sub(1).map_or(Duration::ZERO, |failure| backoff.delay(failure))
     }
 }
 

@@ -11,6 +11,7 @@ use crate::rules::{ProposalRequest, Refusal, VoteRequest};
 use crate::service::identity;
 use crate::signing::Status;
 use bytes::Bytes;
+use kanjo_backoff::Backoff;
 use kanjo_transport::channel::BlockingChannel;
 use kanjo_transport::keys::{TransportKey, TransportPublicKey};
 use kanjo_transport::session::ConnectionError;
@@ -100,12 +101,11 @@ impl RemoteSigner {
     }
 
     fn call(&mut self, request: &Request) -> Result<Reply, SignerError> {
-        let mut retry_delay = self.config.retry_delay;
+        let mut backoff = Backoff::new(self.config.retry_delay, RETRY_DELAY_MAX);
         let mut last = String::new();
         for attempt in 0..self.config.tries {
             if attempt > 0 {
-                sleep(retry_delay);
-                retry_delay = retry_delay.saturating_mul(2).min(RETRY_DELAY_MAX);
+                sleep(backoff.next_delay());
             }
             match self.try_once(request) {
                 Ok(Reply::Refused(refusal)) => return Err(refusal.into()),

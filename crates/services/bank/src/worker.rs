@@ -10,6 +10,7 @@ use crate::ledger::LedgerError;
 use crate::problem::NO_COMPANY_KEY;
 use crate::request::{Case, Item};
 use crate::saga::{Flow, Input, Saga, Step};
+use kanjo_backoff::Backoff;
 use kanjo_client::{ClientError, now_ms};
 use kanjo_types::{Refusal, UserId};
 use std::ops::Bound;
@@ -31,7 +32,7 @@ const REASON_CHARS_MAX: usize = 64;
 pub(crate) struct Delay {
     pub reason: String,
     until: Instant,
-    pause: Duration,
+    backoff: Backoff,
     refusal: Option<Refusal>,
 }
 
@@ -125,12 +126,14 @@ impl Shared {
         if before.as_ref().is_none_or(|before| before.reason != reason) {
             tracing::warn!(request = job.request, step = job.saga.step.name(), %error, "delayed");
         }
-        let pause = before.as_ref().map_or(BACKOFF_FIRST, |it| BACKOFF_MAX.min(it.pause * 2));
+        let first = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
+        let mut backoff = before.as_ref().map_or(first, |before| before.backoff);
+        let until = Instant::now() + backoff.next_delay();
         let refusal = match error {
             StepError::Ledger(LedgerError::Refused(it)) if *it != Refusal::Expired => Some(*it),
             _ => before.and_then(|before| before.refusal),
         };
-        self.delays.insert(job.id, Delay { reason, until: Instant::now() + pause, pause, refusal });
+        self.delays.insert(job.id, Delay { reason, until, backoff, refusal });
     }
 }
 
@@ -161,7 +164,8 @@ impl Bank {
         if let (Step::Suspend, Input::Refused(code)) = (&job.saga.step, &input) {
             let (reason, pause) = (format!("the suspense account refuses: {code}"), SUSPENSE_PAUSE);
             tracing::error!(request = job.request, "{reason}");
-            let delay = Delay { reason, until: Instant::now() + pause, pause, refusal: None };
+            let backoff = Backoff::new(BACKOFF_MAX, BACKOFF_MAX);
+            let delay = Delay { reason, until: Instant::now() + pause, backoff, refusal: None };
             shared.delays.insert(job.id, delay);
         }
         // A start is dropped if a person has cancelled meanwhile. A failed write stops the server.

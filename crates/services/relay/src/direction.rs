@@ -11,6 +11,7 @@ use crate::side::{Side, View};
 use crate::status::{Counters, DirectionStatus};
 use kanjo_api::health::Problem;
 use kanjo_api::relay::Backlog;
+use kanjo_backoff::Backoff;
 use kanjo_types::zone::order::BindingId;
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
@@ -20,9 +21,9 @@ use std::time::{Duration, Instant};
 const ATTEMPTS_MAX: usize = 8;
 /// Interval at which the dispatcher looks for work whose time has come.
 const TIMER_INTERVAL: Duration = Duration::from_millis(100);
-/// The first and the longest pause while a node is unavailable.
-pub(crate) const PAUSE_FIRST: Duration = Duration::from_millis(50);
-pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The pauses while a node is unavailable.
+pub(crate) const OUTAGE_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 enum Job {
     Packets(Batch),
@@ -35,8 +36,8 @@ struct State {
     syncs: Chore,
     refresh: Chore,
     running: usize,
-    /// The end and the length of the current pause, until an attempt succeeds.
-    pause: Option<(Instant, Duration)>,
+    /// The end of the current pause and the backoff for the next, until an attempt succeeds.
+    pause: Option<(Instant, Backoff)>,
     /// The latest failure, until an attempt succeeds or there is no work.
     failure: Option<Problem>,
     is_stopping: bool,
@@ -148,8 +149,11 @@ impl Direction {
             _ if !is_outage => None,
             // Attempts that overlap fail together.
             Some((end, _)) if end > now => state.pause,
-            Some((_, length)) => Some((length * 2).min(PAUSE_MAX)).map(|next| (now + next, next)),
-            None => Some((now + PAUSE_FIRST, PAUSE_FIRST)),
+            ended => {
+                let mut backoff = ended.map_or(OUTAGE_BACKOFF, |(_, backoff)| backoff);
+                let end = now + backoff.next_delay();
+                Some((end, backoff))
+            }
         };
         let failure = result.err().map(|failure| Problem::new(failure.code(), &failure));
         self.counters.failures.inc_by(u64::from(failure.is_some()));

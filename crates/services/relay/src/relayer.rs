@@ -1,7 +1,7 @@
 //! A running relayer: for each direction a thread that follows the sender, a dispatcher and a
 //! watchtower, and the monitoring server.
 
-use crate::direction::{Direction, PAUSE_FIRST, PAUSE_MAX, report_change};
+use crate::direction::{Direction, OUTAGE_BACKOFF, report_change};
 use crate::error::StartError;
 use crate::side::Account;
 use crate::startup;
@@ -62,7 +62,7 @@ impl Shared {
 
     /// Polls the backlog of a direction's sender.
     fn follow(&self, direction: &Direction) {
-        let (side, mut pause) = (&direction.sender, Duration::ZERO);
+        let (side, mut pause, mut backoff) = (&direction.sender, Duration::ZERO, OUTAGE_BACKOFF);
         while self.pause(pause + POLL_PAUSE_PER_PACKET * side.view().backlog.client.in_flight) {
             let last = side.view();
             let outage = match side.account.client.backlog(side.client, Some(last.backlog.height)) {
@@ -77,9 +77,12 @@ impl Shared {
                 }
                 Err(error) => Some(side.failure(error)),
             };
-            pause = outage
-                .as_ref()
-                .map_or(Duration::ZERO, |_| (pause * 2).clamp(PAUSE_FIRST, PAUSE_MAX));
+            pause = if outage.is_some() {
+                backoff.next_delay()
+            } else {
+                backoff.reset();
+                Duration::ZERO
+            };
             let outage = outage.map(|failure| Problem::new(failure.code(), &failure));
             report_change(&side.name, &mut side.outage.lock(), outage);
         }

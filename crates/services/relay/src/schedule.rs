@@ -8,6 +8,7 @@
 //!   the batch. So a packet that cannot be handled ends up alone, and is rarely tried.
 
 use kanjo_api::relay::{EVIDENCE_RUNS_MAX, OpenPacket};
+use kanjo_backoff::Backoff;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -17,13 +18,9 @@ const BATCH_MAX: usize = 512;
 const BACKOFF_FIRST: Duration = Duration::from_millis(250);
 /// The longest wait between attempts.
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
+const BACKOFF: Backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
 /// Number of attempts after which a packet counts as stuck.
 const STUCK_ATTEMPTS: u32 = 5;
-
-/// Returns the wait after attempt number `attempts`, counted from 0.
-fn backoff(attempts: u32) -> Duration {
-    BACKOFF_FIRST.saturating_mul(1 << attempts.min(16)).min(BACKOFF_MAX)
-}
 
 /// Packets that are attempted together.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,7 +95,8 @@ impl PacketSchedule {
             let Some(entry) = entry else { continue };
             let left_ms = packet.timeout_s.saturating_mul(1_000).checked_sub(receiver_ms);
             let left = left_ms.map_or(BACKOFF_MAX, |ms| Duration::from_millis(ms) + BACKOFF_FIRST);
-            let wait = if counts { backoff(entry.attempts).min(left) } else { Duration::ZERO };
+            let wait =
+                if counts { BACKOFF.delay(entry.attempts).min(left) } else { Duration::ZERO };
             (entry.is_fresh, entry.due) = (false, Some(now + wait));
             entry.attempts = entry.attempts.saturating_add(u32::from(counts));
         }
@@ -155,7 +153,7 @@ impl Chore {
 
     /// Ends an attempt, which `counts` unless a node was unavailable.
     pub(crate) fn release(&mut self, counts: bool, now: Instant) {
-        let wait = if counts { backoff(self.attempts) } else { Duration::ZERO };
+        let wait = if counts { BACKOFF.delay(self.attempts) } else { Duration::ZERO };
         (self.is_running, self.due) = (false, Some(now + wait));
         self.attempts = self.attempts.saturating_add(u32::from(counts));
     }

@@ -19,6 +19,7 @@ use crate::state_machine::{
     StateMachine, StateMachineError,
 };
 use bytes::Bytes;
+use kanjo_backoff::Backoff;
 use kanjo_client::Client;
 use kanjo_netting::bilateral::{Acceptance, Offer};
 use kanjo_netting::obligation::REFERENCE_MAX;
@@ -41,9 +42,8 @@ use tokio::task::JoinHandle;
 
 /// Timeout for another terminal's response.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Initial and maximum delay of the exponential back-off between delivery attempts.
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+/// The delays between delivery attempts.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 /// Interval between checks for held instructions that are due.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum size of an incoming offer, in bytes.
@@ -415,18 +415,17 @@ impl Service {
     /// Sends offers to one bank for as long as the terminal runs.
     async fn deliver(self: Arc<Self>, payee: Party) {
         let Some(other) = self.counterparties.get(&payee) else { return };
-        let mut pause = RETRY_DELAY_MIN;
+        let mut backoff = BACKOFF;
         loop {
             let delivered = self.clone().deliver_next(payee).await;
             *other.last_error.lock() = delivered.as_ref().err().map(ToString::to_string);
             match delivered {
-                Ok(true) => pause = RETRY_DELAY_MIN,
+                Ok(true) => backoff.reset(),
                 Ok(false) => other.instructed.notified().await,
                 Err(why) => {
                     let name = self.arrangement.name_of(payee);
                     tracing::info!(%why, "{name} has not accepted the offer yet; retrying");
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(RETRY_DELAY_MAX);
+                    tokio::time::sleep(backoff.next_delay()).await;
                 }
             }
         }

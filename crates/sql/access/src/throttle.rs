@@ -11,6 +11,7 @@
 //!   lock the role out, and each further address gains a single guess.
 //! - Throttled attempts are not counted, and roles that do not exist are treated like the others.
 
+use kanjo_backoff::Backoff;
 use kanjo_limits::{ClientId, RecentMap};
 use parking_lot::Mutex;
 use std::hash::{BuildHasher as _, RandomState};
@@ -22,6 +23,7 @@ const WAIT_FROM: u32 = 3;
 const ROLE_WAIT_FROM: u32 = 10;
 /// Maximum backoff.
 const WAIT_MAX: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), WAIT_MAX);
 /// Failures are forgotten after this long without another one.
 const FORGET_AFTER: Duration = Duration::from_mins(10);
 /// Number of entries that each table keeps at least.
@@ -41,7 +43,7 @@ impl Failures {
 
     fn wait(self, from: u32, now: Instant) -> Option<Duration> {
         let (count, last) = self.recent(now)?;
-        let backoff = Duration::from_secs(1 << count.checked_sub(from)?.min(5)).min(WAIT_MAX);
+        let backoff = BACKOFF.delay(count.checked_sub(from)?);
         backoff.checked_sub(now.duration_since(last)).filter(|wait| !wait.is_zero())
     }
 }

@@ -8,6 +8,7 @@
 
 use super::{ControlState, Effect, Host, SentinelState, sleep};
 use crate::recovery::SentinelMarks;
+use kanjo_backoff::Backoff;
 use kanjo_consensus::traits::{ProposalRequest, ProposalSigner, ProposalSignerError};
 use kanjo_consensus::vote::SignedVote;
 use kanjo_sentinel::client::{Signer, SignerError};
@@ -28,8 +29,8 @@ const BATCH_MAX: usize = 64;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Idle time after which the sentinel is probed.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// Initial backoff before retrying a proposal; it doubles up to [`RETRY_DELAY`].
-const BACKOFF_INITIAL: Duration = Duration::from_millis(20);
+/// The delays before retrying a proposal.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), RETRY_DELAY);
 
 type Signatures = Result<Vec<[u8; 64]>, ProposalSignerError>;
 
@@ -320,7 +321,7 @@ impl<H: Host> ProposalSigner for SentinelProposalSigner<H> {
         let stopping = || ProposalSignerError::Unreachable("the node is stopping".to_owned());
         Box::pin(async move {
             let host = host.upgrade().ok_or_else(stopping)?;
-            let mut backoff = BACKOFF_INITIAL;
+            let mut backoff = BACKOFF;
             loop {
                 let (reply, answer) = oneshot::channel();
                 host.perform(Effect::Sign(ToSign::Proposals { requests: requests.clone(), reply }));
@@ -333,8 +334,7 @@ impl<H: Host> ProposalSigner for SentinelProposalSigner<H> {
                 if !is_blocked {
                     return signed;
                 }
-                sleep::<H>(backoff).await;
-                backoff = backoff.saturating_mul(2).min(RETRY_DELAY);
+                sleep::<H>(backoff.next_delay()).await;
             }
         })
     }

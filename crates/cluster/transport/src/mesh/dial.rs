@@ -8,6 +8,7 @@ use crate::bus::BusError;
 use crate::session::{CompletedHandshake, ConnectionError, Handshake, Progress, Session};
 use crate::wire::Item;
 use bytes::Bytes;
+use kanjo_backoff::Backoff;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -172,14 +173,14 @@ impl Drop for LaneGuard<'_> {
 
 /// Keeps a lane connected until the task is aborted.
 pub(super) async fn maintain(shared: Arc<Shared>, peer: Arc<PeerState>, lane: Arc<Lane>) {
-    let mut backoff = BACKOFF_MIN;
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     loop {
         let error = match connect(&shared, &peer, &lane).await {
             Ok((stream, session)) => {
                 let began = Instant::now();
                 let error = run(&shared, &peer, &lane, stream, session).await;
                 if began.elapsed() >= BACKOFF_RESET_AFTER {
-                    backoff = BACKOFF_MIN;
+                    backoff.reset();
                 }
                 error
             }
@@ -192,8 +193,7 @@ pub(super) async fn maintain(shared: Arc<Shared>, peer: Arc<PeerState>, lane: Ar
         *lane.down_reason.lock() = error.to_string();
         // Always wait a minimum delay, so that two peers that reject each other do not spin.
         tokio::time::sleep(jitter(BACKOFF_MIN)).await;
-        let _ = timeout(jitter(backoff), lane.wake.notified()).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        let _ = timeout(jitter(backoff.next_delay()), lane.wake.notified()).await;
     }
 }
 
