@@ -7,7 +7,7 @@ use crate::book::{Book, Event, ItemId};
 use crate::config::{Company, Mapping};
 use crate::core_bank::CoreClient;
 use crate::directory::{Configuration, Directory};
-use crate::journal::Journal;
+use crate::journal::DurableState;
 use crate::ledger::{Ledger, Signer};
 use crate::problem::{self, Result, plain, problem};
 use crate::request::{Case, Format, Item, Movement, Request};
@@ -35,7 +35,7 @@ pub(crate) const TAG_REQUEST: Tag = Tag(b"kanjo/bank-rq/1\0");
 
 /// What changes, under one lock.
 pub(crate) struct Shared {
-    pub journal: Journal<Book>,
+    pub journal: DurableState<Book>,
     pub is_stopping: bool,
     /// The items whose step is to be repeated later.
     pub delays: HashMap<ItemId, Delay>,
@@ -51,7 +51,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(journal: Journal<Book>) -> Self {
+    pub(crate) fn new(journal: DurableState<Book>) -> Self {
         Self {
             journal,
             is_stopping: false,

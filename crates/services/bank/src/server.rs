@@ -5,7 +5,7 @@ use crate::book::{Book, Event, Opening};
 use crate::core_bank::CoreClient;
 use crate::directory::{Configuration, Directory, DirectoryError};
 use crate::http;
-use crate::journal::{Journal, JournalError};
+use crate::journal::{DurableState, JournalError};
 use crate::ledger::{Ledger, Signer, prove_token};
 use kanjo_auth::audit::writer::Durability;
 use kanjo_auth::{AccessConfig, ApiKey, AuthError, ClientAuth, Gate};
@@ -91,7 +91,7 @@ pub struct Server {
 
 /// Returns the token that the journal is about, after proving it if the journal is new.
 fn opening(
-    journal: &mut Journal<Book>,
+    journal: &mut DurableState<Book>,
     client: &Client,
     prover: &Prover,
     symbol: &str,
@@ -115,7 +115,7 @@ impl Bank {
         let owner =
             digest_of(TAG_REQUEST, &(genesis.chain_id(), &settings.token, &settings.currency));
         // Its lock also protects the audit logs.
-        let mut journal = Journal::open(&path.join("journal"), owner, Book::default())?;
+        let mut journal = DurableState::open(&path.join("journal"), owner, Book::default())?;
         // A restore can bring back money that was paid out, so an operator must reconcile first.
         let client = client.keeping_timeline();
         let prover = Prover::new(client.clone(), genesis.clone(), policy);
@@ -199,7 +199,7 @@ impl Server {
     /// Checks that the journal can still be written.
     ///
     /// # Errors
-    /// Returns [`JournalError::Broken`], after which only a restart helps.
+    /// Returns the error of a failed write, after which only a restart helps.
     pub fn check(&self) -> Result<(), JournalError> {
         self.bank.shared.lock().journal.state().map(drop)
     }

@@ -9,7 +9,7 @@
 
 use crate::config::{Arrangement, PeerInfo, SetupError, secret};
 use crate::control::{self, ControlSocket, ListedObligation};
-use crate::journal::{Journal, JournalError};
+use crate::journal::{self, LockError};
 use crate::ledger::LedgerClient;
 use crate::limits::{PreferenceChange, PreferenceError, PreferencesFile};
 use crate::rings::Rings;
@@ -21,11 +21,13 @@ use crate::state_machine::{
 use bytes::Bytes;
 use kanjo_backoff::Backoff;
 use kanjo_client::Client;
+use kanjo_journal::{Journal, JournalError};
 use kanjo_netting::bilateral::{Acceptance, Offer};
 use kanjo_netting::obligation::REFERENCE_MAX;
 use kanjo_netting::round::{Message, Round};
 use kanjo_netting::settlement::Payout;
 use kanjo_netting::{Obligation, Party};
+use kanjo_store::disk::DiskLock;
 use kanjo_transport::mesh::Limits;
 use kanjo_transport::{
     BoxFuture, Bus, ConnectionError, Handler, Mesh, MeshConfig, Peer, Rejection, Topic,
@@ -69,6 +71,9 @@ pub enum StartError {
     /// The configuration is missing or invalid.
     #[error(transparent)]
     Setup(#[from] SetupError),
+    /// The directory of the journals could not be locked.
+    #[error(transparent)]
+    Lock(#[from] LockError),
     /// The journal could not be opened.
     #[error(transparent)]
     Journal(#[from] JournalError),
@@ -133,26 +138,29 @@ impl TerminalError {
 struct DurableState {
     state: StateMachine,
     /// `None` once the terminal has stopped, even if other references to the service remain.
-    journal: Option<Journal>,
-    halted: Option<String>,
+    journal: Option<(Journal<Event>, Box<dyn DiskLock>)>,
 }
 
 impl DurableState {
     /// Journals an event. This must happen before its effects become visible.
     fn persist(&mut self, event: Option<&Event>) -> Result<(), TerminalError> {
         let Some(event) = event else { return Ok(()) };
-        let journal = self.journal.as_mut().ok_or(TerminalError::Stopped)?;
+        let (journal, _) = self.journal.as_mut().ok_or(TerminalError::Stopped)?;
         journal.append(event).map_err(|error| {
             let why = error.to_string();
             tracing::error!(why, "the terminal has halted and must be restarted");
-            self.halted = Some(why.clone());
             TerminalError::OutcomeUnknown(why)
         })
     }
 
+    fn halted(&self) -> Option<String> {
+        let (journal, _) = self.journal.as_ref()?;
+        journal.check().err().map(|error| error.to_string())
+    }
+
     fn state(&mut self) -> Result<&mut StateMachine, TerminalError> {
-        match &self.halted {
-            Some(why) => Err(TerminalError::Halted(why.clone())),
+        match self.halted() {
+            Some(why) => Err(TerminalError::Halted(why)),
             None if self.journal.is_none() => Err(TerminalError::Stopped),
             None => Ok(&mut self.state),
         }
@@ -363,7 +371,7 @@ impl Service {
     /// Returns the journal error that halted the terminal, if any.
     #[must_use]
     pub fn halted(&self) -> Option<String> {
-        self.durable.lock().halted.clone()
+        self.durable.lock().halted()
     }
 
     /// Returns the error from the last attempt to deliver an offer to `party`.
@@ -592,7 +600,9 @@ pub async fn start(
     let mut state = StateMachine::new(secret.terminal(dir, &arrangement)?);
     let me = state.terminal().me();
     let roster = *state.terminal().roster().id();
-    let journal = Journal::open(&dir.join("journal"), &roster, &mut state)?;
+    let journals = dir.join("journal");
+    let lock = journal::lock(&journals)?;
+    let journal = journal::open(&journals, roster, &mut state)?;
     let preferences = PreferencesFile::read(dir, &arrangement)?;
     state.set_preferences(preferences.resolve(&arrangement));
     let counterparties =
@@ -605,7 +615,7 @@ pub async fn start(
     let peers = counterparties().map(peer).collect();
     let counterparties = counterparties().map(|(party, _)| (party, PeerState::new())).collect();
     let own = arrangement.card(me).map(|card| card.address.clone()).unwrap_or_default();
-    let durable = Mutex::new(DurableState { state, journal: Some(journal), halted: None });
+    let durable = Mutex::new(DurableState { state, journal: Some((journal, lock)) });
     let mesh = OnceLock::new();
     let rounds = match (arrangement.ledger, node) {
         (Some(ledger_config), Some(node)) => {

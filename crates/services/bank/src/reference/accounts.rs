@@ -19,7 +19,7 @@ pub(super) enum Side {
 }
 
 /// An entry of the journal.
-#[derive(Debug, BorshSerialize, BorshDeserialize)]
+#[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
 pub(super) enum Event {
     /// The first use of a key: by a debit or a credit, or by a cancellation.
     Keyed(String, Option<(Side, BookingRequest)>),

@@ -5,7 +5,7 @@ use super::accounts::{Accounts, Event, Side};
 use crate::config::check_account;
 use crate::core_bank::{AccountChange, Balance, Booking, BookingRequest};
 use crate::http::{BODY_BYTES_MAX, blocking};
-use crate::journal::Journal;
+use crate::journal::DurableState;
 use crate::problem::{JOURNAL_UNAVAILABLE, Result, plain};
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use utoipa::OpenApi;
 
-type Core = Arc<Mutex<Journal<Accounts>>>;
+type Core = Arc<Mutex<DurableState<Accounts>>>;
 
 const UNKNOWN_ACCOUNT: Code = Code(404, "unknown_account", "There is no such account.");
 const UNKNOWN_BOOKING: Code =
@@ -105,7 +105,7 @@ async fn cancel(State(core): State<Core>, Path(key): Path<String>) -> Result<Jso
     settle(core, key, None).await
 }
 
-fn balance_in(core: &Journal<Accounts>, account: &str) -> Result<Json<Balance>> {
+fn balance_in(core: &DurableState<Accounts>, account: &str) -> Result<Json<Balance>> {
     core.state()?.balance(account).map(Json).ok_or_else(|| plain(UNKNOWN_ACCOUNT).field("account"))
 }
 
@@ -142,7 +142,7 @@ async fn change(
     .await
 }
 
-pub(super) fn router(journal: Journal<Accounts>) -> Router {
+pub(super) fn router(journal: DurableState<Accounts>) -> Router {
     let document = document();
     let router = Router::new()
         .route("/v1/debits", post(debit))

@@ -15,7 +15,7 @@ pub(crate) mod http;
 use crate::config::{CONTROL_ACCOUNT, SUSPENSE_ACCOUNT, SettingError};
 use crate::config::{check_account, check_currency, require};
 use crate::directory::{DirectoryError, create_empty, read_json, write_json};
-use crate::journal::Journal;
+use crate::journal::DurableState;
 use crate::server::StartError;
 use accounts::Accounts;
 use kanjo_auth::{AccessConfig, ApiKey, Gate, Scope, add_credential};
@@ -108,7 +108,7 @@ pub fn serve(
     let balances = settings.balances().map_err(|error| DirectoryError::Setting(path, error))?;
     let owner = digest_of(TAG_OPENING, &(&settings.currency, settings.decimals, &balances));
     let accounts = Accounts::new(settings.currency, settings.decimals, balances);
-    let journal = Journal::open(&dir.join("journal"), owner, accounts)?;
+    let journal = DurableState::open(&dir.join("journal"), owner, accounts)?;
     let gate = Arc::new(Gate::for_service(dir, listener.local_addr()?, access, http::ROUTES)?);
     let limiter = Limiter::new(Limits::default().within_descriptors(raise_descriptor_limit()));
     Ok(HttpService::start("kanjo-core-bank", listener, http::router(journal), gate, limiter)?)
