@@ -37,6 +37,9 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("kanjo-sql-engine", "kanjo-types", "the SQL engine knows nothing of the ledger"),
     ("kanjo-client", "kanjo-ledger", "a client does not execute transactions"),
     ("kanjo-gateway", "kanjo-ledger", "a gateway does not execute transactions"),
+    ("kanjo-bank", "kanjo-gateway", "a service takes its server from kanjo-http"),
+    ("kanjo-bridge", "kanjo-gateway", "a service takes its server from kanjo-http"),
+    ("kanjo-wallets", "kanjo-gateway", "a service takes its server from kanjo-http"),
 ];
 
 impl Workspace {

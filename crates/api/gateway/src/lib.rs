@@ -25,28 +25,18 @@
 
 pub mod access;
 mod coalescer;
-mod connections;
-mod cors;
 mod forward;
-mod guard;
-mod limits;
 mod metrics;
 mod nodes;
 mod read;
 mod server;
-mod service;
 mod submit;
 mod upstream;
 mod watch;
-mod write_timeout;
 
-pub use connections::serve_connections;
 pub use forward::{ForwardCounts, ForwardOptions, Forwarder, Reply};
 pub use kanjo_http::WebApp;
 pub use kanjo_limits::Limits;
-pub use limits::{current_alerts, read_submission};
-pub use metrics::register_limit_metrics;
 pub use nodes::{Directory, Leader, NodeHealth, Nodes};
 pub use server::{Config, GatewayHandle, StartError, start};
-pub use service::HttpService;
 pub use submit::{ResponseFormat, Transactions, parse_transaction, read_transactions};

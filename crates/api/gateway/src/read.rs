@@ -1,6 +1,5 @@
 //! Read path: proxies queries to any executor and streams the responses back.
 
-use crate::limits::read_submission;
 use crate::server::Gateway;
 use crate::upstream::number_in;
 use axum::Extension;
@@ -14,6 +13,7 @@ use kanjo_api::{AT_LEAST_HEADER, FORWARDED_HEADER};
 use kanjo_auth::Principal;
 use kanjo_auth::session::SIGN_UP_PATH;
 use kanjo_http::ApiError;
+use kanjo_http::server::read_submission;
 use kanjo_limits::Caller;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,8 +1,6 @@
 //! The gateway's HTTP server: configuration, resource limits and routes.
 
-use crate::connections::serve_connections;
 use crate::forward::{ForwardOptions, Forwarder};
-use crate::limits::current_alerts;
 use crate::metrics::{self, Counts};
 use crate::nodes::{Directory, Nodes};
 use crate::read::read;
@@ -17,6 +15,7 @@ use axum::{Extension, Router};
 use kanjo_api::retry::highest_block;
 use kanjo_api::timeline::TIMELINE_HEADER;
 use kanjo_auth::{AccessConfig, AuthError, Gate, Principal, is_safe_for_secrets};
+use kanjo_http::server::{current_alerts, serve_connections};
 use kanjo_http::{ApiError, QueryRules, WebApp};
 use kanjo_limits::{Caller, Limiter, Limits};
 use std::net::SocketAddr;

@@ -4,7 +4,6 @@
 //! when it is answered. Everything in between, including forwarding, handles only frames.
 
 use crate::forward::Reply;
-use crate::limits::read_submission;
 use axum::Json;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -14,6 +13,7 @@ use kanjo_api::frames::{self, FrameError};
 use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody};
 use kanjo_http::ApiError;
 use kanjo_http::extract::parse_json;
+use kanjo_http::server::read_submission;
 use kanjo_limits::{Caller, FairSemaphore, Permit};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::{RefusalError, SignedTransaction};

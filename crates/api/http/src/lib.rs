@@ -1,4 +1,4 @@
-//! The conventions that Kanjo's HTTP servers share: the node, the gateway and the Wallets Manager.
+//! Kanjo's HTTP [server], and the conventions that the APIs of nodes, gateways and services share.
 //!
 //! # Invariants
 //! - Every error response is an RFC 9457 problem ([`ApiError`]), including the rejections of the
@@ -14,6 +14,7 @@ pub mod monitor;
 pub mod openapi;
 mod page;
 mod query;
+pub mod server;
 mod web;
 
 pub use codes::{Code, SQLSTATE};

@@ -3,24 +3,21 @@
 //! It authenticates nobody, so a service shows only counts and heights here, and nothing about
 //! accounts.
 
-use axum::http::{Request, StatusCode, header};
+use crate::server::HttpService;
+use axum::Router;
+use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
-use hyper_util::rt::TokioIo;
+use kanjo_limits::{Limiter, Limits};
 use prometheus_client::registry::Registry;
-use std::convert::Infallible;
-use std::time::Duration;
-use tokio::net::TcpListener;
-use tokio::task::JoinSet;
+use std::future::ready;
+use std::io;
+use std::net::TcpListener;
 
-/// Maximum number of open connections.
-const CONNECTIONS_MAX: usize = 16;
-/// Maximum lifetime of a connection.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
-/// Wait after `accept` fails, for example for lack of file descriptors.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// Maximum number of open connections. It is low, to leave the service its file descriptors.
+const CONNECTIONS_MAX: usize = 32;
 
 /// A service as its monitoring server sees it.
-pub trait Monitored: Clone + Send + 'static {
+pub trait Monitored: Clone + Send + Sync + 'static {
     /// Returns the metrics, for `/metrics`.
     fn metrics(&self) -> Registry;
     /// Returns the reason why the service is not ready, for `/health/ready`.
@@ -50,33 +47,44 @@ fn respond(service: &impl Monitored, path: &str) -> Response {
     }
 }
 
-/// Returns a future that serves until it is dropped. Call it within a Tokio runtime.
+/// Serves the endpoints of `service` on `listener`, until the result is dropped.
 ///
 /// # Errors
-/// Fails if the runtime cannot take over the listener.
-pub fn server(
-    listener: std::net::TcpListener,
-    service: impl Monitored,
-) -> std::io::Result<impl Future<Output = ()>> {
-    listener.set_nonblocking(true)?;
-    let listener = TcpListener::from_std(listener)?;
-    Ok(async move {
-        let mut connections = JoinSet::new();
-        loop {
-            if connections.len() >= CONNECTIONS_MAX {
-                connections.join_next().await;
-            }
-            let Ok((socket, _)) = listener.accept().await else {
-                tokio::time::sleep(ACCEPT_BACKOFF).await;
-                continue;
-            };
-            let service = service.clone();
-            let handler = hyper::service::service_fn(move |request: Request<_>| {
-                std::future::ready(Ok::<_, Infallible>(respond(&service, request.uri().path())))
-            });
-            let mut http = hyper::server::conn::http1::Builder::new();
-            let connection = http.keep_alive(false).serve_connection(TokioIo::new(socket), handler);
-            connections.spawn(tokio::time::timeout(CONNECTION_TIMEOUT, connection));
+/// Fails if the operating system refuses a thread or the socket.
+pub fn start(listener: TcpListener, service: impl Monitored) -> io::Result<HttpService> {
+    let router = Router::new().fallback(move |uri: Uri| ready(respond(&service, uri.path())));
+    let limits = Limits { connections: CONNECTIONS_MAX, streams: 0, ..Limits::default() };
+    HttpService::spawn("kanjo-monitor", Some(1), listener, router, None, Limiter::new(limits))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write as _;
+    use std::net::TcpStream;
+
+    #[derive(Clone)]
+    struct Service;
+
+    impl Monitored for Service {
+        fn metrics(&self) -> Registry {
+            Registry::default()
         }
-    })
+
+        fn not_ready(&self) -> Option<String> {
+            None
+        }
+    }
+
+    /// It is asynchronous because the events relay stops its server from such code.
+    #[tokio::test]
+    async fn idle_connections_block_neither_a_probe_nor_shutdown() {
+        let server = start(TcpListener::bind("127.0.0.1:0").unwrap(), Service).unwrap();
+        let connect = || TcpStream::connect(server.address()).unwrap();
+        let _idle: Vec<_> = (0..2 * CONNECTIONS_MAX).map(|_| connect()).collect();
+        let mut probe = connect();
+        probe.write_all(b"GET /health/ready HTTP/1.0\r\n\r\n").unwrap();
+        assert!(io::read_to_string(probe).unwrap().ends_with("\r\nready\n"));
+        drop(server);
+    }
 }

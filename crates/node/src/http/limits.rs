@@ -127,7 +127,7 @@ async fn run_boxed(
 #[utoipa::path(get, path = "/v1/alerts", tag = "operation", operation_id = "list_alerts",
     responses((status = 200, body = Vec<Alert>, description = "The alerts.")))]
 pub(super) async fn alerts(State(api): State<Arc<Api>>) -> Json<Vec<Alert>> {
-    Json(kanjo_gateway::current_alerts(&api.limiter))
+    Json(kanjo_http::server::current_alerts(&api.limiter))
 }
 
 #[cfg(test)]

@@ -55,15 +55,15 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use error::ApiError;
 use kanjo_auth::{AuthError, Denial, Gate};
-use kanjo_gateway::{Forwarder, serve_connections};
+use kanjo_gateway::Forwarder;
+use kanjo_http::server::HttpService;
 use kanjo_http::{QueryRules, WebApp};
 use kanjo_limits::{Caller, Limiter};
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-use tokio::sync::watch;
+use tokio::runtime::Runtime;
 
 /// The path of the submit endpoint.
 const SUBMIT: &str = "/transactions";
@@ -149,63 +149,46 @@ impl Api {
     }
 }
 
-/// The running server.
+/// The running server. Dropping it closes its connections at once.
 pub(crate) struct Server {
-    stop: watch::Sender<bool>,
-    abort: watch::Sender<bool>,
-    thread: JoinHandle<()>,
+    service: Option<HttpService>,
+    queries: Option<Runtime>,
 }
 
 impl Server {
     /// Stops accepting requests and waits briefly for those in flight.
-    pub(crate) fn stop(self) {
-        self.stop.send_replace(true);
-        let _ = self.thread.join();
+    pub(crate) fn stop(mut self) {
+        drop(self.service.take());
     }
 
     /// Stops faster than [`Server::stop`], for a node that is about to restart: only completed
     /// responses are sent. Other clients retry with the same bytes.
-    pub(crate) fn stop_for_restart(self) {
-        self.stop.send_replace(true);
-        std::thread::sleep(FLUSH_GRACE);
-        self.abort.send_replace(true);
-        let _ = self.thread.join();
+    pub(crate) fn stop_for_restart(mut self) {
+        if let Some(service) = self.service.take() {
+            service.abort_after(FLUSH_GRACE);
+        }
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        if let Some(service) = self.service.take() {
+            service.abort_after(Duration::ZERO);
+        }
+        if let Some(queries) = self.queries.take() {
+            queries.shutdown_background();
+        }
     }
 }
 
 /// Starts serving on `listener`, on dedicated threads.
 pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Server> {
-    listener.set_nonblocking(true)?;
-    let (stop, stopped) = watch::channel(false);
-    let (abort, mut aborted) = watch::channel(false);
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(HTTP_THREADS)
-        .thread_name("kanjo-http")
-        .enable_all()
-        .build()?;
     let (gate, limiter, queries) =
         (api.gate.clone(), api.limiter.clone(), limits::query_runtime()?);
     let router = router(Arc::new(api), queries.handle().clone());
-    let work = move || {
-        let logs = gate.clone();
-        runtime.block_on(async move {
-            let listener = match tokio::net::TcpListener::from_std(listener) {
-                Ok(listener) => listener,
-                Err(error) => return tracing::error!(%error, "the HTTP API cannot listen"),
-            };
-            let serving = serve_connections(listener, router, gate, limiter, stopped);
-            tokio::select! {
-                () = serving => {}
-                _ = aborted.wait_for(|aborted| *aborted) => {}
-            }
-        });
-        runtime.shutdown_background();
-        queries.shutdown_background();
-        // Tasks may outlive this thread, but a restarted node must be the only one that logs.
-        logs.close();
-    };
-    let thread = std::thread::Builder::new().name("kanjo-http".to_owned()).spawn(work)?;
-    Ok(Server { stop, abort, thread })
+    let service =
+        HttpService::start("kanjo-http", Some(HTTP_THREADS), listener, router, gate, limiter)?;
+    Ok(Server { service: Some(service), queries: Some(queries) })
 }
 
 fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {

@@ -241,7 +241,7 @@ impl Metrics {
         self.render_sub_chains(&mut registry);
         self.render_latencies(&mut registry);
         register_zones(&mut registry, &gauges.zones, gauges.clock.time_ms);
-        kanjo_gateway::register_limit_metrics(&mut registry, limiter);
+        kanjo_http::server::register_limit_metrics(&mut registry, limiter);
         set(&mut registry, "height", "Newest final block", gauges.height);
         set(&mut registry, "in_flight", "Transactions not final yet", gauges.in_flight);
         set(

@@ -11,7 +11,7 @@ use kanjo_auth::audit::writer::Durability;
 use kanjo_auth::{AccessConfig, ApiKey, AuthError, ClientAuth, Gate};
 use kanjo_client::{Client, ClientError, ProveError, Prover};
 use kanjo_custody::{Custodian, SigningKey};
-use kanjo_gateway::HttpService;
+use kanjo_http::server::HttpService;
 use kanjo_limits::{Limiter, Limits, raise_descriptor_limit};
 use kanjo_proof::TrustPolicy;
 use kanjo_types::hash::digest_of;
@@ -180,7 +180,7 @@ impl Server {
         )?;
         let gate = Arc::new(gate);
         let router = http::router(bank.clone(), gate.clone(), limiter.clone());
-        let service = HttpService::start("kanjo-bank", listener, router, gate, limiter)?;
+        let service = HttpService::start("kanjo-bank", None, listener, router, gate, limiter)?;
         let mut server = Self { bank, threads: Vec::new(), service };
         let others: [fn(&Bank); 2] = [Bank::reconcile_daily, Bank::apply_zone_rules];
         for task in others.into_iter().chain([Bank::work as fn(&Bank); WORKERS]) {

@@ -2,13 +2,13 @@
 
 use crate::Result;
 use kanjo_http::monitor::{self, Monitored};
+use kanjo_http::server::HttpService;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::Arc;
-use tokio::runtime::{Builder, Runtime};
 
 /// The results of a relayer's tasks. It is ready while the last attempt of each has succeeded.
 #[derive(Debug, Clone, Default)]
@@ -41,10 +41,8 @@ impl Monitor {
     ///
     /// # Errors
     /// The operating system refuses a thread or the socket.
-    pub fn serve(&self, listener: TcpListener) -> Result<Runtime> {
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        runtime.spawn(runtime.block_on(async { monitor::server(listener, self.clone()) })?);
-        Ok(runtime)
+    pub fn serve(&self, listener: TcpListener) -> Result<HttpService> {
+        Ok(monitor::start(listener, self.clone())?)
     }
 }
 

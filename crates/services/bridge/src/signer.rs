@@ -11,9 +11,9 @@ use kanjo_auth::{AccessConfig, AuthDir, ClientAuth, Gate, Scope, add_credential}
 use kanjo_client::ServiceClient;
 use kanjo_evm::bridge::Domain;
 use kanjo_evm::signature::EthereumKey;
-use kanjo_gateway::HttpService;
 use kanjo_http::ApiError;
 use kanjo_http::extract::JsonBody;
+use kanjo_http::server::HttpService;
 use kanjo_limits::{Limiter, Limits, raise_descriptor_limit};
 use kanjo_types::bridge::{BridgeDirection, SIGNATURE_BYTES};
 use serde::{Deserialize, Serialize};
@@ -105,7 +105,7 @@ impl Signer {
         let limiter = Limiter::new(Limits::default().within_descriptors(raise_descriptor_limit()));
         let router = Router::new().route("/health/live", get(async || "live\n"));
         let router = router.route(ATTESTATIONS, post(attest)).with_state(Arc::new(self));
-        Ok(HttpService::start("kanjo-signer", listener, router, gate, limiter)?)
+        Ok(HttpService::start("kanjo-signer", None, listener, router, gate, limiter)?)
     }
 }
 

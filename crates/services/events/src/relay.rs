@@ -8,6 +8,8 @@ use crate::{Destination, RelayError, Selection};
 use kanjo_api::events::{EventId, EventPage};
 use kanjo_api::{PAGE_MAX, Status};
 use kanjo_client::{Client, ClientError, EventQuery};
+use kanjo_http::monitor;
+use kanjo_http::server::HttpService;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::pin::pin;
@@ -47,7 +49,7 @@ pub struct Relay {
     saved_at: Instant,
     outbox: Outbox,
     metrics: Metrics,
-    listener: Option<TcpListener>,
+    server: Option<HttpService>,
 }
 
 impl Config {
@@ -82,7 +84,10 @@ impl Relay {
         let outbox = Outbox::new(saved.after, window, config.backoff_max, seed);
         let metrics = Metrics::default();
         metrics.cursor_height.set(saved.after.height);
-        Ok(Self { config, file, saved, saved_at: Instant::now(), outbox, metrics, listener })
+        let server = listener.map(|listener| monitor::start(listener, metrics.clone())).transpose();
+        let server =
+            server.map_err(|source| RelayError::System { action: "serve metrics", source })?;
+        Ok(Self { config, file, saved, saved_at: Instant::now(), outbox, metrics, server })
     }
 
     /// Returns the saved cursor.
@@ -94,7 +99,7 @@ impl Relay {
     /// Returns the address of the metrics.
     #[must_use]
     pub fn metrics_address(&self) -> Option<SocketAddr> {
-        self.listener.as_ref()?.local_addr().ok()
+        self.server.as_ref().map(HttpService::address)
     }
 
     /// Delivers events until `stop` completes. Returns the final cursor.
@@ -103,12 +108,6 @@ impl Relay {
     /// Returns [`RelayError`] if the node refuses the events or the cursor cannot be saved. Every
     /// other failure is retried for ever.
     pub async fn run(mut self, stop: impl Future<Output = ()>) -> Result<Cursor, RelayError> {
-        let mut tasks = tokio::task::JoinSet::new();
-        if let Some(listener) = self.listener.take() {
-            let server = kanjo_http::monitor::server(listener, self.metrics.clone());
-            let failed = |source| RelayError::System { action: "serve metrics", source };
-            tasks.spawn(server.map_err(failed)?);
-        }
         let (mut stop, mut wait) = (pin!(stop), None);
         loop {
             let is_delivery = wait.is_none() && !self.outbox.is_empty();

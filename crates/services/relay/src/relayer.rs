@@ -9,13 +9,13 @@ use crate::status::Status;
 use crate::watchtower::Watchtower;
 use kanjo_api::health::Problem;
 use kanjo_http::monitor::{self, Monitored};
+use kanjo_http::server::HttpService;
 use parking_lot::{Condvar, Mutex};
 use prometheus_client::registry::Registry;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
-use tokio::runtime::Runtime;
 
 /// Interval between the rounds of a watchtower.
 const PATROL_INTERVAL: Duration = Duration::from_secs(1);
@@ -122,7 +122,7 @@ impl Monitored for Monitor {
 /// A relayer between two ledgers. Dropping it stops it.
 pub struct Relayer {
     shared: Arc<Shared>,
-    server: Option<(SocketAddr, Runtime)>,
+    server: Option<HttpService>,
     /// Disconnects when all threads that submit have ended.
     submitters: Receiver<()>,
 }
@@ -146,9 +146,9 @@ impl Relayer {
         let (is_stopping, stopped) = Default::default();
         let shared = Arc::new(Shared { directions, is_stopping, stopped });
         let (submitter, submitters) = channel();
-        let mut relayer = Self { shared, server: None, submitters };
-        relayer.server =
-            listener.map(|it| relayer.serve(it)).transpose().map_err(system("listen"))?;
+        let server = listener.map(|listener| monitor::start(listener, Monitor(shared.clone())));
+        let server = server.transpose().map_err(system("listen"))?;
+        let relayer = Self { shared, server, submitters };
         relayer.spawn("follower", None, Shared::follow)?;
         relayer.spawn("watchtower", None, Shared::guard)?;
         relayer.spawn("dispatcher", Some(submitter), |_, direction| direction.run())?;
@@ -173,19 +173,10 @@ impl Relayer {
         Ok(())
     }
 
-    fn serve(&self, listener: TcpListener) -> std::io::Result<(SocketAddr, Runtime)> {
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let (address, context) = (listener.local_addr()?, runtime.enter());
-        runtime.spawn(monitor::server(listener, Monitor(self.shared.clone()))?);
-        drop(context);
-        Ok((address, runtime))
-    }
-
     /// Returns the address of the status, metrics and health checks.
     #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
-        self.server.as_ref().map(|(address, _)| *address)
+        self.server.as_ref().map(HttpService::address)
     }
 
     /// Returns the current status.
@@ -202,8 +193,5 @@ impl Drop for Relayer {
         self.shared.directions.iter().for_each(Direction::stop);
         // Nothing is ever sent. The other threads end with their current request.
         let _ = self.submitters.recv_timeout(SHUTDOWN_GRACE);
-        if let Some((_, runtime)) = self.server.take() {
-            runtime.shutdown_background();
-        }
     }
 }

@@ -6,7 +6,7 @@ use crate::manager::Manager;
 use kanjo_auth::{AccessConfig, AuthError, Gate};
 use kanjo_client::Client;
 use kanjo_custody::SigningKey;
-use kanjo_gateway::HttpService;
+use kanjo_http::server::HttpService;
 use kanjo_limits::{Limiter, Limits, raise_descriptor_limit};
 use kanjo_proof::TrustPolicy;
 use kanjo_types::UserId;
@@ -86,7 +86,7 @@ impl Server {
         let manager = Manager::open(directory, key, client, policy)?;
         let user = manager.user;
         let router = http::router(manager, gate.clone(), limiter.clone());
-        let service = HttpService::start("kanjo-wallets", listener, router, gate, limiter)?;
+        let service = HttpService::start("kanjo-wallets", None, listener, router, gate, limiter)?;
         Ok(Self { service, user, _lock: lock })
     }
 

@@ -11,7 +11,7 @@ use clap::Subcommand;
 use kanjo_bank::core_bank::AccountChange;
 use kanjo_bank::reference::{self, ADMIN_KEY_FILE, BANK_KEY_FILE, SETTINGS_FILE, Settings};
 use kanjo_bank::{CoreClient, Decimal};
-use kanjo_gateway::HttpService;
+use kanjo_http::server::HttpService;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -1,15 +1,14 @@
-//! The HTTP accept loop of nodes and gateways. It terminates TLS, speaks HTTP/1.1 and HTTP/2, and
-//! puts every request through the [`Gate`] and the [`Limiter`], so no router can be served without
-//! access control and limits.
+//! The HTTP accept loop. It terminates TLS, speaks HTTP/1.1 and HTTP/2, and puts every request of
+//! an API through the [`Gate`] and the [`Limiter`].
 //!
 //! # Invariants
 //! - A new connection never waits for others to close. At the limit, the client that holds most
 //!   loses its idlest one, so slow or idle clients (a Slowloris attack) lock nobody out.
 //! - A connection is closed if its client sends no request, or reads no response, for a time.
 
-use crate::cors::allow_origins;
-use crate::guard::guard;
-use crate::write_timeout::WriteTimeout;
+use super::cors::allow_origins;
+use super::guard::guard;
+use super::write_timeout::WriteTimeout;
 use axum::Router;
 use axum::extract::ConnectInfo;
 use axum::http::{HeaderValue, Request, Version, header};
@@ -148,12 +147,23 @@ pub async fn serve_connections(
     router: Router,
     gate: Arc<Gate>,
     limiter: Arc<Limiter>,
-    mut stopped: watch::Receiver<bool>,
+    stopped: watch::Receiver<bool>,
 ) {
     let router = router.layer(axum::middleware::from_fn_with_state(gate.clone(), guard));
     let router = allow_origins(router, &gate);
     let tls = gate.tls().map(TlsAcceptor::from);
     tokio::spawn(maintain(gate, stopped.clone()));
+    accept_loop(listener, router, tls, limiter, stopped).await;
+}
+
+/// Serves `router` as it is, within the limits on connections, until `stopped` becomes `true`.
+pub(super) async fn accept_loop(
+    listener: TcpListener,
+    router: Router,
+    tls: Option<TlsAcceptor>,
+    limiter: Arc<Limiter>,
+    mut stopped: watch::Receiver<bool>,
+) {
     if let Err(error) = socket2::SockRef::from(&listener).listen(LISTEN_BACKLOG) {
         tracing::warn!(%error, "cannot lengthen the listen backlog");
     }

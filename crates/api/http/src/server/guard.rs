@@ -1,6 +1,7 @@
-//! The middleware that puts every request of a node or gateway through its [`Gate`].
+//! The middleware that puts every request of a server through its [`Gate`].
 
-use crate::limits::{enforce, throttle_denial};
+use super::limits::{enforce, throttle_denial};
+use crate::{ApiError, Withheld};
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header;
@@ -8,7 +9,6 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use kanjo_auth::{Denial, Gate, Pass, Peer, routes};
-use kanjo_http::{ApiError, Withheld};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The middleware that charges every request of a node or gateway to its client's limits.
+//! The middleware that charges every request of a server to its client's limits.
 //!
 //! ```text
 //!  accept loop ─▶ guard: who is it? ─▶ enforce: rate, requests, streams ─▶ handler
@@ -9,7 +9,8 @@
 //! - Health probes are never refused.
 //! - A stream is counted until it ends. Over HTTP/1 it takes no connection from requests.
 
-use crate::connections::{Connection, HTTP2_SEND_BYTES};
+use super::connections::{Connection, HTTP2_SEND_BYTES};
+use crate::{ApiError, Withheld};
 use axum::body::{Body, BodyDataStream};
 use axum::extract::Request;
 use axum::http::request::Parts;
@@ -21,7 +22,6 @@ use futures_util::StreamExt as _;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use kanjo_api::{Alert, CONNECTION_HEADER, PAGE_MAX, SUBMIT_BYTES_MAX};
 use kanjo_auth::{Principal, Scope};
-use kanjo_http::{ApiError, Withheld};
 use kanjo_limits::{Caller, ClientId, Lease, LimitError, Limiter, Permit, Reason, RequestKind};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;

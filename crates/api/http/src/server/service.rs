@@ -1,16 +1,20 @@
-//! The HTTP server of a service beside a ledger, such as the Wallets Manager: a router behind a
-//! gate and limits, on threads of its own.
+//! An HTTP server on threads of its own, which synchronous code starts and stops.
+//!
+//! # Invariants
+//! - Once a server has stopped, its listener and the logs of its gate are closed, so a successor
+//!   in the same process can open them.
 
+use super::connections::{accept_loop, serve_connections};
 use axum::Router;
 use kanjo_auth::Gate;
 use kanjo_limits::Limiter;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use tokio::runtime::Runtime;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::runtime::{Handle, Runtime};
+use tokio::sync::{Notify, watch};
 
 /// Maximum number of requests that block at a time, each on a thread.
 const THREADS_MAX: usize = 512;
@@ -21,51 +25,107 @@ const STOP_GRACE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct HttpService {
     address: SocketAddr,
-    gate: Arc<Gate>,
+    gate: Option<Arc<Gate>>,
     stop: watch::Sender<bool>,
-    serving: Option<(Runtime, JoinHandle<()>)>,
+    abort: Arc<Notify>,
+    /// Runs the accept loop, and then returns the runtime.
+    thread: Option<JoinHandle<Runtime>>,
 }
 
 impl HttpService {
-    /// Serves `router` on `listener`, on threads called `name`.
+    /// Serves `router` on `listener`, on `workers` threads called `name`, by default one per core.
     ///
     /// # Errors
     /// Fails if the operating system refuses a thread or the socket.
     pub fn start(
         name: &str,
+        workers: Option<usize>,
         listener: TcpListener,
         router: Router,
         gate: Arc<Gate>,
         limiter: Arc<Limiter>,
     ) -> io::Result<Self> {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .thread_name(name)
-            .max_blocking_threads(THREADS_MAX)
-            .enable_all()
-            .build()?;
+        Self::spawn(name, workers, listener, router, Some(gate), limiter)
+    }
+
+    /// Starts a server. Without a gate it has no TLS, and admits every request.
+    pub(crate) fn spawn(
+        name: &str,
+        workers: Option<usize>,
+        listener: TcpListener,
+        router: Router,
+        gate: Option<Arc<Gate>>,
+        limiter: Arc<Limiter>,
+    ) -> io::Result<Self> {
         let address = listener.local_addr()?;
         listener.set_nonblocking(true)?;
-        let listener = runtime.block_on(async { tokio::net::TcpListener::from_std(listener) })?;
-        let (stop, stopped) = watch::channel(false);
-        let serve = crate::serve_connections(listener, router, gate.clone(), limiter, stopped);
-        let task = runtime.spawn(serve);
-        Ok(Self { address, gate, stop, serving: Some((runtime, task)) })
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        if let Some(workers) = workers {
+            builder.worker_threads(workers);
+        }
+        let runtime =
+            builder.thread_name(name).max_blocking_threads(THREADS_MAX).enable_all().build()?;
+        let listener = {
+            let _context = runtime.enter();
+            tokio::net::TcpListener::from_std(listener)?
+        };
+        let ((stop, stopped), abort) = (watch::channel(false), Arc::new(Notify::new()));
+        let mut service =
+            Self { address, gate: gate.clone(), stop, abort: abort.clone(), thread: None };
+        let serving = async move {
+            match gate {
+                Some(gate) => serve_connections(listener, router, gate, limiter, stopped).await,
+                None => accept_loop(listener, router, None, limiter, stopped).await,
+            }
+        };
+        service.thread = Some(thread::Builder::new().name(name.to_owned()).spawn(move || {
+            runtime.block_on(async {
+                tokio::select! {
+                    () = serving => {}
+                    () = abort.notified() => {}
+                }
+            });
+            runtime
+        })?);
+        Ok(service)
+    }
+
+    /// Returns the address that the server listens on.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
     }
 
     /// Returns the URL of the API.
     #[must_use]
     pub fn url(&self) -> String {
-        format!("{}://{}", self.gate.scheme(), self.address)
+        format!("{}://{}", self.gate.as_deref().map_or("http", Gate::scheme), self.address)
+    }
+
+    /// Stops accepting connections, waits for `grace`, and then closes those that are still open.
+    pub fn abort_after(mut self, grace: Duration) {
+        self.stop.send_replace(true);
+        thread::sleep(grace);
+        self.abort.notify_one();
+        self.join(Duration::ZERO);
+    }
+
+    /// Waits for the accept loop to end, and then up to `grace` for requests that block a thread.
+    fn join(&mut self, grace: Duration) {
+        if let Some(Ok(runtime)) = self.thread.take().map(JoinHandle::join) {
+            // Tokio panics if asynchronous code waits for a runtime.
+            let may_wait = Handle::try_current().is_err();
+            runtime.shutdown_timeout(if may_wait { grace } else { Duration::ZERO });
+        }
     }
 }
 
 impl Drop for HttpService {
     fn drop(&mut self) {
         self.stop.send_replace(true);
-        if let Some((runtime, task)) = self.serving.take() {
-            let _ = runtime.block_on(task);
-            runtime.shutdown_timeout(STOP_GRACE);
+        self.join(STOP_GRACE);
+        if let Some(gate) = &self.gate {
+            gate.close();
         }
-        self.gate.close();
     }
 }

@@ -124,7 +124,7 @@ pub(super) async fn serve(
     let (parts, body) = request.into_parts();
     kanjo_http::extract::require_json(&parts.headers)?;
     let (body, _permit) =
-        match kanjo_gateway::read_submission(&caller(), &parts.headers, body).await {
+        match kanjo_http::server::read_submission(&caller(), &parts.headers, body).await {
             Ok(read) => read,
             Err(refused) => return Ok(refused),
         };

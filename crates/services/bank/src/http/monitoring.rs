@@ -118,7 +118,7 @@ impl Api {
         ] {
             registry.register(name, help, ConstGauge::new(value.cast_signed()));
         }
-        kanjo_gateway::register_limit_metrics(&mut registry, &self.limiter);
+        kanjo_http::server::register_limit_metrics(&mut registry, &self.limiter);
         Ok(registry)
     }
 }

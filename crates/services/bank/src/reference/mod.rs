@@ -20,7 +20,7 @@ use crate::server::StartError;
 use accounts::Accounts;
 use kanjo_auth::{AccessConfig, ApiKey, Gate, Scope, add_credential};
 use kanjo_bank_files::Decimal;
-use kanjo_gateway::HttpService;
+use kanjo_http::server::HttpService;
 use kanjo_limits::{Limiter, Limits, raise_descriptor_limit};
 use kanjo_types::hash::{Tag, digest_of};
 use serde::{Deserialize, Serialize};
@@ -111,5 +111,5 @@ pub fn serve(
     let journal = DurableState::open(&dir.join("journal"), owner, accounts)?;
     let gate = Arc::new(Gate::for_service(dir, listener.local_addr()?, access, http::ROUTES)?);
     let limiter = Limiter::new(Limits::default().within_descriptors(raise_descriptor_limit()));
-    Ok(HttpService::start("kanjo-core-bank", listener, http::router(journal), gate, limiter)?)
+    Ok(HttpService::start("kanjo-core-bank", None, listener, http::router(journal), gate, limiter)?)
 }

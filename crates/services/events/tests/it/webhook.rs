@@ -77,6 +77,7 @@ impl Receiver {
             runtime.block_on(tokio::net::TcpListener::bind(("127.0.0.1", self.port))).unwrap();
         let hook = post(move |headers, body| receive(inbox.clone(), headers, body));
         let routes = axum::Router::new().route("/hook", hook).fallback(async || "discarded");
+        #[expect(clippy::disallowed_methods, reason = "it stands in for a customer's server")]
         runtime.spawn(axum::serve(listener, routes).into_future());
         self.server = Some(runtime);
     }

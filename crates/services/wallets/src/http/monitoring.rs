@@ -113,7 +113,7 @@ pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     );
     let help = "Time at which the TLS certificate expires; 0 without TLS";
     registry.register("tls_expiry_timestamp_seconds", help, expiry);
-    kanjo_gateway::register_limit_metrics(&mut registry, &api.limiter);
+    kanjo_http::server::register_limit_metrics(&mut registry, &api.limiter);
     let mut text = String::new();
     // Encoding into a string cannot fail.
     let _ = prometheus_client::encoding::text::encode(&mut text, &registry);
