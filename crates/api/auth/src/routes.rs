@@ -1,7 +1,14 @@
-//! The route table: every route of the HTTP API, and the right that it requires.
+//! The route table: every route of the HTTP API, with the right that it requires and its handler.
 //!
 //! Nodes and gateways refuse a path that is not listed here before it reaches a handler. A right
 //! admits a request; which rows the response may contain is decided by [`crate::policy`].
+//!
+//! A gateway needs the rights but must not link the node, so the table only names the handlers.
+//! The crate that has them expands it into a router and the operations of the OpenAPI document.
+//!
+//! # Invariants
+//! - A route compiles only with a right, a handler, and `#[utoipa::path]` on that handler.
+//! - The annotation has the route's method and path. The node's tests compare them.
 
 use crate::{Principal, Scope};
 
@@ -27,6 +34,9 @@ impl Right {
     }
 }
 
+const OPEN: Right = Right::Open;
+const PUBLIC: Right = Right::Public;
+const MONITOR: Right = Right::Scope(Scope::Monitor);
 const SUBMIT: Right = Right::Scope(Scope::Submit);
 const READ_OWN: Right = Right::Scope(Scope::ReadOwn);
 const READ_ALL: Right = Right::Scope(Scope::ReadAll);
@@ -37,91 +47,146 @@ pub const ADMINISTER: Right = Right::Scope(Scope::Administer);
 /// Every path with this prefix requires [`ADMINISTER`], whatever its method.
 pub const ADMIN_PREFIX: &str = "/v1/admin/";
 
-/// A route table: the method, path and right of every route outside [`ADMIN_PREFIX`].
+/// A route table: the method, path and right of every route.
 pub type Routes = &'static [(&'static str, &'static str, Right)];
 
-/// The routes of nodes and gateways.
-pub const ROUTES: Routes = &[
-    ("GET", "/health/live", Right::Open),
-    ("GET", "/health/ready", Right::Open),
-    ("GET", "/v1/openapi.json", Right::Open),
-    ("GET", "/docs", Right::Open),
-    ("GET", "/metrics", Right::Scope(Scope::Monitor)),
-    ("GET", "/v1/alerts", Right::Scope(Scope::Monitor)),
-    ("POST", "/v1/transactions", SUBMIT),
-    ("POST", "/v1/sql/plan", SUBMIT),
-    ("POST", "/v1/sign-up", SUBMIT),
-    ("GET", "/v1/sign-in", Right::Public),
-    ("POST", "/v1/sql/query", READ_ALL),
-    // A contract can read any balance.
-    ("POST", "/v1/eth", READ_ALL),
-    ("POST", "/v1/cluster/leave", ADMINISTER),
-    ("GET", "/v1/status", Right::Public),
-    ("GET", "/v1/identity", Right::Public),
-    ("GET", "/v1/activity", Right::Public),
-    ("GET", "/v1/genesis", Right::Public),
-    ("GET", "/v1/time-zones", Right::Public),
-    ("GET", "/v1/tokens", Right::Public),
-    ("GET", "/v1/tokens/{id}", Right::Public),
-    ("GET", "/v1/blocks", Right::Public),
-    ("GET", "/v1/blocks/{height}", Right::Public),
-    ("GET", "/v1/stream/blocks", Right::Public),
-    ("GET", "/v1/cluster", Right::Public),
-    ("GET", "/v1/cluster/memberships/{epoch}", Right::Public),
-    ("GET", "/v1/proofs/tokens/{id}", Right::Public),
-    ("GET", "/v1/proofs/blocks/{height}", Right::Public),
-    ("GET", "/v1/proofs/extends", Right::Public),
-    ("GET", "/v1/proofs/memberships", Right::Public),
-    ("GET", "/v1/feed/tip", Right::Public),
-    ("GET", "/v1/zones", Right::Public),
-    ("GET", "/v1/zones/{zone}", Right::Public),
-    // A client that resends a transaction looks up its outcome.
-    ("GET", "/v1/transactions", Right::Public),
-    ("GET", "/v1/transactions/{id}", READ_OWN),
-    ("GET", "/v1/users", READ_OWN),
-    ("GET", "/v1/wallets", READ_OWN),
-    ("GET", "/v1/users/{id}", READ_OWN),
-    ("GET", "/v1/users/{id}/idempotency-keys/{key}", READ_OWN),
-    ("GET", "/v1/wallets/{id}", READ_OWN),
-    ("GET", "/v1/wallets/{id}/history", READ_OWN),
-    ("GET", "/v1/wallets/{id}/journal", READ_OWN),
-    ("GET", "/v1/wallets/{id}/statement", READ_OWN),
-    ("GET", "/v1/proofs/wallets/{id}/statement", READ_OWN),
-    ("GET", "/v1/payments", READ_OWN),
-    ("GET", "/v1/payments/{id}", READ_OWN),
-    ("GET", "/v1/wallets/{id}/states/{token}", READ_OWN),
-    ("GET", "/v1/events", READ_OWN),
-    ("GET", "/v1/stream/events", READ_OWN),
-    ("GET", "/v1/stream/wallets/{id}", READ_OWN),
-    ("GET", "/v1/records/{table}", READ_OWN),
-    ("GET", "/v1/records/{table}/{key}", READ_OWN),
-    ("GET", "/v1/records/{table}/{key}/history", READ_OWN),
-    ("GET", "/v1/proofs/users/{id}", READ_OWN),
-    ("GET", "/v1/proofs/wallets/{id}", READ_OWN),
-    ("GET", "/v1/proofs/wallets/{id}/states/{token}", READ_OWN),
-    ("GET", "/v1/proofs/records/{table}/{key}", READ_OWN),
-    ("GET", "/v1/proofs/transactions/{id}", READ_OWN),
-    ("GET", "/v1/proofs/ranges", READ_OWN),
-    ("GET", "/v1/zones/{zone}/packets", READ_OWN),
-    ("GET", "/v1/zones/{zone}/bindings", READ_OWN),
-    ("GET", "/v1/zones/{zone}/orders", READ_OWN),
-    ("GET", "/v1/orders/{id}", READ_OWN),
-    ("GET", "/v1/proofs/orders/{id}", READ_OWN),
-    ("GET", "/v1/relay/{client}/backlog", READ_OWN),
-    ("GET", "/v1/relay/{client}/evidence", READ_OWN),
-    ("GET", "/v1/relay/{client}/versions", READ_OWN),
-    // These hold the balances of both sides of a payment.
-    ("GET", "/v1/transactions/{id}/reversal-evidence", READ_ALL),
-    ("GET", "/v1/proofs/reversals/{id}", READ_ALL),
-    ("GET", "/v1/trial-balance", READ_ALL),
-    ("GET", "/v1/journal", READ_ALL),
-    ("GET", "/v1/tokens/{id}/holders", READ_ALL),
-    ("GET", "/v1/proposals", READ_ALL),
-    ("GET", "/v1/cluster/tables", READ_ALL),
-    ("GET", "/v1/feed/rows", REPLICATE),
-    ("GET", "/v1/feed/retirements", REPLICATE),
-    ("GET", "/v1/feed/blocks", REPLICATE),
-];
+macro_rules! method_name {
+    (get) => {
+        "GET"
+    };
+    (post) => {
+        "POST"
+    };
+}
+
+/// Defines [`ROUTES`], and a macro for each group of routes.
+macro_rules! route_table {
+    ($(
+        $(#[$doc:meta])*
+        $group:ident { $($method:ident $path:literal $right:ident => $($handler:ident)::+,)+ }
+    )+) => {
+        /// The routes of nodes and gateways.
+        pub const ROUTES: Routes = &[
+            // The OpenAPI document serves and describes these two itself.
+            ("GET", "/v1/openapi.json", OPEN),
+            ("GET", "/docs", OPEN),
+            $($((method_name!($method), $path, $right),)+)+
+        ];
+
+        $(
+            $(#[$doc])*
+            ///
+            /// With the argument `router`, it expands to an `axum` router. With `openapi`, it
+            /// expands to a `utoipa` document. The handlers must be in scope.
+            #[macro_export]
+            macro_rules! $group {
+                (router) => {
+                    ::axum::Router::new()$(.route($path, ::axum::routing::$method($($handler)::+)))+
+                };
+                (openapi) => {{
+                    #[derive(::utoipa::OpenApi)]
+                    #[openapi(paths($($($handler)::+),+))]
+                    struct Operations;
+                    <Operations as ::utoipa::OpenApi>::openapi()
+                }};
+            }
+        )+
+    };
+}
+
+route_table! {
+    /// The routes whose handlers are in `kanjo_node::http`.
+    node_routes {
+        get "/v1/status" PUBLIC => lookup::status,
+        get "/v1/alerts" MONITOR => limits::alerts,
+        get "/v1/genesis" PUBLIC => lookup::genesis,
+        get "/v1/time-zones" PUBLIC => time_zone::time_zone,
+        post "/v1/transactions" SUBMIT => submit::submit,
+        // A client that resends a transaction looks up its outcome.
+        get "/v1/transactions" PUBLIC => transaction::outcomes,
+        get "/v1/users/{id}/idempotency-keys/{key}" READ_OWN => replay::idempotency_key,
+        get "/v1/transactions/{id}" READ_OWN => transaction::transaction,
+        post "/v1/sql/plan" SUBMIT => sql::plan,
+        post "/v1/sql/query" READ_ALL => sql::query,
+        // A contract can read any balance.
+        post "/v1/eth" READ_ALL => eth::serve,
+        get "/v1/proposals" READ_ALL => proposals::proposals,
+        // The evidence holds the balances of both sides of a payment.
+        get "/v1/transactions/{id}/reversal-evidence" READ_ALL => record::evidence_of,
+        get "/v1/records/{table}" READ_OWN => record::records,
+        get "/v1/records/{table}/{key}" READ_OWN => record::record,
+        get "/v1/records/{table}/{key}/history" READ_OWN => record::record_history,
+        get "/v1/users" READ_OWN => accounts::users,
+        get "/v1/wallets" READ_OWN => accounts::wallets,
+        get "/v1/wallets/{id}" READ_OWN => lookup::wallet,
+        get "/v1/wallets/{id}/history" READ_OWN => lookup::wallet_history,
+        get "/v1/wallets/{id}/journal" READ_OWN => journal::journal,
+        get "/v1/wallets/{id}/statement" READ_OWN => journal::statement,
+        get "/v1/proofs/wallets/{id}/statement" READ_OWN => journal::statement_proof,
+        get "/v1/trial-balance" READ_ALL => journal::trial_balance,
+        get "/v1/journal" READ_ALL => references::references,
+        get "/v1/activity" PUBLIC => statistics::activity,
+        get "/v1/tokens/{id}/holders" READ_ALL => statistics::holders,
+        get "/v1/payments/{id}" READ_OWN => payment::payment,
+        get "/v1/payments" READ_OWN => payment::payments,
+        get "/v1/wallets/{id}/states/{token}" READ_OWN => lookup::wallet_state,
+        get "/v1/users/{id}" READ_OWN => lookup::user,
+        get "/v1/sign-in" PUBLIC => passkey::sign_in,
+        post "/v1/sign-up" SUBMIT => passkey::sign_up,
+        get "/v1/tokens" PUBLIC => lookup::tokens,
+        get "/v1/tokens/{id}" PUBLIC => lookup::token,
+        get "/v1/blocks" PUBLIC => lookup::blocks,
+        get "/v1/blocks/{height}" PUBLIC => lookup::block,
+        get "/v1/proofs/wallets/{id}" READ_OWN => proof::wallet,
+        get "/v1/proofs/wallets/{id}/states/{token}" READ_OWN => proof::state,
+        get "/v1/proofs/users/{id}" READ_OWN => proof::user,
+        get "/v1/proofs/tokens/{id}" PUBLIC => proof::token,
+        get "/v1/proofs/records/{table}/{key}" READ_OWN => proof::record,
+        get "/v1/proofs/transactions/{id}" READ_OWN => proof::transaction,
+        // The proof holds the balances of both sides of a payment.
+        get "/v1/proofs/reversals/{id}" READ_ALL => proof::reversal,
+        get "/v1/proofs/ranges" READ_OWN => ranges::ranges,
+        get "/v1/proofs/blocks/{height}" PUBLIC => proof::block,
+        get "/v1/proofs/extends" PUBLIC => proof::extends,
+        get "/v1/proofs/memberships" PUBLIC => cluster::memberships,
+        get "/v1/cluster" PUBLIC => cluster::cluster,
+        get "/v1/cluster/tables" READ_ALL => cluster::tables,
+        get "/v1/cluster/memberships/{epoch}" PUBLIC => cluster::membership,
+        post "/v1/cluster/leave" ADMINISTER => cluster::leave,
+        get "/v1/relay/{client}/backlog" READ_OWN => relay::backlog,
+        get "/v1/relay/{client}/evidence" READ_OWN => relay::evidence,
+        get "/v1/relay/{client}/versions" READ_OWN => relay::versions,
+        get "/v1/feed/tip" PUBLIC => feed::tip,
+        get "/v1/feed/rows" REPLICATE => feed::rows,
+        get "/v1/feed/retirements" REPLICATE => feed::retirements,
+        get "/v1/feed/blocks" REPLICATE => feed::blocks,
+        get "/v1/stream/blocks" PUBLIC => stream::blocks,
+        get "/v1/events" READ_OWN => events::poll,
+        get "/v1/stream/events" READ_OWN => events::stream_all,
+        get "/v1/stream/wallets/{id}" READ_OWN => events::stream_wallet,
+        get "/v1/zones" PUBLIC => zones::zones,
+        get "/v1/zones/{zone}" PUBLIC => zones::zone,
+        get "/v1/zones/{zone}/packets" READ_OWN => zones::packets,
+        get "/v1/zones/{zone}/bindings" READ_OWN => zones::bindings,
+        get "/v1/zones/{zone}/orders" READ_OWN => orders::orders,
+        get "/v1/orders/{id}" READ_OWN => orders::order,
+        get "/v1/proofs/orders/{id}" READ_OWN => orders::proof,
+        get "/health/live" OPEN => live,
+        get "/health/ready" OPEN => readiness::ready,
+        post "/v1/admin/clock" ADMINISTER => readiness::confirm_clock,
+        get "/v1/admin/backup" ADMINISTER => readiness::backup,
+        get "/metrics" MONITOR => metrics,
+    }
+
+    /// The routes whose handlers are in `kanjo_gateway::access`, which nodes serve too.
+    access_routes {
+        get "/v1/identity" PUBLIC => identity,
+        get "/v1/admin/credentials" ADMINISTER => credentials,
+        post "/v1/admin/credentials" ADMINISTER => create,
+        post "/v1/admin/credentials/{name}/revoke" ADMINISTER => revoke,
+        get "/v1/admin/audit" ADMINISTER => audit,
+    }
+}
 
 /// Returns whether a path is one of the web application: `/`, `/NAME.EXT` or `/assets/NAME.EXT`.
 /// Anyone may fetch those, since they hold no data of the ledger.

@@ -4,7 +4,6 @@
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
-use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use kanjo_api::PAGE_MAX;
 use kanjo_api::access::{
@@ -26,10 +25,11 @@ const BODY_BYTES_MAX: usize = 32 << 10;
 /// The end of the year 9999.
 const EXPIRY_MAX_MS: u64 = 253_402_300_799_999;
 
-/// The OpenAPI annotations of [`routes`].
-#[derive(Debug, utoipa::OpenApi)]
-#[openapi(paths(identity, credentials, create, revoke, audit))]
-pub struct Annotations;
+/// Returns the OpenAPI operations of [`routes`].
+#[must_use]
+pub fn operations() -> utoipa::openapi::OpenApi {
+    kanjo_auth::access_routes!(openapi)
+}
 
 #[derive(Clone)]
 struct Server {
@@ -39,11 +39,7 @@ struct Server {
 
 /// Returns the routes, for a server that admits requests through `gate`.
 pub fn routes<S>(gate: Arc<Gate>, is_gateway: bool) -> Router<S> {
-    Router::new()
-        .route("/v1/identity", get(identity))
-        .route("/v1/admin/credentials", get(credentials).post(create))
-        .route("/v1/admin/credentials/{name}/revoke", post(revoke))
-        .route("/v1/admin/audit", get(audit))
+    kanjo_auth::access_routes!(router)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .with_state(Server { gate, is_gateway })
 }

@@ -1,7 +1,7 @@
 //! The HTTP server: the API under `/v1`, health checks, metrics and the OpenAPI document.
 //!
-//! A new route must also be listed in [`kanjo_auth::routes`], unless it is under `/v1/admin/`, and
-//! in [`openapi`]. It accepts only the query parameters of its annotation.
+//! Routes are declared in [`kanjo_auth::routes`]. Each accepts only the query parameters of its
+//! handler's annotation.
 
 mod access;
 mod accounts;
@@ -51,7 +51,6 @@ use axum::extract::{Extension, Request, State};
 use axum::http::{Method, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
 use axum::{Json, Router};
 use error::ApiError;
 use kanjo_auth::{AuthError, Denial, Gate};
@@ -192,78 +191,9 @@ pub(crate) fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Ser
 }
 
 fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
-    let v1 = Router::new()
-        .route("/status", get(lookup::status))
-        .route("/alerts", get(limits::alerts))
-        .route("/genesis", get(lookup::genesis))
-        .route("/transactions", post(submit::submit).get(transaction::outcomes))
-        .route("/transactions/{id}", get(transaction::transaction))
-        .route("/sql/plan", post(sql::plan))
-        .route("/sql/query", post(sql::query))
-        .route("/eth", post(eth::serve))
-        .route("/proposals", get(proposals::proposals))
-        .route("/transactions/{id}/reversal-evidence", get(record::evidence_of))
-        .route("/records/{table}", get(record::records))
-        .route("/records/{table}/{key}", get(record::record))
-        .route("/records/{table}/{key}/history", get(record::record_history))
-        .route("/wallets/{id}", get(lookup::wallet))
-        .route("/wallets/{id}/history", get(lookup::wallet_history))
-        .route("/wallets/{id}/journal", get(journal::journal))
-        .route("/wallets/{id}/statement", get(journal::statement))
-        .route("/proofs/wallets/{id}/statement", get(journal::statement_proof))
-        .route("/trial-balance", get(journal::trial_balance))
-        .route("/journal", get(references::references))
-        .route("/activity", get(statistics::activity))
-        .route("/tokens/{id}/holders", get(statistics::holders))
-        .route("/payments", get(payment::payments))
-        .route("/payments/{id}", get(payment::payment))
-        .route("/wallets/{id}/states/{token}", get(lookup::wallet_state))
-        .route("/wallets", get(accounts::wallets))
-        .route("/users", get(accounts::users))
-        .route("/sign-in", get(passkey::sign_in))
-        .route("/sign-up", post(passkey::sign_up))
-        .route("/time-zones", get(time_zone::time_zone))
-        .route("/users/{id}", get(lookup::user))
-        .route("/users/{id}/idempotency-keys/{key}", get(replay::idempotency_key))
-        .route("/tokens", get(lookup::tokens))
-        .route("/tokens/{id}", get(lookup::token))
-        .route("/blocks", get(lookup::blocks))
-        .route("/blocks/{height}", get(lookup::block))
-        .route("/proofs/wallets/{id}", get(proof::wallet))
-        .route("/proofs/wallets/{id}/states/{token}", get(proof::state))
-        .route("/proofs/users/{id}", get(proof::user))
-        .route("/proofs/tokens/{id}", get(proof::token))
-        .route("/proofs/records/{table}/{key}", get(proof::record))
-        .route("/proofs/reversals/{id}", get(proof::reversal))
-        .route("/proofs/ranges", get(ranges::ranges))
-        .route("/proofs/transactions/{id}", get(proof::transaction))
-        .route("/proofs/blocks/{height}", get(proof::block))
-        .route("/proofs/extends", get(proof::extends))
-        .route("/proofs/memberships", get(cluster::memberships))
-        .route("/cluster", get(cluster::cluster))
-        .route("/cluster/tables", get(cluster::tables))
-        .route("/cluster/memberships/{epoch}", get(cluster::membership))
-        .route("/cluster/leave", post(cluster::leave))
-        .route("/relay/{client}/backlog", get(relay::backlog))
-        .route("/relay/{client}/evidence", get(relay::evidence))
-        .route("/relay/{client}/versions", get(relay::versions))
-        .route("/feed/tip", get(feed::tip))
-        .route("/feed/rows", get(feed::rows))
-        .route("/feed/retirements", get(feed::retirements))
-        .route("/feed/blocks", get(feed::blocks))
-        .route("/stream/blocks", get(stream::blocks))
-        .route("/stream/events", get(events::stream_all))
-        .route("/stream/wallets/{id}", get(events::stream_wallet))
-        .route("/events", get(events::poll))
-        .route("/admin/clock", post(readiness::confirm_clock))
-        .route("/admin/backup", get(readiness::backup));
-    Router::new()
-        .nest("/v1", v1.merge(zone_routes()))
+    kanjo_auth::node_routes!(router)
         .merge(CONTRACT.routes.clone())
         .merge(kanjo_gateway::access::routes(api.gate.clone(), false))
-        .route("/health/live", get(live))
-        .route("/health/ready", get(readiness::ready))
-        .route("/metrics", get(metrics))
         .fallback(async || ApiError::from(Denial::Path))
         .method_not_allowed_fallback(async || ApiError::from(Denial::Method))
         // One layer for all checks: axum clones the inner layers of each on every request.
@@ -271,15 +201,9 @@ fn router(api: Arc<Api>, queries: tokio::runtime::Handle) -> Router {
         .with_state(api)
 }
 
-fn zone_routes() -> Router<Arc<Api>> {
-    Router::new()
-        .route("/zones", get(zones::zones))
-        .route("/zones/{zone}", get(zones::zone))
-        .route("/zones/{zone}/packets", get(zones::packets))
-        .route("/zones/{zone}/bindings", get(zones::bindings))
-        .route("/zones/{zone}/orders", get(orders::orders))
-        .route("/orders/{id}", get(orders::order))
-        .route("/proofs/orders/{id}", get(orders::proof))
+/// Returns the OpenAPI operations of the handlers that [`router`] serves.
+fn operations() -> utoipa::openapi::OpenApi {
+    kanjo_auth::node_routes!(openapi).merge_from(kanjo_gateway::access::operations())
 }
 
 async fn serve_request(

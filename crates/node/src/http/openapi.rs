@@ -1,10 +1,6 @@
 //! The OpenAPI document, generated from the handlers' annotations. `spec/openapi.json` is a copy.
 
 use super::codes::CODES;
-use super::{
-    accounts, cluster, feed, limits, lookup, proof, ranges, record, replay, sql, stream, submit,
-    time_zone, transaction,
-};
 use kanjo_api::AT_LEAST_HEADER;
 use kanjo_api::health::ALLOW_STALE_HEADER;
 use kanjo_api::timeline::TIMELINE_HEADER;
@@ -28,86 +24,9 @@ use utoipa::OpenApi;
         (name = "transactions"), (name = "accounts"), (name = "journal"), (name = "tokens"),
         (name = "events"), (name = "ledger"), (name = "records"), (name = "proofs"),
         (name = "zones"), (name = "contracts")
-    ),
-    paths(
-        lookup::status,
-        limits::alerts,
-        lookup::genesis,
-        time_zone::time_zone,
-        submit::submit,
-        transaction::outcomes,
-        replay::idempotency_key,
-        transaction::transaction,
-        sql::plan,
-        sql::query,
-        super::eth::serve,
-        super::proposals::proposals,
-        record::evidence_of,
-        record::records,
-        record::record,
-        record::record_history,
-        accounts::users,
-        accounts::wallets,
-        lookup::wallet,
-        lookup::wallet_history,
-        super::journal::journal,
-        super::journal::statement,
-        super::journal::statement_proof,
-        super::journal::trial_balance,
-        super::references::references,
-        super::statistics::activity,
-        super::statistics::holders,
-        super::payment::payment,
-        super::payment::payments,
-        lookup::wallet_state,
-        lookup::user,
-        super::passkey::sign_in,
-        super::passkey::sign_up,
-        lookup::tokens,
-        lookup::token,
-        lookup::blocks,
-        lookup::block,
-        proof::wallet,
-        proof::state,
-        proof::user,
-        proof::token,
-        proof::record,
-        proof::transaction,
-        proof::reversal,
-        ranges::ranges,
-        proof::block,
-        proof::extends,
-        cluster::memberships,
-        cluster::cluster,
-        cluster::tables,
-        cluster::membership,
-        cluster::leave,
-        super::relay::backlog,
-        super::relay::evidence,
-        super::relay::versions,
-        feed::tip,
-        feed::rows,
-        feed::retirements,
-        feed::blocks,
-        stream::blocks,
-        super::events::poll,
-        super::events::stream_all,
-        super::events::stream_wallet,
-        super::zones::zones,
-        super::zones::zone,
-        super::zones::packets,
-        super::zones::bindings,
-        super::orders::orders,
-        super::orders::order,
-        super::orders::proof,
-        super::live,
-        super::readiness::ready,
-        super::readiness::confirm_clock,
-        super::readiness::backup,
-        super::metrics,
     )
 )]
-struct Annotations;
+struct Preamble;
 
 /// Returns the complete document.
 pub(super) fn document() -> Document {
@@ -118,8 +37,7 @@ pub(super) fn document() -> Document {
     let timeline = "The header of this name from an earlier response. If the ledger has been \
         restored since, the problem is `ledger_restored`.";
     let number = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
-    let annotations =
-        Annotations::openapi().merge_from(kanjo_gateway::access::Annotations::openapi());
+    let annotations = Preamble::openapi().merge_from(super::operations());
     Document::new(annotations, CODES, |method, path| right_of(method, path).ok())
         .with_query_header(AT_LEAST_HEADER, at_least, number.clone())
         .with_query_header(TIMELINE_HEADER, timeline, number)

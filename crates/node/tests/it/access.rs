@@ -4,7 +4,7 @@
 use crate::common::{HttpResponse, TestLedger, VSM, admin, request};
 use kanjo_api::SubmitOutcome;
 use kanjo_auth::audit::reader::AuditReader;
-use kanjo_auth::routes::{ADMIN_PREFIX, ROUTES, Right, right_of};
+use kanjo_auth::routes::{ROUTES, Right, right_of};
 use kanjo_auth::{ApiKey, AuthDir, ClientAuth, Credential, Credentials, Scope, Scopes};
 use kanjo_client::{Client, Limits};
 use kanjo_node::RunningNode;
@@ -113,8 +113,7 @@ fn documented(bank: &Bank) -> Vec<(String, String, serde_json::Value)> {
 fn every_route_requires_its_right_of_every_kind_of_client() {
     let bank = Bank::start();
     let routes = documented(&bank);
-    let served = routes.iter().filter(|(_, path, _)| !path.starts_with(ADMIN_PREFIX));
-    let served: BTreeSet<_> = served.map(|(method, path, _)| (&**method, &**path)).collect();
+    let served: BTreeSet<_> = routes.iter().map(|(method, path, _)| (&**method, &**path)).collect();
     assert_eq!(served, ROUTES.iter().map(|(method, path, _)| (*method, *path)).collect());
 
     // `held` is `None` for a client that is not admitted at all.

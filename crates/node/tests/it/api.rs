@@ -801,16 +801,9 @@ fn the_openapi_document_and_the_router_agree() {
         }
     }
     // Every route of the router is in the document.
-    let shared = include_str!("../../../api/gateway/src/access.rs");
-    let source = [include_str!("../../src/http/mod.rs"), shared].concat();
-    let routes = source.split(".route(\"").skip(1).filter_map(|rest| rest.split('"').next());
-    let mut served = 0;
-    for route in routes {
-        let described = paths.contains_key(route) || paths.contains_key(&format!("/v1{route}"));
-        assert!(described, "{route} is not in the document");
-        served += 1;
+    for (_, route, _) in kanjo_auth::routes::ROUTES {
+        assert!(paths.contains_key(*route), "{route} is not in the document");
     }
-    assert_eq!(served + 2, paths.len(), "only the document and its page are described besides");
     stop(node);
 }
 
