@@ -95,14 +95,16 @@ pub fn group_digits(number: &str) -> String {
     out
 }
 
+/// The Unix epoch as a civil time, because `jiff::Timestamp` ends a day before the year 9999 does.
+const EPOCH: jiff::civil::DateTime = jiff::civil::datetime(1970, 1, 1, 0, 0, 0, 0);
+
 /// Formats milliseconds since the Unix epoch as ISO 8601 UTC: `2026-11-21T10:45:09.123Z`. A time
 /// beyond the calendar is shown as a number.
 pub fn utc(ms: u64) -> String {
-    let Ok(time) = time::OffsetDateTime::from_unix_timestamp((ms / 1_000).cast_signed()) else {
+    let Ok(time) = EPOCH.checked_add(Duration::from_millis(ms)) else {
         return format!("{ms} ms after 1970-01-01 UTC");
     };
-    let (hour, minute, second) = time.to_hms();
-    format!("{}T{hour:02}:{minute:02}:{second:02}.{:03}Z", time.date(), ms % 1_000)
+    format!("{time:.3}Z")
 }
 
 /// Parses a duration such as `90s`, `2m`, `1h`, `7d` or `500ms`.
@@ -150,11 +152,10 @@ fn read_time(text: &str) -> Option<u64> {
     };
     let [year, month, day] = fields(date, '-')?;
     let [hour, minute, second] = fields(clock, ':')?;
-    let byte = |field: u64| u8::try_from(field).ok();
-    let month = time::Month::try_from(byte(month)?).ok()?;
-    let date = time::Date::from_calendar_date(year.try_into().ok()?, month, byte(day)?).ok()?;
-    let time = date.with_hms(byte(hour)?, byte(minute)?, byte(second)?).ok()?;
-    let seconds = u64::try_from(time.assume_utc().unix_timestamp()).ok()?;
+    let byte = |field: u64| i8::try_from(field).ok();
+    let date = jiff::civil::Date::new(year.try_into().ok()?, byte(month)?, byte(day)?).ok()?;
+    let time = jiff::civil::Time::new(byte(hour)?, byte(minute)?, byte(second)?, 0).ok()?;
+    let seconds = u64::try_from(date.to_datetime(time).duration_since(EPOCH).as_secs()).ok()?;
     let millis = digits(fraction, 3)? * [100, 10, 1].get(fraction.len() - 1)?;
     Some(seconds * 1_000 + millis)
 }

@@ -69,8 +69,8 @@ fn wait_for_alert(harness: &Harness, at: usize, code: Option<&str>) {
 /// Confirms the time that the system clock of node `at`, which runs in `data`, shows.
 fn confirm(harness: &Harness, at: usize, data: &Path) -> (bool, Value) {
     let time_ms = harness.cli(at, &["status"])["clock"]["system_time_ms"].as_u64().unwrap();
-    let time = time::OffsetDateTime::from_unix_timestamp((time_ms / 1_000).cast_signed()).unwrap();
-    let time = format!("{}T{:02}:{:02}:00Z", time.date(), time.hour(), time.minute());
+    let time = jiff::Timestamp::from_second((time_ms / 60_000 * 60).cast_signed()).unwrap();
+    let time = time.to_string();
     harness.try_cli(at, &["node", "confirm-clock", "--data", data.to_str().unwrap(), &time])
 }
 

@@ -1,22 +1,25 @@
 //! Arithmetic on dates, times and timestamps without a time zone.
 
 use super::{ILL_TYPED, ValueResult};
-use jiff::Span;
 use jiff::civil::Date;
+use jiff::{SignedDuration, Span};
 use kanjo_types::expression::{DateField, Step};
 use kanjo_types::outcome::ResultCode::{self, NotComputable};
 use kanjo_types::relation::ColumnType;
 use kanjo_types::row::{DAY_MICROSECONDS, Value};
+use std::ops::RangeInclusive;
 
-const EPOCH: Date = Date::constant(1970, 1, 1);
-/// The first day of the Julian period, in 4714 BC, as days after [`EPOCH`].
-const FIRST_DAY: i64 = -2_440_588;
+const EPOCH: Date = jiff::civil::date(1970, 1, 1);
+/// The days from Julian day 0 to 9999-12-31, counted from [`EPOCH`].
+const DAYS: RangeInclusive<i64> = -2_440_588..=2_932_896;
 
 /// Returns the date that is `days` after 1970-01-01. Only years from 4713 BC to AD 9999 are
 /// computable.
 fn civil(days: i64) -> Result<Date, ResultCode> {
-    let span = Span::new().try_days(days).ok().filter(|_| days >= FIRST_DAY);
-    span.and_then(|span| EPOCH.checked_add(span).ok()).ok_or(NotComputable)
+    if !DAYS.contains(&days) {
+        return Err(NotComputable);
+    }
+    EPOCH.checked_add(SignedDuration::from_hours(days * 24)).map_err(|_| NotComputable)
 }
 
 fn date(days: i64) -> ValueResult {
@@ -101,5 +104,23 @@ pub(super) fn apply(step: &Step, operands: &[&Value]) -> ValueResult {
             extract(*field, micros.div_euclid(DAY_MICROSECONDS))
         }
         _ => Err(ILL_TYPED),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jiff::civil::date;
+
+    #[test]
+    fn the_calendar_runs_from_julian_day_zero_to_the_year_9999() {
+        let (first, last) = DAYS.into_inner();
+        assert_eq!([first, last].map(civil), [Ok(date(-4713, 11, 24)), Ok(date(9999, 12, 31))]);
+        assert_eq!([first - 1, last + 1, i64::MAX].map(civil), [Err(NotComputable); 3]);
+        assert_eq!(add_months(first, -1), Ok(first - 31));
+        assert_eq!(add_months(last, -1), Ok(last - 31), "November has no 31st");
+        for months in [1, i32::MIN, i32::MAX] {
+            assert_eq!(add_months(last, months.into()), Err(NotComputable));
+        }
     }
 }

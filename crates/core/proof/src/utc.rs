@@ -1,7 +1,14 @@
 //! Human-readable formatting of times and durations.
 
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, date};
 use std::fmt;
-use time::OffsetDateTime;
+
+/// Returns the UTC time that is `seconds` after 1970, if its year is within ±9999.
+fn civil(seconds: i64) -> Option<DateTime> {
+    // `jiff::Timestamp` would end a day before the year 9999 does.
+    date(1970, 1, 1).at(0, 0, 0, 0).checked_add(SignedDuration::from_secs(seconds)).ok()
+}
 
 /// Displays milliseconds since 1970 as `2026-01-31 23:59:59.999 UTC`, or as a number if the
 /// time is beyond the calendar.
@@ -13,20 +20,22 @@ pub(crate) struct Date(pub i64);
 
 impl fmt::Display for Date {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0.checked_mul(86_400).map(OffsetDateTime::from_unix_timestamp) {
-            Some(Ok(time)) => write!(f, "{}", time.date()),
-            _ => write!(f, "{} days from 1970-01-01", self.0),
+        match self.0.checked_mul(86_400).and_then(civil) {
+            Some(time) => {
+                let (sign, year) = (if time.year() < 0 { "-" } else { "" }, time.year().abs());
+                write!(f, "{sign}{year:04}-{:02}-{:02}", time.month(), time.day())
+            }
+            None => write!(f, "{} days from 1970-01-01", self.0),
         }
     }
 }
 
 impl fmt::Display for Utc {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Ok(time) = OffsetDateTime::from_unix_timestamp((self.0 / 1_000).cast_signed()) else {
+        let Some(time) = civil((self.0 / 1_000).cast_signed()) else {
             return write!(f, "{} ms after 1970-01-01 UTC", self.0);
         };
-        let (hour, minute, second) = time.to_hms();
-        write!(f, "{} {hour:02}:{minute:02}:{second:02}.{:03} UTC", time.date(), self.0 % 1_000)
+        write!(f, "{} {}.{:03} UTC", time.date(), time.time(), self.0 % 1_000)
     }
 }
 
@@ -35,9 +44,9 @@ pub(crate) struct TimeRange(pub u64, pub u64);
 
 impl fmt::Display for TimeRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match OffsetDateTime::from_unix_timestamp((self.1 / 1_000).cast_signed()) {
-            Ok(_) => write!(f, "from {} until {}", Utc(self.0), Utc(self.1)),
-            Err(_) => write!(f, "from {} on", Utc(self.0)),
+        match civil((self.1 / 1_000).cast_signed()) {
+            Some(_) => write!(f, "from {} until {}", Utc(self.0), Utc(self.1)),
+            None => write!(f, "from {} on", Utc(self.0)),
         }
     }
 }
@@ -68,11 +77,13 @@ mod tests {
             (1_709_251_199_999, "2024-02-29 23:59:59.999 UTC"),
             (1_767_225_600_001, "2026-01-01 00:00:00.001 UTC"),
             (4_107_542_400_000, "2100-03-01 00:00:00.000 UTC"),
+            (253_402_300_799_999, "9999-12-31 23:59:59.999 UTC"),
         ];
         for (time_ms, text) in cases {
             assert_eq!(Utc(time_ms).to_string(), text);
         }
         assert_eq!(Date(-1).to_string(), "1969-12-31");
+        assert_eq!(Date(-2_440_588).to_string(), "-4713-11-24");
     }
 
     #[test]
