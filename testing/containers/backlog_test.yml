@@ -30,7 +30,7 @@ tests:
       # The cursor's series has expired.
       - { expr: backlog > bool 0, eval_time: 90m, exp_samples: *runs }
 
-  - name: the relay runs if its cursor is rewound, and if the members are not scraped
+  - name: the relay runs if its cursor is rolled back, and if the members are not scraped
     interval: 1m
     input_series:
       - { series: 'kanjo_height{job="kanjo"}', values: 7 7 7 stale }

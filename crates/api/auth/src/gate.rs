@@ -13,8 +13,8 @@
 
 use crate::client::LocalApi;
 use crate::credentials::{Credential, Fingerprint, LOCAL_PREFIX};
-use crate::journal::{Journal, request_line};
 use crate::principal::{SERVICE_HEADER, names_anonymous};
+use crate::recorder::{Recorder, request_line};
 use crate::routes::{self, ADMINISTER, NoRoute, Right, Routes};
 use crate::session::{self, SIGN_IN_PATH, Session, Token};
 use crate::store::{CredentialStore, Index};
@@ -115,7 +115,7 @@ pub struct Gate {
     admits_sessions: bool,
     service: ClientAuth,
     /// `None` for a gateway without a directory, and after [`Gate::close`].
-    journal: RwLock<Option<Journal>>,
+    recorder: RwLock<Option<Recorder>>,
     refusals: AtomicU64,
 }
 
@@ -159,7 +159,7 @@ impl Gate {
             is_loopback: listen.ip().to_canonical().is_loopback(),
             admits_sessions: config.passkeys,
             service: dir.map(ClientAuth::service).transpose()?.unwrap_or_default(),
-            journal: RwLock::default(),
+            recorder: RwLock::default(),
             refusals: AtomicU64::new(0),
         };
         if !gate.is_loopback && gate.tls.is_none() {
@@ -192,7 +192,7 @@ impl Gate {
             gate.local.push(Credential::new(&name, key.fingerprint(), Scopes::of(scopes)));
         }
         LocalApi::new(listen, gate.tls.as_ref())?.write(&dir)?;
-        gate.with_journal(&dir)
+        gate.with_recorder(&dir)
     }
 
     /// Opens the gate of a gateway. Without a directory it has no logs and no key of its own, so it
@@ -211,7 +211,7 @@ impl Gate {
             return Err(AuthError::ServiceKeyRequired);
         }
         match dir {
-            Some(dir) => gate.with_journal(&dir),
+            Some(dir) => gate.with_recorder(&dir),
             None => Ok(gate),
         }
     }
@@ -232,7 +232,7 @@ impl Gate {
         if config.passkeys {
             return Err(AuthError::NoPasskeys);
         }
-        Self { routes, is_loopback: false, ..gate }.with_journal(&dir)
+        Self { routes, is_loopback: false, ..gate }.with_recorder(&dir)
     }
 
     /// Returns the server's route table.
@@ -241,24 +241,24 @@ impl Gate {
         self.routes
     }
 
-    fn with_journal(self, dir: &AuthDir) -> Result<Self, AuthError> {
-        let journal = Journal::open(dir)?;
+    fn with_recorder(self, dir: &AuthDir) -> Result<Self, AuthError> {
+        let recorder = Recorder::open(dir)?;
         // Changes that were made while the server was down show as a difference in this line.
         if let Ok(index) = self.credentials()
             && !index.by_name.is_empty()
         {
             let json = serde_json::to_vec(&index.by_name).unwrap_or_default();
             let digest = hex::encode(<sha2::Sha256 as sha2::Digest>::digest(json));
-            journal.note("credentials", format!("loaded {}: {digest}", index.by_name.len()));
+            recorder.note("credentials", format!("loaded {}: {digest}", index.by_name.len()));
         }
-        *self.journal.write() = Some(journal);
+        *self.recorder.write() = Some(recorder);
         Ok(self)
     }
 
     /// Writes out and closes the logs, so that another gate can open them.
     pub fn close(&self) {
-        let journal = self.journal.write().take();
-        drop(journal);
+        let recorder = self.recorder.write().take();
+        drop(recorder);
     }
 
     /// Reads the credentials and the certificate again if they have changed, and records what is
@@ -266,7 +266,7 @@ impl Gate {
     pub fn maintain(&self) {
         let _ = self.credentials();
         self.tls.iter().for_each(ServerTls::refresh);
-        self.record(|journal| journal.flush_counts(false));
+        self.record(|recorder| recorder.flush_counts(false));
     }
 
     /// Returns the configuration for accepting TLS connections, if the server has a certificate.
@@ -327,15 +327,15 @@ impl Gate {
     /// Returns the directory of the audit log, if the server has one.
     #[must_use]
     pub fn audit_directory(&self) -> Option<PathBuf> {
-        self.journal.read().as_ref().map(|journal| journal.audit_directory().to_owned())
+        self.recorder.read().as_ref().map(|recorder| recorder.audit_directory().to_owned())
     }
 
-    fn record(&self, write: impl FnOnce(&Journal)) {
-        self.journal.read().as_ref().map(write);
+    fn record(&self, write: impl FnOnce(&Recorder)) {
+        self.recorder.read().as_ref().map(write);
     }
 
     fn credentials(&self) -> Result<Arc<Index>, Denial> {
-        let record = |change| self.record(|journal| journal.note("credentials", change));
+        let record = |change| self.record(|recorder| recorder.note("credentials", change));
         self.store.current(record).ok_or(Denial::CredentialsUnavailable)
     }
 
@@ -458,7 +458,7 @@ impl Gate {
 
     fn refuse(&self, principal: &Principal, detail: String) {
         self.refusals.fetch_add(1, Ordering::Relaxed);
-        self.record(|journal| journal.refusal(principal.name(), principal.address(), detail));
+        self.record(|recorder| recorder.refusal(principal.name(), principal.address(), detail));
     }
 }
 
@@ -494,8 +494,8 @@ impl Pass {
     /// # Errors
     /// Returns [`Denial::AuditUnavailable`]; the request must not be carried out.
     pub fn record_intent(&self) -> Result<(), Denial> {
-        let journal = self.gate.journal.read();
-        let written = journal.as_ref().map(|it| it.admin_request(&self.principal, &self.line));
+        let recorder = self.gate.recorder.read();
+        let written = recorder.as_ref().map(|it| it.admin_request(&self.principal, &self.line));
         written.and_then(Result::ok).ok_or(Denial::AuditUnavailable)
     }
 
@@ -506,7 +506,7 @@ impl Pass {
             self.gate.refuse(&self.principal, format!("{}: not permitted", self.line));
         }
         if self.is_administrative() {
-            self.gate.record(|journal| journal.admin_result(&self.principal, &self.line, status));
+            self.gate.record(|recorder| recorder.admin_result(&self.principal, &self.line, status));
         }
         self.record_access(Some(status));
     }
@@ -518,7 +518,7 @@ impl Pass {
             || self.principal.name() == Some("local-sql") && self.line.starts_with("GET /v1/feed/");
         let is_routine = self.right == Right::Open || is_service && polls;
         if !std::mem::replace(&mut self.is_recorded, true) && !is_routine {
-            self.gate.record(|journal| journal.access(&self.principal, &self.line, status));
+            self.gate.record(|recorder| recorder.access(&self.principal, &self.line, status));
         }
     }
 

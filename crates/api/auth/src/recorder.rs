@@ -42,14 +42,14 @@ struct Allowance {
 }
 
 #[derive(Debug)]
-pub(crate) struct Journal {
+pub(crate) struct Recorder {
     audit: AuditLog,
     access: AccessLog,
     /// For anonymous and for named clients.
     allowances: Mutex<[Allowance; 2]>,
 }
 
-impl Journal {
+impl Recorder {
     pub(crate) fn open(dir: &AuthDir) -> Result<Self, AuthError> {
         let audit = AuditLog::with_queue(&dir.audit(), QUEUE_MAX)?;
         let access = AccessLog::start(dir.access_log()).map_err(AuthError::io(dir.path()))?;
@@ -113,7 +113,7 @@ impl Journal {
     }
 }
 
-impl Drop for Journal {
+impl Drop for Recorder {
     fn drop(&mut self) {
         self.flush_counts(true);
     }

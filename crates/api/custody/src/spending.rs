@@ -93,7 +93,7 @@ impl DailyTotals {
         Ok(())
     }
 
-    /// Takes back a spending whose transaction had no effect.
+    /// Rolls back a spending whose transaction had no effect.
     pub(crate) fn remove(&mut self, spending: &Spending) {
         if let Some(id) = spending.repeat_id() {
             let repeats = self.repeats.entry(id, Repeats::default);

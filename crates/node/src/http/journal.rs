@@ -415,7 +415,7 @@ pub(super) async fn trial_balance(
     let mut scan = run_blocking(&STATE_SCANS, move || Ok(TrialScan::new(&reader, unit))).await?;
     wait_final(&api, scan.newest_height).await?;
     let finish = move || {
-        scan.rewind(&api.reader)?;
+        scan.roll_back(&api.reader)?;
         scan.finish().map(Json).map_err(too_large)
     };
     blocking(finish).await

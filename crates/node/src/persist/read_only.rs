@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - Nothing is locked, written or removed. The repairs that opening a log makes are discarded.
-//! - A log's last frame is synced before it is used, so a crash cannot take back what was read.
+//! - A log's last frame is synced before it is used, so a crash cannot roll back what was read.
 
 use crate::persist::data;
 use kanjo_proof::light_client::SignedHeader;

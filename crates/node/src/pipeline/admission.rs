@@ -22,7 +22,7 @@ use crossbeam_channel::Sender;
 use kanjo_ledger::admission::{AuthorKeys, VerificationBatch, verify_lists};
 use kanjo_ledger::{DecodedTransaction, Ledger, PreparedTransaction, decode_all};
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck};
-use kanjo_replica::pipeline::schedule::estimate_us;
+use kanjo_replica::pipeline::run_queue::estimate_us;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::{RefusalError, TRANSACTION_BYTES_MAX};
 use kanjo_types::{ChainId, Hash};

@@ -3,7 +3,7 @@
 //! An index by balance would cost every payment two updates, so a page reads all states instead.
 //!
 //! # Invariants
-//! - A page is of one height: the scan is rewound like that of the trial balance.
+//! - A page is of one height: the scan is rolled back like that of the trial balance.
 //! - The scan keeps in memory one page, and the wallets that change while it runs.
 
 use crate::persist::blocks::HistoryError;
@@ -78,7 +78,7 @@ impl HolderScan {
         }
     }
 
-    /// Rewinds the wallets that changed during the scan, and returns the page.
+    /// Rolls back the wallets that changed during the scan, and returns the page.
     pub(crate) fn finish(mut self, reader: &Reader) -> Result<HolderPage, HistoryError> {
         visit_lines(reader, self.token, self.height + 1..=self.newest_height, |line| {
             if let Account::Balance(wallet) | Account::Reserved(wallet) = line.account()

@@ -106,7 +106,7 @@ pub(super) fn balances_before(line: &JournalLine) -> Option<Balances> {
 
 impl TrialScan {
     /// Scans the current rows. Wait until `newest_height` is final, and then call
-    /// [`TrialScan::rewind`].
+    /// [`TrialScan::roll_back`].
     pub(crate) fn new(reader: &Reader, unit: TokenUnit) -> Self {
         let (at, token) = (reader.tip(), unit.id);
         let mut it = Self {
@@ -215,13 +215,13 @@ impl TrialScan {
     }
 
     /// Undoes the blocks after the chosen height, as far as the scan has seen them.
-    pub(crate) fn rewind(&mut self, reader: &Reader) -> Result<(), HistoryError> {
+    pub(crate) fn roll_back(&mut self, reader: &Reader) -> Result<(), HistoryError> {
         visit_lines(reader, self.unit.id, self.at.height + 1..=self.newest_height, |line| {
             self.undo(line)
         })
     }
 
-    /// Returns the trial balance. Call [`TrialScan::rewind`] first.
+    /// Returns the trial balance. Call [`TrialScan::roll_back`] first.
     pub(crate) fn finish(mut self) -> Result<TrialBalance, TotalTooLarge> {
         // The wallets that remain got new versions in which no money moved.
         for (category, balances) in std::mem::take(&mut self.changed).into_values() {

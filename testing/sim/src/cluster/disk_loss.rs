@@ -53,7 +53,7 @@ impl DiskLoss {
     }
 }
 
-/// The part of a member's durable state that no crash can take back.
+/// The part of a member's durable state that no crash can roll back.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DurableState {
     term: u64,

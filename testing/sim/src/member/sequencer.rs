@@ -7,7 +7,7 @@ use kanjo_api::SubmitOutcome;
 use kanjo_ledger::admission::AuthorKeys;
 use kanjo_ledger::{Ledger, SubChainTask, SubChainThreads, prepare, verify};
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck};
-use kanjo_replica::pipeline::schedule::estimate_us;
+use kanjo_replica::pipeline::run_queue::estimate_us;
 use kanjo_replica::pipeline::sequencer::{
     Action, Batch, BlockLimits, Environment, Message, Sequencer,
 };

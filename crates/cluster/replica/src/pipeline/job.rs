@@ -1,6 +1,6 @@
 //! Jobs: the parts of a request, as admission hands them to the sequencer.
 
-use crate::pipeline::schedule::TRANSFER_US;
+use crate::pipeline::run_queue::TRANSFER_US;
 use crate::pipeline::submission::Submission;
 use kanjo_ledger::admission::AuthorKeys;
 use kanjo_ledger::{
@@ -21,7 +21,7 @@ pub struct CheckedJob {
     pub end: usize,
     /// The transactions that have no outcome yet.
     pub items: std::vec::IntoIter<Item>,
-    /// The [estimated](super::schedule::estimate_us) execution time of the most expensive one.
+    /// The [estimated](super::run_queue::estimate_us) execution time of the most expensive one.
     pub estimate_us: u64,
 }
 

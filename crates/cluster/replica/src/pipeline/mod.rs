@@ -11,7 +11,7 @@
 mod encoding;
 pub mod entry_pool;
 pub mod job;
-pub mod schedule;
+pub mod run_queue;
 pub mod sealer;
 pub mod sequencer;
 pub mod splitter;

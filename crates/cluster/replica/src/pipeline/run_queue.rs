@@ -51,7 +51,7 @@ struct Waiting {
     jobs: BTreeMap<usize, CheckedJob>,
 }
 
-/// A job whose turn it is. It must be followed by [`Schedule::finish`].
+/// A job whose turn it is. It must be followed by [`RunQueue::finish`].
 pub(crate) struct Turn {
     pub job: CheckedJob,
     pub is_expensive: bool,
@@ -59,7 +59,7 @@ pub(crate) struct Turn {
 
 /// The verified jobs that wait for the sequencer. The limit on transactions in flight bounds them.
 #[derive(Default)]
-pub(crate) struct Schedule {
+pub(crate) struct RunQueue {
     requests: HashMap<u64, Waiting>,
     cheap: FairQueue<CheckedJob>,
     expensive: FairQueue<CheckedJob>,
@@ -67,7 +67,7 @@ pub(crate) struct Schedule {
     last_cheap: Option<Instant>,
 }
 
-impl Schedule {
+impl RunQueue {
     /// Adds a job. It is queued once the earlier ones of its request have been executed.
     pub(crate) fn add(&mut self, job: CheckedJob) {
         let submission = job.submission.clone();
@@ -168,34 +168,34 @@ mod tests {
     }
 
     /// Executes one transaction. Returns its connection and position, and whether it was expensive.
-    fn step(schedule: &mut Schedule, now: &mut Instant) -> Option<(u64, usize, bool)> {
-        let mut turn = schedule.next(*now)?;
+    fn step(run_queue: &mut RunQueue, now: &mut Instant) -> Option<(u64, usize, bool)> {
+        let mut turn = run_queue.next(*now)?;
         let done = (turn.job.submission.caller.connection(), turn.job.first, turn.is_expensive);
         let took = Duration::from_millis(if turn.is_expensive { 10 } else { 1 });
         turn.job.items.next();
         turn.job.first += 1;
         *now += took;
-        schedule.finish(turn, took, *now);
+        run_queue.finish(turn, took, *now);
         Some(done)
     }
 
     #[test]
     fn expensive_transactions_get_all_the_time_alone_and_a_quarter_otherwise() {
-        let (mut schedule, mut now) = (Schedule::default(), Instant::now());
+        let (mut run_queue, mut now) = (RunQueue::default(), Instant::now());
         let [attacker, honest] = callers();
-        jobs(&attacker, 100, EXPENSIVE_US).into_iter().for_each(|job| schedule.add(job));
-        assert!((0..10).all(|_| step(&mut schedule, &mut now).is_some()));
-        jobs(&honest, 150, 3).into_iter().for_each(|job| schedule.add(job));
-        let turns = (0..310).filter_map(|_| step(&mut schedule, &mut now));
+        jobs(&attacker, 100, EXPENSIVE_US).into_iter().for_each(|job| run_queue.add(job));
+        assert!((0..10).all(|_| step(&mut run_queue, &mut now).is_some()));
+        jobs(&honest, 150, 3).into_iter().for_each(|job| run_queue.add(job));
+        let turns = (0..310).filter_map(|_| step(&mut run_queue, &mut now));
         assert_eq!(turns.filter(|(.., is_expensive)| *is_expensive).count(), 10);
     }
 
     #[test]
     fn a_connection_is_expensive_once_its_transactions_were() {
-        let (mut schedule, [caller, _]) = (Schedule::default(), callers());
+        let (mut run_queue, [caller, _]) = (RunQueue::default(), callers());
         caller.note_execution(Duration::from_millis(10));
-        jobs(&caller, 1, 3).into_iter().for_each(|job| schedule.add(job));
-        assert_eq!(step(&mut schedule, &mut Instant::now()), Some((0, 0, true)));
+        jobs(&caller, 1, 3).into_iter().for_each(|job| run_queue.add(job));
+        assert_eq!(step(&mut run_queue, &mut Instant::now()), Some((0, 0, true)));
     }
 
     proptest! {
@@ -204,19 +204,19 @@ mod tests {
             arrival in Just((0..16).collect::<Vec<usize>>()).prop_shuffle(),
             answered in 0usize..16,
         ) {
-            let (mut schedule, mut now) = (Schedule::default(), Instant::now());
+            let (mut run_queue, mut now) = (RunQueue::default(), Instant::now());
             let all = callers().into_iter().flat_map(|caller| jobs(&caller, 8, 3));
             let (mut all, mut executed): (Vec<_>, _) = (all.map(Some).collect(), Vec::new());
             all[answered].as_mut().unwrap().items = Vec::new().into_iter();
             for number in arrival {
-                schedule.add(all[number].take().unwrap());
-                executed.extend(step(&mut schedule, &mut now));
+                run_queue.add(all[number].take().unwrap());
+                executed.extend(step(&mut run_queue, &mut now));
             }
-            executed.extend(std::iter::from_fn(|| step(&mut schedule, &mut now)));
+            executed.extend(std::iter::from_fn(|| step(&mut run_queue, &mut now)));
             executed.sort_by_key(|(connection, ..)| *connection);
             let positions = executed.iter().map(|(connection, at, _)| *connection as usize * 16 + at);
             prop_assert!(positions.eq((0..32).filter(|at| at / 2 != answered)));
-            prop_assert!(schedule.requests.is_empty());
+            prop_assert!(run_queue.requests.is_empty());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The sequencer: executes verified transactions in [fair turns](super::schedule) and closes
+//! The sequencer: executes verified transactions in [fair turns](super::run_queue) and closes
 //! blocks. A block starts with the system transactions that are due at its time; on an idle ledger
 //! they get a block of their own.
 //!
@@ -20,7 +20,7 @@
 
 use crate::pipeline::entry_pool::{Entries, EntryPool};
 use crate::pipeline::job::{CheckedJob, Item};
-use crate::pipeline::schedule::{Schedule, Turn};
+use crate::pipeline::run_queue::{RunQueue, Turn};
 use crate::pipeline::splitter::{SplitPolicy, Splitter};
 use crate::pipeline::submission::{Reply, recorded, replayed};
 use crate::production::{Mode, ProductionState};
@@ -251,7 +251,7 @@ pub struct Sequencer<E: Environment> {
     last_time_ms: u64,
     /// The time of the earliest timer, as of the last block.
     due_ms: Option<u64>,
-    schedule: Schedule,
+    run_queue: RunQueue,
     splitter: Splitter,
     /// Whether the last block was produced here and is split.
     is_last_split: bool,
@@ -366,7 +366,7 @@ impl<E: Environment> Sequencer<E> {
             transactions: tip.transactions,
             last_time_ms: tip.time_ms,
             due_ms,
-            schedule: Schedule::default(),
+            run_queue: RunQueue::default(),
             open: OpenBlock::new(),
             close_at: None,
             entry_pool: EntryPool::default(),
@@ -378,7 +378,7 @@ impl<E: Environment> Sequencer<E> {
     }
 
     /// Gives jobs their turns until the driver has something to do, and returns that. Messages come
-    /// before turns, so that the schedule knows of every job.
+    /// before turns, so that the run queue knows of every job.
     pub fn next_action(&mut self) -> Action<E::Resolved> {
         loop {
             if let Some(action) = self.actions.pop_front() {
@@ -390,13 +390,13 @@ impl<E: Environment> Sequencer<E> {
             let takes_turns = self.production.mode() != Mode::Paused;
             if takes_turns
                 && !self.env.has_messages()
-                && let Some(turn) = self.schedule.next(self.env.now())
+                && let Some(turn) = self.run_queue.next(self.env.now())
             {
                 self.take_turns(turn);
                 self.review_block(false);
                 continue;
             }
-            let resume = self.schedule.resumes_at().filter(|_| takes_turns);
+            let resume = self.run_queue.resumes_at().filter(|_| takes_turns);
             return Action::Receive(self.deadline().into_iter().chain(resume).min());
         }
     }
@@ -482,14 +482,14 @@ impl<E: Environment> Sequencer<E> {
     /// Returns whether nothing waits for the sequencer, and all closed blocks are final.
     fn is_idle(&self) -> bool {
         !self.env.has_messages()
-            && self.schedule.is_empty()
+            && self.run_queue.is_empty()
             && self.env.final_height() + 1 >= self.next_height
     }
 
     /// Returns whether nothing is left that a shutdown waits for.
     fn is_drained(&self) -> bool {
         !self.env.has_messages()
-            && (self.schedule.is_empty() || self.production.mode() == Mode::Paused)
+            && (self.run_queue.is_empty() || self.production.mode() == Mode::Paused)
     }
 
     /// Returns the time of the earliest timer that this sequencer runs. During shutdown, pending
@@ -525,13 +525,13 @@ impl<E: Environment> Sequencer<E> {
             || !self.open.snapshots.is_empty()
             // Payments must not wait for a block to fill up with expensive transactions.
             || (self.open.expensive_time > self.limits.interval
-                && self.schedule.is_contended(self.env.now()))
+                && self.run_queue.is_contended(self.env.now()))
             || self.stop_by.is_some()
     }
 
     fn handle(&mut self, message: Message<E::Query>) {
         match message {
-            Message::Checked(checked) => self.schedule.add(checked),
+            Message::Checked(checked) => self.run_queue.add(checked),
             Message::Notice(notice, statements) => self.record_notice(notice, statements),
             Message::Query(query) => self.open.queries.push(query),
             Message::Checkpoint(partition, in_flight) => {
@@ -570,7 +570,7 @@ impl<E: Environment> Sequencer<E> {
         let (mut count, mut turns) = (first.job.items.len(), vec![first]);
         // Stop at half of a run, so that the last job still fits.
         while count < room.min(PARALLEL_RUN_MAX / 2)
-            && let Some(turn) = self.schedule.next_transfers(self.env.now())
+            && let Some(turn) = self.run_queue.next_transfers(self.env.now())
         {
             count += turn.job.items.len();
             turns.push(turn);
@@ -581,7 +581,7 @@ impl<E: Environment> Sequencer<E> {
         self.open.expensive_time += self.env.cpu_time().saturating_sub(before) / CHEAP_DISCOUNT;
         for turn in turns {
             if turn.job.items.as_slice().is_empty() {
-                self.schedule.finish(turn, Duration::ZERO, self.env.now());
+                self.run_queue.finish(turn, Duration::ZERO, self.env.now());
             } else {
                 self.take_turn(turn);
             }
@@ -629,12 +629,12 @@ impl<E: Environment> Sequencer<E> {
             refuse(&mut turn.job, Refusal::NoLeader);
         }
         self.open.expensive_time += if turn.is_expensive { took } else { took / CHEAP_DISCOUNT };
-        self.schedule.finish(turn, took, self.env.now());
+        self.run_queue.finish(turn, took, self.env.now());
     }
 
     /// Returns whether anything but the job that is being executed waits for the sequencer.
     fn has_other_work(&self) -> bool {
-        self.env.has_messages() || !self.schedule.is_empty() || !self.open.replies.is_empty()
+        self.env.has_messages() || !self.run_queue.is_empty() || !self.open.replies.is_empty()
     }
 
     /// Closes the open block and passes it to the sealer.

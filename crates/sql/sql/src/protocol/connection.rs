@@ -253,11 +253,11 @@ impl Connection {
             run(self)?;
             let retry_on_duplicate = self.backend.session.transaction.lock().retry_on_duplicate;
             let Err(failure) = self.backend.commit_implicit() else { return Ok(()) };
-            self.output.rewind(self.completion);
+            self.output.roll_back(self.completion);
             let is_repeated = self.is_repeatable
                 && attempts < ATTEMPTS_MAX
                 && failure.is_retryable(retry_on_duplicate)
-                && self.output.rewind(start);
+                && self.output.roll_back(start);
             if !is_repeated {
                 return Err(failure.error);
             }

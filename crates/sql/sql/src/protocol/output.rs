@@ -210,8 +210,8 @@ impl Output {
         self.sent + self.complete as u64
     }
 
-    /// Takes back everything after a position, and returns false if some of it has been sent.
-    pub(super) fn rewind(&mut self, position: u64) -> bool {
+    /// Rolls back everything after a position, and returns false if some of it has been sent.
+    pub(super) fn roll_back(&mut self, position: u64) -> bool {
         let kept = position.checked_sub(self.sent).and_then(|kept| usize::try_from(kept).ok());
         self.complete = kept.unwrap_or(0).min(self.complete);
         kept.is_some()
