@@ -4,8 +4,9 @@
 //! # Invariants
 //! - A packet is in at most one batch at a time.
 //! - A packet leaves only when the backlog no longer lists it. No response counts as success.
-//! - Each attempt that may have made a block in vain doubles the wait before the next, and halves
-//!   the batch. So a packet that cannot be handled ends up alone, and is rarely tried.
+//! - An attempt can add a block to the ledger without finishing its packets. After each such
+//!   attempt, the relayer waits twice as long and halves the batch. A packet that cannot be handled
+//!   therefore ends up in a batch of its own, which is rarely tried and delays no other packet.
 
 use kanjo_api::relay::{EVIDENCE_RUNS_MAX, OpenPacket};
 use kanjo_backoff::Backoff;
