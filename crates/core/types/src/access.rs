@@ -88,7 +88,7 @@ impl Serialize for PublicKey {
 
 impl<'de> Deserialize<'de> for PublicKey {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        crate::id::deserialize_text(deserializer)
+        crate::codec::deserialize_text(deserializer)
     }
 }
 

@@ -128,7 +128,7 @@ impl Serialize for Amount {
 
 impl<'de> Deserialize<'de> for Amount {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        crate::id::deserialize_text(deserializer)
+        crate::codec::deserialize_text(deserializer)
     }
 }
 
@@ -230,7 +230,7 @@ impl Serialize for SignedAmount {
 
 impl<'de> Deserialize<'de> for SignedAmount {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        crate::id::deserialize_text(deserializer)
+        crate::codec::deserialize_text(deserializer)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Blocks: headers, receipts and certificates.
 
-use crate::Amount;
+use crate::amount::Amount;
 use crate::codec;
 use crate::hash::{
     self, Hash, TAG_CHALLENGE, TAG_HEADER, TAG_INTEGRITY, TAG_PROPOSAL, TAG_RECEIPT, TAG_VOTE,
@@ -80,13 +80,6 @@ impl Header {
     #[must_use]
     pub fn hash(&self) -> Hash {
         hash::digest(TAG_HEADER, &[&codec::to_bytes(self)])
-    }
-
-    /// Returns the `membership_hash` of this header's child, after which `membership` is the latest
-    /// one. It is computed only if that child created the membership.
-    #[must_use]
-    pub fn next_membership_hash(&self, membership: &crate::Membership) -> Hash {
-        if membership.height > self.height { membership.hash() } else { self.membership_hash }
     }
 }
 

@@ -5,14 +5,11 @@
 
 use crate::amount::Amount;
 use crate::contract::Address;
+use crate::field::{NUMBER_MAX, ValidationError, ValidationResult, check_positive, check_token};
 use crate::hash::{self, Hash, TAG_ITEM};
 use crate::id::{BridgeId, ChainId, TokenId, UserId, WalletId, first_16};
-use crate::money::check_positive;
 use crate::outcome::{Refusal, ResultCode};
-use crate::record::RowKey;
-use crate::record::auxiliary::Links;
-use crate::transaction::{NUMBER_MAX, Operation, RefusalError, TransactionBody, check_token};
-use crate::validate::{ValidationError, ValidationResult};
+use crate::row_key::{Links, RowKey};
 use crate::zone::client::is_zone_name;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -156,12 +153,6 @@ pub enum BridgeOperation {
 
 crate::compiled_once!(BridgeOperation);
 
-impl From<BridgeOperation> for Operation {
-    fn from(operation: BridgeOperation) -> Self {
-        Self::Bridge { operation: Box::new(operation) }
-    }
-}
-
 impl BridgeOperation {
     pub(crate) fn validate(&self) -> ValidationResult {
         let field = match self {
@@ -188,23 +179,6 @@ impl BridgeOperation {
             _ => return Ok(()),
         };
         Err(ValidationError::new(Refusal::InvalidBridge, field))
-    }
-}
-
-impl TransactionBody {
-    /// Verifies that a send or a relay stands alone. They cannot be reversed, and must not shield a
-    /// payment.
-    pub(crate) fn check_crossing(&self) -> Result<(), RefusalError> {
-        let crosses = |operation: &Operation| match operation {
-            Operation::Bridge { operation } => {
-                matches!(**operation, BridgeOperation::Send { .. } | BridgeOperation::Relay { .. })
-            }
-            _ => false,
-        };
-        if self.operations.len() > 1 && self.operations.iter().any(crosses) {
-            return Err(RefusalError::new(Refusal::InvalidBridge, "operations"));
-        }
-        Ok(())
     }
 }
 

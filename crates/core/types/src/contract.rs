@@ -7,14 +7,12 @@
 //! - An Ethereum transaction has exactly one envelope, and therefore one transaction id.
 
 use crate::access::{Access, PublicKey};
+use crate::codec::deserialize_text;
+use crate::field::{NUMBER_MAX, ValidationError, ValidationResult};
 use crate::hash::{self, Hash, TAG_EVM_KEY};
-use crate::id::{ChainId, TokenId, UserId, WalletId, deserialize_text, first_16};
+use crate::id::{ChainId, TokenId, UserId, WalletId, first_16};
 use crate::outcome::{Refusal, ResultCode};
-use crate::record::auxiliary::Links;
-use crate::record::{Record, RowKey};
-use crate::stored::Entry;
-use crate::transaction::{BODY_VERSION, NUMBER_MAX, Operation, RefusalError, TransactionBody};
-use crate::validate::{ValidationError, ValidationResult};
+use crate::row_key::{Links, RowKey};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha3::{Digest as _, Keccak256};
@@ -257,12 +255,6 @@ pub enum ContractOperation {
 
 crate::compiled_once!(ContractOperation);
 
-impl From<ContractOperation> for Operation {
-    fn from(operation: ContractOperation) -> Self {
-        Self::Contract { operation: Box::new(operation) }
-    }
-}
-
 impl ContractOperation {
     pub(crate) fn validate(&self) -> ValidationResult {
         let field = match self {
@@ -276,55 +268,6 @@ impl ContractOperation {
             _ => return Ok(()),
         };
         Err(ValidationError::new(Refusal::InvalidContract, field))
-    }
-}
-
-impl Operation {
-    /// Returns the operation on contracts, if this is one.
-    #[must_use]
-    pub fn as_contract(&self) -> Option<&ContractOperation> {
-        if let Self::Contract { operation } = self { Some(operation) } else { None }
-    }
-
-    fn as_ethereum(&self) -> Option<(Address, &[u8])> {
-        match self.as_contract()? {
-            ContractOperation::Ethereum { sender, raw } => Some((*sender, raw)),
-            _ => None,
-        }
-    }
-}
-
-impl TransactionBody {
-    /// Returns the envelope of an Ethereum transaction. It is submitted without signatures.
-    #[must_use]
-    pub fn envelope(chain: ChainId, sender: Address, raw: Vec<u8>) -> Self {
-        Self {
-            version: BODY_VERSION,
-            chain,
-            author: sender.user(chain),
-            valid_until_ms: 0,
-            salt: 0,
-            operations: vec![ContractOperation::Ethereum { sender, raw }.into()],
-            idempotency_key: None,
-        }
-    }
-
-    /// Returns the sender and the bytes of the Ethereum transaction, if this is an envelope.
-    #[inline]
-    #[must_use]
-    pub fn ethereum(&self) -> Option<(Address, &[u8])> {
-        // Deciding by the time spares other transactions a read of their operations.
-        if self.valid_until_ms == 0 { self.operations.first()?.as_ethereum() } else { None }
-    }
-
-    /// Verifies that an Ethereum transaction is in its envelope, and nowhere else.
-    pub(crate) fn check_envelope(&self) -> Result<(), RefusalError> {
-        match self.operations.iter().find_map(Operation::as_ethereum) {
-            Some((sender, raw)) if *self != Self::envelope(self.chain, sender, raw.to_vec()) => {
-                Err(RefusalError::new(Refusal::InvalidEthereum, "operations: not its envelope"))
-            }
-            _ => Ok(()),
-        }
     }
 }
 
@@ -421,17 +364,6 @@ impl EvmReceiptRecord {
     /// Returns the events of all calls, in order.
     pub fn logs(&self) -> impl Iterator<Item = &EvmLog> {
         self.calls.iter().flat_map(|call| &call.logs)
-    }
-}
-
-impl Entry {
-    /// Returns the transaction's EVM receipt, if it has one.
-    #[must_use]
-    pub fn evm_receipt(&self) -> Option<&EvmReceiptRecord> {
-        self.rows.iter().rev().find_map(|row| match &row.record {
-            Record::EvmReceipt(receipt) => Some(receipt.as_ref()),
-            _ => None,
-        })
     }
 }
 

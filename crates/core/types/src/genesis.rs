@@ -7,16 +7,18 @@ use crate::access::{Access, AccessError, PublicKey};
 use crate::amount::Amount;
 use crate::codec::{self, read_ascending};
 use crate::contract::ContractRules;
+use crate::field::check_token;
 use crate::hash::{self, TAG_GENESIS};
 use crate::id::{ChainId, UserId, WalletId};
 use crate::idempotency::IDEMPOTENCY_WINDOW_DEFAULT_MS;
 use crate::membership::{
-    Attestor, MEASUREMENTS_MAX, MEMBERS_MAX, Measurement, MemberKind, Membership, NodeCertificate,
+    Attestor, MEASUREMENTS_MAX, MEMBERS_MAX, Measurement, Member, MemberKind, MemberStatus,
+    Membership, NodeCertificate,
 };
 use crate::policy::Policy;
-use crate::quorum::{FinalityMode, Quorum};
+use crate::quorum::{FinalityMode, Quorum, QuorumRules};
 use crate::quota::{QUOTA_MAX, Quotas, Resource};
-use crate::transaction::check_token;
+use crate::row_key::Links;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -523,6 +525,30 @@ impl Genesis {
     }
 }
 
+impl Membership {
+    /// Returns the membership of epoch 0, which the genesis defines.
+    #[must_use]
+    pub fn from_genesis(genesis: &Genesis) -> Self {
+        let members = genesis.voters.iter().map(|voter| Member {
+            certificate: voter.certificate(),
+            status: MemberStatus::Voting,
+            since_epoch: 0,
+            reason: String::new(),
+        });
+        let members: Vec<Member> = members.collect();
+        let (finality, size) = (genesis.cluster.finality, Quorum::of(&members));
+        let floor = genesis.cluster.floor.unwrap_or_else(|| finality.default_floor(size));
+        Self {
+            epoch: 0,
+            links: Links::default(),
+            height: 0,
+            members,
+            measurements: genesis.cluster.measurements.clone(),
+            rules: QuorumRules::new(finality, floor, size),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -607,7 +633,7 @@ mod tests {
             };
             genesis.users = [("ann", 2), ("bob", 3)].map(user).to_vec();
             let measurement = |byte: &u8| Measurement {
-                binary_hash: crate::Hash([*byte; 32]),
+                binary_hash: crate::hash::Hash([*byte; 32]),
                 note: String::new(),
             };
             genesis.cluster = Cluster {

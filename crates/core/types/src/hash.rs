@@ -66,7 +66,7 @@ impl Serialize for Hash {
 
 impl<'de> Deserialize<'de> for Hash {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        crate::id::deserialize_text(deserializer)
+        crate::codec::deserialize_text(deserializer)
     }
 }
 

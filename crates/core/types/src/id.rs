@@ -7,7 +7,7 @@
 //! money moves.
 
 use crate::access::Access;
-use crate::codec;
+use crate::codec::{self, deserialize_text};
 use crate::hash::{self, Hash, ParseHashError, TAG_ITEM, TAG_USER, TAG_WALLET};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -338,17 +338,6 @@ pub(crate) fn first_16(hash: Hash) -> [u8; 16] {
     id
 }
 
-/// Deserializes a value from its text form.
-pub(crate) fn deserialize_text<'de, D, T>(deserializer: D) -> Result<T, D::Error>
-where
-    D: Deserializer<'de>,
-    T: FromStr,
-    T::Err: fmt::Display,
-{
-    let text = <std::borrow::Cow<'de, str> as Deserialize>::deserialize(deserializer)?;
-    text.parse().map_err(serde::de::Error::custom)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -364,18 +353,6 @@ mod tests {
         wrong.push(if last == 'q' { 'p' } else { 'q' });
         assert!(matches!(wrong.parse::<WalletId>(), Err(ParseIdError::Mistyped { .. })));
         assert!(matches!(text.parse::<UserId>(), Err(ParseIdError::WrongKind { .. })));
-    }
-
-    #[test]
-    fn wallets_are_in_the_partition_of_their_owner() {
-        use crate::record::RowKey;
-        for byte in 0..=u8::MAX {
-            let owner = UserId([byte; 16]);
-            let wallet = WalletId::derive(ChainId::default(), owner, u64::from(byte));
-            let partition = RowKey::user(owner).partition();
-            assert_eq!(RowKey::wallet(wallet).partition(), partition);
-            assert_eq!(RowKey::wallet_state(wallet, TokenId(1)).partition(), partition);
-        }
     }
 
     #[test]

@@ -2,9 +2,8 @@
 //! `docs/concepts/transactions.md` specifies the rules.
 
 use crate::access::KeySignature;
-use crate::hash::{self, TAG_CONTENT, TAG_IDEMPOTENCY};
+use crate::hash::{self, TAG_IDEMPOTENCY};
 use crate::id::{UserId, first_16};
-use crate::transaction::{Operation, TransactionBody};
 
 /// Maximum length of an idempotency key, in bytes.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 128;
@@ -25,29 +24,6 @@ pub fn is_valid_key(key: &str) -> bool {
 #[must_use]
 pub fn key_digest(author: UserId, key: &str) -> ShortDigest {
     first_16(hash::digest(TAG_IDEMPOTENCY, &[&author.0, key.as_bytes()]))
-}
-
-impl TransactionBody {
-    /// Returns the digest of what a repeat must have in common with the first transaction: the
-    /// operations, without the deadlines and the evidence that a client derives anew each time.
-    #[must_use]
-    pub fn content_digest(&self) -> ShortDigest {
-        let mut operations = self.operations.clone();
-        for operation in &mut operations {
-            match operation {
-                Operation::Reserve { expires_ms, .. }
-                | Operation::ProposeBundle { expires_ms, .. } => *expires_ms = 0,
-                Operation::Action { request, evidence } => {
-                    request.expires_ms = 0;
-                    evidence.clear();
-                }
-                Operation::ApproveAction { evidence, .. } => evidence.clear(),
-                Operation::Refund { evidence, .. } => evidence.clear(),
-                _ => {}
-            }
-        }
-        first_16(hash::digest_of(TAG_CONTENT, &operations))
-    }
 }
 
 /// Returns `false` if the canonical bytes of a signed transaction certainly hold no idempotency

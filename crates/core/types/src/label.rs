@@ -2,14 +2,14 @@
 //! `docs/concepts/labels.md` specifies the rules.
 
 use crate::codec::read_ascending;
-use crate::id::{TransactionId, UserId, WalletId};
+use crate::field::FieldResult;
+use crate::hash::{self, TAG_EXTERNAL_ID};
+use crate::id::{TransactionId, UserId, WalletId, first_16};
 use crate::outcome::Refusal;
-use crate::record::auxiliary::Links;
-use crate::transaction::{Operation, RefusalError, TransactionBody};
-use crate::validate::FieldResult;
+use crate::row_key::{Links, RowKey};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Maximum length of an external id, in bytes.
 pub const EXTERNAL_ID_BYTES_MAX: usize = 128;
@@ -138,57 +138,22 @@ impl Label<'_> {
     }
 }
 
-impl Operation {
-    /// Returns the target and the content of a `label` operation.
+impl RowKey {
+    /// Returns the key of the label of a user or wallet. No row has the key of a payment.
     #[must_use]
-    pub fn as_label(&self) -> Option<(LabelTarget, Label<'_>)> {
-        let Self::Label { target, external_id, category, metadata } = self else { return None };
-        let (external_id, category) = (external_id.as_deref(), category.as_deref());
-        Some((*target, Label { external_id, category, metadata }))
-    }
-
-    /// Returns whether the operation moves money, now or later, and can therefore be labelled.
-    #[must_use]
-    pub fn can_be_labelled(&self) -> bool {
-        matches!(
-            self,
-            Self::Issue { .. }
-                | Self::Redeem { .. }
-                | Self::Transfer { .. }
-                | Self::Reserve { .. }
-                | Self::Post { .. }
-                | Self::ProposeBundle { .. }
-                | Self::AgreeBundle { .. }
-                | Self::Schedule { .. }
-                | Self::PayInterest { .. }
-                | Self::Refund { .. }
-        )
-    }
-}
-
-impl TransactionBody {
-    /// Returns the labels of the transaction's operations, by the index of the labelled operation.
-    #[must_use]
-    pub fn payment_labels(&self) -> BTreeMap<u32, Label<'_>> {
-        let of_payment = |operation| match Operation::as_label(operation)? {
-            (LabelTarget::Operation(index), label) => Some((index, label)),
-            _ => None,
+    pub fn label(subject: LabelSubject) -> Self {
+        let id = match subject {
+            LabelSubject::User(user) => user.0,
+            LabelSubject::Wallet(wallet) => wallet.0,
+            LabelSubject::Payment { transaction, .. } => first_16(transaction.0),
         };
-        self.operations.iter().filter_map(of_payment).collect()
+        Self::padded([&id, &[subject.kind() as u8]])
     }
 
-    /// Verifies that each label of a payment names an earlier operation that has no other label.
-    pub(crate) fn check_label_targets(&self) -> Result<(), RefusalError> {
-        let mut labelled = BTreeSet::new();
-        for (position, operation) in self.operations.iter().enumerate() {
-            let Some((LabelTarget::Operation(index), _)) = operation.as_label() else { continue };
-            let target =
-                self.operations.get(index as usize).filter(|_| (index as usize) < position);
-            if !target.is_some_and(Operation::can_be_labelled) || !labelled.insert(index) {
-                let field = format!("operations[{position}].target");
-                return Err(RefusalError::new(Refusal::InvalidLabel, field));
-            }
-        }
-        Ok(())
+    /// Returns the key of an external id. The keys of one id in all namespaces are adjacent.
+    #[must_use]
+    pub fn external_id(kind: LabelKind, external_id: &str, namespace: UserId) -> Self {
+        let digest = hash::digest(TAG_EXTERNAL_ID, &[&[kind as u8], external_id.as_bytes()]);
+        Self::padded([&first_16(digest), &namespace.0])
     }
 }

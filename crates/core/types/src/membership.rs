@@ -12,16 +12,14 @@
 //!   [floor](crate::quorum).
 //! - The voters of every epoch are enough to form a certificate.
 
-use crate::PublicKey;
+use crate::access::PublicKey;
 use crate::block::{Certificate, Vote, vote_digest};
 use crate::codec;
-use crate::genesis::Genesis;
 use crate::hash::{self, Hash, TAG_MEMBER, TAG_NOTICE};
 use crate::id::ChainId;
 use crate::outcome::Refusal;
 use crate::quorum::{FinalityMode, Quorum, QuorumRules};
-use crate::record::Record;
-use crate::record::auxiliary::Links;
+use crate::row_key::Links;
 use crate::signature::verify;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -342,34 +340,6 @@ pub enum CertificateError {
 }
 
 impl Membership {
-    /// Returns the membership of epoch 0, which the genesis defines.
-    #[must_use]
-    pub fn from_genesis(genesis: &Genesis) -> Self {
-        let members = genesis.voters.iter().map(|voter| Member {
-            certificate: voter.certificate(),
-            status: MemberStatus::Voting,
-            since_epoch: 0,
-            reason: String::new(),
-        });
-        let members: Vec<Member> = members.collect();
-        let (finality, size) = (genesis.cluster.finality, Quorum::of(&members));
-        let floor = genesis.cluster.floor.unwrap_or_else(|| finality.default_floor(size));
-        Self {
-            epoch: 0,
-            links: Links::default(),
-            height: 0,
-            members,
-            measurements: genesis.cluster.measurements.clone(),
-            rules: QuorumRules::new(finality, floor, size),
-        }
-    }
-
-    /// Returns the hash of this membership's record, which headers commit to.
-    #[must_use]
-    pub fn hash(&self) -> Hash {
-        Record::Membership(Box::new(self.clone())).hash()
-    }
-
     /// Returns the member with this number.
     #[must_use]
     pub fn member(&self, number: u16) -> Option<&Member> {

@@ -5,13 +5,15 @@ use crate::access::Access;
 use crate::amount::Amount;
 use crate::block::{Header, Receipt};
 use crate::calendar::parse_time_zone;
+use crate::field::{
+    FieldResult, ValidationError, ValidationResult, check_positive, check_reference,
+};
 use crate::hash::{self, Hash, TAG_ATTRIBUTE};
 use crate::id::{RelationId, TokenId, TransactionId, UserId, WalletId};
 use crate::outcome::Refusal;
 use crate::policy::{CLASSES_MAX, Policy};
-use crate::record::{Record, RowKey, TransactionRecord};
-use crate::transaction::REFERENCE_BYTES_MAX;
-use crate::validate::{FieldResult, ValidationError, ValidationResult};
+use crate::record::{Record, TransactionRecord};
+use crate::row_key::RowKey;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -532,17 +534,6 @@ fn check_originals(originals: &[TransactionId], trail: &[TransactionId]) -> Fiel
     Ok(())
 }
 
-pub(crate) fn check_positive(amount: &Amount) -> FieldResult {
-    if amount.0 == 0 { Err((Refusal::ZeroAmount, "amount")) } else { Ok(()) }
-}
-
-pub(crate) fn check_reference(reference: &str) -> FieldResult {
-    if reference.len() > REFERENCE_BYTES_MAX || reference.chars().any(char::is_control) {
-        return Err((Refusal::InvalidReference, "reference"));
-    }
-    Ok(())
-}
-
 fn check_users(users: &[UserId], max: usize) -> bool {
     (1..=max).contains(&users.len()) && users.is_sorted_by(|a, b| a < b)
 }
@@ -668,4 +659,27 @@ pub(crate) fn check_attribute_name(name: &str) -> FieldResult {
     let is_valid = (1..=ATTRIBUTE_NAME_MAX).contains(&name.len())
         && name.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'_');
     if is_valid { Ok(()) } else { Err((Refusal::InvalidAttribute, "name")) }
+}
+
+impl RowKey {
+    /// Returns the key of a role's authority record.
+    #[must_use]
+    pub fn authority(scope: Scope, role: Role) -> Self {
+        match scope {
+            Scope::Token(token) => Self::padded([&token.0.to_be_bytes(), &[0, role as u8]]),
+            Scope::User(user) => Self::padded([&user.0, &[1, role as u8]]),
+        }
+    }
+
+    /// Returns the key of a freeze.
+    #[must_use]
+    pub fn freeze(token: TokenId, target: FreezeTarget) -> Self {
+        let (id, kind) = match target {
+            FreezeTarget::Wallet(wallet) => (wallet.0, 0),
+            FreezeTarget::User(user) => (user.0, 1),
+            FreezeTarget::Token => ([0; 16], 2),
+        };
+        let [a, b, c, d] = token.0.to_be_bytes();
+        Self::padded([&id, &[kind, a, b, c, d]])
+    }
 }

@@ -9,11 +9,11 @@
 
 use crate::access::PublicKey;
 use crate::amount::Amount;
+use crate::field::FieldResult;
 use crate::hash::{self, Hash, TAG_NETTING};
 use crate::id::{NettingId, ScheduleId, TokenId, UserId, WalletId, first_16};
 use crate::outcome::Refusal;
-use crate::record::auxiliary::Links;
-use crate::validate::FieldResult;
+use crate::row_key::Links;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

@@ -3,12 +3,12 @@
 
 use crate::id::UserId;
 use crate::money::Reason;
-use crate::record::auxiliary::Links;
+use crate::row_key::Links;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
 /// The largest limit, which in effect means no limit.
-pub const QUOTA_MAX: u64 = crate::transaction::NUMBER_MAX;
+pub const QUOTA_MAX: u64 = crate::field::NUMBER_MAX;
 
 /// Something of which a user may hold only a limited amount.
 #[derive(

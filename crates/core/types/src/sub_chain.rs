@@ -19,7 +19,7 @@
 use crate::block::Header;
 use crate::hash::{self, Hash, TAG_SUB_BLOCK};
 use crate::invariant::narrow;
-use crate::record::PARTITIONS;
+use crate::row_key::PARTITIONS;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;

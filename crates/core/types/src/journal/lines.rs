@@ -4,9 +4,8 @@
 //! from those. No earlier block is needed.
 
 use super::{Account, Item, Posting, StateJournal};
-use crate::PaymentId;
 use crate::amount::{Amount, SignedAmount};
-use crate::id::{TokenId, TransactionId, WalletId};
+use crate::id::{PaymentId, TokenId, TransactionId, WalletId};
 use crate::record::{StateExtra, WalletStateRecord};
 use crate::stored::{Block, Entry, Row};
 use serde::{Deserialize, Serialize};

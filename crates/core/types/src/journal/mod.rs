@@ -23,8 +23,12 @@ pub use lines::{Balances, JournalError, JournalLine, Side, block_lines, entry_li
 use crate::amount::Amount;
 #[cfg(doc)]
 use crate::amount::SignedAmount;
-use crate::id::{ActionId, BundleId, ClaimId, NettingId, PendingId, ScheduleId, TokenId, WalletId};
-use crate::{Address, BridgeId, Operation, OrderId, PaymentId};
+use crate::contract::Address;
+use crate::id::{
+    ActionId, BridgeId, BundleId, ClaimId, NettingId, OrderId, PaymentId, PendingId, ScheduleId,
+    TokenId, WalletId,
+};
+use crate::transaction::Operation;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;

@@ -4,6 +4,8 @@
 //! Like all records, they are hash-linked and provable: [`Links`] refers to the previous version
 //! and to the creating transaction.
 
+pub use crate::row_key::Links;
+
 use crate::amount::Amount;
 use crate::hash::Hash;
 use crate::id::{
@@ -17,28 +19,6 @@ use crate::money::{
 use crate::outcome::ResultCode;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
-
-/// Version and hash links of a record.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    Default,
-    PartialEq,
-    Eq,
-    BorshSerialize,
-    BorshDeserialize,
-    Serialize,
-    Deserialize,
-)]
-pub struct Links {
-    /// Version number, starting at 1.
-    pub version: u64,
-    /// Hash of the previous version, or zero.
-    pub previous: Hash,
-    /// Hash of the record of the transaction that created this version.
-    pub transaction: Hash,
-}
 
 /// The status of a pending payment.
 #[derive(

@@ -8,26 +8,27 @@
 pub mod auxiliary;
 mod finished;
 
+pub use crate::row_key::{PARTITIONS, RowKey};
+
 use crate::access::Access;
 use crate::amount::Amount;
+use crate::block::Header;
 use crate::bridge::{BridgeRecord, BridgeTokenRecord, BridgeTransferRecord};
 use crate::contract::{EvmAccountRecord, EvmCodeRecord, EvmReceiptRecord, EvmStorageRecord};
-use crate::hash::{self, Hash, TAG_EXTERNAL_ID, TAG_ITEM, TAG_RECORD};
-use crate::id::{
-    NettingId, PaymentId, RelationId, TokenId, TransactionId, UserId, WalletId, first_16,
-};
-use crate::label::{ExternalIdRecord, LabelKind, LabelRecord, LabelSubject};
+use crate::hash::{self, Hash, TAG_RECORD};
+use crate::id::{TokenId, TransactionId, UserId, WalletId};
+use crate::label::{ExternalIdRecord, LabelRecord};
 use crate::membership::Membership;
-use crate::money::{FreezeTarget, Role, Scope};
 use crate::netting::{NettingAccount, NettingLimit, NettingRecord};
 use crate::policy::TokenRules;
 use crate::quota::{QuotaRecord, SuspensionRecord};
 use crate::record::auxiliary::{
     ActionRecord, AttributeRecord, AuthorityRecord, BundleRecord, ClaimRecord, ClosureRecord,
-    FreezeRecord, Links, PendingRecord, RefundRecord, ReversalRecord, ScheduleRecord, TermsRecord,
+    FreezeRecord, PendingRecord, RefundRecord, ReversalRecord, ScheduleRecord, TermsRecord,
 };
 use crate::relation::RelationRecord;
 use crate::row::RowRecord;
+use crate::row_key::Links;
 use crate::zone::binding::{BindingRecord, MirrorRecord, MirrorTokenRecord, ZonePermitRecord};
 use crate::zone::client::ClientRecord;
 use crate::zone::packet::{PacketReceipt, PacketRecord};
@@ -223,177 +224,6 @@ impl Table {
 
 /// Number of tables for which the state root has room.
 pub const TABLES_MAX: usize = 64;
-/// Number of partitions per table. A row's partition is the top six bits of its key.
-pub const PARTITIONS: usize = 64;
-
-/// The key of a row in its table's tree: the row's natural key, right-padded with zeros. The byte
-/// order equals the key order.
-#[derive(
-    Debug,
-    Clone,
-    Copy,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    BorshSerialize,
-    BorshDeserialize,
-    Serialize,
-    Deserialize,
-)]
-#[serde(transparent)]
-pub struct RowKey(pub crate::hash::Hash);
-
-impl RowKey {
-    /// The key of each partition's bound leaf, which sorts below every row.
-    pub const MIN: Self = Self(Hash([0; 32]));
-    /// The successor of the last row of a partition, which sorts above every row.
-    pub const MAX: Self = Self(Hash([0xff; 32]));
-
-    /// Concatenates and pads `parts`. Every lookup builds a key; when inlined with known lengths,
-    /// this compiles to a few moves.
-    #[inline]
-    pub(crate) fn padded<const N: usize>(parts: [&[u8]; N]) -> Self {
-        let mut key = [0u8; 32];
-        let mut rest = key.as_mut_slice();
-        for part in parts {
-            let (place, after) = rest.split_at_mut(part.len());
-            place.copy_from_slice(part);
-            rest = after;
-        }
-        Self(crate::hash::Hash(key))
-    }
-
-    /// Returns the key of a user, and of its quota and suspension records.
-    #[inline]
-    #[must_use]
-    pub fn user(id: UserId) -> Self {
-        Self::padded([&id.0, &[]])
-    }
-
-    /// Returns the key of a wallet, and of its closure record.
-    #[inline]
-    #[must_use]
-    pub fn wallet(id: WalletId) -> Self {
-        Self::padded([&id.0, &[]])
-    }
-
-    /// Returns the key of a token (big-endian, so that byte order is numeric order).
-    #[must_use]
-    pub fn token(id: TokenId) -> Self {
-        Self::padded([&id.0.to_be_bytes(), &[]])
-    }
-
-    /// Returns the key of a wallet's state in a token.
-    #[inline]
-    #[must_use]
-    pub fn wallet_state(wallet: WalletId, token: TokenId) -> Self {
-        Self::padded([&wallet.0, &token.0.to_be_bytes()])
-    }
-
-    /// Returns the key of an item with its own id: a pending payment, bundle, schedule, action,
-    /// claim or netting.
-    #[must_use]
-    pub fn item(id: [u8; 16]) -> Self {
-        Self::padded([&id, &[]])
-    }
-
-    /// Returns the key of a role's authority record.
-    #[must_use]
-    pub fn authority(scope: Scope, role: Role) -> Self {
-        match scope {
-            Scope::Token(token) => Self::padded([&token.0.to_be_bytes(), &[0, role as u8]]),
-            Scope::User(user) => Self::padded([&user.0, &[1, role as u8]]),
-        }
-    }
-
-    /// Returns the key of a freeze.
-    #[must_use]
-    pub fn freeze(token: TokenId, target: FreezeTarget) -> Self {
-        let (id, kind) = match target {
-            FreezeTarget::Wallet(wallet) => (wallet.0, 0),
-            FreezeTarget::User(user) => (user.0, 1),
-            FreezeTarget::Token => ([0; 16], 2),
-        };
-        let [a, b, c, d] = token.0.to_be_bytes();
-        Self::padded([&id, &[kind, a, b, c, d]])
-    }
-
-    /// Returns the key of a transaction's reversal in a token.
-    #[must_use]
-    pub fn reversal(original: TransactionId, token: TokenId) -> Self {
-        Self(hash::digest(TAG_ITEM, &[&original.0.0, b"reversal", &token.0.to_be_bytes()]))
-    }
-
-    /// Returns the key of a user's attribute.
-    #[must_use]
-    pub fn attribute(user: UserId, name: &str) -> Self {
-        let name = hash::digest(TAG_ITEM, &[b"attribute", name.as_bytes()]);
-        let (halves, _) = name.0.as_chunks::<16>();
-        let half = halves.first().copied().unwrap_or_default();
-        Self::padded([&user.0, &half])
-    }
-
-    /// Returns the key of an epoch's membership (big-endian).
-    #[must_use]
-    pub fn epoch(epoch: u64) -> Self {
-        Self::padded([&epoch.to_be_bytes(), &[]])
-    }
-
-    /// Returns the key of a relation (big-endian).
-    #[must_use]
-    pub fn relation(number: RelationId) -> Self {
-        Self::padded([&number.0.to_be_bytes(), &[]])
-    }
-
-    /// Returns the key of a member's netting account (big-endian member number).
-    #[must_use]
-    pub fn netting_account(netting: NettingId, number: u16) -> Self {
-        Self::padded([&netting.0, &number.to_be_bytes()])
-    }
-
-    /// Returns the key of a netting limit.
-    #[must_use]
-    pub fn netting_limit(token: TokenId, from: WalletId, to: Option<WalletId>) -> Self {
-        let (kind, to) = to.map_or((0, [0; 16]), |to| (1, to.0));
-        let token = token.0.to_be_bytes();
-        Self(hash::digest(TAG_ITEM, &[&from.0, b"netting limit", &token, &[kind], &to]))
-    }
-
-    /// Returns the key of the label of a user or wallet. No row has the key of a payment.
-    #[must_use]
-    pub fn label(subject: LabelSubject) -> Self {
-        let id = match subject {
-            LabelSubject::User(user) => user.0,
-            LabelSubject::Wallet(wallet) => wallet.0,
-            LabelSubject::Payment { transaction, .. } => first_16(transaction.0),
-        };
-        Self::padded([&id, &[subject.kind() as u8]])
-    }
-
-    /// Returns the key of an external id. The keys of one id in all namespaces are adjacent.
-    #[must_use]
-    pub fn external_id(kind: LabelKind, external_id: &str, namespace: UserId) -> Self {
-        let digest = hash::digest(TAG_EXTERNAL_ID, &[&[kind as u8], external_id.as_bytes()]);
-        Self::padded([&first_16(digest), &namespace.0])
-    }
-
-    /// Returns the key of a payment's refunds. The keys of one transaction's payments are adjacent.
-    #[must_use]
-    pub fn refund(payment: PaymentId) -> Self {
-        let (transaction, _) = payment.transaction.0.0.split_at(28);
-        Self::padded([transaction, &payment.posting.to_be_bytes()])
-    }
-
-    /// Returns the row's partition: the top six bits of the key.
-    #[inline]
-    #[must_use]
-    pub fn partition(&self) -> u16 {
-        let [first, ..] = self.0.0;
-        u16::from(first >> 2)
-    }
-}
 
 /// A version of a user.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
@@ -922,5 +752,22 @@ impl Record {
             Self::Transaction(_) => Hash::ZERO,
             _ => self.links().map_or(Hash::ZERO, |links| links.transaction),
         }
+    }
+}
+
+impl Membership {
+    /// Returns the hash of this membership's record, which headers commit to.
+    #[must_use]
+    pub fn hash(&self) -> Hash {
+        Record::Membership(Box::new(self.clone())).hash()
+    }
+}
+
+impl Header {
+    /// Returns the `membership_hash` of this header's child, after which `membership` is the latest
+    /// one. It is computed only if that child created the membership.
+    #[must_use]
+    pub fn next_membership_hash(&self, membership: &Membership) -> Hash {
+        if membership.height > self.height { membership.hash() } else { self.membership_hash }
     }
 }

@@ -10,8 +10,8 @@ use super::{
 use crate::expression::Expression;
 use crate::id::RelationId;
 use crate::outcome::ResultCode;
-use crate::record::RowKey;
 use crate::row::{Value, row_key};
+use crate::row_key::RowKey;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

@@ -10,8 +10,8 @@
 use super::RelationKind;
 use crate::hash::Hash;
 use crate::id::{RelationId, TransactionId, UserId};
-use crate::record::RowKey;
 use crate::row::RowChange;
+use crate::row_key::RowKey;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 

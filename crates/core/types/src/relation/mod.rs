@@ -24,8 +24,7 @@ pub use sequence::{Sequence, SequenceCounter, SequenceOwner};
 use crate::codec;
 use crate::id::{RelationId, UserId};
 use crate::outcome::ResultCode;
-use crate::record::RowKey;
-use crate::record::auxiliary::Links;
+use crate::row_key::{Links, RowKey};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 

@@ -2,8 +2,8 @@
 
 use super::{CheckResult, Column, ColumnType, Definition, ensure};
 use crate::id::RelationId;
-use crate::record::RowKey;
 use crate::row::{Value, row_key};
+use crate::row_key::RowKey;
 use crate::wide_integer;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};

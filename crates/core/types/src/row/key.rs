@@ -10,7 +10,7 @@
 use super::{DAY_MICROSECONDS, Decimal, Value};
 use crate::hash::{self, Hash, TAG_ROW_KEY};
 use crate::id::RelationId;
-use crate::record::RowKey;
+use crate::row_key::RowKey;
 
 /// Maximum size of the [`ordered_key`] of a row key, in bytes.
 pub const KEY_BYTES_MAX: usize = 1_024;

@@ -13,9 +13,8 @@ pub use value::{Array, DAY_MICROSECONDS, Value};
 
 use crate::hash::Hash;
 use crate::id::{RelationId, UserId};
-use crate::record::RowKey;
-use crate::record::auxiliary::Links;
 use crate::relation::{LeaseState, RelationRecord};
+use crate::row_key::{Links, RowKey};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 

@@ -119,9 +119,10 @@ mod tests {
     use super::super::{read_raw, skip_raw};
     use super::*;
     use crate::access::KeySignature;
+    use crate::amount::Amount;
     use crate::hash::Hash;
     use crate::id::{TokenId, UserId, WalletId};
-    use crate::{Amount, Operation, SignedTransaction, TransactionBody};
+    use crate::transaction::{Operation, SignedTransaction, TransactionBody};
     use proptest::prelude::*;
 
     fn payment(amount: u128, reference: &str, key: u8, transfers: usize) -> Vec<u8> {

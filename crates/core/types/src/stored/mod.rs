@@ -27,12 +27,14 @@
 use crate::amount::Amount;
 use crate::block::{Certificate, Header, Receipt};
 use crate::codec::{self, Compact, DecodeError};
+use crate::contract::EvmReceiptRecord;
 use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{ChainId, TokenId, TransactionId, UserId, WalletId};
 use crate::invariant::{guaranteed, narrow};
 use crate::journal::{self, JournalError, Posting, Postings};
 use crate::outcome::ResultCode;
-use crate::record::{Record, RowKey, SpentState, StateExtra, TransactionRecord, WalletStateRecord};
+use crate::record::{Record, SpentState, StateExtra, TransactionRecord, WalletStateRecord};
+use crate::row_key::RowKey;
 use crate::transaction::{Operation, SignedTransaction, id_of_body_bytes};
 use borsh::BorshDeserialize;
 use borsh::io::{Error, ErrorKind};
@@ -131,6 +133,15 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Returns the transaction's EVM receipt, if it has one.
+    #[must_use]
+    pub fn evm_receipt(&self) -> Option<&EvmReceiptRecord> {
+        self.rows.iter().rev().find_map(|row| match &row.record {
+            Record::EvmReceipt(receipt) => Some(receipt.as_ref()),
+            _ => None,
+        })
+    }
+
     /// Returns all postings of the transaction in order; none if it failed.
     ///
     /// # Errors
@@ -701,7 +712,7 @@ fn read_row(input: &mut &[u8], implied: Option<&mut ImpliedKeys>) -> ReadResult<
 fn read_retiring_row(input: &mut &[u8]) -> ReadResult<Row> {
     let record = take_value::<Record>(input)?;
     let retired = RetiredRow { key: take_value(input)?, at: take_location(input)? };
-    let can_retire = |(table, key): (crate::Table, RowKey)| {
+    let can_retire = |(table, key): (crate::record::Table, RowKey)| {
         table.retires_rows() && key != retired.key && key.partition() == retired.key.partition()
     };
     if record.version() != 1 || !record.table_and_key().is_some_and(can_retire) {

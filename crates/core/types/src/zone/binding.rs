@@ -12,7 +12,7 @@ use crate::amount::{Amount, SignedAmount};
 use crate::hash::{self, TAG_MIRROR_USER};
 use crate::id::{ChainId, ClientId, TokenId, UserId, WalletId, first_16};
 use crate::outcome::ResultCode;
-use crate::record::auxiliary::Links;
+use crate::row_key::Links;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 

@@ -8,14 +8,13 @@
 //! A client stores only the hash of the peer's newest membership. Evidence brings the membership
 //! itself, so its signatures can be verified without any state.
 
+use crate::field::{NUMBER_MAX, ValidationError, ValidationResult};
 use crate::hash::{self, Hash, TAG_ITEM};
 use crate::id::{ChainId, ClientId, first_16};
 use crate::membership::Membership;
 use crate::outcome::Refusal;
 use crate::quorum::Quorum;
-use crate::record::auxiliary::Links;
-use crate::transaction::NUMBER_MAX;
-use crate::validate::{ValidationError, ValidationResult};
+use crate::row_key::Links;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 

@@ -11,7 +11,7 @@ pub mod packet;
 pub mod payload;
 
 use crate::id::{ClientId, TokenId, UserId};
-use crate::record::RowKey;
+use crate::row_key::RowKey;
 
 impl RowKey {
     /// Returns the key of a slot: of its packet under the source client, and of its receipt under

@@ -2,11 +2,13 @@
 //! financial zone settles.
 
 use crate::amount::Amount;
+use crate::field::{
+    FieldResult, ValidationError, ValidationResult, check_each, check_payment, check_positive,
+    check_reference, check_token,
+};
 use crate::id::{ClientId, TokenId, UserId, WalletId};
-use crate::money::{Leg, check_positive, check_reference};
+use crate::money::Leg;
 use crate::outcome::Refusal;
-use crate::transaction::check_token;
-use crate::validate::{FieldResult, ValidationError, ValidationResult, check_each, check_payment};
 use crate::zone::payload::OrderPayload;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};

@@ -12,7 +12,7 @@
 use crate::hash::Hash;
 use crate::id::{ClientId, UserId};
 use crate::outcome::ResultCode;
-use crate::record::auxiliary::Links;
+use crate::row_key::Links;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 

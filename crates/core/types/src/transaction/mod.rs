@@ -1,30 +1,35 @@
 //! Transactions: a signed body of one or more operations that execute atomically.
 
+mod validate;
+
+pub use crate::field::{
+    DECIMALS_MAX, NAME_BYTES_MAX, NUMBER_MAX, REFERENCE_BYTES_MAX, RefusalError, SYMBOL_CHARS_MAX,
+    check_token,
+};
+
 use crate::access::{Access, KeySignature};
 use crate::amount::Amount;
 use crate::bridge::BridgeOperation;
 use crate::codec::{self, read_ascending};
-use crate::contract::ContractOperation;
-use crate::hash::{self, Hash, TAG_TRANSACTION, TAG_WITNESS};
+use crate::contract::{Address, ContractOperation};
+use crate::hash::{self, Hash, TAG_CONTENT, TAG_TRANSACTION, TAG_WITNESS};
 use crate::id::{
     ActionId, BundleId, ChainId, ClaimId, ClientId, NettingId, PaymentId, PendingId, RelationId,
-    ScheduleId, TokenId, TransactionId, UserId, WalletId,
+    ScheduleId, TokenId, TransactionId, UserId, WalletId, first_16,
 };
-use crate::idempotency::is_valid_key;
-use crate::label::LabelTarget;
+use crate::idempotency::ShortDigest;
+use crate::label::{Label, LabelTarget};
 use crate::membership::{MembershipChange, Notice, NoticeSignature};
 use crate::money::{
-    ActionRequest, AdminAction, Condition, Grant, Leg, ORIGINALS_MAX, OnInsufficientFunds, Reason,
-    Recurrence, ReversalEvidence,
+    ActionRequest, AdminAction, Condition, Grant, Leg, OnInsufficientFunds, Reason, Recurrence,
+    ReversalEvidence,
 };
 use crate::netting::{NettingMember, NettingTimeouts};
-use crate::outcome::Refusal;
 use crate::policy::Policy;
 use crate::quota::Resource;
 use crate::relation::{RelationChange, StagingStep};
 use crate::row::{RowChange, RowSelection};
-use crate::signature::{self, SecretKey};
-use crate::validate::ValidationError;
+use crate::signature::SecretKey;
 use crate::zone::client::ClientTrust;
 use crate::zone::order::ZoneOperation;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -44,17 +49,6 @@ pub const TRANSACTION_BYTES_MAX: usize = 2 << 20;
 /// Maximum size of a transaction that carries evidence for a reversal or refund, in bytes. The
 /// records that a large batch creates are bigger than the batch, which must remain reversible.
 pub const REVERSAL_BYTES_MAX: usize = 24 << 20;
-/// Maximum length of a payment reference, in bytes.
-pub const REFERENCE_BYTES_MAX: usize = 64;
-/// Maximum length of a token symbol, in characters.
-pub const SYMBOL_CHARS_MAX: usize = 12;
-/// Maximum length of a token name, in bytes.
-pub const NAME_BYTES_MAX: usize = 64;
-/// Maximum time, duration or counter in an operation: the last millisecond of the year 9999. The
-/// sum of two such values is still far below 2⁵³, so times stay exact as JSON numbers.
-pub const NUMBER_MAX: u64 = 253_402_300_799_999;
-/// Maximum decimal places of a token.
-pub const DECIMALS_MAX: u8 = 30;
 
 // A full batch of transfers with maximum-length references fits within the size limit.
 const _: () = assert!(OPERATIONS_MAX * (57 + REFERENCE_BYTES_MAX) + 4_096 <= TRANSACTION_BYTES_MAX);
@@ -649,24 +643,6 @@ pub struct SignedTransaction {
     pub signatures: Vec<KeySignature>,
 }
 
-/// A refusal, with the field that caused it.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{refusal} (field: {field})")]
-pub struct RefusalError {
-    /// The reason for the refusal.
-    pub refusal: Refusal,
-    /// Path of the offending field, such as `operations[3].amount`.
-    pub field: String,
-}
-
-impl RefusalError {
-    /// Creates a refusal caused by `field`.
-    #[must_use]
-    pub fn new(refusal: Refusal, field: impl Into<String>) -> Self {
-        Self { refusal, field: field.into() }
-    }
-}
-
 /// Computes the transaction id from the canonical bytes of a body.
 #[must_use]
 pub fn id_of_body_bytes(body: &[u8]) -> TransactionId {
@@ -701,109 +677,64 @@ impl TransactionBody {
         id_of_body_bytes(&codec::to_bytes(self))
     }
 
+    /// Returns the labels of the transaction's operations, by the index of the labelled operation.
+    #[must_use]
+    pub fn payment_labels(&self) -> BTreeMap<u32, Label<'_>> {
+        let of_payment = |operation| match Operation::as_label(operation)? {
+            (LabelTarget::Operation(index), label) => Some((index, label)),
+            _ => None,
+        };
+        self.operations.iter().filter_map(of_payment).collect()
+    }
+
+    /// Returns the envelope of an Ethereum transaction. It is submitted without signatures.
+    #[must_use]
+    pub fn envelope(chain: ChainId, sender: Address, raw: Vec<u8>) -> Self {
+        Self {
+            version: BODY_VERSION,
+            chain,
+            author: sender.user(chain),
+            valid_until_ms: 0,
+            salt: 0,
+            operations: vec![ContractOperation::Ethereum { sender, raw }.into()],
+            idempotency_key: None,
+        }
+    }
+
+    /// Returns the sender and the bytes of the Ethereum transaction, if this is an envelope.
+    #[inline]
+    #[must_use]
+    pub fn ethereum(&self) -> Option<(Address, &[u8])> {
+        // Deciding by the time spares other transactions a read of their operations.
+        if self.valid_until_ms == 0 { self.operations.first()?.as_ethereum() } else { None }
+    }
+
+    /// Returns the digest of what a repeat must have in common with the first transaction: the
+    /// operations, without the deadlines and the evidence that a client derives anew each time.
+    #[must_use]
+    pub fn content_digest(&self) -> ShortDigest {
+        let mut operations = self.operations.clone();
+        for operation in &mut operations {
+            match operation {
+                Operation::Reserve { expires_ms, .. }
+                | Operation::ProposeBundle { expires_ms, .. } => *expires_ms = 0,
+                Operation::Action { request, evidence } => {
+                    request.expires_ms = 0;
+                    evidence.clear();
+                }
+                Operation::ApproveAction { evidence, .. } => evidence.clear(),
+                Operation::Refund { evidence, .. } => evidence.clear(),
+                _ => {}
+            }
+        }
+        first_16(hash::digest_of(TAG_CONTENT, &operations))
+    }
+
     /// Signs the body with a single key, at key position 0.
     #[must_use]
     pub fn sign(self, key: &SecretKey) -> SignedTransaction {
         let signature = key.sign(&self.id().0);
         SignedTransaction { body: self, signatures: vec![KeySignature::new(0, signature)] }
-    }
-
-    /// Performs all stateless validation: version, counts, amounts, strings and keys.
-    ///
-    /// # Errors
-    /// Returns the first violation and its field. Within an operation, violations are reported in
-    /// the order of [`Refusal`].
-    pub fn validate(&self) -> Result<(), RefusalError> {
-        if self.version != BODY_VERSION {
-            return Err(RefusalError::new(Refusal::UnsupportedVersion, "version"));
-        }
-        if self.operations.is_empty() {
-            return Err(RefusalError::new(Refusal::NoOperations, "operations"));
-        }
-        if self.operations.len() > OPERATIONS_MAX {
-            return Err(RefusalError::new(Refusal::TooManyOperations, "operations"));
-        }
-        if self.key_count() > KEYS_MAX {
-            return Err(RefusalError::new(Refusal::TooLarge, "operations: at most 8,190 keys"));
-        }
-        signature::cache_keys(
-            self.operations.iter().filter_map(Operation::access).flat_map(Access::keys),
-        );
-        for (position, operation) in self.operations.iter().enumerate() {
-            let parties = match operation {
-                Operation::Parties { .. } if position > 0 => Err("users"),
-                Operation::Parties { users } => self.check_excludes_author(users, "users"),
-                Operation::ProposeBundle { parties, .. } => {
-                    self.check_excludes_author(parties, "parties")
-                }
-                _ => Ok(()),
-            };
-            parties
-                .map_err(|field| ValidationError::new(Refusal::InvalidParties, field))
-                .and_then(|()| operation.validate())
-                .and_then(|()| operation.check_numbers())
-                .map_err(|error| error.within(&format!("operations[{position}]")))?;
-        }
-        self.check_staging()?;
-        self.check_zone_evidence()?;
-        self.check_envelope()?;
-        self.check_crossing()?;
-        self.check_label_targets()?;
-        // Each proof may require the header of a different block.
-        if self.evidence_count() > ORIGINALS_MAX {
-            return Err(RefusalError::new(
-                Refusal::TooLarge,
-                "operations: at most 256 reversal proofs and refunds",
-            ));
-        }
-        if self.idempotency_key.as_deref().is_some_and(|key| !is_valid_key(key)) {
-            return Err(RefusalError::new(Refusal::InvalidIdempotencyKey, "idempotency_key"));
-        }
-        Ok(())
-    }
-
-    /// Verifies that only the first operation has evidence about another zone. Nothing can then
-    /// fail before its verification is charged for.
-    fn check_zone_evidence(&self) -> Result<(), RefusalError> {
-        let has_evidence = |operation: &Operation| {
-            matches!(
-                operation,
-                Operation::RelayPackets { .. } | Operation::ReportMisbehaviour { .. }
-            )
-        };
-        match self.operations.iter().rposition(has_evidence) {
-            None | Some(0) => Ok(()),
-            Some(at) => {
-                Err(RefusalError::new(Refusal::InvalidEvidence, format!("operations[{at}].type")))
-            }
-        }
-    }
-
-    /// Verifies that a staging step is combined only with the operations that it permits.
-    fn check_staging(&self) -> Result<(), RefusalError> {
-        let mut steps = self.operations.iter().filter_map(|operation| match operation {
-            Operation::Stage { step } => Some(step.as_ref()),
-            _ => None,
-        });
-        let Some(step) = steps.next() else { return Ok(()) };
-        let is_permitted = |operation: &Operation| {
-            operation.is_condition()
-                || matches!(operation, Operation::Stage { .. } | Operation::Parties { .. })
-                || matches!(step, StagingStep::Publish { .. })
-        };
-        if steps.next().is_none() && self.operations.iter().all(is_permitted) {
-            return Ok(());
-        }
-        Err(RefusalError::new(Refusal::Malformed, "operations: a staging step must stand alone"))
-    }
-
-    /// Verifies that `users` excludes the author, who is implicitly a party.
-    fn check_excludes_author(
-        &self,
-        users: &[UserId],
-        field: &'static str,
-    ) -> Result<(), &'static str> {
-        if users.contains(&self.author) { Err(field) } else { Ok(()) }
     }
 }
 
@@ -823,6 +754,45 @@ impl Operation {
     #[must_use]
     pub fn is_condition(&self) -> bool {
         matches!(self, Self::Require { .. } | Self::RequireUnchanged { .. })
+    }
+
+    /// Returns the target and the content of a `label` operation.
+    #[must_use]
+    pub fn as_label(&self) -> Option<(LabelTarget, Label<'_>)> {
+        let Self::Label { target, external_id, category, metadata } = self else { return None };
+        let (external_id, category) = (external_id.as_deref(), category.as_deref());
+        Some((*target, Label { external_id, category, metadata }))
+    }
+
+    /// Returns whether the operation moves money, now or later, and can therefore be labelled.
+    #[must_use]
+    pub fn can_be_labelled(&self) -> bool {
+        matches!(
+            self,
+            Self::Issue { .. }
+                | Self::Redeem { .. }
+                | Self::Transfer { .. }
+                | Self::Reserve { .. }
+                | Self::Post { .. }
+                | Self::ProposeBundle { .. }
+                | Self::AgreeBundle { .. }
+                | Self::Schedule { .. }
+                | Self::PayInterest { .. }
+                | Self::Refund { .. }
+        )
+    }
+
+    /// Returns the operation on contracts, if this is one.
+    #[must_use]
+    pub fn as_contract(&self) -> Option<&ContractOperation> {
+        if let Self::Contract { operation } = self { Some(operation) } else { None }
+    }
+
+    fn as_ethereum(&self) -> Option<(Address, &[u8])> {
+        match self.as_contract()? {
+            ContractOperation::Ethereum { sender, raw } => Some((*sender, raw)),
+            _ => None,
+        }
     }
 
     /// Returns the user keys that the operation sets, if any.
@@ -868,22 +838,14 @@ impl Operation {
     }
 }
 
-/// Validates a token's symbol, name and decimal places.
-///
-/// # Errors
-/// Returns the refusal and the offending field.
-pub fn check_token(symbol: &str, name: &str, decimals: u8) -> Result<(), (Refusal, &'static str)> {
-    let symbol_is_valid = symbol.len() <= SYMBOL_CHARS_MAX
-        && symbol.bytes().next().is_some_and(|byte| byte.is_ascii_uppercase())
-        && symbol.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit());
-    if !symbol_is_valid {
-        return Err((Refusal::InvalidSymbol, "symbol"));
+impl From<ContractOperation> for Operation {
+    fn from(operation: ContractOperation) -> Self {
+        Self::Contract { operation: Box::new(operation) }
     }
-    if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
-        return Err((Refusal::InvalidName, "name"));
+}
+
+impl From<BridgeOperation> for Operation {
+    fn from(operation: BridgeOperation) -> Self {
+        Self::Bridge { operation: Box::new(operation) }
     }
-    if decimals > DECIMALS_MAX {
-        return Err((Refusal::InvalidDecimals, "decimals"));
-    }
-    Ok(())
 }

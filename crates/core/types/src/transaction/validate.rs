@@ -6,65 +6,168 @@
 
 use crate::access::Access;
 use crate::amount::Amount;
-use crate::id::WalletId;
+use crate::bridge::BridgeOperation;
+use crate::field::{
+    FieldResult, NUMBER_MAX, RefusalError, ValidationError, ValidationResult, check_each,
+    check_payment, check_positive, check_token,
+};
+use crate::id::{UserId, WalletId};
+use crate::idempotency::is_valid_key;
+use crate::label::LabelTarget;
 use crate::money::{
     AdminAction, Condition, GRANTS_MAX, Grant, INTEREST_WALLETS_MAX, LEGS_MAX, Leg, ORIGINALS_MAX,
     OnInsufficientFunds, Recurrence, ReversalEvidence, Role, WAITING_MAX, check_attribute_name,
-    check_parties, check_policy, check_positive, check_reference,
+    check_parties, check_policy,
 };
 use crate::netting::{check_message, check_netted, check_netting};
 use crate::outcome::Refusal;
 use crate::policy::DURATION_MAX_MS;
-use crate::transaction::{NUMBER_MAX, Operation, RefusalError, TRANSACTION_BYTES_MAX, check_token};
+use crate::relation::StagingStep;
+use crate::signature;
+use crate::transaction::{
+    BODY_VERSION, KEYS_MAX, OPERATIONS_MAX, Operation, TRANSACTION_BYTES_MAX, TransactionBody,
+};
 use crate::zone::client::check_zone;
+use std::collections::BTreeSet;
 
-/// A validation result whose error names a direct field.
-pub(crate) type FieldResult = Result<(), (Refusal, &'static str)>;
-
-/// A validation result whose error has a nested field path.
-pub(crate) type ValidationResult = Result<(), ValidationError>;
-
-/// A refusal and the path of the offending field, relative to the value being validated.
-pub(crate) struct ValidationError {
-    refusal: Refusal,
-    field: String,
-}
-
-impl From<(Refusal, &'static str)> for ValidationError {
-    fn from((refusal, field): (Refusal, &'static str)) -> Self {
-        Self::new(refusal, field)
+impl TransactionBody {
+    /// Performs all stateless validation: version, counts, amounts, strings and keys.
+    ///
+    /// # Errors
+    /// Returns the first violation and its field. Within an operation, violations are reported in
+    /// the order of [`Refusal`].
+    pub fn validate(&self) -> Result<(), RefusalError> {
+        if self.version != BODY_VERSION {
+            return Err(RefusalError::new(Refusal::UnsupportedVersion, "version"));
+        }
+        if self.operations.is_empty() {
+            return Err(RefusalError::new(Refusal::NoOperations, "operations"));
+        }
+        if self.operations.len() > OPERATIONS_MAX {
+            return Err(RefusalError::new(Refusal::TooManyOperations, "operations"));
+        }
+        if self.key_count() > KEYS_MAX {
+            return Err(RefusalError::new(Refusal::TooLarge, "operations: at most 8,190 keys"));
+        }
+        signature::cache_keys(
+            self.operations.iter().filter_map(Operation::access).flat_map(Access::keys),
+        );
+        for (position, operation) in self.operations.iter().enumerate() {
+            let parties = match operation {
+                Operation::Parties { .. } if position > 0 => Err("users"),
+                Operation::Parties { users } => self.check_excludes_author(users, "users"),
+                Operation::ProposeBundle { parties, .. } => {
+                    self.check_excludes_author(parties, "parties")
+                }
+                _ => Ok(()),
+            };
+            parties
+                .map_err(|field| ValidationError::new(Refusal::InvalidParties, field))
+                .and_then(|()| operation.validate())
+                .and_then(|()| operation.check_numbers())
+                .map_err(|error| error.within(&format!("operations[{position}]")))?;
+        }
+        self.check_staging()?;
+        self.check_zone_evidence()?;
+        self.check_envelope()?;
+        self.check_crossing()?;
+        self.check_label_targets()?;
+        // Each proof may require the header of a different block.
+        if self.evidence_count() > ORIGINALS_MAX {
+            return Err(RefusalError::new(
+                Refusal::TooLarge,
+                "operations: at most 256 reversal proofs and refunds",
+            ));
+        }
+        if self.idempotency_key.as_deref().is_some_and(|key| !is_valid_key(key)) {
+            return Err(RefusalError::new(Refusal::InvalidIdempotencyKey, "idempotency_key"));
+        }
+        Ok(())
     }
-}
 
-impl ValidationError {
-    pub(crate) fn new(refusal: Refusal, field: &str) -> Self {
-        Self { refusal, field: field.to_owned() }
+    /// Verifies that only the first operation has evidence about another zone. Nothing can then
+    /// fail before its verification is charged for.
+    fn check_zone_evidence(&self) -> Result<(), RefusalError> {
+        let has_evidence = |operation: &Operation| {
+            matches!(
+                operation,
+                Operation::RelayPackets { .. } | Operation::ReportMisbehaviour { .. }
+            )
+        };
+        match self.operations.iter().rposition(has_evidence) {
+            None | Some(0) => Ok(()),
+            Some(at) => {
+                Err(RefusalError::new(Refusal::InvalidEvidence, format!("operations[{at}].type")))
+            }
+        }
     }
 
-    /// Prepends `parent` to the field path.
-    pub(crate) fn within(self, parent: &str) -> Self {
-        Self { field: format!("{parent}.{}", self.field), ..self }
+    /// Verifies that a staging step is combined only with the operations that it permits.
+    fn check_staging(&self) -> Result<(), RefusalError> {
+        let mut steps = self.operations.iter().filter_map(|operation| match operation {
+            Operation::Stage { step } => Some(step.as_ref()),
+            _ => None,
+        });
+        let Some(step) = steps.next() else { return Ok(()) };
+        let is_permitted = |operation: &Operation| {
+            operation.is_condition()
+                || matches!(operation, Operation::Stage { .. } | Operation::Parties { .. })
+                || matches!(step, StagingStep::Publish { .. })
+        };
+        if steps.next().is_none() && self.operations.iter().all(is_permitted) {
+            return Ok(());
+        }
+        Err(RefusalError::new(Refusal::Malformed, "operations: a staging step must stand alone"))
     }
-}
 
-impl From<ValidationError> for RefusalError {
-    fn from(error: ValidationError) -> Self {
-        Self { refusal: error.refusal, field: error.field }
+    /// Verifies that `users` excludes the author, who is implicitly a party.
+    fn check_excludes_author(
+        &self,
+        users: &[UserId],
+        field: &'static str,
+    ) -> Result<(), &'static str> {
+        if users.contains(&self.author) { Err(field) } else { Ok(()) }
     }
-}
 
-/// Validates each item and adds its index to the path of any error.
-pub(crate) fn check_each<T>(
-    items: &[T],
-    parent: &str,
-    check: impl Fn(&T) -> FieldResult,
-) -> ValidationResult {
-    for (position, item) in items.iter().enumerate() {
-        check(item).map_err(|error| {
-            ValidationError::from(error).within(&format!("{parent}[{position}]"))
-        })?;
+    /// Verifies that each label of a payment names an earlier operation that has no other label.
+    fn check_label_targets(&self) -> Result<(), RefusalError> {
+        let mut labelled = BTreeSet::new();
+        for (position, operation) in self.operations.iter().enumerate() {
+            let Some((LabelTarget::Operation(index), _)) = operation.as_label() else { continue };
+            let target =
+                self.operations.get(index as usize).filter(|_| (index as usize) < position);
+            if !target.is_some_and(Operation::can_be_labelled) || !labelled.insert(index) {
+                let field = format!("operations[{position}].target");
+                return Err(RefusalError::new(Refusal::InvalidLabel, field));
+            }
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// Verifies that an Ethereum transaction is in its envelope, and nowhere else.
+    fn check_envelope(&self) -> Result<(), RefusalError> {
+        match self.operations.iter().find_map(Operation::as_ethereum) {
+            Some((sender, raw)) if *self != Self::envelope(self.chain, sender, raw.to_vec()) => {
+                Err(RefusalError::new(Refusal::InvalidEthereum, "operations: not its envelope"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Verifies that a send or a relay stands alone. They cannot be reversed, and must not shield a
+    /// payment.
+    fn check_crossing(&self) -> Result<(), RefusalError> {
+        let crosses = |operation: &Operation| match operation {
+            Operation::Bridge { operation } => {
+                matches!(**operation, BridgeOperation::Send { .. } | BridgeOperation::Relay { .. })
+            }
+            _ => false,
+        };
+        if self.operations.len() > 1 && self.operations.iter().any(crosses) {
+            return Err(RefusalError::new(Refusal::InvalidBridge, "operations"));
+        }
+        Ok(())
+    }
 }
 
 impl Operation {
@@ -222,19 +325,6 @@ fn check_evidence_numbers(evidence: &ReversalEvidence) -> FieldResult {
     check_number(record.height.max(record.time_ms), "record")?;
     rows.iter().try_for_each(|row| check_number(row.version(), "rows"))?;
     before.iter().try_for_each(|row| check_number(row.version(), "before"))
-}
-
-pub(crate) fn check_payment(
-    from: WalletId,
-    to: WalletId,
-    amount: &Amount,
-    reference: &str,
-) -> FieldResult {
-    check_positive(amount)?;
-    if from == to {
-        return Err((Refusal::SameWallet, "to"));
-    }
-    check_reference(reference)
 }
 
 fn check_schedule(
