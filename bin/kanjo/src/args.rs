@@ -6,7 +6,7 @@ use crate::context::Session;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{parse_duration, parse_time};
 use kanjo_api::TokenView;
-use kanjo_client::{Subject, table_name};
+use kanjo_client::Subject;
 use kanjo_types::money::{Condition, Grant, Leg, OnInsufficientFunds, Recurrence, Role};
 use kanjo_types::{Amount, Hash, Table, WalletId};
 use std::net::SocketAddr;
@@ -74,7 +74,7 @@ pub enum ArgError {
     )]
     Quota,
     /// Not the name of a ledger table.
-    #[error("unknown table; the tables are {}", Table::ALL.map(table_name).join(", "))]
+    #[error("unknown table; the tables are {}", Table::ALL.map(Table::name).join(", "))]
     Table,
     /// Not a member name with an address.
     #[error("expected NAME=HOST:PORT")]

@@ -16,7 +16,7 @@
 use crate::error::{CliError, CliResult};
 use crate::home::Home;
 use crate::output::text::note;
-use kanjo_client::{Client, ClientError, DraftProofs, Prover, table_name};
+use kanjo_client::{Client, ClientError, DraftProofs, Prover};
 use kanjo_proof::{Fact, ProofError, ProofFile, Statement, Subject, TrustPolicy};
 use kanjo_types::record::{RowKey, Table, TokenRecord};
 use kanjo_types::{ChainId, Genesis, Membership, Record, TokenId};
@@ -181,7 +181,7 @@ impl ProvenRecords {
         key: RowKey,
         fetch: impl FnOnce(&Client) -> Result<String, ClientError>,
     ) -> CliResult<Option<Record>> {
-        let name = || format!("row {} of {}", key.0, table_name(table));
+        let name = || format!("row {} of {}", key.0, table.name());
         let Some(client) = &self.client else {
             let found = self.proofs.borrow().get(&(table, key)).map(|(record, _)| record.clone());
             return found.map(Some).ok_or_else(|| missing_proof(&name()));

@@ -10,6 +10,7 @@
 mod attributes;
 mod model;
 mod source;
+mod tables;
 mod translator;
 
 use anyhow::Result;
@@ -84,8 +85,9 @@ pub fn describe(root: &Path) -> Result<String> {
     source.add_crate(&root.join(API_CRATE))?;
     let mut api = translator.translate(&source, API_ROOTS)?;
     api.iter_mut().for_each(|(_, definition)| definition.json_only = true);
+    let tables = tables::render(&source.tables, &types)?;
     let (types, api) = (model::render(&types)?, model::render(&api)?);
-    Ok(format!("{{\"types\":{{\n{types}\n}},\"api\":{{\n{api}\n}}}}\n"))
+    Ok(format!("{{\"types\":{{\n{types}\n}},\"api\":{{\n{api}\n}},\"tables\":{{\n{tables}\n}}}}\n"))
 }
 
 #[cfg(test)]

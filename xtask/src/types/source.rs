@@ -1,6 +1,7 @@
 //! An index of the top-level items of some crates, by name.
 
 use super::attributes::last_name;
+use super::tables::{self, Table};
 use crate::lint::rust_files;
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeMap;
@@ -33,7 +34,11 @@ pub struct Entry {
 
 /// The declarations of all added crates.
 #[derive(Default)]
-pub struct Source(BTreeMap<String, Vec<Entry>>);
+pub struct Source {
+    entries: BTreeMap<String, Vec<Entry>>,
+    /// The ledger's tables, in order.
+    pub tables: Vec<Table>,
+}
 
 impl Source {
     /// Adds the files below a crate's source directory.
@@ -46,6 +51,10 @@ impl Source {
 
     /// Adds the public and private items of one file.
     pub fn add_file(&mut self, crate_dir: &Path, file: &Path, code: &str) -> Result<()> {
+        let mut add = |name: Ident, declaration| {
+            let entry = Entry { declaration, file: file.into(), crate_dir: crate_dir.into() };
+            self.entries.entry(name.to_string()).or_default().push(entry);
+        };
         for item in syn::parse_file(code)?.items {
             let (name, declaration) = match &item {
                 Item::Struct(syn::ItemStruct { ident, .. })
@@ -56,6 +65,14 @@ impl Source {
                     (ident.clone(), Declaration::Item(item))
                 }
                 Item::Macro(call) => match last_name(&call.mac.path) {
+                    name if name == "tables" => {
+                        let (enums, tables) = call.mac.parse_body_with(tables::parse)?;
+                        self.tables = tables;
+                        for item in enums {
+                            add(item.ident.clone(), Declaration::Item(item.into()));
+                        }
+                        continue;
+                    }
                     name if name == "codes" => call.mac.parse_body_with(parse_codes)?,
                     name if name.ends_with("_id") => {
                         call.mac.parse_body_with(|input: ParseStream| parse_id(input, name))?
@@ -64,8 +81,7 @@ impl Source {
                 },
                 _ => continue,
             };
-            let entry = Entry { declaration, file: file.into(), crate_dir: crate_dir.into() };
-            self.0.entry(name.to_string()).or_default().push(entry);
+            add(name, declaration);
         }
         Ok(())
     }
@@ -73,7 +89,8 @@ impl Source {
     /// Resolves a name that `user` mentions: in its file, else in its crate, else anywhere. Without
     /// a user, the crate that was added last wins.
     pub fn find(&self, name: &str, user: Option<&Entry>) -> Result<&Entry> {
-        let all = self.0.get(name).with_context(|| format!("`{name}` is not a supported type"))?;
+        let all =
+            self.entries.get(name).with_context(|| format!("`{name}` is not a supported type"))?;
         let home = user.or(all.last());
         let distance = |entry: &Entry| {
             home.map(|home| (home.file != entry.file, home.crate_dir != entry.crate_dir))

@@ -15,7 +15,7 @@ use super::report::ErrorReport;
 use kanjo::error::CliError;
 use kanjo::output::text::{dim, green, line, note};
 use kanjo::trust::{TrustArgs, link_to, proof_error};
-use kanjo_client::{Client, table_name};
+use kanjo_client::Client;
 use kanjo_proof::light_client::VerifiedHeader;
 use kanjo_proof::{Fact, ProofFile, TrustReport, VerifiedRange};
 use kanjo_sql::{Range, Recheck, RecheckError, RecheckResult, Rows};
@@ -207,7 +207,7 @@ impl Verifier {
         connection: &Connection,
         ranges: &[Range],
     ) -> ProofAttempt<(ProvenAt, Vec<VerifiedRange>)> {
-        let of = |(table, from, to): &Range| format!("{}.{}.{}", table_name(*table), from.0, to.0);
+        let of = |(table, from, to): &Range| format!("{}.{}.{}", table.name(), from.0, to.0);
         let ranges: Vec<String> = ranges.iter().map(of).collect();
         let query = format!("SELECT kanjo.prove_ranges('{}')", ranges.join(","));
         let text = match connection.query_rows(&query) {

@@ -8,7 +8,7 @@ use crate::say;
 use clap::Args;
 use kanjo_api::RecordPage;
 use kanjo_client::Subject;
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{Record, RowKey, SubjectKind, Table};
 
 /// The subject and page of a listing.
 #[derive(Debug, Args)]
@@ -29,8 +29,8 @@ pub struct ListArgs {
 
 /// Fetches one page of `table` for the subject in `args`.
 pub fn page(session: &Session, table: Table, args: &ListArgs) -> CliResult<RecordPage> {
-    // These tables are indexed only by user, so a wallet with the same name is irrelevant.
-    let user_first = args.user || matches!(table, Table::Bundles | Table::Attributes);
+    // If a table is indexed only by user, a wallet with the same name is irrelevant.
+    let user_first = args.user || table.descriptor().subject_kinds == [SubjectKind::User];
     let subject = resolve_subject(session, &args.subject, user_first)?;
     check_kind(table, subject)?;
     let limit = usize::from(args.limit);
@@ -40,17 +40,20 @@ pub fn page(session: &Session, table: Table, args: &ListArgs) -> CliResult<Recor
 /// Rejects a subject by which `table` is not indexed. The listing would otherwise be silently
 /// empty.
 fn check_kind(table: Table, subject: Subject) -> CliResult {
-    let (is_indexed, by) = match table {
-        Table::Bundles | Table::Attributes => (matches!(subject, Subject::User(_)), "user"),
-        Table::Schedules | Table::Claims | Table::Terms => {
-            (!matches!(subject, Subject::User(_)), "wallet or token")
-        }
-        Table::PendingPayments => (true, "wallet, token or agent"),
-        _ => (true, "wallet, user or token"),
+    let kinds = table.descriptor().subject_kinds;
+    let kind = match subject {
+        Subject::User(_) => SubjectKind::User,
+        Subject::Wallet(_) => SubjectKind::Wallet,
+        Subject::Token(_) => SubjectKind::Token,
+        Subject::Address(_) => SubjectKind::Address,
+        Subject::Bridge(_) => SubjectKind::Bridge,
+        Subject::All => SubjectKind::All,
     };
-    if is_indexed {
+    if kinds.contains(&kind) {
         return Ok(());
     }
+    let names: Vec<String> = kinds.iter().map(|kind| format!("{kind:?}").to_lowercase()).collect();
+    let by = names.join(" or ");
     Err(CliError::usage(format!("these records are listed by {by}: pass the name or id of a {by}")))
 }
 

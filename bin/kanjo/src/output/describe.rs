@@ -12,7 +12,7 @@ use crate::output::policy::policy_text;
 use crate::output::text::{duration, group_digits, note, short, utc};
 use crate::proven::{Denomination, ProvenRecords};
 use crate::say;
-use kanjo_client::table_name;
+use kanjo_proof::evidence::{Misbehaviour, PacketEvidence};
 use kanjo_types::label::LabelTarget;
 use kanjo_types::membership::{
     Attestor, MemberKind, MembershipChange, NodeCertificate, Notice, Register,
@@ -24,9 +24,10 @@ use kanjo_types::money::{
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{RelationChange, StagingStep};
 use kanjo_types::row::RowChange;
+use kanjo_types::zone::client::SLOTS_MAX;
 use kanjo_types::{
     Access, ActionId, Amount, BundleId, NettingId, Operation, PendingId, RelationId, TokenId,
-    TransactionBody, UserId, WalletId,
+    TransactionBody, UserId, WalletId, codec,
 };
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -80,13 +81,13 @@ impl<'a> Labels<'a> {
 
     /// Returns the record that an operation refers to by id.
     fn item(&self, table: Table, id: [u8; 16]) -> Option<Record> {
-        or_warn(self.proven.record(table, RowKey::item(id)), table_name(table)).flatten()
+        or_warn(self.proven.record(table, RowKey::item(id)), table.name()).flatten()
     }
 
-    /// Describes a pending payment, and returns its token if it is proven.
+    /// Describes a hold, and returns its token if it is proven.
     fn pending(&self, id: PendingId) -> (String, Option<TokenId>) {
         let Some(Record::Pending(of)) = self.item(Table::PendingPayments, id.0) else {
-            return (format!("pending payment {id}"), None);
+            return (format!("hold {id}"), None);
         };
         let (from, to) = (self.wallet_short(of.from), self.wallet_short(of.to));
         let linked = match of.members.len() {
@@ -94,7 +95,7 @@ impl<'a> Labels<'a> {
             count => format!(", with {count} linked to it"),
         };
         let money = self.money(of.token, of.amount);
-        (format!("pending payment {id} ({money} from {from} to {to}{linked})"), Some(of.token))
+        (format!("hold {id} ({money} from {from} to {to}{linked})"), Some(of.token))
     }
 
     fn member(&self, number: u16) -> String {
@@ -216,6 +217,7 @@ pub fn reason_text(reason: &kanjo_types::money::Reason) -> String {
 }
 
 /// Describes one operation in a sentence.
+#[expect(clippy::too_many_lines, reason = "one exhaustive match over all operations")]
 pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
     let wallet = |id: &WalletId| labels.wallet(*id);
     let user = |id: &UserId| labels.user(*id);
@@ -272,20 +274,11 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             )
         }
         Operation::CloseWallet { wallet: id } => format!("close wallet {}", wallet(id)),
-        _ => payment_operation_text(operation, labels),
-    }
-}
-
-/// Describes operations on pending payments, bundles, schedules and interest, and delegates the
-/// rest.
-fn payment_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
-    let wallet = |id: &WalletId| labels.wallet(*id);
-    match operation {
         Operation::Reserve { token, from, to, amount, expires_ms, agent, linked, reference } => {
             let agent = agent.map_or_else(String::new, |id| format!(", agent {}", labels.user(id)));
             let linked = if *linked { ", linked to the previous one" } else { "" };
             format!(
-                "reserve {} from {} for {} until {}{agent}{linked}{}",
+                "hold {} from {} for {} until {}{agent}{linked}{}",
                 labels.money(*token, *amount),
                 wallet(from),
                 wallet(to),
@@ -294,15 +287,15 @@ fn payment_operation_text(operation: &Operation, labels: &Labels<'_>) -> String 
             )
         }
         Operation::Post { pending, amount } => match (amount, labels.pending(*pending)) {
-            (None, (pending, _)) => format!("post {pending}"),
+            (None, (pending, _)) => format!("capture {pending}"),
             (Some(amount), (pending, None)) => {
-                format!("post {} of {pending}", smallest_units(*amount))
+                format!("capture {} of {pending}", smallest_units(*amount))
             }
             (Some(amount), (pending, Some(token))) => {
-                format!("post {} of {pending}", labels.money(token, *amount))
+                format!("capture {} of {pending}", labels.money(token, *amount))
             }
         },
-        Operation::Void { pending } => format!("void {}", labels.pending(*pending).0),
+        Operation::Void { pending } => format!("release {}", labels.pending(*pending).0),
         Operation::ProposeBundle { parties, conditions, legs, expires_ms } => {
             let names: Vec<String> = parties.iter().map(|id| labels.user(*id)).collect();
             let bundle = bundle_text(legs, conditions, labels);
@@ -349,13 +342,6 @@ fn payment_operation_text(operation: &Operation, labels: &Labels<'_>) -> String 
             wallet(from),
             to.iter().map(wallet).collect::<Vec<_>>().join(", ")
         ),
-        _ => admin_operation_text(operation, labels),
-    }
-}
-
-/// Describes administrative, system, cluster and table operations, and delegates the rest.
-fn admin_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
-    match operation {
         Operation::SetAttribute { user, name, .. } => {
             format!("commit to attribute {name} of {}", labels.user(*user))
         }
@@ -381,7 +367,7 @@ fn admin_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
         Operation::FinishAction { action } => format!("execute {}", labels.action(*action)),
         Operation::SettleClaim { claim } => format!("settle claim {claim}"),
         Operation::ExpirePending { pending } => {
-            format!("release expired pending payment {pending}")
+            format!("release expired hold {pending}")
         }
         Operation::RunSchedule { schedule, .. } => format!("make scheduled payment {schedule}"),
         Operation::CancelSchedules { payer } => {
@@ -413,12 +399,6 @@ fn admin_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             )
         }
         Operation::Stage { step } => staging_text(step, labels),
-        _ => netting_operation_text(operation, labels),
-    }
-}
-
-fn netting_operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
-    match operation {
         Operation::CreateNetting { token, members, .. } => {
             let names: Vec<String> = members.iter().map(|one| labels.user(one.user)).collect();
             format!("create a netting for {} in {}", names.join(", "), labels.symbol(*token))
@@ -452,9 +432,36 @@ fn netting_operation_text(operation: &Operation, labels: &Labels<'_>) -> String 
         }
         Operation::Contract { operation } => contracts::contract_text(operation, labels),
         Operation::Bridge { operation } => contracts::bridge_text(operation, labels),
-        _ => zones::operation_text(operation, labels).unwrap_or_else(|| {
-            "an operation that this version of kanjo cannot describe".to_owned()
-        }),
+        Operation::RegisterZone { name, peer, trust, slots } => format!(
+            "register ledger {peer} as zone {name:?} with {} slots; {}",
+            slots.unwrap_or(SLOTS_MAX),
+            zones::trust_text(trust)
+        ),
+        Operation::ReviveZone { client, trust } => {
+            format!("revive {}; {}", labels.zone(*client), zones::trust_text(trust))
+        }
+        Operation::RelayPackets { client, evidence } => {
+            let content = codec::from_bytes(evidence).map(|PacketEvidence { proof, .. }| {
+                let rows: usize = proof.ranges.iter().map(|range| range.rows.len()).sum();
+                format!("block {} with {rows} packets and receipts", proof.at.header.height)
+            });
+            format!(
+                "relay {} from {}",
+                content.as_deref().unwrap_or("malformed evidence"),
+                labels.zone(*client)
+            )
+        }
+        Operation::ReportMisbehaviour { client, evidence } => {
+            let content = codec::from_bytes(evidence).map(|Misbehaviour { first, .. }| {
+                format!("two headers of height {}", first.header.height)
+            });
+            format!(
+                "freeze {} for {}",
+                labels.zone(*client),
+                content.as_deref().unwrap_or("malformed evidence")
+            )
+        }
+        Operation::Zone { operation } => zones::money_text(operation, labels),
     }
 }
 

@@ -6,8 +6,7 @@
 
 use crate::{ErrorBody, SubmitOutcome};
 use kanjo_types::id::{ActionId, BundleId, OrderId, PendingId, ScheduleId};
-use kanjo_types::transaction::RefusalError;
-use kanjo_types::zone::order::ZoneOperation;
+use kanjo_types::transaction::{NewItem, RefusalError};
 use kanjo_types::{Operation, TransactionBody, TransactionId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -65,31 +64,22 @@ pub enum ItemKind {
 #[must_use]
 pub fn created(body: &TransactionBody, id: TransactionId) -> Vec<Created> {
     let item = |(operation, content): (u32, &Operation)| {
-        let (kind, id) = match content {
-            Operation::CreateUser { access, number } => {
-                (ItemKind::User, UserId::derive(body.chain, access, *number).to_string())
+        let (kind, id) = match content.creates()? {
+            NewItem::User(access, number) => {
+                (ItemKind::User, UserId::derive(body.chain, access, number).to_string())
             }
-            Operation::CreateWallet { owner, number } => {
-                (ItemKind::Wallet, WalletId::derive(body.chain, *owner, *number).to_string())
+            NewItem::Wallet(owner, number) => {
+                (ItemKind::Wallet, WalletId::derive(body.chain, owner, number).to_string())
             }
-            Operation::Reserve { .. } => {
+            NewItem::Pending => {
                 (ItemKind::Pending, PendingId::derive(id, operation, 0).to_string())
             }
-            Operation::ProposeBundle { .. } => {
-                (ItemKind::Bundle, BundleId::derive(id, operation, 0).to_string())
-            }
-            Operation::Schedule { .. } => {
+            NewItem::Bundle => (ItemKind::Bundle, BundleId::derive(id, operation, 0).to_string()),
+            NewItem::Schedule => {
                 (ItemKind::Schedule, ScheduleId::derive(id, operation, 0).to_string())
             }
-            Operation::Action { .. } => {
-                (ItemKind::Action, ActionId::derive(id, operation, 0).to_string())
-            }
-            Operation::Zone { operation: zone }
-                if matches!(**zone, ZoneOperation::Order { .. }) =>
-            {
-                (ItemKind::Order, OrderId::derive(id, operation, 0).to_string())
-            }
-            _ => return None,
+            NewItem::Action => (ItemKind::Action, ActionId::derive(id, operation, 0).to_string()),
+            NewItem::Order => (ItemKind::Order, OrderId::derive(id, operation, 0).to_string()),
         };
         Some(Created { operation, kind, id })
     };

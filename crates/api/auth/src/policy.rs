@@ -11,18 +11,20 @@
 //!
 //! # Invariants
 //! - The rule is pure, and judges old versions by the current grants.
-//! - What is not known to be permitted is hidden, so a new table or operation starts hidden from
-//!   [`Reach::Own`].
+//! - Each table and operation declares in `kanjo-types` what [`Reach::Own`] sees of it. Whatever
+//!   its declaration does not permit is hidden.
 
 mod zones;
 
-use kanjo_types::label::{LabelSubject, LabelTarget};
-use kanjo_types::money::{AdminAction, Condition, FreezeTarget, ReversalEvidence, Scope};
-use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
-use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::relation::{RIGHT_INSERT, RIGHT_SELECT, RelationRecord, StagingStep};
+use kanjo_types::money::{Condition, ReversalEvidence, Role, Scope};
+use kanjo_types::record::{Audience, KeyVisibility, Record, RowKey, Table};
+use kanjo_types::relation::{RIGHT_INSERT, RIGHT_SELECT, RelationRecord};
 use kanjo_types::row::relation_of_key;
-use kanjo_types::{ClientId, NettingId, Operation, RelationId, TransactionBody, UserId, WalletId};
+use kanjo_types::transaction::Disclosure;
+use kanjo_types::zone::binding::mirror_user;
+use kanjo_types::{
+    ClientId, NettingId, Operation, RelationId, TokenId, TransactionBody, UserId, WalletId,
+};
 use std::borrow::Cow;
 
 /// The current rows of a ledger, as far as the rule needs them.
@@ -128,35 +130,29 @@ impl Viewer<'_> {
     #[must_use]
     pub fn may_read_range(self, rows: &dyn Rows, table: Table, from: RowKey, to: RowKey) -> bool {
         let id = Some(leading_id(from)).filter(|id| *id == leading_id(to));
-        match table {
+        let is_user = || id.is_some_and(|id| self.is(UserId(id)));
+        let is_owner = || id.is_some_and(|id| self.owns(rows, WalletId(id)));
+        let by_content =
+            || from == to && rows.record(table, from).is_some_and(|it| self.may_read(rows, &it));
+        match table.descriptor().key_visibility {
             _ if self.reach == Reach::Everything => true,
-            Table::Rows => {
+            KeyVisibility::Grants => {
                 let relation = relation_of_key(from);
                 relation == relation_of_key(to) && self.may_select(rows, relation)
             }
             _ if self.reads_ledger() => true,
-            Table::Tokens | Table::Memberships => true,
-            Table::ZoneClients | Table::ZonePermits | Table::MirrorTokens => true,
-            Table::Bridges | Table::BridgeTokens => true,
-            // A slot's earlier versions are other users' packets, so its parties get no right to
-            // it.
-            Table::ZonePackets | Table::ZoneReceipts => {
-                id.is_some_and(|id| self.may_read_zone(rows, ClientId(id)))
+            KeyVisibility::Public => true,
+            KeyVisibility::Content => by_content(),
+            KeyVisibility::User => is_user(),
+            KeyVisibility::UserOrContent => is_user() || by_content(),
+            KeyVisibility::Wallet => is_owner(),
+            KeyVisibility::WalletOrZone => {
+                is_owner() || from == to && self.is_zone_balance(rows, from)
             }
-            Table::Bindings => self.may_read_bindings(rows, from, to),
-            Table::Mirrors if id.is_some_and(|id| self.is(UserId(id))) => true,
-            Table::WalletStates if from == to && self.is_zone_balance(rows, from) => true,
-            Table::Users | Table::Attributes | Table::Quotas | Table::Suspensions => {
-                id.is_some_and(|id| self.is(UserId(id)))
-            }
-            Table::Wallets | Table::WalletStates | Table::Terms | Table::Closures => {
-                id.is_some_and(|id| self.owns(rows, WalletId(id)))
-            }
-            Table::Labels if id.is_some_and(|id| self.is(UserId(id))) => true,
-            Table::Labels if id.is_some_and(|id| self.owns(rows, WalletId(id))) => true,
-            // The namespace alone decides, so that a key does not reveal whose id it is.
-            Table::ExternalIds => from == to && self.is(UserId(trailing_id(from))),
-            _ => from == to && rows.record(table, from).is_some_and(|it| self.may_read(rows, &it)),
+            KeyVisibility::OwnerOrContent => is_user() || is_owner() || by_content(),
+            KeyVisibility::Namespace => from == to && self.is(UserId(trailing_id(from))),
+            KeyVisibility::Zone => id.is_some_and(|id| self.may_read_zone(rows, ClientId(id))),
+            KeyVisibility::Binding => self.may_read_bindings(rows, from, to),
         }
     }
 
@@ -172,114 +168,11 @@ impl Viewer<'_> {
     /// Returns whether the client may read a version of a row.
     #[must_use]
     pub fn may_read(self, rows: &dyn Rows, record: &Record) -> bool {
-        match record {
-            Record::Row(row) => self.may_select(rows, row.relation),
-            _ if self.reads_ledger() => true,
-            Record::Token(_) | Record::Membership(_) => true,
-            Record::ZoneClient(_) | Record::ZonePermit(_) | Record::MirrorToken(_) => true,
-            Record::Bridge(_) | Record::BridgeToken(_) => true,
-            _ if self.is_of_own_zone(rows, record) => true,
-            Record::Authority(it) if matches!(it.scope, Scope::Token(_)) => true,
-            Record::Freeze(it) if it.target == FreezeTarget::Token => true,
-            // Others' transactions change it, but that gives no right to know of them.
-            Record::Quota(it) => self.is(it.user),
-            Record::Relation(it) => {
-                let is_granted = |to: Option<UserId>| to.is_none_or(|to| self.is(to));
-                self.is(it.owner) || it.grants.iter().any(|grant| is_granted(grant.to))
-            }
-            _ => self.is_concerned(rows, record),
+        if let Record::Row(row) = record {
+            return self.may_select(rows, row.relation);
         }
-    }
-
-    /// Returns whether a row of a built-in table concerns one of the client's users.
-    fn is_concerned(self, rows: &dyn Rows, record: &Record) -> bool {
-        let owns = |wallet: WalletId| self.owns(rows, wallet);
-        match record {
-            Record::User(it) => self.is(it.id),
-            Record::Wallet(it) => self.is(it.owner),
-            Record::WalletState(it) => owns(it.wallet),
-            Record::Terms(it) => owns(it.wallet),
-            Record::Pending(it) => {
-                owns(it.from) || owns(it.to) || it.agent.is_some_and(|agent| self.is(agent))
-            }
-            Record::Bundle(it) => it.parties.iter().any(|party| self.is(party.user)),
-            Record::Schedule(it) => owns(it.from) || owns(it.to),
-            Record::Claim(it) => owns(it.debtor) || owns(it.creditor),
-            Record::Attribute(it) => self.is(it.user) || self.is(it.custodian),
-            Record::Authority(it) => {
-                matches!(it.scope, Scope::User(user) if self.is(user))
-                    || it.holders.iter().any(|holder| self.is(*holder))
-            }
-            Record::Freeze(it) => self.is_target(rows, it.target),
-            Record::Action(it) => self.is_party_to(rows, it),
-            Record::Reversal(it) => {
-                let own = it.moves.iter().filter(|moved| owns(moved.wallet)).count();
-                // With more than one other wallet, it would show what third parties were paid.
-                own > 0 && it.moves.len() <= own + 1
-            }
-            Record::Netting(it) => self.is_member(rows, it.id),
-            Record::NettingAccount(it) => self.is_member(rows, it.netting),
-            Record::NettingLimit(it) => owns(it.from),
-            Record::Suspension(it) => self.is(it.user),
-            Record::Label(it) => match it.subject {
-                _ if self.is(it.namespace) => true,
-                LabelSubject::User(user) => self.is(user),
-                LabelSubject::Wallet(wallet) => owns(wallet),
-                LabelSubject::Payment { .. } => false,
-            },
-            Record::ExternalId(it) => self.is(it.namespace),
-            Record::Refund(it) => owns(it.payer) || owns(it.payee),
-            Record::Closure(it) => owns(it.wallet),
-            Record::Binding(it) => self.is(it.owner),
-            Record::Mirror(it) => self.is(it.user),
-            Record::BridgeTransfer(it) => it.wallet.is_some_and(owns),
-            Record::ZonePacket(it) => self.is_party_to_sent(rows, it),
-            Record::ZoneReceipt(it) => self.is_party_to_received(rows, &it.packet),
-            _ => false,
-        }
-    }
-
-    fn is_target(self, rows: &dyn Rows, target: FreezeTarget) -> bool {
-        match target {
-            FreezeTarget::Wallet(wallet) => self.owns(rows, wallet),
-            FreezeTarget::User(user) => self.is(user),
-            FreezeTarget::Token => false,
-        }
-    }
-
-    /// Returns whether the client decides on an action, or is affected by it. A freeze that is only
-    /// proposed is hidden from its target, whereas a user must see a recovery in order to veto it.
-    fn is_party_to(self, rows: &dyn Rows, record: &ActionRecord) -> bool {
-        let action = &record.action;
-        let role =
-            rows.record(Table::Authorities, RowKey::authority(action.scope(), action.role()));
-        let holders = match role.as_deref() {
-            Some(Record::Authority(role)) => role.holders.as_slice(),
-            _ => &[],
-        };
-        let is_affected = match action {
-            AdminAction::Recover { user, .. } => self.is(*user),
-            _ if record.status != ActionStatus::Done => false,
-            AdminAction::Issue { to: wallet, .. }
-            | AdminAction::Redeem { from: wallet, .. }
-            | AdminAction::SetTerms { wallet, .. } => self.owns(rows, *wallet),
-            AdminAction::Freeze { target, .. } | AdminAction::Unfreeze { target, .. } => {
-                self.is_target(rows, *target)
-            }
-            _ => false,
-        };
-        let mut deciders = holders.iter().chain(&record.approved_by).chain([&record.maker]);
-        is_affected || deciders.any(|user| self.is(*user))
-    }
-
-    /// Returns whether one of the client's users is a member of a netting. Members read its whole
-    /// bulletin board, on which amounts are commitments.
-    fn is_member(self, rows: &dyn Rows, netting: NettingId) -> bool {
-        let account =
-            |at| rows.record(Table::NettingAccounts, RowKey::netting_account(netting, at));
-        (0..=u16::MAX).map_while(account).any(
-            |account| matches!(&*account, Record::NettingAccount(it) if self.is(it.member.user)),
-        )
+        let audience = ViewerAudience { viewer: self, rows };
+        self.reads_ledger() || record.is_also_shown_to(&audience) || record.concerns(&audience)
     }
 
     /// Returns whether the client may know of a transaction that wrote the rows `written`. What it
@@ -295,7 +188,7 @@ impl Viewer<'_> {
             || signers(body).any(|signer| self.is(signer))
             || written.any(|record| match record {
                 Record::Row(row) => self.may_select(rows, row.relation),
-                _ => self.is_concerned(rows, record),
+                _ => record.concerns(&ViewerAudience { viewer: self, rows }),
             })
     }
 
@@ -315,76 +208,24 @@ impl Viewer<'_> {
         };
         // A failed operation may name a table that did not exist, whose number another has now.
         let shows_rows = |relation| self.may_select(rows, relation) && (succeeded || is_signer());
-        let is_permitted = match operation {
+        let is_permitted = match operation.discloses() {
             _ if self.reach == Reach::Everything => return true,
-            Operation::Write { relation, .. } => return shows_rows(*relation),
-            Operation::Stage { step } => match **step {
-                StagingStep::Write { relation, .. } => return shows_rows(relation),
-                _ => true,
-            },
-            Operation::RequireUnchanged { relation, .. } => shows_rows(*relation),
-            Operation::Require { condition } => shows_table(condition),
-            Operation::ProposeBundle { conditions, .. } => conditions.iter().all(shows_table),
-            Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
+            Disclosure::Rows(relation) => return shows_rows(relation),
+            Disclosure::Selection(relation, _) => shows_rows(relation),
+            Disclosure::Conditions { conditions, .. } => conditions.iter().all(shows_table),
+            Disclosure::Evidence(evidence) => {
                 evidence.iter().all(|evidence| self.may_read_evidence(rows, evidence))
             }
-            _ => true,
+            Disclosure::Nothing | Disclosure::AnyBalance => true,
         };
-        is_permitted && (self.reads_ledger() || is_signer() || self.is_named_in(rows, operation))
+        let audience = ViewerAudience { viewer: self, rows };
+        is_permitted && (self.reads_ledger() || is_signer() || operation.names(&audience))
     }
 
     /// Returns whether the client may read all rows in the evidence for a reversal.
     #[must_use]
     pub fn may_read_evidence(self, rows: &dyn Rows, evidence: &ReversalEvidence) -> bool {
         evidence.rows.iter().chain(&evidence.before).all(|record| self.may_read(rows, record))
-    }
-
-    /// Returns whether an operation that others signed concerns the client.
-    fn is_named_in(self, rows: &dyn Rows, operation: &Operation) -> bool {
-        let owns = |wallet: &WalletId| self.owns(rows, *wallet);
-        let item = |table, id| self.may_read_key(rows, table, RowKey::item(id));
-        match operation {
-            Operation::Transfer { from, to, .. } | Operation::Schedule { from, to, .. } => {
-                owns(from) || owns(to)
-            }
-            Operation::Reserve { from, to, agent, .. } => {
-                owns(from) || owns(to) || agent.is_some_and(|agent| self.is(agent))
-            }
-            // The evidence for a refund shows the balance of the wallet that pays it.
-            Operation::Refund { from: wallet, .. }
-            | Operation::Issue { to: wallet, .. }
-            | Operation::Redeem { from: wallet, .. }
-            | Operation::Label { target: LabelTarget::Wallet(wallet), .. }
-            | Operation::CloseWallet { wallet } => owns(wallet),
-            Operation::PayInterest { to, .. } => to.iter().all(owns),
-            Operation::CreateWallet { owner: user, .. }
-            | Operation::Label { target: LabelTarget::User(user), .. }
-            | Operation::RotateKeys { user, .. }
-            | Operation::SetAttribute { user, .. }
-            | Operation::SuspendUser { user, .. }
-            | Operation::ResumeUser { user, .. }
-            | Operation::CancelSchedules { payer: user }
-            | Operation::EraseAttribute { user, .. } => self.is(*user),
-            Operation::ProposeBundle { parties, .. } => parties.iter().any(|it| self.is(*it)),
-            Operation::Post { pending, .. }
-            | Operation::Void { pending }
-            | Operation::ExpirePending { pending } => item(Table::PendingPayments, pending.0),
-            Operation::AgreeBundle { bundle } | Operation::DeclineBundle { bundle } => {
-                item(Table::Bundles, bundle.0)
-            }
-            Operation::RunSchedule { schedule, .. } | Operation::CancelSchedule { schedule } => {
-                item(Table::Schedules, schedule.0)
-            }
-            Operation::Zone { operation } => self.is_named_in_order(rows, operation),
-            Operation::SettleClaim { claim } => item(Table::Claims, claim.0),
-            Operation::CreateNetting { members, .. } => members.iter().any(|it| self.is(it.user)),
-            Operation::PayIntoNetting { netting, .. }
-            | Operation::PayOutOfNetting { netting, .. }
-            | Operation::OpenNettingRound { netting, .. }
-            | Operation::PostToNetting { netting, .. }
-            | Operation::SettleNetting { netting, .. } => self.is_member(rows, *netting),
-            _ => false,
-        }
     }
 
     /// Returns the index of the first operation with a condition on something that neither the
@@ -416,19 +257,61 @@ impl Viewer<'_> {
                 _ => false,
             }
         };
-        body.operations.iter().position(|operation| match operation {
-            Operation::Require { condition } => is_forbidden(condition, &[]),
-            Operation::RequireUnchanged { relation, rows, .. } => {
+        body.operations.iter().position(|operation| match operation.discloses() {
+            Disclosure::Conditions { conditions, agreeing } => {
+                conditions.iter().any(|condition| is_forbidden(condition, agreeing))
+            }
+            Disclosure::Selection(relation, rows) => {
                 let is_by_key = rows.iter().all(|selection| selection.single_keys().is_some());
-                is_hidden(*relation, &users_with(&[]), is_by_key)
+                is_hidden(relation, &users_with(&[]), is_by_key)
             }
-            // A contract can make its outcome depend on any balance.
-            Operation::Contract { .. } => !self.reads_ledger(),
-            // A bundle's conditions are evaluated only once all its parties have agreed.
-            Operation::ProposeBundle { parties, conditions, .. } => {
-                conditions.iter().any(|condition| is_forbidden(condition, parties))
-            }
-            _ => false,
+            Disclosure::AnyBalance => !self.reads_ledger(),
+            Disclosure::Nothing | Disclosure::Rows(_) | Disclosure::Evidence(_) => false,
         })
+    }
+}
+
+/// Answers, from the current rows, what the declarations of tables and operations ask of a viewer.
+struct ViewerAudience<'a> {
+    viewer: Viewer<'a>,
+    rows: &'a dyn Rows,
+}
+
+impl Audience for ViewerAudience<'_> {
+    fn is(&self, user: UserId) -> bool {
+        self.viewer.is(user)
+    }
+
+    fn owns(&self, wallet: WalletId) -> bool {
+        self.viewer.owns(self.rows, wallet)
+    }
+
+    fn holds(&self, scope: Scope, role: Role) -> bool {
+        let found = self.rows.record(Table::Authorities, RowKey::authority(scope, role));
+        matches!(found.as_deref(), Some(Record::Authority(it)) if self.is_any(&it.holders))
+    }
+
+    fn is_member(&self, netting: NettingId) -> bool {
+        let account =
+            |at| self.rows.record(Table::NettingAccounts, RowKey::netting_account(netting, at));
+        (0..=u16::MAX).map_while(account).any(
+            |account| matches!(&*account, Record::NettingAccount(it) if self.is(it.member.user)),
+        )
+    }
+
+    fn is_mirror_of(&self, token: TokenId, user: UserId) -> bool {
+        let mirror = self.rows.record(Table::MirrorTokens, RowKey::token(token));
+        let Some(Record::MirrorToken(mirror)) = mirror.as_deref() else { return false };
+        let zone = self.rows.record(Table::ZoneClients, RowKey::item(mirror.client.0));
+        let Some(Record::ZoneClient(zone)) = zone.as_deref() else { return false };
+        self.is(mirror_user(zone.peer, user))
+    }
+
+    fn reads_zone(&self, client: ClientId) -> bool {
+        self.viewer.may_read_zone(self.rows, client)
+    }
+
+    fn reads_item(&self, table: Table, id: [u8; 16]) -> bool {
+        self.viewer.may_read_key(self.rows, table, RowKey::item(id))
     }
 }

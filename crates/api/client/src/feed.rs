@@ -58,7 +58,7 @@ impl Client {
         (from, height): (RowKey, u64),
         to: RowKey,
     ) -> Result<RetirementPage, ClientError> {
-        let (table, from, to) = (crate::table_name(table), from.0, to.0);
+        let (table, from, to) = (table.name(), from.0, to.0);
         let query = format!("table={table}&from={from}&from_height={height}&to={to}");
         let bytes = self.transport.get(&format!("/v1/feed/retirements?{query}"))?;
         codec::from_bytes(&bytes).map_err(|error| self.transport.bad_response(&error.to_string()))

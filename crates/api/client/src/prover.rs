@@ -153,7 +153,7 @@ impl Prover {
             _ => Err(ProveError::Mismatch(format!(
                 "the proof is not about row {} of {}",
                 key.0,
-                crate::table_name(table)
+                table.name()
             ))),
         }
     }

@@ -38,53 +38,6 @@ impl std::fmt::Display for Subject {
     }
 }
 
-/// Returns a table's name as used in URLs, such as `wallet_states`.
-#[must_use]
-pub fn table_name(table: Table) -> &'static str {
-    match table {
-        Table::Users => "users",
-        Table::Wallets => "wallets",
-        Table::Tokens => "tokens",
-        Table::WalletStates => "wallet_states",
-        Table::PendingPayments => "pending_payments",
-        Table::Bundles => "bundles",
-        Table::Schedules => "schedules",
-        Table::Authorities => "authorities",
-        Table::Actions => "actions",
-        Table::Terms => "terms",
-        Table::Freezes => "freezes",
-        Table::Reversals => "reversals",
-        Table::Claims => "claims",
-        Table::Attributes => "attributes",
-        Table::Memberships => "memberships",
-        Table::Relations => "relations",
-        Table::Rows => "rows",
-        Table::Nettings => "nettings",
-        Table::NettingAccounts => "netting_accounts",
-        Table::NettingLimits => "netting_limits",
-        Table::Quotas => "quotas",
-        Table::Suspensions => "suspensions",
-        Table::Labels => "labels",
-        Table::ExternalIds => "external_ids",
-        Table::Refunds => "refunds",
-        Table::Closures => "closures",
-        Table::ZoneClients => "zone_clients",
-        Table::ZonePackets => "zone_packets",
-        Table::ZoneReceipts => "zone_receipts",
-        Table::ZonePermits => "zone_permits",
-        Table::Bindings => "bindings",
-        Table::MirrorTokens => "mirror_tokens",
-        Table::Mirrors => "mirrors",
-        Table::EvmAccounts => "evm_accounts",
-        Table::EvmCode => "evm_code",
-        Table::EvmStorage => "evm_storage",
-        Table::EvmReceipts => "evm_receipts",
-        Table::Bridges => "bridges",
-        Table::BridgeTokens => "bridge_tokens",
-        Table::BridgeTransfers => "bridge_transfers",
-    }
-}
-
 impl Client {
     /// Fetches the latest version of a row.
     ///
@@ -137,7 +90,7 @@ impl Client {
         cursor: Option<&str>,
     ) -> Result<RecordPage, ClientError> {
         let cursor = cursor.map_or_else(String::new, |cursor| format!("&cursor={cursor}"));
-        let table = table_name(table);
+        let table = table.name();
         self.transport.get_json(&format!("/v1/records/{table}?of={subject}&limit={limit}{cursor}"))
     }
 
@@ -146,7 +99,7 @@ impl Client {
     /// # Errors
     /// Any [`ClientError`]; the code is `retired` for a finished item that has left the state.
     pub fn proof_of_record(&self, table: Table, key: RowKey) -> Result<String, ClientError> {
-        self.proof(&format!("records/{}/{}", table_name(table), key.0))
+        self.proof(&format!("records/{}/{}", table.name(), key.0))
     }
 
     /// Like [`Client::proof_of_record`], but fetches the proof of a retired item's last version
@@ -162,7 +115,7 @@ impl Client {
         match self.proof_of_record(table, key) {
             Err(error) if error.code() == Some("retired") => {
                 let version = self.record(table, key)?.record.version();
-                let path = format!("records/{}/{}?version={version}", table_name(table), key.0);
+                let path = format!("records/{}/{}?version={version}", table.name(), key.0);
                 Ok((self.proof(&path)?, kanjo_proof::Subject::Version { table, key, version }))
             }
             proof => Ok((proof?, kanjo_proof::Subject::Row { table, key })),
@@ -179,7 +132,7 @@ impl Client {
         ranges: &[(Table, RowKey, RowKey)],
     ) -> Result<String, ClientError> {
         let range = |(table, from, to): &(Table, RowKey, RowKey)| {
-            format!("{}.{}.{}", table_name(*table), from.0, to.0)
+            format!("{}.{}.{}", table.name(), from.0, to.0)
         };
         let ranges: Vec<String> = ranges.iter().map(range).collect();
         self.proof(&format!("ranges?of={}", ranges.join(",")))
@@ -266,7 +219,7 @@ impl ReversalParts {
 }
 
 fn row_path(table: Table, key: RowKey) -> String {
-    format!("/v1/records/{}/{}", table_name(table), key.0)
+    format!("/v1/records/{}/{}", table.name(), key.0)
 }
 
 #[cfg(test)]
@@ -279,7 +232,7 @@ mod tests {
     fn tables_are_named_as_in_json() {
         for table in Table::ALL {
             let json = serde_json::to_string(&table).expect("json");
-            assert_eq!(json, format!("\"{}\"", table_name(table)));
+            assert_eq!(json, format!("\"{}\"", table.name()));
         }
     }
 

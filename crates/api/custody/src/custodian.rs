@@ -161,9 +161,9 @@ impl Custodian {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kanjo_auth::audit::signing::Kind;
     use kanjo_client::TransactionBuilder;
     use kanjo_types::signature::{KeyKind, SecretKey};
+    use kanjo_types::transaction::signing::Kind;
     use kanjo_types::{Amount, Operation, TokenId, WalletId};
 
     const TOKEN: TokenId = TokenId(1);

@@ -18,6 +18,7 @@ mod policy;
 mod spending;
 
 pub use custodian::{Charge, Custodian, CustodyError, Role};
-pub use kanjo_auth::audit::signing::{Kind, TokenAmount, UnknownKind};
+pub use kanjo_auth::audit::signing::TokenAmount;
+pub use kanjo_types::transaction::signing::{Kind, UnknownKind};
 pub use key::{KeySource, SigningKey, SigningKeyError};
 pub use policy::{LimitSyntaxError, Limits, PolicyError, TokenLookup, kinds, paid, parse_limit};

@@ -1,9 +1,8 @@
 //! The signing policy: which operations and amounts a role may have signed.
 
-use kanjo_auth::audit::signing::{Kind, TokenAmount};
+use kanjo_auth::audit::signing::TokenAmount;
 use kanjo_types::amount::ParseAmountError;
-use kanjo_types::relation::{RelationChange, StagingStep};
-use kanjo_types::zone::order::ZoneOperation;
+use kanjo_types::transaction::signing::Kind;
 use kanjo_types::{Amount, Operation, TokenId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,57 +75,11 @@ pub type TokenLookup<'a> = &'a dyn Fn(TokenId) -> Option<(String, u8)>;
 /// Returns the kinds of the given operations.
 #[must_use]
 pub fn kinds(operations: &[Operation]) -> BTreeSet<Kind> {
-    use Operation as Op;
-    let mut kinds = BTreeSet::new();
-    for operation in operations {
-        match operation {
-            Op::Require { .. } | Op::RequireUnchanged { .. } | Op::Parties { .. } => {}
-            Op::Transfer { .. } => kinds.extend([Kind::Pay]),
-            Op::Reserve { .. } | Op::Post { .. } | Op::Void { .. } => kinds.extend([Kind::Hold]),
-            Op::Zone { .. } if amount_of(operation).is_some() => kinds.extend([Kind::Pay]),
-            Op::Refund { .. } => kinds.extend([Kind::Refund]),
-            Op::Issue { .. } | Op::Redeem { .. } => kinds.extend([Kind::Supply]),
-            Op::CreateUser { .. } | Op::CreateWallet { .. } | Op::CloseWallet { .. } => {
-                kinds.extend([Kind::Account]);
-            }
-            Op::Label { .. } => kinds.extend([Kind::Label]),
-            Op::Write { .. } => kinds.extend([Kind::Write]),
-            Op::Define { change, .. } => kinds.extend([match change.as_ref() {
-                RelationChange::SetGrants { .. } | RelationChange::SetOwner { .. } => Kind::Grant,
-                _ => Kind::Define,
-            }]),
-            Op::Stage { step } => match step.as_ref() {
-                StagingStep::Begin { relations } => {
-                    let kind = |redefines: bool| if redefines { Kind::Define } else { Kind::Write };
-                    kinds.extend(relations.iter().map(|request| kind(request.kind.is_some())));
-                }
-                StagingStep::Write { .. } => kinds.extend([Kind::Write]),
-                // These only complete what the key has signed before.
-                _ => {}
-            },
-            _ => kinds.extend([Kind::Other]),
-        }
-    }
-    kinds
+    operations.iter().flat_map(Operation::signing_kinds).collect()
 }
 
-/// Returns the amount that an operation moves or reserves. A hold counts when it is placed, and not
-/// again when it is posted. All other ways to move money are of [`Kind::Other`].
 fn amount_of(operation: &Operation) -> Option<TokenAmount> {
-    match *operation {
-        Operation::Transfer { token, amount, .. }
-        | Operation::Reserve { token, amount, .. }
-        | Operation::Refund { token, amount, .. }
-        | Operation::Issue { token, amount, .. }
-        | Operation::Redeem { token, amount, .. } => Some(TokenAmount { token, amount }),
-        Operation::Zone { ref operation } => match **operation {
-            ZoneOperation::Order { token, amount, max_fee, ref goods, .. } if goods.is_empty() => {
-                Some(TokenAmount { token, amount: Amount(amount.0.saturating_add(max_fee.0)) })
-            }
-            _ => None,
-        },
-        _ => None,
-    }
+    operation.spends().map(|(token, amount)| TokenAmount { token, amount })
 }
 
 /// Returns the total that the operations move or reserve in each token.

@@ -134,49 +134,7 @@ fn check_leaf(
 }
 
 fn kind(record: &Record) -> &'static str {
-    match record {
-        Record::User(_) => "users",
-        Record::Wallet(_) => "wallets",
-        Record::Token(_) => "tokens",
-        Record::WalletState(_) => "wallet states",
-        Record::Transaction(_) => "transactions",
-        Record::Pending(_) => "pending payments",
-        Record::Bundle(_) => "bundles",
-        Record::Schedule(_) => "scheduled payments",
-        Record::Authority(_) => "authorities",
-        Record::Action(_) => "administrative actions",
-        Record::Terms(_) => "terms",
-        Record::Freeze(_) => "freezes",
-        Record::Reversal(_) => "reversals",
-        Record::Claim(_) => "claims",
-        Record::Attribute(_) => "attributes",
-        Record::Membership(_) => "memberships",
-        Record::Relation(_) => "tables and views",
-        Record::Row(_) => "table rows",
-        Record::Netting(_) => "nettings",
-        Record::NettingAccount(_) => "netting accounts",
-        Record::NettingLimit(_) => "netting limits",
-        Record::Quota(_) => "quotas",
-        Record::Suspension(_) => "suspensions",
-        Record::Label(_) => "labels",
-        Record::ExternalId(_) => "external ids",
-        Record::Refund(_) => "refunds",
-        Record::Closure(_) => "closures",
-        Record::ZoneClient(_) => "zone clients",
-        Record::ZonePacket(_) => "zone packets",
-        Record::ZoneReceipt(_) => "zone receipts",
-        Record::ZonePermit(_) => "zone permits",
-        Record::Binding(_) => "bindings",
-        Record::MirrorToken(_) => "mirror tokens",
-        Record::Mirror(_) => "mirrors",
-        Record::EvmAccount(_) => "EVM accounts",
-        Record::EvmCode(_) => "EVM code",
-        Record::EvmStorage(_) => "EVM storage",
-        Record::EvmReceipt(_) => "EVM receipts",
-        Record::Bridge(_) => "bridges",
-        Record::BridgeToken(_) => "bridge tokens",
-        Record::BridgeTransfer(_) => "bridge transfers",
-    }
+    record.table().map_or("transactions", |table| table.descriptor().plural)
 }
 
 impl ProvenRow {

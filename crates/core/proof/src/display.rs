@@ -17,13 +17,10 @@ use kanjo_types::record::auxiliary::{
     ClaimRecord, Freeze, FreezeRecord, PendingRecord, PendingStatus, ReversalKind, ReversalRecord,
     ScheduleRecord, ScheduleStatus, TermsRecord,
 };
-use kanjo_types::record::{RowKey, StateExtra, TokenRecord, WalletStateRecord};
+use kanjo_types::record::{KeyForm, RowKey, StateExtra, TokenRecord, WalletStateRecord};
 use kanjo_types::relation::RelationRecord;
 use kanjo_types::row::{RowOrigin, RowRecord, relation_of_key};
-use kanjo_types::{
-    ActionId, Amount, BundleId, ClaimId, ClientId, Hash, NettingId, PendingId, Record, RelationId,
-    ScheduleId, Table, TokenId, UserId, WalletId,
-};
+use kanjo_types::{Amount, Hash, NettingId, Record, RelationId, Table, TokenId, UserId, WalletId};
 use std::fmt::{self, Display, Formatter};
 
 /// Displays a record on one line.
@@ -508,67 +505,74 @@ pub(crate) struct RowKeyLine(pub Table, pub RowKey);
 
 impl Display for RowKeyLine {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (ids, _) = self.1.0.0.as_chunks::<16>();
-        let id = ids.first().copied().unwrap_or_default();
-        let (user, wallet) = (UserId(id), WalletId(id));
-        let (first, suffix_token) = (self.token_at(0), self.token_at(16));
-        let is = |key: RowKey| self.1 == key;
-        let is_item = is(RowKey::item(id));
-        match self.0 {
-            Table::Users if is(RowKey::user(user)) => write!(f, "user {user}"),
-            Table::Quotas if is(RowKey::user(user)) => write!(f, "quota record of user {user}"),
-            Table::Suspensions if is(RowKey::user(user)) => write!(f, "suspension of user {user}"),
-            Table::Labels if is(RowKey::label(LabelSubject::User(user))) => {
-                write!(f, "label of user {user}")
-            }
-            Table::Labels if is(RowKey::label(LabelSubject::Wallet(wallet))) => {
-                write!(f, "label of wallet {wallet}")
-            }
-            Table::Closures if is(RowKey::wallet(wallet)) => {
-                write!(f, "closure of wallet {wallet}")
-            }
-            Table::Wallets if is(RowKey::wallet(wallet)) => write!(f, "wallet {wallet}"),
-            Table::Tokens if is(RowKey::token(first)) => write!(f, "token {first}"),
-            Table::WalletStates if is(RowKey::wallet_state(wallet, suffix_token)) => {
-                write!(f, "token {suffix_token} in wallet {wallet}")
-            }
-            Table::Terms if is(RowKey::wallet_state(wallet, suffix_token)) => {
-                write!(f, "terms record for wallet {wallet} in token {suffix_token}")
-            }
-            Table::PendingPayments if is_item => write!(f, "pending payment {}", PendingId(id)),
-            Table::Bundles if is_item => write!(f, "bundle {}", BundleId(id)),
-            Table::Schedules if is_item => write!(f, "scheduled payment {}", ScheduleId(id)),
-            Table::Actions if is_item => write!(f, "action {}", ActionId(id)),
-            Table::Claims if is_item => write!(f, "claim {}", ClaimId(id)),
-            Table::ZoneClients if is_item => write!(f, "zone {}", ClientId(id)),
-            Table::Nettings if is_item => write!(f, "netting {}", NettingId(id)),
-            Table::NettingAccounts if is(RowKey::netting_account(NettingId(id), self.member())) => {
-                write!(f, "member {} of netting {}", self.member(), NettingId(id))
-            }
-            Table::Memberships if is(RowKey::epoch(self.epoch())) => {
-                write!(f, "membership of epoch {}", self.epoch())
-            }
-            Table::Relations if is(RowKey::relation(RelationId(first.0))) => {
-                write!(f, "table or view {first}")
-            }
-            Table::Rows => {
-                write!(f, "row of table {} with key {}", relation_of_key(self.1), self.1.0)
-            }
-            Table::Authorities => self.write_role(f, [Scope::Token(first), Scope::User(user)]),
-            Table::Freezes => self.write_freeze(f, id),
-            Table::Attributes => {
-                write!(f, "attribute of user {user} with key {}", self.1.0)
-            }
-            table => write_raw_key(f, table, self.1),
-        }
+        let Some((template, parts)) = self.0.descriptor().row_text.zip(self.parts()) else {
+            return write!(f, "row of {:?} with key {}", self.0, self.1.0);
+        };
+        let fill =
+            |text: String, (at, part): (usize, &String)| text.replace(&format!("{{{at}}}"), part);
+        f.write_str(&parts.iter().enumerate().fold(template.to_owned(), fill))
     }
 }
 
-fn write_raw_key(f: &mut Formatter<'_>, table: Table, key: RowKey) -> fmt::Result {
-    write!(f, "row of {table:?} with key {}", key.0)
-}
-
 impl RowKeyLine {
+    /// Returns the parts of the key as text, if it has its table's form and they can be recovered.
+    fn parts(&self) -> Option<Vec<String>> {
+        let Self(table, key) = *self;
+        let id = key.0.0.first_chunk().copied().unwrap_or_default();
+        let (user, wallet, token) = (UserId(id), WalletId(id), self.token_at(0));
+        let if_is = |expected: RowKey, parts: &[&dyn Display]| {
+            (key == expected).then(|| parts.iter().map(ToString::to_string).collect())
+        };
+        match table.descriptor().key_form {
+            KeyForm::User => if_is(RowKey::user(user), &[&user]),
+            KeyForm::Wallet => if_is(RowKey::wallet(wallet), &[&wallet]),
+            KeyForm::Token => if_is(RowKey::token(token), &[&token]),
+            KeyForm::Item(format) => if_is(RowKey::item(id), &[&format.display(id)]),
+            KeyForm::Epoch => if_is(RowKey::epoch(self.epoch()), &[&self.epoch()]),
+            KeyForm::Relation => if_is(RowKey::relation(RelationId(token.0)), &[&token.0]),
+            KeyForm::UserRow => Some(vec![relation_of_key(key).to_string(), key.0.to_string()]),
+            KeyForm::Attribute => Some(vec![user.to_string(), key.0.to_string()]),
+            KeyForm::Balance => {
+                let token = self.token_at(16);
+                if_is(RowKey::wallet_state(wallet, token), &[&wallet, &token])
+            }
+            KeyForm::NettingAccount => {
+                let (netting, member) = (NettingId(id), self.member());
+                if_is(RowKey::netting_account(netting, member), &[&netting, &member])
+            }
+            KeyForm::Label => {
+                let label = |subject, text: String| if_is(RowKey::label(subject), &[&text]);
+                label(LabelSubject::User(user), format!("user {user}"))
+                    .or_else(|| label(LabelSubject::Wallet(wallet), format!("wallet {wallet}")))
+            }
+            KeyForm::Authority => {
+                let roles = Role::TOKEN_ROLES.into_iter().chain([Role::Guardian]);
+                let mut all =
+                    roles.flat_map(|it| [(Scope::Token(token), it), (Scope::User(user), it)]);
+                all.find_map(|(scope, role)| {
+                    if_is(RowKey::authority(scope, role), &[&RoleLine(scope, role)])
+                })
+            }
+            KeyForm::Freeze => {
+                let token = self.token_at(17);
+                let targets =
+                    [FreezeTarget::Wallet(wallet), FreezeTarget::User(user), FreezeTarget::Token];
+                targets.into_iter().find_map(|target| {
+                    if_is(RowKey::freeze(token, target), &[&FreezeTargetLine(target, token)])
+                })
+            }
+            KeyForm::Reversal
+            | KeyForm::Payment
+            | KeyForm::EvmAccount
+            | KeyForm::EvmHash
+            | KeyForm::EvmStorage
+            | KeyForm::Bridge
+            | KeyForm::BridgeToken
+            | KeyForm::BridgeTransfer
+            | KeyForm::Opaque => None,
+        }
+    }
+
     /// Reads the token id at byte offset `at` of the key.
     fn token_at(&self, at: usize) -> TokenId {
         let bytes = self.1.0.0.get(at..).and_then(|rest| rest.first_chunk::<4>());
@@ -582,24 +586,5 @@ impl RowKeyLine {
 
     fn epoch(&self) -> u64 {
         u64::from_be_bytes(self.1.0.0.first_chunk::<8>().copied().unwrap_or_default())
-    }
-
-    fn write_role(&self, f: &mut Formatter<'_>, scopes: [Scope; 2]) -> fmt::Result {
-        let roles = || Role::TOKEN_ROLES.into_iter().chain([Role::Guardian]);
-        let mut all = scopes.into_iter().flat_map(|scope| roles().map(move |role| (scope, role)));
-        match all.find(|(scope, role)| RowKey::authority(*scope, *role) == self.1) {
-            Some((scope, role)) => write!(f, "authority record for {}", RoleLine(scope, role)),
-            None => write_raw_key(f, self.0, self.1),
-        }
-    }
-
-    fn write_freeze(&self, f: &mut Formatter<'_>, id: [u8; 16]) -> fmt::Result {
-        let token = self.token_at(17);
-        let wallet = FreezeTarget::Wallet(WalletId(id));
-        let targets = [wallet, FreezeTarget::User(UserId(id)), FreezeTarget::Token];
-        match targets.into_iter().find(|target| RowKey::freeze(token, *target) == self.1) {
-            Some(target) => write!(f, "freeze of {}", FreezeTargetLine(target, token)),
-            None => write_raw_key(f, self.0, self.1),
-        }
     }
 }

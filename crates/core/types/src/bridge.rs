@@ -9,7 +9,7 @@ use crate::field::{NUMBER_MAX, ValidationError, ValidationResult, check_positive
 use crate::hash::{self, Hash, TAG_ITEM};
 use crate::id::{BridgeId, ChainId, TokenId, UserId, WalletId, first_16};
 use crate::outcome::{Refusal, ResultCode};
-use crate::row_key::{Links, RowKey};
+use crate::row_key::{KeyPart, Links, RowKey};
 use crate::zone::client::is_zone_name;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -176,7 +176,10 @@ impl BridgeOperation {
             Self::Relay { signatures, .. } if signatures.len() > SIGNERS_MAX * SIGNATURE_BYTES => {
                 "signatures"
             }
-            _ => return Ok(()),
+            Self::Register { .. }
+            | Self::SetSigners { .. }
+            | Self::Allow { .. }
+            | Self::Relay { .. } => return Ok(()),
         };
         Err(ValidationError::new(Refusal::InvalidBridge, field))
     }
@@ -348,6 +351,12 @@ pub struct BridgeTransferRecord {
     pub timeout_s: u64,
     /// Absent while in flight; then `ok`, or the reason why the sender is refunded.
     pub result: Option<ResultCode>,
+}
+
+impl KeyPart for BridgeDirection {
+    fn key_bytes(&self) -> impl AsRef<[u8]> {
+        [*self as u8]
+    }
 }
 
 impl RowKey {

@@ -265,7 +265,10 @@ impl ContractOperation {
             Self::Register { address } if address.is_reserved() => "address",
             Self::Ethereum { sender, .. } if sender.is_reserved() => "sender",
             Self::Ethereum { raw, .. } if raw.len() > INPUT_BYTES_MAX => "raw",
-            _ => return Ok(()),
+            Self::Deploy { .. }
+            | Self::Call { .. }
+            | Self::Register { .. }
+            | Self::Ethereum { .. } => return Ok(()),
         };
         Err(ValidationError::new(Refusal::InvalidContract, field))
     }
@@ -361,6 +364,12 @@ pub struct EvmReceiptRecord {
 }
 
 impl EvmReceiptRecord {
+    /// Returns the addresses that called, were called or created, or emitted an event.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = Address> {
+        let parties = self.calls.iter().flat_map(|it| [Some(it.from), it.to, it.created]);
+        parties.flatten().chain(self.logs().map(|log| log.address))
+    }
+
     /// Returns the events of all calls, in order.
     pub fn logs(&self) -> impl Iterator<Item = &EvmLog> {
         self.calls.iter().flat_map(|call| &call.logs)

@@ -41,23 +41,53 @@ pub enum ParseIdError {
     },
 }
 
-fn parse_bech32(
-    text: &str,
-    expected: &'static str,
-    expected_prefix: &'static str,
-) -> Result<[u8; 16], ParseIdError> {
-    let excerpt = || text.chars().take(80).collect::<String>();
-    let mistyped = || ParseIdError::Mistyped { text: excerpt(), expected, expected_prefix };
-    let parsed = bech32::primitives::decode::CheckedHrpstring::new::<bech32::Bech32m>(text.trim())
-        .map_err(|_| mistyped())?;
-    let found = parsed.hrp().to_lowercase();
-    if found != expected_prefix {
-        return Err(ParseIdError::WrongKind { text: excerpt(), found, expected, expected_prefix });
+/// The text form of one type of 16-byte id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct IdFormat {
+    kind: &'static str,
+    prefix: &'static str,
+}
+
+impl IdFormat {
+    /// Parses an id of this type into its bytes.
+    ///
+    /// # Errors
+    /// Returns [`ParseIdError`] if the text is mistyped or is an id of another type.
+    pub fn parse(self, text: &str) -> Result<[u8; 16], ParseIdError> {
+        let Self { kind: expected, prefix: expected_prefix } = self;
+        let excerpt = || text.chars().take(80).collect::<String>();
+        let mistyped = || ParseIdError::Mistyped { text: excerpt(), expected, expected_prefix };
+        let parsed =
+            bech32::primitives::decode::CheckedHrpstring::new::<bech32::Bech32m>(text.trim())
+                .map_err(|_| mistyped())?;
+        let found = parsed.hrp().to_lowercase();
+        if found != expected_prefix {
+            return Err(ParseIdError::WrongKind {
+                text: excerpt(),
+                found,
+                expected,
+                expected_prefix,
+            });
+        }
+        // Require minimal, all-zero padding; otherwise one id would have several valid encodings.
+        parsed.validate_segwit_padding().map_err(|_| mistyped())?;
+        let bytes: Vec<u8> = parsed.byte_iter().collect();
+        bytes.try_into().map_err(|_| mistyped())
     }
-    // Require minimal, all-zero padding; otherwise one id would have several valid encodings.
-    parsed.validate_segwit_padding().map_err(|_| mistyped())?;
-    let bytes: Vec<u8> = parsed.byte_iter().collect();
-    bytes.try_into().map_err(|_| mistyped())
+
+    /// Displays `id` as an id of this type.
+    #[must_use]
+    pub fn display(self, id: [u8; 16]) -> impl fmt::Display {
+        fmt::from_fn(move |f| {
+            let prefix = bech32::Hrp::parse_unchecked(self.prefix);
+            f.pad(&bech32::encode::<bech32::Bech32m>(prefix, &id).map_err(|_| fmt::Error)?)
+        })
+    }
+}
+
+/// An id of 16 bytes.
+pub(crate) trait ShortId {
+    fn bytes(&self) -> [u8; 16];
 }
 
 macro_rules! bech32_id {
@@ -66,11 +96,20 @@ macro_rules! bech32_id {
         #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
         pub struct $name(pub [u8; 16]);
 
+        impl $name {
+            /// The text form of these ids.
+            pub const FORMAT: IdFormat = IdFormat { kind: $kind, prefix: $prefix };
+        }
+
+        impl ShortId for $name {
+            fn bytes(&self) -> [u8; 16] {
+                self.0
+            }
+        }
+
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                let prefix = bech32::Hrp::parse_unchecked($prefix);
-                let text = bech32::encode::<bech32::Bech32m>(prefix, &self.0).map_err(|_| fmt::Error)?;
-                f.pad(&text)
+                Self::FORMAT.display(self.0).fmt(f)
             }
         }
 
@@ -84,7 +123,7 @@ macro_rules! bech32_id {
             type Err = ParseIdError;
 
             fn from_str(text: &str) -> Result<Self, Self::Err> {
-                parse_bech32(text, $kind, $prefix).map(Self)
+                Self::FORMAT.parse(text).map(Self)
             }
         }
 

@@ -272,6 +272,16 @@ pub enum Scope {
     User(UserId),
 }
 
+impl Scope {
+    pub(crate) fn token(self) -> Option<TokenId> {
+        if let Self::Token(id) = self { Some(id) } else { None }
+    }
+
+    pub(crate) fn user(self) -> Option<UserId> {
+        if let Self::User(id) = self { Some(id) } else { None }
+    }
+}
+
 /// The holders of a role and its approval threshold.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -307,6 +317,16 @@ pub enum FreezeTarget {
     User(UserId),
     /// All wallets in the token.
     Token,
+}
+
+impl FreezeTarget {
+    pub(crate) fn user(self) -> Option<UserId> {
+        if let Self::User(id) = self { Some(id) } else { None }
+    }
+
+    pub(crate) fn wallet(self) -> Option<WalletId> {
+        if let Self::Wallet(id) = self { Some(id) } else { None }
+    }
 }
 
 /// The direction of the payments that a freeze blocks.

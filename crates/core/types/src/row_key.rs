@@ -3,7 +3,9 @@
 //! A key that contains a type of a later module is constructed in that module.
 
 use crate::hash::{self, Hash, TAG_ITEM};
-use crate::id::{NettingId, PaymentId, RelationId, TokenId, TransactionId, UserId, WalletId};
+use crate::id::{
+    NettingId, PaymentId, RelationId, ShortId, TokenId, TransactionId, UserId, WalletId,
+};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
@@ -160,6 +162,37 @@ impl RowKey {
         let [first, ..] = self.0.0;
         u16::from(first >> 2)
     }
+}
+
+/// A field that can be part of a concatenated key. Numbers are big-endian, so that the order of
+/// keys is their numeric order.
+pub(crate) trait KeyPart {
+    fn key_bytes(&self) -> impl AsRef<[u8]>;
+}
+
+impl<T: ShortId> KeyPart for T {
+    fn key_bytes(&self) -> impl AsRef<[u8]> {
+        self.bytes()
+    }
+}
+
+macro_rules! key_parts {
+    ($($($type:ty),+ => |$it:ident| $bytes:expr;)*) => {$($(
+        impl KeyPart for $type {
+            #[inline]
+            fn key_bytes(&self) -> impl AsRef<[u8]> {
+                let $it = self;
+                $bytes
+            }
+        }
+    )+)*};
+}
+
+key_parts! {
+    u8, u16, u32, u64 => |number| number.to_be_bytes();
+    TokenId, RelationId => |id| id.0.to_be_bytes();
+    Hash => |hash| hash.0;
+    RowKey => |key| key.0.0;
 }
 
 #[cfg(test)]

@@ -66,10 +66,7 @@ pub(super) async fn check_conditions(
             tokio::task::yield_now().await;
         }
         let Ok(SignedTransaction { body, .. }) = codec::from_bytes(raw) else { continue };
-        let has_condition = |it: &Operation| {
-            it.is_condition()
-                || matches!(it, Operation::ProposeBundle { .. } | Operation::Contract { .. })
-        };
+        let has_condition = |it: &Operation| it.discloses().is_through_outcome();
         if body.operations.iter().any(has_condition)
             && let Some(operation) =
                 viewer.forbidden_condition(&LedgerRows(&api.reader.ledger.read()), &body)

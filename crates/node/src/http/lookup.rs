@@ -12,7 +12,6 @@ use crate::health::Health;
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys::Group;
 use crate::query::history::{self, VersionScan};
-use crate::query::rows;
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::{
@@ -53,10 +52,19 @@ pub(super) fn parse<T: FromStr>(text: &str, field: &str) -> Result<T, ApiError>
 where
     T::Err: Display,
 {
+    parse_with(text, field, str::parse)
+}
+
+/// Parses a path or query parameter with `parser`.
+pub(super) fn parse_with<T, E: Display>(
+    text: &str,
+    field: &str,
+    parser: impl FnOnce(&str) -> Result<T, E>,
+) -> Result<T, ApiError> {
     if text.trim() != text {
         return Err(ApiError::bad_request("Remove the white space around the value.", field));
     }
-    text.parse().map_err(|error: T::Err| ApiError::bad_request(error.to_string(), field))
+    parser(text).map_err(|error| ApiError::bad_request(error.to_string(), field))
 }
 
 /// Waits until block `height` is final.
@@ -129,7 +137,7 @@ pub(super) async fn status(State(api): State<Arc<Api>>) -> ApiResult<Status> {
             wallet_states: ledger.states().len() as u64,
             auxiliary: Table::AUXILIARY
                 .into_iter()
-                .map(|table| (rows::table_name(table), ledger.auxiliary(table).len() as u64))
+                .map(|table| (table.name().to_owned(), ledger.auxiliary(table).len() as u64))
                 .collect(),
         }
     };

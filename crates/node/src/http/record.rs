@@ -7,15 +7,14 @@ use super::error::ApiError;
 use super::extract::{Path, Query};
 use super::lookup::{
     HistoryQuery, PAGE_BLOCKS_MAX, blocking, history_page, index_error, page_limit, parse,
-    unknown_cursor, unknown_state, unknown_wallet, wait_indexed,
+    parse_with, unknown_cursor, unknown_state, unknown_wallet, wait_indexed,
 };
 use super::retired::{locate_row, newest_locations};
 use super::{Api, ApiResult};
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys;
-use crate::query::history;
 use crate::query::reversal_proof::{PROOF_BLOCKS_MAX, ReversalProofError, reversal_proof};
-use crate::query::rows;
+use crate::query::{history, rows};
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::{HistoryPage, RecordPage, RecordView, schema};
@@ -23,20 +22,16 @@ use kanjo_store::index::{RowLocation, Subject};
 use kanjo_store::log::ReadError;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{ReversalEvidence, Role, Scope};
-use kanjo_types::outcome::ResultCode;
-use kanjo_types::record::{RowKey, Table};
+use kanjo_types::record::{KeyForm, RowKey, SubjectKind, Table, UnknownRow};
 use kanjo_types::stored::Location;
-use kanjo_types::{
-    ActionId, BridgeId, BundleId, ClaimId, ClientId, Hash, NettingId, PendingId, RelationId,
-    ScheduleId, TransactionId, UserId, WalletId,
-};
+use kanjo_types::{BridgeId, Hash, RelationId, TransactionId, UserId, WalletId};
 use serde::Deserialize;
 use std::sync::Arc;
 
 /// Parses a table name.
 pub(super) fn parse_table(name: &str) -> Result<Table, ApiError> {
-    rows::table_named(name).ok_or_else(|| {
-        let names = Table::ALL.map(rows::table_name).join(", ");
+    Table::from_name(name).ok_or_else(|| {
+        let names = Table::ALL.map(Table::name).join(", ");
         ApiError::bad_request(format!("There is no such table; the tables are {names}."), "table")
     })
 }
@@ -46,96 +41,41 @@ pub(super) fn parse_key(api: &Api, table: Table, text: &str) -> Result<RowKey, A
     if let Some(key) = rows::key_of_hex(text) {
         return Ok(key);
     }
-    Ok(match table {
-        Table::Users | Table::Quotas | Table::Suspensions | Table::Mirrors => {
-            RowKey::user(parse(text, "key")?)
-        }
-        Table::Wallets | Table::Closures => RowKey::wallet(parse(text, "key")?),
-        Table::Labels => RowKey::label(match text.parse() {
+    Ok(match table.descriptor().key_form {
+        KeyForm::User => RowKey::user(parse(text, "key")?),
+        KeyForm::Wallet => RowKey::wallet(parse(text, "key")?),
+        KeyForm::Token => RowKey::token(api.token(&parse(text, "key")?)?),
+        KeyForm::Item(format) => RowKey::item(parse_with(text, "key", |text| format.parse(text))?),
+        KeyForm::Label => RowKey::label(match text.parse() {
             Ok(user) => LabelSubject::User(user),
             Err(_) => LabelSubject::Wallet(parse(text, "key")?),
         }),
-        Table::Refunds => RowKey::refund(parse(text, "key")?),
-        Table::ZoneClients => RowKey::item(parse::<ClientId>(text, "key")?.0),
-        Table::Tokens | Table::MirrorTokens => RowKey::token(api.token(&parse(text, "key")?)?),
-        Table::PendingPayments => RowKey::item(parse::<PendingId>(text, "key")?.0),
-        Table::Bundles => RowKey::item(parse::<BundleId>(text, "key")?.0),
-        Table::Schedules => RowKey::item(parse::<ScheduleId>(text, "key")?.0),
-        Table::Actions => RowKey::item(parse::<ActionId>(text, "key")?.0),
-        Table::Claims => RowKey::item(parse::<ClaimId>(text, "key")?.0),
-        Table::Nettings => RowKey::item(parse::<NettingId>(text, "key")?.0),
-        Table::Bridges => RowKey::item(parse::<BridgeId>(text, "key")?.0),
-        Table::EvmAccounts => RowKey::evm_account(parse(text, "key")?),
-        Table::EvmCode | Table::EvmReceipts => {
-            RowKey(parse(text.strip_prefix("0x").unwrap_or(text), "key")?)
-        }
-        Table::Memberships => RowKey::epoch(parse(text, "key")?),
-        Table::Relations => RowKey::relation(RelationId(parse(text, "key")?)),
-        Table::WalletStates
-        | Table::Authorities
-        | Table::Terms
-        | Table::Freezes
-        | Table::Reversals
-        | Table::Attributes
-        | Table::Rows
-        | Table::ExternalIds
-        | Table::NettingAccounts
-        | Table::ZonePackets
-        | Table::ZoneReceipts
-        | Table::ZonePermits
-        | Table::Bindings
-        | Table::EvmStorage
-        | Table::BridgeTokens
-        | Table::BridgeTransfers
-        | Table::NettingLimits => RowKey(parse::<Hash>(text, "key")?),
+        KeyForm::Payment => RowKey::refund(parse(text, "key")?),
+        KeyForm::Bridge => RowKey::item(parse::<BridgeId>(text, "key")?.0),
+        KeyForm::EvmAccount => RowKey::evm_account(parse(text, "key")?),
+        KeyForm::EvmHash => RowKey(parse(text.strip_prefix("0x").unwrap_or(text), "key")?),
+        KeyForm::Epoch => RowKey::epoch(parse(text, "key")?),
+        KeyForm::Relation => RowKey::relation(RelationId(parse(text, "key")?)),
+        KeyForm::Balance
+        | KeyForm::Authority
+        | KeyForm::Freeze
+        | KeyForm::Reversal
+        | KeyForm::Attribute
+        | KeyForm::UserRow
+        | KeyForm::NettingAccount
+        | KeyForm::EvmStorage
+        | KeyForm::BridgeToken
+        | KeyForm::BridgeTransfer
+        | KeyForm::Opaque => RowKey(parse::<Hash>(text, "key")?),
     })
 }
 
-fn unknown(code: ResultCode) -> ApiError {
-    ApiError::not_found(code.code(), code.message(), "key")
-}
-
 pub(super) fn unknown_row(table: Table) -> ApiError {
-    match table {
-        Table::Users => unknown(ResultCode::UnknownUser),
-        Table::Wallets => unknown_wallet(),
-        Table::Tokens => unknown(ResultCode::UnknownToken),
-        Table::WalletStates => unknown_state(),
-        Table::PendingPayments => unknown(ResultCode::UnknownPending),
-        Table::Bundles => unknown(ResultCode::UnknownBundle),
-        Table::Schedules => unknown(ResultCode::UnknownSchedule),
-        Table::Actions => unknown(ResultCode::UnknownAction),
-        Table::Claims => unknown(ResultCode::UnknownClaim),
-        Table::Attributes => unknown(ResultCode::UnknownAttribute),
-        Table::Relations => unknown(ResultCode::NoSuchRelation),
-        Table::Nettings | Table::NettingAccounts => unknown(ResultCode::UnknownNetting),
-        Table::ZoneClients => unknown(ResultCode::UnknownZone),
-        Table::Bridges => unknown(ResultCode::UnknownBridge),
-        Table::Authorities
-        | Table::Terms
-        | Table::Freezes
-        | Table::Reversals
-        | Table::Memberships
-        | Table::Rows
-        | Table::NettingLimits
-        | Table::Quotas
-        | Table::Labels
-        | Table::ExternalIds
-        | Table::Refunds
-        | Table::Closures
-        | Table::ZonePackets
-        | Table::ZoneReceipts
-        | Table::ZonePermits
-        | Table::Bindings
-        | Table::MirrorTokens
-        | Table::Mirrors
-        | Table::EvmAccounts
-        | Table::EvmCode
-        | Table::EvmStorage
-        | Table::EvmReceipts
-        | Table::BridgeTokens
-        | Table::BridgeTransfers
-        | Table::Suspensions => {
+    match table.descriptor().unknown {
+        UnknownRow::Code(code) => ApiError::not_found(code.code(), code.message(), "key"),
+        UnknownRow::Wallet => unknown_wallet(),
+        UnknownRow::WalletState => unknown_state(),
+        UnknownRow::Record => {
             let message = "There is no row with this key in the table.";
             ApiError::not_found("unknown_record", message, "key")
         }
@@ -214,7 +154,7 @@ fn subject(api: &Api, caller: &Caller, table: Table, text: &str) -> Result<Subje
     };
     let is_readable =
         caller.reads_ledger() || matches!(table, Table::Bridges | Table::BridgeTokens);
-    if text == "all" && matches!(table, Table::EvmAccounts | Table::EvmReceipts | Table::Bridges) {
+    if text == "all" && table.descriptor().subject_kinds.contains(&SubjectKind::All) {
         return permitted(index_keys::all(), is_readable);
     }
     if text.starts_with("0x") {
@@ -290,7 +230,7 @@ pub(super) async fn records(
 ) -> ApiResult<RecordPage> {
     let table = parse_table(&table)?;
     if !Table::AUXILIARY.contains(&table) {
-        let names = Table::AUXILIARY.map(rows::table_name).join(", ");
+        let names = Table::AUXILIARY.map(Table::name).join(", ");
         let message = format!("Only these tables can be listed: {names}.");
         return Err(ApiError::bad_request(message, "table"));
     }

@@ -93,7 +93,7 @@ pub(super) fn retired(table: Table, key: RowKey, at: Location) -> ApiError {
         "The row was finished in block {} and has been retired from the state. Read its last \
         version at /v1/records/{}/{}, and prove that one with the parameter `version`.",
         at.height,
-        rows::table_name(table),
+        table.name(),
         key.0
     );
     ApiError::new(StatusCode::GONE, "retired", message).field("key")

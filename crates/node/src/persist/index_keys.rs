@@ -4,9 +4,7 @@
 use kanjo_api::zones::order_payload;
 use kanjo_store::index::{Index, IndexEntry, IndexError, Lifetime, RowLocation, Subject};
 use kanjo_types::label::{LabelKind, LabelSubject};
-use kanjo_types::money::{AdminAction, FreezeTarget, Scope};
-use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
-use kanjo_types::record::{Table, TransactionRecord, WalletStateRecord};
+use kanjo_types::record::{IndexSubject, Table, TransactionRecord, WalletStateRecord};
 use kanjo_types::stored::Location;
 use kanjo_types::{Address, BridgeId, ClientId, OrderId, Record, TokenId, UserId, WalletId, codec};
 use sha2::{Digest as _, Sha256};
@@ -221,114 +219,15 @@ fn order_items(record: &Record, position: u32, row: u32, index_items: &mut Vec<I
     index_items.extend(is_first.then(|| entry(zone(client))));
 }
 
-fn scope(scope: Scope) -> Subject {
-    match scope {
-        Scope::Token(id) => token(id),
-        Scope::User(id) => user(id),
-    }
-}
-
-fn target(target: FreezeTarget) -> Option<Subject> {
-    match target {
-        FreezeTarget::Wallet(id) => Some(wallet(id)),
-        FreezeTarget::User(id) => Some(user(id)),
-        FreezeTarget::Token => None,
-    }
-}
-
-fn action_subjects(record: &ActionRecord) -> Vec<Subject> {
-    let mut subjects = vec![scope(record.action.scope()), user(record.maker)];
-    if record.status != ActionStatus::Done {
-        subjects.push(proposals(None));
-        if let Scope::Token(token) = record.action.scope() {
-            subjects.push(proposals(Some(token)));
-        }
-    }
-    match &record.action {
-        AdminAction::Freeze { target: on, .. } | AdminAction::Unfreeze { target: on, .. } => {
-            subjects.extend(target(*on));
-        }
-        AdminAction::SetTerms { wallet: on, .. } => subjects.push(wallet(*on)),
-        _ => {}
-    }
-    subjects
-}
-
-/// Returns the subjects of a row version; none for tables that have their own lookups.
-fn record_subjects(record: &Record) -> Vec<Subject> {
-    match record {
-        Record::Pending(pending) => {
-            let sides = [wallet(pending.from), wallet(pending.to), token(pending.token)];
-            sides.into_iter().chain(pending.agent.map(user)).collect()
-        }
-        Record::Bundle(bundle) => bundle.parties.iter().map(|party| user(party.user)).collect(),
-        Record::Schedule(schedule) => {
-            vec![wallet(schedule.from), wallet(schedule.to), token(schedule.token)]
-        }
-        Record::Authority(authority) => {
-            let holders = authority.holders.iter().copied().map(user);
-            std::iter::once(scope(authority.scope)).chain(holders).collect()
-        }
-        Record::Action(action) => action_subjects(action),
-        Record::Terms(terms) => vec![wallet(terms.wallet), token(terms.token)],
-        Record::Freeze(freeze) => {
-            std::iter::once(token(freeze.token)).chain(target(freeze.target)).collect()
-        }
-        Record::Reversal(reversal) => {
-            let wallets = reversal.moves.iter().map(|moved| wallet(moved.wallet));
-            std::iter::once(token(reversal.token)).chain(wallets).collect()
-        }
-        Record::Claim(claim) => {
-            vec![wallet(claim.debtor), wallet(claim.creditor), token(claim.token)]
-        }
-        Record::Attribute(attribute) => vec![user(attribute.user), user(attribute.custodian)],
-        Record::Netting(netting) => vec![token(netting.token)],
-        Record::NettingAccount(account) => vec![user(account.member.user)],
-        Record::NettingLimit(limit) => {
-            let wallets = [Some(limit.from), limit.to].into_iter().flatten().map(wallet);
-            std::iter::once(token(limit.token)).chain(wallets).collect()
-        }
-        Record::Quota(quota) => vec![user(quota.user)],
-        Record::Suspension(suspension) => vec![user(suspension.user)],
-        Record::Label(label) => vec![user(label.namespace)],
-        Record::ExternalId(id) => vec![user(id.namespace)],
-        Record::Refund(refund) => {
-            vec![wallet(refund.payer), wallet(refund.payee), token(refund.token)]
-        }
-        Record::Closure(closure) => vec![wallet(closure.wallet)],
-        Record::ZonePermit(permit) => vec![token(permit.token)],
-        Record::Binding(it) => {
-            vec![user(it.owner), wallet(it.home), wallet(it.wallet), token(it.token)]
-        }
-        Record::EvmAccount(account) => account.code_hash.iter().map(|_| all()).collect(),
-        Record::EvmStorage(slot) => vec![address(slot.address)],
-        Record::EvmReceipt(receipt) => {
-            let parties = receipt.calls.iter().flat_map(|it| [Some(it.from), it.to, it.created]);
-            let addresses = parties.flatten().chain(receipt.logs().map(|log| log.address));
-            addresses.map(address).chain([all()]).collect()
-        }
-        Record::Bridge(_) => vec![all()],
-        Record::BridgeToken(it) => vec![bridge(it.bridge), token(it.token)],
-        Record::BridgeTransfer(it) => [bridge(it.bridge)]
-            .into_iter()
-            .chain(it.wallet.map(wallet))
-            .chain(it.token.map(token))
-            .collect(),
-        // These are looked up by epoch, name or key.
-        Record::Membership(_)
-        | Record::EvmCode(_)
-        | Record::ZoneClient(_)
-        | Record::ZonePacket(_)
-        | Record::ZoneReceipt(_)
-        | Record::MirrorToken(_)
-        | Record::Mirror(_)
-        | Record::Relation(_)
-        | Record::Row(_)
-        | Record::User(_)
-        | Record::Wallet(_)
-        | Record::Token(_)
-        | Record::WalletState(_)
-        | Record::Transaction(_) => Vec::new(),
+fn encode(subject: IndexSubject) -> Subject {
+    match subject {
+        IndexSubject::User(it) => user(it),
+        IndexSubject::Wallet(it) => wallet(it),
+        IndexSubject::Token(it) => token(it),
+        IndexSubject::Address(it) => address(it),
+        IndexSubject::Bridge(it) => bridge(it),
+        IndexSubject::Proposals(it) => proposals(it),
+        IndexSubject::All(()) => all(),
     }
 }
 
@@ -353,23 +252,14 @@ pub(crate) fn first_seen_items(
     version_items(record, true, position, row, index_items);
 }
 
-fn version_items(
-    record: &Record,
-    is_first_seen: bool,
-    position: u32,
-    row: u32,
-    index_items: &mut Vec<IndexEntry>,
-) {
+/// Appends the entries that add a user or a wallet to its groups.
+fn group_items(record: &Record, index_items: &mut Vec<IndexEntry>) {
     let mut join = |group: Group<'_>, member| {
         index_items.push(IndexEntry::GroupMember { group: group.id(), member });
     };
     match record {
-        Record::WalletState(_) => return,
-        Record::ZonePacket(_) | Record::ZoneReceipt(_) => {
-            return order_items(record, position, row, index_items);
-        }
-        Record::Wallet(wallet) => return join(Group::Owner(wallet.owner), wallet.id.0),
-        Record::User(user) => return join(Group::Sponsor(user.sponsor), user.id.0),
+        Record::Wallet(wallet) => join(Group::Owner(wallet.owner), wallet.id.0),
+        Record::User(user) => join(Group::Sponsor(user.sponsor), user.id.0),
         Record::Label(label) => {
             let kind = label.subject.kind();
             if let LabelSubject::User(UserId(id)) | LabelSubject::Wallet(WalletId(id)) =
@@ -381,13 +271,27 @@ fn version_items(
         }
         _ => {}
     }
+}
+
+fn version_items(
+    record: &Record,
+    is_first_seen: bool,
+    position: u32,
+    row: u32,
+    index_items: &mut Vec<IndexEntry>,
+) {
+    // Most rows are balances, which have no subjects.
+    if matches!(record, Record::WalletState(_)) {
+        return;
+    }
+    order_items(record, position, row, index_items);
+    group_items(record, index_items);
     let Some((table, key)) = record.table_and_key() else { return };
-    // Holders, custodians and labellers can change; other subjects are fixed by the first version.
-    let may_repeat = matches!(table, Table::Authorities | Table::Attributes | Table::Labels);
+    let may_repeat = table.descriptor().subjects_can_change;
     if record.version() > 1 && !may_repeat && !is_first_seen {
         return;
     }
-    let mut subjects = record_subjects(record);
+    let mut subjects: Vec<Subject> = record.subjects().into_iter().map(encode).collect();
     subjects.sort_unstable();
     subjects.dedup();
     let index_entry = |subject| IndexEntry::RowOfSubject {

@@ -8,7 +8,7 @@ use kanjo_ledger::state::table::{LeafGroup, Row, Slot, Table};
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_proof::path::StatePath;
 use kanjo_proof::state::{Leaf, StateTree};
-use kanjo_types::record::{self, RowKey};
+use kanjo_types::record::{self, CoreTable, RowKey};
 use kanjo_types::stored::Location;
 use kanjo_types::{Record, TokenId, TransactionId, UserId, WalletId};
 use tokio::sync::oneshot;
@@ -124,14 +124,13 @@ fn floor<R: Row>(table: &Table<R>, key: &R::Key) -> Option<ResolvedLeaf> {
 /// Returns the leaf at or below `key`. Bytes after the id can only make the key greater than the
 /// row's, so the id alone determines the leaf.
 fn floor_of(ledger: &Ledger, table: record::Table, key: RowKey) -> Option<ResolvedLeaf> {
-    use record::Table as T;
     let (id, token) = rows::split_key(key);
-    match table {
-        T::Users => floor(ledger.users(), &UserId(id)),
-        T::Wallets => floor(ledger.wallets(), &WalletId(id)),
-        T::Tokens => floor(ledger.tokens(), &rows::token_of(key)),
-        T::WalletStates => floor(ledger.states(), &(WalletId(id), token)),
-        _ => floor(ledger.auxiliary(table), &key),
+    match table.as_core() {
+        Some(CoreTable::Users) => floor(ledger.users(), &UserId(id)),
+        Some(CoreTable::Wallets) => floor(ledger.wallets(), &WalletId(id)),
+        Some(CoreTable::Tokens) => floor(ledger.tokens(), &rows::token_of(key)),
+        Some(CoreTable::WalletStates) => floor(ledger.states(), &(WalletId(id), token)),
+        None => floor(ledger.auxiliary(table), &key),
     }
 }
 
@@ -141,26 +140,24 @@ fn next<R: Row>(table: &Table<R>, slot: Slot) -> Option<ResolvedLeaf> {
 
 /// Returns the leaf that follows `slot` in key order.
 fn next_of(ledger: &Ledger, table: record::Table, slot: Slot) -> Option<ResolvedLeaf> {
-    use record::Table as T;
-    match table {
-        T::Users => next(ledger.users(), slot),
-        T::Wallets => next(ledger.wallets(), slot),
-        T::Tokens => next(ledger.tokens(), slot),
-        T::WalletStates => next(ledger.states(), slot),
-        _ => next(ledger.auxiliary(table), slot),
+    match table.as_core() {
+        Some(CoreTable::Users) => next(ledger.users(), slot),
+        Some(CoreTable::Wallets) => next(ledger.wallets(), slot),
+        Some(CoreTable::Tokens) => next(ledger.tokens(), slot),
+        Some(CoreTable::WalletStates) => next(ledger.states(), slot),
+        None => next(ledger.auxiliary(table), slot),
     }
 }
 
 /// Returns the bound leaf with which every partition starts.
 fn bound_of(ledger: &Ledger, table: record::Table, partition: u16) -> Option<ResolvedLeaf> {
-    use record::Table as T;
     let slot = Slot { partition, slot: 0 };
-    match table {
-        T::Users => resolved(ledger.users(), slot),
-        T::Wallets => resolved(ledger.wallets(), slot),
-        T::Tokens => resolved(ledger.tokens(), slot),
-        T::WalletStates => resolved(ledger.states(), slot),
-        _ => resolved(ledger.auxiliary(table), slot),
+    match table.as_core() {
+        Some(CoreTable::Users) => resolved(ledger.users(), slot),
+        Some(CoreTable::Wallets) => resolved(ledger.wallets(), slot),
+        Some(CoreTable::Tokens) => resolved(ledger.tokens(), slot),
+        Some(CoreTable::WalletStates) => resolved(ledger.states(), slot),
+        None => resolved(ledger.auxiliary(table), slot),
     }
 }
 

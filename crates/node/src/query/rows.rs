@@ -3,12 +3,9 @@
 use kanjo_auth::policy::Rows;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::{Row as _, Slot};
-use kanjo_types::record::{RowKey, Table};
+use kanjo_types::record::{CoreTable, RowKey, Table};
 use kanjo_types::stored::{Location, Row};
 use kanjo_types::{ClientId, Hash, Record, RelationId, TokenId, UserId, WalletId};
-use serde::Deserialize;
-use serde::de::IntoDeserializer as _;
-use serde::de::value::{Error, StrDeserializer};
 use std::borrow::Cow;
 
 /// The ledger's current rows, for the authorisation rule.
@@ -27,7 +24,7 @@ impl Rows for LedgerRows<'_> {
     }
 
     fn record(&self, table: Table, key: RowKey) -> Option<Cow<'_, Record>> {
-        let rows = Table::AUXILIARY.contains(&table).then(|| self.0.auxiliary(table))?;
+        let rows = table.as_core().is_none().then(|| self.0.auxiliary(table))?;
         rows.get(&key).map(|row| Cow::Borrowed(&row.record))
     }
 
@@ -78,22 +75,22 @@ pub(crate) fn token_of(key: RowKey) -> TokenId {
 /// Returns the location of a row's newest version.
 pub(crate) fn newest_location(ledger: &Ledger, table: Table, key: RowKey) -> Option<Location> {
     let (id, token) = split_key(key);
-    let (found, at) = match table {
-        Table::Users => {
+    let (found, at) = match table.as_core() {
+        Some(CoreTable::Users) => {
             ledger.users().get(&UserId(id)).map(|row| (RowKey::user(row.id), row.location()))
         }
-        Table::Wallets => {
+        Some(CoreTable::Wallets) => {
             ledger.wallets().get(&WalletId(id)).map(|row| (RowKey::wallet(row.id), row.location()))
         }
-        Table::Tokens => ledger
+        Some(CoreTable::Tokens) => ledger
             .tokens()
             .get(&token_of(key))
             .map(|row| (RowKey::token(row.record.id), row.location())),
-        Table::WalletStates => ledger
+        Some(CoreTable::WalletStates) => ledger
             .states()
             .get(&(WalletId(id), token))
             .map(|row| (RowKey::wallet_state(row.wallet, row.token), row.location())),
-        _ => ledger.auxiliary(table).get(&key).map(|row| (row.key, row.location())),
+        None => ledger.auxiliary(table).get(&key).map(|row| (row.key, row.location())),
     }?;
     // The key may have extra bytes after the id.
     (found == key).then_some(at)
@@ -102,27 +99,13 @@ pub(crate) fn newest_location(ledger: &Ledger, table: Table, key: RowKey) -> Opt
 /// Returns the slot of a row, which all its versions share.
 pub(crate) fn slot_of(ledger: &Ledger, table: Table, key: RowKey) -> Option<Slot> {
     let (id, token) = split_key(key);
-    match table {
-        Table::Users => ledger.users().find(&UserId(id)),
-        Table::Wallets => ledger.wallets().find(&WalletId(id)),
-        Table::Tokens => ledger.tokens().find(&token_of(key)),
-        Table::WalletStates => ledger.states().find(&(WalletId(id), token)),
-        _ => ledger.auxiliary(table).find(&key),
+    match table.as_core() {
+        Some(CoreTable::Users) => ledger.users().find(&UserId(id)),
+        Some(CoreTable::Wallets) => ledger.wallets().find(&WalletId(id)),
+        Some(CoreTable::Tokens) => ledger.tokens().find(&token_of(key)),
+        Some(CoreTable::WalletStates) => ledger.states().find(&(WalletId(id), token)),
+        None => ledger.auxiliary(table).find(&key),
     }
-}
-
-/// Returns a table's name as used in URL paths and records.
-pub(crate) fn table_name(table: Table) -> String {
-    match serde_json::to_value(table) {
-        Ok(serde_json::Value::String(name)) => name,
-        _ => String::new(),
-    }
-}
-
-/// Returns the table with this name.
-pub(crate) fn table_named(name: &str) -> Option<Table> {
-    let name: StrDeserializer<'_, Error> = name.into_deserializer();
-    Table::deserialize(name).ok()
 }
 
 /// Parses a key from 64 hexadecimal digits.
@@ -137,12 +120,12 @@ mod tests {
     #[test]
     fn tables_have_the_names_of_their_records() {
         for table in Table::ALL {
-            let name = table_name(table);
-            assert_eq!(table_named(&name), Some(table), "{name}");
+            let name = table.name();
+            assert_eq!(Table::from_name(name), Some(table), "{name}");
         }
-        assert_eq!(table_name(Table::WalletStates), "wallet_states");
-        assert_eq!(table_named("WalletStates"), None);
-        assert_eq!(table_named("transactions"), None);
+        assert_eq!(Table::WalletStates.name(), "wallet_states");
+        assert_eq!(Table::from_name("WalletStates"), None);
+        assert_eq!(Table::from_name("transactions"), None);
     }
 
     #[test]

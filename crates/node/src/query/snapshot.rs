@@ -7,7 +7,7 @@ use kanjo_api::feed::{FeedRow, PAGE_ROWS_MAX, RESPONSE_BYTES_TARGET, RowContent,
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::{Row, Slot};
 use kanjo_types::codec;
-use kanjo_types::record::{PARTITIONS, Record, Table};
+use kanjo_types::record::{CoreTable, PARTITIONS, Record, Table};
 
 /// Returns the page at `cursor`. Its rows may not be final yet.
 pub(crate) fn page(ledger: &Ledger, cursor: u64) -> RowPage {
@@ -35,26 +35,26 @@ pub(crate) fn page(ledger: &Ledger, cursor: u64) -> RowPage {
 }
 
 fn row_at(ledger: &Ledger, table: Table, slot: Slot) -> Option<FeedRow> {
-    Some(match table {
-        Table::Users => {
+    Some(match table.as_core() {
+        Some(CoreTable::Users) => {
             let row = ledger.users().at(slot)?;
             feed_row(table, row, row.version, RowContent::User(row.access.clone(), row.sponsor))
         }
-        Table::Wallets => {
+        Some(CoreTable::Wallets) => {
             let row = ledger.wallets().at(slot)?;
             feed_row(table, row, row.version.into(), RowContent::Wallet(row.owner))
         }
-        Table::WalletStates => {
+        Some(CoreTable::WalletStates) => {
             let row = ledger.states().at(slot)?;
             let content = RowContent::WalletState(row.balance, row.extra.clone());
             feed_row(table, row, row.version, content)
         }
-        Table::Tokens => {
+        Some(CoreTable::Tokens) => {
             let row = ledger.tokens().at(slot)?;
             let record = Record::Token(row.record.clone().into());
             feed_row(table, row, record.version(), RowContent::Record(record.into()))
         }
-        _ => {
+        None => {
             let row = ledger.auxiliary(table).at(slot)?;
             let content = RowContent::Record(row.record.clone().into());
             feed_row(table, row, row.record.version(), content)

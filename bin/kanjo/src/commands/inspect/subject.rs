@@ -4,17 +4,12 @@ use crate::args::{ArgError, parse_role};
 use crate::error::{CliError, CliResult};
 use crate::home::AddressBook;
 use kanjo_api::journal::Period;
-use kanjo_client::table_name;
 use kanjo_proof::Subject;
 use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
-use kanjo_types::id::ParseIdError;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{FreezeTarget, Role, Scope};
-use kanjo_types::record::RowKey;
-use kanjo_types::{
-    ActionId, BundleId, ClaimId, Genesis, Hash, NettingId, PendingId, RelationId, ScheduleId,
-    Table, TokenId,
-};
+use kanjo_types::record::{KeyForm, RowKey};
+use kanjo_types::{Genesis, Hash, RelationId, Table, TokenId};
 use std::num::ParseIntError;
 use std::str::FromStr;
 
@@ -85,8 +80,7 @@ pub(super) fn parse_subject(names: &Names<'_>, text: &str) -> CliResult<Subject>
 }
 
 pub(super) fn parse_table(text: &str) -> Result<Table, ArgError> {
-    let found = Table::ALL.into_iter().find(|table| table_name(*table) == text);
-    found.ok_or(ArgError::Table)
+    Table::from_name(text).ok_or(ArgError::Table)
 }
 
 fn number<T: FromStr<Err = ParseIntError>>(text: &str) -> CliResult<T> {
@@ -117,32 +111,14 @@ fn authority_key(names: &Names<'_>, (scope, role): (&str, &str)) -> CliResult<Ro
     Ok(RowKey::authority(Scope::Token((names.token)(scope)?), role))
 }
 
-/// Parses a key of the tables of contracts and bridges.
-fn evm_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<RowKey> {
-    let address = |text: &str| text.parse::<kanjo_types::Address>().map_err(bad_id);
-    let word = |text: &str| text.parse().map(kanjo_evm::word).map_err(bad_id);
-    let bridge = |name: &str| names.book.bridge(name);
-    Ok(match (table, &text.split('/').collect::<Vec<_>>()[..]) {
-        (Table::EvmAccounts, [account]) => RowKey::evm_account(address(account)?),
-        (Table::EvmCode | Table::EvmReceipts, [hash]) => {
-            RowKey(hash.trim_start_matches("0x").parse().map_err(bad_id)?)
-        }
-        (Table::EvmStorage, [account, slot]) if !slot.is_empty() => {
-            RowKey::evm_storage(address(account)?, word(slot)?)
-        }
-        (Table::Bridges, [name]) => RowKey::item(bridge(name).0),
-        (Table::BridgeTokens, [name, token]) => {
-            RowKey::bridge_token(bridge(name), (names.token)(token)?)
-        }
-        (Table::BridgeTransfers, [name, way @ ("outbound" | "inbound"), sequence]) => {
-            let direction = if *way == "outbound" { Outbound } else { Inbound };
-            RowKey::bridge_transfer(bridge(name), direction, number(sequence)?)
-        }
-        _ => {
-            let error = CliError::usage(format!("'{text}' is not a key of {}", table_name(table)));
-            return Err(error.hint("the forms are listed in 'kanjo help proof record'"));
-        }
-    })
+fn not_a_key(table: Table, text: &str) -> CliError {
+    CliError::usage(format!("'{text}' is not a key of {}", table.name()))
+        .hint("the forms are listed in 'kanjo help proof record'")
+}
+
+/// Splits a key into exactly `N` parts.
+fn split_key<const N: usize>(table: Table, text: &str) -> CliResult<[&str; N]> {
+    text.split('/').collect::<Vec<_>>().try_into().map_err(|_| not_a_key(table, text))
 }
 
 /// Parses the command-line form of a row key for `table`.
@@ -153,73 +129,76 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
         return Ok(RowKey(key));
     }
     let Names { book, token } = names;
-    let item = |id: Result<[u8; 16], ParseIdError>| id.map(RowKey::item).map_err(bad_id);
+    let only_part = || split_key(table, text).map(|[part]| part);
     let parts = || {
         text.split_once('/').ok_or_else(|| {
             CliError::usage(format!(
                 "a key of {} has two parts, such as alice/JPY: see 'kanjo help proof record'",
-                table_name(table)
+                table.name()
             ))
         })
     };
-    match table {
-        Table::Users | Table::Quotas | Table::Suspensions | Table::Mirrors => {
-            Ok(RowKey::user(book.user(text)?))
+    match table.descriptor().key_form {
+        KeyForm::User => Ok(RowKey::user(book.user(text)?)),
+        KeyForm::Wallet => Ok(RowKey::wallet(book.wallet(text)?)),
+        KeyForm::Token => Ok(RowKey::token(token(text)?)),
+        KeyForm::Item(format) => format.parse(text).map(RowKey::item).map_err(bad_id),
+        KeyForm::EvmAccount => only_part()?.parse().map(RowKey::evm_account).map_err(bad_id),
+        KeyForm::EvmHash => {
+            only_part()?.trim_start_matches("0x").parse().map(RowKey).map_err(bad_id)
         }
-        Table::Wallets | Table::Closures => Ok(RowKey::wallet(book.wallet(text)?)),
-        Table::Tokens | Table::MirrorTokens => Ok(RowKey::token(token(text)?)),
-        Table::ZoneClients => item(text.parse::<kanjo_types::ClientId>().map(|id| id.0)),
-        Table::PendingPayments => item(text.parse::<PendingId>().map(|id| id.0)),
-        Table::Bundles => item(text.parse::<BundleId>().map(|id| id.0)),
-        Table::Schedules => item(text.parse::<ScheduleId>().map(|id| id.0)),
-        Table::Actions => item(text.parse::<ActionId>().map(|id| id.0)),
-        Table::Claims => item(text.parse::<ClaimId>().map(|id| id.0)),
-        Table::Nettings => item(text.parse::<NettingId>().map(|id| id.0)),
-        Table::EvmAccounts
-        | Table::EvmCode
-        | Table::EvmStorage
-        | Table::EvmReceipts
-        | Table::Bridges
-        | Table::BridgeTokens
-        | Table::BridgeTransfers => evm_key(names, table, text),
-        Table::NettingAccounts => {
+        KeyForm::EvmStorage => match split_key(table, text)? {
+            [_, ""] => Err(not_a_key(table, text)),
+            [account, slot] => Ok(RowKey::evm_storage(
+                account.parse().map_err(bad_id)?,
+                slot.parse().map(kanjo_evm::word).map_err(bad_id)?,
+            )),
+        },
+        KeyForm::Bridge => Ok(RowKey::item(book.bridge(only_part()?).0)),
+        KeyForm::BridgeToken => {
+            let [name, symbol] = split_key(table, text)?;
+            Ok(RowKey::bridge_token(book.bridge(name), token(symbol)?))
+        }
+        KeyForm::BridgeTransfer => {
+            let (name, direction, sequence) = match split_key(table, text)? {
+                [name, "outbound", sequence] => (name, Outbound, sequence),
+                [name, "inbound", sequence] => (name, Inbound, sequence),
+                _ => return Err(not_a_key(table, text)),
+            };
+            Ok(RowKey::bridge_transfer(book.bridge(name), direction, number(sequence)?))
+        }
+        KeyForm::NettingAccount => {
             let (netting, member) = parts()?;
             let netting = netting.parse().map_err(bad_id)?;
             Ok(RowKey::netting_account(netting, number(member)?))
         }
-        Table::Memberships => Ok(RowKey::epoch(number(text)?)),
-        Table::Relations => Ok(RowKey::relation(RelationId(number(text)?))),
-        Table::Refunds => Ok(RowKey::refund(text.parse().map_err(bad_id)?)),
-        Table::Labels => Ok(RowKey::label(match parts()? {
+        KeyForm::Epoch => Ok(RowKey::epoch(number(text)?)),
+        KeyForm::Relation => Ok(RowKey::relation(RelationId(number(text)?))),
+        KeyForm::Payment => Ok(RowKey::refund(text.parse().map_err(bad_id)?)),
+        KeyForm::Label => Ok(RowKey::label(match parts()? {
             ("user", user) => LabelSubject::User(book.user(user)?),
             ("wallet", wallet) => LabelSubject::Wallet(book.wallet(wallet)?),
             _ => return Err(CliError::usage("a key of labels is user/NAME or wallet/NAME")),
         })),
-        Table::Rows
-        | Table::NettingLimits
-        | Table::ExternalIds
-        | Table::ZonePackets
-        | Table::ZoneReceipts
-        | Table::ZonePermits
-        | Table::Bindings => {
-            let table = table_name(table);
+        KeyForm::UserRow | KeyForm::Opaque => {
+            let table = table.name();
             Err(CliError::usage(format!("a key of {table} must be 64 hexadecimal digits")))
         }
-        Table::WalletStates | Table::Terms => {
+        KeyForm::Balance => {
             let (wallet, symbol) = parts()?;
             Ok(RowKey::wallet_state(book.wallet(wallet)?, token(symbol)?))
         }
-        Table::Authorities => authority_key(names, parts()?),
-        Table::Freezes => {
+        KeyForm::Authority => authority_key(names, parts()?),
+        KeyForm::Freeze => {
             let (symbol, target) = parts()?;
             Ok(RowKey::freeze(token(symbol)?, freeze_target(names, target)?))
         }
-        Table::Reversals => {
+        KeyForm::Reversal => {
             let (tx, symbol) = parts()?;
             let tx = tx.parse().map_err(bad_id)?;
             Ok(RowKey::reversal(tx, token(symbol)?))
         }
-        Table::Attributes => {
+        KeyForm::Attribute => {
             let (user, name) = parts()?;
             Ok(RowKey::attribute(book.user(user)?, name))
         }

@@ -2,12 +2,11 @@
 
 use super::{Labels, leg_text, or_warn, reference_suffix};
 use crate::output::text::duration;
-use kanjo_proof::evidence::{Misbehaviour, PacketEvidence};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::zone::binding::mirror_user;
-use kanjo_types::zone::client::{ClientRecord, ClientTrust, SLOTS_MAX};
+use kanjo_types::zone::client::{ClientRecord, ClientTrust};
 use kanjo_types::zone::order::{Payee, ZoneOperation};
-use kanjo_types::{ClientId, Operation, TokenId, UserId, codec};
+use kanjo_types::{ClientId, TokenId, UserId};
 
 impl Labels<'_> {
     fn client(&self, id: ClientId) -> Option<Box<ClientRecord>> {
@@ -17,7 +16,7 @@ impl Labels<'_> {
         }
     }
 
-    fn zone(&self, id: ClientId) -> String {
+    pub(super) fn zone(&self, id: ClientId) -> String {
         self.client(id)
             .map_or_else(|| format!("zone {id}"), |it| format!("zone {} ({id})", it.name))
     }
@@ -32,7 +31,7 @@ impl Labels<'_> {
     }
 }
 
-fn trust_text(trust: &ClientTrust) -> String {
+pub(super) fn trust_text(trust: &ClientTrust) -> String {
     let ClientTrust { epoch, membership, height, required, trusting_period_ms } = trust;
     format!(
         "trust its membership {membership} of epoch {epoch} above block {height}, require {} \
@@ -43,44 +42,7 @@ fn trust_text(trust: &ClientTrust) -> String {
     )
 }
 
-/// Describes an operation on zones; `None` for any other.
-pub(super) fn operation_text(operation: &Operation, labels: &Labels<'_>) -> Option<String> {
-    Some(match operation {
-        Operation::RegisterZone { name, peer, trust, slots } => format!(
-            "register ledger {peer} as zone {name:?} with {} slots; {}",
-            slots.unwrap_or(SLOTS_MAX),
-            trust_text(trust)
-        ),
-        Operation::ReviveZone { client, trust } => {
-            format!("revive {}; {}", labels.zone(*client), trust_text(trust))
-        }
-        Operation::RelayPackets { client, evidence } => {
-            let content = codec::from_bytes(evidence).map(|PacketEvidence { proof, .. }| {
-                let rows: usize = proof.ranges.iter().map(|range| range.rows.len()).sum();
-                format!("block {} with {rows} packets and receipts", proof.at.header.height)
-            });
-            format!(
-                "relay {} from {}",
-                content.as_deref().unwrap_or("malformed evidence"),
-                labels.zone(*client)
-            )
-        }
-        Operation::ReportMisbehaviour { client, evidence } => {
-            let content = codec::from_bytes(evidence).map(|Misbehaviour { first, .. }| {
-                format!("two headers of height {}", first.header.height)
-            });
-            format!(
-                "freeze {} for {}",
-                labels.zone(*client),
-                content.as_deref().unwrap_or("malformed evidence")
-            )
-        }
-        Operation::Zone { operation } => money_text(operation, labels),
-        _ => return None,
-    })
-}
-
-fn money_text(operation: &ZoneOperation, labels: &Labels<'_>) -> String {
+pub(super) fn money_text(operation: &ZoneOperation, labels: &Labels<'_>) -> String {
     match *operation {
         ZoneOperation::Allow { client, token, allowed } => {
             let verb = if allowed { "allow" } else { "disallow" };

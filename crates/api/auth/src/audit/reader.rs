@@ -1,6 +1,7 @@
 //! Audit log reader: iterates over the entries and verifies their hash chain.
 
-use crate::audit::signing::{DAY_MS, Kind, TokenAmount};
+use crate::audit::signing::{DAY_MS, TokenAmount};
+use kanjo_types::transaction::signing::Kind;
 use kanjo_types::{Hash, TransactionId, UserId};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};

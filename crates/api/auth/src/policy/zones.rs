@@ -1,12 +1,7 @@
-//! The authorisation rule for zones: what a zone's relayers read, and who is party to an order.
+//! The authorisation rule for zones: what a zone's relayers read.
 
 use super::{Rows, Viewer, leading_id};
-use kanjo_types::money::Leg;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::zone::binding::mirror_user;
-use kanjo_types::zone::order::{Payee, ZoneOperation};
-use kanjo_types::zone::packet::{Packet, PacketRecord};
-use kanjo_types::zone::payload::ZonePayload;
 use kanjo_types::{ClientId, TokenId, UserId, WalletId};
 
 /// The length of the client's prefix in the key of a binding, which the owner's id follows.
@@ -64,59 +59,5 @@ impl Viewer<'_> {
                 || matches!(mirror.as_deref(), Some(Record::Mirror(it))
                     if (it.client, it.wallet) == (client, wallet) && it.balance(token).is_some())
         })
-    }
-
-    /// Returns whether a row belongs to one of the client's zones.
-    pub(super) fn is_of_own_zone(self, rows: &dyn Rows, record: &Record) -> bool {
-        let client = match record {
-            Record::ZonePacket(it) => it.packet.source_client,
-            Record::ZoneReceipt(it) => it.packet.destination_client,
-            Record::Binding(it) => it.client,
-            Record::Mirror(it) => it.client,
-            _ => return false,
-        };
-        self.may_read_zone(rows, client)
-    }
-
-    fn is_party_to_leg(self, rows: &dyn Rows, leg: &Leg) -> bool {
-        self.owns(rows, leg.from) || self.owns(rows, leg.to)
-    }
-
-    /// Returns whether the client pays or receives money or goods in an order of this ledger.
-    pub(super) fn is_party_to_sent(self, rows: &dyn Rows, row: &PacketRecord) -> bool {
-        row.reservation().is_some_and(|held| {
-            self.is(held.payer)
-                || held.payee.is_some_and(|payee| self.is(payee))
-                || held.goods.iter().any(|it| self.is_party_to_leg(rows, &it.leg))
-        })
-    }
-
-    /// Returns whether the client is the payer or the payee of an order from a business zone.
-    pub(super) fn is_party_to_received(self, rows: &dyn Rows, packet: &Packet) -> bool {
-        let Some(ZonePayload::Order(order)) = ZonePayload::decode(&packet.payload) else {
-            return false;
-        };
-        self.is(order.payer)
-            || match order.payee {
-                Payee::User(user) => self.is(user),
-                Payee::Wallet(wallet) => self.owns(rows, wallet),
-            }
-    }
-
-    /// Returns whether an operation is an order that pays the client, or delivers goods to it.
-    pub(super) fn is_named_in_order(self, rows: &dyn Rows, operation: &ZoneOperation) -> bool {
-        let ZoneOperation::Order { token, payee, goods, .. } = operation else { return false };
-        let is_payee = || {
-            let (Payee::User(payee), Record::MirrorToken(mirror)) =
-                (payee, &*rows.record(Table::MirrorTokens, RowKey::token(*token))?)
-            else {
-                return None;
-            };
-            match &*rows.record(Table::ZoneClients, RowKey::item(mirror.client.0))? {
-                Record::ZoneClient(client) => Some(self.is(mirror_user(client.peer, *payee))),
-                _ => None,
-            }
-        };
-        is_payee() == Some(true) || goods.iter().any(|leg| self.is_party_to_leg(rows, leg))
     }
 }

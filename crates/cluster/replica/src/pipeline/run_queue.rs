@@ -12,6 +12,7 @@
 use crate::pipeline::job::CheckedJob;
 use crate::pipeline::submission::Submission;
 use kanjo_limits::FairQueue;
+use kanjo_types::transaction::Cost;
 use kanjo_types::{Operation, SignedTransaction};
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
@@ -30,15 +31,13 @@ const CONTENTION: Duration = Duration::from_secs(1);
 /// Estimates the execution time of a transaction, in microseconds. It is pessimistic where the cost
 /// depends on the state. What a connection's transactions really cost corrects it upwards.
 pub fn estimate_us(transaction: &SignedTransaction) -> u64 {
-    let of = |operation: &Operation| match operation {
-        Operation::Transfer { .. } => TRANSFER_US,
-        Operation::Write { changes, .. } => 50 + 3 * changes.len() as u64,
-        Operation::Refund { evidence, .. } => 50 + evidence.len() as u64 / 256,
-        Operation::RelayPackets { evidence, .. } => 50 + evidence.len() as u64 / 64,
-        Operation::Stage { .. } | Operation::Contract { .. } | Operation::Bridge { .. } => {
-            EXPENSIVE_US
-        }
-        _ => 50,
+    let of = |operation: &Operation| match operation.cost() {
+        Cost::Transfer => TRANSFER_US,
+        Cost::Ordinary => 50,
+        Cost::Rows(count) => 50 + 3 * count as u64,
+        Cost::PaymentProof(bytes) => 50 + bytes as u64 / 256,
+        Cost::PacketProof(bytes) => 50 + bytes as u64 / 64,
+        Cost::Expensive => EXPENSIVE_US,
     };
     transaction.body.operations.iter().map(of).sum()
 }

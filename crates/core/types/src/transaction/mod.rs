@@ -1,11 +1,15 @@
 //! Transactions: a signed body of one or more operations that execute atomically.
 
+mod declaration;
+mod operations;
+pub mod signing;
 mod validate;
 
 pub use crate::field::{
     DECIMALS_MAX, NAME_BYTES_MAX, NUMBER_MAX, REFERENCE_BYTES_MAX, RefusalError, SYMBOL_CHARS_MAX,
     check_token,
 };
+pub use declaration::{Cost, Disclosure, NewItem};
 
 use crate::access::{Access, KeySignature};
 use crate::amount::Amount;
@@ -21,8 +25,7 @@ use crate::idempotency::ShortDigest;
 use crate::label::{Label, LabelTarget};
 use crate::membership::{MembershipChange, Notice, NoticeSignature};
 use crate::money::{
-    ActionRequest, AdminAction, Condition, Grant, Leg, OnInsufficientFunds, Reason, Recurrence,
-    ReversalEvidence,
+    ActionRequest, Condition, Grant, Leg, OnInsufficientFunds, Reason, Recurrence, ReversalEvidence,
 };
 use crate::netting::{NettingMember, NettingTimeouts};
 use crate::policy::Policy;
@@ -662,13 +665,13 @@ impl TransactionBody {
     /// Returns the number of proofs for reversals and refunds in all operations.
     #[must_use]
     pub fn evidence_count(&self) -> usize {
-        self.operations.iter().map(Operation::evidence).sum()
+        self.operations.iter().map(Operation::proofs).sum()
     }
 
     /// Returns the number of public keys in all operations.
     #[must_use]
     pub fn key_count(&self) -> usize {
-        self.operations.iter().map(Operation::key_count).sum()
+        self.operations.iter().map(|operation| operation.keys().count()).sum()
     }
 
     /// Returns the transaction id, which is the digest that the author signs.
@@ -714,19 +717,7 @@ impl TransactionBody {
     #[must_use]
     pub fn content_digest(&self) -> ShortDigest {
         let mut operations = self.operations.clone();
-        for operation in &mut operations {
-            match operation {
-                Operation::Reserve { expires_ms, .. }
-                | Operation::ProposeBundle { expires_ms, .. } => *expires_ms = 0,
-                Operation::Action { request, evidence } => {
-                    request.expires_ms = 0;
-                    evidence.clear();
-                }
-                Operation::ApproveAction { evidence, .. } => evidence.clear(),
-                Operation::Refund { evidence, .. } => evidence.clear(),
-                _ => {}
-            }
-        }
+        operations.iter_mut().for_each(Operation::clear_volatile);
         first_16(hash::digest_of(TAG_CONTENT, &operations))
     }
 
@@ -764,24 +755,6 @@ impl Operation {
         Some((*target, Label { external_id, category, metadata }))
     }
 
-    /// Returns whether the operation moves money, now or later, and can therefore be labelled.
-    #[must_use]
-    pub fn can_be_labelled(&self) -> bool {
-        matches!(
-            self,
-            Self::Issue { .. }
-                | Self::Redeem { .. }
-                | Self::Transfer { .. }
-                | Self::Reserve { .. }
-                | Self::Post { .. }
-                | Self::ProposeBundle { .. }
-                | Self::AgreeBundle { .. }
-                | Self::Schedule { .. }
-                | Self::PayInterest { .. }
-                | Self::Refund { .. }
-        )
-    }
-
     /// Returns the operation on contracts, if this is one.
     #[must_use]
     pub fn as_contract(&self) -> Option<&ContractOperation> {
@@ -792,35 +765,6 @@ impl Operation {
         match self.as_contract()? {
             ContractOperation::Ethereum { sender, raw } => Some((*sender, raw)),
             _ => None,
-        }
-    }
-
-    /// Returns the user keys that the operation sets, if any.
-    fn access(&self) -> Option<&Access> {
-        match self {
-            Self::CreateUser { access, .. } | Self::RotateKeys { access, .. } => Some(access),
-            Self::Action { request, .. } => match &request.action {
-                AdminAction::Recover { access, .. } => Some(access),
-                _ => None,
-            },
-            _ => None,
-        }
-    }
-
-    /// Returns the number of public keys in the operation.
-    fn key_count(&self) -> usize {
-        match self {
-            Self::CreateNetting { members, .. } => members.len(),
-            _ => self.access().map_or(0, |access| access.keys().len()),
-        }
-    }
-
-    /// Returns the number of proofs for reversals and refunds in the operation.
-    fn evidence(&self) -> usize {
-        match self {
-            Self::Action { evidence, .. } | Self::ApproveAction { evidence, .. } => evidence.len(),
-            Self::Refund { .. } => 1,
-            _ => 0,
         }
     }
 

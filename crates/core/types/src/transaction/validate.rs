@@ -1,4 +1,4 @@
-//! Stateless validation of operations: bounds on counts, strings and numbers.
+//! Stateless validation of a transaction, and the checks that its operations declare.
 //!
 //! Each error identifies the offending field by its path within the operation, such as
 //! `legs[2].amount`. [`crate::transaction::TransactionBody::validate`] prepends the path of the
@@ -9,25 +9,23 @@ use crate::amount::Amount;
 use crate::bridge::BridgeOperation;
 use crate::field::{
     FieldResult, NUMBER_MAX, RefusalError, ValidationError, ValidationResult, check_each,
-    check_payment, check_positive, check_token,
+    check_payment,
 };
 use crate::id::{UserId, WalletId};
 use crate::idempotency::is_valid_key;
 use crate::label::LabelTarget;
 use crate::money::{
-    AdminAction, Condition, GRANTS_MAX, Grant, INTEREST_WALLETS_MAX, LEGS_MAX, Leg, ORIGINALS_MAX,
-    OnInsufficientFunds, Recurrence, ReversalEvidence, Role, WAITING_MAX, check_attribute_name,
-    check_parties, check_policy,
+    ActionRequest, AdminAction, Condition, GRANTS_MAX, Grant, INTEREST_WALLETS_MAX, LEGS_MAX, Leg,
+    ORIGINALS_MAX, OnInsufficientFunds, Recurrence, ReversalEvidence, Role, WAITING_MAX,
 };
-use crate::netting::{check_message, check_netted, check_netting};
 use crate::outcome::Refusal;
 use crate::policy::DURATION_MAX_MS;
 use crate::relation::StagingStep;
+use crate::row::RowSelection;
 use crate::signature;
 use crate::transaction::{
     BODY_VERSION, KEYS_MAX, OPERATIONS_MAX, Operation, TRANSACTION_BYTES_MAX, TransactionBody,
 };
-use crate::zone::client::check_zone;
 use std::collections::BTreeSet;
 
 impl TransactionBody {
@@ -50,7 +48,7 @@ impl TransactionBody {
             return Err(RefusalError::new(Refusal::TooLarge, "operations: at most 8,190 keys"));
         }
         signature::cache_keys(
-            self.operations.iter().filter_map(Operation::access).flat_map(Access::keys),
+            self.operations.iter().filter_map(|it| it.keys().of_user()).flat_map(Access::keys),
         );
         for (position, operation) in self.operations.iter().enumerate() {
             let parties = match operation {
@@ -64,7 +62,6 @@ impl TransactionBody {
             parties
                 .map_err(|field| ValidationError::new(Refusal::InvalidParties, field))
                 .and_then(|()| operation.validate())
-                .and_then(|()| operation.check_numbers())
                 .map_err(|error| error.within(&format!("operations[{position}]")))?;
         }
         self.check_staging()?;
@@ -170,146 +167,42 @@ impl TransactionBody {
     }
 }
 
-impl Operation {
-    pub(crate) fn validate(&self) -> ValidationResult {
-        let keys = |access: &Access| access.check().map_err(|_| (Refusal::InvalidKeys, "access"));
-        match self {
-            Self::CreateUser { access, .. } | Self::RotateKeys { access, .. } => Ok(keys(access)?),
-            Self::CreateToken { symbol, name, decimals, policy, grants, .. } => {
-                check_token(symbol, name, *decimals)?;
-                check_policy(policy)?;
-                check_grants(grants)
-            }
-            Self::Issue { amount, .. } | Self::Redeem { amount, .. } => Ok(check_positive(amount)?),
-            Self::Transfer { from, to, amount, reference, .. }
-            | Self::Reserve { from, to, amount, reference, .. }
-            | Self::Refund { from, to, amount, reference, .. } => {
-                Ok(check_payment(*from, *to, amount, reference)?)
-            }
-            Self::Parties { users } => Ok(check_parties(users, "users")?),
-            Self::Post { amount, .. } => Ok(amount.as_ref().map_or(Ok(()), check_positive)?),
-            Self::ProposeBundle { parties, conditions, legs, .. } => {
-                check_parties(parties, "parties")?;
-                check_bundle(conditions, legs)
-            }
-            Self::Schedule { from, to, amount, every, times, on_insufficient_funds, reference, .. } => {
-                check_payment(*from, *to, amount, reference)?;
-                Ok(check_schedule(*amount, every.as_ref(), *times, *on_insufficient_funds)?)
-            }
-            Self::SetAttribute { name, .. }
-            | Self::EraseAttribute { name, .. } => Ok(check_attribute_name(name)?),
-            Self::SetGuardians { grant, delay_ms } => check_guardians(grant, *delay_ms),
-            Self::Action { request, evidence } => {
-                request.check().map_err(|error| error.within("request"))?;
-                Ok(check_evidence(evidence, matches!(request.action, AdminAction::Reverse { .. }))?)
-            }
-            Self::ApproveAction { evidence, .. } => Ok(check_evidence(evidence, true)?),
-            Self::PayInterest { to, rate_ppm, days, year, .. } => {
-                Ok(check_interest(to, *rate_ppm, *days, *year)?)
-            }
-            Self::Label { .. } => Ok(self.as_label().map_or(Ok(()), |(_, label)| label.check())?),
-            Self::CreateWallet { .. }
-            | Self::CloseWallet { .. }
-            | Self::Require { .. }
-            | Self::Void { .. }
-            | Self::AgreeBundle { .. }
-            | Self::DeclineBundle { .. }
-            | Self::CancelSchedule { .. }
-            | Self::CancelSchedules { .. }
-            | Self::RejectAction { .. }
-            | Self::FinishAction { .. }
-            | Self::SettleClaim { .. }
-            // The ledger validates definitions and rows, because most rules depend on its state.
-            | Self::Define { .. }
-            | Self::Write { .. }
-            | Self::Stage { .. }
-            | Self::OpenNettingRound { .. }
-            // Verifying a settlement needs curve arithmetic, which is outside this crate.
-            | Self::SettleNetting { .. } => Ok(()),
-            Self::RequireUnchanged { rows, .. } => check_each(rows, "rows", |selection| {
-                if selection.is_valid() { Ok(()) } else { Err((Refusal::Malformed, "ranges")) }
-            }),
-            Self::ChangeMembership { change } => Ok(change.check()?),
-            Self::CreateNetting { members, timeouts, .. } => Ok(check_netting(members, timeouts)?),
-            Self::PayIntoNetting { amount, .. } | Self::PayOutOfNetting { amount, .. } => {
-                Ok(check_positive(amount)?)
-            }
-            Self::PostToNetting { message, .. } => Ok(check_message(message)?),
-            Self::NetPayments { schedules, .. } => Ok(check_netted(schedules)?),
-            Self::LimitNetting { from, to, .. } if *to == Some(*from) => {
-                Err(ValidationError::new(Refusal::SameWallet, "to"))
-            }
-            Self::LimitNetting { .. } | Self::SetQuota { .. } => Ok(()),
-            Self::SuspendUser { reason, .. } | Self::ResumeUser { reason, .. } => reason.check(),
-            Self::RegisterZone { name, trust, slots, .. } => check_zone(name, trust, *slots),
-            Self::ReviveZone { trust, .. } => trust.check(),
-            Self::RelayPackets { evidence, .. } | Self::ReportMisbehaviour { evidence, .. } => {
-                Ok(check_zone_evidence(evidence)?)
-            }
-            Self::Zone { operation } => nested(operation.validate()),
-            Self::Contract { operation } => nested(operation.validate()),
-            Self::Bridge { operation } => nested(operation.validate()),
-            Self::ExpirePending { .. }
-            | Self::RunSchedule { .. }
-            | Self::ApplyNotice { .. }
-            | Self::PurgeRelation { .. } => Err(ValidationError::new(Refusal::SystemOnly, "type")),
+/// The check of an operation that only the ledger itself may author.
+pub(super) const SYSTEM_ONLY: FieldResult = Err((Refusal::SystemOnly, "type"));
+
+/// Prepends `parent` to the field path of an error.
+pub(super) fn within(
+    parent: &str,
+    result: Result<(), impl Into<ValidationError>>,
+) -> ValidationResult {
+    result.map_err(|error| error.into().within(parent))
+}
+
+pub(super) fn check_keys(access: &Access) -> FieldResult {
+    access.check().map_err(|_| (Refusal::InvalidKeys, "access"))
+}
+
+pub(super) fn check_selection(selection: &RowSelection) -> FieldResult {
+    if selection.is_valid() { Ok(()) } else { Err((Refusal::Malformed, "ranges")) }
+}
+
+pub(super) fn check_request_numbers(request: &ActionRequest) -> FieldResult {
+    match request.action {
+        AdminAction::Freeze { until_ms: Some(until_ms), .. } => {
+            check_number(until_ms, "action.until_ms")?;
         }
+        AdminAction::Audit { height, .. } => check_number(height, "action.height")?,
+        _ => {}
     }
+    check_number(request.expires_ms, "expires_ms")
 }
 
-impl Operation {
-    /// Validates the 64-bit fields that are numbers in JSON and have no tighter bound.
-    pub(crate) fn check_numbers(&self) -> ValidationResult {
-        match self {
-            Self::Require { condition } => check_condition(condition)
-                .map_err(|error| ValidationError::from(error).within("condition")),
-            Self::Reserve { expires_ms, .. } => Ok(check_number(*expires_ms, "expires_ms")?),
-            Self::ProposeBundle { conditions, expires_ms, .. } => {
-                check_each(conditions, "conditions", check_condition)?;
-                Ok(check_number(*expires_ms, "expires_ms")?)
-            }
-            Self::Schedule { first_ms, every, on_insufficient_funds, .. } => {
-                if let Some(Recurrence::Milliseconds(length)) = every {
-                    check_number(*length, "every.milliseconds")?;
-                }
-                if let OnInsufficientFunds::Retry { after_ms, .. } = on_insufficient_funds {
-                    check_number(*after_ms, "on_insufficient_funds.retry.after_ms")?;
-                }
-                Ok(check_number(*first_ms, "first_ms")?)
-            }
-            Self::Action { request, evidence } => {
-                match request.action {
-                    AdminAction::Freeze { until_ms: Some(until_ms), .. } => {
-                        check_number(until_ms, "request.action.until_ms")?;
-                    }
-                    AdminAction::Audit { height, .. } => {
-                        check_number(height, "request.action.height")?
-                    }
-                    _ => {}
-                }
-                check_number(request.expires_ms, "request.expires_ms")?;
-                check_each(evidence, "evidence", check_evidence_numbers)
-            }
-            Self::ApproveAction { evidence, .. } => {
-                check_each(evidence, "evidence", check_evidence_numbers)
-            }
-            Self::RequireUnchanged { height, .. } => Ok(check_number(*height, "height")?),
-            Self::PostToNetting { round, .. } => Ok(check_number(*round, "round")?),
-            Self::SetQuota { limit: Some(limit), .. } => Ok(check_number(*limit, "limit")?),
-            _ => Ok(()),
-        }
-    }
-}
-
-fn nested(result: ValidationResult) -> ValidationResult {
-    result.map_err(|error| error.within("operation"))
-}
-
-fn check_number(value: u64, field: &'static str) -> FieldResult {
+/// Validates a 64-bit field that is a number in JSON and has no tighter bound.
+pub(super) fn check_number(value: u64, field: &'static str) -> FieldResult {
     if value > NUMBER_MAX { Err((Refusal::NumberTooLarge, field)) } else { Ok(()) }
 }
 
-fn check_condition(condition: &Condition) -> FieldResult {
+pub(super) fn check_condition(condition: &Condition) -> FieldResult {
     match condition {
         Condition::NotBefore { time_ms } | Condition::NotAfter { time_ms } => {
             check_number(*time_ms, "time_ms")
@@ -319,7 +212,7 @@ fn check_condition(condition: &Condition) -> FieldResult {
 }
 
 /// A transaction with forged evidence is recorded as failed, so its numbers reach the JSON too.
-fn check_evidence_numbers(evidence: &ReversalEvidence) -> FieldResult {
+pub(super) fn check_evidence_numbers(evidence: &ReversalEvidence) -> FieldResult {
     let ReversalEvidence { header, record, rows, before, .. } = evidence;
     check_number(header.height.max(header.time_ms), "header")?;
     check_number(record.height.max(record.time_ms), "record")?;
@@ -327,7 +220,7 @@ fn check_evidence_numbers(evidence: &ReversalEvidence) -> FieldResult {
     before.iter().try_for_each(|row| check_number(row.version(), "before"))
 }
 
-fn check_schedule(
+pub(super) fn check_schedule(
     amount: Amount,
     every: Option<&Recurrence>,
     times: Option<u32>,
@@ -342,10 +235,16 @@ fn check_schedule(
     if waits && (every.is_some() || amount > WAITING_MAX) {
         return Err((Refusal::InvalidSchedule, "on_insufficient_funds"));
     }
+    if let Some(Recurrence::Milliseconds(length)) = every {
+        check_number(*length, "every.milliseconds")?;
+    }
+    if let OnInsufficientFunds::Retry { after_ms, .. } = on_insufficient_funds {
+        check_number(after_ms, "on_insufficient_funds.retry.after_ms")?;
+    }
     Ok(())
 }
 
-fn check_bundle(conditions: &[Condition], legs: &[Leg]) -> ValidationResult {
+pub(super) fn check_bundle(conditions: &[Condition], legs: &[Leg]) -> ValidationResult {
     if conditions.len() > LEGS_MAX {
         return Err(ValidationError::new(Refusal::InvalidBundle, "conditions"));
     }
@@ -356,14 +255,14 @@ fn check_bundle(conditions: &[Condition], legs: &[Leg]) -> ValidationResult {
 }
 
 /// Validates a token's grants: each role at most once, in ascending order.
-fn check_grants(grants: &[Grant]) -> ValidationResult {
+pub(super) fn check_grants(grants: &[Grant]) -> ValidationResult {
     if grants.len() > GRANTS_MAX || !grants.is_sorted_by(|a, b| a.role < b.role) {
         return Err(ValidationError::new(Refusal::InvalidRole, "grants"));
     }
     check_each(grants, "grants", Grant::check_token_role)
 }
 
-fn check_guardians(grant: &Grant, delay_ms: u64) -> ValidationResult {
+pub(super) fn check_guardians(grant: &Grant, delay_ms: u64) -> ValidationResult {
     if grant.role != Role::Guardian {
         return Err(ValidationError::new(Refusal::InvalidRole, "grant.role"));
     }
@@ -376,13 +275,13 @@ fn check_guardians(grant: &Grant, delay_ms: u64) -> ValidationResult {
 
 /// Validates the number of reversal proofs. Only a reversal may carry any, at most one per
 /// transaction.
-fn check_evidence(evidence: &[ReversalEvidence], may_reverse: bool) -> FieldResult {
+pub(super) fn check_evidence(evidence: &[ReversalEvidence], may_reverse: bool) -> FieldResult {
     let max = if may_reverse { ORIGINALS_MAX } else { 0 };
     if evidence.len() > max { Err((Refusal::InvalidReversal, "evidence")) } else { Ok(()) }
 }
 
 /// A refund in the same transaction raises its size limit, but must not raise this one.
-fn check_zone_evidence(evidence: &[u8]) -> FieldResult {
+pub(super) fn check_zone_evidence(evidence: &[u8]) -> FieldResult {
     if evidence.len() > TRANSACTION_BYTES_MAX {
         Err((Refusal::TooLarge, "evidence"))
     } else {
@@ -390,7 +289,7 @@ fn check_zone_evidence(evidence: &[u8]) -> FieldResult {
     }
 }
 
-fn check_interest(to: &[WalletId], rate_ppm: u32, days: u16, year: u16) -> FieldResult {
+pub(super) fn check_interest(to: &[WalletId], rate_ppm: u32, days: u16, year: u16) -> FieldResult {
     let checks = [
         ((1..=INTEREST_WALLETS_MAX).contains(&to.len()), "to"),
         (rate_ppm > 0, "rate_ppm"),

@@ -8,7 +8,6 @@ use crate::providers::rows::RowTable;
 use crate::providers::{Named, Scope, keys};
 use crate::query::catalog::check_privilege;
 use crate::values::{sql_type, to_value};
-use kanjo_client::table_name;
 use kanjo_proof::PrimaryKeyFilter;
 use kanjo_sql_engine::catalog::KeyRange;
 use kanjo_sql_types::function::Call;
@@ -203,8 +202,7 @@ fn parse_ranges(scope: &Scope, text: &str) -> Result<ProofRequest, SqlError> {
         let words: Vec<&str> = part.split('.').collect();
         let [table, from, to] = words.as_slice() else { return Err(invalid_argument()) };
         let mut tables = Table::ALL.into_iter();
-        let table =
-            tables.find(|known| table_name(*known) == *table).ok_or_else(invalid_argument)?;
+        let table = tables.find(|known| known.name() == *table).ok_or_else(invalid_argument)?;
         let key = |text: &str| text.parse::<Hash>().map(RowKey).map_err(|_| invalid_argument());
         let (from, to) = (key(from)?, key(to)?);
         if table == Table::Rows {

@@ -5,7 +5,7 @@ use super::http::{RawConnection, submit};
 use super::tally::{DONE, StopSignal, Tally, eventually};
 use super::traffic::AttackFn;
 use kanjo::error::{CliError, CliResult};
-use kanjo_client::{now_ms, table_name};
+use kanjo_client::now_ms;
 use kanjo_proof::file::ProofFile;
 use kanjo_types::money::{INTERVAL_MIN_MS, OnInsufficientFunds, Reason, Recurrence};
 use kanjo_types::quota::Quotas;
@@ -80,7 +80,7 @@ fn create_table(scene: &Fixture) -> Operation {
 /// Creates an empty table of the attacker, and returns it with the hash of its definition.
 fn new_table(scene: &Fixture) -> CliResult<(RelationId, Hash)> {
     let rows = scene.client.status()?.rows;
-    let existing = rows.auxiliary.get(table_name(Table::Relations)).copied().unwrap_or(0);
+    let existing = rows.auxiliary.get(Table::Relations.name()).copied().unwrap_or(0);
     let relation = RelationId(next_number(existing)?);
     scene.submit_expecting_success(&scene.by_attacker(vec![create_table(scene)]))?;
     Ok((relation, scene.client.record(Table::Relations, RowKey::relation(relation))?.hash))

@@ -7,7 +7,7 @@ use crate::output::text::{bold, dim, green, grouped, red};
 use crate::say;
 use clap::Args;
 use kanjo_api::cluster::{NodeView, TableRoots, TablesResponse};
-use kanjo_client::{Client, table_name};
+use kanjo_client::Client;
 use kanjo_types::Hash;
 use kanjo_types::membership::{MemberKind, MemberStatus};
 use serde_json::{Value, json};
@@ -261,7 +261,7 @@ fn differences<'a>(answered: &[(&'a str, &'a TableRoots)]) -> Vec<Difference<'a>
             let partitions: Vec<usize> =
                 pairs.filter(|(_, (a, b))| a != b).map(|(at, _)| at).collect();
             if mine.root != theirs.root || mine.rows != theirs.rows || !partitions.is_empty() {
-                let table = table_name(mine.table);
+                let table = mine.table.name();
                 found.push(Difference { node, other, table, partitions });
             }
         }
