@@ -63,11 +63,16 @@ def default(field: Any) -> str:
     return "()" if value == [] else repr(value)
 
 
+def attribute(name: str) -> str:
+    """Returns the Python name of a field."""
+    return name + "_" * keyword.iskeyword(name)
+
+
 def class_lines(name: str, doc: str, fields: list[Any]) -> list[str]:
     """Returns a dataclass, and stores the Python name of each field in its description."""
     lines = ["", DECORATOR, f"class {name}:", f"    {json.dumps(doc, ensure_ascii=False)}"]
     for field in fields:
-        field["attribute"] = field["name"] + "_" * keyword.iskeyword(field["name"])
+        field["attribute"] = attribute(field["name"])
         line = f"    {field['attribute']}: {annotation(field['type'])}"
         line += f" = {default(field)}" if "default" in field else ""
         lines.append(line + (f"  # {field['doc']}" if field.get("doc") else ""))
@@ -119,6 +124,10 @@ def generate() -> dict[Path, str]:
             lines.append(f"{name}: TypeAlias = {target}  # {definition['doc']}")
     for code in definitions["ResultCode"]["variants"] + definitions["Refusal"]["variants"]:
         code["message"] = code["doc"]
+    records = {variant["name"]: variant for variant in definitions["Record"]["variants"]}
+    for name, table in description["tables"].items():
+        key = [(".".join(map(attribute, it["path"])), it["type"]) for it in table.get("key", [])]
+        records[table["record"]] |= {"table": name, "key": key}
     schema = ",\n".join(
         f'"{name}":{json.dumps(without_docs(definition), separators=(",", ":"))}'
         for name, definition in definitions.items()

@@ -1,8 +1,7 @@
-// Generates src/ledger.ts from spec/types.json. With `--check`, fails if the file is out of date.
+// Generates src/ledger.ts and src/proof/tables.ts from spec/types.json. With `--check`, fails if one is out of date.
 import { readFileSync, writeFileSync } from "node:fs";
 
-const target = new URL("../src/ledger.ts", import.meta.url);
-const { types, api } = JSON.parse(readFileSync(new URL("../../../spec/types.json", import.meta.url), "utf8"));
+const { types, api, tables } = JSON.parse(readFileSync(new URL("../../../spec/types.json", import.meta.url), "utf8"));
 const definitions = { ...types, ...api };
 
 /** The TypeScript type of each built-in type and primitive. `codec.ts` has a codec of each name. */
@@ -106,7 +105,8 @@ function translate(name, definition) {
   }
 }
 
-let text = `// Generated from spec/types.json by \`npm run generate\`. Do not edit.\n\nimport * as c from "./codec.js";\n`;
+const HEAD = "// Generated from spec/types.json by `npm run generate`. Do not edit.\n\n";
+let text = `${HEAD}import * as c from "./codec.js";\n`;
 for (const [name, definition] of Object.entries(definitions)) {
   const [type, codec, table = ""] = translate(name, definition);
   text += `\n${table}${comment(definition.doc)}export type ${name} =${type};\n`;
@@ -114,5 +114,36 @@ for (const [name, definition] of Object.entries(definitions)) {
   declared.add(name);
 }
 
-if (!process.argv.includes("--check")) writeFileSync(target, text);
-else if (readFileSync(target, "utf8") !== text) throw new Error("src/ledger.ts is out of date: run `npm run generate`");
+/** Returns the expression of one field of a row key, in hexadecimal. */
+function keyPart({ path, type }) {
+  const value = `row.${path.join(".")}`;
+  if (type in definitions) return `bytesToHex(encode(ledger.${type}, ${value}))`;
+  return `bigEndian(${value}, ${/\d+$/.exec(type)[0] / 8})`;
+}
+
+const names = Object.entries(tables).map(([name, { record }]) => `  ${record}: ${json(name)},`);
+const joined = Object.values(tables).filter(({ key }) => key);
+const tablesText = `${HEAD}import { bytesToHex } from "@noble/hashes/utils.js";
+import { encode } from "../codec.js";
+import * as ledger from "../ledger.js";
+import { bigEndian } from "./table-key.js";
+
+/** The table of each variant of a record. */
+export const TABLES = {
+${names.join("\n")}
+} as const;
+
+/** Returns the parts of a key that is a concatenation of fields, in hexadecimal. */
+export function keyFields(row: Extract<ledger.Record, { table: ${joined.map(({ record }) => json(record)).join(" | ")} }>): string[] {
+  switch (row.table) {
+${joined.map(({ record, key }) => `    case ${json(record)}: return [${key.map(keyPart).join(", ")}];`).join("\n")}
+  }
+}
+`;
+
+for (const [path, content] of Object.entries({ "src/ledger.ts": text, "src/proof/tables.ts": tablesText })) {
+  const target = new URL(`../${path}`, import.meta.url);
+  if (!process.argv.includes("--check")) writeFileSync(target, content);
+  else if (readFileSync(target, "utf8") !== content)
+    throw new Error(`${path} is out of date: run \`npm run generate\``);
+}

@@ -8,6 +8,7 @@ import { digest, idBytes } from "../ids.js";
 import { type LabelSubject, type Record, Role, type RowKey, type Table, type WalletId } from "../ledger.js";
 import type { Address, BridgeDirection, BridgeId, Hash } from "../ledger.js";
 import { bigEndian } from "./table-key.js";
+import { keyFields, TABLES } from "./tables.js";
 
 /** The rows of a table with `from` ≤ key ≤ `to`. */
 export interface KeyRange {
@@ -42,34 +43,14 @@ function subjectOf(subject: LabelSubject): [id: string, kind: string] {
 
 /** Returns the table and the key of a row. */
 export function locate(row: Exclude<Record, { table: "transaction" }>): [Table, RowKey] {
+  return [TABLES[row.table], keyOf(row)];
+}
+
+function keyOf(row: Exclude<Record, { table: "transaction" }>): RowKey {
   switch (row.table) {
-    case "user":
-    case "wallet":
-    case "bundle":
-    case "schedule":
-    case "action":
-    case "claim":
-    case "netting":
-    case "zone_client":
-    case "bridge":
-      return [`${row.table}s`, idKey(row.id)];
-    case "pending":
-      return ["pending_payments", idKey(row.id)];
-    case "quota":
-    case "suspension":
-    case "mirror":
-      return [`${row.table}s`, idKey(row.user)];
-    case "closure":
-      return ["closures", idKey(row.wallet)];
-    case "token":
-      return ["tokens", tokenKey(row.id)];
-    case "wallet_state":
-      return ["wallet_states", balanceKey(row.wallet, row.token)];
-    case "terms":
-      return ["terms", balanceKey(row.wallet, row.token)];
     case "authority": {
       const scope = "token" in row.scope ? `${bigEndian(row.scope.token, 4)}00` : `${idBytes(row.scope.user)}01`;
-      return ["authorities", pad(scope, bigEndian(encode(Role, row.role)[0]!, 1))];
+      return pad(scope, bigEndian(encode(Role, row.role)[0]!, 1));
     }
     case "freeze": {
       const { target } = row;
@@ -79,53 +60,31 @@ export function locate(row: Exclude<Record, { table: "transaction" }>): [Table, 
           : "user" in target
             ? `${idBytes(target.user)}01`
             : `${idBytes(target.wallet)}00`;
-      return ["freezes", pad(owner, bigEndian(row.token, 4))];
+      return pad(owner, bigEndian(row.token, 4));
     }
     case "reversal":
-      return ["reversals", item(row.original, utf8ToBytes("reversal"), bigEndian(row.token, 4))];
+      return item(row.original, utf8ToBytes("reversal"), bigEndian(row.token, 4));
     case "attribute":
-      return ["attributes", idBytes(row.user) + item(utf8ToBytes(`attribute${row.name}`)).slice(0, 32)];
-    case "membership":
-      return ["memberships", pad(bigEndian(row.epoch, 8))];
-    case "relation":
-      return ["relations", pad(bigEndian(row.number, 4))];
-    case "row":
-      return ["rows", row.key];
-    case "netting_account":
-      return ["netting_accounts", pad(idBytes(row.netting), bigEndian(row.number, 2))];
+      return idBytes(row.user) + item(utf8ToBytes(`attribute${row.name}`)).slice(0, 32);
     case "netting_limit": {
       const to = row.to ? `01${idBytes(row.to)}` : `00${NO_ID}`;
-      return ["netting_limits", item(idBytes(row.from), utf8ToBytes("netting limit"), bigEndian(row.token, 4), to)];
+      return item(idBytes(row.from), utf8ToBytes("netting limit"), bigEndian(row.token, 4), to);
     }
     case "label":
-      return ["labels", pad(...subjectOf(row.subject))];
+      return pad(...subjectOf(row.subject));
     case "external_id": {
       const hash = digest("kanjo/ext-id/1", subjectOf(row.subject)[1], utf8ToBytes(row.external_id));
-      return ["external_ids", hash.slice(0, 32) + idBytes(row.namespace)];
+      return hash.slice(0, 32) + idBytes(row.namespace);
     }
     case "refund":
-      return ["refunds", row.payment.slice(0, 56) + bigEndian(Number(row.payment.slice(65)), 4)];
-    case "zone_packet":
-      return ["zone_packets", pad(idBytes(row.packet.source_client), bigEndian(row.slot, 4))];
-    case "zone_receipt":
-      return ["zone_receipts", pad(idBytes(row.packet.destination_client), bigEndian(row.slot, 4))];
-    case "zone_permit":
-      return ["zone_permits", pad(idBytes(row.client), bigEndian(row.token, 4))];
+      return row.payment.slice(0, 56) + bigEndian(Number(row.payment.slice(65)), 4);
     case "binding":
-      return ["bindings", idBytes(row.client).slice(0, 24) + idBytes(row.owner) + bigEndian(row.token, 4)];
-    case "mirror_token":
-      return ["mirror_tokens", tokenKey(row.token)];
+      return idBytes(row.client).slice(0, 24) + idBytes(row.owner) + bigEndian(row.token, 4);
     case "evm_account":
-      return ["evm_accounts", addressKey(row.address)];
-    case "evm_code":
-      return ["evm_code", row.code_hash];
+      return addressKey(row.address);
     case "evm_storage":
-      return ["evm_storage", storageKey(row.address, row.slot)];
-    case "evm_receipt":
-      return ["evm_receipts", row.hash];
-    case "bridge_token":
-      return ["bridge_tokens", pad(idBytes(row.bridge), bigEndian(row.token, 4))];
-    case "bridge_transfer":
-      return ["bridge_transfers", transferKey(row.bridge, row.direction, row.sequence)];
+      return storageKey(row.address, row.slot);
+    default:
+      return pad(...keyFields(row));
   }
 }

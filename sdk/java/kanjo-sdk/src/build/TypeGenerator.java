@@ -20,7 +20,7 @@ import tools.jackson.databind.json.JsonMapper;
  * as {@code java TypeGenerator.java TYPES_JSON OUTPUT_DIRECTORY}.
  *
  * <p>A struct becomes a record, an enum without content a Java enum, and any other enum a sealed
- * interface. Aliases are replaced by their definitions.
+ * interface. Aliases are replaced by their definitions. The tables become org.kanjo.proof.RowVersion.
  */
 final class TypeGenerator {
   /** A Java type and the expression of its codec. */
@@ -65,6 +65,7 @@ final class TypeGenerator {
         written.add(write(output.resolve(packages.get(name).replace('.', '/')).resolve(className(name) + ".java"), source));
       }
     }
+    written.add(write(output.resolve("org/kanjo/proof/RowVersion.java"), rowVersion(description.get("tables"))));
     try (var files = Files.walk(output)) {
       for (Path obsolete : files.filter(file -> Files.isRegularFile(file) && !written.contains(file)).toList()) {
         Files.delete(obsolete);
@@ -96,6 +97,38 @@ final class TypeGenerator {
     };
     String header = "// Generated from spec/types.json.\npackage " + packages.get(name) + ";\n\nimport org.kanjo.codec.*;\n";
     return body == null ? null : header + join(imports.stream().sorted().toList(), "", it -> "import " + it + ";\n") + "\n" + body;
+  }
+
+  private String rowVersion(JsonNode tables) {
+    var cases = new StringBuilder();
+    tables.forEachEntry((name, table) -> {
+      String type = table.get("type").asString();
+      String key = table.has("key") ? join(table.get("key").valueStream().toList(), ", ", this::keyPart) : "RowId.computedKey(it)";
+      boolean hasLinks = definitions.get(type).get("fields").valueStream().anyMatch(it -> it.get("name").asString().equals("links"));
+      cases.append("    if (record instanceof %s it) return new RowVersion(RowId.padded(Table.%s, %s), %s);\n".formatted(type,
+          name.toUpperCase(Locale.ROOT), key, hasLinks ? "it.links()" : "new Links(it.version(), it.previous(), it.transaction())"));
+    });
+    return """
+        // Generated from spec/types.json.
+        package org.kanjo.proof;
+
+        import org.kanjo.types.*;
+
+        /** The row of which a record is a version, and the record's links. */
+        record RowVersion(RowId row, Links links) {
+          static RowVersion of(LedgerRecord record) {
+        %s    throw new ProofException("wrong_record", "the record is not a row of a table");
+          }
+        }
+        """.formatted(cases);
+  }
+
+  /** Returns the expression of the bytes of one field in a row key. */
+  private String keyPart(JsonNode field) {
+    String value = "it" + join(field.get("path").valueStream().toList(), "", name -> "." + fieldName(name.asString()) + "()");
+    String type = field.get("type").asString();
+    return definitions.containsKey(type) ? "%s.CODEC.encode(%s)".formatted(type, value)
+        : "RowId.bigEndian(%s, %s)".formatted(value, Integer.parseInt(type.replaceAll("\\D", "")) / 8);
   }
 
   private String id(String name, JsonNode definition) {
@@ -215,8 +248,7 @@ final class TypeGenerator {
   }
 
   private Field field(String json, JsonNode field) {
-    String name = json.charAt(0) + camel(json).substring(1);
-    return new Field(json, SourceVersion.isKeyword(name) ? name + "_" : name, type(field.get("type")), doc(field), field.get("default"),
+    return new Field(json, fieldName(json), type(field.get("type")), doc(field), field.get("default"),
         field.has("omit"), field.get("type").has("option"));
   }
 
@@ -281,6 +313,11 @@ final class TypeGenerator {
   /** Avoids a clash with java.lang.Record and org.kanjo.Account. */
   private static String className(String name) {
     return Map.of("Record", "LedgerRecord", "Account", "JournalAccount").getOrDefault(name, name);
+  }
+
+  private static String fieldName(String json) {
+    String name = json.charAt(0) + camel(json).substring(1);
+    return SourceVersion.isKeyword(name) ? name + "_" : name;
   }
 
   private static String camel(String snake) {

@@ -1,9 +1,10 @@
 """Row keys, record hashes, and the checks of rows, ranges and receipts against a header."""
 
 from collections.abc import Sequence
+from operator import attrgetter
 
 from .. import types as t
-from ..codec import to_bytes
+from ..codec import _SCHEMA, to_bytes
 from ..errors import ProofError
 from ..ids import digest
 from ._merkle import blind, partition_of, require, root_from_path, state_root
@@ -11,26 +12,8 @@ from ._merkle import blind, partition_of, require, root_from_path, state_root
 ZERO = "0" * 64
 Row = tuple[t.Table, t.RowKey]
 
-# The tables whose key is just an id: the table, the field and the field's type.
-_KEYED_BY_ID: dict[type, tuple[t.Table, str, str]] = {
-    t.UserRecord: ("users", "id", "UserId"),
-    t.WalletRecord: ("wallets", "id", "WalletId"),
-    t.PendingRecord: ("pending_payments", "id", "PendingId"),
-    t.BundleRecord: ("bundles", "id", "BundleId"),
-    t.ScheduleRecord: ("schedules", "id", "ScheduleId"),
-    t.ActionRecord: ("actions", "id", "ActionId"),
-    t.ClaimRecord: ("claims", "id", "ClaimId"),
-    t.RowRecord: ("rows", "key", "Hash"),
-    t.NettingRecord: ("nettings", "id", "NettingId"),
-    t.QuotaRecord: ("quotas", "user", "UserId"),
-    t.SuspensionRecord: ("suspensions", "user", "UserId"),
-    t.ClosureRecord: ("closures", "wallet", "WalletId"),
-    t.ClientRecord: ("zone_clients", "id", "ClientId"),
-    t.MirrorRecord: ("mirrors", "user", "UserId"),
-    t.EvmCodeRecord: ("evm_code", "code_hash", "Hash"),
-    t.EvmReceiptRecord: ("evm_receipts", "hash", "Hash"),
-    t.BridgeRecord: ("bridges", "id", "BridgeId"),
-}
+# For each class of record: its table, and the path and type of the fields that its key joins.
+_TABLES = {getattr(t, it["class"]): it for it in _SCHEMA["Record"]["variants"] if "table" in it}
 
 
 def padded(*parts: bytes) -> t.RowKey:
@@ -62,81 +45,62 @@ def _evm_key(value: str, kind: str) -> t.RowKey:
     return digest("kanjo/evm-key/1", to_bytes(value, kind)).hex()
 
 
-def _zone_key(client: t.ClientId, number: int) -> t.RowKey:
-    return padded(to_bytes(client, "ClientId"), big_endian(number))
-
-
 def _item(*parts: bytes) -> bytes:
     return digest("kanjo/item/1", *parts)
 
 
 def row_of(record: t.Record) -> Row:
     """Returns the table and key of a record (`spec/format.md`, section 6)."""
+    if isinstance(record, t.TransactionRecord):
+        raise ProofError("wrong_record", "a transaction record is not a row")
+    declaration = _TABLES[type(record)]
+    parts = [_key_part(attrgetter(path)(record), kind) for path, kind in declaration["key"]]
+    return declaration["table"], padded(*parts) if parts else _computed_key(record)
+
+
+def _key_part(value: int | str, kind: str) -> bytes:
+    return big_endian(value, kind) if isinstance(value, int) else to_bytes(value, kind)
+
+
+def _computed_key(record: t.Record) -> t.RowKey:
+    """Returns a key that is not a concatenation of fields."""
     match record:
-        case t.TransactionRecord():
-            raise ProofError("wrong_record", "a transaction record is not a row")
-        case t.TokenRecord():
-            return "tokens", padded(big_endian(record.id))
-        case t.WalletStateRecord():
-            return "wallet_states", state_key(record.wallet, record.token)
-        case t.TermsRecord():
-            return "terms", state_key(record.wallet, record.token)
         case t.AuthorityRecord(scope=t.ScopeToken(value=token)):
-            return "authorities", padded(big_endian(token), b"\0", to_bytes(record.role, "Role"))
+            return padded(big_endian(token), b"\0", to_bytes(record.role, "Role"))
         case t.AuthorityRecord():
             user = to_bytes(record.scope.value, "UserId")
-            return "authorities", padded(user, b"\1", to_bytes(record.role, "Role"))
+            return padded(user, b"\1", to_bytes(record.role, "Role"))
         case t.FreezeRecord():
             target = to_bytes(record.target, "FreezeTarget").ljust(17, b"\0")
-            return "freezes", padded(target[1:], target[:1], big_endian(record.token))
+            return padded(target[1:], target[:1], big_endian(record.token))
         case t.ReversalRecord():
             original = bytes.fromhex(record.original)
-            return "reversals", _item(original, b"reversal", big_endian(record.token)).hex()
+            return _item(original, b"reversal", big_endian(record.token)).hex()
         case t.AttributeRecord():
             name = _item(b"attribute", record.name.encode())
-            return "attributes", padded(to_bytes(record.user, "UserId"), name[:16])
-        case t.Membership():
-            return "memberships", padded(big_endian(record.epoch, "u64"))
-        case t.RelationRecord():
-            return "relations", padded(big_endian(record.number))
-        case t.NettingAccount():
-            netting = to_bytes(record.netting, "NettingId")
-            return "netting_accounts", padded(netting, big_endian(record.number, "u16"))
+            return padded(to_bytes(record.user, "UserId"), name[:16])
         case t.NettingLimit():
             payer, number = to_bytes(record.from_, "WalletId"), big_endian(record.token)
             payee = b"\1" + to_bytes(record.to, "WalletId") if record.to else bytes(17)
-            return "netting_limits", _item(payer, b"netting limit", number, payee).hex()
+            return _item(payer, b"netting limit", number, payee).hex()
         case t.LabelRecord():
             subject = to_bytes(record.subject, "LabelSubject")
-            return "labels", padded(subject[1:17], subject[:1])
+            return padded(subject[1:17], subject[:1])
         case t.ExternalIdRecord():
             kind = to_bytes(record.subject, "LabelSubject")[:1]
             name = digest("kanjo/ext-id/1", kind, record.external_id.encode())
-            return "external_ids", padded(name[:16], to_bytes(record.namespace, "UserId"))
+            return padded(name[:16], to_bytes(record.namespace, "UserId"))
         case t.RefundRecord():
             payment = to_bytes(record.payment, "PaymentId")
-            return "refunds", padded(payment[:28], payment[32:][::-1])
-        case t.PacketRecord():
-            return "zone_packets", _zone_key(record.packet.source_client, record.slot)
-        case t.PacketReceipt():
-            return "zone_receipts", _zone_key(record.packet.destination_client, record.slot)
-        case t.ZonePermitRecord():
-            return "zone_permits", _zone_key(record.client, record.token)
+            return padded(payment[:28], payment[32:][::-1])
         case t.BindingRecord():
             client, owner = to_bytes(record.client, "ClientId"), to_bytes(record.owner, "UserId")
-            return "bindings", padded(client[:12], owner, big_endian(record.token))
-        case t.MirrorTokenRecord():
-            return "mirror_tokens", padded(big_endian(record.token))
+            return padded(client[:12], owner, big_endian(record.token))
         case t.EvmAccountRecord():
-            return "evm_accounts", _evm_key(record.address, "Address")
+            return _evm_key(record.address, "Address")
         case t.EvmStorageRecord():
-            return "evm_storage", storage_key(record.address, record.slot)
-        case t.BridgeTokenRecord(bridge=bridge):
-            return "bridge_tokens", padded(to_bytes(bridge, "BridgeId"), big_endian(record.token))
-        case t.BridgeTransferRecord(bridge=bridge):
-            return "bridge_transfers", transfer_key(bridge, record.direction, record.sequence)
-    table, field, type_name = _KEYED_BY_ID[type(record)]
-    return table, padded(to_bytes(getattr(record, field), type_name))
+            return storage_key(record.address, record.slot)
+    raise ProofError("wrong_record", f"the key of a {type(record).__name__} is unknown")
 
 
 def links_of(record: t.Record) -> t.Links:
