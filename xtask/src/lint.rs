@@ -3,7 +3,7 @@
 use crate::process::{cargo, run};
 use crate::report::Results;
 use crate::workspace::Package;
-use crate::{compile, layers, modules, tools};
+use crate::{compile, layers, modules, tools, wildcards};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,6 +18,7 @@ const CODE_COLUMNS_MAX: usize = 140;
 pub fn without_clippy(results: &mut Results) -> Result<()> {
     results.count(modules::check())?;
     results.count(layers::check())?;
+    results.count(wildcards::check())?;
     results.count(format(None))?;
     results.count(compile::check_features())?;
     // `advisories` is left out: it downloads a database, and its verdict changes without a commit.

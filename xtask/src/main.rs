@@ -19,6 +19,7 @@ mod sdks;
 mod tools;
 mod types;
 mod web;
+mod wildcards;
 mod workspace;
 
 use anyhow::{Context, Result};

@@ -1,6 +1,6 @@
-//! The module order lint of `kanjo-node`.
+//! The module order lint.
 //!
-//! The table in the crate's documentation lists its top-level modules, and each may import only
+//! The table in a crate's documentation lists its top-level modules, and each may import only
 //! those listed before it. A total order admits no cycle, so this also keeps the modules acyclic.
 
 use crate::lint::rust_files;
@@ -8,12 +8,19 @@ use anyhow::{Result, ensure};
 use std::fs;
 use std::path::Path;
 
-const SOURCES: &str = "crates/node/src";
+/// The sources of the crates that document an order.
+const SOURCES: &[&str] = &["crates/core/types/src", "crates/node/src"];
 
-/// Returns the modules in the first column of the crate documentation's table, in order.
+/// Returns the layers in the first column of the crate documentation's table, in order. A layer is
+/// one module, or several that are joined by `+` and may import each other.
 fn documented_order(lib: &str) -> Vec<&str> {
     let cells = lib.lines().filter_map(|line| line.strip_prefix("//! |")?.split('|').next());
-    cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
+    cells.flat_map(|cell| cell.split(',')).collect()
+}
+
+/// Returns the position of a module's layer.
+fn layer_of(order: &[&str], module: &str) -> Option<usize> {
+    order.iter().position(|layer| layer.contains(&format!("`{module}`")))
 }
 
 /// Returns the top-level names that a line of code refers to. `depth` is the number of `super`s
@@ -22,9 +29,11 @@ fn imports(line: &str, depth: usize) -> impl Iterator<Item = &str> {
     let code = if line.trim_start().starts_with("//") { "" } else { line };
     let is_name = |c: char| c.is_alphanumeric() || c == '_';
     let root = "super::".repeat(depth);
-    code.split(move |c: char| !is_name(c) && c != ':').filter_map(move |path| {
+    code.split(move |c: char| !is_name(c) && c != ':' && c != '!').filter_map(move |path| {
+        let path = path.trim_start_matches('!');
         let path = path.strip_prefix("crate::").or_else(|| path.strip_prefix(&root))?;
-        path.split(':').next()
+        // An exported macro is at the crate root, in no module.
+        path.split(':').next().filter(|name| !name.ends_with('!'))
     })
 }
 
@@ -33,7 +42,7 @@ fn violations(order: &[&str], path: &Path, source: &str) -> Vec<String> {
     let file = path.with_extension("");
     let modules: Vec<_> = file.iter().filter(|name| *name != "mod").collect();
     let module = modules.first().and_then(|name| name.to_str()).unwrap_or_default();
-    let Some(position) = order.iter().position(|known| *known == module) else {
+    let Some(position) = layer_of(order, module) else {
         return vec![format!("{}: module {module} is missing from the table", path.display())];
     };
     let (mut violations, mut depth) = (Vec::new(), modules.len());
@@ -41,7 +50,7 @@ fn violations(order: &[&str], path: &Path, source: &str) -> Vec<String> {
         // The inline test module is the last item of its file.
         depth += usize::from(line.ends_with("mod tests {"));
         for target in imports(line, depth) {
-            let problem = match order.iter().position(|known| *known == target) {
+            let problem = match layer_of(order, target) {
                 Some(other) if other <= position => continue,
                 Some(_) => format!("{module} must not import {target}"),
                 None => "name one top-level module in each import".to_owned(),
@@ -52,14 +61,19 @@ fn violations(order: &[&str], path: &Path, source: &str) -> Vec<String> {
     violations
 }
 
-/// Fails if a module of the node imports one that is documented after it.
+/// Fails if a module imports one that is documented after it.
 pub fn check() -> Result<()> {
-    let lib_path = Path::new(SOURCES).join("lib.rs");
+    SOURCES.iter().copied().try_for_each(check_crate)
+}
+
+fn check_crate(sources: &str) -> Result<()> {
+    let lib_path = Path::new(sources).join("lib.rs");
     let lib = fs::read_to_string(&lib_path)?;
     let order = documented_order(&lib);
+    let roots = [lib_path.clone(), lib_path.with_file_name("main.rs")];
     let mut found = Vec::new();
-    for path in rust_files(Path::new(SOURCES))?.into_iter().filter(|path| *path != lib_path) {
-        found.extend(violations(&order, path.strip_prefix(SOURCES)?, &fs::read_to_string(&path)?));
+    for path in rust_files(Path::new(sources))?.into_iter().filter(|path| !roots.contains(path)) {
+        found.extend(violations(&order, path.strip_prefix(sources)?, &fs::read_to_string(&path)?));
     }
     ensure!(found.is_empty(), "{}\n(see the table in {})", found.join("\n"), lib_path.display());
     Ok(())
@@ -102,6 +116,13 @@ mod tests {
     fn comments_and_paths_within_a_module_are_allowed() {
         assert!(check("config.rs", "/// [`crate::http`]\nmod tests {\nuse super::*;").is_empty());
         assert!(check("persist/log.rs", "use super::index;\nuse crate::persist::Tip;").is_empty());
+    }
+
+    #[test]
+    fn modules_of_one_layer_may_import_each_other_and_macros() {
+        let order = documented_order("//! | `a` + `b`, `c` | |");
+        let source = "use crate::b::B;\ncrate::expand!(B);\nif !crate::c::f() {}";
+        assert_eq!(violations(&order, Path::new("a.rs"), source), ["a.rs:3: a must not import c"]);
     }
 
     #[test]

@@ -16,6 +16,30 @@
 //! Arrows point to dependencies. `kanjo-store` depends on no other Kanjo crate; the node connects
 //! it to the ledger.
 //!
+//! # Modules
+//! A module imports only those before it in this table, which `cargo xtask lint` enforces. Modules
+//! that are joined by `+` share a layer and import each other, for the reason given.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `invariant`, `fast_path`, `erased_serde`, `wide_integer`, `json` | helpers |
+//! | `outcome`, `sqlstate` | result and refusal codes |
+//! | `codec`, `hash`, `amount` | the canonical encoding, digests and amounts |
+//! | `access` + `signature` + `passkey` | keys; each signature scheme uses the one key type |
+//! | `self_test`, `id`, `idempotency` | known-answer tests, and identifiers |
+//! | `field`, `row_key` | checks of single fields; row keys and version links |
+//! | `relation` + `row` + `expression` | user tables; a definition holds values, which have types |
+//! | `policy`, `label`, `netting`, `contract` | token policies, labels, netting and the EVM |
+//! | `block` + `sub_chain` | headers, which hold sub-blocks and determine the next ones |
+//! | `membership` + `quorum` | the cluster; a membership holds quorums, which count its members |
+//! | `money` + `calendar` + `quota` + `zone` + `bridge` + `record` | tables; see below |
+//! | `transaction` | operations, their stateless aspects, and transactions |
+//! | `genesis`, `governors` | the first state, and the governors' certificates |
+//! | `journal` + `stored` | postings and stored blocks; each is rebuilt from the other |
+//!
+//! The layer of [`Record`] is one because [`money::ReversalEvidence`] holds records of any table,
+//! and those hold the types of `money`.
+//!
 //! # Invariants
 //! - The encoding is canonical: values are equal exactly when their bytes are.
 //!   [`codec::from_bytes`] rejects trailing bytes, and [`transaction::TransactionBody::validate`]

@@ -52,7 +52,7 @@ pub fn deserialize<'de, T: FromStr, D: Deserializer<'de>>(deserializer: D) -> Re
 /// The same JSON form for an `Option<u64>`.
 #[expect(missing_docs, reason = "as in the parent module")]
 pub mod option {
-    use super::{Deserialize, Deserializer, Serialize, Serializer, Wide};
+    use crate::wide_integer::{Deserialize, Deserializer, Serialize, Serializer, Wide};
 
     pub fn serialize<S: Serializer>(value: &Option<u64>, to: S) -> Result<S::Ok, S::Error> {
         value.map(Wide).serialize(to)
@@ -66,7 +66,7 @@ pub mod option {
 /// The same JSON form for the values of a map.
 #[expect(missing_docs, reason = "as in the parent module")]
 pub mod values {
-    use super::{Deserialize, Deserializer, Serializer, Wide};
+    use crate::wide_integer::{Deserialize, Deserializer, Serializer, Wide};
     use std::collections::BTreeMap;
 
     type Map<T> = BTreeMap<String, T>;
