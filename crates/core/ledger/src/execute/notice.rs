@@ -12,7 +12,6 @@ use kanjo_types::membership::{
     Member, MemberStatus, Membership, Notice, NoticeSignature, notice_digest,
 };
 use kanjo_types::quorum::Quorum;
-use kanjo_types::record::Record;
 use kanjo_types::signature::verify;
 use kanjo_types::stored::Entry;
 use kanjo_types::{Hash, Operation, PublicKey};
@@ -35,9 +34,7 @@ impl Ledger {
         let salt = self.membership().epoch;
         let operation = Operation::ApplyNotice { notice: Box::new(notice), signatures };
         let transaction = self.system_transaction(block, salt, operation);
-        let record = Record::Membership(Box::new(next));
-        Ok(self
-            .run_system_transaction(block, position, &transaction, |tx| tx.stage_auxiliary(record)))
+        Ok(self.run_system_transaction(block, position, &transaction, |tx| tx.put(next)))
     }
 }
 

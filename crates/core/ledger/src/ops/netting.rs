@@ -30,8 +30,8 @@ use kanjo_types::netting::{
     NettingTimeouts, SettledObligations,
 };
 use kanjo_types::outcome::ResultCode;
+use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Amount, Hash, NettingId, PublicKey, TokenId, WalletId, codec};
 
 /// Limit on a netting's total holdings. It keeps every balance, plus all that others can owe it,
@@ -71,10 +71,7 @@ pub(crate) fn find_netting<'t>(
     tx: &'t Transaction<'_>,
     id: NettingId,
 ) -> Result<&'t NettingRecord, ResultCode> {
-    match tx.auxiliary_record(Table::Nettings, RowKey::item(id.0)) {
-        Some(Record::Netting(record)) => Ok(record),
-        _ => Err(ResultCode::UnknownNetting),
-    }
+    tx.get(RowKey::item(id.0)).ok_or(ResultCode::UnknownNetting)
 }
 
 pub(crate) fn netting_account<'t>(
@@ -83,10 +80,7 @@ pub(crate) fn netting_account<'t>(
     member: u16,
 ) -> Result<&'t NettingAccount, ResultCode> {
     let key = RowKey::netting_account(id, member);
-    match tx.auxiliary_record(Table::NettingAccounts, key) {
-        Some(Record::NettingAccount(account)) => Ok(account),
-        _ => Err(ResultCode::UnknownNetting),
-    }
+    tx.get(key).ok_or(ResultCode::UnknownNetting)
 }
 
 /// Returns the netting and the account of `member`, whose user must have signed.
@@ -123,38 +117,31 @@ pub(crate) fn create_netting(
         return Err(ResultCode::NettingExists);
     }
     for (number, member) in (0..).zip(members) {
-        tx.stage_auxiliary(Record::NettingAccount(Box::new(NettingAccount {
+        tx.put(NettingAccount {
             netting: id,
             number,
             links: Links::default(),
             member: *member,
             balance: Commitment::ZERO,
             settled_obligations: Vec::new(),
-        })));
+        });
     }
-    stage_netting(
-        tx,
-        NettingRecord {
-            id,
-            links: Links::default(),
-            token,
-            roster,
-            context,
-            members: u16::try_from(members.len()).map_err(|_| ResultCode::LimitExceeded)?,
-            timeouts,
-            held: Amount::ZERO,
-            round: 0,
-            opened_ms: 0,
-            message_counts: vec![0; members.len()],
-            settled: 0,
-            settlement: Hash::ZERO,
-        },
-    );
+    tx.put(NettingRecord {
+        id,
+        links: Links::default(),
+        token,
+        roster,
+        context,
+        members: u16::try_from(members.len()).map_err(|_| ResultCode::LimitExceeded)?,
+        timeouts,
+        held: Amount::ZERO,
+        round: 0,
+        opened_ms: 0,
+        message_counts: vec![0; members.len()],
+        settled: 0,
+        settlement: Hash::ZERO,
+    });
     Ok(())
-}
-
-fn stage_netting(tx: &mut Transaction<'_>, record: NettingRecord) {
-    tx.stage_auxiliary(Record::Netting(Box::new(record)));
 }
 
 pub(crate) fn pay_into_netting(
@@ -175,8 +162,8 @@ pub(crate) fn pay_into_netting(
     netting.held = held.ok_or(ResultCode::BalanceOverflow)?;
     let units = u64::try_from(amount.0).map_err(|_| ResultCode::BalanceOverflow)?;
     account.balance = paid_in(&account.balance, units).ok_or(ResultCode::NettingBalanceChanged)?;
-    stage_netting(tx, netting);
-    tx.stage_auxiliary(Record::NettingAccount(Box::new(account)));
+    tx.put(netting);
+    tx.put(account);
     Ok(())
 }
 
@@ -203,8 +190,8 @@ pub(crate) fn pay_out_of_netting(
     let accounts = (Account::Netting(id), Account::Balance(to));
     let posting = Posting::new(PostingKind::PayOut, netting.token, accounts, amount);
     tx.move_money(Movement::new(MoveReason::OutOfNetting, posting))?;
-    stage_netting(tx, netting);
-    tx.stage_auxiliary(Record::NettingAccount(Box::new(account)));
+    tx.put(netting);
+    tx.put(account);
     Ok(())
 }
 
@@ -219,7 +206,7 @@ pub(crate) fn open_netting_round(
     netting.round += 1;
     netting.opened_ms = tx.time_ms();
     netting.message_counts.fill(0);
-    stage_netting(tx, netting);
+    tx.put(netting);
     Ok(())
 }
 
@@ -240,7 +227,7 @@ pub(crate) fn post_to_netting(
         return Err(ResultCode::TooManyMessages);
     }
     *message_count = if message == LEAVE_MESSAGE { MESSAGES_MAX } else { *message_count + 1 };
-    stage_netting(tx, netting);
+    tx.put(netting);
     Ok(())
 }
 
@@ -278,11 +265,11 @@ pub(crate) fn settle_netting(
                 SettledObligations { to: chain.payee.0, count, total },
             );
         }
-        tx.stage_auxiliary(Record::NettingAccount(Box::new(account)));
+        tx.put(account);
     }
     netting.settled += 1;
     netting.settlement = settlement.root();
-    stage_netting(tx, netting);
+    tx.put(netting);
     Ok(())
 }
 

@@ -4,12 +4,12 @@
 //! cannot change anything.
 
 use crate::state::relation_index::RelationIndex;
-use crate::state::relations::{live, relation_of};
+use crate::state::relations::live;
 use crate::state::rows::{AuxiliaryRow, TokenRow, UserRow, WalletRow};
 use crate::state::{BlockContext, State, partitions};
 use kanjo_types::membership::Membership;
 use kanjo_types::quota::QuotaRecord;
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{AuxiliaryRecord, Record, RowKey, Table};
 use kanjo_types::relation::RelationRecord;
 use kanjo_types::{Address, Hash, RelationId, TokenId, UserId, WalletId};
 
@@ -49,6 +49,10 @@ impl<'a> Committed<'a> {
     pub(crate) fn row(self, table: Table, key: RowKey) -> Option<&'a AuxiliaryRow> {
         // Most tables are empty in most ledgers, and then the key need not be hashed.
         Some(self.0.auxiliary(table)).filter(|rows| !rows.is_empty())?.get(&key)
+    }
+
+    pub(crate) fn get<R: AuxiliaryRecord>(self, key: RowKey) -> Option<&'a R> {
+        self.record(R::TABLE, key).and_then(R::from_record)
     }
 
     pub(crate) fn record(self, table: Table, key: RowKey) -> Option<&'a Record> {
@@ -105,10 +109,7 @@ impl<'a> Committed<'a> {
     }
 
     pub(crate) fn recorded_quota(self, user: UserId) -> QuotaRecord {
-        match self.0.auxiliary(Table::Quotas).get(&RowKey::user(user)).map(|row| &row.record) {
-            Some(Record::Quota(record)) => QuotaRecord::clone(record),
-            _ => QuotaRecord::unused(user),
-        }
+        self.get(RowKey::user(user)).cloned().unwrap_or_else(|| QuotaRecord::unused(user))
     }
 
     /// Returns a relation as it was before this transaction, even if it was dropped, and its row.
@@ -117,7 +118,7 @@ impl<'a> Committed<'a> {
         relation: RelationId,
     ) -> Option<(&'a RelationRecord, &'a AuxiliaryRow)> {
         let row = self.0.auxiliary(Table::Relations).get(&RowKey::relation(relation))?;
-        Some((relation_of(&row.record)?, row))
+        Some((RelationRecord::from_record(&row.record)?, row))
     }
 
     /// Returns a row as it was before this transaction, unless it was deleted.

@@ -6,10 +6,6 @@ use kanjo_types::contract::EvmAccountRecord;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Address, Hash, WalletId};
 
-pub(crate) fn as_account(record: &Record) -> Option<&EvmAccountRecord> {
-    if let Record::EvmAccount(account) = record { Some(account) } else { None }
-}
-
 impl State {
     /// Returns the address of a wallet, or `None` if there is no such wallet.
     #[must_use]
@@ -19,9 +15,7 @@ impl State {
     }
 
     pub(crate) fn recorded_account(&self, address: Address) -> Option<&EvmAccountRecord> {
-        self.committed()
-            .record(Table::EvmAccounts, RowKey::evm_account(address))
-            .and_then(as_account)
+        self.committed().get(RowKey::evm_account(address))
     }
 
     /// Returns the next nonce of an address.

@@ -36,7 +36,8 @@ use crate::state::undo::UndoLog;
 use kanjo_proof::state::Leaf;
 use kanjo_types::membership::Membership;
 use kanjo_types::quota::Quotas;
-use kanjo_types::record::{self, PARTITIONS, Record, RowKey};
+use kanjo_types::record::auxiliary::ClosureRecord;
+use kanjo_types::record::{self, CoreTable, PARTITIONS, RowKey};
 use kanjo_types::{ChainId, Genesis, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -215,27 +216,26 @@ impl State {
     /// Returns whether a wallet is closed.
     #[must_use]
     pub fn is_closed(&self, wallet: WalletId) -> bool {
-        let row = self.auxiliary(record::Table::Closures).get(&RowKey::wallet(wallet));
-        says_closed(row.map(|row| &row.record))
+        self.committed().get::<ClosureRecord>(RowKey::wallet(wallet)).is_some_and(|it| it.closed)
     }
 
     pub(super) fn leaf_group(&self, table: record::Table, slot: Slot) -> LeafGroup {
-        match table {
-            record::Table::Users => self.users.leaf_group(slot),
-            record::Table::Wallets => self.wallets.leaf_group(slot),
-            record::Table::Tokens => self.tokens.leaf_group(slot),
-            record::Table::WalletStates => self.states.leaf_group(slot),
-            _ => self.auxiliary(table).leaf_group(slot),
+        match table.as_core() {
+            Some(CoreTable::Users) => self.users.leaf_group(slot),
+            Some(CoreTable::Wallets) => self.wallets.leaf_group(slot),
+            Some(CoreTable::Tokens) => self.tokens.leaf_group(slot),
+            Some(CoreTable::WalletStates) => self.states.leaf_group(slot),
+            None => self.auxiliary(table).leaf_group(slot),
         }
     }
 
     pub(crate) fn rows_in(&self, table: record::Table, partition: u16) -> usize {
-        match table {
-            record::Table::Users => self.users.rows_in(partition),
-            record::Table::Wallets => self.wallets.rows_in(partition),
-            record::Table::Tokens => self.tokens.rows_in(partition),
-            record::Table::WalletStates => self.states.rows_in(partition),
-            _ => self.auxiliary(table).rows_in(partition),
+        match table.as_core() {
+            Some(CoreTable::Users) => self.users.rows_in(partition),
+            Some(CoreTable::Wallets) => self.wallets.rows_in(partition),
+            Some(CoreTable::Tokens) => self.tokens.rows_in(partition),
+            Some(CoreTable::WalletStates) => self.states.rows_in(partition),
+            None => self.auxiliary(table).rows_in(partition),
         }
     }
 
@@ -246,12 +246,12 @@ impl State {
         table: record::Table,
         partition: u16,
     ) -> Box<dyn Iterator<Item = Leaf> + '_> {
-        match table {
-            record::Table::Users => Box::new(self.users.leaves(partition)),
-            record::Table::Wallets => Box::new(self.wallets.leaves(partition)),
-            record::Table::Tokens => Box::new(self.tokens.leaves(partition)),
-            record::Table::WalletStates => Box::new(self.states.leaves(partition)),
-            _ => Box::new(self.auxiliary(table).leaves(partition)),
+        match table.as_core() {
+            Some(CoreTable::Users) => Box::new(self.users.leaves(partition)),
+            Some(CoreTable::Wallets) => Box::new(self.wallets.leaves(partition)),
+            Some(CoreTable::Tokens) => Box::new(self.tokens.leaves(partition)),
+            Some(CoreTable::WalletStates) => Box::new(self.states.leaves(partition)),
+            None => Box::new(self.auxiliary(table).leaves(partition)),
         }
     }
 }
@@ -263,8 +263,4 @@ fn auxiliary_index(table: record::Table) -> Option<usize> {
 /// Returns all partition numbers.
 pub(crate) fn partitions() -> impl Iterator<Item = u16> {
     (0..).take(PARTITIONS)
-}
-
-pub(crate) fn says_closed(record: Option<&Record>) -> bool {
-    matches!(record, Some(Record::Closure(record)) if record.closed)
 }

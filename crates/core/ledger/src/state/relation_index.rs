@@ -12,7 +12,7 @@
 //! - `changes` holds exactly the rows that were written in a later block than their table's record.
 
 use crate::state::committed::Committed;
-use crate::state::relations::{live, mentioned_items, possible_rows, relation_of, working_rows};
+use crate::state::relations::{live, mentioned_items, possible_rows, working_rows};
 use crate::state::rows::AuxiliaryRow;
 use crate::state::table::Row as _;
 use crate::state::{State, partitions};
@@ -20,7 +20,7 @@ use crate::work::CONSTRAINT_KEY;
 use kanjo_expression::{WorkBudget, unique_key_within};
 use kanjo_types::hash::{self, TAG_ROW_KEY};
 use kanjo_types::invariant::narrow;
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{AuxiliaryRecord as _, Record, RowKey, Table};
 use kanjo_types::relation::{Definition, LeaseState, RelationRecord, UniqueKey, UniqueKind};
 use kanjo_types::row::{RowRecord, Value};
 use kanjo_types::{RelationId, ResultCode, codec};
@@ -331,7 +331,7 @@ impl State {
                 index.count_mentions(None, &stored.record);
             }
             for stored in self.auxiliary(Table::Relations).rows(partition) {
-                let Some(relation) = relation_of(&stored.record) else { continue };
+                let Some(relation) = RelationRecord::from_record(&stored.record) else { continue };
                 index.index_relation(self.committed(), None, relation);
                 if let Some(table) = index.tables.get_mut(&relation.number) {
                     let rows = self

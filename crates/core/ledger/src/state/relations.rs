@@ -2,7 +2,7 @@
 
 use crate::state::State;
 use crate::state::rows::AuxiliaryRow;
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{AuxiliaryRecord as _, Record, RowKey, Table};
 use kanjo_types::relation::{Definition, RelationKind, RelationRecord};
 use kanjo_types::row::{RowRecord, Value, relation_bounds};
 use kanjo_types::{ActionId, BundleId, ClaimId, PendingId, RelationId, ScheduleId};
@@ -32,13 +32,6 @@ pub(crate) fn live(record: &Record) -> Option<&RowRecord> {
     }
 }
 
-pub(crate) fn relation_of(record: &Record) -> Option<&RelationRecord> {
-    match record {
-        Record::Relation(relation) => Some(relation),
-        _ => None,
-    }
-}
-
 /// The length of the text form of an item's id.
 const ITEM_ID_LEN: usize = 36;
 
@@ -62,8 +55,10 @@ pub(crate) fn mentioned_items(record: &Record) -> impl Iterator<Item = (Table, R
     let row = if let Record::Row(row) = record { Some(row) } else { None };
     let values = row.and_then(|row| row.values.as_ref());
     let replaced = row.and_then(|row| row.replaced()).map(|old| &old.values);
-    let columns =
-        relation_of(record).into_iter().flat_map(possible_rows).flat_map(|it| &it.columns);
+    let columns = RelationRecord::from_record(record)
+        .into_iter()
+        .flat_map(possible_rows)
+        .flat_map(|it| &it.columns);
     let added = columns.filter_map(|column| column.added.as_ref());
     values.into_iter().chain(replaced).flatten().chain(added).filter_map(item_of)
 }

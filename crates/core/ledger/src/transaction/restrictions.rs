@@ -1,11 +1,10 @@
 //! What can restrict a wallet: terms, freezes, suspension, closure, and being bound to a zone.
 
-use crate::state::says_closed;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::money::FreezeTarget;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::quota::SuspensionRecord;
-use kanjo_types::record::auxiliary::{ClosureRecord, Freeze, Links};
+use kanjo_types::record::auxiliary::{ClosureRecord, Freeze, FreezeRecord, Links};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::zone::binding::{MirrorTokenRecord, is_zone_wallet_number};
 use kanjo_types::{Amount, TokenId, UserId, WalletId};
@@ -17,13 +16,6 @@ pub(crate) struct Terms {
     pub class: u8,
     pub credit: Amount,
     pub floor: Amount,
-}
-
-pub(crate) fn as_mirror_token(record: &Record) -> Option<&MirrorTokenRecord> {
-    match record {
-        Record::MirrorToken(token) => Some(token),
-        _ => None,
-    }
 }
 
 impl Transaction<'_> {
@@ -47,18 +39,12 @@ impl Transaction<'_> {
         target: FreezeTarget,
         time_ms: u64,
     ) -> Option<Freeze> {
-        match self.auxiliary_record(Table::Freezes, RowKey::freeze(token, target)) {
-            Some(Record::Freeze(record)) => record.at(time_ms),
-            _ => None,
-        }
+        self.get::<FreezeRecord>(RowKey::freeze(token, target))?.at(time_ms)
     }
 
     /// Returns a user's latest suspension or resumption, including pending writes.
     pub(crate) fn suspension(&self, user: UserId) -> Option<&SuspensionRecord> {
-        match self.auxiliary_record(Table::Suspensions, RowKey::user(user))? {
-            Record::Suspension(record) => Some(record),
-            _ => None,
-        }
+        self.get(RowKey::user(user))
     }
 
     pub(crate) fn is_suspended(&self, user: UserId) -> bool {
@@ -67,13 +53,13 @@ impl Transaction<'_> {
 
     /// Like [`State::is_closed`], including this transaction's pending writes.
     pub(crate) fn is_closed(&self, wallet: WalletId) -> bool {
-        says_closed(self.auxiliary_record(Table::Closures, RowKey::wallet(wallet)))
+        self.get::<ClosureRecord>(RowKey::wallet(wallet)).is_some_and(|it| it.closed)
     }
 
     pub(crate) fn stage_closure(&mut self, wallet: WalletId, closed: bool) {
         let (links, since_ms) = (Links::default(), self.time_ms());
         let record = ClosureRecord { wallet, links, closed, since_ms };
-        self.stage_auxiliary(Record::Closure(Box::new(record)));
+        self.put(record);
     }
 
     /// Checks that the wallets are open to ordinary payments in `token`: none is closed or a zone
@@ -90,7 +76,7 @@ impl Transaction<'_> {
     }
 
     pub(crate) fn mirror_token(&self, token: TokenId) -> Option<&MirrorTokenRecord> {
-        self.auxiliary_record(Table::MirrorTokens, RowKey::token(token)).and_then(as_mirror_token)
+        self.get(RowKey::token(token))
     }
 
     /// Checks that the token is no mirror and none of the wallets is a zone wallet.

@@ -7,7 +7,7 @@ use crate::transaction::{OperationResult, Transaction};
 use crate::work;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{Policy, TokenRules};
-use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
+use kanjo_types::record::{AuxiliaryRecord, Record, RowKey, Table, TokenRecord};
 use kanjo_types::zone::client::ClientRecord;
 use kanjo_types::{Access, Amount, ClientId, Hash, TokenId, UserId, WalletId};
 
@@ -110,7 +110,12 @@ impl Transaction<'_> {
         Ok(id)
     }
 
-    /// Returns the latest version of an auxiliary row, including this transaction's pending writes.
+    /// Returns the latest version of an auxiliary row. Its type determines the table.
+    pub(crate) fn get<R: AuxiliaryRecord>(&self, key: RowKey) -> Option<&R> {
+        self.auxiliary_record(R::TABLE, key).and_then(R::from_record)
+    }
+
+    /// Like [`Transaction::get`], for a table that is known only at run time.
     pub(crate) fn auxiliary_record(&self, table: Table, key: RowKey) -> Option<&Record> {
         if !self.writes.auxiliary.is_empty()
             && let Some(write) = self.writes.auxiliary.get(&(table, key))
@@ -125,7 +130,8 @@ impl Transaction<'_> {
     }
 
     /// Stages a new version of an auxiliary row, and charges its weight, work and quotas.
-    pub(crate) fn stage_auxiliary(&mut self, record: Record) {
+    pub(crate) fn put(&mut self, record: impl Into<Record>) {
+        let record = record.into();
         let Some((table, key)) = record.table_and_key() else { return };
         let cost = Cost::of(&record);
         self.writes.weight = self.writes.weight.saturating_add(cost.weight);

@@ -30,7 +30,7 @@ use kanjo_types::bridge::{
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{RowKey, Table};
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Address, Amount, BridgeId, Policy, ResultCode, TokenId, WalletId};
 
@@ -50,29 +50,23 @@ fn new_token(bridge: BridgeId, token: TokenId, limits: BridgeLimits) -> BridgeTo
     BridgeTokenRecord { bridge, token, links, guest: None, limits, outbound, inbound, in_flight }
 }
 
-fn find_bridge(tx: &Transaction<'_>, id: BridgeId) -> Result<Box<BridgeRecord>, ResultCode> {
-    match tx.auxiliary_record(Table::Bridges, RowKey::item(id.0)) {
-        Some(Record::Bridge(bridge)) => Ok(bridge.clone()),
-        _ => Err(ResultCode::UnknownBridge),
-    }
+fn find_bridge(tx: &Transaction<'_>, id: BridgeId) -> Result<BridgeRecord, ResultCode> {
+    tx.get(RowKey::item(id.0)).cloned().ok_or(ResultCode::UnknownBridge)
 }
 
 fn bridged_token(
     tx: &Transaction<'_>,
     bridge: BridgeId,
     token: TokenId,
-) -> Option<Box<BridgeTokenRecord>> {
-    match tx.auxiliary_record(Table::BridgeTokens, RowKey::bridge_token(bridge, token))? {
-        Record::BridgeToken(bridged) => Some(bridged.clone()),
-        _ => None,
-    }
+) -> Option<BridgeTokenRecord> {
+    tx.get(RowKey::bridge_token(bridge, token)).cloned()
 }
 
 fn guest_token(
     tx: &Transaction<'_>,
     bridge: &BridgeRecord,
     contract: Address,
-) -> Option<Box<BridgeTokenRecord>> {
+) -> Option<BridgeTokenRecord> {
     tx.work().add(ROW_SCANNED * bridge.guests.len());
     let mut guests = bridge.guests.iter().filter_map(|token| bridged_token(tx, bridge.id, *token));
     guests.find(|bridged| bridged.guest == Some(contract))
@@ -90,7 +84,7 @@ pub(crate) fn apply_bridge(
             let mut bridge = find_bridge(tx, *bridge)?;
             check_zone_governors(tx)?;
             (bridge.signers, bridge.head) = (signers.clone(), None);
-            tx.stage_auxiliary(Record::Bridge(bridge));
+            tx.put(bridge);
             Ok(())
         }
         BridgeOperation::Allow { bridge, token, limits } => {
@@ -127,7 +121,7 @@ fn register_bridge(
     }
     // An ordinary payment to the escrow could never leave it.
     tx.stage_closure(escrow, true);
-    tx.stage_auxiliary(Record::Bridge(Box::new(BridgeRecord {
+    tx.put(BridgeRecord {
         id,
         links: Links::default(),
         name: name.to_owned(),
@@ -138,7 +132,7 @@ fn register_bridge(
         head: None,
         counters: BridgeCounters::default(),
         guests: Vec::new(),
-    })));
+    });
     Ok(())
 }
 
@@ -162,8 +156,8 @@ fn allow_bridge(
     if rules.is_some_and(|rules| rules.charter.credit) {
         return Err(ResultCode::PolicyForbids);
     }
-    let old = bridged_token(tx, bridge, token).map_or(new_token(bridge, token, limits), |it| *it);
-    tx.stage_auxiliary(Record::BridgeToken(Box::new(BridgeTokenRecord { limits, ..old })));
+    let old = bridged_token(tx, bridge, token).unwrap_or(new_token(bridge, token, limits));
+    tx.put(BridgeTokenRecord { limits, ..old });
     Ok(())
 }
 
@@ -185,8 +179,8 @@ fn list_guest(
     let token = tx.stage_new_token(description, issuer, &Policy::default())?;
     let record = BridgeTokenRecord { guest: Some(contract), ..new_token(id, token, limits) };
     bridge.guests.push(token);
-    tx.stage_auxiliary(Record::Bridge(bridge));
-    tx.stage_auxiliary(Record::BridgeToken(Box::new(record)));
+    tx.put(bridge);
+    tx.put(record);
     Ok(())
 }
 
@@ -225,8 +219,8 @@ fn send_outbound(
         bridge_posting(&transfer, token, accounts),
     ))?;
     bridged.in_flight.0 += amount.0;
-    tx.stage_auxiliary(Record::Bridge(bridge));
-    tx.stage_auxiliary(Record::BridgeToken(bridged));
-    tx.stage_auxiliary(Record::BridgeTransfer(Box::new(transfer)));
+    tx.put(bridge);
+    tx.put(bridged);
+    tx.put(transfer);
     Ok(())
 }

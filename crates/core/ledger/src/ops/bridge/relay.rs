@@ -17,8 +17,8 @@ use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
 use kanjo_types::bridge::{BridgeRecord, BridgeTransferRecord, ForeignBlock, SIGNATURE_BYTES};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::Account::{Balance, Issuance, Reserved};
+use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::transaction::NUMBER_MAX;
 use kanjo_types::{Amount, BridgeId, Hash, ResultCode, TokenId, WalletId};
 
@@ -74,7 +74,7 @@ pub(super) fn relay_batch(
         }
     }
     if (bridge.head, bridge.counters) != before {
-        tx.stage_auxiliary(Record::Bridge(bridge));
+        tx.put(bridge);
     }
     Ok(())
 }
@@ -86,10 +86,7 @@ fn finish_outbound(
     acknowledgement: &Acknowledgement,
 ) -> OperationResult {
     let key = RowKey::bridge_transfer(bridge.id, Outbound, acknowledgement.sequence);
-    let sent = tx.auxiliary_record(Table::BridgeTransfers, key).cloned();
-    let Some(Record::BridgeTransfer(mut sent)) = sent else {
-        return Err(ResultCode::BridgeSequence);
-    };
+    let mut sent: BridgeTransferRecord = tx.get(key).cloned().ok_or(ResultCode::BridgeSequence)?;
     let result = *sent.result.insert(acknowledgement.result().ok_or(ResultCode::InvalidPacket)?);
     let (token, wallet) = guaranteed(sent.token.zip(sent.wallet), "a wallet has sent a token");
     let mut bridged = guaranteed(bridged_token(tx, bridge.id, token), "a token stays listed");
@@ -104,8 +101,8 @@ fn finish_outbound(
         let posting = bridge_posting(&sent, token, (Reserved(bridge.escrow), to));
         tx.move_guaranteed(Movement::new(MoveReason::BridgeOutcome, posting));
     }
-    tx.stage_auxiliary(Record::BridgeToken(bridged));
-    tx.stage_auxiliary(Record::BridgeTransfer(sent));
+    tx.put(bridged);
+    tx.put(sent);
     Ok(())
 }
 
@@ -130,7 +127,7 @@ fn receive_inbound(tx: &mut Transaction<'_>, bridge: &BridgeRecord, packet: &Pac
     if let Err(code) = tx.atomically(|tx| pay_inbound(tx, bridge, &transfer)) {
         transfer.result = Some(code);
     }
-    tx.stage_auxiliary(Record::BridgeTransfer(Box::new(transfer)));
+    tx.put(transfer);
 }
 
 /// Returns the token of an inbound denomination.
@@ -173,6 +170,6 @@ fn pay_inbound(
     tx.owner_of(to).ok_or(ResultCode::UnknownTargetWallet)?;
     let posting = bridge_posting(transfer, token, (from, Balance(to)));
     tx.move_money(Movement::new(MoveReason::BridgeInbound, posting))?;
-    tx.stage_auxiliary(Record::BridgeToken(bridged));
+    tx.put(bridged);
     Ok(())
 }

@@ -48,7 +48,7 @@ pub(crate) fn publish_outcome(tx: &mut Transaction<'_>, order: OrderId, outcome:
     let slot = facade::order_slot(order);
     if tx.settings().contracts.is_some() && !tx.committed().storage(Address::LEDGER, slot).is_zero()
     {
-        tx.stage_auxiliary(facade::order_record(order, Some(outcome)));
+        tx.put(facade::order_record(order, Some(outcome)));
     }
 }
 
@@ -58,7 +58,7 @@ impl Host for LedgerHost<'_, '_> {
     }
 
     fn write(&mut self, record: Record) {
-        self.tx.stage_auxiliary(record);
+        self.tx.put(record);
     }
 
     fn token(&self, token: TokenId) -> Option<&TokenRecord> {

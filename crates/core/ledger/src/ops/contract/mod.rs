@@ -12,7 +12,6 @@ mod state_tests;
 
 use crate::ops::contract::address::{open_address, stage_keyless_user};
 use crate::ops::contract::host::with_host;
-use crate::state::contracts::as_account;
 use crate::transaction::write_set::ContractTrace;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_evm::{Environment, EthereumTransaction, GasBudget, Message, Outcome};
@@ -22,7 +21,7 @@ use kanjo_types::contract::{
 };
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{Record, RowKey};
 use kanjo_types::{Address, ResultCode, codec};
 
 /// The work of a unit of gas. A block takes no further transaction after about 4,000,000 gas.
@@ -30,7 +29,7 @@ const GAS_WORK: u64 = 4;
 
 /// Returns an account, including this transaction's pending writes.
 fn find_account<'t>(tx: &'t Transaction<'_>, address: Address) -> Option<&'t EvmAccountRecord> {
-    tx.auxiliary_record(Table::EvmAccounts, RowKey::evm_account(address)).and_then(as_account)
+    tx.get(RowKey::evm_account(address))
 }
 
 fn is_contract(tx: &Transaction<'_>, address: Address) -> bool {
@@ -138,7 +137,7 @@ pub(crate) fn finish_calls(
         Record::EvmReceipt(Box::new(EvmReceiptRecord { hash, links, result, calls }))
     };
     let (result, operation) = failure.or_else(|| {
-        tx.stage_auxiliary(receipt(ResultCode::Ok, calls));
+        tx.put(receipt(ResultCode::Ok, calls));
         tx.check_limits().err().map(|code| (code, last.operation))
     })?;
     if operation == last.operation {
@@ -147,9 +146,9 @@ pub(crate) fn finish_calls(
             stage_keyless_user(tx, address, 0);
             let (nonce, code_hash, ether) = (last.nonce + 1, None, None);
             let account = EvmAccountRecord { address, links, nonce, code_hash, ether };
-            tx.stage_auxiliary(Record::EvmAccount(Box::new(account)));
+            tx.put(account);
         }
-        tx.stage_auxiliary(receipt(result, vec![last]));
+        tx.put(receipt(result, vec![last]));
     }
     Some((result, operation))
 }

@@ -18,6 +18,7 @@ use alloy_trie::root::{state_root_unhashed, storage_root_unhashed};
 use alloy_trie::{KECCAK_EMPTY, TrieAccount};
 use kanjo_evm::{Environment, EthereumTransaction, GasBudget, Host, to_alloy, word};
 use kanjo_types::contract::{EvmAccountRecord, EvmCodeRecord, EvmStorageRecord};
+use kanjo_types::record::AuxiliaryRecord as _;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::{Address, Hash, Record, Table, TransactionId};
 use revm::context::{BlockEnv, CfgEnv, TxEnv};
@@ -64,7 +65,8 @@ fn load(host: &mut dyn Host, accounts: &Value) {
 
 fn state_root(ledger: &Ledger) -> B256 {
     let rows = |table| partitions().flat_map(move |it| ledger.auxiliary(table).rows(it));
-    let accounts = rows(Table::EvmAccounts).filter_map(|row| super::as_account(&row.record));
+    let accounts =
+        rows(Table::EvmAccounts).filter_map(|row| EvmAccountRecord::from_record(&row.record));
     let existing = accounts.filter(|it| (it.nonce, it.code_hash, it.ether) != (0, None, None));
     state_root_unhashed(existing.map(|account| {
         let slots = rows(Table::EvmStorage).filter_map(|row| match &row.record {

@@ -14,7 +14,6 @@ use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::{AdminAction, FreezeTarget, Grant, ReversalEvidence, Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ClawbackPolicy, Policy, ScheduledPolicy, TokenRules};
-use kanjo_types::record::Record;
 use kanjo_types::record::auxiliary::{ActionRecord, Freeze, FreezeRecord, Links, TermsRecord};
 use kanjo_types::{Access, TokenId, UserId, WalletId};
 
@@ -173,14 +172,14 @@ fn stage_freeze(
     target: FreezeTarget,
     freeze: Option<Freeze>,
 ) {
-    tx.stage_auxiliary(Record::Freeze(Box::new(FreezeRecord {
+    tx.put(FreezeRecord {
         token,
         target,
         links: Links::default(),
         freeze,
         action: action.id,
         reason: action.reason.clone(),
-    })));
+    });
 }
 
 fn set_terms(tx: &mut Transaction<'_>, action: &ActionRecord) {
@@ -188,7 +187,7 @@ fn set_terms(tx: &mut Transaction<'_>, action: &ActionRecord) {
     else {
         return;
     };
-    tx.stage_auxiliary(Record::Terms(Box::new(TermsRecord {
+    tx.put(TermsRecord {
         wallet,
         token,
         links: Links::default(),
@@ -197,7 +196,7 @@ fn set_terms(tx: &mut Transaction<'_>, action: &ActionRecord) {
         credit,
         floor,
         action: action.id,
-    })));
+    });
 }
 
 /// Changes a token's policy. The change is immediate if it is in no respect stricter for

@@ -22,7 +22,7 @@ use kanjo_types::money::{ActionRequest, AdminAction, Grant, ReversalEvidence, Ro
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, AuthorityRecord, Links};
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{ActionId, Hash, UserId};
 
 /// The holders of a role, how many of them must approve an action, and the delay before it then
@@ -68,14 +68,14 @@ pub(crate) fn set_guardians(
 
 /// Assigns a role to new holders.
 pub(crate) fn stage_grant(tx: &mut Transaction<'_>, scope: Scope, grant: &Grant, delay_ms: u64) {
-    tx.stage_auxiliary(Record::Authority(Box::new(AuthorityRecord {
+    tx.put(AuthorityRecord {
         scope,
         role: grant.role,
         links: Links::default(),
         holders: grant.holders.clone(),
         threshold: grant.threshold,
         delay_ms,
-    })));
+    });
 }
 
 fn role_holders(tx: &Transaction<'_>, scope: Scope, role: Role) -> Option<RoleHolders> {
@@ -210,10 +210,7 @@ pub(crate) fn finish_action(tx: &mut Transaction<'_>, action: ActionId) -> Opera
 }
 
 fn action_record<'t>(tx: &'t Transaction<'_>, action: ActionId) -> Option<&'t ActionRecord> {
-    match tx.auxiliary_record(Table::Actions, RowKey::item(action.0)) {
-        Some(Record::Action(record)) => Some(record),
-        _ => None,
-    }
+    tx.get(RowKey::item(action.0))
 }
 
 /// Stages a new version of an action, linked to the related records as they were before this
@@ -226,7 +223,7 @@ fn stage_action(tx: &mut Transaction<'_>, mut record: ActionRecord) {
         Scope::Token(token) => tx.committed().token(token).map_or(Hash::ZERO, |row| row.hash()),
         Scope::User(_) => Hash::ZERO,
     };
-    tx.stage_auxiliary(Record::Action(Box::new(record)));
+    tx.put(record);
 }
 
 /// Returns the record of a role's holders as it was before this transaction. Like new keys, new
@@ -239,15 +236,7 @@ pub(crate) fn authority_record<'t>(
 ) -> Option<&'t AuthorityRecord> {
     let key = RowKey::authority(scope, role);
     let is_new = matches!(scope, Scope::Token(token) if tx.committed().token(token).is_none());
-    let record = if is_new {
-        tx.auxiliary_record(Table::Authorities, key)
-    } else {
-        tx.committed().row(Table::Authorities, key).map(|row| &row.record)
-    };
-    match record {
-        Some(Record::Authority(record)) => Some(record),
-        _ => None,
-    }
+    if is_new { tx.get(key) } else { tx.committed().get(key) }
 }
 
 /// Returns the holders of a role. Without an authority record, a token's roles are held by its

@@ -24,7 +24,7 @@ pub(crate) fn set_attribute(
         custodian: custodian.ok_or(ResultCode::NotCustodian)?,
         erased_ms: None,
     };
-    tx.stage_auxiliary(Record::Attribute(Box::new(record)));
+    tx.put(record);
     Ok(())
 }
 
@@ -50,6 +50,6 @@ pub(crate) fn erase_attribute(
     }
     let mut erased = record.clone();
     erased.erased_ms = Some(tx.time_ms());
-    tx.stage_auxiliary(Record::Attribute(erased));
+    tx.put(Record::Attribute(erased));
     Ok(())
 }

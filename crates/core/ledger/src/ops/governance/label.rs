@@ -38,10 +38,7 @@ fn stage_label(
     label: Label<'_>,
 ) -> OperationResult {
     let sponsor = tx.sponsor_of(&holder).ok_or(ResultCode::UnknownUser)?;
-    let old = match tx.auxiliary_record(Table::Labels, RowKey::label(subject)) {
-        Some(Record::Label(old)) => Some(old),
-        _ => None,
-    };
+    let old = tx.get::<LabelRecord>(RowKey::label(subject));
     let is_sponsors = old.is_some_and(|old| old.namespace == sponsor);
     if author != sponsor && (author != holder || is_sponsors) {
         return Err(ResultCode::NotLabeller);
@@ -59,7 +56,7 @@ fn stage_label(
         category: label.category.map(str::to_owned),
         metadata: label.metadata.clone(),
     };
-    tx.stage_auxiliary(Record::Label(Box::new(record)));
+    tx.put(record);
     Ok(())
 }
 
@@ -75,6 +72,6 @@ fn assign_external_id(
     }
     let (external_id, links) = (external_id.to_owned(), Links::default());
     let record = ExternalIdRecord { namespace, external_id, links, subject };
-    tx.stage_auxiliary(Record::ExternalId(Box::new(record)));
+    tx.put(record);
     Ok(())
 }

@@ -373,6 +373,6 @@ pub(crate) fn change_membership(
     if !next.is_quorum(|_| true) {
         return Err(ResultCode::QuorumFloor);
     }
-    tx.stage_auxiliary(Record::Membership(Box::new(next)));
+    tx.put(next);
     Ok(())
 }

@@ -10,7 +10,6 @@ use kanjo_types::UserId;
 use kanjo_types::money::Reason;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::quota::SuspensionRecord;
-use kanjo_types::record::Record;
 use kanjo_types::record::auxiliary::Links;
 
 /// Suspends or resumes a user, from the next transaction on.
@@ -33,14 +32,14 @@ pub(crate) fn set_suspended(
     if find_mirror(tx, user).is_some_and(|mirror| mirror.suspended) {
         return Err(ResultCode::MirrorUser);
     }
-    tx.stage_auxiliary(Record::Suspension(Box::new(SuspensionRecord {
+    tx.put(SuspensionRecord {
         user,
         links: Links::default(),
         suspended,
         since_ms: tx.time_ms(),
         operator,
         reason: reason.clone(),
-    })));
+    });
     touch_bindings_of(tx, user)
 }
 

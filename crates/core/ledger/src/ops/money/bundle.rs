@@ -10,8 +10,8 @@ use crate::work::{OPERATION, ROW_SCANNED};
 use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::money::{Condition, Leg};
 use kanjo_types::outcome::ResultCode;
+use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{BundleParty, BundleRecord, BundleStatus, Links};
-use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{BundleId, Hash, UserId};
 
 /// Checks a condition against the state at this point of the transaction. Writes nothing.
@@ -124,16 +124,13 @@ pub(crate) fn agree_bundle(tx: &mut Transaction<'_>, bundle: BundleId) -> Operat
 pub(crate) fn decline_bundle(tx: &mut Transaction<'_>, bundle: BundleId) -> OperationResult {
     let bundle = open_bundle(tx, bundle)?;
     let declined = BundleRecord { status: BundleStatus::Declined, ..bundle };
-    tx.stage_auxiliary(Record::Bundle(Box::new(declined)));
+    tx.put(declined);
     Ok(())
 }
 
 /// Returns the bundle `id`, provided that it is open and a signer is one of its parties.
 fn open_bundle(tx: &Transaction<'_>, id: BundleId) -> Result<BundleRecord, ResultCode> {
-    let record = tx.auxiliary_record(Table::Bundles, RowKey::item(id.0));
-    let Some(Record::Bundle(bundle)) = record else {
-        return Err(ResultCode::UnknownBundle);
-    };
+    let bundle: &BundleRecord = tx.get(RowKey::item(id.0)).ok_or(ResultCode::UnknownBundle)?;
     if !bundle.parties.iter().any(|party| tx.signed_by(&party.user)) {
         return Err(ResultCode::NotParty);
     }
@@ -160,6 +157,6 @@ fn pay_when_agreed(tx: &mut Transaction<'_>, mut bundle: BundleRecord) -> Operat
         }
         bundle.status = BundleStatus::Done;
     }
-    tx.stage_auxiliary(Record::Bundle(Box::new(bundle)));
+    tx.put(bundle);
     Ok(())
 }

@@ -9,8 +9,8 @@ use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
+use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{ClaimRecord, Links};
-use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{ActionId, Amount, ClaimId, TokenId, WalletId};
 
 /// An amount that one wallet owes another.
@@ -39,15 +39,12 @@ pub(crate) fn settle_claim(tx: &mut Transaction<'_>, claim: ClaimId) -> Operatio
     let posting = Posting::new(PostingKind::Claim, token, accounts, paid);
     tx.move_money(Movement::new(MoveReason::Reversal, posting.with_item(Item::Claim(claim))))?;
     record.paid = Amount(record.paid.0.saturating_add(paid.0));
-    tx.stage_auxiliary(Record::Claim(Box::new(record)));
+    tx.put(record);
     Ok(())
 }
 
 fn claim_record<'t>(tx: &'t Transaction<'_>, claim: ClaimId) -> Option<&'t ClaimRecord> {
-    match tx.auxiliary_record(Table::Claims, RowKey::item(claim.0)) {
-        Some(Record::Claim(record)) => Some(record),
-        _ => None,
-    }
+    tx.get(RowKey::item(claim.0))
 }
 
 /// Creates a claim for each debt.
@@ -61,7 +58,7 @@ pub(crate) fn create_claims(
         let amount = Amount(debt.amount);
         let claims = tx.claims_mut(debt.debtor, token);
         *claims = claims.checked_add(amount).ok_or(ResultCode::BalanceOverflow)?;
-        tx.stage_auxiliary(Record::Claim(Box::new(ClaimRecord {
+        tx.put(ClaimRecord {
             id: ClaimId::derive(tx.id(), tx.operation(), part),
             links: Links::default(),
             token,
@@ -70,7 +67,7 @@ pub(crate) fn create_claims(
             amount,
             paid: Amount::ZERO,
             action,
-        })));
+        });
     }
     Ok(())
 }

@@ -16,8 +16,8 @@ use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::CHAIN_MAX;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
+use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{Links, PendingRecord, PendingStatus};
-use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Amount, Operation, PendingId};
 
 pub(crate) fn hold(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
@@ -57,7 +57,7 @@ pub(crate) fn hold(tx: &mut Transaction<'_>, operation: &Operation) -> Operation
     let accounts = (Account::Balance(*from), Account::Reserved(*from));
     let hold = movement(&pending, (MoveReason::Hold, PostingKind::Hold), accounts, *amount);
     let fee = tx.move_money(Movement { beneficiary: Some(*to), ..hold })?.amount;
-    stage_pending(tx, PendingRecord { fee, ..pending });
+    tx.put(PendingRecord { fee, ..pending });
     Ok(())
 }
 
@@ -79,7 +79,7 @@ fn join_chain(
     }
     let chain = head.id;
     head.members.push(id);
-    stage_pending(tx, head);
+    tx.put(head);
     Ok(chain)
 }
 
@@ -117,7 +117,7 @@ fn capture_one(
     let capture = movement(&pending, (MoveReason::Capture, PostingKind::Capture), accounts, amount);
     let held_fee = FeeCharge { amount: fee, receiver: tariff.map(|fee| fee.receiver) };
     tx.move_money(Movement { held_fee, ..capture })?;
-    stage_pending(tx, PendingRecord { status: PendingStatus::Posted(amount), ..pending });
+    tx.put(PendingRecord { status: PendingStatus::Posted(amount), ..pending });
     Ok(())
 }
 
@@ -161,7 +161,7 @@ fn release_chain(
     let kind = if is_expired { PostingKind::Expiry } else { PostingKind::Release };
     for pending in chain {
         release_rest(tx, &pending, kind, Amount::ZERO, Amount::ZERO)?;
-        stage_pending(tx, PendingRecord { status, ..pending });
+        tx.put(PendingRecord { status, ..pending });
     }
     Ok(())
 }
@@ -193,14 +193,7 @@ fn chain_of(tx: &Transaction<'_>, head: PendingId) -> Option<Vec<PendingRecord>>
 }
 
 fn find_hold<'t>(tx: &'t Transaction<'_>, id: PendingId) -> Option<&'t PendingRecord> {
-    match tx.auxiliary_record(Table::PendingPayments, RowKey::item(id.0))? {
-        Record::Pending(pending) => Some(pending),
-        _ => None,
-    }
-}
-
-fn stage_pending(tx: &mut Transaction<'_>, pending: PendingRecord) {
-    tx.stage_auxiliary(Record::Pending(Box::new(pending)));
+    tx.get(RowKey::item(id.0))
 }
 
 /// Returns a movement that a hold causes.

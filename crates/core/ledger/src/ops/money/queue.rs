@@ -12,7 +12,7 @@
 //!   netting limits.
 //! - Each settled payment has its own posting, so a running balance can be negative between them.
 
-use crate::ops::money::schedule::{scheduled_payment, stage_schedule};
+use crate::ops::money::schedule::scheduled_payment;
 use crate::transaction::cost::WEIGHT_MAX;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_netting::gridlock::{AMOUNT_MAX, Limits, QueuedPayment, resolve};
@@ -48,7 +48,7 @@ pub(crate) fn limit_netting(
     }
     let remaining = max_amount.unwrap_or_default();
     let limit = NettingLimit { token, from, to, links: Links::default(), max_amount, remaining };
-    tx.stage_auxiliary(Record::NettingLimit(Box::new(limit)));
+    tx.put(limit);
     Ok(())
 }
 
@@ -58,10 +58,8 @@ fn netting_limit<'t>(
     token: TokenId,
     (from, to): (WalletId, Option<WalletId>),
 ) -> Option<&'t NettingLimit> {
-    match tx.auxiliary_record(Table::NettingLimits, RowKey::netting_limit(token, from, to)) {
-        Some(Record::NettingLimit(limit)) => limit.max_amount.is_some().then_some(&**limit),
-        _ => None,
-    }
+    tx.get::<NettingLimit>(RowKey::netting_limit(token, from, to))
+        .filter(|it| it.max_amount.is_some())
 }
 
 pub(crate) fn net_payments(
@@ -104,7 +102,7 @@ pub(crate) fn net_payments(
         record.paid = record.paid.saturating_add(1);
         record.status = ScheduleStatus::Ended;
         record.failures = 0;
-        stage_schedule(tx, record);
+        tx.put(record);
         tx.work().check()?;
     }
     Ok(())
@@ -160,7 +158,7 @@ fn update_netting_limits(tx: &mut Transaction<'_>, token: TokenId, flows: &Flows
         let left = limit.remaining.0;
         limit.remaining =
             Amount(if *flow > 0 { left.saturating_sub(size) } else { left.saturating_add(size) });
-        tx.stage_auxiliary(Record::NettingLimit(Box::new(limit)));
+        tx.put(limit);
     }
 }
 

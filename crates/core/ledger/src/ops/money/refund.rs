@@ -18,7 +18,7 @@ use kanjo_proof::payment::PaymentEvidence;
 use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{Links, RefundRecord};
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
 use kanjo_types::{Amount, Header, Operation, PaymentId, TokenId, TransactionId, codec};
 
 /// Returns the height of the header with which the evidence for a refund starts.
@@ -46,13 +46,6 @@ fn proven_amount(
     if is_return { Ok(paid.amount) } else { Err(ResultCode::RefundMismatch) }
 }
 
-fn as_refund(record: &Record) -> Option<&RefundRecord> {
-    match record {
-        Record::Refund(record) => Some(record),
-        _ => None,
-    }
-}
-
 pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
     let &Operation::Refund { payment, token, from, to, amount, ref reference, ref evidence } =
         operation
@@ -73,12 +66,12 @@ pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Operation) ->
     tx.move_money(Movement::new(MoveReason::Refund, posting.with_item(Item::Payment(payment))))?;
     let links = Links::default();
     let record = RefundRecord { payment, links, token, payer: to, payee: from, paid, refunded };
-    tx.stage_auxiliary(Record::Refund(Box::new(record)));
+    tx.put(record);
     Ok(())
 }
 
 fn refunds_of<'t>(tx: &'t Transaction<'_>, payment: PaymentId) -> Option<&'t RefundRecord> {
-    tx.auxiliary_record(Table::Refunds, RowKey::refund(payment)).and_then(as_refund)
+    tx.get(RowKey::refund(payment))
 }
 
 /// Returns the refunds of all of a transaction's payments in `token`, including pending writes.
@@ -96,7 +89,7 @@ pub(crate) fn refunds_of_transaction<'t>(
         tx.charge_work(ROW_SCANNED)?;
         let is_wanted =
             |it: &&RefundRecord| (it.payment.transaction, it.token) == (transaction, token);
-        refunds.extend(as_refund(record).filter(is_wanted));
+        refunds.extend(RefundRecord::from_record(record).filter(is_wanted));
     }
     Ok(refunds)
 }
@@ -109,6 +102,6 @@ pub(crate) fn cancel_refund(
 ) -> OperationResult {
     let mut record = refunds_of(tx, payment).ok_or(ResultCode::BadEvidence)?.clone();
     record.refunded = record.refunded.checked_sub(amount).ok_or(ResultCode::BadEvidence)?;
-    tx.stage_auxiliary(Record::Refund(Box::new(record)));
+    tx.put(record);
     Ok(())
 }

@@ -24,8 +24,8 @@ use kanjo_types::money::{
 };
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
+use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{Links, ScheduleAttempt, ScheduleRecord, ScheduleStatus};
-use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Operation, ScheduleId, UserId};
 
 /// Number of failures in a row after which a schedule does not pause yet.
@@ -63,30 +63,27 @@ pub(crate) fn create_schedule(tx: &mut Transaction<'_>, operation: &Operation) -
     if ahead.is_none_or(|ahead| ahead == 0 || ahead > DURATION_MAX_MS) {
         return Err(ResultCode::InvalidTime);
     }
-    stage_schedule(
-        tx,
-        ScheduleRecord {
-            id: ScheduleId::derive(tx.id(), tx.operation(), 0),
-            links: Links::default(),
-            payer: payment.from_owner,
-            token: *token,
-            from: *from,
-            to: *to,
-            amount: *amount,
-            first_ms: *first_ms,
-            every: every.clone(),
-            times: *times,
-            on_insufficient_funds: *on_insufficient_funds,
-            reference: reference.clone(),
-            date: 0,
-            tries: 0,
-            failures: 0,
-            next_ms: *first_ms,
-            paid: 0,
-            last_attempt: None,
-            status: ScheduleStatus::Active,
-        },
-    );
+    tx.put(ScheduleRecord {
+        id: ScheduleId::derive(tx.id(), tx.operation(), 0),
+        links: Links::default(),
+        payer: payment.from_owner,
+        token: *token,
+        from: *from,
+        to: *to,
+        amount: *amount,
+        first_ms: *first_ms,
+        every: every.clone(),
+        times: *times,
+        on_insufficient_funds: *on_insufficient_funds,
+        reference: reference.clone(),
+        date: 0,
+        tries: 0,
+        failures: 0,
+        next_ms: *first_ms,
+        paid: 0,
+        last_attempt: None,
+        status: ScheduleStatus::Active,
+    });
     Ok(())
 }
 
@@ -101,7 +98,7 @@ pub(crate) fn cancel_schedule(tx: &mut Transaction<'_>, schedule: ScheduleId) ->
     if !is_open(record) {
         return Err(ResultCode::ScheduleEnded);
     }
-    stage_schedule(tx, ScheduleRecord { status: ScheduleStatus::Cancelled, ..record.clone() });
+    tx.put(ScheduleRecord { status: ScheduleStatus::Cancelled, ..record.clone() });
     Ok(())
 }
 
@@ -123,7 +120,7 @@ pub(crate) fn cancel_schedules(tx: &mut Transaction<'_>, payer: UserId) -> Opera
         return Err(ResultCode::ScheduleEnded);
     }
     for record in open {
-        stage_schedule(tx, ScheduleRecord { status: ScheduleStatus::Cancelled, ..record });
+        tx.put(ScheduleRecord { status: ScheduleStatus::Cancelled, ..record });
         tx.check_limits()?;
     }
     Ok(())
@@ -136,7 +133,7 @@ pub(crate) fn run_schedule(tx: &mut Transaction<'_>, schedule: ScheduleId) -> Op
     let mut record = schedule_at(tx, RowKey::item(schedule.0))?.clone();
     let result = tx.on_behalf_of(record.payer, |tx| tx.atomically(|tx| pay_scheduled(tx, &record)));
     record_run(&mut record, result.err().unwrap_or(ResultCode::Ok), tx.time_ms());
-    stage_schedule(tx, record);
+    tx.put(record);
     Ok(())
 }
 
@@ -147,14 +144,7 @@ fn pay_scheduled(tx: &mut Transaction<'_>, record: &ScheduleRecord) -> Operation
 }
 
 fn schedule_at<'t>(tx: &'t Transaction<'_>, key: RowKey) -> Result<&'t ScheduleRecord, ResultCode> {
-    match tx.auxiliary_record(Table::Schedules, key) {
-        Some(Record::Schedule(schedule)) => Ok(schedule),
-        _ => Err(ResultCode::UnknownSchedule),
-    }
-}
-
-pub(crate) fn stage_schedule(tx: &mut Transaction<'_>, schedule: ScheduleRecord) {
-    tx.stage_auxiliary(Record::Schedule(Box::new(schedule)));
+    tx.get(key).ok_or(ResultCode::UnknownSchedule)
 }
 
 /// Records the result of a run in the schedule and determines its next run, if any.

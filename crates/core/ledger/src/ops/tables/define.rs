@@ -14,7 +14,7 @@ use crate::state::relations::working_rows;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::invariant::narrow;
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::record::{Record, Table};
+use kanjo_types::record::Table;
 use kanjo_types::relation::{
     COMMENT_BYTES_MAX, Definition, RELATION_ID_MAX, RELATIONS_MAX, RIGHT_REFERENCE, RelationChange,
     RelationKind, RelationRecord, check_table_grants,
@@ -42,7 +42,7 @@ pub(crate) fn define(
 pub(super) fn stage_definition(tx: &mut Transaction<'_>, record: RelationRecord) {
     tx.writes.relations.relations.insert(record.number, tx.operation());
     tx.writes.relations.references.extend(references_of(&record));
-    tx.stage_auxiliary(Record::Relation(Box::new(record)));
+    tx.put(record);
 }
 
 /// Assigns the next relation number, and returns the record that the caller must write.

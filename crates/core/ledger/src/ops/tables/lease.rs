@@ -77,7 +77,7 @@ fn leased_relation<'t>(
 fn update_lease(tx: &mut Transaction<'_>, relation: RelationId, update: impl FnOnce(&mut Lease)) {
     let mut record = leased_relation(tx, relation).0.clone();
     update(lease_mut(&mut record));
-    tx.stage_auxiliary(Record::Relation(Box::new(record)));
+    tx.put(record);
 }
 
 fn begin_lease(tx: &mut Transaction<'_>, requests: &[LeaseRequest]) -> OperationResult {
@@ -298,7 +298,7 @@ pub(super) fn abort_lease(tx: &mut Transaction<'_>, relations: &[RelationId]) {
         if record.dropped {
             record.lease = None;
         }
-        tx.stage_auxiliary(Record::Relation(Box::new(record)));
+        tx.put(record);
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) mod write;
 
 use crate::ops::tables::constraints::check_constraints;
 use crate::ops::tables::references::check_definitions;
-use crate::state::relations::{live, relation_of};
+use crate::state::relations::live;
 use crate::state::table::Row as _;
 use crate::transaction::Transaction;
 use crate::transaction::relations::Violation;
@@ -68,7 +68,7 @@ fn latest_relation<'t>(
     tx: &'t Transaction<'_>,
     relation: RelationId,
 ) -> Option<&'t RelationRecord> {
-    relation_of(tx.auxiliary_record(Table::Relations, RowKey::relation(relation))?)
+    tx.get(RowKey::relation(relation))
 }
 
 /// Returns the latest version of a relation, including pending writes, unless it is dropped.

@@ -94,7 +94,7 @@ pub(crate) fn purge_relation(tx: &mut Transaction<'_>, relation: RelationId) -> 
     // The next step queues behind the timers that are already due.
     record.purge = next.map(|from| Purge { from, due_ms: tx.time_ms() });
     record.lease = record.lease.filter(|_| next.is_some());
-    tx.stage_auxiliary(Record::Relation(Box::new(record)));
-    versions.into_iter().for_each(|row| tx.stage_auxiliary(Record::Row(Box::new(row))));
+    tx.put(record);
+    versions.into_iter().for_each(|row| tx.put(row));
     Ok(())
 }

@@ -69,7 +69,7 @@ pub(super) fn write_rows(
         })?;
         let origin = Origin { operation: tx.operation(), change: number };
         tx.writes.relations.rows.insert(row.key, origin);
-        tx.stage_auxiliary(Record::Row(Box::new(row)));
+        tx.put(row);
         tx.check_limits()?;
     }
     Ok(())

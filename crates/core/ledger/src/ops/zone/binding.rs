@@ -22,7 +22,7 @@ use crate::work::ROW_SCANNED;
 use kanjo_types::journal::{Account, Posting, PostingKind, Side};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{AuxiliaryRecord as _, Record, RowKey, Table};
 use kanjo_types::zone::binding::{
     BINDINGS_MAX, BindingRecord, SyncStatus, ZonePermitRecord, ZoneTotals, zone_wallet,
     zone_wallet_number,
@@ -39,7 +39,7 @@ pub(super) fn allow_zone(
     check_issuer(tx, token)?;
     tx.check_not_zone_money(token, &[])?;
     let permit = ZonePermitRecord { client, token, links: Links::default(), allowed };
-    tx.stage_auxiliary(Record::ZonePermit(Box::new(permit)));
+    tx.put(permit);
     Ok(())
 }
 
@@ -79,21 +79,18 @@ pub(super) fn bind(
     if tx.owner_of(wallet).is_none() {
         tx.stage_wallet(wallet, WalletWrite { owner, number: zone_wallet_number(client) });
     }
-    stage_binding(
-        tx,
-        BindingRecord {
-            client,
-            owner,
-            token,
-            links: Links::default(),
-            wallet,
-            home,
-            totals: ZoneTotals::default(),
-            status: SyncStatus::Due(0),
-            failures: 0,
-            error: None,
-        },
-    );
+    tx.put(BindingRecord {
+        client,
+        owner,
+        token,
+        links: Links::default(),
+        wallet,
+        home,
+        totals: ZoneTotals::default(),
+        status: SyncStatus::Due(0),
+        failures: 0,
+        error: None,
+    });
     Ok(())
 }
 
@@ -188,11 +185,7 @@ pub(crate) fn touch_bindings_of(tx: &mut Transaction<'_>, owner: UserId) -> Oper
 }
 
 fn stage_changed_binding(tx: &mut Transaction<'_>, binding: BindingRecord) {
-    stage_binding(tx, BindingRecord { status: SyncStatus::Due(0), ..binding });
-}
-
-pub(super) fn stage_binding(tx: &mut Transaction<'_>, binding: BindingRecord) {
-    tx.stage_auxiliary(Record::Binding(Box::new(binding)));
+    tx.put(BindingRecord { status: SyncStatus::Due(0), ..binding });
 }
 
 pub(super) fn find_binding<'t>(
@@ -201,7 +194,7 @@ pub(super) fn find_binding<'t>(
     owner: UserId,
     token: TokenId,
 ) -> Option<&'t BindingRecord> {
-    tx.auxiliary_record(Table::Bindings, RowKey::binding(client, owner, token)).and_then(as_binding)
+    tx.get(RowKey::binding(client, owner, token))
 }
 
 /// Returns the binding of a zone wallet.
@@ -228,22 +221,14 @@ fn earlier_bindings<'t>(
         let key = |token| RowKey::binding(client.id, owner, TokenId(token));
         tx.committed().range(Table::Bindings, key(0), key(u32::MAX))
     });
-    let latest = rows.filter_map(|row| tx.auxiliary_record(Table::Bindings, row.key));
-    Ok(latest.filter_map(as_binding).collect())
+    Ok(rows.filter_map(|row| tx.get(row.key)).collect())
 }
 
 /// Returns the number of a user's bindings, including those of this transaction.
 fn count_bindings(tx: &Transaction<'_>, owner: UserId) -> Result<usize, ResultCode> {
     let writes = || tx.staged();
-    let new = writes().filter_map(|(_, record)| as_binding(record));
+    let new = writes().filter_map(|(_, record)| BindingRecord::from_record(record));
     let new = new.filter(|it| it.owner == owner && it.links.version == 1);
     tx.charge_work(ROW_SCANNED * (BINDINGS_MAX + writes().count()))?;
     Ok(earlier_bindings(tx, owner)?.len() + new.count())
-}
-
-fn as_binding(record: &Record) -> Option<&BindingRecord> {
-    match record {
-        Record::Binding(binding) => Some(binding),
-        _ => None,
-    }
 }

@@ -15,18 +15,11 @@ use kanjo_proof::SignedHeader;
 use kanjo_proof::evidence::{Misbehaviour, PacketEvidence, Succession};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
 use kanjo_types::zone::client::{
     CLIENTS_MAX, CLOCK_DRIFT_MAX_MS, ClientRecord, ClientStatus, ClientTrust, SLOTS_MAX,
 };
 use kanjo_types::{ChainId, ClientId, Hash, Header, codec};
-
-fn as_client(record: &Record) -> Option<&ClientRecord> {
-    match record {
-        Record::ZoneClient(client) => Some(client),
-        _ => None,
-    }
-}
 
 /// Checks that consistent evidence about `headers` rests on what the client trusts.
 fn check_trust(
@@ -75,7 +68,7 @@ pub(crate) fn check_zone_governors(tx: &Transaction<'_>) -> OperationResult {
 /// Returns all clients, including those that this transaction has registered, in order of id.
 pub(crate) fn all_clients<'t>(tx: &'t Transaction<'_>) -> Vec<&'t ClientRecord> {
     let stored = tx.committed().all(Table::ZoneClients);
-    let stored = stored.filter_map(|row| Some(as_client(&row.record)?.id));
+    let stored = stored.filter_map(|row| Some(ClientRecord::from_record(&row.record)?.id));
     let mut ids: Vec<_> = stored.chain(tx.writes.new_clients.iter().copied()).collect();
     tx.work().add(ROW_SCANNED * ids.len());
     ids.sort_unstable();
@@ -87,8 +80,7 @@ pub(crate) fn find_client<'t>(
     tx: &'t Transaction<'_>,
     id: ClientId,
 ) -> Result<&'t ClientRecord, ResultCode> {
-    let record = tx.auxiliary_record(Table::ZoneClients, RowKey::item(id.0));
-    record.and_then(as_client).ok_or(ResultCode::UnknownZone)
+    tx.get(RowKey::item(id.0)).ok_or(ResultCode::UnknownZone)
 }
 
 /// Returns a client that is neither frozen nor expired.
@@ -115,7 +107,7 @@ pub(super) fn change_client(
         change(staged);
     } else if let Ok(mut client) = find_client(tx, id).cloned() {
         change(&mut client);
-        tx.stage_auxiliary(Record::ZoneClient(Box::new(client)));
+        tx.put(client);
     }
 }
 
@@ -138,7 +130,7 @@ pub(crate) fn register_zone(
         return Err(ResultCode::TooManyZones);
     }
     tx.writes.new_clients.push(id);
-    tx.stage_auxiliary(Record::ZoneClient(Box::new(ClientRecord {
+    tx.put(ClientRecord {
         id,
         links: Links::default(),
         name: name.to_owned(),
@@ -155,7 +147,7 @@ pub(crate) fn register_zone(
         next_sequence: 1,
         in_flight: 0,
         received: 0,
-    })));
+    });
     Ok(())
 }
 

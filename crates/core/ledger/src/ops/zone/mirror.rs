@@ -12,7 +12,6 @@
 use crate::ops::zone::client::{check_zone_governors, find_client};
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
-use crate::transaction::restrictions::as_mirror_token;
 use crate::transaction::write_set::{UserWrite, WalletWrite};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{CURVE_OPERATION, ROW_SCANNED};
@@ -22,7 +21,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::Policy;
 use kanjo_types::quota::SuspensionRecord;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::zone::binding::{
     MIRROR_TOKENS_MAX, MirrorBalance, MirrorRecord, MirrorTokenRecord, ZoneTotals, mirror_user,
@@ -34,10 +33,7 @@ use kanjo_types::{Amount, ClientId, TokenId, UserId, WalletId};
 const FINANCIAL_ZONE: &str = "FINANCIAL_ZONE";
 
 pub(crate) fn find_mirror<'t>(tx: &'t Transaction<'_>, user: UserId) -> Option<&'t MirrorRecord> {
-    match tx.auxiliary_record(Table::Mirrors, RowKey::user(user))? {
-        Record::Mirror(mirror) => Some(mirror),
-        _ => None,
-    }
+    tx.get(RowKey::user(user))
 }
 
 pub(crate) fn check_not_mirror_user(tx: &Transaction<'_>, user: UserId) -> OperationResult {
@@ -48,7 +44,8 @@ pub(crate) fn check_not_mirror_user(tx: &Transaction<'_>, user: UserId) -> Opera
 fn mirror_tokens<'t>(tx: &'t Transaction<'_>) -> Vec<&'t MirrorTokenRecord> {
     let (first, last) = (RowKey::token(TokenId(1)), RowKey::token(TokenId(u32::MAX)));
     let earlier = tx.committed().range(Table::MirrorTokens, first, last);
-    let earlier = earlier.filter_map(|row| Some(as_mirror_token(&row.record)?.token));
+    let earlier =
+        earlier.filter_map(|row| Some(MirrorTokenRecord::from_record(&row.record)?.token));
     let staged = tx.staged_tokens().filter(|(_, record)| record.version == 1);
     let tokens: Vec<_> = earlier.chain(staged.map(|(token, _)| *token)).collect();
     tx.work().add(ROW_SCANNED * tokens.len());
@@ -86,7 +83,7 @@ pub(super) fn create_mirror_token(
         let links = Links::default();
         MirrorTokenRecord { token, links, client, origin, wallets: 0, wallets_max }
     };
-    tx.stage_auxiliary(Record::MirrorToken(Box::new(record)));
+    tx.put(record);
     Ok(())
 }
 
@@ -131,7 +128,7 @@ pub(super) fn receive_sync(
         Some(earlier) => *earlier = balance,
         None => mirror.balances.push(balance),
     }
-    tx.stage_auxiliary(Record::Mirror(Box::new(mirror)));
+    tx.put(mirror);
     Ok(())
 }
 
@@ -147,7 +144,7 @@ fn admit_mirror_wallet(
     }
     record.wallets += 1;
     let (token, totals) = (record.token, ZoneTotals::default());
-    tx.stage_auxiliary(Record::MirrorToken(Box::new(record)));
+    tx.put(record);
     Ok(MirrorBalance { token, origin, sequence: 0, totals, shortfall: Amount::ZERO })
 }
 
@@ -176,14 +173,14 @@ fn follow_keys(
 fn follow_suspension(tx: &mut Transaction<'_>, user: UserId, suspended: bool) {
     let by = tx.suspension(user).filter(|it| it.suspended).map(|it| it.operator);
     if by == (!suspended).then_some(LEDGER) {
-        tx.stage_auxiliary(Record::Suspension(Box::new(SuspensionRecord {
+        tx.put(SuspensionRecord {
             user,
             links: Links::default(),
             suspended,
             since_ms: tx.time_ms(),
             operator: LEDGER,
             reason: Reason { code: FINANCIAL_ZONE.to_owned(), reference: String::new() },
-        })));
+        });
     }
 }
 
@@ -223,5 +220,5 @@ pub(super) fn cover_shortfall(tx: &mut Transaction<'_>, user: UserId, token: Tok
     for balance in mirror.balances.iter_mut().filter(|balance| is_short(balance)) {
         take_shortfall(tx, mirror.wallet, balance);
     }
-    tx.stage_auxiliary(Record::Mirror(Box::new(mirror)));
+    tx.put(mirror);
 }

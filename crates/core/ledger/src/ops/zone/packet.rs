@@ -89,10 +89,7 @@ fn outcome(sent: &Packet, receipt: Option<&PacketReceipt>, time_ms: u64) -> Opti
 }
 
 fn packet_in<'t>(tx: &'t Transaction<'_>, client: ClientId, slot: u32) -> Option<&'t PacketRecord> {
-    match tx.auxiliary_record(Table::ZonePackets, RowKey::slot(client, slot))? {
-        Record::ZonePacket(record) => Some(record),
-        _ => None,
-    }
+    tx.get(RowKey::slot(client, slot))
 }
 
 /// Returns the next free slot. A client cycles through twice as many slots as it has packets in
@@ -143,7 +140,7 @@ pub(crate) fn send_packet(
         client.slots_used = client.slots_used.max(slot + 1);
     });
     tx.work().add(OPERATION);
-    tx.stage_auxiliary(Record::ZonePacket(Box::new(PacketRecord {
+    tx.put(PacketRecord {
         commitment: packet.commitment(),
         packet,
         slot,
@@ -154,7 +151,7 @@ pub(crate) fn send_packet(
         sent_ms: tx.time_ms(),
         finished_height: None,
         status: PacketStatus::InFlight,
-    })));
+    });
     Ok(sequence)
 }
 
@@ -215,7 +212,7 @@ fn receive_packet(tx: &mut Transaction<'_>, id: ClientId, sent: &PacketRecord) -
     tx.work().check()?;
     let acknowledgement = Acknowledgement::new(answer);
     change_client(tx, id, |client| client.received += 1);
-    tx.stage_auxiliary(Record::ZoneReceipt(Box::new(PacketReceipt {
+    tx.put(PacketReceipt {
         packet: as_recorded(packet, acknowledgement.result),
         slot: *slot,
         links: Links::default(),
@@ -223,7 +220,7 @@ fn receive_packet(tx: &mut Transaction<'_>, id: ClientId, sent: &PacketRecord) -
         acknowledgement,
         received_height: tx.block().height,
         received_ms: tx.time_ms(),
-    })));
+    });
     Ok(())
 }
 
@@ -252,7 +249,7 @@ fn finish_packets(
         let finished = PacketRecord { status, finished_height, ..sent.clone() };
         tx.work().add(OPERATION);
         change_client(tx, id, |client| client.in_flight -= 1);
-        tx.stage_auxiliary(Record::ZonePacket(Box::new(finished.clone())));
+        tx.put(finished.clone());
         on_finish(tx, &finished);
     }
     Ok(())

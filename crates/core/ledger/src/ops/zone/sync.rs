@@ -8,7 +8,7 @@
 //! A sync is the binding and its owner as they were before the transaction that sends it, so a
 //! higher sequence never carries older data.
 
-use crate::ops::zone::binding::{find_binding, stage_binding};
+use crate::ops::zone::binding::find_binding;
 use crate::ops::zone::client::find_client;
 use crate::ops::zone::packet::{OutgoingPacket, send_packet};
 use crate::transaction::{OperationResult, Transaction};
@@ -58,7 +58,7 @@ pub(super) fn send_syncs(
         };
         match send_packet(tx, client, packet) {
             Ok(sequence) => {
-                stage_binding(tx, BindingRecord { status: SyncStatus::Sent(sequence), ..binding });
+                tx.put(BindingRecord { status: SyncStatus::Sent(sequence), ..binding });
                 has_sent = true;
             }
             Err(ResultCode::ZoneBusy) if has_sent => break,
@@ -86,5 +86,5 @@ pub(super) fn finish_sync(
             (due, binding.failures.saturating_add(1))
         }
     };
-    stage_binding(tx, BindingRecord { status, failures, error, ..binding });
+    tx.put(BindingRecord { status, failures, error, ..binding });
 }

@@ -23,7 +23,7 @@ use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ClawbackPolicy, ReversalRule};
 use kanjo_types::record::auxiliary::{Links, ReversalKind, ReversalMove, ReversalRecord};
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{ActionId, Amount, Hash, SignedAmount, TokenId, TransactionId, WalletId};
 use std::collections::BTreeMap;
 
@@ -223,7 +223,7 @@ fn stage_reversal(
     moves: Vec<ReversalMove>,
 ) {
     let token_record = tx.committed().token(token).map_or(Hash::ZERO, |row| row.hash());
-    tx.stage_auxiliary(Record::Reversal(Box::new(ReversalRecord {
+    tx.put(ReversalRecord {
         original: transaction.id,
         token,
         links: Links::default(),
@@ -232,7 +232,7 @@ fn stage_reversal(
         token_record,
         action,
         moves,
-    })));
+    });
 }
 
 /// Claws the money back and returns it, creating claims for any shortfall if the policy allows.

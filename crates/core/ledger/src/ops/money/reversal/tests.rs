@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::testing::{TOKEN, TestLedger, action_of, order};
+use kanjo_types::Record;
 use kanjo_types::money::{AdminAction, Role};
 use kanjo_types::policy::{Fee, Policy};
 use kanjo_types::record::auxiliary::{ActionStatus, ClaimRecord};
