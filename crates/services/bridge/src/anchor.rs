@@ -1,49 +1,25 @@
 //! Anchors: the ledger's headers on an EVM chain, each proven to extend the last.
 
-use crate::contracts::{IAnchor, IBridge};
 use crate::ledger::wrong_proof;
 use crate::{
-    Adapter as _, AttestationRequest, BridgeError, EthereumAdapter, EthereumClient, LedgerAdapter,
-    Relayer, Result, Selection,
+    Adapter as _, AttestationRequest, BridgeError, EthereumAdapter, LedgerAdapter, Relayer, Result,
+    Selection,
 };
 use alloy_primitives::B256;
+use kanjo_ethereum::anchor::latest;
+use kanjo_ethereum::contracts::{IAnchor, IBridge};
 use kanjo_evm::from_alloy;
 use kanjo_proof::Subject;
 use kanjo_proof::proof::Proof;
 use kanjo_types::bridge::BridgeDirection;
-use kanjo_types::{Address, ChainId, Hash, TransactionId, codec};
-use serde::Serialize;
-
-/// The newest header in an anchor contract.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct Anchored {
-    /// The ledger that the contract is for.
-    pub chain: ChainId,
-    /// The header's height.
-    pub height: u64,
-    /// Its hash.
-    pub header: Hash,
-}
-
-/// Reads an anchor contract. Returns `None` before its first header.
-///
-/// # Errors
-/// The node cannot be read, or there is no such contract.
-pub fn latest(client: &EthereumClient, anchor: Address) -> Result<Option<Anchored>> {
-    let IAnchor::latestReturn { height, hash } = match client.call(anchor, &IAnchor::latestCall) {
-        Err(BridgeError::Reverted(_)) => return Err(BridgeError::NoContract(anchor)),
-        other => other?,
-    };
-    let chain = ChainId(Hash(client.call(anchor, &IBridge::ledgerCall)?.0));
-    Ok((!hash.is_zero()).then_some(Anchored { chain, height, header: Hash(hash.0) }))
-}
+use kanjo_types::{Address, Hash, TransactionId, codec};
 
 /// Returns the anchor contract of a bridge.
 ///
 /// # Errors
 /// The node cannot be read.
 pub fn address(foreign: &EthereumAdapter) -> Result<Address> {
-    foreign.client.call(foreign.domain.contract, &IBridge::anchorCall).map(from_alloy)
+    Ok(from_alloy(foreign.client.call(foreign.domain.contract, &IBridge::anchorCall)?))
 }
 
 fn words(path: &[Hash]) -> Vec<B256> {

@@ -3,10 +3,11 @@
 //! It compares proven rows of the ledger with one final block of the foreign chain, and is valid if
 //! the ledger's counters did not move meanwhile. It needs no signer, so it exposes forged batches.
 
-use crate::contracts::IBridge;
 use crate::ledger::wrong_proof;
 use crate::{BridgeError, EthereumAdapter, LedgerAdapter, Result, bridge_tokens};
 use alloy_primitives::U256;
+use kanjo_ethereum::EthereumError;
+use kanjo_ethereum::contracts::IBridge;
 use kanjo_evm::bridge::Head;
 use kanjo_evm::facade::IKanjoToken;
 use kanjo_evm::to_alloy;
@@ -61,8 +62,8 @@ fn token_coverage(
         return Err(wrong_proof());
     };
     // A contract that is not final yet, or a guest that does not tell the balance, holds nothing.
-    let amount = |read: Result<U256>| match read {
-        Err(BridgeError::NoContract(_) | BridgeError::Reverted(_)) => Ok(Amount::ZERO),
+    let amount = |read: std::result::Result<U256, EthereumError>| match read {
+        Err(EthereumError::NoContract(_) | EthereumError::Reverted(_)) => Ok(Amount::ZERO),
         read => read.map(|number| Amount(number.saturating_to())),
     };
     let (contract, escrow, circulating) = if let Some(guest) = bridged.guest {
@@ -89,7 +90,7 @@ fn token_coverage(
 /// A side cannot be read. A shortfall is part of the result.
 pub fn check_coverage(ledger: &LedgerAdapter, foreign: &EthereumAdapter) -> Result<Coverage> {
     for _ in 0..ATTEMPTS {
-        let (bridge, head) = (ledger.bridge()?, foreign.client.head("finalized")?);
+        let (bridge, head) = (ledger.bridge()?, foreign.head("finalized")?);
         let (here, there) = (bridge.counters, foreign.counters(Some(&head))?);
         let read = |id| token_coverage((ledger, &bridge), (foreign, &head), id);
         let listed = bridge_tokens(&ledger.client, bridge.id)?;

@@ -1,8 +1,8 @@
 //! The errors of a bridge's processes.
 
-use alloy_primitives::{B256, Bytes};
+use alloy_primitives::B256;
 use kanjo_client::{BuildError, ClientError, ProveError};
-use kanjo_types::{Address, BridgeId};
+use kanjo_types::BridgeId;
 
 /// The result of a step of a bridge.
 pub type Result<T> = std::result::Result<T, BridgeError>;
@@ -28,23 +28,9 @@ pub enum BridgeError {
     /// The ledger has no such bridge.
     #[error("the ledger has no bridge {0}")]
     UnknownBridge(BridgeId),
-    /// The Ethereum node is unreachable or gave an invalid answer.
-    #[error("no valid answer from the Ethereum node: {0}")]
-    Unreachable(String),
-    /// The Ethereum node refused a request.
-    #[error("the Ethereum node refused {method}: {message}")]
-    Refused {
-        /// The JSON-RPC method.
-        method: String,
-        /// The node's message.
-        message: String,
-    },
-    /// A contract reverted, with this data.
-    #[error("the contract reverted: {}", crate::contracts::revert_text(.0))]
-    Reverted(Bytes),
-    /// A call got no answer of the expected type.
-    #[error("there is no contract of the expected kind at {0}; check the address and the chain")]
-    NoContract(Address),
+    /// A request to the Ethereum node failed.
+    #[error(transparent)]
+    Ethereum(#[from] kanjo_ethereum::EthereumError),
     /// A transaction on the foreign chain was sent and has no receipt yet.
     #[error("transaction {0} is not in a block yet, and may still be included")]
     Pending(B256),
@@ -97,10 +83,8 @@ impl BridgeError {
             Self::Build(_) | Self::InvalidSelection | Self::ReadOnly => "bad_request",
             Self::Auth(_) | Self::Io(_) => "start",
             Self::UnknownBridge(_) => "unknown_bridge",
-            Self::Unreachable(_) => "unreachable",
-            Self::Refused { .. } => "refused",
-            Self::Reverted(_) | Self::Failed(_) => "reverted",
-            Self::NoContract(_) => "unknown_contract",
+            Self::Ethereum(error) => error.code(),
+            Self::Failed(_) => "reverted",
             Self::Pending(_) => "outcome_unknown",
             Self::WrongChain { .. } => "wrong_chain",
             Self::NotFinal => "not_final",

@@ -1,10 +1,11 @@
 //! The adapter of an EVM chain. What is final is what its node calls `finalized`.
 
-use crate::contracts::{IBridge, IErc223};
 use crate::error::check_same;
-use crate::{Adapter, BridgeError, ChainState, EthereumAccount, EthereumClient, Result, Selection};
+use crate::{Adapter, BridgeError, ChainState, EthereumAccount, Result, Selection};
 use alloy_primitives::{B256, U256};
 use alloy_sol_types::{SolCall, SolValue};
+use kanjo_ethereum::contracts::{IBridge, IErc223};
+use kanjo_ethereum::{EthereumClient, EthereumError};
 use kanjo_evm::bridge::{Acknowledgement, Batch, Domain, Head, Packet};
 use kanjo_evm::facade::IKanjoToken;
 use kanjo_evm::signature::EthereumKey;
@@ -47,6 +48,10 @@ impl EthereumAdapter {
         self.account.as_ref().ok_or(BridgeError::ReadOnly)
     }
 
+    pub(crate) fn head(&self, block: &str) -> Result<Head> {
+        self.client.head(block)?.ok_or(BridgeError::NotFinal)
+    }
+
     fn check_chain(&self) -> Result<()> {
         check_same("the Ethereum node's chain id", self.client.chain_id()?, self.domain.chain_id)
     }
@@ -57,8 +62,8 @@ impl EthereumAdapter {
                 Ok(BridgeCounters { sent, received, finished })
             }
             // The deployment is not final yet.
-            Err(BridgeError::NoContract(_)) if at.is_some() => Ok(BridgeCounters::default()),
-            Err(error) => Err(error),
+            Err(EthereumError::NoContract(_)) if at.is_some() => Ok(BridgeCounters::default()),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -98,7 +103,7 @@ impl EthereumAdapter {
 
 impl Adapter for EthereumAdapter {
     fn state(&self) -> Result<ChainState> {
-        let head = self.client.head("finalized")?;
+        let head = self.head("finalized")?;
         let IBridge::signersReturn { addresses, threshold } =
             self.client.call(self.domain.contract, &IBridge::signersCall)?;
         let addresses = addresses.into_iter().map(from_alloy).collect();
@@ -113,17 +118,16 @@ impl Adapter for EthereumAdapter {
     fn prove(&self, selection: &Selection) -> Result<Batch> {
         // The URL may have come to lead to another chain.
         self.check_chain()?;
-        let (finalized, contract) = (self.client.head("finalized")?, self.domain.contract);
+        let (finalized, contract) = (self.head("finalized")?, self.domain.contract);
         let Selection { height, packets, acknowledgements } = selection;
         if *height > finalized.number {
             return Err(BridgeError::NotFinal);
         }
-        let mut batch =
-            Batch { head: self.client.head(&format!("{height:#x}"))?, ..Batch::default() };
+        let mut batch = Batch { head: self.head(&format!("{height:#x}"))?, ..Batch::default() };
         // Packets and acknowledgements never change, so all signers read the same at any block.
         let read = |input| match self.client.call_raw(contract, input, Some(&finalized)) {
-            Err(BridgeError::Reverted(_)) => Err(BridgeError::NotFinal),
-            output => output,
+            Err(EthereumError::Reverted(_)) => Err(BridgeError::NotFinal),
+            output => Ok(output?),
         };
         if !packets.is_empty() {
             let call = IBridge::packetsCall::new((packets.start, packets.end - packets.start));

@@ -32,5 +32,5 @@ pub use ethereum::EthereumAdapter;
 pub use ledger::{LedgerAdapter, bridge_tokens};
 pub use monitor::Monitor;
 pub use relayer::Relayer;
-pub use rpc::{EthereumAccount, EthereumClient};
+pub use rpc::EthereumAccount;
 pub use signer::{AttestationRequest, Attester, RELAYER_KEY_FILE, RemoteSigner, Signer};

@@ -1,137 +1,22 @@
-//! A blocking client of an Ethereum node, and an account that sends transactions through it.
-//!
-//! It uses the HTTP and TLS of the other clients. Errors never show the URL, which often contains
-//! a provider's secret.
+//! An account that sends transactions through an Ethereum node.
 
 use crate::{BridgeError, Result};
 use alloy_consensus::TxEip1559;
-use alloy_primitives::{B256, Bytes, U64, U128, keccak256};
+use alloy_primitives::{B256, Bytes, U128, keccak256};
 use alloy_sol_types::SolCall;
-use kanjo_auth::ClientAuth;
-use kanjo_evm::bridge::Head;
+use kanjo_ethereum::{EthereumClient, EthereumError};
 use kanjo_evm::signature::EthereumKey;
 use kanjo_evm::{from_alloy, to_alloy};
 use kanjo_types::Address;
 use parking_lot::Mutex;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The highest gas limit of a transaction (EIP-7825).
 const GAS_MAX: u64 = 1 << 24;
 /// How often the fee of a stuck transaction is raised by a quarter.
 const BUMPS_MAX: u32 = 6;
-
-fn unreachable(error: impl ToString) -> BridgeError {
-    BridgeError::Unreachable(error.to_string())
-}
-
-/// An Ethereum node. It is cheap to clone.
-#[derive(Clone)]
-pub struct EthereumClient {
-    agent: ureq::Agent,
-    url: ureq::http::Uri,
-}
-
-impl EthereumClient {
-    /// Creates a client that trusts the system's certificate authorities. Does not connect yet.
-    ///
-    /// # Errors
-    /// The URL is invalid, or is neither `https` nor on this machine: whoever can alter a signer's
-    /// answers can make it sign anything.
-    pub fn new(url: &str) -> Result<Self> {
-        let url = url.parse().ok().filter(kanjo_auth::is_safe_for_secrets);
-        let url =
-            url.ok_or_else(|| unreachable("its URL must be https, or http on this machine"))?;
-        Ok(Self {
-            agent: kanjo_client::http_agent(ClientAuth::default().tls()?, REQUEST_TIMEOUT),
-            url,
-        })
-    }
-
-    /// Calls a JSON-RPC method.
-    ///
-    /// # Errors
-    /// The node is unreachable, refuses, or reports a revert.
-    pub fn request<T: DeserializeOwned>(&self, method: &str, params: Value) -> Result<T> {
-        let request = self.agent.post(&self.url).config().timeout_global(Some(REQUEST_TIMEOUT));
-        let call = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
-        let mut response = request.build().send_json(call).map_err(unreachable)?;
-        let status = response.status();
-        let body = response.body_mut().read_json();
-        Self::result_of(method, &body.map_err(|it| unreachable(format!("status {status}, {it}")))?)
-    }
-
-    /// Returns the result in a JSON-RPC response.
-    ///
-    /// # Errors
-    /// The error in it.
-    pub fn result_of<T: DeserializeOwned>(method: &str, response: &Value) -> Result<T> {
-        if let Some(Ok(data)) = response.pointer("/error/data").map(Bytes::deserialize) {
-            return Err(BridgeError::Reverted(data));
-        }
-        if let Some(message) = response.pointer("/error/message").map(Value::to_string) {
-            return Err(BridgeError::Refused { method: method.to_owned(), message });
-        }
-        let result = response.get("result").ok_or_else(|| unreachable("it is not JSON-RPC"))?;
-        T::deserialize(result).map_err(unreachable)
-    }
-
-    fn number(&self, method: &str, params: Value) -> Result<u64> {
-        self.request::<U64>(method, params).map(|number| number.to())
-    }
-
-    /// Returns the EIP-155 chain id.
-    ///
-    /// # Errors
-    /// As [`EthereumClient::request`].
-    pub fn chain_id(&self) -> Result<u64> {
-        self.number("eth_chainId", json!([]))
-    }
-
-    /// Returns the block with this tag or hexadecimal number.
-    pub(crate) fn head(&self, block: &str) -> Result<Head> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "camelCase")]
-        struct Block {
-            number: U64,
-            hash: B256,
-            state_root: B256,
-            timestamp: U64,
-        }
-        let block: Option<Block> = self.request("eth_getBlockByNumber", json!([block, false]))?;
-        let Block { number, hash, state_root, timestamp } = block.ok_or(BridgeError::NotFinal)?;
-        Ok(Head { number: number.to(), hash, stateRoot: state_root, timestamp: timestamp.to() })
-    }
-
-    /// Runs a call at a block, or at the latest one, and returns its output.
-    pub(crate) fn call_raw(&self, to: Address, input: Vec<u8>, at: Option<&Head>) -> Result<Bytes> {
-        // By hash (EIP-1898): behind a load balancer, a number could mean another branch's block.
-        let block = at.map_or(json!("latest"), |head| json!({ "blockHash": head.hash }));
-        self.request("eth_call", json!([{ "to": to, "data": Bytes::from(input) }, block]))
-    }
-
-    pub(crate) fn call_at<C: SolCall>(
-        &self,
-        to: Address,
-        call: &C,
-        at: Option<&Head>,
-    ) -> Result<C::Return> {
-        let output = self.call_raw(to, call.abi_encode(), at)?;
-        C::abi_decode_returns(&output).or(Err(BridgeError::NoContract(to)))
-    }
-
-    /// Calls a function in the latest block, without a transaction.
-    ///
-    /// # Errors
-    /// As [`EthereumClient::request`], and [`BridgeError::NoContract`].
-    pub fn call<C: SolCall>(&self, to: Address, call: &C) -> Result<C::Return> {
-        self.call_at(to, call, None)
-    }
-}
 
 /// A key that pays for transactions on the foreign chain.
 pub struct EthereumAccount {
@@ -207,8 +92,8 @@ impl EthereumAccount {
         let hash = keccak256(&raw);
         match client.request::<B256>("eth_sendRawTransaction", json!([Bytes::from(raw)])) {
             // It may have arrived although the answer did not.
-            Ok(_) | Err(BridgeError::Unreachable(_)) => self.wait(hash).map(|()| (hash, nonce)),
-            Err(refused) => Err(refused),
+            Ok(_) | Err(EthereumError::Unreachable(_)) => self.wait(hash).map(|()| (hash, nonce)),
+            Err(refused) => Err(refused.into()),
         }
     }
 
