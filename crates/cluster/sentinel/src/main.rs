@@ -1,11 +1,12 @@
 //! The `kanjo-sentinel` command line: `init`, `run` and `status`. The logic is in the library.
 #![forbid(unsafe_code)]
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 use kanjo_sentinel::attestor::{AttestorKind, tpm2};
 use kanjo_sentinel::directory::{self, AttestorSettings, Settings};
 use kanjo_sentinel::service::{Handle, Options, Service};
 use kanjo_sentinel::tpm::quote::parse_registers;
+use kanjo_settings::ConfigArg;
 use rustix::process::DumpableBehavior;
 use std::error::Error;
 use std::fs;
@@ -93,7 +94,7 @@ struct Run {
     #[arg(long, value_parser = parse_key, required_unless_present = "node_key_file")]
     node_key: Option<[u8; 32]>,
     /// File with that key, such as the DIR/node.pub that 'kanjo provision member' writes.
-    #[arg(long, value_parser = read_key, conflicts_with = "node_key")]
+    #[arg(long, value_name = "FILE", value_parser = read_key, conflicts_with = "node_key")]
     node_key_file: Option<[u8; 32]>,
     /// Address of the TPM, if it has changed since init.
     #[arg(long)]
@@ -101,6 +102,8 @@ struct Run {
     /// Interval in seconds at which the node's binary is hashed again.
     #[arg(long, default_value_t = 60)]
     measure_every_s: u64,
+    #[command(flatten)]
+    config: ConfigArg,
     /// Stop when standard input closes. For parent processes that manage their own sentinel.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -139,7 +142,16 @@ fn read_key(path: &str) -> Result<[u8; 32], Box<dyn Error + Send + Sync>> {
 }
 
 fn main() -> ExitCode {
-    let result = match Cli::parse().command {
+    let (args, environment) = (std::env::args_os().collect(), std::env::vars_os().collect());
+    let args = match kanjo_settings::expand(&Cli::command(), args, &environment) {
+        Ok(args) => args,
+        Err(error) => {
+            eprintln!("error: {error}");
+            error.hint().iter().for_each(|hint| eprintln!("  hint: {hint}"));
+            return ExitCode::from(error.exit_code());
+        }
+    };
+    let result = match Cli::parse_from(args).command {
         Command::Init(args) => init(&args),
         Command::Run(args) => run(args),
         Command::Status(args) => status(&args),
