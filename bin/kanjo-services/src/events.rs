@@ -1,20 +1,22 @@
 //! `kanjo events`: runs the event relay, manages its webhook secrets and shows its cursor.
 
-use crate::args::parse_listen;
-use crate::commands::operate::gateway::init_logging;
-use crate::commands::operate::node::ShutdownSignal;
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{self, bold, dim};
-use crate::say;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, value_parser};
 use kanjo_api::events::{EventId, EventIdError, EventType};
 use kanjo_api::timeline::Timelines;
 use kanjo_broker::{Endpoint, Login};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{self, bold, dim};
+use kanjo_cli_kit::parse::parse_listen;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::init_logging;
+use kanjo_cli_kit::shutdown::ShutdownSignal;
+use kanjo_cli_operate::broker::setting_error;
 use kanjo_client::ClientError;
 use kanjo_events::secrets::Secrets;
 use kanjo_events::{AmqpOptions, BrokerOptions, Config, Cursor, Destination};
 use kanjo_events::{Relay, RelayError, Selection};
+use kanjo_settings::ConfigArg;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
@@ -62,6 +64,8 @@ pub struct EventsArgs {
     /// Serve /metrics and /health/ready at this address, without authentication.
     #[arg(long, value_name = "ADDR", value_parser = parse_listen)]
     metrics: Option<SocketAddr>,
+    #[command(flatten)]
+    config: ConfigArg,
     /// Stop when standard input closes. For programs that run the relay as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -161,25 +165,24 @@ fn parse_start(text: &str) -> Result<Start, EventIdError> {
     Ok(Start((text != "now").then(|| text.parse()).transpose()?))
 }
 
-impl From<RelayError> for CliError {
-    fn from(error: RelayError) -> Self {
-        match error {
-            RelayError::Node(error) => match error.resume_after() {
-                Some(after) => Self::from(error).hint(format!(
-                    "once the receiver has undone the events after {after}, delete the cursor \
-                    file and start with --after {after}"
-                )),
-                None => error.into(),
-            },
-            RelayError::Endpoint(error) => error.into(),
-            RelayError::Auth(error) => error.into(),
-            RelayError::File { path, problem } => Self::file(&path, problem),
-            RelayError::Setting(_) => Self::usage(error),
-            RelayError::Locked(_) => Self::new("locked", error),
-            RelayError::WrongChain { .. } => Self::new("wrong_chain", error)
-                .hint("check --node, or use a new cursor file for a new ledger"),
-            RelayError::System { .. } => Self::new("start", error),
-        }
+/// Converts an error of the events relay to the error of a command.
+fn relay_error(error: RelayError) -> CliError {
+    match error {
+        RelayError::Node(error) => match error.resume_after() {
+            Some(after) => CliError::from(error).hint(format!(
+                "once the receiver has undone the events after {after}, delete the cursor \
+                file and start with --after {after}"
+            )),
+            None => error.into(),
+        },
+        RelayError::Endpoint(error) => setting_error(error),
+        RelayError::Auth(error) => error.into(),
+        RelayError::File { path, problem } => CliError::file(&path, problem),
+        RelayError::Setting(_) => CliError::usage(error),
+        RelayError::Locked(_) => CliError::new("locked", error),
+        RelayError::WrongChain { .. } => CliError::new("wrong_chain", error)
+            .hint("check --node, or use a new cursor file for a new ledger"),
+        RelayError::System { .. } => CliError::new("start", error),
     }
 }
 
@@ -204,7 +207,12 @@ impl DestinationArgs {
             allow_plaintext: self.allow_plaintext,
         };
         let broker = BrokerOptions {
-            login: self.login_file.as_deref().map(Login::read).transpose()?,
+            login: self
+                .login_file
+                .as_deref()
+                .map(Login::read)
+                .transpose()
+                .map_err(setting_error)?,
             discard_unroutable: self.discard_unroutable,
             in_flight: self.in_flight,
         };
@@ -217,11 +225,14 @@ impl DestinationArgs {
                 );
                 return Err(CliError::file(file, "not found").hint(create));
             }
-            (Some((url, file)), ..) => Destination::webhook(&endpoint(url), file.clone())?,
-            (_, Some(url), _) => Destination::amqp(&endpoint(url), broker, names)?,
-            (.., Some(url)) => {
-                Destination::mqtt(&endpoint(url), broker, self.topic_prefix.clone())?
+            (Some((url, file)), ..) => {
+                Destination::webhook(&endpoint(url), file.clone()).map_err(relay_error)?
             }
+            (_, Some(url), _) => {
+                Destination::amqp(&endpoint(url), broker, names).map_err(relay_error)?
+            }
+            (.., Some(url)) => Destination::mqtt(&endpoint(url), broker, self.topic_prefix.clone())
+                .map_err(relay_error)?,
             _ => return Err(CliError::usage("give one of --webhook, --amqp and --mqtt")),
         })
     }
@@ -258,7 +269,7 @@ impl EventsArgs {
 fn run(ctx: &Context, config: Config, stop_with_stdin: bool) -> CliResult {
     init_logging(ctx);
     let origin = config.destination.origin().to_owned();
-    let relay = Relay::open(config)?;
+    let relay = Relay::open(config).map_err(relay_error)?;
     let shutdown = ShutdownSignal::listen(stop_with_stdin)?;
     let after = relay.cursor().after;
     let metrics = relay.metrics_address().map(|address| format!("http://{address}/metrics"));
@@ -281,7 +292,7 @@ fn run(ctx: &Context, config: Config, stop_with_stdin: bool) -> CliResult {
     }));
     // A request to an unreachable node may still be waiting for its timeout.
     runtime.shutdown_background();
-    let after = stopped?.after;
+    let after = stopped.map_err(relay_error)?.after;
     if !ctx.json {
         say!("Stopped after {after}.");
     }
@@ -291,28 +302,37 @@ fn run(ctx: &Context, config: Config, stop_with_stdin: bool) -> CliResult {
 fn secret(ctx: &Context, path: &Path, rotate: bool, retire: bool) -> CliResult {
     let is_new =
         !rotate && !retire && !path.try_exists().map_err(|error| CliError::file(path, error))?;
-    let mut secrets = if is_new { Secrets::generate()? } else { Secrets::read(path)? };
+    let mut secrets = if is_new {
+        Secrets::generate().map_err(relay_error)?
+    } else {
+        Secrets::read(path).map_err(relay_error)?
+    };
     if rotate {
-        secrets.rotate()?;
+        secrets.rotate().map_err(relay_error)?;
     } else if retire {
         secrets.retire();
     }
     if is_new || rotate || retire {
-        secrets.write(path)?;
+        secrets.write(path).map_err(relay_error)?;
     }
     let json = json!({ "secret": secrets.newest(), "secrets": secrets.count() });
     ctx.output(&json, || say!("{}", secrets.newest()))
 }
 
 fn status(ctx: &Context, path: &Path) -> CliResult {
-    let cursor = Cursor::read(path)?.ok_or_else(|| CliError::file(path, "not found"))?;
+    let cursor = Cursor::read(path)
+        .map_err(relay_error)?
+        .ok_or_else(|| CliError::file(path, "not found"))?;
     let status = ctx.client()?.status()?;
-    cursor.check_chain(status.chain)?;
+    cursor.check_chain(status.chain).map_err(relay_error)?;
     let (after, height) = (cursor.after, status.height);
     let timelines = Timelines(status.restores.into_iter().collect());
     if let Some(common) = timelines.common_height(after.timeline).filter(|it| *it < after.height) {
         let body = timelines.problem(common);
-        return Err(RelayError::Node(ClientError::Refused { status: body.status, body }).into());
+        return Err(relay_error(RelayError::Node(ClientError::Refused {
+            status: body.status,
+            body,
+        })));
     }
     let behind = (height + u64::from(!after.is_end_of_block())).saturating_sub(after.height);
     let json = json!({ "after": after, "height": height, "blocks_behind": behind });

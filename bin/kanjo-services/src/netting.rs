@@ -1,17 +1,14 @@
 //! `kanjo netting`: demonstrates decentralised netting and creates netting arrangements on the
 //! ledger.
 
-pub(crate) mod terminal;
-pub(crate) mod terminal_files;
-mod terminal_ring;
-
-use crate::context::{Context, print_json};
-use crate::demo::netting::Banks;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{Align, Table, bold, dim, green, grouped};
-use crate::say;
-use crate::submit::{SignArgs, send_cosigned};
 use clap::{Args, Subcommand};
+use kanjo_cli_devnet::demo::netting::Banks;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, grouped};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SignArgs, send_cosigned};
 use kanjo_netting::obligation::{Saving, example, positions};
 use kanjo_netting::ring::{self, NettingTransaction};
 use kanjo_netting::round::Timeouts;

@@ -1,17 +1,19 @@
 //! `kanjo relay`: runs an IBC relayer between two ledgers, and shows the status of one.
 
-use crate::args::parse_listen;
-use crate::commands::operate::gateway::init_logging;
-use crate::commands::operate::node::ShutdownSignal;
-use crate::connect::PeerArgs;
-use crate::context::{Context, Session};
-use crate::error::{ALREADY_REPORTED, CliError, CliResult};
-use crate::output::text::{self, Align, Table, bold, dim, green, grouped, parse_duration, red};
-use crate::say;
-use crate::submit::access_of;
 use clap::{Args, Subcommand};
+use kanjo_cli_kit::context::{Context, PeerArgs, Session};
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::output::text::{
+    self, Align, Table, bold, dim, green, grouped, parse_duration, red,
+};
+use kanjo_cli_kit::parse::parse_listen;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::init_logging;
+use kanjo_cli_kit::shutdown::ShutdownSignal;
+use kanjo_cli_kit::submit::access_of;
 use kanjo_client::{Client, ClientAuth, ClientError, Limits, ServiceClient};
 use kanjo_relay::{Account, Config, DirectionStatus, Relayer, StartError, Status};
+use kanjo_settings::ConfigArg;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -44,6 +46,8 @@ pub struct RelayArgs {
     /// Leave new work to other relayers for this long, such as 2s. Otherwise both do all of it.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     standby: Option<Duration>,
+    #[command(flatten)]
+    config: ConfigArg,
     /// Stop when standard input closes. For programs that run the relayer as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -67,33 +71,32 @@ enum RelayCommand {
     },
 }
 
-impl From<StartError> for CliError {
-    fn from(error: StartError) -> Self {
-        let new = |code, hint| Self::new(code, &error).hint(hint);
-        match error {
-            StartError::Node(error) => error.into(),
-            StartError::SameChain(_) | StartError::WrongChain { .. } => {
-                new("wrong_chain", "check --node and --peer")
-            }
-            StartError::UnknownZone { .. } => new(
-                "unknown_zone",
-                "check --node and --peer; each ledger registers the other with 'kanjo zone register'",
-            ),
-            StartError::Access { .. } => new(
-                "forbidden",
-                "create one there: kanjo api-key create NAME --data DIR --scope submit,read-own \
-                 --zone ZONE; pass it with --api-key-file or --peer-api-key-file",
-            ),
-            StartError::Account { .. } => new(
-                "bad_account",
-                "check --as, --key, --peer-as and --peer-key; register a user on each ledger with \
-                 'kanjo user create NAME --key KEY'",
-            ),
-            StartError::ClockSkew { .. } => {
-                new("clock_skew", "synchronise the nodes' clocks; 'kanjo status' shows each")
-            }
-            StartError::System { .. } => Self::new("start", &error),
+/// Converts the error that prevents a relayer from starting to the error of a command.
+fn start_error(error: StartError) -> CliError {
+    let new = |code, hint| CliError::new(code, &error).hint(hint);
+    match error {
+        StartError::Node(error) => error.into(),
+        StartError::SameChain(_) | StartError::WrongChain { .. } => {
+            new("wrong_chain", "check --node and --peer")
         }
+        StartError::UnknownZone { .. } => new(
+            "unknown_zone",
+            "check --node and --peer; each ledger registers the other with 'kanjo zone register'",
+        ),
+        StartError::Access { .. } => new(
+            "forbidden",
+            "create one there: kanjo api-key create NAME --data DIR --scope submit,read-own \
+             --zone ZONE; pass it with --api-key-file or --peer-api-key-file",
+        ),
+        StartError::Account { .. } => new(
+            "bad_account",
+            "check --as, --key, --peer-as and --peer-key; register a user on each ledger with \
+             'kanjo user create NAME --key KEY'",
+        ),
+        StartError::ClockSkew { .. } => {
+            new("clock_skew", "synchronise the nodes' clocks; 'kanjo status' shows each")
+        }
+        StartError::System { .. } => CliError::new("start", &error),
     }
 }
 
@@ -111,7 +114,7 @@ fn reach(client: &Client) -> CliResult {
     let url = client.url().to_owned();
     match kanjo_relay::patiently(|| client.status()) {
         Err(source @ ClientError::Refused { status: 401 | 403, .. }) => {
-            Err(StartError::Access { url, source: Box::new(source) }.into())
+            Err(start_error(StartError::Access { url, source: Box::new(source) }))
         }
         other => Ok(other.map(drop)?),
     }
@@ -156,7 +159,7 @@ fn run(ctx: &Context, args: &RelayArgs, user: &str) -> CliResult {
     ];
     init_logging(ctx);
     let (listen, standby) = (Some(args.listen), args.standby.unwrap_or_default());
-    let relayer = Relayer::start(Config { accounts, listen, standby })?;
+    let relayer = Relayer::start(Config { accounts, listen, standby }).map_err(start_error)?;
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let api = format!("http://{}", relayer.address().unwrap_or(args.listen));
     let Status { directions: [DirectionStatus { from, to, .. }, _], problems, .. } =

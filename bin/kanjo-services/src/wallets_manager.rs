@@ -1,21 +1,22 @@
 //! `kanjo wallets-manager`: creates, runs and administers a Wallets Manager, and starts the one of
 //! `kanjo dev`.
 
-use super::api_key::{self, Files};
-use super::init::OPERATOR;
-use super::node::{LimitArgs, ShutdownSignal, log_to_stderr};
-use super::tls::AccessArgs;
-use crate::args::parse_listen;
-use crate::commands::read_genesis;
-use crate::connect::admin_client;
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{Align, Table, bold, dim, line, note};
-use crate::say;
 use clap::{Args, Subcommand};
 use kanjo_auth::{AccessConfig, ApiKey, Credential, Scope, Scopes};
+use kanjo_cli_kit::connect::admin_client;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, line, note};
+use kanjo_cli_kit::parse::parse_listen;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::{AccessArgs, LimitArgs, bind_near, log_to_stderr};
+use kanjo_cli_kit::shutdown::ShutdownSignal;
+use kanjo_cli_operate::api_key::{self, Files};
+use kanjo_cli_operate::init::OPERATOR;
 use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Protection};
 use kanjo_custody::{KeySource, parse_limit, pkcs11};
+use kanjo_settings::ConfigArg;
 use kanjo_types::signature::KeyKind;
 use kanjo_types::{Access, PublicKey, UserId, WalletId};
 use kanjo_wallets::directory::{ANY_CLIENT, Directory, KEY_NAME, client_of};
@@ -47,6 +48,9 @@ pub enum WalletsManagerCommand {
         #[arg(long, value_name = "N", default_value_t = 20)]
         limit: usize,
     },
+    /// Serve the REST API for 'kanjo dev', which starts this command.
+    #[command(hide = true)]
+    Dev(DevArgs),
 }
 
 /// The directory that a command works on.
@@ -104,6 +108,8 @@ pub struct ServeArgs {
     access: AccessArgs,
     #[command(flatten)]
     limits: LimitArgs,
+    #[command(flatten)]
+    config: ConfigArg,
     /// Stop when standard input closes. For programs that run the manager as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -139,6 +145,7 @@ pub fn wallets_manager(ctx: &Context, command: &WalletsManagerCommand) -> CliRes
     match command {
         WalletsManagerCommand::Init(args) => init(ctx, args),
         WalletsManagerCommand::Serve(args) => serve(ctx, args),
+        WalletsManagerCommand::Dev(args) => dev(ctx, args),
         WalletsManagerCommand::Limit(args) => limit(ctx, args),
         WalletsManagerCommand::Audit { data, limit } => {
             api_key::audit(ctx, &data.open()?.audit(), *limit)
@@ -218,7 +225,8 @@ fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
     let file = KeyStore::new(Path::new(".").join(directory.path())).path(KEY_NAME)?;
     let key = directory.settings()?.pkcs11.unwrap_or_else(|| file.display().to_string());
     let key = ctx.key_source(&key)?.open()?;
-    let (client, policy, access) = (ctx.client()?, crate::proven::policy()?, args.access.config());
+    let (client, policy, access) =
+        (ctx.client()?, kanjo_cli_kit::proven::policy()?, args.access.config());
     log_to_stderr();
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let config = Config { directory, key, client, policy, access, limits };
@@ -285,69 +293,59 @@ fn limit(ctx: &Context, args: &SigningLimitArgs) -> CliResult {
     })
 }
 
-/// Options of `kanjo dev` for its Wallets Manager.
+/// Options that `kanjo dev` passes to its Wallets Manager.
 #[derive(Debug, Args)]
-pub struct DevWalletsArgs {
-    /// Address of the Wallets Manager, which acts as the operator [default: 127.0.0.1:8490, or the
-    /// next free port].
-    #[arg(long, value_name = "ADDR", value_parser = parse_listen)]
-    wallets: Option<SocketAddr>,
-    /// Do not start the Wallets Manager.
-    #[arg(long, conflicts_with = "wallets")]
-    no_wallets: bool,
+pub struct DevArgs {
+    /// Data directory of the running node.
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+    /// Listen address [default: 127.0.0.1:8490, or the next free port].
+    #[arg(long, value_name = "ADDR")]
+    listen: Option<SocketAddr>,
+    /// Stop when standard input closes.
+    #[arg(long)]
+    stop_with_stdin: bool,
 }
 
-/// The Wallets Manager of `kanjo dev`.
-pub struct DevWallets {
-    /// The server.
-    pub server: Server,
-    /// The file with its API key, which is random and valid nowhere else.
-    pub key_file: PathBuf,
-}
-
-impl DevWalletsArgs {
-    /// Binds the address, unless the manager is disabled.
-    pub fn listen(&self) -> CliResult<Option<TcpListener>> {
-        match self.wallets {
-            Some(address) => bind(address, "--wallets").map(Some),
-            None if self.no_wallets => Ok(None),
-            None => Ok(super::dev::bind_near(PORT_DEFAULT)),
-        }
+/// Serves as the operator of a development ledger, without writing to that ledger. Announces no
+/// address, and exits, if the home directory lacks the operator's unencrypted key.
+fn dev(ctx: &Context, DevArgs { data, listen, stop_with_stdin }: &DevArgs) -> CliResult {
+    log_to_stderr();
+    let shutdown = ShutdownSignal::listen(*stop_with_stdin)?;
+    let listener = match listen {
+        Some(address) => bind(*address, "--wallets")?,
+        None => bind_near(PORT_DEFAULT).ok_or_else(|| CliError::new("start", "no port is free"))?,
+    };
+    let genesis = read_genesis(&data.join("genesis.json"))?;
+    let is_operator = |key: &KeyFile| {
+        let user = UserId::derive(genesis.chain_id(), &Access::Single(key.public()), 0);
+        !key.is_encrypted() && genesis.user_id(OPERATOR) == Some(user)
+    };
+    let Some(key) = ctx.home.keys().load(OPERATOR).ok().filter(is_operator) else {
+        note("note: no Wallets Manager: the home directory lacks the operator's unencrypted key");
+        line("{}");
+        return Ok(());
+    };
+    let directory = Directory::new(data.join("wallets"));
+    let key_file = directory.path().join("api.key");
+    if !directory.exists() {
+        directory.create(&genesis, key.public(), None)?;
     }
-}
-
-impl DevWallets {
-    /// Starts the manager for the node that runs in `data`, without writing to its ledger. Returns
-    /// `None` if the home directory lacks the operator's unencrypted key.
-    pub fn start(ctx: &Context, data: &Path, listener: TcpListener) -> CliResult<Option<Self>> {
-        let genesis = read_genesis(&data.join("genesis.json"))?;
-        let is_operator = |key: &KeyFile| {
-            let user = UserId::derive(genesis.chain_id(), &Access::Single(key.public()), 0);
-            !key.is_encrypted() && genesis.user_id(OPERATOR) == Some(user)
-        };
-        let Some(key) = ctx.home.keys().load(OPERATOR).ok().filter(is_operator) else {
-            note(
-                "note: no Wallets Manager: the home directory lacks the operator's unencrypted key",
-            );
-            return Ok(None);
-        };
-        let directory = Directory::new(data.join("wallets"));
-        let key_file = directory.path().join("api.key");
-        if !directory.exists() {
-            directory.create(&genesis, key.public(), None)?;
-        }
-        let mut files = Files::open(&[directory.path().to_owned()], &[])?;
-        if files.files.iter().all(|(_, file)| file.all().is_empty()) {
-            let api_key = ApiKey::generate()?;
-            let scopes = Scopes::of(&[Scope::Submit, Scope::ReadAll, Scope::Fund, Scope::Monitor]);
-            files.add(&Credential::new("dev", api_key.fingerprint(), scopes))?;
-            api_key.write(&key_file)?;
-            files.write()?;
-        }
-        let (key, client) = (KeySource::File(key).open()?, admin_client(data)?);
-        let (policy, access, limits) =
-            (Default::default(), AccessConfig::default(), Default::default());
-        let server = start(Config { directory, key, client, policy, access, limits }, listener)?;
-        Ok(Some(Self { server, key_file }))
+    let mut files = Files::open(&[directory.path().to_owned()], &[])?;
+    if files.files.iter().all(|(_, file)| file.all().is_empty()) {
+        let api_key = ApiKey::generate()?;
+        let scopes = Scopes::of(&[Scope::Submit, Scope::ReadAll, Scope::Fund, Scope::Monitor]);
+        files.add(&Credential::new("dev", api_key.fingerprint(), scopes))?;
+        api_key.write(&key_file)?;
+        files.write()?;
     }
+    let (key, client) = (KeySource::File(key).open()?, admin_client(data)?);
+    let (policy, access, limits) =
+        (Default::default(), AccessConfig::default(), Default::default());
+    let server = start(Config { directory, key, client, policy, access, limits }, listener)?;
+    line(&json!({ "api": server.url(), "key_file": key_file }).to_string());
+    while !shutdown.is_requested() {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
 }

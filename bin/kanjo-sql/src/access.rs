@@ -1,15 +1,15 @@
 //! `kanjo access`: manages SQL login roles and TLS certificates, and verifies the audit log.
 
 use clap::{Args, Subcommand};
-use kanjo::context::{Context, prompt_secret};
-use kanjo::error::{CliError, CliResult};
-use kanjo::output::text::{Align, Table, bold, dim, green, grouped};
-use kanjo::say;
-use kanjo::sql::{KeyArg, access_path};
 use kanjo_access::audit::reader::{AuditError, AuditReader};
 use kanjo_access::handshake::roles_path;
 use kanjo_access::roles::{RoleEntry, RoleFile, RolesError, Verifier};
 use kanjo_access::tls;
+use kanjo_cli_kit::context::{Context, prompt_secret};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, grouped};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::sql::{KeyArg, access_path};
 use kanjo_custody::pkcs11::{self, Pkcs11Uri};
 use kanjo_custody::{Kind, Limits, parse_limit};
 use serde_json::json;

@@ -6,8 +6,8 @@
 //! kernel would not do, because it also counts reserved address space such as thread stacks.
 
 use cap::Cap;
-use kanjo::error::{CliError, CliResult};
-use kanjo::sql::LimitArgs;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::sql::control::LimitArgs;
 use kanjo_sql::Limits;
 use mimalloc::MiMalloc;
 use rustix::process::{Resource, Rlimit, setrlimit};

@@ -11,8 +11,9 @@ mod serve;
 mod shell;
 mod worker;
 
-use clap::{Parser, Subcommand};
-use kanjo::cli::Global;
+use clap::{CommandFactory as _, Parser, Subcommand};
+use kanjo_cli_kit::context::{Global, run_command};
+use kanjo_cli_kit::settings;
 use std::process::ExitCode;
 
 /// The SQL server and shell of Kanjo.
@@ -38,10 +39,10 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Cli { global, command } = Cli::parse();
+    let Cli { global, command } = settings::parse(Cli::command(), kanjo_settings::expand);
     match command {
-        Command::Sql(args) => kanjo::run_command(global, |ctx| shell::sql(ctx, &args)),
-        Command::Access(command) => kanjo::run_command(global, |ctx| access::access(ctx, &command)),
+        Command::Sql(args) => run_command(global, |ctx| shell::sql(ctx, &args)),
+        Command::Access(command) => run_command(global, |ctx| access::access(ctx, &command)),
         Command::Worker => worker::run(),
     }
 }
@@ -49,7 +50,6 @@ fn main() -> ExitCode {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
     fn the_command_line_is_consistent() {

@@ -1,11 +1,15 @@
 //! `kanjo sql serve`: runs a supervised SQL server by itself, for a node that runs elsewhere.
 
 use clap::Args;
-use kanjo::context::Context;
-use kanjo::error::{CliError, CliResult};
-use kanjo::output::text::{bold, dim, line};
-use kanjo::sql::ServeArgs;
-use kanjo::{ShutdownSignal, log_to_stderr, read_genesis, say};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::output::text::{bold, dim, line};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::log_to_stderr;
+use kanjo_cli_kit::shutdown::ShutdownSignal;
+use kanjo_cli_kit::sql::ServeArgs;
+use kanjo_settings::ConfigArg;
 use kanjo_types::Genesis;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -31,6 +35,8 @@ pub struct ServeCommand {
     data: PathBuf,
     #[command(flatten)]
     options: ServeArgs,
+    #[command(flatten)]
+    config: ConfigArg,
     /// Stop when standard input closes. For programs that run the server as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,

@@ -1,5 +1,5 @@
 //! The SQL process: follows a node and serves SQL until its supervisor closes the
-//! [control socket](kanjo::sql::control).
+//! [control socket](kanjo_cli_kit::sql::control).
 //!
 //! # Invariants
 //! - It writes only the audit log. All rows come from the node again after a restart.
@@ -7,12 +7,12 @@
 //! - It exits on any failure that it cannot recover from, and leaves the retry to its supervisor.
 
 use crate::limits;
-use kanjo::error::{CliError, CliResult};
-use kanjo::output::text::note;
-use kanjo::sql::control::{self, WorkerConfig, WorkerStatus};
-use kanjo::sql::{anonymous_client, is_served};
 use kanjo_access::handshake::Authenticator;
 use kanjo_access::tls::Tls;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::note;
+use kanjo_cli_kit::sql::control::{self, WorkerConfig, WorkerStatus};
+use kanjo_cli_kit::sql::{anonymous_client, is_served};
 use kanjo_client::{ApiKey, Client, ClientAuth};
 use kanjo_custody::KeySource;
 use kanjo_sql::{Follower, Limits, Role, Roles, Service, SqlServer};
@@ -35,7 +35,7 @@ const LOCK_WAIT: Duration = Duration::from_secs(5);
 
 /// Runs the SQL process.
 pub fn run() -> ExitCode {
-    kanjo::log_to_stderr();
+    kanjo_cli_kit::server::log_to_stderr();
     match serve() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

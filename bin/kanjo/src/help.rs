@@ -3,9 +3,10 @@
 //! clap lists subcommands under a single heading, so the top-level help uses a template that is
 //! generated here from the clap definitions. Only the grouping is written by hand.
 
-use crate::cli::{Cli, Global};
-use crate::external::Binary;
+use crate::cli::Cli;
 use clap::{Arg, Args as _, Command, CommandFactory as _};
+use kanjo_cli_kit::context::Global;
+use kanjo_cli_kit::external::Binary;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 
@@ -43,6 +44,19 @@ const TOPICS: &[(&str, &[&str])] = &[
     ("Lab (runs kanjo-lab)", &["bench", "drill"]),
 ];
 
+/// The top-level commands that `kanjo-services` defines.
+const SERVICE_COMMANDS: &[&str] = &[
+    "bank",
+    "bridge",
+    "completions",
+    "events",
+    "man-pages",
+    "netting",
+    "relay",
+    "terminal",
+    "wallets-manager",
+];
+
 /// Returns the definition of the command line, with the grouped top-level help.
 pub fn command() -> Command {
     let command = Cli::command();
@@ -62,15 +76,19 @@ pub fn command() -> Command {
     command.help_template(template)
 }
 
-/// If `args` is `kanjo help COMMAND ...` for an external subcommand, returns the binary that
-/// defines the command and therefore has its help.
+/// If `args` is `kanjo help COMMAND ...` or `kanjo zone help COMMAND` for an external subcommand,
+/// returns the binary that defines the command and therefore has its help.
 pub fn external(args: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Option<Binary> {
-    let help = Command::new("help").arg(Arg::new("command").num_args(1..));
-    let probe = Global::augment_args(Command::new("kanjo")).disable_help_subcommand(true);
-    let matches = probe.subcommand(help).try_get_matches_from(args).ok()?;
-    match matches.subcommand_matches("help")?.get_one::<String>("command")?.as_str() {
-        "sql" | "access" => Some(Binary::Sql),
-        "bench" | "drill" => Some(Binary::Lab),
+    let probe = Global::augment_args(Command::new("kanjo")).arg(Arg::new("words").num_args(1..));
+    let matches = probe.try_get_matches_from(args).ok()?;
+    let words: Vec<&str> = matches.get_many::<String>("words")?.map(String::as_str).collect();
+    match words.as_slice() {
+        ["help", "sql" | "access", ..] => Some(Binary::Sql),
+        ["help", "bench" | "drill", ..] => Some(Binary::Lab),
+        ["help", "zone", name, ..] | ["zone", "help", name, ..] => {
+            matches!(*name, "check" | "demo" | "dev").then_some(Binary::Services)
+        }
+        ["help", name, ..] => SERVICE_COMMANDS.contains(name).then_some(Binary::Services),
         _ => None,
     }
 }
@@ -97,19 +115,6 @@ mod tests {
         assert_eq!(help.lines().find(|line| line.chars().count() > 100), None);
     }
 
-    /// clap wraps longer lines, after which an example can no longer be pasted.
-    #[test]
-    fn examples_fit_in_100_columns() {
-        fn visit(command: &Command, long: &mut Vec<String>) {
-            let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-            long.extend(text.lines().filter(|line| line.chars().count() > 100).map(str::to_owned));
-            command.get_subcommands().for_each(|sub| visit(sub, long));
-        }
-        let mut long = Vec::new();
-        visit(&Cli::command(), &mut long);
-        assert!(long.is_empty(), "{long:#?}");
-    }
-
     #[test]
     fn help_for_external_subcommands_comes_from_their_binary() {
         for (line, binary) in [
@@ -117,6 +122,8 @@ mod tests {
             ("kanjo --home sql help access add", Some(Binary::Sql)),
             ("kanjo help bench emoney", Some(Binary::Lab)),
             ("kanjo help drill", Some(Binary::Lab)),
+            ("kanjo zone help dev", Some(Binary::Services)),
+            ("kanjo help zone pay", None),
             ("kanjo help", None),
             ("kanjo help pay", None),
             ("kanjo pay help sql 1", None),

@@ -5,47 +5,32 @@
 //! failed although its transaction may have taken effect.
 //!
 //! # Role in the system
-//! This is the top-level crate. It parses arguments (`cli`), signs with keys from the home
-//! directory (`submit`, `home`), talks to nodes through `kanjo-client` and runs nodes through
-//! `kanjo-node`.
+//! This crate only defines the command tree and dispatches. The commands are in `crates/cli`, or
+//! in another binary that replaces this process. Each module imports only those listed before it:
+//!
+//! | module | contents |
+//! |---|---|
+//! | `cluster`, `cli` | the subcommands |
+//! | `help` | the grouped help, and the help of external subcommands |
+//!
+//! # Invariants
+//! - Sentinels measure this binary, so it links no service and no SQL engine.
 
-pub mod allocator;
-mod approvals;
-mod args;
-mod attestor;
-mod attributes;
 pub mod cli;
-mod commands;
-mod config;
-pub mod connect;
-pub mod context;
-pub mod demo;
-mod draft;
-pub mod error;
-pub mod external;
-mod files;
-mod help;
-pub mod home;
-pub mod interrupt;
-pub mod launch;
-pub mod load;
-pub mod output;
-mod progress;
-pub mod proven;
-pub mod sql;
-mod submit;
-pub mod trust;
+mod cluster;
+pub mod help;
 
-pub use args::ArgError;
-pub use commands::inspect::tx::orders_of;
-pub use commands::operate::node::{ShutdownSignal, log_to_stderr};
-pub use commands::{ClusterPlan, GenesisPlan, measure, read_genesis, vsm_and_jpy};
-pub use submit::submit;
-
-use clap::FromArgMatches as _;
-use cli::{Cli, Command, Global};
-use context::Context;
-use error::{CliError, CliResult};
+use cli::{Cli, Command};
+use kanjo_cli_commands::{accounts, contract, governance, inspect, money, zone};
+use kanjo_cli_devnet::{demo, dev};
+use kanjo_cli_kit::context::{Context, run_command};
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::output::report;
+use kanjo_cli_kit::settings;
+use kanjo_cli_operate::{
+    api_key, archive, backup, config, gateway, init, node, provision, tls, upgrade, verify,
+};
 use std::process::ExitCode;
 
 /// Runs the `kanjo` binary.
@@ -56,109 +41,64 @@ pub fn main() -> ExitCode {
         report(&error, false);
         return ExitCode::from(error.exit);
     }
-    let args = match config::expand(std::env::args_os().collect(), &std::env::vars_os().collect()) {
-        Ok(args) => args,
-        Err(error) => {
-            report(&error, std::env::args_os().any(|arg| arg == "--json"));
-            return ExitCode::from(error.exit);
-        }
-    };
-    let matches = help::command().get_matches_from(args);
-    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let cli: Cli = settings::parse(help::command(), config::expand);
     run_command(cli.global, |ctx| run(ctx, cli.command))
-}
-
-/// Runs `command` with the global options, reports its error, and returns the exit code.
-///
-/// The binaries behind external subcommands use this too, so they behave like `kanjo` itself.
-pub fn run_command(global: Global, command: impl FnOnce(&Context) -> CliResult) -> ExitCode {
-    let json = global.json;
-    let result = Context::new(global).and_then(|ctx| {
-        // Make hints pasteable by using this invocation's binary path and home directory.
-        let prefix = ctx.program_with_home();
-        command(&ctx).map_err(|error| ctx.progress.explain(error).with_command_prefix(&prefix))
-    });
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            report(&error, json);
-            ExitCode::from(error.exit)
-        }
-    }
 }
 
 fn run(ctx: &Context, command: Command) -> CliResult {
     match command {
         Command::Demo(args) => demo::run(ctx, &args),
-        Command::Dev(args) => commands::dev(ctx, &args),
-        Command::Init(args) => commands::init(ctx, &args),
-        Command::Node(args) => commands::node(ctx, &args),
-        Command::Gateway(args) => commands::gateway(ctx, &args),
-        Command::Events(args) => commands::events(ctx, &args),
-        Command::Relay(args) => commands::relay(ctx, &args),
-        Command::Cluster(command) => commands::cluster(ctx, &command),
-        Command::Upgrade(args) => commands::upgrade(ctx, &args),
-        Command::Provision(command) => commands::provision(ctx, &command),
-        Command::WalletsManager(command) => commands::wallets_manager(ctx, &command),
-        Command::Bank(command) => commands::bank(ctx, &command),
-        Command::ApiKey(command) => commands::api_key(ctx, &command),
-        Command::Tls(command) => commands::tls(ctx, &command),
-        Command::Status => commands::status(ctx),
-        Command::Alerts => commands::alerts(ctx),
-        Command::Genesis(args) => commands::genesis(ctx, &args),
-        Command::Key(command) => commands::key(ctx, command),
-        Command::User(command) => commands::user(ctx, command),
-        Command::Wallet(command) => commands::wallet(ctx, command),
-        Command::Token(command) => commands::token(ctx, command),
-        Command::Pay(args) => commands::pay(ctx, &args),
-        Command::Statement(args) => commands::statement(ctx, &args),
-        Command::TrialBalance(args) => commands::trial_balance(ctx, &args),
-        Command::Refund(args) => commands::refund(ctx, &args),
-        Command::Pending(command) => commands::pending(ctx, command),
-        Command::Bundle(command) => commands::bundle(ctx, command),
-        Command::Schedule(command) => commands::schedule(ctx, command),
-        Command::Action(command) => commands::action(ctx, command),
-        Command::Freeze(args) => commands::freeze(ctx, &args),
-        Command::Unfreeze(args) => commands::unfreeze(ctx, &args),
-        Command::Terms(command) => commands::terms(ctx, command),
-        Command::Interest(command) => commands::interest(ctx, &command),
-        Command::Reverse(args) => commands::reverse(ctx, &args),
-        Command::Claim(command) => commands::claim(ctx, command),
-        Command::Attribute(command) => commands::attribute(ctx, command),
-        Command::Recovery(command) => commands::recovery(ctx, command),
-        Command::Tx(command) => commands::tx(ctx, command),
-        Command::Block(command) => commands::block(ctx, &command),
-        Command::Proof(command) => commands::proof(ctx, &command),
-        Command::Zone(command) => commands::zone(ctx, &command),
-        Command::Contract(command) => commands::contract(ctx, &command),
-        Command::Bridge(command) => commands::bridge(ctx, &command),
-        Command::Netting(command) => commands::netting(ctx, &command),
-        Command::Terminal(command) => commands::terminal(ctx, &command),
-        Command::Verify(args) => commands::verify(ctx, &args),
-        Command::Backup(args) => commands::backup(ctx, &args),
-        Command::Restore(args) => commands::restore(ctx, &args),
-        Command::Archive(args) => commands::archive(ctx, &args),
-        Command::Completions(args) => commands::completions(ctx, &args),
-        Command::ManPages(args) => commands::man_pages(ctx, &args),
-        Command::Sql(_) | Command::Access(_) => external::Binary::Sql.exec(),
-        Command::Bench(_) | Command::Drill(_) => external::Binary::Lab.exec(),
-    }
-}
-
-fn report(error: &CliError, json: bool) {
-    if error.code == error::ALREADY_REPORTED {
-        return;
-    }
-    if json {
-        context::print_json(&error.to_json());
-        return;
-    }
-    let field = error.field.as_ref().map_or_else(String::new, |field| format!(" (field: {field})"));
-    // Omit the code for usage errors: the message already says what to type.
-    let is_usage = error.exit == error::EXIT_USAGE;
-    let code = if is_usage { String::new() } else { format!("{}: ", error.code) };
-    output::text::note(&format!("error: {code}{}{field}", error.message));
-    if let Some(hint) = &error.hint {
-        output::text::note(&format!("  hint: {hint}"));
+        Command::Dev(args) => dev::dev(ctx, &args),
+        Command::Init(args) => init::init(ctx, &args),
+        Command::Node(args) => node::node(ctx, &args),
+        Command::Gateway(args) => gateway::gateway(ctx, &args),
+        Command::Cluster(command) => cluster::cluster(ctx, &command),
+        Command::Upgrade(args) => upgrade::upgrade(ctx, &args),
+        Command::Provision(command) => provision::provision(ctx, &command),
+        Command::ApiKey(command) => api_key::api_key(ctx, &command),
+        Command::Tls(command) => tls::tls(ctx, &command),
+        Command::Status => inspect::status::status(ctx),
+        Command::Alerts => inspect::status::alerts(ctx),
+        Command::Genesis(args) => inspect::status::genesis(ctx, &args),
+        Command::Key(command) => accounts::key::key(ctx, command),
+        Command::User(command) => accounts::user::user(ctx, command),
+        Command::Wallet(command) => accounts::wallet::wallet(ctx, command),
+        Command::Token(command) => money::token::token(ctx, command),
+        Command::Pay(args) => money::pay::pay(ctx, &args),
+        Command::Statement(args) => inspect::statement::statement(ctx, &args),
+        Command::TrialBalance(args) => inspect::statement::trial_balance(ctx, &args),
+        Command::Refund(args) => money::refund::refund(ctx, &args),
+        Command::Pending(command) => money::hold::pending(ctx, command),
+        Command::Bundle(command) => money::bundle::bundle(ctx, command),
+        Command::Schedule(command) => money::schedule::schedule(ctx, command),
+        Command::Action(command) => governance::proposal::action(ctx, command),
+        Command::Freeze(args) => governance::freeze::freeze(ctx, &args),
+        Command::Unfreeze(args) => governance::freeze::unfreeze(ctx, &args),
+        Command::Terms(command) => money::terms::terms(ctx, command),
+        Command::Interest(command) => money::interest::interest(ctx, &command),
+        Command::Reverse(args) => governance::reverse::reverse(ctx, &args),
+        Command::Claim(command) => governance::claim::claim(ctx, command),
+        Command::Attribute(command) => accounts::attribute::attribute(ctx, command),
+        Command::Recovery(command) => governance::recovery::recovery(ctx, command),
+        Command::Tx(command) => money::tx::tx(ctx, command),
+        Command::Block(command) => inspect::block::block(ctx, &command),
+        Command::Proof(command) => inspect::proof::proof(ctx, &command),
+        Command::Zone(command) => zone::zone(ctx, &command),
+        Command::Contract(command) => contract::contract(ctx, &command),
+        Command::Verify(args) => verify::verify(ctx, &args),
+        Command::Backup(args) => backup::backup(ctx, &args),
+        Command::Restore(args) => backup::restore(ctx, &args),
+        Command::Archive(args) => archive::archive(ctx, &args),
+        Command::Events(_)
+        | Command::Relay(_)
+        | Command::WalletsManager(_)
+        | Command::Bank(_)
+        | Command::Bridge(_)
+        | Command::Netting(_)
+        | Command::Terminal(_)
+        | Command::Completions(_)
+        | Command::ManPages(_) => Binary::Services.exec(),
+        Command::Sql(_) | Command::Access(_) => Binary::Sql.exec(),
+        Command::Bench(_) | Command::Drill(_) => Binary::Lab.exec(),
     }
 }

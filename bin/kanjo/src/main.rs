@@ -1,6 +1,6 @@
 //! The `kanjo` binary: the command line, the node and the gateway.
 
-use kanjo::allocator::{self, Allocator};
+use kanjo_cli_kit::allocator::{self, Allocator};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;

@@ -1,6 +1,6 @@
 //! Node configuration.
 
-use kanjo_auth::{AccessConfig, ApiKey};
+use kanjo_auth::{AccessConfig, PlannerAddress};
 use kanjo_http::WebApp;
 use kanjo_limits::Limits;
 use kanjo_replica::pipeline::splitter::SplitPolicy;
@@ -8,27 +8,10 @@ use kanjo_types::Hash;
 use kanjo_types::signature::SecretKey;
 use kanjo_types::sub_chain::SUB_CHAINS_MAX;
 use kanjo_types::{Amount, TokenId};
-use parking_lot::RwLock;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::Arc;
-
-/// The address at which the SQL process plans statements, and the secret that it expects. Clones
-/// share both, so that the process's supervisor can update them after each restart.
-#[derive(Debug, Clone, Default)]
-pub struct PlannerAddress(Arc<RwLock<Option<(SocketAddr, ApiKey)>>>);
-
-impl PlannerAddress {
-    /// Sets the address and the secret, or `None` while the SQL process is down.
-    pub fn set(&self, address: Option<(SocketAddr, ApiKey)>) {
-        *self.0.write() = address;
-    }
-
-    pub(crate) fn get(&self) -> Option<(SocketAddr, ApiKey)> {
-        self.0.read().clone()
-    }
-}
 
 /// The configuration of a node. [`Config::new`] returns the defaults.
 #[derive(Debug, Clone)]

@@ -67,7 +67,7 @@ mod query;
 
 pub use backup_status::BackupStatus;
 pub use cluster::{LeaveError, MemberOptions, SignError};
-pub use config::{BrokerConfig, Config, PlannerAddress, RetentionPolicy, SnapshotPolicy, Sponsor};
+pub use config::{BrokerConfig, Config, RetentionPolicy, SnapshotPolicy, Sponsor};
 pub use kanjo_consensus::raft::RaftConfig;
 pub use kanjo_limits::Limits;
 pub use node::{RunningNode, StartError, StopError, StopReason, start, start_with};

@@ -3,9 +3,11 @@
 use crate::HarnessError;
 use crate::proxy::Network;
 use crate::small_disk::SmallDisk;
-use kanjo::launch::{self, Binaries, Component, Member};
-use kanjo::{ClusterPlan, GenesisPlan};
 use kanjo_api::cluster::ClusterStatus;
+use kanjo_cli_devnet::launch::{self, Binaries, Component, Member};
+use kanjo_cli_kit::process::Process;
+use kanjo_cli_operate::cluster::init::ClusterPlan;
+use kanjo_cli_operate::init::GenesisPlan;
 use kanjo_client::{Client, Limits};
 use kanjo_types::Genesis;
 use kanjo_types::membership::MemberStatus;
@@ -315,7 +317,7 @@ impl Cluster {
         for component in [Component::Node, Component::Sentinel] {
             for node in &mut self.nodes {
                 node.desired(component).should_run = false;
-                node.member.process(component).iter_mut().for_each(launch::Process::request_stop);
+                node.member.process(component).iter_mut().for_each(Process::request_stop);
             }
             for node in &mut self.nodes {
                 if let Some(mut process) = node.member.process(component).take()

@@ -50,8 +50,8 @@ impl HarnessError {
     }
 }
 
-impl From<kanjo::error::CliError> for HarnessError {
-    fn from(error: kanjo::error::CliError) -> Self {
+impl From<kanjo_cli_kit::error::CliError> for HarnessError {
+    fn from(error: kanjo_cli_kit::error::CliError) -> Self {
         let hint = error.hint.map(|hint| format!(" ({hint})")).unwrap_or_default();
         Self::new(error.code, error.message + &hint)
     }

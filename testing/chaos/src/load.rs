@@ -2,10 +2,10 @@
 //! every response.
 
 use crate::HarnessError;
-use kanjo::error::CliResult;
-use kanjo::load::{Pace, drive};
-use kanjo::{GenesisPlan, vsm_and_jpy};
 use kanjo_api::SubmitOutcome;
+use kanjo_cli_devnet::load::{Pace, drive};
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_operate::init::{GenesisPlan, vsm_and_jpy};
 use kanjo_client::{Client, ClientError, Limits, TransactionBuilder};
 use kanjo_store::faults::SeededRng;
 use kanjo_types::genesis::GenesisWallet;

@@ -1,8 +1,8 @@
 //! `cargo xtask chaos [--minutes N] [--nodes N] [--witnesses N] [--seed S] [--faults …] [--json]`.
 
 use clap::Parser;
-use kanjo::launch::Binaries;
 use kanjo_chaos::{Fault, FaultGroup, HarnessError, Options, Report, run};
+use kanjo_cli_devnet::launch::Binaries;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use crate::load::{
     genesis_plan,
 };
 use crate::{HarnessError, Report};
-use kanjo::launch::{Binaries, Component};
+use kanjo_cli_devnet::launch::{Binaries, Component};
 use kanjo_store::faults::SeededRng;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::MemberStatus;

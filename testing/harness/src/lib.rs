@@ -1,9 +1,9 @@
 //! Harness for tests that run Kanjo's binaries as processes and drive them through the command
 //! line.
 //!
-//! It wraps [`kanjo::launch`] and [`kanjo::load`] in functions that panic instead of returning
-//! errors. It is separate from `kanjo-testing` because it depends on `kanjo`, which the tests of
-//! library crates should not have to compile.
+//! It wraps [`kanjo_cli_devnet::launch`] and [`kanjo_cli_devnet::load`] in functions that panic
+//! instead of returning errors. It is separate from `kanjo-testing` because it depends on the node,
+//! which the tests of library crates should not have to compile.
 #![forbid(unsafe_code)]
 #![allow(
     clippy::expect_used,
@@ -19,15 +19,22 @@ mod member;
 mod process;
 
 pub use cli::{Harness, balance, find};
-pub use kanjo_testing::binaries::{kanjo as program, sentinel};
+pub use kanjo_testing::binaries::sentinel;
 pub use member::TestMember;
 pub use process::{RunningProcess, is_alive, signal};
 
-use kanjo::launch::Binaries;
+use kanjo_cli_devnet::launch::Binaries;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Default timeout for every wait. It only detects what never happens, even on a busy machine.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Returns the path of `kanjo`, brought up to date together with the services that it executes.
+pub fn program() -> PathBuf {
+    kanjo_testing::binaries::services();
+    kanjo_testing::binaries::kanjo()
+}
 
 /// Returns the binaries of a cluster member, brought up to date.
 pub fn binaries() -> Binaries {

@@ -1,9 +1,9 @@
-//! Workloads for [`kanjo::load`].
+//! Workloads for [`kanjo_cli_devnet::load`].
 
 use crate::Harness;
-use kanjo::error::CliResult;
-use kanjo::load::{self, LoadOptions, Request, Source};
 use kanjo_api::{SubmitOutcome, frames};
+use kanjo_cli_devnet::load::{self, LoadOptions, Request, Source};
+use kanjo_cli_kit::error::CliResult;
 use kanjo_client::{Client, ClientError, Limits, TransactionBuilder};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{

@@ -1,7 +1,7 @@
 //! A cluster member that a test starts and stops itself.
 
 use crate::{Harness, RunningProcess, binaries};
-use kanjo::launch::{Component, Member};
+use kanjo_cli_devnet::launch::{Component, Member};
 use kanjo_testing::free_port;
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,7 @@
 //! Child processes and signals.
 
 use crate::WAIT_TIMEOUT;
-use kanjo::launch::Process;
+use kanjo_cli_kit::process::Process;
 use serde_json::Value;
 use std::process::Command;
 

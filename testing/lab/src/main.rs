@@ -10,8 +10,8 @@ mod bench;
 mod drill;
 
 use clap::{Parser, Subcommand};
-use kanjo::allocator::{self, Allocator};
-use kanjo::cli::Global;
+use kanjo_cli_kit::allocator::{self, Allocator};
+use kanjo_cli_kit::context::Global;
 use std::process::ExitCode;
 
 #[global_allocator]
@@ -40,7 +40,7 @@ enum Command {
 fn main() -> ExitCode {
     allocator::configure();
     let cli = Cli::parse();
-    kanjo::run_command(cli.global, |ctx| match &cli.command {
+    kanjo_cli_kit::context::run_command(cli.global, |ctx| match &cli.command {
         Command::Bench(command) => bench::run(ctx, command),
         Command::Drill(command) => drill::run(ctx, command),
     })

@@ -26,6 +26,11 @@ pub fn sentinel() -> PathBuf {
     current("kanjo-sentinel", "kanjo-sentinel")
 }
 
+/// Returns the path of `kanjo-services`.
+pub fn services() -> PathBuf {
+    current("kanjo-services", "kanjo-services")
+}
+
 /// Returns the path of `kanjo-sql`.
 pub fn sql() -> PathBuf {
     current("kanjo-sql-server", "kanjo-sql")

@@ -1,17 +1,19 @@
 //! `kanjo bank core`: the reference core bank.
 
-use super::{CORE, run_server};
-use crate::args::parse_listen;
-use crate::commands::operate::tls::AccessArgs;
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, group_digits};
-use crate::say;
+use super::{CORE, directory_error, run_server};
 use clap::Subcommand;
+use kanjo_auth::files::CORE_BANK_FILE;
 use kanjo_bank::core_bank::AccountChange;
-use kanjo_bank::reference::{self, ADMIN_KEY_FILE, BANK_KEY_FILE, SETTINGS_FILE, Settings};
+use kanjo_bank::reference::{self, ADMIN_KEY_FILE, BANK_KEY_FILE, Settings};
 use kanjo_bank::{CoreClient, Decimal};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, group_digits};
+use kanjo_cli_kit::parse::parse_listen;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::AccessArgs;
 use kanjo_http::server::HttpService;
+use kanjo_settings::ConfigArg;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -49,6 +51,8 @@ pub enum CoreCommand {
         listen: SocketAddr,
         #[command(flatten)]
         access: AccessArgs,
+        #[command(flatten)]
+        config: ConfigArg,
         /// Stop when standard input closes. For programs that run it as a child process.
         #[arg(long, hide = true)]
         stop_with_stdin: bool,
@@ -91,8 +95,8 @@ pub(super) fn run(ctx: &Context, command: &CoreCommand) -> CliResult {
             let accounts = accounts.iter().map(|(account, balance)| (account.as_str(), *balance));
             init(ctx, data, &Settings::new(currency, decimals, accounts))
         }
-        CoreCommand::Serve { data, listen, access, stop_with_stdin } => {
-            if !data.join(SETTINGS_FILE).exists() {
+        CoreCommand::Serve { data, listen, access, config: _, stop_with_stdin } => {
+            if !data.join(CORE_BANK_FILE).exists() {
                 return Err(CliError::file(data, "it is not the directory of a core bank")
                     .hint("create one: kanjo bank core init --help"));
             }
@@ -126,7 +130,7 @@ pub(super) fn run(ctx: &Context, command: &CoreCommand) -> CliResult {
 }
 
 fn init(ctx: &Context, data: &Path, settings: &Settings) -> CliResult {
-    reference::create(data, settings)?;
+    reference::create(data, settings).map_err(directory_error)?;
     let (bank_key, admin_key) = (data.join(BANK_KEY_FILE), data.join(ADMIN_KEY_FILE));
     ctx.output(&json!({ "data": data, "bank_key": bank_key, "admin_key": admin_key }), || {
         say!("Created a reference core bank in {}.", bold(&data.display().to_string()));

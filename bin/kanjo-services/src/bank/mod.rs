@@ -4,14 +4,15 @@ mod core_bank;
 mod requests;
 mod setup;
 
-use super::operate::api_key;
-use super::operate::node::{ShutdownSignal, log_to_stderr};
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, line};
-use crate::say;
 use clap::Subcommand;
 use kanjo_bank::{DirectoryError, StartError};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, line};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::log_to_stderr;
+use kanjo_cli_kit::shutdown::ShutdownSignal;
+use kanjo_cli_operate::api_key;
 use kanjo_client::{ClientAuth, ClientError};
 use serde_json::json;
 use std::net::{SocketAddr, TcpListener};
@@ -149,19 +150,17 @@ impl Service {
     }
 }
 
-impl From<DirectoryError> for CliError {
-    fn from(error: DirectoryError) -> Self {
-        Self::new("settings", error)
-    }
+/// Converts an error of a bank link's directory to the error of a command.
+fn directory_error(error: DirectoryError) -> CliError {
+    CliError::new("settings", error)
 }
 
-impl From<StartError> for CliError {
-    fn from(error: StartError) -> Self {
-        match error {
-            StartError::Files(error) => error.into(),
-            StartError::Directory(error) => error.into(),
-            _ => Self::new("start", error),
-        }
+/// Converts the error that prevents a server from starting to the error of a command.
+fn start_error(error: StartError) -> CliError {
+    match error {
+        StartError::Files(error) => error.into(),
+        StartError::Directory(error) => directory_error(error),
+        _ => CliError::new("start", error),
     }
 }
 
@@ -179,7 +178,7 @@ fn run_server<S>(
         CliError::new("start", format!("cannot listen at {listen}: {error}"))
             .hint("choose another address: --listen 127.0.0.1:0")
     })?;
-    let server = start(listener)?;
+    let server = start(listener).map_err(start_error)?;
     let api = url(&server);
     if ctx.json {
         line(&json!({ "api": api }).to_string());

@@ -1,16 +1,17 @@
 //! The commands of a company's people and of the bank's operators, which call a bank link's API.
 
 use super::LINK;
-use crate::context::Context;
-use crate::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_UNKNOWN};
-use crate::output::text::{Align, Table, bold, dim, green, group_digits, line, note};
-use crate::output::text::{parse_duration, red, utc};
-use crate::say;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use kanjo_bank::api::{CompanyView, Conversion, ImportOptions, ItemView, RequestView, State};
 use kanjo_bank::api::{StatementFormat, StatementOptions};
 use kanjo_bank::{BankClient, Decimal, FILE_BYTES_MAX};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_UNKNOWN};
+use kanjo_cli_kit::output::text::{
+    Align, Table, bold, dim, green, group_digits, line, note, parse_duration, red, utc, write_file,
+};
+use kanjo_cli_kit::say;
 use kanjo_client::ClientError;
 use std::io::Read as _;
 use std::path::PathBuf;
@@ -287,9 +288,7 @@ pub(super) fn cancel(ctx: &Context, args: &RequestArgs) -> CliResult {
 pub(super) fn show(ctx: &Context, ShowArgs { request, format }: &ShowArgs) -> CliResult {
     let client = request.link.client(ctx)?;
     if format.is_some() {
-        return crate::output::text::write_file(
-            &client.status_report(&request.id).map_err(failed)?,
-        );
+        return write_file(&client.status_report(&request.id).map_err(failed)?);
     }
     let request = client.request(&request.id, Duration::ZERO).map_err(failed)?;
     ctx.output(&request, || print_request(&request))
@@ -420,7 +419,7 @@ pub(super) fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
         StatementOptions { format: args.format, from: args.from.clone(), to: args.to.clone() };
     let file =
         client.statement(&company.name, &account_of(&company, args.account.as_ref())?, &options);
-    crate::output::text::write_file(&file.map_err(failed)?)
+    write_file(&file.map_err(failed)?)
 }
 
 pub(super) fn status(ctx: &Context, link: &LinkArg) -> CliResult {

@@ -1,21 +1,22 @@
 //! The bank's side of `kanjo bank`: creates a bank link, adds companies, and runs it.
 
-use super::{CORE, run_server};
-use crate::args::parse_listen;
-use crate::commands::operate::node::LimitArgs;
-use crate::commands::operate::tls::AccessArgs;
-use crate::commands::read_genesis;
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim, green, note};
-use crate::say;
+use super::{CORE, directory_error, run_server};
 use clap::Args;
 use kanjo_auth::ApiKey;
 use kanjo_bank::config::{Company, Mapping, Settings, Threshold};
 use kanjo_bank::{Config, CoreClient, Decimal, Directory, Server};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::output::text::{bold, dim, green, note};
+use kanjo_cli_kit::parse::parse_listen;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::{AccessArgs, LimitArgs};
+use kanjo_cli_kit::submit::access_of;
 use kanjo_client::keys::KeyFile;
 use kanjo_client::{Client, ClientAuth};
 use kanjo_custody::{KeySource, pkcs11};
+use kanjo_settings::ConfigArg;
 use kanjo_types::{Access, UserId};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -140,6 +141,8 @@ pub struct ServeArgs {
     access: AccessArgs,
     #[command(flatten)]
     limits: LimitArgs,
+    #[command(flatten)]
+    config: ConfigArg,
     /// Stop when standard input closes. For programs that run it as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -153,7 +156,7 @@ fn key_of(
     given: Option<&str>,
 ) -> CliResult<Option<KeyFile>> {
     let who = session.user_label(user);
-    let Access::Single(public) = crate::submit::access_of(&session.client, user)? else {
+    let Access::Single(public) = access_of(&session.client, user)? else {
         return Err(CliError::usage(format!(
             "{who} has several keys, but a bank link signs with one"
         )));
@@ -196,7 +199,7 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         ..Default::default()
     };
     CoreClient::new(&args.core, &auth).map_err(CliError::usage)?;
-    directory.create(&genesis, &settings, key, &core_key)?;
+    directory.create(&genesis, &settings, key, &core_key).map_err(directory_error)?;
     ctx.output(&json!({ "data": directory.path(), "settings": settings }), || {
         let data = directory.path().display().to_string();
         say!("Created a bank link in {}.", bold(&data));
@@ -222,7 +225,10 @@ fn mapping(session: &Session, text: &str) -> CliResult<(Mapping, UserId)> {
 
 pub(super) fn add_company(ctx: &Context, args: &CompanyArgs) -> CliResult {
     let directory = args.data.open()?;
-    let session = ctx.session_of(ctx.client()?, Some(directory.load()?.genesis.chain_id()))?;
+    let session = ctx.session_of(
+        ctx.client()?,
+        Some(directory.load().map_err(directory_error)?.genesis.chain_id()),
+    )?;
     let resolve = |texts: &[String]| -> CliResult<(Vec<Mapping>, Vec<UserId>)> {
         texts.iter().map(|text| mapping(&session, text)).collect()
     };
@@ -253,7 +259,7 @@ pub(super) fn add_company(ctx: &Context, args: &CompanyArgs) -> CliResult {
             .collect(),
         zones: Vec::new(),
     };
-    directory.add_company(&args.name, company, key)?;
+    directory.add_company(&args.name, company, key).map_err(directory_error)?;
     let path = directory.company_path(&args.name);
     ctx.output(&json!({ "company": args.name, "file": path, "user": user }), || {
         say!("Wrote {}.", bold(&path.display().to_string()));
@@ -267,7 +273,7 @@ pub(super) fn add_company(ctx: &Context, args: &CompanyArgs) -> CliResult {
 }
 
 pub(super) fn check(ctx: &Context, data: &DataArg) -> CliResult {
-    let configuration = data.open()?.load()?;
+    let configuration = data.open()?.load().map_err(directory_error)?;
     let names: Vec<&str> = configuration.companies.keys().map(String::as_str).collect();
     ctx.output(&json!({ "ok": true, "companies": names }), || {
         let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
@@ -277,7 +283,7 @@ pub(super) fn check(ctx: &Context, data: &DataArg) -> CliResult {
 
 pub(super) fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
     let (directory, limits) = (args.data.open()?, args.limits.limits()?);
-    let (configuration, mut keys) = (directory.load()?, BTreeMap::new());
+    let (configuration, mut keys) = (directory.load().map_err(directory_error)?, BTreeMap::new());
     for key in configuration.keys() {
         // With a directory in it, the path cannot be taken for the name of a key.
         let path = Path::new(".").join(directory.path()).join(key).display().to_string();
@@ -288,7 +294,7 @@ pub(super) fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
     // This reports a name that is neither an address nor a connection.
     ctx.client()?;
     let client = Client::with_auth(ctx.node_url(), kanjo_bank::client_limits(), &ctx.auth()?)?;
-    let (policy, access) = (crate::proven::policy()?, args.access.config());
+    let (policy, access) = (kanjo_cli_kit::proven::policy()?, args.access.config());
     let config = Config { directory, configuration, keys, client, policy, access, limits };
     let check = |server: &Server| server.check().map_err(|error| CliError::new("journal", error));
     let options = ("Bank link", args.listen, args.stop_with_stdin);

@@ -1,14 +1,19 @@
 //! `kanjo bridge demo`: every flow of a bridge against a real anvil. Each line that it prints is a
 //! comparison of balances or errors from both chains.
 
+use super::bridge_error;
 use super::testbed::{FUNDS, HOUR_S, JPY, LIMITS, Testbed, new_ethereum_key, two_of};
-use crate::commands::inspect::verify::compare_with_anchor;
-use crate::context::{Context, print_json};
-use crate::error::{ALREADY_REPORTED, CliError, CliResult};
-use crate::output::text::{bold, dim, green, red};
-use crate::say;
 use clap::Args;
 use kanjo_bridge::{Adapter as _, BridgeError, Selection, anchor, check_coverage, contracts};
+use kanjo_cli_commands::ethereum::ethereum_error;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::interrupt::remove_on_interrupt;
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::output::text::{bold, dim, green, red};
+use kanjo_cli_kit::say;
+use kanjo_cli_operate::verify::compare_with_anchor;
+use kanjo_ethereum::EthereumError;
 use kanjo_types::bridge::BridgeDirection::{self, Inbound, Outbound};
 use kanjo_types::bridge::BridgeOperation;
 use kanjo_types::{Amount, Operation, ResultCode, WalletId};
@@ -33,7 +38,7 @@ struct Demo {
 
 pub(super) fn run(ctx: &Context, args: &DemoArgs) -> CliResult {
     let dir = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    crate::interrupt::remove_on_interrupt(dir.path().to_owned());
+    remove_on_interrupt(dir.path().to_owned());
     let bed = Testbed::start(args.anvil.as_deref(), dir.path())?;
     let mut demo = Demo { bed, is_quiet: ctx.json, checks: Map::new() };
     if !ctx.json {
@@ -105,9 +110,11 @@ impl Demo {
     ) -> CliResult<bool> {
         let Testbed { yen, ledger, .. } = &self.bed;
         let is_back = self.bed.balances(*yen)? != before && self.bed.settle(*yen)? == before;
-        let counters = ledger.adapter.bridge()?.counters;
+        let counters = ledger.adapter.bridge().map_err(bridge_error)?.counters;
         let sequence = if direction == Outbound { counters.sent } else { counters.received };
-        Ok(is_back && ledger.adapter.transfer(direction, sequence)?.result == Some(reason))
+        Ok(is_back
+            && ledger.adapter.transfer(direction, sequence).map_err(bridge_error)?.result
+                == Some(reason))
     }
 
     fn refunds(&mut self) -> CliResult {
@@ -124,7 +131,10 @@ impl Demo {
             "one to a wallet that does not exist is refunded there",
         );
         self.bed.send_to(yen, self.bed.holder.address(), 100, 60)?;
-        self.bed.chain.request::<Value>("evm_increaseTime", json!([120]))?;
+        self.bed
+            .chain
+            .request::<Value>("evm_increaseTime", json!([120]))
+            .map_err(ethereum_error)?;
         let passed = self.is_refunded(before, Outbound, ResultCode::PacketTimedOut)?;
         self.check("refund_timeout", passed, "one that arrives after its timeout is refunded");
         let passed = self.bed.send(yen, LIMITS.daily.0).is_err_and(|it| it.code == "bridge_limit");
@@ -138,7 +148,7 @@ impl Demo {
         let (old, (here, there)) = (bed.relayer(&bed.ledger, &bed.signers), bed.balances(yen)?);
         let relayed = bed.reorganise(|| {
             bed.deposit(yen, bed.ledger.wallet, 100)?;
-            Ok(old.relay(Inbound, true)?)
+            old.relay(Inbound, true).map_err(bridge_error)
         })?;
         let passed = relayed == 0 && bed.settle(yen)? == (here, there);
         self.check("reorganisation", passed, "a deposit that is reorganised away pays nothing");
@@ -146,7 +156,9 @@ impl Demo {
         signers.extend(self.bed.signers.pop());
         let (bed, trusted) = (&self.bed, two_of(&signers));
         bed.send(yen, 500)?;
-        bed.holder.send(bed.domain.contract, &contracts::set_signers(&trusted))?;
+        bed.holder
+            .send(bed.domain.contract, &contracts::set_signers(&trusted))
+            .map_err(bridge_error)?;
         bed.ledger
             .run(BridgeOperation::SetSigners { bridge: bed.ledger.bridge, signers: trusted })?;
         let is_short =
@@ -160,7 +172,8 @@ impl Demo {
         self.bed.signers = signers;
         let passed = self.bed.settle(yen)? == (here - 500, there + 500);
         self.check("rotation", passed, "the new signers complete the transfer that was in flight");
-        let coverage = check_coverage(&self.bed.ledger.adapter, &self.bed.foreign)?;
+        let coverage =
+            check_coverage(&self.bed.ledger.adapter, &self.bed.foreign).map_err(bridge_error)?;
         let amounts = coverage.tokens.iter().map(|it| [it.escrow.0, it.circulating.0]);
         let passed = coverage.ok && amounts.eq([[3_500; 2], [400; 2], [400; 2]]);
         self.check(
@@ -176,20 +189,36 @@ impl Demo {
         let (bed, ledger) = (&self.bed, &self.bed.ledger);
         let relayer = bed.relayer(ledger, &bed.signers);
         let issue = Operation::Issue { token: JPY, to: ledger.wallet, amount: Amount(1) };
-        let first = anchor::publish(&relayer, &ledger.adapter, &bed.foreign)?;
+        let first =
+            anchor::publish(&relayer, &ledger.adapter, &bed.foreign).map_err(bridge_error)?;
         let id = ledger.run(issue.clone())?;
-        relayer.relay(Inbound, true)?;
-        let head = bed.foreign.prove(&Selection::head(bed.foreign.state()?.height))?.head;
-        let recorded = ledger.adapter.bridge()?.head.map(|it| (it.hash.0, it.state_root.0));
-        let second = anchor::publish(&relayer, &ledger.adapter, &bed.foreign)?;
+        relayer.relay(Inbound, true).map_err(bridge_error)?;
+        let head = bed
+            .foreign
+            .prove(&Selection::head(bed.foreign.state().map_err(bridge_error)?.height))
+            .map_err(bridge_error)?
+            .head;
+        let recorded = ledger
+            .adapter
+            .bridge()
+            .map_err(bridge_error)?
+            .head
+            .map(|it| (it.hash.0, it.state_root.0));
+        let second =
+            anchor::publish(&relayer, &ledger.adapter, &bed.foreign).map_err(bridge_error)?;
         let verified = bed
             .chain
-            .call(bed.anchor, &anchor::receipt_call(&ledger.adapter, &bed.foreign, id)?)?;
+            .call(
+                bed.anchor,
+                &anchor::receipt_call(&ledger.adapter, &bed.foreign, id).map_err(bridge_error)?,
+            )
+            .map_err(ethereum_error)?;
         let fork = bed.fork()?;
         (0..=second).try_for_each(|_| fork.run(issue.clone()).map(drop))?;
         let forged =
             anchor::publish(&bed.relayer(&fork, &bed.signers), &fork.adapter, &bed.foreign);
-        let anchored = anchor::latest(&bed.chain, bed.anchor)?;
+        let anchored =
+            kanjo_ethereum::anchor::latest(&bed.chain, bed.anchor).map_err(ethereum_error)?;
         let audit = |data: &PathBuf| {
             let mut report =
                 kanjo_node::audit::verify(data, &mut |_| ()).ok().filter(|it| it.ok)?;
@@ -212,7 +241,7 @@ impl Demo {
             passed,
             "the contract there verifies a receipt of this ledger",
         );
-        let passed = matches!(forged, Err(BridgeError::Reverted(_)));
+        let passed = matches!(forged, Err(BridgeError::Ethereum(EthereumError::Reverted(_))));
         self.check(
             "rewrite_refused",
             passed,

@@ -8,11 +8,12 @@ mod testbed;
 mod tests;
 mod transfers;
 
-use crate::commands::contract::not_ethereum;
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult, EXIT_UNKNOWN};
 use clap::{Args, Subcommand};
-use kanjo_bridge::{BridgeError, EthereumAccount, EthereumAdapter, EthereumClient, LedgerAdapter};
+use kanjo_bridge::{BridgeError, EthereumAccount, EthereumAdapter, LedgerAdapter};
+use kanjo_cli_commands::contract::not_ethereum;
+use kanjo_cli_commands::ethereum::{RpcArgs, ethereum_error};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::{CliError, CliResult, EXIT_UNKNOWN};
 use kanjo_evm::bridge::Domain;
 use kanjo_evm::signature::EthereumKey;
 use kanjo_types::TokenId;
@@ -72,42 +73,19 @@ pub fn bridge(ctx: &Context, command: &BridgeCommand) -> CliResult {
     }
 }
 
-impl From<BridgeError> for CliError {
-    fn from(error: BridgeError) -> Self {
-        let plain = Self::new(error.code(), &error);
-        match error {
-            BridgeError::Client(error) => error.into(),
-            BridgeError::Auth(error) => error.into(),
-            BridgeError::UnknownBridge(_) => plain.hint("list the bridges: kanjo bridge show"),
-            BridgeError::Unreachable(_) | BridgeError::WrongChain { .. } => {
-                plain.hint("check --rpc")
-            }
-            BridgeError::Pending(_) => {
-                Self { exit: EXIT_UNKNOWN, ..plain }.hint("look it up there before you repeat this")
-            }
-            _ => plain,
+/// Converts an error of a bridge to the error of a command.
+fn bridge_error(error: BridgeError) -> CliError {
+    let plain = CliError::new(error.code(), &error);
+    match error {
+        BridgeError::Client(error) => error.into(),
+        BridgeError::Auth(error) => error.into(),
+        BridgeError::UnknownBridge(_) => plain.hint("list the bridges: kanjo bridge show"),
+        BridgeError::Ethereum(error) => ethereum_error(error),
+        BridgeError::WrongChain { .. } => plain.hint("check --rpc"),
+        BridgeError::Pending(_) => {
+            CliError { exit: EXIT_UNKNOWN, ..plain }.hint("look it up there before you repeat this")
         }
-    }
-}
-
-/// The node of the foreign chain.
-#[derive(Debug, Args)]
-pub(crate) struct RpcArgs {
-    /// JSON-RPC URL of the foreign chain's node [env: KANJO_FOREIGN_RPC].
-    #[arg(long, value_name = "URL")]
-    rpc: Option<String>,
-}
-
-impl RpcArgs {
-    pub(crate) fn client(&self) -> CliResult<EthereumClient> {
-        let url = self.rpc.clone().or_else(|| std::env::var("KANJO_FOREIGN_RPC").ok());
-        let missing =
-            || CliError::usage("name the foreign chain's node with --rpc or KANJO_FOREIGN_RPC");
-        Ok(EthereumClient::new(&url.ok_or_else(missing)?)?)
-    }
-
-    fn connect(&self, session: &Session, bridge: &BridgeRecord) -> CliResult<EthereumAdapter> {
-        Ok(EthereumAdapter::connect(self.client()?, Domain::of(session.status.chain, bridge))?)
+        _ => plain,
     }
 }
 
@@ -139,7 +117,7 @@ fn find(ctx: &Context, name: &str) -> CliResult<(Session, BridgeRecord)> {
         Some(Record::Bridge(bridge)) => Ok((session, *bridge)),
         _ => {
             let message = format!("the ledger has no bridge '{name}'");
-            Err(CliError { message, ..BridgeError::UnknownBridge(id).into() })
+            Err(CliError { message, ..bridge_error(BridgeError::UnknownBridge(id)) })
         }
     }
 }
@@ -159,6 +137,12 @@ fn bridged(
 }
 
 fn ledger_adapter(session: &Session, name: &str) -> CliResult<LedgerAdapter> {
-    let (genesis, policy) = (session.proven.genesis()?.clone(), crate::proven::policy()?);
+    let (genesis, policy) = (session.proven.genesis()?.clone(), kanjo_cli_kit::proven::policy()?);
     Ok(LedgerAdapter::new(session.client.clone(), genesis, policy, name))
+}
+
+/// Connects to a bridge's contract on the foreign chain.
+fn connect(rpc: &RpcArgs, session: &Session, bridge: &BridgeRecord) -> CliResult<EthereumAdapter> {
+    EthereumAdapter::connect(rpc.client()?, Domain::of(session.status.chain, bridge))
+        .map_err(bridge_error)
 }

@@ -1,22 +1,23 @@
 //! The long-running processes of a bridge: signers and relayers.
 
-use super::{AccountArgs, RpcArgs, ethereum_key, find, ledger_adapter};
-use crate::args::parse_listen;
-use crate::commands::operate::gateway::init_logging;
-use crate::commands::operate::node::ShutdownSignal;
-use crate::commands::operate::relay::account;
-use crate::commands::operate::tls::AccessArgs;
-use crate::commands::read_genesis;
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim, line, parse_duration};
-use crate::say;
+use super::{AccountArgs, bridge_error, connect, ethereum_key, find, ledger_adapter};
+use crate::relay::account;
 use clap::Args;
 use kanjo_bridge::{
     Attester, EthereumAdapter, LedgerAdapter, Monitor, RELAYER_KEY_FILE, Relayer, RemoteSigner,
     Signer, anchor,
 };
+use kanjo_cli_commands::ethereum::RpcArgs;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::output::text::{bold, dim, line, parse_duration};
+use kanjo_cli_kit::parse::parse_listen;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::{AccessArgs, init_logging};
+use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_client::{ApiKey, ClientAuth};
+use kanjo_settings::ConfigArg;
 use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
 use serde_json::{Value, json};
 use std::net::{SocketAddr, TcpListener};
@@ -73,6 +74,8 @@ pub struct SignArgs {
     /// Listen address. One that other machines can reach needs TLS: see 'kanjo tls init'.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8530", value_parser = parse_listen)]
     listen: SocketAddr,
+    #[command(flatten)]
+    config: ConfigArg,
     /// Stop when standard input closes. For programs that run it as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -84,15 +87,19 @@ pub struct SignArgs {
 
 pub(super) fn sign(ctx: &Context, args: &SignArgs) -> CliResult {
     let (key, genesis) = (ethereum_key(ctx, &args.key)?, read_genesis(&args.genesis)?);
-    let ledger = LedgerAdapter::new(ctx.client()?, genesis, crate::proven::policy()?, &args.bridge);
-    let (address, domain) = (key.address(), ledger.domain()?);
-    let foreign = Arc::new(EthereumAdapter::connect(args.rpc.client()?, domain)?);
+    let ledger =
+        LedgerAdapter::new(ctx.client()?, genesis, kanjo_cli_kit::proven::policy()?, &args.bridge);
+    let (address, domain) = (key.address(), ledger.domain().map_err(bridge_error)?);
+    let foreign =
+        Arc::new(EthereumAdapter::connect(args.rpc.client()?, domain).map_err(bridge_error)?);
     init_logging(ctx);
-    if !ledger.bridge()?.signers.addresses.contains(&address) {
+    if !ledger.bridge().map_err(bridge_error)?.signers.addresses.contains(&address) {
         tracing::warn!(%address, "the ledger does not trust this signer yet");
     }
     let signer = Signer { key, domain, ledger: Arc::new(ledger), foreign };
-    let server = signer.serve(&args.data, &args.access.config(), bind(args.listen)?.0)?;
+    let server = signer
+        .serve(&args.data, &args.access.config(), bind(args.listen)?.0)
+        .map_err(bridge_error)?;
     let (api, key_file) = (server.url(), args.data.join(RELAYER_KEY_FILE));
     let lines = [
         format!("Signing for {} as {address}.", bold(&args.bridge)),
@@ -130,6 +137,8 @@ pub struct RelayArgs {
     /// Serve /metrics and /health/ready at this address, without authentication.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:0", value_parser = parse_listen)]
     listen: SocketAddr,
+    #[command(flatten)]
+    config: ConfigArg,
     /// Stop when standard input closes. For programs that run it as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -142,7 +151,10 @@ impl RelayArgs {
         let usage = || CliError::usage("--signer takes URL=FILE, as 'kanjo bridge sign' prints it");
         let (url, file) = text.split_once('=').ok_or_else(usage)?;
         let (api_key, ca) = (Some(ApiKey::read(Path::new(file))?), self.signer_ca.clone());
-        Ok(Arc::new(RemoteSigner::new(url, &ClientAuth { api_key, ca, ..ClientAuth::default() })?))
+        Ok(Arc::new(
+            RemoteSigner::new(url, &ClientAuth { api_key, ca, ..ClientAuth::default() })
+                .map_err(bridge_error)?,
+        ))
     }
 }
 
@@ -165,16 +177,16 @@ pub(super) fn relay(ctx: &Context, args: &RelayArgs) -> CliResult {
     let signers = args.signers.iter().map(|text| args.signer(text)).collect::<CliResult<_>>()?;
     let (session, bridge) = find(ctx, &args.bridge)?;
     let (ledger, foreign) =
-        (ledger_adapter(&session, &bridge.name)?, args.account.rpc.connect(&session, &bridge)?);
+        (ledger_adapter(&session, &bridge.name)?, connect(&args.account.rpc, &session, &bridge)?);
     let account = account(ctx, session, (&args.user, args.key.as_deref(), &args.user))?;
     let ledger = Arc::new(ledger.with_relayer(account.user, account.key));
     let foreign = Arc::new(foreign.with_relayer(ethereum_key(ctx, &args.account.foreign_key)?));
-    let domain = ledger.domain()?;
+    let domain = ledger.domain().map_err(bridge_error)?;
     let relayer =
         Arc::new(Relayer { domain, ledger: ledger.clone(), foreign: foreign.clone(), signers });
     init_logging(ctx);
     let (monitor, (listener, address)) = (Monitor::default(), bind(args.listen)?);
-    let _server = monitor.serve(listener)?;
+    let _server = monitor.serve(listener).map_err(bridge_error)?;
     let inbound = (relayer.clone(), monitor.clone());
     repeat(args.anchor_every, move |is_due| {
         let items = inbound.1.record("inbound", inbound.0.relay(Inbound, is_due));

@@ -1,18 +1,20 @@
 //! The commands that set a bridge up. Each changes one side, because different people sign for the
 //! ledger and for the contract.
 
-use super::{AccountArgs, RpcArgs, bridged, ethereum_key, find};
-use crate::args::parse_amount_or_zero;
-use crate::commands::money::token::issuers;
-use crate::commands::operate::cluster::GovernArgs;
-use crate::commands::zone::print_sent;
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::bold;
-use crate::say;
+use super::{AccountArgs, bridge_error, bridged, connect, ethereum_key, find};
 use clap::Args;
-use kanjo_bridge::contracts::{self, IBridge};
+use kanjo_bridge::contracts;
 use kanjo_bridge::{Adapter as _, EthereumAdapter};
+use kanjo_cli_commands::ethereum::{RpcArgs, ethereum_error};
+use kanjo_cli_commands::money::token::issuers;
+use kanjo_cli_kit::args::parse_amount_or_zero;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::governors::GovernArgs;
+use kanjo_cli_kit::output::text::bold;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::print_sent;
+use kanjo_ethereum::contracts::IBridge;
 use kanjo_evm::bridge::Domain;
 use kanjo_evm::facade::IKanjoToken;
 use kanjo_evm::to_alloy;
@@ -75,7 +77,7 @@ pub struct DeployArgs {
 pub(super) fn deploy(ctx: &Context, args: &DeployArgs) -> CliResult {
     let (signers, chain) = (args.signers.resolve()?, ctx.session()?.status.chain);
     let owner = args.account.open(ctx)?;
-    let [contract, anchor] = contracts::deploy(&owner, chain, &signers)?;
+    let [contract, anchor] = contracts::deploy(&owner, chain, &signers).map_err(bridge_error)?;
     ctx.output(&json!({ "contract": contract, "anchor": anchor, "owner": owner.address() }), || {
         say!("{}", bold("Deployed."));
         say!("  bridge  {contract}");
@@ -105,9 +107,16 @@ pub struct RegisterArgs {
 
 pub(super) fn register(ctx: &Context, args: &RegisterArgs) -> CliResult {
     let (signers, session, client) = (args.trusted.resolve()?, ctx.session()?, args.rpc.client()?);
-    let (name, contract, chain_id) = (args.name.clone(), args.contract, client.chain_id()?);
+    let (name, contract, chain_id) =
+        (args.name.clone(), args.contract, client.chain_id().map_err(ethereum_error)?);
     let domain = Domain { ledger: session.status.chain, chain_id, contract };
-    if EthereumAdapter::connect(client, domain)?.state()?.signers != signers {
+    if EthereumAdapter::connect(client, domain)
+        .map_err(bridge_error)?
+        .state()
+        .map_err(bridge_error)?
+        .signers
+        != signers
+    {
         return Err(CliError::new(
             "wrong_signers",
             "the contract has other signers or another threshold",
@@ -185,9 +194,10 @@ pub struct GuestArgs {
 
 pub(super) fn guest(ctx: &Context, args: &GuestArgs) -> CliResult {
     let (session, bridge) = find(ctx, &args.bridge)?;
-    args.rpc.connect(&session, &bridge)?;
+    connect(&args.rpc, &session, &bridge)?;
     let (contract, symbol) = (args.contract, args.symbol.clone());
-    let decimals = args.rpc.client()?.call(contract, &IKanjoToken::decimalsCall)?;
+    let decimals =
+        args.rpc.client()?.call(contract, &IKanjoToken::decimalsCall).map_err(ethereum_error)?;
     let (limits, name) =
         (args.limits.resolve(decimals)?, args.name.clone().unwrap_or(symbol.clone()));
     let done = format!("{symbol} stands for {contract}, with {decimals} decimal places.");
@@ -219,20 +229,22 @@ pub(super) fn list_token(ctx: &Context, args: &ListTokenArgs) -> CliResult {
     let (session, bridge) = find(ctx, &args.bridge)?;
     let token = session.proven.token(session.token(&args.token)?.id)?;
     let (bridged, foreign) =
-        (bridged(&session, &bridge, token.id)?, args.account.rpc.connect(&session, &bridge)?);
+        (bridged(&session, &bridge, token.id)?, connect(&args.account.rpc, &session, &bridge)?);
     let daily = args.daily.as_ref().map(|text| parse_amount_or_zero(text, token.decimals));
     let (daily, owner) = (daily.unwrap_or(Ok(bridged.limits.daily))?, args.account.open(ctx)?);
     let (symbol, name, decimals) = (token.symbol.clone(), token.name, token.decimals);
     let transaction = match bridged.guest.map(to_alloy) {
-        Some(token) => {
-            owner.send(bridge.contract, &IBridge::listGuestCall { token, dailyLimit: daily.0 })?
-        }
-        None => owner.send(
-            bridge.contract,
-            &IBridge::listWrappedCall { symbol, name, decimals, dailyLimit: daily.0 },
-        )?,
+        Some(token) => owner
+            .send(bridge.contract, &IBridge::listGuestCall { token, dailyLimit: daily.0 })
+            .map_err(bridge_error)?,
+        None => owner
+            .send(
+                bridge.contract,
+                &IBridge::listWrappedCall { symbol, name, decimals, dailyLimit: daily.0 },
+            )
+            .map_err(bridge_error)?,
     };
-    let contract = bridged.guest.or(foreign.wrapped(&token.symbol)?);
+    let contract = bridged.guest.or(foreign.wrapped(&token.symbol).map_err(bridge_error)?);
     ctx.output(&json!({ "contract": contract, "daily": daily, "transaction": transaction }), || {
         say!("Listed {}, with {} a day.", bold(&token.symbol), daily.to_decimal(decimals));
         contract.iter().for_each(|contract| say!("  contract     {contract}"));
@@ -271,8 +283,9 @@ pub(super) fn rotate(ctx: &Context, args: &RotateArgs) -> CliResult {
         let next = "The contract is unchanged: its owner repeats this with --foreign-key.";
         return print_sent(ctx, json, &sent, "The ledger trusts the new signers.", next);
     };
-    let owner = args.rpc.connect(&session, &bridge)?.account_of(ethereum_key(ctx, key)?);
-    let transaction = owner.send(bridge.contract, &contracts::set_signers(&signers))?;
+    let owner = connect(&args.rpc, &session, &bridge)?.account_of(ethereum_key(ctx, key)?);
+    let transaction =
+        owner.send(bridge.contract, &contracts::set_signers(&signers)).map_err(bridge_error)?;
     ctx.output(&json!({ "signers": signers, "transaction": transaction }), || {
         say!("{} Transaction {transaction}.", bold("The contract trusts the new signers."));
         if bridge.signers != signers {

@@ -1,17 +1,19 @@
 //! A temporary ledger with a bridge to a real anvil, for the demo and the tests.
 
-use crate::commands::{GenesisPlan, vsm_and_jpy};
-use crate::demo::scenario::require_success;
-use crate::error::{CliError, CliResult};
-use crate::launch::Process;
+use super::bridge_error;
 use alloy_primitives::U256;
 use alloy_sol_types::{SolCall as _, SolValue as _};
-use kanjo_bridge::contracts::{self, IBridge, creation_code};
-use kanjo_bridge::{
-    Attester, EthereumAccount, EthereumAdapter, EthereumClient, LedgerAdapter, Relayer, Signer,
-};
+use kanjo_bridge::contracts::{self, creation_code};
+use kanjo_bridge::{Attester, EthereumAccount, EthereumAdapter, LedgerAdapter, Relayer, Signer};
+use kanjo_cli_commands::ethereum::ethereum_error;
+use kanjo_cli_devnet::demo::scenario::require_success;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::process::Process;
+use kanjo_cli_operate::init::{GenesisPlan, vsm_and_jpy};
 use kanjo_client::keys::{KeyFile, Protection};
 use kanjo_client::{Client, TransactionBuilder, now_ms};
+use kanjo_ethereum::EthereumClient;
+use kanjo_ethereum::contracts::IBridge;
 use kanjo_evm::bridge::Domain;
 use kanjo_evm::facade::IKanjoToken;
 use kanjo_evm::signature::EthereumKey;
@@ -77,7 +79,7 @@ fn start_anvil(given: Option<&Path>, log: &Path) -> CliResult<(Process, Ethereum
             "install Foundry, for example with 'npm install --global @foundry-rs/anvil', or pass --anvil",
         ));
     };
-    Ok((anvil, EthereumClient::new(&url)?))
+    Ok((anvil, EthereumClient::new(&url).map_err(ethereum_error)?))
 }
 
 /// A running ledger whose operator, the bank, owns one wallet.
@@ -165,17 +167,17 @@ impl Testbed {
         let ledger = Ledger::start(&plan, &key, dir.join("ledger"))?;
         let funded = || {
             let key = new_ethereum_key()?;
-            chain.request::<Value>(
-                "anvil_setBalance",
-                json!([key.address(), U256::from(u128::MAX)]),
-            )?;
+            chain
+                .request::<Value>("anvil_setBalance", json!([key.address(), U256::from(u128::MAX)]))
+                .map_err(ethereum_error)?;
             CliResult::Ok(key)
         };
         let holder = EthereumAccount::new(chain.clone(), funded()?);
         let signers = (0..3).map(|_| new_ethereum_key()).collect::<CliResult<Vec<_>>>()?;
         let [contract, anchor] =
-            contracts::deploy(&holder, plan.genesis()?.chain_id(), &two_of(&signers))?;
-        let (name, chain_id) = (NAME.to_owned(), chain.chain_id()?);
+            contracts::deploy(&holder, plan.genesis()?.chain_id(), &two_of(&signers))
+                .map_err(bridge_error)?;
+        let (name, chain_id) = (NAME.to_owned(), chain.chain_id().map_err(ethereum_error)?);
         ledger.run(BridgeOperation::Register {
             name,
             chain_id,
@@ -183,15 +185,22 @@ impl Testbed {
             signers: two_of(&signers),
         })?;
         ledger.run(BridgeOperation::Allow { bridge: ledger.bridge, token: JPY, limits: LIMITS })?;
-        holder.send(
-            contract,
-            &IBridge::listWrappedCall::new(("JPY".into(), "Yen".into(), 0, LIMITS.daily.0)),
-        )?;
-        let domain = ledger.adapter.domain()?;
-        let foreign =
-            Arc::new(EthereumAdapter::connect(chain.clone(), domain)?.with_relayer(funded()?));
-        let wrapped =
-            foreign.wrapped("JPY")?.ok_or_else(|| CliError::new("demo", "JPY is not listed"))?;
+        holder
+            .send(
+                contract,
+                &IBridge::listWrappedCall::new(("JPY".into(), "Yen".into(), 0, LIMITS.daily.0)),
+            )
+            .map_err(bridge_error)?;
+        let domain = ledger.adapter.domain().map_err(bridge_error)?;
+        let foreign = Arc::new(
+            EthereumAdapter::connect(chain.clone(), domain)
+                .map_err(bridge_error)?
+                .with_relayer(funded()?),
+        );
+        let wrapped = foreign
+            .wrapped("JPY")
+            .map_err(bridge_error)?
+            .ok_or_else(|| CliError::new("demo", "JPY is not listed"))?;
         let (yen, founding) = (Token { id: JPY, contract: wrapped, is_erc223: true }, (plan, key));
         Ok(Self { ledger, chain, foreign, domain, anchor, holder, signers, yen, founding, _anvil })
     }
@@ -204,13 +213,14 @@ impl Testbed {
     /// Deploys a token on anvil and lists it on both sides.
     pub(super) fn guest(&self, symbol: &str, is_erc223: bool) -> CliResult<Token> {
         let artifact = match is_erc223 {
-            true => include_str!("../../../../../contracts/artifacts/SampleErc223Token.hex"),
-            false => include_str!("../../../../../contracts/artifacts/SampleToken.hex"),
+            true => include_str!("../../../../contracts/artifacts/SampleErc223Token.hex"),
+            false => include_str!("../../../../contracts/artifacts/SampleToken.hex"),
         };
         let arguments = (symbol, symbol, 0u16, FUNDS).abi_encode_params();
-        let contract = self.holder.deploy(creation_code(artifact, &arguments))?;
+        let contract =
+            self.holder.deploy(creation_code(artifact, &arguments)).map_err(bridge_error)?;
         let list = IBridge::listGuestCall::new((to_alloy(contract), LIMITS.daily.0));
-        self.holder.send(self.domain.contract, &list)?;
+        self.holder.send(self.domain.contract, &list).map_err(bridge_error)?;
         let (bridge, symbol, name, limits) =
             (self.ledger.bridge, symbol.into(), symbol.into(), LIMITS);
         self.ledger.run(BridgeOperation::ListGuest {
@@ -221,7 +231,10 @@ impl Testbed {
             decimals: 0,
             limits,
         })?;
-        let id = guaranteed(self.ledger.adapter.bridge()?.guests.pop(), "a guest was just listed");
+        let id = guaranteed(
+            self.ledger.adapter.bridge().map_err(bridge_error)?.guests.pop(),
+            "a guest was just listed",
+        );
         Ok(Token { id, contract, is_erc223 })
     }
 
@@ -241,14 +254,17 @@ impl Testbed {
 
     /// Makes all of anvil's blocks so far final.
     pub(super) fn finalize(&self) -> CliResult {
-        Ok(self.chain.request::<Value>("anvil_mine", json!([2])).map(drop)?)
+        self.chain.request::<Value>("anvil_mine", json!([2])).map(drop).map_err(ethereum_error)
     }
 
     /// Relays until nothing is in flight.
     pub(super) fn settle_with(&self, relayer: &Relayer) -> CliResult {
         loop {
             self.finalize()?;
-            if relayer.relay(Inbound, false)? + relayer.relay(Outbound, false)? == 0 {
+            if relayer.relay(Inbound, false).map_err(bridge_error)?
+                + relayer.relay(Outbound, false).map_err(bridge_error)?
+                == 0
+            {
                 return Ok(());
             }
         }
@@ -265,7 +281,7 @@ impl Testbed {
         let call = IKanjoToken::balanceOfCall { owner: to_alloy(self.holder.address()) };
         Ok((
             self.ledger.balance(token.id)?,
-            self.chain.call(token.contract, &call)?.saturating_to(),
+            self.chain.call(token.contract, &call).map_err(ethereum_error)?.saturating_to(),
         ))
     }
 
@@ -294,14 +310,18 @@ impl Testbed {
     pub(super) fn deposit(&self, token: Token, to: WalletId, amount: u128) -> CliResult {
         let (token, timeout_s) =
             ((token.contract, token.is_erc223), now_ms() / 1_000 + u64::from(HOUR_S));
-        Ok(self.foreign.deposit(&self.holder, token, (to, Amount(amount)), timeout_s).map(drop)?)
+        self.foreign
+            .deposit(&self.holder, token, (to, Amount(amount)), timeout_s)
+            .map(drop)
+            .map_err(bridge_error)
     }
 
     /// Runs `action`, and then removes the blocks that it added to anvil.
     pub(super) fn reorganise<T>(&self, action: impl FnOnce() -> CliResult<T>) -> CliResult<T> {
-        let snapshot: Value = self.chain.request("evm_snapshot", json!([]))?;
+        let snapshot: Value =
+            self.chain.request("evm_snapshot", json!([])).map_err(ethereum_error)?;
         let result = action()?;
-        self.chain.request::<Value>("evm_revert", json!([snapshot]))?;
+        self.chain.request::<Value>("evm_revert", json!([snapshot])).map_err(ethereum_error)?;
         Ok(result)
     }
 }

@@ -1,5 +1,6 @@
 //! Faults between a real ledger and a real anvil.
 
+use super::bridge_error;
 use super::testbed::{FUNDS, Testbed};
 use alloy_primitives::U256;
 use kanjo_bridge::{
@@ -85,16 +86,16 @@ fn only_final_blocks_count_and_a_reorganised_delivery_is_repeated() {
         (0..20).for_each(|_| assert!(bed.send(bed.yen, 5).is_ok()));
         bed.finalize().unwrap();
         let deliver = || {
-            assert_eq!(relayer.relay(Outbound, false)?, 16);
+            assert_eq!(relayer.relay(Outbound, false).map_err(bridge_error)?, 16);
             assert_eq!(bed.balances(bed.yen)?.1, 80);
-            let height = bed.foreign.state()?.height;
+            let height = bed.foreign.state().map_err(bridge_error)?.height;
             let early = Selection { acknowledgements: 1..2, ..Selection::head(height) };
             for selection in [early, Selection::head(height + 1)] {
                 let refused = relayer.signers[0]
                     .attest(&AttestationRequest { direction: Inbound, selection });
                 assert!(matches!(refused, Err(BridgeError::NotFinal)), "{refused:?}");
             }
-            Ok(relayer.relay(Inbound, false)?)
+            relayer.relay(Inbound, false).map_err(bridge_error)
         };
         assert_eq!(bed.reorganise(deliver).unwrap(), 0);
         assert_eq!(bed.balances(bed.yen).unwrap(), (FUNDS - 100, 0));

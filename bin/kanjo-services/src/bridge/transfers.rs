@@ -1,21 +1,21 @@
 //! The commands that use and inspect a bridge.
 
-use super::{AccountArgs, RpcArgs, bridged, find, ledger_adapter};
-use crate::commands::accounts::wallet;
-use crate::commands::money::token::parse_amount;
-use crate::commands::zone::print_sent;
-use crate::context::{Context, Session};
-use crate::error::{ALREADY_REPORTED, CliError, CliResult};
-use crate::output::describe::Labels;
-use crate::output::text::{
-    self, Align, bold, green, group_digits, grouped, parse_duration, red, utc,
-};
-use crate::say;
-use crate::submit::{SignArgs, send_cosigned};
+use super::{AccountArgs, bridge_error, bridged, connect, find, ledger_adapter};
 use alloy_primitives::Bytes;
 use alloy_sol_types::SolCall as _;
 use clap::Args;
 use kanjo_bridge::{BridgeError, anchor, bridge_tokens, check_coverage};
+use kanjo_cli_commands::accounts::wallet;
+use kanjo_cli_commands::ethereum::{RpcArgs, ethereum_error};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::output::text::{
+    self, Align, bold, green, group_digits, grouped, parse_duration, red, utc,
+};
+use kanjo_cli_kit::parse::parse_amount;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SignArgs, print_sent, send_cosigned};
 use kanjo_client::{Subject, now_ms};
 use kanjo_types::bridge::{
     BRIDGES_MAX, BridgeCounters, BridgeOperation, BridgeRecord, TIMEOUT_MAX_S,
@@ -103,14 +103,15 @@ pub(super) fn deposit(ctx: &Context, args: &DepositArgs) -> CliResult {
     let (timeout_s, (session, bridge)) = (args.money.timeout_s()?, find(ctx, &args.bridge)?);
     let (token, to) = (session.token(&args.money.token)?, session.book.wallet(&args.to)?);
     let amount = parse_amount(&args.money.amount, token.decimals)?;
-    let foreign = args.account.rpc.connect(&session, &bridge)?;
+    let foreign = connect(&args.account.rpc, &session, &bridge)?;
     let unlisted = || CliError::new("not_bridged", "the contract does not list this token");
     let contract = match bridged(&session, &bridge, token.id)?.guest {
         Some(guest) => (guest, args.erc223),
-        None => (foreign.wrapped(&token.symbol)?.ok_or_else(unlisted)?, true),
+        None => (foreign.wrapped(&token.symbol).map_err(bridge_error)?.ok_or_else(unlisted)?, true),
     };
     let (holder, deadline_s) = (args.account.open(ctx)?, now_ms() / 1_000 + u64::from(timeout_s));
-    let transaction = foreign.deposit(&holder, contract, (to, amount), deadline_s)?;
+    let transaction =
+        foreign.deposit(&holder, contract, (to, amount), deadline_s).map_err(bridge_error)?;
     ctx.output(&json!({ "to": to, "amount": amount, "transaction": transaction }), || {
         let (amount, to) = (&args.money.amount, session.wallet_label(to));
         say!("{}", bold(&format!("{amount} {} are on their way to {to}.", token.symbol)));
@@ -177,7 +178,8 @@ pub(super) fn show(ctx: &Context, args: &ShowArgs) -> CliResult {
     };
     let transfers = rows(&session, Table::BridgeTransfers, of, TRANSFERS_SHOWN)?;
     let transfers: Vec<_> = transfers.into_iter().filter_map(own).collect();
-    let (tokens, labels) = (bridge_tokens(&session.client, bridge.id)?, Labels::of(&session));
+    let (tokens, labels) =
+        (bridge_tokens(&session.client, bridge.id).map_err(bridge_error)?, Labels::of(&session));
     ctx.output(&json!({ "bridge": bridge, "tokens": tokens, "transfers": transfers }), || {
         print_bridge(&bridge);
         for it in &tokens {
@@ -215,8 +217,9 @@ pub struct CheckArgs {
 
 pub(super) fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
     let (session, bridge) = find(ctx, &args.bridge)?;
-    let foreign = args.rpc.connect(&session, &bridge)?;
-    let coverage = check_coverage(&ledger_adapter(&session, &bridge.name)?, &foreign)?;
+    let foreign = connect(&args.rpc, &session, &bridge)?;
+    let coverage =
+        check_coverage(&ledger_adapter(&session, &bridge.name)?, &foreign).map_err(bridge_error)?;
     ctx.output(&coverage, || {
         for it in &coverage.tokens {
             let shown = |amount: Amount| group_digits(&amount.to_decimal(it.decimals));
@@ -248,15 +251,17 @@ pub struct ProveArgs {
 pub(super) fn prove(ctx: &Context, args: &ProveArgs) -> CliResult {
     let (session, bridge) = find(ctx, &args.bridge)?;
     let (ledger, foreign) =
-        (ledger_adapter(&session, &bridge.name)?, args.rpc.connect(&session, &bridge)?);
+        (ledger_adapter(&session, &bridge.name)?, connect(&args.rpc, &session, &bridge)?);
     let call =
         anchor::receipt_call(&ledger, &foreign, args.transaction).map_err(|error| match error {
             BridgeError::NotFinal => CliError::new("not_anchored", "its block is not anchored yet")
                 .hint("wait for the relayer's next anchor"),
-            other => other.into(),
+            other => bridge_error(other),
         })?;
-    let (anchor, input) = (anchor::address(&foreign)?, Bytes::from(call.abi_encode()));
-    let result = ResultCode::ALL.get(usize::from(args.rpc.client()?.call(anchor, &call)?.result));
+    let (anchor, input) =
+        (anchor::address(&foreign).map_err(bridge_error)?, Bytes::from(call.abi_encode()));
+    let result = ResultCode::ALL
+        .get(usize::from(args.rpc.client()?.call(anchor, &call).map_err(ethereum_error)?.result));
     ctx.output(&json!({ "anchor": anchor, "result": result, "input": input }), || {
         let result = result.map_or("unknown", |result| result.code());
         say!("The contract {anchor} confirms the transaction, with the result {}.", bold(result));

@@ -1,17 +1,18 @@
 //! `kanjo terminal import`, `list` and `export`: a terminal's obligations as files and tables.
 
-use super::terminal::{
+use super::{
     TerminalDirArgs, call_terminal, load_arrangement, obligations, record_obligations, setup_error,
     signed,
 };
-use crate::context::{Context, print_json};
-use crate::error::{ALREADY_REPORTED, CliError, CliResult};
-use crate::output::text::{Align, Table, green, note};
-use crate::say;
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use kanjo_bank_files::FILE_BYTES_MAX;
 use kanjo_bank_files::iso20022::MessageHeader;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::output::text::{Align, Table, green, note};
+use kanjo_cli_kit::say;
 use kanjo_terminal::config::{self, Arrangement};
 use kanjo_terminal::control::{self, Instruction, ListedObligation, Request, Response};
 use kanjo_terminal::files::{self, Import};

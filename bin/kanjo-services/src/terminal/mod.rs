@@ -1,18 +1,23 @@
 //! `kanjo terminal`: runs and controls a bank's netting terminal, which records bilaterally signed
 //! obligations with other banks.
 
-use super::terminal_files::{ExportArgs, ImportArgs, ListArgs, export, import, list};
-use super::terminal_ring::{RingArgs, print_ring_status, ring};
-use crate::args::millis;
-use crate::commands::operate::node::{ShutdownSignal, log_to_stderr};
-use crate::context::{Context, print_json};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{
+mod files;
+mod ring;
+
+use clap::{Args, Subcommand, ValueEnum};
+use files::{ExportArgs, ImportArgs, ListArgs, export, import, list};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::output::text::{
     Align, Table, bold, dim, green, grouped, note, parse_duration, red, utc,
 };
-use crate::say;
-use clap::{Args, Subcommand, ValueEnum};
+use kanjo_cli_kit::parse::millis;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::log_to_stderr;
+use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_client::now_ms;
+use kanjo_settings::ConfigArg;
 use kanjo_terminal::config::{self, Arrangement, LedgerConfig, PeerInfo, SetupError};
 use kanjo_terminal::control::{
     self, BilateralPosition, ControlError, Instruction, Request, Response, send_request,
@@ -22,6 +27,7 @@ use kanjo_terminal::rings::JoinPolicy;
 use kanjo_terminal::service;
 use kanjo_types::Amount;
 use kanjo_types::netting::NettingTimeouts;
+use ring::{RingArgs, print_ring_status, ring};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -124,7 +130,7 @@ pub enum TerminalCommand {
 pub struct TerminalDirArgs {
     /// Directory of the terminal.
     #[arg(long, value_name = "DIR")]
-    pub(super) data: PathBuf,
+    data: PathBuf,
 }
 
 /// Options of `kanjo terminal new`.
@@ -200,6 +206,8 @@ pub struct RunArgs {
     #[arg(long, value_name = "MODE", value_enum, num_args = 0..=1, require_equals = true,
         default_missing_value = "masked")]
     ring: Option<RingParticipation>,
+    #[command(flatten)]
+    config: ConfigArg,
     /// Stop when standard input closes. For programs that run the terminal as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -284,11 +292,11 @@ pub fn terminal(ctx: &Context, command: &TerminalCommand) -> CliResult {
     }
 }
 
-pub(super) fn setup_error(error: SetupError) -> CliError {
+fn setup_error(error: SetupError) -> CliError {
     CliError::new("terminal", error)
 }
 
-pub(crate) fn load_arrangement(dir: &Path) -> CliResult<Arrangement> {
+fn load_arrangement(dir: &Path) -> CliResult<Arrangement> {
     Arrangement::read(dir).map_err(setup_error)
 }
 
@@ -370,11 +378,7 @@ fn run(ctx: &Context, args: &RunArgs) -> CliResult {
 }
 
 /// Sends a request to the running terminal. Refusals and unknown outcomes are returned as errors.
-pub(crate) fn call_terminal(
-    dir: &Path,
-    all: &Arrangement,
-    request: &Request,
-) -> CliResult<Response> {
+fn call_terminal(dir: &Path, all: &Arrangement, request: &Request) -> CliResult<Response> {
     match send_request(dir, all.roster().id(), request) {
         Ok(Response::Refused(why)) => Err(CliError::new("refused", why)),
         Ok(Response::OutcomeUnknown(why)) => Err(CliError::new("outcome_unknown", why)),
@@ -386,11 +390,7 @@ pub(crate) fn call_terminal(
     }
 }
 
-pub(super) fn record_obligations(
-    dir: &Path,
-    all: &Arrangement,
-    owed: Vec<Instruction>,
-) -> CliResult {
+fn record_obligations(dir: &Path, all: &Arrangement, owed: Vec<Instruction>) -> CliResult {
     let answer = call_terminal(dir, all, &Request::Owe(owed)).map_err(|fail| {
         if !matches!(fail.code.as_str(), "outcome_unknown" | "no_response") {
             return fail;
@@ -407,7 +407,7 @@ pub(super) fn record_obligations(
     }
 }
 
-pub(super) fn obligations(count: u64) -> String {
+fn obligations(count: u64) -> String {
     if count == 1 { "1 obligation".to_owned() } else { format!("{} obligations", grouped(count)) }
 }
 
@@ -484,7 +484,7 @@ fn set_preference(ctx: &Context, dir: &Path, preference: PreferenceChange, now: 
 }
 
 /// Formats a signed amount in whole units of the currency.
-pub(crate) fn signed(amount: i128, all: &Arrangement) -> String {
+fn signed(amount: i128, all: &Arrangement) -> String {
     let sign = if amount < 0 { "−" } else { "" };
     format!("{sign}{}", Amount(amount.unsigned_abs()).to_decimal(all.decimals))
 }

@@ -1,12 +1,12 @@
 //! `kanjo terminal ring`: ring netting, in which one message passes through all banks (patent JP
 //! 6971127).
 
-use super::terminal::{call_terminal, load_arrangement, signed};
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim, green};
-use crate::say;
+use super::{call_terminal, load_arrangement, signed};
 use clap::Args;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, dim, green};
+use kanjo_cli_kit::say;
 use kanjo_terminal::config::Arrangement;
 use kanjo_terminal::control::{Request, Response};
 use kanjo_terminal::rings::{RingRequest, RingStatus};

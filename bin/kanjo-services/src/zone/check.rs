@@ -1,13 +1,14 @@
 //! `kanjo zone check`: proves that a business zone's mirrors agree with the zone wallets.
 
-use crate::commands::read_genesis;
-use crate::connect::PeerArgs;
-use crate::context::Context;
-use crate::error::{ALREADY_REPORTED, CliError, CliResult};
-use crate::output::text::{self, Align, Table, bold, dim, green, group_digits, grouped, red};
-use crate::say;
-use crate::trust::{TrustArgs, proof_error};
 use clap::Args;
+use kanjo_cli_kit::context::{Context, PeerArgs};
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::output::text::{
+    self, Align, Table, bold, dim, green, group_digits, grouped, red,
+};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::trust::{TrustArgs, proof_error};
 use kanjo_client::{ProvenToken, Prover};
 use kanjo_relay::{Balances, CheckError, Discrepancy, Report};
 use kanjo_types::zone::client::ClientStatus;
@@ -38,29 +39,28 @@ pub struct CheckArgs {
     peer_genesis: PathBuf,
 }
 
-impl From<CheckError> for CliError {
-    fn from(error: CheckError) -> Self {
-        let message = error.to_string();
-        match error {
-            CheckError::Node { source, .. } if source.code() == Some("behind") => {
-                Self::new("behind", message).hint(
-                    "it lacks blocks that the other ledger has verified. If none of its nodes \
-                     catches up, it has lost them, or its keys are stolen",
-                )
-            }
-            CheckError::Node { source, .. } => Self { message, field: None, ..(*source).into() },
-            CheckError::Proof { source, .. } => Self { message, ..proof_error(&source) },
-            CheckError::Untrusted { .. } => {
-                Self::new("invalid_proof", message).hint("repeat the check with another node")
-            }
-            CheckError::NotRegistered { .. } => Self::new("unknown_zone", message)
-                .hint("check the two genesis files, or see: kanjo zone register --help"),
+/// Converts the error that prevents a check to the error of a command.
+fn check_error(error: CheckError) -> CliError {
+    let message = error.to_string();
+    match error {
+        CheckError::Node { source, .. } if source.code() == Some("behind") => {
+            CliError::new("behind", message).hint(
+                "it lacks blocks that the other ledger has verified. If none of its nodes \
+                 catches up, it has lost them, or its keys are stolen",
+            )
         }
+        CheckError::Node { source, .. } => CliError { message, field: None, ..(*source).into() },
+        CheckError::Proof { source, .. } => CliError { message, ..proof_error(&source) },
+        CheckError::Untrusted { .. } => {
+            CliError::new("invalid_proof", message).hint("repeat the check with another node")
+        }
+        CheckError::NotRegistered { .. } => CliError::new("unknown_zone", message)
+            .hint("check the two genesis files, or see: kanjo zone register --help"),
     }
 }
 
 /// Runs `kanjo zone check`.
-pub(super) fn run(ctx: &Context, args: &CheckArgs) -> CliResult {
+pub fn run(ctx: &Context, args: &CheckArgs) -> CliResult {
     if args.trust.trusted_header().is_some() {
         return Err(CliError::usage("--trusted-header cannot apply to two ledgers"));
     }
@@ -77,7 +77,8 @@ pub(super) fn run(ctx: &Context, args: &CheckArgs) -> CliResult {
         }
     }
     let policy = args.trust.policy();
-    let report = kanjo_relay::check((&node, &one), (&peer, &other), &policy)?;
+    let report =
+        kanjo_relay::check((&node, &one), (&peer, &other), &policy).map_err(check_error)?;
     let is_first = report.financial.chain == one.chain_id();
     let (client, genesis) = if is_first { (node, one) } else { (peer, other) };
     let prover = Prover::new(client, genesis, policy);

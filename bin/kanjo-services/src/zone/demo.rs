@@ -4,21 +4,23 @@
 //! what must hold. Only what was read is shown.
 
 use super::dev::own_binaries;
-use crate::commands::inspect::proof::proven_order;
-use crate::commands::read_genesis;
-use crate::context::{Context, print_json};
-use crate::demo::screen::Screen;
-use crate::error::{ALREADY_REPORTED, CliError, CliResult};
-use crate::launch::{
+use crate::zone_network::{
     ACCOUNTS, DEPOSIT_TOKEN, GOODS_TOKEN, ISSUER, MIRROR_TOKEN, Zone, ZoneNetwork, ZonePlan,
 };
-use crate::output::text::{bold, dim, green, grouped, short};
-use crate::proven::untrusted;
-use crate::say;
 use kanjo_api::zones::OrderStatus;
 use kanjo_auth::ApiKey;
 use kanjo_bank::api::{Conversion, State};
 use kanjo_bank::{BankClient, CoreClient, Decimal};
+use kanjo_cli_commands::inspect::proof::proven_order;
+use kanjo_cli_devnet::demo::screen::Screen;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::interrupt::remove_on_interrupt;
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::output::text::{bold, dim, green, group_digits, grouped, short};
+use kanjo_cli_kit::proven::untrusted;
+use kanjo_cli_kit::say;
 use kanjo_client::zones::{OrderProgress, OrderRequest, OrderWatch, ZonePair};
 use kanjo_client::{Client, ClientAuth, now_ms};
 use kanjo_proof::{ProofFile, TrustPolicy};
@@ -382,8 +384,8 @@ impl<'a> Demo<'a> {
 
     fn reconcile(&mut self, now: [Holdings; 2]) -> CliResult {
         let report = self.auditor.reconciliation(None)?;
-        let [supply, control] = [&report.supply, &report.control_account]
-            .map(|it| crate::output::text::group_digits(it));
+        let [supply, control] =
+            [&report.supply, &report.control_account].map(|it| group_digits(it));
         let text = format!(
             "The supply is {supply} JPY, and the bank's control account holds {control} JPY"
         );
@@ -412,7 +414,7 @@ pub fn run(ctx: &Context) -> CliResult {
         CliError::new("file", format!("cannot create a temporary directory: {error}"))
             .hint("set TMPDIR")
     })?;
-    crate::interrupt::remove_on_interrupt(directory.path().to_owned());
+    remove_on_interrupt(directory.path().to_owned());
     let plan = ZonePlan::new(directory.path(), &own_binaries()?);
     let mut network =
         ZoneNetwork::start(&ZonePlan { business_zones: 1, relayers: 1, sample: false, ..plan })?;

@@ -1,14 +1,15 @@
-//! `kanjo zone dev`: runs a [network of zones](crate::launch::ZoneNetwork) on this machine.
+//! `kanjo zone dev`: runs a [network of zones](crate::zone_network::ZoneNetwork) on this machine.
 
-use crate::commands::operate::node::ShutdownSignal;
-use crate::context::{Context, shell_quote};
-use crate::error::{CliError, CliResult};
-use crate::external::Binary;
-use crate::launch::{ACCOUNTS, Binaries, Zone, ZoneNetwork, ZonePlan};
-use crate::output::text::{bold, dim, line, note};
-use crate::say;
-use crate::sql::ClusterServeArgs;
+use crate::zone_network::{ACCOUNTS, Zone, ZoneNetwork, ZonePlan};
 use clap::Args;
+use kanjo_cli_devnet::launch::Binaries;
+use kanjo_cli_kit::context::{Context, shell_quote};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::output::text::{bold, dim, line, note};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::shutdown::ShutdownSignal;
+use kanjo_cli_kit::sql::ClusterServeArgs;
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -52,9 +53,9 @@ pub struct DevArgs {
     stop_with_stdin: bool,
 }
 
-/// Returns this binary, and the sentinel beside it, which only a cluster needs.
+/// Returns `kanjo`, and the sentinel beside it, which only a cluster needs.
 pub(super) fn own_binaries() -> CliResult<Binaries> {
-    let kanjo = std::env::current_exe().map_err(|error| CliError::new("binary", error))?;
+    let kanjo = Binary::Kanjo.path()?;
     let sentinel =
         Binary::Sentinel.path().unwrap_or_else(|_| kanjo.with_file_name("kanjo-sentinel"));
     Ok(Binaries { kanjo, sentinel })

@@ -1,10 +1,10 @@
 //! Synthetic customers of a network of zones, for benchmarks and tests.
 
-use super::zone_setup::{DEPOSIT_TOKEN, ISSUER, MIRROR_TOKEN};
-use super::zones::{Zone, ZoneNetwork};
-use crate::commands::operate::init::OPERATOR;
-use crate::error::{CliError, CliResult};
-use crate::load::{self, LoadOptions, PreparedRequest, on_all_cores};
+use super::setup::{DEPOSIT_TOKEN, ISSUER, MIRROR_TOKEN};
+use super::{Zone, ZoneNetwork};
+use kanjo_cli_devnet::load::{self, LoadOptions, PreparedRequest, on_all_cores};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_operate::init::OPERATOR;
 use kanjo_client::TransactionBuilder;
 use kanjo_client::zones::{OrderRequest, ZonePair};
 use kanjo_types::signature::{KeyKind, SecretKey};

@@ -17,29 +17,36 @@
 //! - The relayers and the bank link use the nodes' own keys, so they keep working when somebody
 //!   creates a zone's first credential, which ends anonymous access.
 
-use super::cluster::{Binaries, Cluster, Component};
-use super::process::Process;
-use super::service::Service;
-use super::zone_setup::{self, BUSINESS_ZONES, FINANCIAL, RELAYER};
-use crate::commands::operate::cluster::free_endpoints;
-use crate::commands::read_genesis;
-use crate::connect::{ConnectArgs, Connection};
-use crate::error::{CliError, CliResult};
-use crate::home::{Home, save_atomically};
-use crate::sql::ClusterServeArgs;
+mod load;
+mod service;
+mod setup;
+
+pub use load::Customer;
+pub use setup::{ACCOUNTS, DEPOSIT_TOKEN, GOODS_TOKEN, ISSUER, MIRROR_TOKEN};
+
 use kanjo_auth::AuthDir;
+use kanjo_cli_devnet::launch::{Binaries, Cluster, Component};
+use kanjo_cli_kit::connect::{ConnectArgs, Connection};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::home::{Home, save_atomically};
+use kanjo_cli_kit::process::Process;
+use kanjo_cli_kit::sql::ClusterServeArgs;
+use kanjo_cli_operate::cluster::init::free_endpoints;
 use kanjo_client::zones::ZonePair;
 use kanjo_client::{Client, Cosigning, Signer, TransactionBuilder};
 use kanjo_types::{Access, Amount, ChainId, Genesis, Operation, TransactionId};
 use serde::{Deserialize, Serialize};
+use service::Service;
+use setup::{BUSINESS_ZONES, CLERK, FINANCIAL, RELAYER, connect_zones, create_ledger, save_names};
 use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The names of the bank link and of the core bank: as processes, directories and connections.
-pub(super) const BANK: &str = "bank";
-pub(super) const CORE_BANK: &str = "core-bank";
+const BANK: &str = "bank";
+const CORE_BANK: &str = "core-bank";
 const LAYOUT_FILE: &str = "network.json";
 /// A development ledger often rests for days, after which its clock should need no confirmation.
 const DOWNTIME_MAX: &str = "90d";
@@ -205,15 +212,15 @@ impl ZoneNetwork {
             is_new: !layout.is_complete,
             _lock: lock,
         };
-        zone_setup::save_names(&network, plan)?;
+        save_names(&network, plan)?;
         network.save_connections()?;
         network.start_nodes(plan)?;
         if network.is_new {
-            zone_setup::connect_zones(&network, plan)?;
+            connect_zones(&network, plan)?;
         }
         network.start_relayers(plan)?;
         if network.is_new {
-            zone_setup::finish(&network, plan)?;
+            setup::finish(&network, plan)?;
         }
         network.start_bank(plan)?;
         save_atomically(&path, &Layout { is_complete: true, ..layout })?;
@@ -252,8 +259,7 @@ impl ZoneNetwork {
             self.home.save_connection(&zone.name, Connection { chain, url: zone.url(), files })?;
         }
         let Some(BankAddresses { link, core }) = self.bank else { return Ok(()) };
-        for (name, address, key) in [(BANK, link, zone_setup::CLERK), (CORE_BANK, core, CORE_BANK)]
-        {
+        for (name, address, key) in [(BANK, link, CLERK), (CORE_BANK, core, CORE_BANK)] {
             let files = ConnectArgs::with_api_key(self.api_key_file(key)).absolute()?;
             let url = format!("http://{address}");
             self.home.save_connection(name, Connection { chain: None, url, files })?;
@@ -340,7 +346,7 @@ impl ZoneNetwork {
         let body = builder.operations(parties).operations(operations).body()?;
         let mut cosigning = Cosigning::with_signers(body, signers)?;
         keys.iter().try_for_each(|key| cosigning.sign(key))?;
-        Ok(crate::submit(&zone.client()?, &cosigning.finish()?)?.id())
+        Ok(kanjo_cli_kit::submit::submit(&zone.client()?, &cosigning.finish()?)?.id())
     }
 
     /// Returns every process's name and slot. Members of a cluster are named like `retail/node-1`
@@ -488,7 +494,7 @@ fn create(plan: &ZonePlan, unfinished: Option<Layout>) -> CliResult<Layout> {
     for (name, nodes) in sizes {
         let endpoints = free.split_off(free.len().saturating_sub(nodes));
         layout.zones.push((name.to_owned(), endpoints.iter().map(|it| it.listen).collect()));
-        zone_setup::create_ledger(plan, name, endpoints)?;
+        create_ledger(plan, name, endpoints)?;
     }
     Ok(layout)
 }

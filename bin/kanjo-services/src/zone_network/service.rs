@@ -1,8 +1,8 @@
 //! A server of the `kanjo` binary that can be started again with the same arguments.
 
-use super::process::Process;
-use crate::context::shell_quote;
-use crate::error::CliResult;
+use kanjo_cli_kit::context::shell_quote;
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::process::Process;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};

@@ -1,12 +1,12 @@
 //! The contents of a new network of zones: its users, tokens, registrations, deposits and sample.
 
-use super::zones::{BANK, CORE_BANK, Zone, ZoneNetwork, ZonePlan};
-use crate::commands::operate::init::{OPERATOR, development_key, wallet_with_vsm};
-use crate::commands::{ClusterPlan, GenesisPlan};
-use crate::error::{CliError, CliResult};
+use super::{BANK, CORE_BANK, Zone, ZoneNetwork, ZonePlan};
 use kanjo_auth::{ApiKey, AuthDir};
 use kanjo_bank::config::{CONTROL_ACCOUNT, Company, Mapping, Settings};
 use kanjo_bank::{Decimal, Directory, reference};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_operate::cluster::init::ClusterPlan;
+use kanjo_cli_operate::init::{GenesisPlan, OPERATOR, development_key, wallet_with_vsm};
 use kanjo_client::zones::MIRROR_WALLETS_DEFAULT;
 use kanjo_node::member::Endpoints;
 use kanjo_types::genesis::GenesisToken;

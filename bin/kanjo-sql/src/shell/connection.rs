@@ -4,9 +4,9 @@
 use super::output::{Column, OutputFormat, Printer, Row, printer};
 use super::report::ErrorReport;
 use futures_util::StreamExt as _;
-use kanjo::context::prompt_secret;
-use kanjo::error::{CliError, CliResult, EXIT_USAGE};
 use kanjo_access::client::ClientTls;
+use kanjo_cli_kit::context::prompt_secret;
+use kanjo_cli_kit::error::{CliError, CliResult, EXIT_USAGE};
 use serde_json::Value;
 use std::io::{self, Write};
 use std::path::Path;

@@ -6,9 +6,9 @@ use super::output::{Column, OutputFormat, printer};
 use super::report::ErrorReport;
 use super::statements::split;
 use super::verify::Verifier;
-use kanjo::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
-use kanjo::output::text::{line, note};
-use kanjo::say;
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
+use kanjo_cli_kit::output::text::{line, note};
+use kanjo_cli_kit::say;
 use std::io::{self, BufRead, BufWriter, Write};
 use std::time::Duration;
 

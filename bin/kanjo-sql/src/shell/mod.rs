@@ -22,9 +22,9 @@ use crate::serve::{ServeCommand, serve};
 use clap::{Args, Subcommand};
 use connection::{Connection, Target, URL_DEFAULT};
 use console::Console;
-use kanjo::context::Context;
-use kanjo::error::{CliError, CliResult};
-use kanjo::trust::TrustArgs;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::trust::TrustArgs;
 use output::OutputFormat;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -113,7 +113,7 @@ pub fn sql(ctx: &Context, args: &SqlArgs) -> CliResult {
     let (user, database) = (args.user.as_deref(), args.database.as_deref());
     let target = Target::new(&url, user, database, args.ca.as_deref())?;
     let is_repl = args.statements.is_empty() && std::io::stdin().is_terminal();
-    let genesis = args.genesis.as_deref().map(kanjo::read_genesis).transpose()?;
+    let genesis = args.genesis.as_deref().map(kanjo_cli_kit::files::read_genesis).transpose()?;
     let node = match args.trust.trusted_header() {
         Some(_) if !args.verify => return Err(CliError::usage("--trusted-header needs --verify")),
         Some(_) => Some(ctx.client()?),

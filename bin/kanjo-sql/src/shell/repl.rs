@@ -2,10 +2,10 @@
 
 use super::complete::SqlHelper;
 use super::console::{Console, Flow};
-use kanjo::error::{ALREADY_REPORTED, CliError, CliResult};
-use kanjo::home::Home;
-use kanjo::output::text::{bold, dim, note};
-use kanjo::say;
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::home::Home;
+use kanjo_cli_kit::output::text::{bold, dim, note};
+use kanjo_cli_kit::say;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor};

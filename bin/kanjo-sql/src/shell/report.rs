@@ -1,7 +1,7 @@
 //! Statement errors, formatted as text or JSON.
 
 use super::output::sanitize;
-use kanjo::output::text::{note, red};
+use kanjo_cli_kit::output::text::{note, red};
 use serde_json::{Value, json};
 use tokio_postgres::error::{DbError, ErrorPosition};
 use unicode_width::UnicodeWidthStr as _;

@@ -5,14 +5,14 @@
 //! that they cannot produce, and leaves the rest to the user's review or to explicit options.
 
 use clap::Args;
-use kanjo::context::{Context, Session};
-use kanjo::error::{CliError, CliResult};
-use kanjo::output::describe::{Labels, operation_text};
-use kanjo::output::text::{bold, dim, note, utc};
-use kanjo::sql::KeyArg;
-use kanjo::submit;
-use kanjo::{orders_of, say};
 use kanjo_api::sql::{AUTHORIZATION_MS_MAX, SqlPlan, SqlPlanRequest};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::{Labels, operation_text};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, dim, note, utc};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::sql::KeyArg;
+use kanjo_cli_kit::submit::{orders_of, submit};
 use kanjo_custody::{self as custody, Kind, TokenAmount};
 use kanjo_sql_engine::syntax::{self, SyntaxLimits};
 use kanjo_types::{Access, Amount, ChainId, Operation, UserId};

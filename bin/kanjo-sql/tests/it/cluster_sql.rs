@@ -90,7 +90,7 @@ async fn an_isolated_leader_serves_only_final_rows_and_its_sessions_survive_a_fa
     let pay = ["pay", "operator", "alice", "10", "--token", "VSM"];
     let payer = RunningProcess::spawn(harness.command_to(&harness.apis[leader], &pay));
     let data = harness.dir.join(format!("node-{}", leader + 1));
-    let node = kanjo::connect::admin_client(&data).expect("the local admin key");
+    let node = kanjo_cli_kit::connect::admin_client(&data).expect("the local admin key");
     let (deadline, mut newest_row) = (Instant::now() + Duration::from_secs(10), 0);
     while Instant::now() < deadline
         && let Ok(page) = node.feed_rows(0)

@@ -1,6 +1,6 @@
 //! The real binaries under libfaketime: a wrong clock pays nothing early and stops no payment.
 
-use kanjo::launch::{Cluster, Component};
+use kanjo_cli_devnet::launch::{Cluster, Component};
 use kanjo_harness::{Harness, RunningProcess, binaries, wait};
 use serde_json::Value;
 use std::path::{Path, PathBuf};

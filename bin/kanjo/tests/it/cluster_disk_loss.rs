@@ -1,6 +1,6 @@
 //! Founding, and lost, restored and forked directories, on real processes.
 
-use kanjo::launch::{Component, Member};
+use kanjo_cli_devnet::launch::{Component, Member};
 use kanjo_harness::{Harness, RunningProcess, binaries, wait};
 use serde_json::Value;
 use std::io::{Read, Write};

@@ -5,9 +5,9 @@
 //! `cargo xtask e2e crash` runs 200 rounds, or `KANJO_CRASH_ROUNDS`. `KANJO_CRASH_SEED` replays a
 //! run's random choices, including the kill times, but not the node's progress at those times.
 
-use kanjo::launch::{Process, node_command};
-use kanjo::load::drive;
 use kanjo_api::SubmitOutcome;
+use kanjo_cli_devnet::load::drive;
+use kanjo_cli_kit::process::{Process, node_command};
 use kanjo_client::{Client, ClientError, Limits, Page, TransactionBuilder};
 use kanjo_harness::load::submit;
 use kanjo_harness::{WAIT_TIMEOUT, program};

@@ -6,16 +6,14 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-const KANJO: &str = env!("CARGO_BIN_EXE_kanjo");
-
 fn start(directory: &Path, args: &[&str]) -> RunningProcess {
-    let mut command = Command::new(KANJO);
+    let mut command = Command::new(kanjo_harness::program());
     command.args(args).current_dir(directory);
     RunningProcess::spawn(command)
 }
 
 fn run(directory: &Path, args: &[&str]) -> Output {
-    Command::new(KANJO)
+    Command::new(kanjo_harness::program())
         .args(args)
         .current_dir(directory)
         .env_remove("KANJO_HOME")
@@ -37,8 +35,10 @@ fn every_suggested_command_works_verbatim() {
     let dev = ["dev", "--data", "ledger", "--listen", "127.0.0.1:0"];
     let node = start(at, &dev);
     let lines = node.lines_until("Ctrl-C stops the node");
-    let mut commands: Vec<String> =
-        lines.into_iter().filter(|line| line.starts_with(KANJO)).collect();
+    let mut commands: Vec<String> = lines
+        .into_iter()
+        .filter(|line| line.starts_with(kanjo_harness::program().to_str().unwrap()))
+        .collect();
     let verify = commands.pop().expect("suggestions");
     assert!(commands.len() >= 8, "{commands:?}");
     let shell = |command: &str| {
@@ -210,7 +210,7 @@ fn a_ledger_written_with_library_cryptography_resumes_with_simd() {
     let directory = tempfile::tempdir().expect("temp dir");
     let at = directory.path();
     for (crypto, balance) in [("library", "1.000000"), ("simd", "2.000000")] {
-        let mut dev = Command::new(KANJO);
+        let mut dev = Command::new(kanjo_harness::program());
         dev.args(["dev", "--data", "ledger", "--listen", "127.0.0.1:0", "--json"]);
         dev.args(["--crypto", crypto]).current_dir(at).env_remove("KANJO_HOME");
         let node = RunningProcess::start(dev);
@@ -225,7 +225,7 @@ fn a_ledger_written_with_library_cryptography_resumes_with_simd() {
         assert!(cli("wallet show alice").contains(balance));
         node.terminate();
     }
-    let mut node = Command::new(KANJO);
+    let mut node = Command::new(kanjo_harness::program());
     let refused =
         node.args(["node", "--data", "ledger"]).env("KANJO_CRYPTO", "fast").current_dir(at);
     let refused = refused.output().expect("runs");

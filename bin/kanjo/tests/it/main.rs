@@ -32,6 +32,7 @@ mod provision;
 mod recovery;
 mod recovery_runbooks;
 mod security;
+mod settings;
 mod upgrade;
 mod web;
 mod zone_bank;

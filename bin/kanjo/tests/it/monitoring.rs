@@ -1,6 +1,6 @@
 //! Metrics and logs of real processes, across a leader failure and a catch-up.
 
-use kanjo::launch::{Component, Member};
+use kanjo_cli_devnet::launch::{Component, Member};
 use kanjo_harness::load::Load;
 use kanjo_harness::{Harness, RunningProcess, binaries, find, signal, wait};
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! Backup, restore and the audit of live directories, on real processes.
 
-use kanjo::launch::{Component, Member};
 use kanjo_backup::{Backup, BackupError, Key, Record, Source, Target, Writer};
+use kanjo_cli_devnet::launch::{Component, Member};
 use kanjo_harness::{Harness, RunningProcess, binaries, wait};
 use kanjo_testing::free_port;
 use serde_json::{Value, json};
@@ -188,7 +188,7 @@ fn a_standalone_node_is_restored_whole_and_signs_only_once_confirmed() {
     site.fails("wallet show alice", "unauthenticated");
     node.stop();
 
-    let time = kanjo::output::text::utc(earlier["time_ms"].as_u64().unwrap());
+    let time = kanjo_cli_kit::output::text::utc(earlier["time_ms"].as_u64().unwrap());
     let restored = site.ok(&format!("{restore} old --skip-audit --time {time}"));
     assert_eq!(restored["tip"], earlier);
     site.fails(&format!("restore confirm --data old --original-height {height}"), "lacks_blocks");
@@ -534,7 +534,7 @@ fn a_site_is_rebuilt_with_the_members_that_its_ledger_names() {
 }
 
 /// Starts an S3 server with the bucket `backups`, and gives the site its credentials.
-fn start_s3(site: &mut Site) -> kanjo::launch::Process {
+fn start_s3(site: &mut Site) -> kanjo_cli_kit::process::Process {
     site.shell(
         r#"mkdir weed; echo '{"identities": [{"name": "k", "actions": ["Admin", "Read", "Write", "List"],
             "credentials": [{"accessKey": "kanjo", "secretKey": "secret"}]}]}' > s3.json"#,
@@ -555,7 +555,7 @@ fn start_s3(site: &mut Site) -> kanjo::launch::Process {
         weed.args(["port", "port.grpc"].map(|kind| format!("-{part}.{kind}={}", free_port())));
     }
     let log = site.dir.path().join("weed.log");
-    let weed = kanjo::launch::Process::spawn("SeaweedFS", weed, Some(&log)).unwrap();
+    let weed = kanjo_cli_kit::process::Process::spawn("SeaweedFS", weed, Some(&log)).unwrap();
     let endpoint = format!("http://127.0.0.1:{port}");
     wait("the bucket is created", || {
         let mut curl = Command::new("curl");

@@ -1,11 +1,11 @@
 //! The bank link under crashes of real processes, and its rules for zone wallets.
 
 use crate::bank_rig::{ACCOUNT, DEPOSIT, Fate, Part, Rig, pain_001, yen};
-use kanjo::launch::{ZoneNetwork, ZonePlan};
 use kanjo_bank::BankClient;
 use kanjo_bank::api::{RequestKind, State};
 use kanjo_client::{ApiKey, ClientAuth};
 use kanjo_harness::{WAIT_TIMEOUT, binaries, wait};
+use kanjo_services::zone_network::{ZoneNetwork, ZonePlan};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -1,9 +1,10 @@
 //! `kanjo zone`, on real processes: the demo, the development network, setting zones up by hand,
 //! and every way in which a payment can end.
 
-use kanjo::GenesisPlan;
-use kanjo::launch::{Zone, ZoneNetwork, ZonePlan, gateway_command, node_command};
+use kanjo_cli_kit::process::{gateway_command, node_command};
+use kanjo_cli_operate::init::GenesisPlan;
 use kanjo_harness::{Harness, RunningProcess, binaries, is_alive, program, wait};
+use kanjo_services::zone_network::{Zone, ZoneNetwork, ZonePlan};
 use kanjo_types::Access;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -262,11 +263,11 @@ fn two_governors_register_a_zone_and_it_is_then_set_up_by_hand() {
     shell.ok(local, "init market --no-passphrase");
     let keys = ["ann", "ben"].map(|name| {
         shell.ok(local, &format!("key new {name} --no-passphrase"));
-        let key = kanjo::home::Home::new(shell.0.home.clone()).keys().load(name).unwrap();
+        let key = kanjo_cli_kit::home::Home::new(shell.0.home.clone()).keys().load(name).unwrap();
         (name.to_owned(), Access::Single(key.public()))
     });
     let mut plan = GenesisPlan::new("Bank", keys.to_vec()).unwrap();
-    plan.tokens = kanjo::vsm_and_jpy("ann");
+    plan.tokens = kanjo_cli_operate::init::vsm_and_jpy("ann");
     let mut genesis = plan.genesis().unwrap();
     (genesis.cluster.governors, genesis.cluster.threshold) = (vec!["ann".into(), "ben".into()], 2);
     kanjo_node::persist::data::create(&dir.path().join("bank"), &genesis, *plan.vote_secret)

@@ -4,9 +4,11 @@
 use crate::files::{read_private, write_private};
 use crate::tls::ServerTls;
 use crate::{ApiKey, AuthDir, AuthError};
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// A client's credential and trust. The default is anonymous, and trusts the operating system's
 /// certificate authorities.
@@ -89,5 +91,23 @@ impl LocalApi {
     pub fn auth(&self, key: &Path) -> Result<ClientAuth, AuthError> {
         let (api_key, pinned) = (Some(ApiKey::read(key)?), self.certificate.clone());
         Ok(ClientAuth { api_key, pinned, ..ClientAuth::default() })
+    }
+}
+
+/// The address at which the SQL process plans statements, and the secret that it expects. Clones
+/// share both, so that the process's supervisor can update them after each restart.
+#[derive(Debug, Clone, Default)]
+pub struct PlannerAddress(Arc<RwLock<Option<(SocketAddr, ApiKey)>>>);
+
+impl PlannerAddress {
+    /// Sets the address and the secret, or `None` while the SQL process is down.
+    pub fn set(&self, address: Option<(SocketAddr, ApiKey)>) {
+        *self.0.write() = address;
+    }
+
+    /// Returns the address and the secret, unless the SQL process is down.
+    #[must_use]
+    pub fn get(&self) -> Option<(SocketAddr, ApiKey)> {
+        self.0.read().clone()
     }
 }

@@ -23,6 +23,13 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
+/// The settings of a Wallets Manager, which identify its directory.
+pub const WALLETS_MANAGER_FILE: &str = "wallets-manager.json";
+/// The settings of a bank link, which identify its directory.
+pub const BANK_LINK_FILE: &str = "bank.json";
+/// The settings of the reference core bank, which identify its directory.
+pub const CORE_BANK_FILE: &str = "core-bank.json";
+
 /// Maximum size of a private file, in bytes. It is enough for about 200,000 credentials.
 pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 /// Maximum size of a PEM file, in bytes. A bundle of all public authorities has about 200 kB.

@@ -38,7 +38,7 @@ mod store;
 mod tls;
 
 pub use admin::AdminError;
-pub use client::{ClientAuth, LocalApi};
+pub use client::{ClientAuth, LocalApi, PlannerAddress};
 pub use credentials::{
     Credential, Credentials, Fingerprint, Scope, Scopes, add_credential, client_of,
 };

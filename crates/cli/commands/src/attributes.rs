@@ -7,7 +7,7 @@
 //! removes it. Storage that retains old blocks (snapshots, flash) may still hold the data, and
 //! copies elsewhere are not affected.
 
-use crate::error::{CliError, CliResult};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::AttributeOpening;
 use kanjo_files::Readers;
 use kanjo_types::{ChainId, UserId};

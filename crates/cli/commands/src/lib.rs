@@ -1,59 +1,23 @@
-//! The subcommands, one module each.
+//! The client commands, which reach a ledger only through its HTTP API.
+//!
+//! Each module imports only those listed before it:
+//!
+//! | module | contents |
+//! |---|---|
+//! | `attributes`, `ethereum`, `listing` | personal data on disk, JSON-RPC, paged lists |
+//! | `inspect` | status, blocks, proofs and statements |
+//! | `accounts` | keys, users and wallets |
+//! | `money` | tokens, payments and transactions |
+//! | `governance` | proposals, freezes, reversals and key recovery |
+//! | `contract`, `zone` | smart contracts and zones |
+#![forbid(unsafe_code)]
 
-pub(crate) mod accounts;
-mod bank;
-mod bridge;
-pub(crate) mod contract;
-pub(crate) mod governance;
-pub(crate) mod inspect;
+pub mod accounts;
+mod attributes;
+pub mod contract;
+pub mod ethereum;
+pub mod governance;
+pub mod inspect;
 mod listing;
-mod manual;
-pub(crate) mod money;
-mod netting;
-pub(crate) mod operate;
-mod zone;
-
-pub use self::accounts::wallet::{WalletCommand, history_table, wallet};
-pub use accounts::attribute::{AttributeCommand, attribute};
-pub use accounts::key::{KeyCommand, key};
-pub use accounts::recovery::{RecoveryCommand, recovery};
-pub use accounts::user::{UserCommand, user};
-pub use bank::{BankCommand, bank};
-pub use bridge::{BridgeCommand, bridge};
-pub use contract::{ContractCommand, contract};
-pub use governance::claim::{ClaimCommand, claim};
-pub use governance::freeze::{FreezeArgs, UnfreezeArgs, freeze, unfreeze};
-pub use governance::proposal::{ActionCommand, action};
-pub use governance::reverse::{ReverseArgs, reverse};
-pub use inspect::block::{BlockCommand, block};
-pub use inspect::proof::{ProofCommand, proof, read_genesis};
-pub use inspect::statement::{StatementArgs, TrialBalanceArgs, statement, trial_balance};
-pub use inspect::status::{GenesisArgs, alerts, genesis, status};
-pub use inspect::tx::{TxCommand, tx};
-pub use inspect::verify::{VerifyArgs, verify};
-pub use manual::{CompletionsArgs, ManPagesArgs, completions, man_pages};
-pub use money::bundle::{BundleCommand, bundle};
-pub use money::interest::{InterestCommand, interest};
-pub use money::pay::{PayArgs, pay};
-pub use money::pending::{PendingCommand, pending};
-pub use money::refund::{RefundArgs, refund};
-pub use money::schedule::{ScheduleCommand, schedule};
-pub use money::terms::{TermsCommand, terms};
-pub use money::token::{TokenCommand, parse_amount, token};
-pub use netting::terminal::{TerminalCommand, terminal};
-pub use netting::{NettingCommand, netting};
-pub use operate::api_key::{ApiKeyCommand, api_key};
-pub use operate::archive::{ArchiveArgs, archive};
-pub use operate::backup::{BackupArgs, RestoreArgs, backup, restore};
-pub use operate::cluster::{ClusterCommand, ClusterPlan, cluster, measure, wait_ready};
-pub use operate::dev::{DevArgs, dev};
-pub use operate::events::{EventsArgs, events};
-pub use operate::gateway::{GatewayArgs, gateway};
-pub use operate::init::{GenesisPlan, InitArgs, init, vsm_and_jpy};
-pub use operate::node::{NodeArgs, node};
-pub use operate::provision::{ProvisionCommand, provision};
-pub use operate::relay::{RelayArgs, relay};
-pub use operate::tls::{TlsCommand, tls};
-pub use operate::upgrade::{UpgradeArgs, upgrade};
-pub use operate::wallets_manager::{WalletsManagerCommand, wallets_manager};
-pub use zone::{ZoneCommand, zone};
+pub mod money;
+pub mod zone;

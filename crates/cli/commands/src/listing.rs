@@ -1,12 +1,12 @@
 //! Shared helpers for paginated listings of the rows that concern a wallet, a user or a token.
 
-use crate::args::resolve_subject;
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{Table as TextTable, dim};
-use crate::say;
 use clap::Args;
 use kanjo_api::RecordPage;
+use kanjo_cli_kit::args::resolve_subject;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{Table as TextTable, dim};
+use kanjo_cli_kit::say;
 use kanjo_client::Subject;
 use kanjo_types::record::{Record, RowKey, SubjectKind, Table};
 

@@ -7,22 +7,23 @@
 //! ```
 //! Each child exits when its stdin closes, so no child outlives this process, even if it is killed.
 
-use super::floor::{self, QuorumArgs};
-use super::init::{ClusterPlan, assign_attestors, own_measurement};
-use super::status::print_short;
-use crate::args::parse_listen;
-use crate::attestor::AttestorArgs;
-use crate::commands::operate::init::{development_plan, save_genesis_names};
-use crate::commands::operate::node::ShutdownSignal;
-use crate::commands::operate::split::SplitArgs;
-use crate::context::{Context, NODE_DEFAULT};
-use crate::error::{CliError, CliResult};
-use crate::home::Home;
-use crate::launch::{Binaries, Cluster, Member, Process, gateway_command};
-use crate::output::text::{bold, dim, note};
-use crate::say;
-use crate::sql::ClusterServeArgs;
+use crate::launch::{Binaries, Cluster, Member};
 use clap::Args;
+use kanjo_cli_kit::context::{Context, NODE_DEFAULT};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::home::Home;
+use kanjo_cli_kit::output::text::{bold, dim, note};
+use kanjo_cli_kit::parse::parse_listen;
+use kanjo_cli_kit::process::{Process, gateway_command};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::shutdown::ShutdownSignal;
+use kanjo_cli_kit::sql::ClusterServeArgs;
+use kanjo_cli_operate::attestor::AttestorArgs;
+use kanjo_cli_operate::cluster::init::{ClusterPlan, assign_attestors, own_measurement};
+use kanjo_cli_operate::cluster::quorum::{QuorumArgs, rules_text, warn_about};
+use kanjo_cli_operate::cluster::status::print_short;
+use kanjo_cli_operate::init::{development_plan, save_genesis_names};
+use kanjo_cli_operate::split::SplitArgs;
 use kanjo_node::member;
 use kanjo_types::{Genesis, Membership};
 use serde_json::json;
@@ -125,7 +126,7 @@ fn start_gateway(args: &DevArgs, kanjo: &Path, apis: &[String]) -> CliResult<Opt
     }
     let data = args.dir.join("gateway");
     if !data.exists() {
-        super::enroll::enroll(&args.dir, "gateway", &[])?;
+        kanjo_cli_operate::cluster::enroll::enroll(&args.dir, "gateway", &[])?;
     }
     let start = |listen| {
         let mut command = gateway_command(Command::new(kanjo), apis, listen);
@@ -168,7 +169,7 @@ fn create(ctx: &Context, args: &DevArgs, binaries: &Binaries) -> CliResult<Clust
     (plan.finality, plan.floor) = (args.quorum.finality(), args.quorum.floor());
     plan.copies = args.quorum.copies;
     let (cluster, genesis) = Cluster::create(&plan, &args.dir, binaries)?;
-    floor::warn_about(&Membership::from_genesis(&genesis));
+    warn_about(&Membership::from_genesis(&genesis));
     save_genesis_names(ctx, &genesis)?;
     Ok(cluster)
 }
@@ -224,7 +225,7 @@ fn announce(
             "chain": status.chain, "home": ctx.home.directory(), "dir": args.dir, "new": is_new,
             "gateway": gateway, "api": gateway.unwrap_or(api), "nodes": nodes,
         });
-        crate::output::text::line(&json.to_string());
+        kanjo_cli_kit::output::text::line(&json.to_string());
         return Ok(());
     }
     let state = if is_new { "new" } else { "continued" };
@@ -241,7 +242,7 @@ fn announce(
     }
     say!("  directory  {} ({state})", args.dir.display());
     say!("  chain      {}", status.chain);
-    say!("  rules      {}", floor::rules_text(status.quorum_rules));
+    say!("  rules      {}", rules_text(status.quorum_rules));
     say!(
         "  operator   an unencrypted key in {}/keys; it governs the cluster",
         ctx.home.directory().display()

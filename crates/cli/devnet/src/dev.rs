@@ -1,38 +1,29 @@
 //! `kanjo dev`: runs a single-node development ledger on this machine.
 
-use crate::commands::operate::crypto::CryptoArgs;
-use crate::commands::operate::init::{development_plan, save_genesis_names};
-use crate::commands::operate::node::{
-    ListenArgs, ShutdownSignal, log_to_stderr, run_until_shutdown, start, wait,
-};
-use crate::commands::operate::split::SplitArgs;
-use crate::commands::operate::wallets_manager::{DevWallets, DevWalletsArgs};
-use crate::commands::operate::web::browser_url;
-use crate::connect::admin_client;
-use crate::context::Context;
 use crate::demo::sample::{EMONEY, Sample};
-use crate::error::CliResult;
-use crate::home::{AddressBook, Home};
-use crate::output::text::{bold, dim, grouped};
-use crate::say;
-use crate::sql::{DevServeArgs, Sql};
+use crate::wallets::{DevWallets, DevWalletsArgs};
 use clap::Args;
+use kanjo_cli_kit::connect::admin_client;
+use kanjo_cli_kit::context::{Context, NODE_DEFAULT};
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::home::{AddressBook, Home};
+use kanjo_cli_kit::output::text::{bold, dim, grouped};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::log_to_stderr;
+use kanjo_cli_kit::shutdown::ShutdownSignal;
+use kanjo_cli_kit::sql::{DevServeArgs, Sql};
+use kanjo_cli_operate::crypto::CryptoArgs;
+use kanjo_cli_operate::init::{development_plan, save_genesis_names};
+use kanjo_cli_operate::node::{ListenArgs, run_until_shutdown, start, wait};
+use kanjo_cli_operate::sign_up::development_sponsor;
+use kanjo_cli_operate::split::SplitArgs;
+use kanjo_cli_operate::web::browser_url;
 use kanjo_node::RunningNode;
 use serde_json::json;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
 /// The downtime that needs no confirmation of the clock: a development ledger often rests for days.
 const DOWNTIME_MAX_MS: u64 = 90 * 86_400_000;
-
-/// Number of ports to try, starting at a service's default, before falling back to any free port.
-const PORTS_TRIED: usize = 16;
-
-/// Binds the first free port on loopback from `port` onwards.
-pub(crate) fn bind_near(port: u16) -> Option<TcpListener> {
-    let mut ports = (port..).take(PORTS_TRIED).chain([0]);
-    ports.find_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok())
-}
 
 /// Options of `kanjo dev`.
 #[derive(Debug, Args)]
@@ -63,7 +54,6 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     let mut config = args.listen.config(&args.data, args.listen.listen)?;
     args.split.for_development().apply(&mut config);
     let mut sql = args.sql.listen(ctx, &args.data)?;
-    let wallets = args.wallets.listen()?;
     let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.data.join("home")) };
     let ctx = &ctx.with_home(home);
     if sql.is_local() {
@@ -76,15 +66,15 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     log_to_stderr();
     args.crypto.select()?;
     config.access.passkeys = true;
-    config.sponsor = super::sign_up::development_sponsor(ctx);
+    config.sponsor = development_sponsor(ctx);
     config.downtime_max_ms = DOWNTIME_MAX_MS;
     config.sql_planner = sql.planner();
     let has_web = config.web.is_built();
     let node = start(config, &mut sql)?;
     let start_clients = || {
-        let wallets = wallets.map(|listener| DevWallets::start(ctx, &args.data, listener));
+        let wallets = args.wallets.start(ctx, &args.data)?;
         let sample = || Sample::start(ctx, admin_client(&args.data)?, node.chain());
-        CliResult::Ok((wallets.transpose()?.flatten(), args.sample.then(sample).transpose()?))
+        CliResult::Ok((wallets, args.sample.then(sample).transpose()?))
     };
     let (wallets, sample) = match start_clients() {
         Ok(clients) => clients,
@@ -130,10 +120,10 @@ fn announce(
             "height": node.height(), "data": args.data, "home": ctx.home.directory(),
             "web": has_web.then(|| browser_url(&api)), "sample": args.sample,
             "new": is_new, "sql": sql.url(), "sql_build_command": sql.build_command(),
-            "wallets": wallets.map(|it| it.server.url()),
+            "wallets": wallets.map(|it| &it.url),
             "wallets_key_file": wallets.map(|it| &it.key_file),
         });
-        crate::output::text::line(&json.to_string());
+        kanjo_cli_kit::output::text::line(&json.to_string());
         return;
     }
     let data = args.data.display();
@@ -153,8 +143,8 @@ fn announce(
     }
     say!("  API       {api}/v1, described at {api}/v1/openapi.json");
     say!("  Ethereum  {api}/v1/eth, the JSON-RPC URL for ethers, viem and Foundry");
-    if let Some(DevWallets { server, key_file }) = wallets {
-        let (url, key_file) = (server.url(), key_file.display());
+    if let Some(DevWallets { url, key_file, .. }) = wallets {
+        let key_file = key_file.display();
         say!("  wallets   {url}/v1, described at {url}/docs; API key in {key_file}");
     }
     if let Some(url) = sql.url() {
@@ -191,7 +181,7 @@ fn suggestions(
 ) -> Vec<(String, String)> {
     let mut prefix = ctx.program_with_home();
     let program = ctx.program();
-    if api != crate::context::NODE_DEFAULT {
+    if api != NODE_DEFAULT {
         prefix.push_str(&format!("--node {api} "));
     }
     let data = args.data.display();

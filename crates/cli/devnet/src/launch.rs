@@ -1,9 +1,13 @@
 //! A cluster whose members each consist of a node process and a sentinel process.
 
-use super::process::{Process, node_command, sentinel_command};
-use crate::commands::{ClusterPlan, wait_ready};
-use crate::error::{CliError, CliResult};
-use crate::external::Binary;
+use kanjo_cli_kit::connect::admin_client;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::process::{Process, node_command};
+use kanjo_cli_operate::cluster::init::ClusterPlan;
+use kanjo_cli_operate::cluster::status::wait_ready;
+use kanjo_cli_operate::error::{member_error, operator_error};
+use kanjo_cli_operate::member::sentinel_command;
 use kanjo_node::member::{self, MemberFile, OperatorError, OperatorRequest};
 use kanjo_types::Genesis;
 use kanjo_types::membership::MemberKind;
@@ -87,7 +91,7 @@ impl Member {
     pub fn open(dir: &Path, binaries: &Binaries) -> CliResult<Self> {
         Ok(Self {
             dir: dir.to_owned(),
-            file: member::read(dir)?,
+            file: member::read(dir).map_err(member_error)?,
             binaries: binaries.clone(),
             node_args: Vec::new(),
             node_env: Vec::new(),
@@ -112,7 +116,7 @@ impl Member {
     /// # Errors
     /// Fails if the node has never run.
     pub fn client(&self) -> CliResult<kanjo_client::Client> {
-        crate::connect::admin_client(&self.dir)
+        admin_client(&self.dir)
     }
 
     /// Returns whether the member is an executor rather than a witness.
@@ -234,7 +238,7 @@ impl Cluster {
             match member::request(&first.dir, OperatorRequest::Found, FOUND_TIMEOUT) {
                 // It is refused if the cluster has run before.
                 Ok(_) | Err(OperatorError::Refused(_)) => {}
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(operator_error(error)),
             }
         }
         wait_ready(&self.members.iter().map(Member::client).collect::<CliResult<Vec<_>>>()?)

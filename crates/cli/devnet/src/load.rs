@@ -9,9 +9,9 @@
 //! final and durable. That response time is the latency of each payment in the request. At a fixed
 //! rate, latency is measured from the scheduled send time, which avoids coordinated omission.
 
-use crate::error::{CliError, CliResult};
 use hdrhistogram::Histogram;
 use kanjo_api::{SubmitOutcome, frames};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::Client;
 use kanjo_types::{SignedTransaction, codec};
 use std::borrow::Cow;

@@ -1,12 +1,12 @@
 //! Helpers for administrative actions: finding the role holders, proposing, approving, and
 //! reporting outstanding approvals.
 
-use crate::args::millis;
 use crate::context::{Context, Session};
+use crate::describe::{Labels, action_text};
 use crate::error::{CliError, CliResult};
-use crate::output::describe::{Labels, action_text};
+use crate::output::text::say;
 use crate::output::text::{bold, dim, parse_duration, utc};
-use crate::say;
+use crate::parse::millis;
 use crate::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
 use clap::Args;
 use kanjo_client::now_ms;

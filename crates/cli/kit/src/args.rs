@@ -1,106 +1,14 @@
 //! Parsers for command-line arguments: payment legs, conditions, role grants, intervals and rates.
 //! Each is parsed as text first; names and decimals are then resolved against the ledger.
 
-use crate::commands::parse_amount;
 use crate::context::Session;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{parse_duration, parse_time};
+use crate::parse::{ArgError, millis, parse_amount};
 use kanjo_api::TokenView;
 use kanjo_client::Subject;
 use kanjo_types::money::{Condition, Grant, Leg, OnInsufficientFunds, Recurrence, Role};
-use kanjo_types::{Amount, Hash, Table, WalletId};
-use std::net::SocketAddr;
-use std::time::Duration;
-
-/// A command-line value with invalid syntax. clap prints the value and its option before this
-/// message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum ArgError {
-    /// Not a payment leg.
-    #[error(
-        "expected a payment, such as \"alice pays 100 JPY to bob\", optionally followed by \
-         \"for invoice 7\""
-    )]
-    Leg,
-    /// Not a condition.
-    #[error(
-        "expected a condition: [WALLET] balance>=AMOUNT [SYMBOL], balance<=…, [WALLET] approved \
-         [SYMBOL], [WALLET] state=HASH [SYMBOL], time>=TIME or time<=TIME"
-    )]
-    Condition,
-    /// Not a role grant.
-    #[error(
-        "expected ROLE=USER,USER:THRESHOLD, such as freezer=alice,bob:2; the roles are issuer, \
-         freezer, reverser, approver, auditor and governor"
-    )]
-    Grant,
-    /// Not a list of role holders, or its threshold cannot be met.
-    #[error("expected USER,USER:THRESHOLD, such as ann,ben,cleo:2 for any two of these three")]
-    Holders,
-    /// Not a set of keys with a threshold.
-    #[error("expected a threshold and keys, such as \"2 of ann,ben,cleo\"")]
-    Multisig,
-    /// Not a trusted header.
-    #[error("expected HEIGHT:HASH, a block's height and its header hash of 64 hexadecimal digits")]
-    TrustedHeader,
-    /// Not a duration.
-    #[error("expected a duration: a number followed by ms, s, m, h or d, such as 90s or 2m")]
-    Duration,
-    /// Not an absolute time.
-    #[error("expected a UTC time, such as 2026-12-01T09:00:00Z")]
-    Time,
-    /// Neither an absolute time nor a duration.
-    #[error("expected a UTC time (2026-12-01T09:00:00Z) or a duration from now (7d)")]
-    TimeOrDuration,
-    /// Not the interval of a recurring payment.
-    #[error("expected an interval, such as 1month, 3months, 7d or 24h")]
-    Recurrence,
-    /// Not a value of `--on-insufficient-funds`.
-    #[error("expected skip, stop, wait, wait:PRIORITY (wait:5) or retry:AFTER:TIMES (retry:1h:3)")]
-    OnInsufficientFunds,
-    /// Not a positive percentage.
-    #[error("expected an annual rate as a percentage, such as 2.5%")]
-    Rate,
-    /// Not a day-count basis.
-    #[error("a year has 360, 365 or 366 days")]
-    Year,
-    /// Not the limits of a wallet class.
-    #[error("expected limits, such as \"balance=5000,payment=100,day=300\", or \"none\"")]
-    ClassLimits,
-    /// Not a resource with a limit.
-    #[error(
-        "expected RESOURCE=LIMIT, where LIMIT is a number, 'unlimited' or 'default'; the resources are {}",
-        kanjo_types::quota::Resource::ALL.map(kanjo_types::quota::Resource::name).join(", ")
-    )]
-    Quota,
-    /// Not the name of a ledger table.
-    #[error("unknown table; the tables are {}", Table::ALL.map(Table::name).join(", "))]
-    Table,
-    /// Not a member name with an address.
-    #[error("expected NAME=HOST:PORT")]
-    PeerAddress,
-    /// Not an address to listen on.
-    #[error(
-        "expected IP:PORT or localhost:PORT, such as 127.0.0.1:8480, or 0.0.0.0:8480 for all \
-         interfaces; other host names are not resolved"
-    )]
-    ListenAddress,
-}
-
-/// Parses an address to listen on.
-pub fn parse_listen(text: &str) -> Result<SocketAddr, ArgError> {
-    let loopback = text.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}"));
-    loopback.as_deref().unwrap_or(text).parse().map_err(|_| ArgError::ListenAddress)
-}
-
-/// Converts a duration from the command line to milliseconds.
-#[expect(
-    clippy::expect_used,
-    reason = "`parse_duration` builds durations from 64-bit milliseconds"
-)]
-pub(crate) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).expect("a parsed duration fits in 64-bit milliseconds")
-}
+use kanjo_types::{Amount, Hash, WalletId};
 
 /// An unresolved payment leg: `FROM pays AMOUNT SYMBOL to TO [for REFERENCE]`.
 #[derive(Debug, Clone, PartialEq, Eq)]

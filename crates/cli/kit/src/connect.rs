@@ -20,16 +20,16 @@ pub const API_KEY_VARIABLE: &str = "KANJO_API_KEY";
 pub struct ConnectArgs {
     /// File containing the API key [env: KANJO_API_KEY_FILE; KANJO_API_KEY holds the key itself].
     #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
-    api_key_file: Option<PathBuf>,
+    pub(crate) api_key_file: Option<PathBuf>,
     /// Certificate authority of the node (PEM), instead of the system's [env: KANJO_TLS_CA].
     #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
-    tls_ca: Option<PathBuf>,
+    pub(crate) tls_ca: Option<PathBuf>,
     /// Client certificate for mutual TLS (PEM) [env: KANJO_TLS_CLIENT_CERT].
     #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
-    tls_client_cert: Option<PathBuf>,
+    pub(crate) tls_client_cert: Option<PathBuf>,
     /// Private key of the client certificate (PEM) [env: KANJO_TLS_CLIENT_KEY].
     #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
-    tls_client_key: Option<PathBuf>,
+    pub(crate) tls_client_key: Option<PathBuf>,
 }
 
 /// A ledger or service that has a local name, which options such as `--node` accept in place of its
@@ -71,7 +71,7 @@ impl Connection {
 
 impl ConnectArgs {
     /// Returns the options that select only this API key.
-    pub(crate) fn with_api_key(file: PathBuf) -> Self {
+    pub fn with_api_key(file: PathBuf) -> Self {
         Self { api_key_file: Some(file), ..Self::default() }
     }
 
@@ -86,7 +86,7 @@ impl ConnectArgs {
     }
 
     /// Returns the options with absolute paths, so that they can be stored.
-    pub(crate) fn absolute(&self) -> CliResult<Self> {
+    pub fn absolute(&self) -> CliResult<Self> {
         let absolute = |path: &Option<PathBuf>| {
             let convert = |path| std::path::absolute(path).map_err(|it| CliError::file(path, it));
             path.as_deref().map(convert).transpose()
@@ -136,43 +136,4 @@ pub fn admin_client(data: &Path) -> CliResult<Client> {
     let dir = AuthDir::of(data);
     let local = LocalApi::read(&dir)?;
     Ok(Client::with_auth(&local.url, Limits::default(), &local.auth(&dir.admin_key())?)?)
-}
-
-/// The address and credential of a command's second ledger. The global options and the environment
-/// apply only to the first, so that neither ledger learns the other's API key.
-#[derive(Debug, Args)]
-#[command(next_help_heading = "The other ledger")]
-pub struct PeerArgs {
-    /// Node or gateway address of the other ledger, several separated by commas, or its name.
-    #[arg(long, value_name = "URL", required = true)]
-    peer: Option<String>,
-    /// File containing the API key for it.
-    #[arg(long, value_name = "FILE")]
-    peer_api_key_file: Option<PathBuf>,
-    /// Its certificate authority (PEM), instead of the system's.
-    #[arg(long, value_name = "FILE")]
-    peer_tls_ca: Option<PathBuf>,
-    /// Client certificate for it (PEM).
-    #[arg(long, value_name = "FILE", requires = "peer_tls_client_key")]
-    peer_tls_client_cert: Option<PathBuf>,
-    /// Private key of that certificate (PEM).
-    #[arg(long, value_name = "FILE", requires = "peer_tls_client_cert")]
-    peer_tls_client_key: Option<PathBuf>,
-}
-
-impl PeerArgs {
-    /// Combines the options with the named connection, if `--peer` is a name.
-    pub(crate) fn connection(&self, home: &crate::home::Home) -> CliResult<Connection> {
-        let url = self.peer.clone().ok_or_else(|| CliError::usage("--peer is required"))?;
-        let files = ConnectArgs {
-            api_key_file: self.peer_api_key_file.clone(),
-            tls_ca: self.peer_tls_ca.clone(),
-            tls_client_cert: self.peer_tls_client_cert.clone(),
-            tls_client_key: self.peer_tls_client_key.clone(),
-        };
-        Ok(match crate::context::named_connection(home, &url)? {
-            Some(named) => Connection { files: files.or(named.files), ..named },
-            None => Connection { chain: None, url, files },
-        })
-    }
 }

@@ -1,14 +1,14 @@
 //! State shared by all commands: global options, the node's address, the home directory and the
 //! output format.
 
-use crate::cli::Global;
 use crate::connect::{ConnectArgs, Connection, admin_client};
 use crate::error::{CliError, CliResult};
 use crate::files::{SETTINGS_BYTES_MAX, read_text};
 use crate::home::{AddressBook, Home};
-use crate::output::text;
+use crate::output::{print_json, report, text};
 use crate::progress::Progress;
 use crate::proven::{ProvenRecords, untrusted};
+use clap::Args;
 use kanjo_api::{Status, TokenView};
 use kanjo_client::keys::{KeyFile, KeyStore, Passphrase};
 use kanjo_client::{Client, ClientAuth, Limits};
@@ -19,6 +19,7 @@ use kanjo_types::{ChainId, PublicKey, TokenId};
 use serde::Serialize;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -34,7 +35,7 @@ pub struct Context {
     /// Whether the home directory was set explicitly, by `--home` or `KANJO_HOME`.
     pub home_given: bool,
     /// The state of the command's transaction.
-    pub(crate) progress: Progress,
+    pub progress: Progress,
     /// The address or the name of the node, as given.
     node: String,
     /// The connection that `node` names, if it is a name. An unknown name is an error only for
@@ -139,7 +140,7 @@ impl Context {
     }
 
     /// Returns the files that the options specify, or else the named connection.
-    pub(crate) fn credential_files(&self) -> ConnectArgs {
+    pub fn credential_files(&self) -> ConnectArgs {
         let stored = self.connection().map(|connection| connection.files.clone());
         (*self.connect).clone().or(stored.unwrap_or_default())
     }
@@ -155,7 +156,7 @@ impl Context {
 
     /// Returns the URL and the credential of a service, given its address or its connection's name.
     /// The credential that is stored for the node is never sent there.
-    pub(crate) fn service(&self, text: &str) -> CliResult<(String, ClientAuth)> {
+    pub fn service(&self, text: &str) -> CliResult<(String, ClientAuth)> {
         let named = named_connection(&self.home, text)?;
         let (url, stored) =
             named.map_or((text.to_owned(), Default::default()), |it| (it.url, it.files));
@@ -190,7 +191,7 @@ impl Context {
     }
 
     /// Returns whether `--node` is the name of the ledger `chain`.
-    pub(crate) fn names_chain(&self, chain: ChainId) -> bool {
+    pub fn names_chain(&self, chain: ChainId) -> bool {
         self.connection().is_some_and(|connection| connection.chain == Some(chain))
     }
 
@@ -347,7 +348,7 @@ pub fn named_connection(home: &Home, text: &str) -> CliResult<Option<Connection>
 }
 
 /// Quotes a path for a POSIX shell if necessary.
-pub(crate) fn shell_quote(path: &str) -> String {
+pub fn shell_quote(path: &str) -> String {
     let plain = |c: char| c.is_alphanumeric() || "/._-+:@".contains(c);
     if path.chars().all(plain) {
         path.to_owned()
@@ -370,14 +371,6 @@ pub fn prompt_secret(text: &str, hint: &str) -> CliResult<String> {
     }
     rpassword::prompt_password(text)
         .map_err(|error| needed(format!("cannot read from the terminal: {error}")))
-}
-
-/// Prints one JSON document.
-pub fn print_json(json: &impl Serialize) {
-    match serde_json::to_string_pretty(json) {
-        Ok(json) => text::line(&json),
-        Err(error) => text::note(&format!("error: cannot serialise the result as JSON: {error}")),
-    }
 }
 
 impl Session {
@@ -420,5 +413,85 @@ impl Session {
     /// Returns a user's local name, or its id if it has none.
     pub fn user_label(&self, id: kanjo_types::UserId) -> String {
         self.book.user_name(id).map_or_else(|| id.to_string(), str::to_owned)
+    }
+}
+
+/// Options accepted by every command.
+#[derive(Debug, Args)]
+pub struct Global {
+    /// Print one JSON object instead of text.
+    #[arg(long, global = true, help_heading = "Global options")]
+    pub json: bool,
+    /// Node or gateway address, several separated by commas, or the name of a zone [env:
+    /// KANJO_NODE; default: http://127.0.0.1:8480].
+    #[arg(long, global = true, value_name = "URL", help_heading = "Global options")]
+    pub node: Option<String>,
+    /// Directory for keys and local names [env: KANJO_HOME; default: ~/.kanjo].
+    #[arg(long, global = true, value_name = "DIR", help_heading = "Global options")]
+    pub home: Option<PathBuf>,
+    /// File containing the passphrase for encrypted keys [env: KANJO_PASSPHRASE holds the
+    /// passphrase itself].
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
+    pub passphrase_file: Option<PathBuf>,
+    /// Credentials and TLS.
+    #[command(flatten)]
+    pub connect: ConnectArgs,
+}
+
+/// Runs `command` with the global options, reports its error, and returns the exit code.
+///
+/// The binaries behind external subcommands use this too, so they behave like `kanjo` itself.
+pub fn run_command(global: Global, command: impl FnOnce(&Context) -> CliResult) -> ExitCode {
+    let json = global.json;
+    let result = Context::new(global).and_then(|ctx| {
+        // Make hints pasteable by using this invocation's binary path and home directory.
+        let prefix = ctx.program_with_home();
+        command(&ctx).map_err(|error| ctx.progress.explain(error).with_command_prefix(&prefix))
+    });
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            report(&error, json);
+            ExitCode::from(error.exit)
+        }
+    }
+}
+
+/// The address and credential of a command's second ledger. The global options and the environment
+/// apply only to the first, so that neither ledger learns the other's API key.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "The other ledger")]
+pub struct PeerArgs {
+    /// Node or gateway address of the other ledger, several separated by commas, or its name.
+    #[arg(long, value_name = "URL", required = true)]
+    peer: Option<String>,
+    /// File containing the API key for it.
+    #[arg(long, value_name = "FILE")]
+    peer_api_key_file: Option<PathBuf>,
+    /// Its certificate authority (PEM), instead of the system's.
+    #[arg(long, value_name = "FILE")]
+    peer_tls_ca: Option<PathBuf>,
+    /// Client certificate for it (PEM).
+    #[arg(long, value_name = "FILE", requires = "peer_tls_client_key")]
+    peer_tls_client_cert: Option<PathBuf>,
+    /// Private key of that certificate (PEM).
+    #[arg(long, value_name = "FILE", requires = "peer_tls_client_cert")]
+    peer_tls_client_key: Option<PathBuf>,
+}
+
+impl PeerArgs {
+    /// Combines the options with the named connection, if `--peer` is a name.
+    pub fn connection(&self, home: &Home) -> CliResult<Connection> {
+        let url = self.peer.clone().ok_or_else(|| CliError::usage("--peer is required"))?;
+        let files = ConnectArgs {
+            api_key_file: self.peer_api_key_file.clone(),
+            tls_ca: self.peer_tls_ca.clone(),
+            tls_client_cert: self.peer_tls_client_cert.clone(),
+            tls_client_key: self.peer_tls_client_key.clone(),
+        };
+        Ok(match named_connection(home, &url)? {
+            Some(named) => Connection { files: files.or(named.files), ..named },
+            None => Connection { chain: None, url, files },
+        })
     }
 }

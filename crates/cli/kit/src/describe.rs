@@ -2,16 +2,15 @@
 //! signing) and in listings.
 
 mod contracts;
+mod policy;
 mod zones;
 
-use crate::commands::accounts::label::label_text;
 use crate::context::Session;
 use crate::error::CliResult;
-use crate::home::AddressBook;
-use crate::output::policy::policy_text;
-use crate::output::text::{duration, group_digits, note, short, utc};
-use crate::proven::{Denomination, ProvenRecords};
-use crate::say;
+use crate::home::{AddressBook, Denomination};
+use crate::output::text::say;
+use crate::output::text::{duration, group_digits, label_text, note, short, utc};
+use crate::proven::ProvenRecords;
 use kanjo_proof::evidence::{Misbehaviour, PacketEvidence};
 use kanjo_types::label::LabelTarget;
 use kanjo_types::membership::{
@@ -29,6 +28,7 @@ use kanjo_types::{
     Access, ActionId, Amount, BundleId, NettingId, Operation, PendingId, RelationId, TokenId,
     TransactionBody, UserId, WalletId, codec,
 };
+use policy::policy_text;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 

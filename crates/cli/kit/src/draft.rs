@@ -2,9 +2,9 @@
 //! them.
 
 use crate::context::Session;
+use crate::describe::{Labels, operation_text};
 use crate::error::{CliError, CliResult};
 use crate::files::{DOCUMENT_BYTES_MAX, read_text};
-use crate::output::describe::{Labels, operation_text};
 use kanjo_client::Cosigning;
 use std::fs::OpenOptions;
 use std::io::Write as _;

@@ -3,8 +3,6 @@
 use kanjo_auth::AuthError;
 use kanjo_client::keys::KeyError;
 use kanjo_client::{BuildError, ClientError, CosignError};
-use kanjo_node::StartError;
-use kanjo_node::member::{MemberError, OperatorError};
 use kanjo_types::{OrderId, TransactionId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -282,81 +280,6 @@ fn hint_for_zone_code(code: &str) -> Option<&'static str> {
         "fee_too_high" => "see the fee: kanjo token show SYMBOL; then pay with a higher --max-fee",
         _ => return None,
     })
-}
-
-const FORK_HINT: &str = "back up every member's directory and decide which history stands; see \
-    'The history has forked' in docs/operating/failures.md";
-
-impl From<OperatorError> for CliError {
-    fn from(error: OperatorError) -> Self {
-        let new = |code| Self::new(code, &error);
-        match error {
-            OperatorError::Io { .. } => new("file"),
-            OperatorError::NotRunning(_) => {
-                new("not_running").hint("start its sentinel and its node first")
-            }
-            OperatorError::TimedOut(_) => {
-                new("timeout").hint("start those members, then try again")
-            }
-            OperatorError::Refused(_) => new("refused").hint("see: kanjo cluster status"),
-        }
-    }
-}
-
-impl From<MemberError> for CliError {
-    fn from(error: MemberError) -> Self {
-        let message = error.to_string();
-        let new = |code| Self::new(code, &message);
-        let admit = |dir: &Path| {
-            let file = dir.join("certificate.json");
-            format!("have a governor admit it: kanjo cluster add {}", file.display())
-        };
-        match error {
-            MemberError::Io { .. } | MemberError::Json { .. } => new("file"),
-            MemberError::SocketPathTooLong { .. } => {
-                new("file").hint("choose a directory with a shorter path")
-            }
-            MemberError::SentinelDirectory(_) => new("sentinel"),
-            MemberError::Sentinel { command, .. } => {
-                new("sentinel").hint(format!("start it: {command}"))
-            }
-            MemberError::TransportKey(_) => new("key"),
-            MemberError::Data(_) => new("data"),
-            MemberError::Access(error) => error.into(),
-            MemberError::Genesis(_) => new("genesis"),
-            MemberError::Contact(error) => Self::from(error).hint(
-                "check that the contact member runs and accepts this node's key, and try again",
-            ),
-            MemberError::InvalidProof(_) => new("memberships"),
-            MemberError::StaleProofs => new("bad_response"),
-            MemberError::NotAdmitted { dir, .. } => new("not_admitted").hint(admit(&dir)),
-            MemberError::Start { dir, source } => match *source {
-                StartError::Access(error) => error.into(),
-                StartError::NoMember(_) => new("start").hint(admit(&dir)),
-                StartError::UnknownPeer { .. } => Self::usage(&message).hint(
-                    "correct the name; for a member that was admitted later, first let this node \
-                     catch up without that entry",
-                ),
-                StartError::Forked(_) => new("forked").hint(FORK_HINT),
-                StartError::Listen { .. } | StartError::Transport(_) => new("start")
-                    .hint("check whether another node is using the addresses in kanjo.toml"),
-                _ => new("start"),
-            },
-            MemberError::Removed { .. } => new("removed").hint(
-                "after 'kanjo node rotate-keys', start it again; otherwise its number and keys \
-                cannot be reused, so join as a new node: kanjo node join --help",
-            ),
-            MemberError::Fenced(_) => new("fenced")
-                .hint("never start it again; join as a new node: kanjo node join --help"),
-            MemberError::Rotation(_) => new("rotation")
-                .hint("to replace the whole node instead, see 'kanjo cluster replace --help'"),
-            MemberError::Failed(_) => new("node_stopped")
-                .hint("no acknowledged data was lost; check the disk, then restart the node"),
-            MemberError::Forked(_) => new("forked").hint(FORK_HINT),
-            MemberError::TooManyRollbacks(_) => new("too_many_rollbacks")
-                .hint("no acknowledged data was lost; compare the nodes: kanjo cluster compare"),
-        }
-    }
 }
 
 impl From<KeyError> for CliError {

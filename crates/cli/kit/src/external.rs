@@ -21,6 +21,8 @@ pub enum Binary {
     Kanjo,
     /// `kanjo-sentinel`: holds a member's vote key and measures its node.
     Sentinel,
+    /// `kanjo-services`: the bank link, bridge, relayers, netting terminal and Wallets Manager.
+    Services,
     /// `kanjo-sql`: the SQL server and shell.
     Sql,
     /// `kanjo-lab`: benchmarks and drills.
@@ -34,6 +36,7 @@ impl Binary {
         match self {
             Self::Kanjo => "kanjo",
             Self::Sentinel => "kanjo-sentinel",
+            Self::Services => "kanjo-services",
             Self::Sql => "kanjo-sql",
             Self::Lab => "kanjo-lab",
         }

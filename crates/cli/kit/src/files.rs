@@ -1,6 +1,7 @@
 //! Bounded reads of the files that a user names, which may be devices or pipes without an end.
 
 use crate::error::{CliError, CliResult};
+use kanjo_types::Genesis;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
@@ -9,6 +10,8 @@ use std::path::Path;
 pub const SETTINGS_BYTES_MAX: u64 = 1 << 20;
 /// Maximum size of a draft, a proof or a recovery plan.
 pub const DOCUMENT_BYTES_MAX: u64 = 256 << 20;
+/// Maximum size of a genesis file.
+const GENESIS_BYTES_MAX: u64 = 64 << 20;
 
 /// Reads a UTF-8 file. Fails if it has more than `bytes_max` bytes.
 pub fn read_text(path: &Path, bytes_max: u64) -> CliResult<String> {
@@ -21,4 +24,22 @@ pub fn read_text(path: &Path, bytes_max: u64) -> CliResult<String> {
         return Err(CliError::file(path, why));
     }
     String::from_utf8(bytes).map_err(|error| CliError::file(path, error.utf8_error()))
+}
+
+/// Reads and validates a genesis file.
+pub fn read_genesis(path: &Path) -> CliResult<Genesis> {
+    let read = || {
+        let genesis = serde_json::from_str(&read_text(path, GENESIS_BYTES_MAX)?);
+        let genesis: Genesis = genesis.map_err(|error| {
+            CliError::new("genesis", format!("{} is not a genesis: {error}", path.display()))
+        })?;
+        genesis.check().map_err(|error| CliError::file(path, error))?;
+        Ok(genesis)
+    };
+    read().map_err(|error: CliError| {
+        CliError::new("genesis", error.message).hint(
+            "use genesis.json from the data directory of a node you trust, or fetch it \
+                with 'kanjo genesis --out FILE'",
+        )
+    })
 }

@@ -11,11 +11,10 @@
 
 use crate::connect::Connection;
 use crate::error::{CliError, CliResult};
-use crate::proven::TokenPins;
 use kanjo_client::keys::KeyStore;
 use kanjo_client::zones::ZonePair;
 use kanjo_files::Readers;
-use kanjo_types::{BridgeId, ChainId, Genesis, UserId, WalletId};
+use kanjo_types::{BridgeId, ChainId, Genesis, TokenId, UserId, WalletId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -150,7 +149,7 @@ fn load_or_default<T: DeserializeOwned + Default>(path: &Path, hint: &str) -> Cl
 }
 
 /// Writes `value` as JSON, and creates the directory if necessary.
-pub(crate) fn save_atomically(path: &Path, value: &impl Serialize) -> CliResult {
+pub fn save_atomically(path: &Path, value: &impl Serialize) -> CliResult {
     let failed = |error: std::io::Error| CliError::file(path, error);
     let json = serde_json::to_vec_pretty(value).map_err(|error| CliError::file(path, error))?;
     if let Some(directory) = path.parent() {
@@ -277,6 +276,19 @@ pub fn check_name(name: &str) -> CliResult {
         name.chars().take(80).collect::<String>()
     )))
 }
+
+/// The immutable properties of a token that give its amounts their meaning.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Denomination {
+    /// Short unique name, such as `GBP`.
+    pub symbol: String,
+    /// Decimal places of the display unit.
+    pub decimals: u8,
+}
+
+/// The pinned denominations of one ledger.
+pub type TokenPins = BTreeMap<TokenId, Denomination>;
 
 #[cfg(test)]
 mod tests {

@@ -12,7 +12,7 @@ static ACTIONS: Mutex<Vec<Box<dyn FnOnce() + Send>>> = Mutex::new(Vec::new());
 
 /// Makes SIGINT and SIGTERM run `action`, after those added earlier, and exit. If the signal
 /// handlers cannot be installed, the signals end the process without it.
-pub(crate) fn on_interrupt(action: impl FnOnce() + Send + 'static) {
+pub fn on_interrupt(action: impl FnOnce() + Send + 'static) {
     static LISTENER: Once = Once::new();
     ACTIONS.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(action));
     LISTENER.call_once(listen);

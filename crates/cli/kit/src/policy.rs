@@ -1,10 +1,10 @@
 //! Command-line options for a token's policy, and its human-readable description.
 
-use crate::args::{ArgError, millis, parse_amount_or_zero};
+use crate::args::parse_amount_or_zero;
 use crate::context::Session;
 use crate::error::{CliError, CliResult};
-use crate::output::describe::Labels;
-use crate::output::text::{duration, group_digits, parse_duration};
+use crate::output::text::{duration, parse_duration};
+use crate::parse::{ArgError, millis};
 use clap::{Args, ValueEnum};
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::{Amount, WalletId};
@@ -259,19 +259,6 @@ fn limits_text(limits: &ClassLimits, money: &dyn Fn(Amount) -> String) -> String
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     if parts.is_empty() { "no limits".to_owned() } else { parts.join(", ") }
-}
-
-/// Describes a policy on one line, for its signer. `decimals` holds the token's decimals and
-/// symbol, if known.
-pub fn policy_text(policy: &Policy, decimals: Option<(u8, &str)>, labels: &Labels<'_>) -> String {
-    let money = |amount: Amount| match decimals {
-        Some((decimals, symbol)) => {
-            format!("{} {symbol}", group_digits(&amount.to_decimal(decimals)))
-        }
-        None => format!("{} smallest units", group_digits(&amount.to_string())),
-    };
-    let lines = policy_lines(policy, &money, &|id| labels.wallet_short(id));
-    if lines.is_empty() { "plain".to_owned() } else { lines.join("; ") }
 }
 
 #[cfg(test)]

@@ -1,7 +1,10 @@
 //! One child process: its start-up announcement, its log and its exit.
+//!
+//! # Invariants
+//! - Every child's standard input is a pipe from this process, and every server started here exits
+//!   when that pipe closes. So no child outlives this process, even if it is killed.
 
 use crate::error::{CliError, CliResult};
-use kanjo_node::member::MemberFile;
 use serde_json::Value;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -31,16 +34,8 @@ pub fn gateway_command(kanjo: Command, apis: &[String], listen: SocketAddr) -> C
     command
 }
 
-/// Turns `sentinel`, a command for that binary, into one that serves the member in `dir`.
-pub(crate) fn sentinel_command(sentinel: Command, dir: &Path, file: &MemberFile) -> Command {
-    let mut command = server_command(sentinel, "run");
-    command.arg("--dir").arg(dir.join(&file.sentinel.dir));
-    command.arg("--socket").arg(dir.join(&file.sentinel.socket));
-    command.args(["--node-key", &hex::encode(file.certificate.transport_key)]);
-    command
-}
-
-fn server_command(mut command: Command, subcommand: &str) -> Command {
+/// Adds the subcommand of a server that stops when this process closes its standard input.
+pub fn server_command(mut command: Command, subcommand: &str) -> Command {
     // With a process group of its own, the server does not receive Ctrl-C, so the parent can stop
     // its children in order.
     command.args([subcommand, "--stop-with-stdin"]).process_group(0);

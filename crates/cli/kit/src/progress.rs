@@ -32,18 +32,18 @@ impl Progress {
         let progress = self.clone();
         let report = move || {
             let error = progress.explain(CliError::new("interrupted", "interrupted"));
-            crate::report(&error, json);
+            crate::output::report(&error, json);
         };
         HANDLER.call_once(|| on_interrupt(report));
     }
 
     /// Notes the end of a submission, with the id of the transaction if it succeeded.
-    pub(crate) fn end(&self, succeeded: Option<TransactionId>) {
+    pub fn end(&self, succeeded: Option<TransactionId>) {
         *self.stage() = succeeded.map_or(Stage::NoEffect, Stage::Succeeded);
     }
 
     /// Notes that the transaction has placed an order, which the command now waits for.
-    pub(crate) fn await_order(&self, id: OrderId) {
+    pub fn await_order(&self, id: OrderId) {
         *self.stage() = Stage::Ordered(id);
     }
 

@@ -14,13 +14,12 @@
 //! - A proof counts only for the row that was asked for.
 
 use crate::error::{CliError, CliResult};
-use crate::home::Home;
+use crate::home::{Denomination, Home, TokenPins};
 use crate::output::text::note;
 use kanjo_client::{Client, ClientError, DraftProofs, Prover};
 use kanjo_proof::{Fact, ProofError, ProofFile, Statement, Subject, TrustPolicy};
 use kanjo_types::record::{RowKey, Table, TokenRecord};
 use kanjo_types::{ChainId, Genesis, Membership, Record, TokenId};
-use serde::{Deserialize, Serialize};
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
@@ -29,19 +28,6 @@ use std::num::NonZeroU16;
 const MIN_SIGNERS: &str = "KANJO_MIN_SIGNERS";
 /// The environment variable for the minimum number of executors among them.
 const MIN_EXECUTORS: &str = "KANJO_MIN_EXECUTORS";
-
-/// The immutable properties of a token that give its amounts their meaning.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Denomination {
-    /// Short unique name, such as `GBP`.
-    pub symbol: String,
-    /// Decimal places of the display unit.
-    pub decimals: u8,
-}
-
-/// The pinned denominations of one ledger.
-pub type TokenPins = BTreeMap<TokenId, Denomination>;
 
 /// Verified records of one ledger, fetched on demand from a node or taken from a draft file.
 pub struct ProvenRecords {
@@ -221,7 +207,7 @@ impl ProvenRecords {
 }
 
 /// Returns the trust policy: the quorum floor of the genesis, unless the environment lowers it.
-pub(crate) fn policy() -> CliResult<TrustPolicy> {
+pub fn policy() -> CliResult<TrustPolicy> {
     let read = |variable: &str| {
         let value = std::env::var_os(variable).filter(|value| !value.is_empty());
         let parsed = value.map(|value| value.to_string_lossy().parse::<NonZeroU16>()).transpose();

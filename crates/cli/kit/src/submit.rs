@@ -3,14 +3,17 @@
 use crate::context::{Context, Session};
 use crate::draft;
 use crate::error::{CliError, CliResult, hint_for_code};
-use crate::output::text::parse_duration;
+use crate::output::text::say;
+use crate::output::text::{bold, dim, parse_duration};
 use clap::Args;
 use kanjo_api::SubmitOutcome;
+use kanjo_api::submit::{ItemKind, created};
 use kanjo_client::{Client, Cosigning, Signer, TransactionBuilder, VALID_FOR_DEFAULT};
 use kanjo_types::record::Record;
 use kanjo_types::transaction::SignedTransaction;
-use kanjo_types::{Access, Operation, PublicKey, TransactionId, UserId};
+use kanjo_types::{Access, Operation, PublicKey, TransactionBody, TransactionId, UserId};
 use serde::Serialize;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -394,4 +397,31 @@ pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutc
             })
         }
     }
+}
+
+/// Returns the ids of the orders that `body` places as transaction `id`.
+pub fn orders_of(body: &TransactionBody, id: TransactionId) -> Vec<String> {
+    let orders = created(body, id).into_iter().filter(|item| item.kind == ItemKind::Order);
+    orders.map(|item| item.id).collect()
+}
+
+/// Prints the outcome of a transaction that did `done`, with `json` and `sent` as its JSON form.
+pub fn print_sent(
+    ctx: &Context,
+    mut json: Value,
+    sent: &SendOutcome,
+    done: &str,
+    next: &str,
+) -> CliResult {
+    json.as_object_mut().map(|fields| fields.insert("sent".to_owned(), serde_json::json!(sent)));
+    ctx.output(&json, || {
+        let is_recorded = matches!(sent, SendOutcome::Recorded { .. });
+        if is_recorded {
+            say!("{}", bold(done));
+        }
+        say!("  {}", dim(&sent.summary()));
+        if is_recorded && !next.is_empty() {
+            say!("{}", dim(next));
+        }
+    })
 }

@@ -1,9 +1,9 @@
 //! The trust policy of commands that verify proofs: its options, the history links that a trusted
 //! header needs, and advice for each refusal.
 
-use crate::args::{ArgError, millis};
 use crate::error::{CliError, CliResult};
 use crate::output::text::parse_duration;
+use crate::parse::{ArgError, millis};
 use clap::Args;
 use kanjo_client::{Client, now_ms};
 use kanjo_proof::{MaxAge, Proof, ProofError, ProofFile, TrustPolicy, TrustedHeader};
@@ -32,7 +32,7 @@ pub struct TrustArgs {
 }
 
 /// Parses `HEIGHT:HASH`, or a hash alone.
-pub(crate) fn parse_trusted_header(text: &str) -> Result<TrustedHeader, ArgError> {
+pub fn parse_trusted_header(text: &str) -> Result<TrustedHeader, ArgError> {
     let (height, hash) = match text.split_once(':') {
         Some((height, hash)) => (Some(height.parse().map_err(|_| ArgError::TrustedHeader)?), hash),
         None => (None, text),

@@ -1,17 +1,18 @@
 //! `kanjo api-key`: creates, lists, restricts and revokes the credentials of nodes and gateways,
 //! and checks their audit log. It edits files, which running servers read again by themselves.
 
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{Align, Table, TimeArg, bold, dim, note, parse_when, utc};
-use crate::say;
 use clap::{Args, Subcommand};
 use kanjo_auth::audit::reader::{AuditEntry, AuditReader};
+use kanjo_auth::files::{BANK_LINK_FILE, CORE_BANK_FILE, WALLETS_MANAGER_FILE};
 use kanjo_auth::{
     ApiKey, AuthDir, Credential, Credentials, Fingerprint, Scope, Scopes, now_ms, pki,
 };
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::output::text::{Align, Table, TimeArg, bold, dim, note, parse_when, utc};
+use kanjo_cli_kit::say;
 use kanjo_types::UserId;
-use kanjo_wallets::directory::Directory;
 use serde_json::json;
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::File;
@@ -30,6 +31,7 @@ pub enum ApiKeyCommand {
     Revoke {
         /// Name of the credential.
         name: String,
+        /// The credentials files to change.
         #[command(flatten)]
         location: Location,
     },
@@ -40,6 +42,7 @@ pub enum ApiKeyCommand {
     Restrict {
         /// Name of the credential.
         name: String,
+        /// The credentials files to change.
         #[command(flatten)]
         location: Location,
     },
@@ -122,9 +125,9 @@ pub(crate) fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
     let inside = entries.filter_map(Result::ok).map(|entry| entry.path());
     // A credential for the ledger must not gain rights at a service in its directory.
     let is_service = |path: &Path| {
-        Directory::new(path).exists()
-            || kanjo_bank::Directory::new(path).exists()
-            || path.join(kanjo_bank::reference::SETTINGS_FILE).exists()
+        [WALLETS_MANAGER_FILE, BANK_LINK_FILE, CORE_BANK_FILE]
+            .iter()
+            .any(|file| path.join(file).exists())
     };
     let inside = inside.filter(|path| has_auth(path) && !is_service(path));
     let inside: BTreeSet<PathBuf> = inside.collect();
@@ -133,14 +136,15 @@ pub(crate) fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
 
 /// Credentials files, read under a lock that keeps concurrent commands from losing each other's
 /// changes.
-pub(crate) struct Files {
+pub struct Files {
+    /// The path and the contents of each file.
     pub files: Vec<(PathBuf, Credentials)>,
     _locks: Vec<File>,
 }
 
 impl Files {
     /// Opens the files of the directories `dirs`, and the files `others`.
-    pub(crate) fn open(dirs: &[PathBuf], others: &[PathBuf]) -> CliResult<Self> {
+    pub fn open(dirs: &[PathBuf], others: &[PathBuf]) -> CliResult<Self> {
         let mut paths = others.to_vec();
         for dir in dirs {
             paths.push(AuthDir::create(dir)?.credentials());
@@ -167,11 +171,12 @@ impl Files {
     }
 
     /// Adds a credential to all files, in memory.
-    pub(crate) fn add(&mut self, credential: &Credential) -> CliResult {
+    pub fn add(&mut self, credential: &Credential) -> CliResult {
         Ok(self.files.iter_mut().try_for_each(|(_, file)| file.add(credential.clone()))?)
     }
 
-    pub(crate) fn write(&self) -> CliResult {
+    /// Replaces each file with its contents in memory.
+    pub fn write(&self) -> CliResult {
         Ok(self.files.iter().try_for_each(|(path, file)| file.write(path))?)
     }
 
@@ -200,7 +205,7 @@ impl Location {
     fn users(&self, ctx: &Context, users: &[String]) -> CliResult<Vec<UserId>> {
         let genesis =
             self.dirs()?.iter().map(|dir| dir.join("genesis.json")).find(|it| it.exists());
-        let genesis = genesis.as_deref().map(crate::read_genesis).transpose()?;
+        let genesis = genesis.as_deref().map(read_genesis).transpose()?;
         let book = ctx.home.book(genesis.map(|it| it.chain_id()).unwrap_or_default())?;
         users.iter().map(|user| book.user(user)).collect()
     }
@@ -243,7 +248,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     }
     let mut files = args.location.open()?;
     // A Wallets Manager never admits anonymous requests.
-    let is_manager = args.location.data.iter().any(|dir| Directory::new(dir).exists());
+    let is_manager = args.location.data.iter().any(|dir| dir.join(WALLETS_MANAGER_FILE).exists());
     let was_open = !is_manager && files.files.iter().any(|(_, file)| !file.has_clients());
     files.add(&credential)?;
     if let Some((key, path)) = key.as_ref().zip(args.out.as_ref()) {
@@ -353,7 +358,7 @@ fn detail(entry: &AuditEntry) -> Option<String> {
 }
 
 /// Verifies the audit log in `dir`, and shows its newest entries.
-pub(crate) fn audit(ctx: &Context, dir: &Path, limit: usize) -> CliResult {
+pub fn audit(ctx: &Context, dir: &Path, limit: usize) -> CliResult {
     if !dir.is_dir() {
         return Err(CliError::file(dir, "not found: no server has run here"));
     }

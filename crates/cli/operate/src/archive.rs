@@ -1,12 +1,13 @@
 //! `kanjo archive`: moves old blocks out of a node's data directory.
 
-use crate::args::millis;
-use crate::context::{Context, print_json};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, green, grouped, parse_duration};
-use crate::say;
 use clap::Args;
 use kanjo_backup::Target;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::output::text::{bold, green, grouped, parse_duration};
+use kanjo_cli_kit::parse::millis;
+use kanjo_cli_kit::say;
 use kanjo_node::persist::archive::ArchiveLedgerError;
 use kanjo_node::{RetentionPolicy, SnapshotPolicy};
 use serde_json::json;
@@ -49,7 +50,7 @@ pub struct RetentionArgs {
     keep: Option<Duration>,
     /// Archive for older blocks: a directory, or s3://BUCKET/PREFIX. Give each node its own.
     #[arg(long, value_name = "DIR", requires = "keep", group = "old_blocks")]
-    pub(super) archive: Option<Target>,
+    pub(crate) archive: Option<Target>,
     /// Delete older blocks, once a snapshot replaces them.
     #[arg(long, requires = "keep", group = "old_blocks")]
     prune: bool,
@@ -131,7 +132,7 @@ pub fn archive(ctx: &Context, args: &ArchiveArgs) -> CliResult {
         }));
         return Ok(());
     }
-    let bytes = crate::output::format::bytes(done.bytes);
+    let bytes = kanjo_cli_kit::output::format::bytes(done.bytes);
     let segments = grouped(done.segments as u64);
     match (done.segments, &archiving.to) {
         (0, _) => {

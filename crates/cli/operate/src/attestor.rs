@@ -3,8 +3,8 @@
 //! A value prefixed with `NAME=` applies to the node with that name. A value without a prefix
 //! applies to all nodes.
 
-use crate::error::{CliError, CliResult};
 use clap::Args;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_sentinel::attestor::{AttestorKind, tpm2};
 use kanjo_sentinel::directory::{AttestorSettings, Settings};
 use kanjo_sentinel::tpm::Address;

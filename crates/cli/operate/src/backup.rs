@@ -1,15 +1,15 @@
 //! `kanjo backup` and `kanjo restore`, and the backup options of `kanjo node`.
 
-use crate::commands::inspect::verify::{bar, verification_error};
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::format;
-use crate::output::text::{dim, green, grouped, note, parse_duration, parse_time, utc};
-use crate::say;
+use crate::audit::{bar, verification_error};
 use clap::{ArgGroup, Args, Subcommand};
 use indicatif::ProgressBar;
 use kanjo_auth::files::{private_dir, read_private, write_private};
 use kanjo_backup::{Backup, BackupError, Key, RestoreKey, Target, Tip};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::format;
+use kanjo_cli_kit::output::text::{dim, green, grouped, note, parse_duration, parse_time, utc};
+use kanjo_cli_kit::say;
 use kanjo_node::Config;
 use kanjo_node::audit::Progress;
 use kanjo_node::backup::{
@@ -154,7 +154,7 @@ enum RestoreCommand {
 pub struct ContinuousArgs {
     /// Back up continuously to a directory or s3://BUCKET/PREFIX. Give all members the same.
     #[arg(long, value_name = "TARGET", requires = "backup_key")]
-    pub(super) backup_to: Option<Target>,
+    pub(crate) backup_to: Option<Target>,
     /// The backup key from 'kanjo backup keygen'.
     #[arg(long, value_name = "FILE", requires = "backup_to")]
     backup_key: Option<PathBuf>,
@@ -183,7 +183,7 @@ impl ContinuousArgs {
         match backup::check_continues(&config.data, &to, &key) {
             Ok(()) | Err(Error::Repository(BackupError::NoBackup(_))) => {}
             Err(error @ (Error::Behind(_) | Error::Repository(BackupError::Diverged(_)))) => {
-                return Err(error.into());
+                return Err(backup_error(error));
             }
             Err(error) => {
                 note(&format!("warning: cannot compare the node with its backup: {error}"))
@@ -195,50 +195,49 @@ impl ContinuousArgs {
                 file.display()
             ));
         }
-        let backup = ContinuousBackup::start(&config.data, to, key, interval, self.backup_keep)?;
+        let backup = ContinuousBackup::start(&config.data, to, key, interval, self.backup_keep)
+            .map_err(backup_error)?;
         config.backup = Some(backup.status());
         Ok(Some(backup))
     }
 }
 
-impl From<BackupError> for CliError {
-    fn from(error: BackupError) -> Self {
-        let code = match error {
-            BackupError::WrongKey | BackupError::InvalidKey => "wrong_key",
-            BackupError::WrongLedger { .. } => "wrong_chain",
-            BackupError::Damaged { .. } | BackupError::MissingBlocks(_) => "backup_damaged",
-            BackupError::Diverged(_) => "diverged",
-            _ => "backup",
-        };
-        Self::new(code, error)
-    }
+/// Converts an error of a backup repository to the error of a command.
+pub(crate) fn repository_error(error: BackupError) -> CliError {
+    let code = match error {
+        BackupError::WrongKey | BackupError::InvalidKey => "wrong_key",
+        BackupError::WrongLedger { .. } => "wrong_chain",
+        BackupError::Damaged { .. } | BackupError::MissingBlocks(_) => "backup_damaged",
+        BackupError::Diverged(_) => "diverged",
+        _ => "backup",
+    };
+    CliError::new(code, error)
 }
 
-impl From<Error> for CliError {
-    fn from(error: Error) -> Self {
-        match &error {
-            Error::Invalid(report) => verification_error(report, false)
-                .hint("restore to a --height below that block, or use another backup"),
-            Error::AfterEnd(tip) => Self::new("after_end", &error)
-                .hint(format!("it is from {}; omit --height and --time", utc(tip.time_ms))),
-            Error::Expired(after_ms) => Self::new("backup_expired", &error)
-                .hint(format!("choose a block that is later than {}", utc(*after_ms))),
-            Error::ChooseNode(_) => Self::usage(error).hint("pass --data DIR --member NAME"),
-            Error::Impostor { .. } => Self::new("backup_damaged", error)
-                .hint("list the nodes with 'kanjo backup show', and pass --data DIR --member ID"),
-            Error::Behind(_) => Self::new("diverged", error),
-            Error::UnconfirmedCopy(_) => Self::new("unconfirmed_copy", error),
-            Error::LacksBlocks { .. } => Self::new("lacks_blocks", error).hint(
-                "restore a newer backup; if there is none: kanjo restore confirm --data DIR \
-                --accept-data-loss",
-            ),
-            Error::StaleHeight { .. } => Self::new("stale_height", error)
-                .hint("take it from a current source; if there is none, pass --accept-data-loss"),
-            _ => match error {
-                Error::Repository(error) => error.into(),
-                error => Self::new("backup", error),
-            },
-        }
+/// Converts the error of a backup or a restore to the error of a command.
+pub(crate) fn backup_error(error: Error) -> CliError {
+    match &error {
+        Error::Invalid(report) => verification_error(report, false)
+            .hint("restore to a --height below that block, or use another backup"),
+        Error::AfterEnd(tip) => CliError::new("after_end", &error)
+            .hint(format!("it is from {}; omit --height and --time", utc(tip.time_ms))),
+        Error::Expired(after_ms) => CliError::new("backup_expired", &error)
+            .hint(format!("choose a block that is later than {}", utc(*after_ms))),
+        Error::ChooseNode(_) => CliError::usage(error).hint("pass --data DIR --member NAME"),
+        Error::Impostor { .. } => CliError::new("backup_damaged", error)
+            .hint("list the nodes with 'kanjo backup show', and pass --data DIR --member ID"),
+        Error::Behind(_) => CliError::new("diverged", error),
+        Error::UnconfirmedCopy(_) => CliError::new("unconfirmed_copy", error),
+        Error::LacksBlocks { .. } => CliError::new("lacks_blocks", error).hint(
+            "restore a newer backup; if there is none: kanjo restore confirm --data DIR \
+            --accept-data-loss",
+        ),
+        Error::StaleHeight { .. } => CliError::new("stale_height", error)
+            .hint("take it from a current source; if there is none, pass --accept-data-loss"),
+        _ => match error {
+            Error::Repository(error) => repository_error(error),
+            error => CliError::new("backup", error),
+        },
     }
 }
 
@@ -252,13 +251,6 @@ pub(crate) fn read_key(path: &Path) -> CliResult<Key> {
     let bytes = read_private(path)?;
     let key = std::str::from_utf8(&bytes).unwrap_or_default().parse::<Key>();
     key.map_err(|error| CliError::file(path, error))
-}
-
-/// Returns the newest block of the backup that the settings of the node in `data` name, if any.
-pub(crate) fn configured_tip(data: &Path, chain: ChainId) -> CliResult<Option<Tip>> {
-    let [to, key] = crate::config::node_settings(data, ["backup-to", "backup-key"])?;
-    let Some((to, key)) = to.zip(key) else { return Ok(None) };
-    Ok(backup::newest_block(&to.parse()?, &read_key(key.as_ref())?.backup_key(), chain)?)
 }
 
 fn tip_json(tip: Option<Tip>) -> Value {
@@ -293,16 +285,19 @@ pub fn backup(ctx: &Context, args: &BackupArgs) -> CliResult {
         bar.set_position(done);
     });
     bar.finish_and_clear();
-    let report = report?;
+    let report = report.map_err(backup_error)?;
     if !report.has_vote_key {
         note(&format!("warning: {NO_VOTE_KEY}"));
     }
     let first_height = match args.keep {
         Some(keep) => {
             note("The new blocks are stored. Deleting the expired ones…");
-            backup::expire(data, to, &key, keep, Duration::ZERO)?
+            backup::expire(data, to, &key, keep, Duration::ZERO).map_err(backup_error)?
         }
-        None => Backup::open(to, &key, None)?.first_height()?,
+        None => Backup::open(to, &key, None)
+            .map_err(repository_error)?
+            .first_height()
+            .map_err(repository_error)?,
     };
     let json = json!({
         "first_height": first_height,
@@ -325,7 +320,7 @@ fn keygen(ctx: &Context, dir: &Path) -> CliResult {
     if !dir.exists() {
         private_dir(dir)?;
     }
-    let key = RestoreKey::generate()?;
+    let key = RestoreKey::generate().map_err(repository_error)?;
     write_private(&restore, key.encode().as_bytes())?;
     write_private(&backup, key.backup_key().encode().as_bytes())?;
     ctx.output(&json!({ "backup_key": backup, "restore_key": restore }), || {
@@ -336,9 +331,19 @@ fn keygen(ctx: &Context, dir: &Path) -> CliResult {
 }
 
 fn show(ctx: &Context, from: &Target, key: &Path) -> CliResult {
-    let backup = Backup::open(from, &read_key(key)?.backup_key(), None)?;
-    let (chain, first_height, tip) = (backup.ledger().chain, backup.first_height()?, backup.tip()?);
-    let nodes = backup.nodes()?.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let backup =
+        Backup::open(from, &read_key(key)?.backup_key(), None).map_err(repository_error)?;
+    let (chain, first_height, tip) = (
+        backup.ledger().chain,
+        backup.first_height().map_err(repository_error)?,
+        backup.tip().map_err(repository_error)?,
+    );
+    let nodes = backup
+        .nodes()
+        .map_err(repository_error)?
+        .into_iter()
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(repository_error)?;
     let list =
         nodes.iter().map(|it| json!({ "name": it.name(), "id": it.id, "time_ms": it.time_ms() }));
     let json = json!({
@@ -358,15 +363,18 @@ fn show(ctx: &Context, from: &Target, key: &Path) -> CliResult {
 pub fn restore(ctx: &Context, args: &RestoreArgs) -> CliResult {
     match &args.command {
         Some(RestoreCommand::Confirm { data, original_height, accept_data_loss }) => {
-            let height = backup::confirm(data, original_height.filter(|_| !accept_data_loss))?;
+            let height = backup::confirm(data, original_height.filter(|_| !accept_data_loss))
+                .map_err(backup_error)?;
             return ctx.output(&json!({ "height": height }), || {
                 say!("Confirmed. The node continues after block {}.", grouped(height));
             });
         }
         Some(RestoreCommand::Blocks { from, key, data, height }) => {
-            let backup = Backup::open(from, &read_key(key)?.backup_key(), None)?;
+            let backup =
+                Backup::open(from, &read_key(key)?.backup_key(), None).map_err(repository_error)?;
             let restored =
-                with_progress(ctx, |it| backup::restore_blocks(&backup, data, *height, it))?;
+                with_progress(ctx, |it| backup::restore_blocks(&backup, data, *height, it))
+                    .map_err(backup_error)?;
             let (first, last) = restored.into_inner();
             return ctx.output(&json!({ "first_height": first, "height": last }), || {
                 say!("Verified blocks {} to {}.", grouped(first), grouped(last));
@@ -389,9 +397,11 @@ pub fn restore(ctx: &Context, args: &RestoreArgs) -> CliResult {
     };
     let point = args.height.map(RestorePoint::Height).or(args.time.map(RestorePoint::Time));
     let point = point.unwrap_or(RestorePoint::Latest);
-    let backup = Backup::open(from, &key.backup_key(), args.expect_chain)?;
+    let backup =
+        Backup::open(from, &key.backup_key(), args.expect_chain).map_err(repository_error)?;
     let options = RestoreOptions { destination, point, audits: !args.skip_audit };
-    let report = with_progress(ctx, |progress| backup::restore(&backup, &key, &options, progress))?;
+    let report = with_progress(ctx, |progress| backup::restore(&backup, &key, &options, progress))
+        .map_err(backup_error)?;
     show_restored(ctx, backup.ledger().chain, &report)
 }
 

@@ -1,9 +1,10 @@
 //! The options with which a node uses a message broker.
 
-use crate::error::{CliError, CliResult};
+use crate::error::member_error;
 use clap::Args;
 use kanjo_auth::ApiKey;
 use kanjo_broker::{Broker, Endpoint, Login, SettingError};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_node::{BrokerConfig, member};
 use kanjo_types::membership::MemberKind;
 use std::path::{Path, PathBuf};
@@ -46,12 +47,11 @@ pub struct BrokerArgs {
     broker_allow_plaintext: bool,
 }
 
-impl From<SettingError> for CliError {
-    fn from(error: SettingError) -> Self {
-        match error {
-            SettingError::Auth(error) => error.into(),
-            SettingError::Invalid(_) | SettingError::Login(_) => Self::usage(error),
-        }
+/// Converts an error in a broker's settings to the error of a command.
+pub fn setting_error(error: SettingError) -> CliError {
+    match error {
+        SettingError::Auth(error) => error.into(),
+        SettingError::Invalid(_) | SettingError::Login(_) => CliError::usage(error),
     }
 }
 
@@ -63,7 +63,10 @@ impl BrokerArgs {
             return Ok(None);
         };
         let (votes, transactions) = (self.broker_votes, self.broker_transactions);
-        let member = member::is_member(data).then(|| member::read(data)).transpose()?;
+        let member = member::is_member(data)
+            .then(|| member::read(data))
+            .transpose()
+            .map_err(member_error)?;
         let problem = match (member.map(|it| it.certificate.kind), votes, transactions) {
             (_, false, false) => Some("broker needs broker-votes, broker-transactions or both"),
             (None, true, _) => Some("broker-votes needs a cluster; this node is standalone"),
@@ -79,8 +82,14 @@ impl BrokerArgs {
             certificate: self.broker_cert.clone().zip(self.broker_key.clone()),
             allow_plaintext: self.broker_allow_plaintext,
         };
-        let login = self.broker_login_file.as_deref().map(Login::read).transpose()?;
-        let broker = Broker::new(&endpoint, login.as_ref(), namespace)?.into();
+        let login = self
+            .broker_login_file
+            .as_deref()
+            .map(Login::read)
+            .transpose()
+            .map_err(setting_error)?;
+        let broker =
+            Broker::new(&endpoint, login.as_ref(), namespace).map_err(setting_error)?.into();
         let api_key_file = self.broker_api_key_file.clone();
         // The node reads the key again for each connection.
         api_key_file.as_deref().map(ApiKey::read).transpose()?;

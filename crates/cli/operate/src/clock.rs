@@ -1,11 +1,10 @@
-//! `kanjo node confirm-clock`, and the clock and readiness lines of the status commands.
+//! `kanjo node confirm-clock`: confirms a node's system clock after a jump or a long downtime.
 
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{green, parse_time, red, utc};
-use crate::say;
 use clap::Args;
-use kanjo_api::health::{ClockStatus, Problem};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{parse_time, utc};
+use kanjo_cli_kit::say;
 use std::path::PathBuf;
 
 /// Options of `kanjo node confirm-clock`.
@@ -36,15 +35,4 @@ pub fn confirm(ctx: &Context, args: &ConfirmClockArgs) -> CliResult {
             .hint("correct the members' clocks; the confirmation stands for one minute"));
     }
     ctx.output(&clock, || say!("The ledger clock is at {}.", utc(clock.time_ms)))
-}
-
-/// Prints a node's readiness and clock, with labels padded to `width`.
-pub fn print_health(not_ready: Option<&Problem>, clock: &ClockStatus, width: usize) {
-    let ready = not_ready.map_or_else(|| green("yes"), |it| red(&format!("no: {}", it.message)));
-    say!("  {:width$}{ready}", "ready");
-    say!("  {:width$}{}", "clock", utc(clock.time_ms));
-    if let Some(alert) = &clock.alert {
-        say!("  {:width$}{}", "", red(&alert.message));
-        say!("  {:width$}the system clock shows {}", "", utc(clock.system_time_ms));
-    }
 }

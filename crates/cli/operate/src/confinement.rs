@@ -5,10 +5,10 @@
 //!   thread and its descendants.
 //! - Nothing that the node can write is executable.
 
-use crate::error::{CliError, CliResult};
-use crate::external::Binary;
-use crate::output::text::note;
 use clap::Args;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::output::text::note;
 use landlock::{
     ABI, Access as _, AccessFs, Ruleset, RulesetAttr as _, RulesetCreatedAttr as _, RulesetError,
     RulesetStatus, Scope, path_beneath_rules,

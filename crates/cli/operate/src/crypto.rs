@@ -1,7 +1,7 @@
 //! Selects a node's cryptography, and tests it before the node starts.
 
-use crate::error::{CliError, CliResult};
 use clap::{Args, ValueEnum};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_types::{fast_path, self_test};
 
 /// The environment variable behind `--crypto`, which also reaches the nodes of `cluster dev`.

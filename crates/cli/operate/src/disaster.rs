@@ -1,26 +1,28 @@
 //! `kanjo cluster disaster`: continues a cluster from one survivor, with the governors' signatures.
 //! The procedure itself is in [`kanjo_node::disaster`].
 
-use super::govern::read_certificate;
-use crate::commands::inspect::verify::bar;
-use crate::commands::operate::backup::configured_tip;
-use crate::commands::operate::node_member::with_sentinel;
-use crate::commands::read_genesis;
-use crate::context::{Context, shell_quote};
-use crate::error::{CliError, CliResult};
-use crate::files::{DOCUMENT_BYTES_MAX, read_text};
-use crate::home::save_atomically;
-use crate::output::text::{bold, dim, grouped, note, utc};
-use crate::say;
+use crate::audit::bar;
+use crate::backup::{backup_error, read_key, repository_error};
+use crate::cluster::govern::read_certificate;
+use crate::error::member_error;
+use crate::member::with_sentinel;
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
+use kanjo_backup::Tip;
+use kanjo_cli_kit::context::{Context, shell_quote};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::{DOCUMENT_BYTES_MAX, read_genesis, read_text};
+use kanjo_cli_kit::home::save_atomically;
+use kanjo_cli_kit::output::text::{bold, dim, grouped, note, utc};
+use kanjo_cli_kit::say;
 use kanjo_node::audit::Progress;
+use kanjo_node::backup;
 use kanjo_node::disaster::{self, DisasterError, RecoveryPlan, RecoveryRequest};
 use kanjo_sentinel::client::Signer;
 use kanjo_types::governors::Governors;
 use kanjo_types::membership::{CertificateError, MemberStatus};
 use kanjo_types::quorum::Quorum;
-use kanjo_types::{Genesis, Membership};
+use kanjo_types::{ChainId, Genesis, Membership};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -45,6 +47,7 @@ pub enum DisasterCommand {
         RISK: payments that only the lost members held are lost although they were acknowledged.\n\
         A signature cannot be withdrawn, and every verifier believes what enough governors sign.")]
     Sign {
+        /// The plan, and the genesis to check it against.
         #[command(flatten)]
         file: PlanFile,
         /// The key that the genesis gives the governor, by name or path.
@@ -62,6 +65,7 @@ pub enum DisasterCommand {
     Apply {
         /// The signed plan.
         plan: PathBuf,
+        /// The surviving member.
         #[command(flatten)]
         survivor: Survivor,
         /// Apply a plan with fewer signatures than the quorum floor has signers. Verifiers then
@@ -125,7 +129,7 @@ impl Survivor {
         ctx: &Context,
         step: impl FnOnce(&mut dyn Signer, &mut dyn FnMut(Progress)) -> Result<T, DisasterError>,
     ) -> CliResult<T> {
-        disaster::check_stopped(&self.data)?;
+        disaster::check_stopped(&self.data).map_err(disaster_error)?;
         let (socket, chain) = (self.sentinel_socket.as_deref(), self.genesis()?.chain_id());
         with_sentinel(&self.data, socket, chain, |signer| {
             let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
@@ -135,7 +139,7 @@ impl Survivor {
                 bar.set_message(progress.phase);
             });
             bar.finish_and_clear();
-            Ok(done?)
+            done.map_err(disaster_error)
         })
     }
 }
@@ -163,7 +167,7 @@ pub fn run(ctx: &Context, command: &DisasterCommand) -> CliResult {
                 ));
             }
             let (mut plan, genesis) = (read_plan(&file.plan)?, read_genesis(&file.genesis)?);
-            plan.sign(&genesis, &ctx.unlock(&ctx.key(key)?)?)?;
+            plan.sign(&genesis, &ctx.unlock(&ctx.key(key)?)?).map_err(disaster_error)?;
             save_atomically(&file.plan, &plan)?;
             let next = match plan.check_signatures(&genesis) {
                 Ok(()) => "Next, on the survivor: kanjo cluster disaster apply FILE --data DIR",
@@ -216,7 +220,7 @@ fn check_backup(data: &Path, plan: &RecoveryPlan, genesis: &Genesis) -> CliResul
         error.hint("the backup may have later payments; if it is gone, pass --ignore-backup")
     })?;
     let Some(tip) = tip else { return Ok(()) };
-    let [first, _] = plan.check(genesis)?;
+    let [first, _] = plan.check(genesis).map_err(disaster_error)?;
     let is_kept = plan.headers.iter().any(|signed| signed.header.hash() == tip.header_hash);
     if tip.height < first.header.height || is_kept {
         return Ok(());
@@ -242,7 +246,7 @@ fn check_floor(plan: &RecoveryPlan, genesis: &Genesis) -> CliResult {
 
 /// Prints what the plan's headers commit to, and then `next`.
 fn show(ctx: &Context, plan: &RecoveryPlan, genesis: &Genesis, next: &str) -> CliResult {
-    let [first, last] = plan.check(genesis)?.map(|signed| &signed.header);
+    let [first, last] = plan.check(genesis).map_err(disaster_error)?.map(|signed| &signed.header);
     let Membership { epoch, members, rules, .. } = &plan.membership;
     let voters: Vec<_> = plan.membership.voters().map(|(_, it)| &it.certificate).collect();
     let removed = members.iter().filter(|it| it.status == MemberStatus::Removed);
@@ -298,42 +302,49 @@ fn show(ctx: &Context, plan: &RecoveryPlan, genesis: &Genesis, next: &str) -> Cl
     })
 }
 
-impl From<DisasterError> for CliError {
-    fn from(error: DisasterError) -> Self {
-        let message = error.to_string();
-        let new = |code| Self::new(code, &message);
-        match error {
-            DisasterError::Running => new("node_running").hint("stop it first"),
-            DisasterError::NotExecutor => new("not_executor")
-                .hint("use a surviving executor, or restore one from a backup and use that"),
-            DisasterError::NoGovernors => new("no_governors"),
-            DisasterError::Invalid(_) => new("verification_failed")
-                .hint("use another survivor, or restore an executor from a backup"),
-            DisasterError::SentinelAhead { .. } => new("sentinel_ahead").hint(
-                "find a newer copy, or restore the sentinel from the same backup as the data",
-            ),
-            DisasterError::Floor(_) => new("quorum_floor")
-                .hint("add new members with --add; see --alone if you have no machines for them"),
-            DisasterError::Membership(_) => new("invalid_membership"),
-            DisasterError::Malformed(_) => new("invalid_plan"),
-            DisasterError::OtherLedger { .. } => new("wrong_chain"),
-            DisasterError::OtherSurvivor(_) => new("other_survivor"),
-            DisasterError::OtherHistory(_) => new("other_history").hint(
-                "if the cluster has run since the plan was prepared and still lacks a quorum, \
-                prepare a new one",
-            ),
-            DisasterError::AlreadyApplied(_) => new("already_applied").hint("start the node"),
-            DisasterError::NotGovernor => new("wrong_key"),
-            DisasterError::Signatures {
-                source: CertificateError::NotEnoughGovernors { .. },
-                ..
-            } => {
-                new("signatures_missing").hint("governors add theirs: kanjo cluster disaster sign")
-            }
-            DisasterError::Signatures { .. } => new("bad_signature"),
-            DisasterError::Member(error) => error.into(),
-            DisasterError::Sentinel(_) => new("sentinel"),
-            DisasterError::Storage(_) => new("file").hint("fix the cause, and repeat the command"),
-        }
+/// Converts the error of a disaster recovery to the error of a command.
+fn disaster_error(error: DisasterError) -> CliError {
+    let message = error.to_string();
+    let new = |code| CliError::new(code, &message);
+    match error {
+        DisasterError::Running => new("node_running").hint("stop it first"),
+        DisasterError::NotExecutor => new("not_executor")
+            .hint("use a surviving executor, or restore one from a backup and use that"),
+        DisasterError::NoGovernors => new("no_governors"),
+        DisasterError::Invalid(_) => new("verification_failed")
+            .hint("use another survivor, or restore an executor from a backup"),
+        DisasterError::SentinelAhead { .. } => new("sentinel_ahead")
+            .hint("find a newer copy, or restore the sentinel from the same backup as the data"),
+        DisasterError::Floor(_) => new("quorum_floor")
+            .hint("add new members with --add; see --alone if you have no machines for them"),
+        DisasterError::Membership(_) => new("invalid_membership"),
+        DisasterError::Malformed(_) => new("invalid_plan"),
+        DisasterError::OtherLedger { .. } => new("wrong_chain"),
+        DisasterError::OtherSurvivor(_) => new("other_survivor"),
+        DisasterError::OtherHistory(_) => new("other_history").hint(
+            "if the cluster has run since the plan was prepared and still lacks a quorum, \
+            prepare a new one",
+        ),
+        DisasterError::AlreadyApplied(_) => new("already_applied").hint("start the node"),
+        DisasterError::NotGovernor => new("wrong_key"),
+        DisasterError::Signatures {
+            source: CertificateError::NotEnoughGovernors { .. }, ..
+        } => new("signatures_missing").hint("governors add theirs: kanjo cluster disaster sign"),
+        DisasterError::Signatures { .. } => new("bad_signature"),
+        DisasterError::Member(error) => member_error(error),
+        DisasterError::Sentinel(_) => new("sentinel"),
+        DisasterError::Storage(_) => new("file").hint("fix the cause, and repeat the command"),
     }
+}
+
+/// Returns the newest block of the backup that the settings of the node in `data` name, if any.
+fn configured_tip(data: &Path, chain: ChainId) -> CliResult<Option<Tip>> {
+    let [to, key] = crate::node::node_settings(data, ["backup-to", "backup-key"])?;
+    let Some((to, key)) = to.zip(key) else { return Ok(None) };
+    backup::newest_block(
+        &to.parse().map_err(repository_error)?,
+        &read_key(key.as_ref())?.backup_key(),
+        chain,
+    )
+    .map_err(backup_error)
 }

@@ -1,15 +1,16 @@
 //! `kanjo gateway`: runs a proxy that serves the node API and routes submissions to the leader.
 
-use crate::args::parse_listen;
-use crate::commands::operate::node::{LimitArgs, ShutdownSignal};
-use crate::commands::operate::tls::AccessArgs;
-use crate::commands::operate::web::WebArgs;
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim};
-use crate::say;
+use crate::web::WebArgs;
 use clap::Args;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, dim};
+use kanjo_cli_kit::parse::parse_listen;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::{AccessArgs, LimitArgs, init_logging};
+use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_gateway::{Config, GatewayHandle, StartError};
+use kanjo_settings::ConfigArg;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -47,6 +48,8 @@ pub struct GatewayArgs {
     deadline: u64,
     #[command(flatten)]
     limits: LimitArgs,
+    #[command(flatten)]
+    config: ConfigArg,
     /// Stop when standard input closes. For programs that run the gateway as a child process.
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -57,7 +60,7 @@ pub fn gateway(ctx: &Context, args: &GatewayArgs) -> CliResult {
     let mut config = Config::new(args.nodes.clone());
     if let Some(data) = &args.data {
         // A mistyped directory must not become a gateway without credentials.
-        super::api_key::server_dirs(data)?;
+        crate::api_key::server_dirs(data)?;
     }
     (config.listen, config.data) = (args.listen, args.data.clone());
     config.access = args.access.config();
@@ -100,18 +103,10 @@ fn announce(ctx: &Context, args: &GatewayArgs, gateway: &GatewayHandle) {
     let (api, address) = (gateway.url(), gateway.address());
     if ctx.json {
         let json = json!({ "api": api, "address": address.to_string(), "nodes": args.nodes });
-        crate::output::text::line(&json.to_string());
+        kanjo_cli_kit::output::text::line(&json.to_string());
         return;
     }
     say!("Gateway to {} nodes.", bold(&args.nodes.len().to_string()));
     say!("  API  {api}");
     say!("{}", dim("Use it like a node: kanjo --node URL … . Ctrl-C stops it."));
-}
-
-/// Sets up logging to standard error, as text or as one JSON object per line.
-pub(crate) fn init_logging(ctx: &Context) {
-    if !ctx.json {
-        return super::node::log_to_stderr();
-    }
-    super::node::init_logging_or_exit("info", kanjo_logging::Format::Json);
 }

@@ -1,14 +1,14 @@
 //! `kanjo init`: creates a single-node ledger.
 
-use crate::args::millis;
-use crate::commands::accounts::key::new_key;
-use crate::commands::accounts::quota::{QuotaArg, parse_quota};
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::home::Home;
-use crate::output::text::{bold, dim, parse_duration};
-use crate::say;
 use clap::Args;
+use kanjo_cli_commands::accounts::key::new_key;
+use kanjo_cli_commands::accounts::quota::{QuotaArg, parse_quota};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::home::Home;
+use kanjo_cli_kit::output::text::{bold, dim, group_digits, parse_duration};
+use kanjo_cli_kit::parse::millis;
+use kanjo_cli_kit::say;
 use kanjo_client::keys::{KeyError, KeyFile, Protection};
 use kanjo_client::now_ms;
 use kanjo_types::contract::ContractRules;
@@ -303,10 +303,7 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     ctx.output(&json, || {
         say!("Created ledger {} in {dir}.", bold(&args.name));
         say!("  chain     {chain}");
-        say!(
-            "  operator  {first}, holding {} VSM",
-            crate::output::text::group_digits(&args.vsm_supply)
-        );
+        say!("  operator  {first}, holding {} VSM", group_digits(&args.vsm_supply));
         say!("  genesis   {dir}/genesis.json (public: proofs are checked against it)");
         say!("  vote key  {dir}/vote.key (secret: the node signs blocks with it)");
         say!();

@@ -1,24 +1,39 @@
-//! Commands that create and run nodes, gateways and clusters.
+//! The operator's commands, which create, run, verify and repair nodes, gateways and clusters.
+//!
+//! Each module imports only those listed before it:
+//!
+//! | module | contents |
+//! |---|---|
+//! | `error`, `config`, `audit` | a member's errors and settings, the progress of an audit |
+//! | `init`, `api_key`, `tls` | a new ledger, its credentials and certificates |
+//! | `attestor`, `broker`, `clock`, `confinement`, `crypto`, `sign_up`, `split`, `web` | options |
+//! | `archive`, `backup`, `verify` | copies of a ledger, and their verification |
+//! | `member`, `cluster`, `provision`, `upgrade` | the life cycle of a cluster |
+//! | `gateway`, `node` | the servers |
+//! | `disaster` | recovery from one survivor |
+#![forbid(unsafe_code)]
 
-pub(crate) mod api_key;
-pub(crate) mod archive;
-pub(crate) mod backup;
-mod broker;
-pub(crate) mod clock;
-pub(crate) mod cluster;
+pub mod api_key;
+pub mod archive;
+pub mod attestor;
+mod audit;
+pub mod backup;
+pub mod broker;
+mod clock;
+pub mod cluster;
+pub mod config;
 mod confinement;
-mod crypto;
-pub(crate) mod dev;
-pub(crate) mod events;
-pub(crate) mod gateway;
-pub(crate) mod init;
-pub(crate) mod node;
-pub(crate) mod node_member;
-pub(crate) mod provision;
-pub(crate) mod relay;
-pub(crate) mod sign_up;
-mod split;
-pub(crate) mod tls;
-pub(crate) mod upgrade;
-pub(crate) mod wallets_manager;
-pub(crate) mod web;
+pub mod crypto;
+pub mod disaster;
+pub mod error;
+pub mod gateway;
+pub mod init;
+pub mod member;
+pub mod node;
+pub mod provision;
+pub mod sign_up;
+pub mod split;
+pub mod tls;
+pub mod upgrade;
+pub mod verify;
+pub mod web;

@@ -1,24 +1,21 @@
-//! The commands of a cluster member: running, joining and leaving. The life cycle itself is in
+//! Joining and leaving a cluster, and starting a member's sentinel. The life cycle itself is in
 //! [`kanjo_node::member`].
-//!
-//! The SQL server, if enabled, keeps its sessions across a rollback and stops before the node. A
-//! sentinel that the node has started stops after it, and also if the node is killed.
 
-use super::node::{NodeArgs, ShutdownSignal, announce, with_sql};
-use crate::args::{ArgError, parse_listen};
 use crate::attestor::{AttestorArgs, AttestorChoice};
-use crate::context::{Context, shell_quote};
-use crate::error::{CliError, CliResult};
-use crate::external::Binary;
-use crate::launch::{Process, sentinel_command};
-use crate::output::text::{bold, dim, note, parse_duration};
-use crate::say;
+use crate::error::member_error;
 use clap::Args;
-use kanjo_api::cluster::NodeRole;
 use kanjo_auth::{AuthDir, ClientAuth};
+use kanjo_cli_kit::context::{Context, shell_quote};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::output::text::{bold, dim, note};
+use kanjo_cli_kit::parse::parse_listen;
+use kanjo_cli_kit::process::{Process, server_command};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::sql::is_served;
 use kanjo_client::{Client, Limits};
-use kanjo_node::RunningNode;
-use kanjo_node::member::{self, Endpoints, MemberFile, Supervisor};
+use kanjo_node::member::{self, Endpoints, MemberFile};
 use kanjo_proof::LightClient;
 use kanjo_sentinel::client::Signer;
 use kanjo_types::membership::{MemberKind, NodeCertificate};
@@ -28,75 +25,15 @@ use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-/// Timeout for leaving the quorum.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(12);
 /// Timeout for the node's own sentinel to start or to stop.
-const SENTINEL_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const SENTINEL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which the node and its sentinel are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The options of `kanjo node` that only a cluster member has.
-#[derive(Debug, Default, PartialEq, Args)]
-pub struct MemberArgs {
-    /// Listen address for other members [default: the address in the member's certificate, or all
-    /// interfaces if that is a DNS name].
-    #[arg(long, value_name = "ADDR", value_parser = parse_listen)]
-    peer_listen: Option<SocketAddr>,
-    /// Connect to a member at a different address than its certificate gives, for example through a
-    /// tunnel or NAT. Can be repeated.
-    #[arg(long, value_name = "NAME=HOST:PORT", value_parser = parse_peer_override)]
-    peer_via: Vec<(String, String)>,
-    /// Use the sentinel that runs separately and listens on this socket, instead of starting one.
-    #[arg(long, value_name = "FILE")]
-    sentinel_socket: Option<PathBuf>,
-    /// Accept only this role: client, coordination, messaging, worker, persistence or backup. Can
-    /// be repeated [default: all].
-    #[arg(long, value_name = "ROLE", value_parser = parse_role)]
-    role: Vec<NodeRole>,
-    /// Time after which an unreachable voter is ejected, if the quorum floor allows it [default:
-    /// 5s].
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    eject_after: Option<Duration>,
-    /// Hand leadership over to a voter that has had more than twice this node's capacity for 10 s.
-    #[arg(long)]
-    prefer_capacity: bool,
-    /// For a member from 'kanjo provision': wait until DIR has the genesis, and link its other
-    /// files into the data directory. The start that installs the genesis also founds the cluster.
-    #[arg(long, value_name = "DIR")]
-    pub(super) provisioned: Option<PathBuf>,
-}
-
-impl MemberArgs {
-    /// Fails if any of these options is set.
-    pub fn refuse_for_single_node(&self) -> CliResult {
-        if *self == Self::default() {
-            return Ok(());
-        }
-        Err(CliError::usage("the data directory is not that of a cluster member").hint(
-            "remove peer-listen, peer-via, sentinel-socket, role, eject-after, prefer-capacity \
-            and provisioned",
-        ))
-    }
-}
-
-fn parse_peer_override(text: &str) -> Result<(String, String), ArgError> {
-    let (name, address) = text.split_once('=').ok_or(ArgError::PeerAddress)?;
-    let port = address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
-    if name.is_empty() || !matches!(port, Some(Ok(_))) {
-        return Err(ArgError::PeerAddress);
-    }
-    Ok((name.to_owned(), address.to_owned()))
-}
-
-fn parse_role(text: &str) -> Result<NodeRole, serde_json::Error> {
-    serde_json::from_value(text.into())
-}
-
 /// Starts the member's sentinel and waits until it listens. Returns `None` if it runs already.
-fn start_sentinel(data: &Path, file: &MemberFile) -> CliResult<Option<Process>> {
+pub(crate) fn start_sentinel(data: &Path, file: &MemberFile) -> CliResult<Option<Process>> {
     let listens = || UnixStream::connect(data.join(&file.sentinel.socket)).is_ok();
     if listens() {
         note("using the sentinel that is already running");
@@ -116,13 +53,13 @@ fn start_sentinel(data: &Path, file: &MemberFile) -> CliResult<Option<Process>> 
 
 /// Runs `work` with the sentinel of the stopped member in `data`. Unless it listens on `socket`, or
 /// runs already, it is started for that time.
-pub(super) fn with_sentinel<T>(
+pub(crate) fn with_sentinel<T>(
     data: &Path,
     socket: Option<&Path>,
     chain: ChainId,
     work: impl FnOnce(&mut dyn Signer) -> CliResult<T>,
 ) -> CliResult<T> {
-    let (mut file, mut sentinel) = (member::read(data)?, None);
+    let (mut file, mut sentinel) = (member::read(data).map_err(member_error)?, None);
     match socket {
         Some(socket) => {
             file.sentinel.socket =
@@ -130,103 +67,9 @@ pub(super) fn with_sentinel<T>(
         }
         None => sentinel = start_sentinel(data, &file)?,
     }
-    let done = file.signer(data, chain).map_err(CliError::from).and_then(|mut it| work(&mut *it));
+    let done = file.signer(data, chain).map_err(member_error).and_then(|mut it| work(&mut *it));
     sentinel.iter_mut().try_for_each(|sentinel| sentinel.stop(SENTINEL_TIMEOUT))?;
     done
-}
-
-/// Runs the member whose directory is `data`.
-pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
-    if let Some(provisioned) = &args.member.provisioned {
-        super::provision::activate(data, provisioned)?;
-    }
-    if let Some(rotated) = member::switch_keys(data)? {
-        note(&format!("switched to the keys of {}", rotated.certificate.name));
-    }
-    let mut file = member::read(data)?;
-    let mut sql = args.sql(ctx, data)?;
-    if sql.is_wanted() && file.certificate.kind == MemberKind::Witness {
-        return Err(CliError::usage("a witness stores no state, so it cannot serve SQL")
-            .hint("serve SQL from an executor node, and run this one without --sql"));
-    }
-    let mut config = args.config(ctx, data)?;
-    config.sql_planner = sql.planner();
-    let backup = args.backup.start(&mut config)?;
-    let settings = &args.member;
-    if let Some(socket) = &settings.sentinel_socket {
-        file.sentinel.socket =
-            std::path::absolute(socket).map_err(|error| CliError::file(socket, error))?;
-    }
-    let mut supervisor = Supervisor::open(config, file.clone())?;
-    let options = &mut supervisor.options;
-    options.peer_listen = settings.peer_listen;
-    for (name, address) in &settings.peer_via {
-        if options.peer_via.insert(name.clone(), address.clone()).is_some() {
-            return Err(CliError::usage(format!("peer-via names '{name}' twice")));
-        }
-    }
-    options.roles = Some(settings.role.clone()).filter(|roles| !roles.is_empty());
-    options.eject_after = settings.eject_after.unwrap_or(options.eject_after);
-    options.prefer_capacity = settings.prefer_capacity;
-    let shutdown = ShutdownSignal::listen(args.stops_with_stdin())?;
-    let mut sentinel = match settings.sentinel_socket {
-        Some(_) => None,
-        None => start_sentinel(data, &file)?,
-    };
-    let node = with_sql(supervisor.start_unless(&|| shutdown.is_requested())?, &mut sql)?;
-    announce(ctx, &node, data, &sql);
-    let mut sentinel_exit = None;
-    let follow = |node: &RunningNode| backup.iter().for_each(|backup| backup.follow(node));
-    follow(&node);
-    let node = supervisor.supervise(node, follow, || {
-        sentinel_exit = sentinel.as_mut().and_then(Process::exit_status);
-        shutdown.is_requested() || sentinel_exit.is_some()
-    })?;
-    drop(sql);
-    // Standard input is closed to stop a whole cluster at once, so no quorum remains to leave.
-    if !shutdown.stdin_ended() && sentinel_exit.is_none() {
-        prepare_stop(&node, &shutdown);
-    }
-    node.stop().map_err(|error| CliError::new("stop", error))?;
-    backup.into_iter().for_each(kanjo_node::backup::ContinuousBackup::finish);
-    if let Some(status) = sentinel_exit.filter(|_| !shutdown.is_requested()) {
-        return Err(CliError::new("sentinel", format!("the sentinel ended with {status}"))
-            .hint("no acknowledged data was lost; see its log above, then restart the node"));
-    }
-    sentinel.iter_mut().try_for_each(|sentinel| sentinel.stop(SENTINEL_TIMEOUT))?;
-    if !ctx.json {
-        say!("Stopped. Everything acknowledged is on disk.");
-    }
-    Ok(())
-}
-
-/// Hands over leadership and, where that helps, leaves the quorum. Exits the process if that times
-/// out or another signal arrives.
-fn prepare_stop(node: &RunningNode, shutdown: &ShutdownSignal) {
-    let before = shutdown.signals();
-    std::thread::scope(|scope| {
-        let (sender, left) = channel();
-        scope.spawn(move || {
-            let _ = sender.send(node.prepare_stop());
-        });
-        let deadline = Instant::now() + LEAVE_TIMEOUT;
-        loop {
-            match left.recv_timeout(Duration::from_millis(50)) {
-                Ok(Ok(())) => return,
-                Ok(Err(why)) => {
-                    return note(&format!("stopping without leaving the quorum: {why}"));
-                }
-                Err(RecvTimeoutError::Disconnected) => return,
-                Err(RecvTimeoutError::Timeout) => {}
-            }
-            if shutdown.signals() > before || Instant::now() > deadline {
-                note("stopping immediately");
-                // The leave request cannot be cancelled. Exiting is safe: everything acknowledged
-                // is on disk.
-                std::process::exit(0);
-            }
-        }
-    });
 }
 
 /// Options of `kanjo node join`.
@@ -277,7 +120,7 @@ pub struct JoinArgs {
 fn contact_client(dir: &Path, contact: &str) -> CliResult<Client> {
     let auth = ClientAuth::service(&AuthDir::of(dir))?;
     let client = Client::with_auth(contact, Limits::default(), &auth)?;
-    if auth.api_key.is_none() && crate::sql::is_served(&client) == Some(false) {
+    if auth.api_key.is_none() && is_served(&client) == Some(false) {
         let message = format!("{contact} requires a credential, but {} has none", dir.display());
         return Err(CliError::new("unauthenticated", message)
             .hint("create the directory with 'kanjo cluster enroll' first"));
@@ -286,7 +129,7 @@ fn contact_client(dir: &Path, contact: &str) -> CliResult<Client> {
 }
 
 /// A member of a running cluster that the governors have yet to admit.
-pub(super) struct NewMember<'a> {
+pub(crate) struct NewMember<'a> {
     pub name: &'a str,
     pub kind: MemberKind,
     pub endpoints: Endpoints,
@@ -296,7 +139,7 @@ pub(super) struct NewMember<'a> {
 impl NewMember<'_> {
     /// Creates its keys and files in `dir`. Returns its certificate, and the newest epoch that
     /// `client` proves. The member will ask the API at `contact` whether it has been admitted.
-    pub(super) fn create(
+    pub(crate) fn create(
         &self,
         dir: &Path,
         genesis: &Genesis,
@@ -306,8 +149,10 @@ impl NewMember<'_> {
         let Self { name, kind, endpoints, attestor } = self;
         let mut light_client =
             LightClient::new(genesis).map_err(|error| CliError::new("genesis", error))?;
-        let memberships = member::fetch_proofs(client, &mut light_client, Vec::new())?;
-        let mut new = member::new(dir, name, *kind, endpoints, &attestor.settings())?;
+        let memberships =
+            member::fetch_proofs(client, &mut light_client, Vec::new()).map_err(member_error)?;
+        let mut new =
+            member::new(dir, name, *kind, endpoints, &attestor.settings()).map_err(member_error)?;
         new.file.contact = Some(contact.to_owned());
         let certificate = new.file.certificate.clone();
         certificate.check().map_err(|(refusal, field)| CliError {
@@ -318,16 +163,16 @@ impl NewMember<'_> {
         let text =
             serde_json::to_string_pretty(&certificate).map_err(|e| CliError::file(&file, e))?;
         std::fs::write(&file, format!("{text}\n")).map_err(|error| CliError::file(&file, error))?;
-        member::store_proofs(dir, &memberships)?;
+        member::store_proofs(dir, &memberships).map_err(member_error)?;
         crate::config::create(dir, endpoints)?;
-        new.create(dir, genesis)?;
+        new.create(dir, genesis).map_err(member_error)?;
         Ok((certificate, light_client.epoch()))
     }
 }
 
 /// Runs `kanjo node join`.
 pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
-    super::cluster::validate_name(&args.name)?;
+    validate_name(&args.name)?;
     let dir = &args.data;
     if member::is_member(dir) || dir.join("genesis.json").exists() {
         let what = format!("{} already contains a node", dir.display());
@@ -335,7 +180,7 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     }
     let client = contact_client(dir, &args.contact)?;
     let genesis = match &args.genesis {
-        Some(file) => crate::commands::read_genesis(file)?,
+        Some(file) => read_genesis(file)?,
         None => client.genesis()?,
     };
     let chain = genesis.chain_id();
@@ -412,4 +257,29 @@ pub fn leave(ctx: &Context, args: &LeaveArgs) -> CliResult {
         );
         say!("{}", dim("You can stop it now. It rejoins automatically when restarted."));
     })
+}
+
+/// Turns `sentinel`, a command for that binary, into one that serves the member in `dir`.
+pub fn sentinel_command(sentinel: Command, dir: &Path, file: &MemberFile) -> Command {
+    let mut command = server_command(sentinel, "run");
+    command.arg("--dir").arg(dir.join(&file.sentinel.dir));
+    command.arg("--socket").arg(dir.join(&file.sentinel.socket));
+    command.args(["--node-key", &hex::encode(file.certificate.transport_key)]);
+    command
+}
+
+/// Validates a node name, which is also used as a directory name.
+pub fn validate_name(name: &str) -> CliResult<String> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    if name == "auth" {
+        return Err(CliError::usage(
+            "'auth' is the directory of the credentials; choose another name",
+        ));
+    }
+    if !(1..=48).contains(&name.len()) || !name.chars().all(is_allowed) {
+        return Err(CliError::usage(format!(
+            "'{name}': a name has 1 to 48 letters, digits, - and _"
+        )));
+    }
+    Ok(name.to_owned())
 }

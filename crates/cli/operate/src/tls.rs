@@ -1,57 +1,15 @@
-//! `kanjo tls`: certificates for nodes, gateways and clients. Also the options of a server's access
-//! control.
+//! `kanjo tls`: certificates for nodes, gateways and clients.
 
-use super::api_key::check_new;
-use crate::context::Context;
-use crate::error::CliResult;
-use crate::output::text::{bold, dim, utc};
-use crate::say;
+use crate::api_key::check_new;
 use clap::{Args, Subcommand};
+use kanjo_auth::AuthDir;
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
-use kanjo_auth::{AccessConfig, AuthDir};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::output::text::{bold, dim, utc};
+use kanjo_cli_kit::say;
 use serde_json::json;
 use std::path::{Path, PathBuf};
-
-/// Options of a node's or gateway's access control.
-#[derive(Debug, Default, Args)]
-pub struct AccessArgs {
-    /// TLS certificate chain of the API (PEM), server certificate first [default: auth/tls.crt in
-    /// the data directory, if it exists].
-    #[arg(long, value_name = "FILE", requires = "tls_key")]
-    tls_cert: Option<PathBuf>,
-    /// Private key of the certificate (PEM).
-    #[arg(long, value_name = "FILE", requires = "tls_cert")]
-    tls_key: Option<PathBuf>,
-    /// Credentials file of the API [default: auth/credentials.json in the data directory].
-    #[arg(long, value_name = "FILE")]
-    credentials: Option<PathBuf>,
-    /// Accept this name in the Host header, besides localhost and the certificate's names. Can be
-    /// repeated.
-    #[arg(long, value_name = "NAME")]
-    allow_host: Vec<String>,
-    /// Let web pages of this exact origin call the API (CORS), such as https://app.example. Can be
-    /// repeated.
-    #[arg(long, value_name = "ORIGIN")]
-    #[allow(rustdoc::bare_urls, clippy::doc_markdown, reason = "this is help text")]
-    allow_origin: Vec<String>,
-    /// Let users of the phone wallet sign in with a passkey instead of an API key. They can submit
-    /// and read their own rows. The genesis becomes public.
-    #[arg(long)]
-    passkeys: bool,
-}
-
-impl AccessArgs {
-    /// Returns the settings.
-    pub fn config(&self) -> AccessConfig {
-        AccessConfig {
-            credentials: self.credentials.clone(),
-            tls: self.tls_cert.clone().zip(self.tls_key.clone()),
-            hosts: self.allow_host.clone(),
-            origins: self.allow_origin.clone(),
-            passkeys: self.passkeys,
-        }
-    }
-}
 
 /// Commands for certificates.
 #[derive(Debug, Subcommand)]
@@ -73,6 +31,7 @@ pub enum TlsCommand {
         /// created if there is none.
         #[arg(long, value_name = "DIR")]
         ca: Option<PathBuf>,
+        /// How long the certificate is valid.
         #[command(flatten)]
         validity: Validity,
     },
@@ -83,6 +42,7 @@ pub enum TlsCommand {
     Client {
         /// Name of the client, and path of the two files without their extensions.
         name: PathBuf,
+        /// How long the certificate is valid.
         #[command(flatten)]
         validity: Validity,
     },
@@ -110,7 +70,7 @@ pub fn tls(ctx: &Context, command: &TlsCommand) -> CliResult {
 fn init(ctx: &Context, data: &Path, hosts: &[String], ca: Option<&Path>, days: u32) -> CliResult {
     pki::check_hosts(hosts)?;
     // A mistyped directory must not get an authority of its own.
-    super::api_key::server_dirs(ca.unwrap_or(data))?;
+    crate::api_key::server_dirs(ca.unwrap_or(data))?;
     let dir = AuthDir::create(data)?;
     Authority::open(&AuthDir::create(ca.unwrap_or(data))?)?.issue(&dir, hosts, days)?;
     let (certificate, ca) = (dir.certificate(), dir.ca());

@@ -1,16 +1,18 @@
 //! `kanjo verify`: re-executes and verifies a whole ledger from its genesis.
 
-use crate::commands::bridge::RpcArgs;
-use crate::commands::operate::backup::{self, read_key};
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::format;
-use crate::output::text::{bold, dim, green, grouped, red};
-use crate::say;
+use crate::audit::{bar, verification_error};
+use crate::backup::{self, backup_error, read_key, repository_error};
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use kanjo_backup::{Backup, Target};
-use kanjo_bridge::anchor::{self, Anchored};
+use kanjo_cli_commands::ethereum::{RpcArgs, ethereum_error};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::interrupt::remove_on_interrupt;
+use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red};
+use kanjo_cli_kit::output::{format, print_json};
+use kanjo_cli_kit::say;
+use kanjo_ethereum::anchor::{self, Anchored};
 use kanjo_node::audit::{self, AuditError, Finding, Progress, Report};
 use kanjo_types::Address;
 use serde_json::{Value, json};
@@ -54,12 +56,13 @@ fn audit(
 ) -> CliResult<(Report, Option<Vec<String>>)> {
     if let Some((target, key)) = args.backup.as_ref().zip(args.key.as_ref()) {
         let key = read_key(key)?;
-        let backup = Backup::open(target, &key.backup_key(), None)?;
+        let backup = Backup::open(target, &key.backup_key(), None).map_err(repository_error)?;
         let parent = args.scratch.clone().unwrap_or_else(std::env::temp_dir);
         let scratch = tempfile::tempdir_in(&parent).map_err(|it| CliError::file(&parent, it))?;
         kanjo_auth::files::private_dir(scratch.path())?;
-        crate::interrupt::remove_on_interrupt(scratch.path().to_owned());
-        let report = kanjo_node::backup::verify(&backup, &key, scratch.path(), progress)?;
+        remove_on_interrupt(scratch.path().to_owned());
+        let report = kanjo_node::backup::verify(&backup, &key, scratch.path(), progress)
+            .map_err(backup_error)?;
         return Ok((report.audit, Some(report.missing)));
     }
     let report = audit::verify(backup::required(args.data.as_ref(), "--data")?, progress);
@@ -76,11 +79,14 @@ fn audit(
 fn read_anchor(args: &VerifyArgs) -> CliResult<Option<Anchored>> {
     let Some(address) = args.anchor else { return Ok(None) };
     let empty = || CliError::new("not_anchored", format!("{address} holds no header yet"));
-    anchor::latest(&args.rpc.client()?, address)?.ok_or_else(empty).map(Some)
+    anchor::latest(&args.rpc.client()?, address)
+        .map_err(ethereum_error)?
+        .ok_or_else(empty)
+        .map(Some)
 }
 
 /// Fails a successful audit unless its history contains the anchored header.
-pub(crate) fn compare_with_anchor(report: &mut Report, anchored: &Anchored) {
+pub fn compare_with_anchor(report: &mut Report, anchored: &Anchored) {
     let own = usize::try_from(anchored.height).ok().and_then(|at| report.header_hashes.get(at));
     let problem = match own {
         _ if !report.ok => return,
@@ -115,7 +121,7 @@ pub fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
     anchored.iter().for_each(|anchored| compare_with_anchor(&mut report, anchored));
     backup::warn_of_missing(missing.as_deref().unwrap_or_default());
     if ctx.json {
-        crate::context::print_json(&report_json(&report, missing.as_deref(), anchored));
+        print_json(&report_json(&report, missing.as_deref(), anchored));
     }
     let took = format::seconds(start.elapsed());
     let counts = format!(
@@ -177,33 +183,6 @@ fn show_scope(report: &Report) {
     say!("  To check those, verify a node that has the full history.");
 }
 
-/// Returns the error for a failed verification. With `silent` (JSON output) the report has already
-/// been printed, so the error only sets the exit code.
-pub(crate) fn verification_error(report: &Report, silent: bool) -> CliError {
-    let text = report.first_error.as_ref().map_or_else(|| "verification failed".into(), location);
-    let (code, hint) = match report.is_incomplete {
-        true => (
-            "incomplete",
-            "do not run a node on this data. A plain copy of a running node can lack data: verify \
-            the node's own directory, and copy it with 'kanjo backup'",
-        ),
-        false => (
-            "verification_failed",
-            "do not run a node on this data; restore a backup and verify that",
-        ),
-    };
-    CliError::new(if silent { crate::error::ALREADY_REPORTED } else { code }, text).hint(hint)
-}
-
-fn location(finding: &Finding) -> String {
-    let height = finding.height.map(|height| format!("block {height}"));
-    let position = finding.position.map(|position| format!("transaction {position}"));
-    let location: Vec<String> = height.into_iter().chain(position).collect();
-    let location =
-        if location.is_empty() { String::new() } else { format!("{}, ", location.join(", ")) };
-    format!("first error: {location}{}: {}", finding.record, finding.problem)
-}
-
 fn report_json(
     report: &Report,
     missing_members: Option<&[String]>,
@@ -231,11 +210,4 @@ fn report_json(
         "missing_members": missing_members,
         "anchor": anchor,
     })
-}
-
-/// Returns a progress bar that counts blocks.
-pub(crate) fn bar() -> ProgressBar {
-    let style = ProgressStyle::with_template("  {bar:32} {pos}/{len} blocks  {msg}")
-        .unwrap_or_else(|_| ProgressStyle::default_bar());
-    ProgressBar::new(0).with_style(style.progress_chars("█▉▊▋▌▍▎▏ "))
 }

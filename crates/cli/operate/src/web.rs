@@ -1,7 +1,7 @@
 //! The `--web` option of nodes and gateways.
 
-use crate::error::{CliError, CliResult};
 use clap::Args;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_gateway::WebApp;
 use std::path::PathBuf;
 

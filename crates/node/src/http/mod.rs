@@ -41,7 +41,7 @@ mod transaction;
 mod zones;
 
 use crate::cluster::ClusterState;
-use crate::config::{Config, PlannerAddress};
+use crate::config::Config;
 use crate::health::{Health, HealthMonitor};
 use crate::metrics::{Gauges, MemberGauges, Metrics};
 use crate::pipeline::PipelineHandle;
@@ -53,6 +53,7 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
 use error::ApiError;
+use kanjo_auth::PlannerAddress;
 use kanjo_auth::{AuthError, Denial, Gate};
 use kanjo_gateway::Forwarder;
 use kanjo_http::server::HttpService;

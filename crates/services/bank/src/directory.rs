@@ -117,7 +117,7 @@ impl Directory {
     }
 
     fn settings_path(&self) -> PathBuf {
-        self.0.join("bank.json")
+        self.0.join(kanjo_auth::files::BANK_LINK_FILE)
     }
 
     /// Returns whether [`Directory::create`] has completed here.

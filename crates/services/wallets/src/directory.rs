@@ -70,7 +70,7 @@ impl Directory {
     }
 
     fn settings_path(&self) -> PathBuf {
-        self.0.join("wallets-manager.json")
+        self.0.join(kanjo_auth::files::WALLETS_MANAGER_FILE)
     }
 
     /// Returns whether [`Directory::create`] has completed here.

@@ -3,11 +3,11 @@
 //! Everything derives from fixed seeds (same genesis, chain id and wallet ids), so signed payments
 //! cached in a file remain valid for the next run.
 
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::PreparedRequest;
-use kanjo::output::text::grouped;
-use kanjo::{GenesisPlan, vsm_and_jpy};
 use kanjo_api::frames;
+use kanjo_cli_devnet::load::PreparedRequest;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::grouped;
+use kanjo_cli_operate::init::{GenesisPlan, vsm_and_jpy};
 use kanjo_client::TransactionBuilder;
 use kanjo_types::membership::MembershipChange;
 use kanjo_types::quorum::Quorum;

@@ -17,9 +17,9 @@ use super::members::{CpuUsage, TestCluster};
 use super::paced::PaymentQueue;
 use super::prepare::{self, PreparedPayments};
 use super::{EmoneyArgs, bar};
-use kanjo::context::Context;
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::{self, LoadOptions, Pace, Source};
+use kanjo_cli_devnet::load::{self, LoadOptions, Pace, Source};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::{Client, Limits};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -144,7 +144,7 @@ impl ClusterRun<'_> {
         let load = super::metrics::own_cpu();
         let sending = LoadOptions { clients: &self.clients, connections, pace };
         let phase = load::run(&sending, requests, &|_| {})?;
-        let load = kanjo::output::format::increase(load, super::metrics::own_cpu());
+        let load = kanjo_cli_kit::output::format::increase(load, super::metrics::own_cpu());
         let after = self.members.cpu_usage()?;
         let energy = energy.zip(EnergyReading::read());
         let used = before.iter().zip(&after).map(|(before, after)| difference(before, after));
@@ -161,7 +161,7 @@ impl ClusterRun<'_> {
 }
 
 fn difference(before: &CpuUsage, after: &CpuUsage) -> CpuUsage {
-    let increase = kanjo::output::format::increase;
+    let increase = kanjo_cli_kit::output::format::increase;
     CpuUsage {
         node: increase(before.node, after.node),
         certificate: increase(before.certificate, after.certificate),

@@ -2,13 +2,13 @@
 
 use super::accounts::WorkloadConfig;
 use super::members::CpuUsage;
-use kanjo::context::{Context, print_json};
-use kanjo::error::{ALREADY_REPORTED, CliError, CliResult};
-use kanjo::load::Outcome;
-use kanjo::output::format;
-use kanjo::output::text::{bold, dim, green, grouped, red};
-use kanjo::say;
 use kanjo_api::cluster::TableRoots;
+use kanjo_cli_devnet::load::Outcome;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red};
+use kanjo_cli_kit::output::{format, print_json};
+use kanjo_cli_kit::say;
 use serde_json::{Value, json};
 use std::time::Duration;
 

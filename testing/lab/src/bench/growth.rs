@@ -11,14 +11,14 @@ use super::metrics::MetricsSample;
 use super::node;
 use super::{bar, prepare};
 use clap::Args;
-use kanjo::GenesisPlan;
-use kanjo::context::{Context, print_json};
-use kanjo::error::{CliError, CliResult};
-use kanjo::launch::Process;
-use kanjo::load::{self, LoadOptions};
-use kanjo::output::format;
-use kanjo::output::text::{bold, grouped};
-use kanjo::say;
+use kanjo_cli_devnet::load::{self, LoadOptions};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, grouped};
+use kanjo_cli_kit::output::{format, print_json};
+use kanjo_cli_kit::process::Process;
+use kanjo_cli_kit::say;
+use kanjo_cli_operate::init::GenesisPlan;
 use kanjo_client::{Client, Limits};
 use kanjo_types::Genesis;
 use serde_json::{Value, json};
@@ -92,7 +92,7 @@ struct Ledger<'a> {
 /// Runs `kanjo bench growth`.
 pub fn run(ctx: &Context, args: &GrowthArgs) -> CliResult {
     let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    kanjo::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
+    kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
     let dir = args.data.clone().unwrap_or_else(|| temporary.path().to_path_buf());
     let max_accounts = args.accounts.iter().copied().max().unwrap_or_default();
     let mut lines = Vec::new();

@@ -8,16 +8,16 @@
 use super::accounts::{self, TOKEN};
 use super::{bar, prepare, to};
 use clap::Args;
-use kanjo::ClusterPlan;
-use kanjo::context::{Context, print_json};
-use kanjo::error::{CliError, CliResult};
-use kanjo::launch::{Binaries, Cluster, Component, Member};
-use kanjo::load::on_all_cores;
-use kanjo::output::format;
-use kanjo::output::text::grouped;
-use kanjo::say;
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_api::frames;
+use kanjo_cli_devnet::launch::{Binaries, Cluster, Component, Member};
+use kanjo_cli_devnet::load::on_all_cores;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::grouped;
+use kanjo_cli_kit::output::{format, print_json};
+use kanjo_cli_kit::say;
+use kanjo_cli_operate::cluster::init::ClusterPlan;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_types::signature::SecretKey;
 use kanjo_types::{Amount, ChainId, Operation, UserId, WalletId, codec};
@@ -162,7 +162,7 @@ pub fn run(ctx: &Context, args: &JoinArgs) -> CliResult {
         return Err(CliError::usage("--payments must ascend, and --accounts must be at least 2"));
     }
     let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    kanjo::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
+    kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
     let (key, window) = (accounts::operator()?, Duration::from_secs(args.window));
     let mut ledger = accounts::plan(&key)?;
     (ledger.replay_window, ledger.idempotency_window) = (window, Duration::from_secs(1));

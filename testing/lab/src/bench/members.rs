@@ -1,11 +1,13 @@
 //! The cluster under test: a [`Cluster`] with the queries that benchmarks and drills need.
 
 use super::metrics::{MetricsSample, process_cpu};
-use kanjo::error::{CliError, CliResult};
-use kanjo::launch::{Binaries, Cluster, Component, Member, Process};
-use kanjo::output::text::grouped;
-use kanjo::{ClusterPlan, GenesisPlan};
 use kanjo_api::cluster::{TableRoots, TablesResponse};
+use kanjo_cli_devnet::launch::{Binaries, Cluster, Component, Member};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::grouped;
+use kanjo_cli_kit::process::Process;
+use kanjo_cli_operate::cluster::init::ClusterPlan;
+use kanjo_cli_operate::init::GenesisPlan;
 use kanjo_client::{Client, Limits};
 use kanjo_types::Genesis;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
 //! Resource usage scraped from a node's metrics: CPU time per stage, log bytes and memory.
 
-use kanjo::error::{CliError, CliResult};
-use kanjo::launch::Process;
-use kanjo::output::format;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::format;
+use kanjo_cli_kit::process::Process;
 use kanjo_client::Client;
 use std::collections::BTreeMap;
 

@@ -29,10 +29,10 @@ mod zones;
 use accounts::WorkloadConfig;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
-use kanjo::GenesisPlan;
-use kanjo::context::Context;
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::{self, LoadOptions};
+use kanjo_cli_devnet::load::{self, LoadOptions};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_operate::init::GenesisPlan;
 use kanjo_client::{Client, Limits};
 use metrics::MetricsSample;
 use prepare::PreparedPayments;
@@ -178,7 +178,7 @@ fn emoney(ctx: &Context, args: &EmoneyArgs) -> CliResult {
         )));
     }
     let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    kanjo::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
+    kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
     let data = args.data.clone().unwrap_or_else(|| temporary.path().join("node"));
     if let Some(nodes) = args.nodes {
         return cluster::run(ctx, args, &shape, &data, nodes);
@@ -217,7 +217,7 @@ fn measure(
     let outcome = load::run(&sending, &*requests, &|answered| bar.set_position(answered.total));
     bar.finish_and_clear();
     let outcome = outcome?;
-    let load_cpu = kanjo::output::format::increase(load_before, metrics::own_cpu());
+    let load_cpu = kanjo_cli_kit::output::format::increase(load_before, metrics::own_cpu());
     let after = MetricsSample::fetch_from_child(&client, &node)?;
     let received = prepare::received(&bench, &client)?;
     let stop = Instant::now();
@@ -254,9 +254,9 @@ pub fn bar(ctx: &Context, title: &'static str, length: u64) -> ProgressBar {
     let style = ProgressStyle::with_template(&template)
         .unwrap_or_else(|_| ProgressStyle::default_bar())
         .with_key("rate", |state: &indicatif::ProgressState, out: &mut dyn std::fmt::Write| {
-            let rate = kanjo::output::format::per_second(state.pos(), state.elapsed());
+            let rate = kanjo_cli_kit::output::format::per_second(state.pos(), state.elapsed());
             // A failure to draw the progress bar must not stop the benchmark.
-            let _ = write!(out, "{}/s", kanjo::output::text::grouped(rate));
+            let _ = write!(out, "{}/s", kanjo_cli_kit::output::text::grouped(rate));
         });
     ProgressBar::new(length).with_style(style.progress_chars("━╸─"))
 }

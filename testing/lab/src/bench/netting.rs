@@ -9,13 +9,14 @@
 
 use super::bar;
 use clap::Args;
-use kanjo::context::{Context, print_json};
-use kanjo::demo::netting::Banks;
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::on_all_cores;
-use kanjo::output::format::{bytes, per_second, seconds, us_to_ms};
-use kanjo::output::text::{Align, Table, bold, grouped};
-use kanjo::say;
+use kanjo_cli_devnet::demo::netting::Banks;
+use kanjo_cli_devnet::load::on_all_cores;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::format::{bytes, per_second, seconds, us_to_ms};
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::output::text::{Align, Table, bold, grouped};
+use kanjo_cli_kit::say;
 use kanjo_netting::gridlock::{Limits, QueuedPayment, resolve};
 use kanjo_netting::obligation::{Saving, positions};
 use kanjo_netting::round::{Message, MessageError, Phase, Round, Timeouts};

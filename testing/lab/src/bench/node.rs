@@ -1,8 +1,8 @@
 //! The single node under test, run as a child process.
 
-use kanjo::error::CliResult;
-use kanjo::external::Binary;
-use kanjo::launch::{Process, node_command};
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::process::{Process, node_command};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Regroups pre-signed payments into requests sized for a target rate.
 
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::{PreparedRequest, Source};
 use kanjo_api::frames;
+use kanjo_cli_devnet::load::{PreparedRequest, Source};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use std::collections::VecDeque;
 
 /// A queue of pre-signed payments that can be taken in requests of any size.

@@ -7,8 +7,8 @@
 //! ```
 
 use super::accounts::{VALID_FOR, Workload};
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::{PreparedRequest, Request, Source};
+use kanjo_cli_devnet::load::{PreparedRequest, Request, Source};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::now_ms;
 use kanjo_types::ChainId;
 use serde::{Deserialize, Serialize};

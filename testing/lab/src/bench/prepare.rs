@@ -4,9 +4,9 @@
 use super::accounts::{Chunk, Workload};
 use super::payment_file::{self, PaymentFile, Writer};
 use indicatif::ProgressBar;
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::{PreparedRequest, Source, cores, on_all_cores, on_threads};
 use kanjo_api::SubmitOutcome;
+use kanjo_cli_devnet::load::{PreparedRequest, Source, cores, on_all_cores, on_threads};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::Client;
 use std::path::Path;
 
@@ -26,7 +26,7 @@ pub struct PreparedPayments {
 struct MemorySource(Vec<PreparedRequest>);
 
 impl Source for MemorySource {
-    fn request(&self, position: usize) -> CliResult<Option<kanjo::load::Request<'_>>> {
+    fn request(&self, position: usize) -> CliResult<Option<kanjo_cli_devnet::load::Request<'_>>> {
         self.0.as_slice().request(position)
     }
 }

@@ -4,17 +4,18 @@
 use super::apps::{UNLIMITED_RATE, batched, pairs};
 use super::count;
 use clap::Args;
-use kanjo::context::Context;
-use kanjo::error::{CliError, CliResult};
-use kanjo::external::Binary;
-use kanjo::launch::{Binaries, Customer, DEPOSIT_TOKEN, ZoneNetwork, ZonePlan};
-use kanjo::load::{self, LoadOptions, Pace, PreparedRequest, on_all_cores};
-use kanjo::output::format::per_second;
-use kanjo::output::text::grouped;
-use kanjo::say;
 use kanjo_api::zones::OrderStatus;
+use kanjo_cli_devnet::launch::Binaries;
+use kanjo_cli_devnet::load::{self, LoadOptions, Pace, PreparedRequest, on_all_cores};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::output::format::per_second;
+use kanjo_cli_kit::output::text::grouped;
+use kanjo_cli_kit::say;
 use kanjo_client::Client;
 use kanjo_client::zones::OrderWatch;
+use kanjo_services::zone_network::{Customer, DEPOSIT_TOKEN, ZoneNetwork, ZonePlan};
 use kanjo_types::zone::order::Payee;
 use kanjo_types::{Amount, ClientId, Operation, OrderId, SignedTransaction};
 use rand_chacha::ChaCha8Rng;
@@ -205,7 +206,8 @@ fn measure(args: &ZonesArgs, network: &ZoneNetwork) -> CliResult<Results> {
     let orders_per_second = bench.throughput(&orders)?;
     bench.check_balances(&financial)?;
     let sources = ((&financial, &network.financial.genesis), (&bench.business, &zone.genesis));
-    if !kanjo_relay::check(sources.0, sources.1, &Default::default())?.ok {
+    let report = kanjo_relay::check(sources.0, sources.1, &Default::default());
+    if !report.map_err(|error| CliError::new("check", error))?.ok {
         return Err(failed("the mirrors do not agree with the zone wallets"));
     }
     let payments_per_second = per_second(plain.payments, plain.elapsed);
@@ -225,7 +227,7 @@ fn measure(args: &ZonesArgs, network: &ZoneNetwork) -> CliResult<Results> {
 /// Runs `kanjo bench zones`.
 pub fn run(ctx: &Context, args: &ZonesArgs) -> CliResult {
     let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    kanjo::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
+    kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
     // Single nodes need no sentinel.
     let sentinel = (args.nodes == 1).then(|| Binary::Kanjo.path()).transpose()?;
     let plan = ZonePlan {

@@ -1,9 +1,10 @@
 //! Steps shared by all drills: verifying the ledger, writing the report and printing the result.
 
-use kanjo::ShutdownSignal;
-use kanjo::context::{Context, print_json};
-use kanjo::error::{ALREADY_REPORTED, CliError, CliResult};
-use kanjo::external::Binary;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_client::Limits;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -43,7 +44,7 @@ pub fn finish(
     } else {
         report.print();
         if let Some(path) = path {
-            kanjo::say!("  report   {}", path.display());
+            kanjo_cli_kit::say!("  report   {}", path.display());
         }
     }
     if report.passed() {

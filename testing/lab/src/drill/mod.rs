@@ -13,8 +13,8 @@ mod shards;
 mod tamper;
 
 use clap::Subcommand;
-use kanjo::context::Context;
-use kanjo::error::CliResult;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::CliResult;
 
 /// Run load, failure and attack tests on a temporary cluster and check the results.
 #[derive(Debug, Subcommand)]

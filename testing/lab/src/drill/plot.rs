@@ -1,8 +1,8 @@
 //! SVG pictures: charts of a run, with events as vertical lines, and maps of partitions.
 
 use super::recorder::{Event, SecondStats};
-use kanjo::output::text::grouped;
 use kanjo_api::cluster::ShardsView;
+use kanjo_cli_kit::output::text::grouped;
 use kanjo_types::record::PARTITIONS;
 use std::fmt::Write as _;
 

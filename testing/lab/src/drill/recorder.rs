@@ -3,9 +3,9 @@
 use crate::bench::members::HeightPoller;
 use crate::bench::print_above_bar;
 use indicatif::ProgressBar;
-use kanjo::context::Context;
-use kanjo::load::LoadProgress;
-use kanjo::output::text::grouped;
+use kanjo_cli_devnet::load::LoadProgress;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::output::text::grouped;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

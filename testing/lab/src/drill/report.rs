@@ -5,13 +5,13 @@ use super::plot;
 use super::recorder::{Event, SecondStats};
 use super::sakura::Outage;
 use super::schedule::Schedule;
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::Outcome;
-use kanjo::output::format::{bytes, per_second, seconds, us_to_ms};
-use kanjo::output::text::{bold, green, grouped, red, utc};
-use kanjo::say;
 use kanjo_api::BlockSummary;
 use kanjo_api::cluster::TableRoots;
+use kanjo_cli_devnet::load::Outcome;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::format::{bytes, per_second, seconds, us_to_ms};
+use kanjo_cli_kit::output::text::{bold, green, grouped, red, utc};
+use kanjo_cli_kit::say;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::path::Path;
@@ -235,7 +235,7 @@ impl Report {
     fn markdown(&self, pictures: &[String]) -> String {
         let (accounts, options) = (grouped(self.schedule.accounts), self.schedule.options());
         let only = self.only.map_or_else(String::new, |only| format!(" --only {only}"));
-        let (connections, cores) = (self.connections, kanjo::load::cores());
+        let (connections, cores) = (self.connections, kanjo_cli_devnet::load::cores());
         let pace = match self.schedule.rate {
             Some(rate) => format!(
                 "The offered load was {} payments per second, so the averages show whether the\n\

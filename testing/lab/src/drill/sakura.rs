@@ -22,11 +22,11 @@ use crate::bench::members::{TestCluster, wait_until};
 use crate::bench::metrics::MetricsSample;
 use crate::bench::{bar, prepare, print_above_bar};
 use clap::{Args, ValueEnum};
-use kanjo::context::Context;
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::{self, LoadOptions, Outcome, Pace, Source};
-use kanjo::output::format::bytes;
-use kanjo::output::text::grouped;
+use kanjo_cli_devnet::load::{self, LoadOptions, Outcome, Pace, Source};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::format::bytes;
+use kanjo_cli_kit::output::text::grouped;
 use kanjo_client::{Client, Page};
 use kanjo_types::quorum::Quorum;
 use std::path::{Path, PathBuf};
@@ -108,7 +108,7 @@ pub struct SakuraArgs {
 /// Runs `kanjo drill sakura`.
 pub fn run(ctx: &Context, args: &SakuraArgs) -> CliResult {
     let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    kanjo::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
+    kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
     let top = args.data.as_deref().unwrap_or(temporary.path());
     std::fs::create_dir_all(top).map_err(|error| CliError::file(top, error))?;
     let all = args.only.map_or_else(|| vec![PassKind::Spread, PassKind::One], |only| vec![only]);

@@ -1,7 +1,7 @@
 //! The schedule of `kanjo drill sakura`: the payment rate and the timing of the outage.
 
 use clap::Args;
-use kanjo::output::text::{duration, parse_duration};
+use kanjo_cli_kit::output::text::{duration, parse_duration};
 use std::time::Duration;
 
 /// Number of accounts in the original experiment, and the length of its two-node outage in seconds.

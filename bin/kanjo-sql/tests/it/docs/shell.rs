@@ -172,6 +172,7 @@ impl Shell {
 /// Brings the binaries up to date and returns their directory.
 fn binaries_dir() -> PathBuf {
     binaries::sentinel();
+    binaries::services();
     binaries::sql();
     binaries::kanjo().parent().unwrap().to_owned()
 }

@@ -2,13 +2,13 @@
 //! commitment to each value and, later, its erasure.
 
 use crate::attributes::AttributeStore;
-use crate::commands::listing::{self, ListArgs};
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{Align, Table, bold, dim, green, red, utc};
-use crate::say;
-use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, red, utc};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use kanjo_client::AttributeOpening;
 use kanjo_types::record::auxiliary::AttributeRecord;
 use kanjo_types::record::{Record, RowKey, Table as LedgerTable};

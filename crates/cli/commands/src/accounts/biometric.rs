@@ -1,10 +1,10 @@
 //! `kanjo key from-biometric`: derives a key from biometric features and a passphrase.
 
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, note};
-use crate::say;
 use clap::Args;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, note};
+use kanjo_cli_kit::say;
 use kanjo_client::keys::{Features, KeyError, KeyFile, Sketch, SketchError};
 use kanjo_files::Readers;
 use serde::de::DeserializeOwned;

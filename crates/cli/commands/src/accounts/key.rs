@@ -1,11 +1,11 @@
 //! `kanjo key`: generates, lists, shows and exports keys.
 
 use super::biometric::{BiometricArgs, from_biometric};
-use crate::context::Context;
-use crate::error::CliResult;
-use crate::output::text::{Align, Table, bold, note};
-use crate::say;
 use clap::{Subcommand, ValueEnum};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{Align, Table, bold, note};
+use kanjo_cli_kit::say;
 use kanjo_client::keys::{KdfCost, KeyFile, Protection};
 use kanjo_custody::SigningKeyError;
 use kanjo_types::signature::KeyKind;
@@ -129,7 +129,7 @@ pub fn key(ctx: &Context, command: KeyCommand) -> CliResult {
             let public = ctx.key(&name)?.public().to_string();
             if let Some(path) = &out {
                 std::fs::write(path, format!("{public}\n"))
-                    .map_err(|error| crate::error::CliError::file(path, error))?;
+                    .map_err(|error| CliError::file(path, error))?;
             }
             ctx.output(&json!({ "public": public, "file": out }), || match &out {
                 Some(path) => say!("Public key written to {}.", path.display()),

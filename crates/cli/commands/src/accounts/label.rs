@@ -1,11 +1,11 @@
 //! Labels on the command line: an external id, a category and metadata.
 
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::text::dim;
-use crate::say;
-use crate::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
 use clap::Args;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::dim;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
 use kanjo_types::label::LabelTarget;
 use kanjo_types::{Operation, Record, UserId};
 use serde_json::json;
@@ -99,16 +99,4 @@ pub fn relabel(
         }
         say!("  {}", dim(&sent.summary()));
     })
-}
-
-/// Describes a label in one line.
-pub fn label_text(
-    external_id: Option<&String>,
-    category: Option<&String>,
-    metadata: &BTreeMap<String, String>,
-) -> String {
-    let named = [("external id", external_id), ("category", category)];
-    let named = named.into_iter().filter_map(|(name, value)| Some(format!("{name} {:?}", value?)));
-    let pairs = metadata.iter().map(|(key, value)| format!("{key:?}={value:?}"));
-    named.chain(pairs).collect::<Vec<_>>().join(", ")
 }

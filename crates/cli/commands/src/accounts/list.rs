@@ -1,11 +1,11 @@
 //! `kanjo user list` and `kanjo wallet list`.
 
-use crate::context::{Context, Session};
-use crate::error::CliResult;
-use crate::output::text::{Align, Table, dim};
-use crate::say;
 use clap::Args;
 use kanjo_api::accounts::{ACCOUNTS_PAGE_MAX, AccountQuery, LabelView, UserPage, WalletPage};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::output::text::{Align, Table, dim};
+use kanjo_cli_kit::say;
 
 /// Options that select users or wallets.
 #[derive(Debug, Args)]

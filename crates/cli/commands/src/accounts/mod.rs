@@ -1,11 +1,10 @@
-//! Commands for keys, users, wallets, attributes, quotas and key recovery.
+//! Commands for keys, users, wallets, attributes and quotas.
 
-pub(crate) mod attribute;
+pub mod attribute;
 mod biometric;
-pub(crate) mod key;
+pub mod key;
 pub(crate) mod label;
 mod list;
-pub(crate) mod quota;
-pub(crate) mod recovery;
-pub(crate) mod user;
-pub(crate) mod wallet;
+pub mod quota;
+pub mod user;
+pub mod wallet;

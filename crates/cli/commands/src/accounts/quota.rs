@@ -1,13 +1,13 @@
 //! `kanjo user quota`, `suspend` and `resume`: what operators can do about a user who overloads the
 //! ledger.
 
-use crate::args::ArgError;
-use crate::context::{Context, Session};
-use crate::error::CliResult;
-use crate::output::text::{Align, Table, bold, dim, group_digits};
-use crate::say;
-use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use clap::Args;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits};
+use kanjo_cli_kit::parse::ArgError;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use kanjo_types::money::Reason;
 use kanjo_types::quota::{QUOTA_MAX, Resource};
 use kanjo_types::{Operation, UserId};

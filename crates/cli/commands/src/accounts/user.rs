@@ -1,17 +1,19 @@
 //! `kanjo user`: register, list, show, label, change keys, limit, suspend.
 
-use crate::args::ArgError;
-use crate::commands::accounts::label::{LabelArgs, RelabelArgs, label_text, relabel};
-use crate::commands::accounts::list::{self, FilterArgs};
-use crate::commands::accounts::quota::{self, QuotaArgs, SuspensionArgs};
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::home::check_name;
-use crate::output::describe::reason_text;
-use crate::output::text::{bold, dim, utc};
-use crate::say;
-use crate::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, pick_signer, send};
+use super::label::{LabelArgs, RelabelArgs, relabel};
+use super::list::{self, FilterArgs};
+use super::quota::{self, QuotaArgs, SuspensionArgs};
 use clap::{Args, Subcommand};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::reason_text;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::home::check_name;
+use kanjo_cli_kit::output::text::{bold, dim, label_text, utc};
+use kanjo_cli_kit::parse::ArgError;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{
+    AuthoredOperations, SendOutcome, SignArgs, access_of, pick_signer, send,
+};
 use kanjo_types::label::LabelTarget;
 use kanjo_types::record::Record;
 use kanjo_types::{Access, Operation, UserId, WalletId};
@@ -31,6 +33,7 @@ pub enum UserCommand {
         /// Only those that this user has registered.
         #[arg(long, value_name = "USER")]
         sponsor: Option<String>,
+        /// Which ones to list.
         #[command(flatten)]
         filter: FilterArgs,
     },
@@ -47,6 +50,7 @@ pub enum UserCommand {
     Label {
         /// User id or local name.
         user: String,
+        /// The changes to the label.
         #[command(flatten)]
         label: RelabelArgs,
     },

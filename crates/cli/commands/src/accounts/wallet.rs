@@ -1,17 +1,19 @@
 //! `kanjo wallet`: open, list, show, history, watch, label, close.
 
-use crate::commands::accounts::label::{LabelArgs, RelabelArgs, label_text, relabel};
-use crate::commands::accounts::list::{self, FilterArgs};
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::home::check_name;
-use crate::output::describe::direction_text;
-use crate::output::text::{Align, Table, bold, dim, group_digits, short, utc};
-use crate::say;
-use crate::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, send, send_cosigned};
+use super::label::{LabelArgs, RelabelArgs, relabel};
+use super::list::{self, FilterArgs};
 use clap::{Args, Subcommand};
 use kanjo_api::journal::AccountKind;
 use kanjo_api::{BalanceView, HistoryPage, RecordView, TermsView, TokenView, WalletView};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::direction_text;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::home::check_name;
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits, label_text, short, utc};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{
+    AuthoredOperations, SendOutcome, SignArgs, access_of, send, send_cosigned,
+};
 use kanjo_client::Page;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::record::{Record, WalletStateRecord};
@@ -32,6 +34,7 @@ pub enum WalletCommand {
         /// Only those of this user.
         #[arg(long, value_name = "USER")]
         owner: Option<String>,
+        /// Which ones to list.
         #[command(flatten)]
         filter: FilterArgs,
     },
@@ -58,6 +61,7 @@ pub enum WalletCommand {
     Label {
         /// Wallet id or local name.
         wallet: String,
+        /// The changes to the label.
         #[command(flatten)]
         label: RelabelArgs,
     },
@@ -66,6 +70,7 @@ pub enum WalletCommand {
     Close {
         /// Wallet id or local name.
         wallet: String,
+        /// How the transaction is signed.
         #[command(flatten)]
         sign: SignArgs,
     },

@@ -1,10 +1,10 @@
 //! Addresses, function signatures and arguments as the command line takes them.
 
-use crate::context::Session;
-use crate::error::{CliError, CliResult};
 use alloy_dyn_abi::{DynSolType, DynSolValue, JsonAbiExt as _, Specifier as _};
 use alloy_json_abi::{Function, Param};
 use alloy_primitives::hex;
+use kanjo_cli_kit::context::Session;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_evm::to_alloy;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Address, WalletId};

@@ -2,19 +2,19 @@
 
 mod abi;
 
-use crate::commands::accounts::wallet;
-use crate::commands::zone::print_sent;
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim, grouped};
-use crate::say;
-use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use crate::accounts::wallet;
+use crate::ethereum::ethereum_error;
 use alloy_dyn_abi::FunctionExt as _;
 use alloy_json_abi::Function;
 use alloy_primitives::{Bytes, hex};
 use clap::{Args, Subcommand};
-use kanjo_bridge::EthereumClient;
-use kanjo_bridge::contracts::revert_text;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, dim, grouped};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, print_sent, send_cosigned};
+use kanjo_ethereum::EthereumClient;
+use kanjo_ethereum::contracts::revert_text;
 use kanjo_types::contract::{ContractOperation, EvmReceiptRecord};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Address, Hash, ResultCode, WalletId};
@@ -38,6 +38,7 @@ pub enum ContractCommand {
         /// Its arguments.
         #[arg(allow_negative_numbers = true)]
         arguments: Vec<String>,
+        /// The wallet that sends the transaction.
         #[command(flatten)]
         sender: SenderArgs,
     },
@@ -45,8 +46,10 @@ pub enum ContractCommand {
     #[command(after_help = "Example:\n  \
         kanjo contract send JPY 'transfer(address,uint256)' bob 500 --from alice")]
     Send {
+        /// The contract, the function and its arguments.
         #[command(flatten)]
         call: CallArgs,
+        /// The wallet that sends the transaction.
         #[command(flatten)]
         sender: SenderArgs,
     },
@@ -55,6 +58,7 @@ pub enum ContractCommand {
         after_help = "Example:\n  kanjo contract call JPY 'balanceOf(address)(uint256)' alice"
     )]
     Call {
+        /// The contract, the function and its arguments.
         #[command(flatten)]
         call: CallArgs,
         /// The caller: a wallet or an address.
@@ -88,6 +92,7 @@ pub enum ContractCommand {
         /// The user who signs [default: an operator].
         #[arg(long = "as", value_name = "USER")]
         signer: Option<String>,
+        /// How the transaction is signed.
         #[command(flatten)]
         sign: SignArgs,
     },
@@ -176,7 +181,8 @@ pub fn contract(ctx: &Context, command: &ContractCommand) -> CliResult {
     }
 }
 
-pub(crate) fn not_ethereum(key: &str) -> CliError {
+/// Returns the error for a key that has no Ethereum address, because it is not secp256k1.
+pub fn not_ethereum(key: &str) -> CliError {
     let error = CliError::new("key", format!("'{key}' is not a secp256k1 key"));
     error.hint("create one: kanjo key new NAME --kind secp256k1")
 }
@@ -255,7 +261,10 @@ fn transact(
     };
     // The transaction has succeeded, so this must not look like a reason to repeat it.
     let receipt = receipt(session, id.0).inspect_err(|error| {
-        crate::output::text::note(&format!("warning: cannot read the receipt: {}", error.message));
+        kanjo_cli_kit::output::text::note(&format!(
+            "warning: cannot read the receipt: {}",
+            error.message
+        ));
     });
     let address = receipt.iter().flat_map(|it| &it.calls).find_map(|call| call.created);
     ctx.output(
@@ -272,10 +281,8 @@ fn simulate(ctx: &Context, args: &CallArgs, from: Option<&str>) -> CliResult {
     let (to, input, function) = args.resolve(&session)?;
     let from = from.map(|from| abi::resolve(&session, from)).transpose()?;
     let request = |method, params| {
-        CliResult::<Bytes>::Ok(EthereumClient::result_of(
-            method,
-            &session.client.ethereum(method, &params)?,
-        )?)
+        let response = session.client.ethereum(method, &params)?;
+        EthereumClient::result_of::<Bytes>(method, &response).map_err(ethereum_error)
     };
     let output =
         request("eth_call", json!([{ "from": from, "to": to, "data": Bytes::from(input) }]))?;

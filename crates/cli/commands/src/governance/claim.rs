@@ -1,14 +1,14 @@
 //! `kanjo claim`: lists and settles the debts that reversals left on wallets.
 
-use crate::commands::accounts::wallet;
-use crate::commands::listing::{self, ListArgs};
-use crate::context::Context;
-use crate::error::CliResult;
-use crate::output::describe::Labels;
-use crate::output::text::{Align, Table, bold, dim};
-use crate::say;
-use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use crate::accounts::wallet;
+use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use kanjo_types::record::auxiliary::ClaimRecord;
 use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
 use kanjo_types::{Amount, ClaimId, Operation};

@@ -1,12 +1,12 @@
 //! `kanjo freeze` and `kanjo unfreeze`: block and unblock payments of a wallet, user or token.
 
-use crate::approvals::{ProposalArgs, order};
-use crate::commands::listing::{self, ListArgs};
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::describe::{Labels, direction_text, target_text};
-use crate::output::text::{Align, Table, TimeArg, bold, parse_when, utc};
+use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
+use kanjo_cli_kit::approvals::{ProposalArgs, order};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::{Labels, direction_text, target_text};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{Align, Table, TimeArg, bold, parse_when, utc};
 use kanjo_client::now_ms;
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
 use kanjo_types::record::{Record, Table as LedgerTable};

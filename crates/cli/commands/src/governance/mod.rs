@@ -1,6 +1,7 @@
-//! Administrative commands: proposals, freezes, reversals and claims.
+//! Administrative commands: proposals, freezes, reversals, claims and key recovery.
 
-pub(crate) mod claim;
-pub(crate) mod freeze;
-pub(crate) mod proposal;
-pub(crate) mod reverse;
+pub mod claim;
+pub mod freeze;
+pub mod proposal;
+pub mod recovery;
+pub mod reverse;

@@ -1,16 +1,16 @@
 //! `kanjo action`: administrative actions and their maker-checker approval by role holders.
 
-use crate::approvals::{
+use crate::listing::{self, ListArgs};
+use clap::{Args, Subcommand};
+use kanjo_cli_kit::approvals::{
     ActionOutcome, ApprovalArgs, ProposalArgs, advance_proposal, fetch_action, holders_of,
     meets_threshold, order, print_action_status, status_label,
 };
-use crate::commands::listing::{self, ListArgs};
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::describe::{Labels, action_text};
-use crate::output::text::{Align, Table, bold, clipped, dim};
-use crate::say;
-use clap::{Args, Subcommand};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::{Labels, action_text};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{Align, Table, bold, clipped, dim};
+use kanjo_cli_kit::say;
 use kanjo_types::money::{AdminAction, ReversalEvidence};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{Record, Table as LedgerTable};
@@ -23,6 +23,7 @@ pub enum ActionCommand {
     /// List the actions concerning a token or a user, newest first.
     #[command(after_help = "Example:\n  kanjo action list GBP\n  kanjo action list GBP --open")]
     List {
+        /// Which ones to list.
         #[command(flatten)]
         list: ListArgs,
         /// Only list actions that have been neither executed nor rejected.

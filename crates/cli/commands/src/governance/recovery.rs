@@ -1,17 +1,18 @@
 //! `kanjo recovery`: social key recovery. Guardians assign new keys to a user who lost theirs,
 //! after a delay during which the user can veto the change.
 
-use super::user::{KeysArgs, access};
-use crate::approvals::{ApprovalArgs, ProposalArgs, fetch_action, order};
-use crate::args::{HoldersArg, millis, parse_holders};
-use crate::commands::governance::proposal::{approve, finish, reject_as};
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::describe::{Labels, holders_text};
-use crate::output::text::{bold, dim, duration, parse_duration};
-use crate::say;
-use crate::submit::{SendOutcome, SignArgs, send_cosigned};
+use super::proposal::{approve, finish, reject_as};
+use crate::accounts::user::{KeysArgs, access};
 use clap::{Args, Subcommand};
+use kanjo_cli_kit::approvals::{ApprovalArgs, ProposalArgs, fetch_action, order};
+use kanjo_cli_kit::args::{HoldersArg, parse_holders};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::describe::{Labels, holders_text};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, dim, duration, parse_duration};
+use kanjo_cli_kit::parse::millis;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, send_cosigned};
 use kanjo_types::Operation;
 use kanjo_types::money::{AdminAction, Role};
 use serde_json::json;

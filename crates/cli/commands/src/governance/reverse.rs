@@ -1,12 +1,12 @@
 //! `kanjo reverse`: reverses payments, if the token's policy permits it.
 
-use crate::approvals::{ProposalArgs, order};
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::describe::Labels;
-use crate::output::text::bold;
-use crate::say;
 use clap::Args;
+use kanjo_cli_kit::approvals::{ProposalArgs, order};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::bold;
+use kanjo_cli_kit::say;
 use kanjo_client::Subject;
 use kanjo_types::money::AdminAction;
 use kanjo_types::record::auxiliary::{ActionStatus, ClaimRecord, ReversalRecord};

@@ -1,12 +1,12 @@
 //! `kanjo block`: lists recent blocks and shows single blocks.
 
 use super::chain_graph::{ChainGraph, starts};
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{Align, Table, bold, dim, group_digits, grouped, utc};
-use crate::say;
 use clap::Subcommand;
 use kanjo_api::{BlockPage, BlockSummary, TokenView};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits, grouped, utc};
+use kanjo_cli_kit::say;
 use kanjo_client::{Client, Page};
 use kanjo_types::block::TokenAmount;
 

@@ -1,10 +1,8 @@
-//! Commands that read and verify a ledger.
+//! Commands that read a ledger and check its proofs.
 
-pub(crate) mod block;
+pub mod block;
 mod chain_graph;
-pub(crate) mod proof;
-pub(crate) mod statement;
-pub(crate) mod status;
+pub mod proof;
+pub mod statement;
+pub mod status;
 mod subject;
-pub(crate) mod tx;
-pub(crate) mod verify;

@@ -1,14 +1,14 @@
 //! `kanjo proof`: fetches proofs from a node and verifies them offline against a genesis file.
 
 use super::subject::{Names, genesis_token, parse_subject, parse_table, row_key};
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::files::{DOCUMENT_BYTES_MAX, read_text};
-use crate::output::text::{bold, dim, green, group_digits};
-use crate::say;
-use crate::trust::{TrustArgs, link_to, parse_trusted_header, proof_error};
 use clap::{Args, Subcommand};
 use kanjo_api::zones::Order;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::{DOCUMENT_BYTES_MAX, read_genesis, read_text};
+use kanjo_cli_kit::output::text::{bold, dim, green, group_digits};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::trust::{TrustArgs, link_to, parse_trusted_header, proof_error};
 use kanjo_proof::statement::{Fact, Statement};
 use kanjo_proof::{ProofFile, Subject, TrustPolicy, TrustedHeader};
 use kanjo_types::money::Leg;
@@ -32,6 +32,7 @@ pub enum ProofCommand {
         /// Prove only the balances from this token number on.
         #[arg(long, value_name = "N", default_value_t = 0)]
         from_token: u32,
+        /// Where the proof is written.
         #[command(flatten)]
         out: OutputArgs,
     },
@@ -46,6 +47,7 @@ pub enum ProofCommand {
         /// Prove this earlier version of the balance.
         #[arg(long, value_name = "N")]
         version: Option<u64>,
+        /// Where the proof is written.
         #[command(flatten)]
         out: OutputArgs,
     },
@@ -54,6 +56,7 @@ pub enum ProofCommand {
     User {
         /// User id or local name.
         user: String,
+        /// Where the proof is written.
         #[command(flatten)]
         out: OutputArgs,
     },
@@ -62,6 +65,7 @@ pub enum ProofCommand {
     Token {
         /// Token symbol or number.
         token: String,
+        /// Where the proof is written.
         #[command(flatten)]
         out: OutputArgs,
     },
@@ -70,6 +74,7 @@ pub enum ProofCommand {
     Tx {
         /// Transaction id.
         id: TransactionId,
+        /// Where the proof is written.
         #[command(flatten)]
         out: OutputArgs,
     },
@@ -78,6 +83,7 @@ pub enum ProofCommand {
     Block {
         /// Block height.
         height: u64,
+        /// Where the proof is written.
         #[command(flatten)]
         out: OutputArgs,
     },
@@ -89,6 +95,7 @@ pub enum ProofCommand {
         from: u64,
         /// The later height.
         to: u64,
+        /// Where the proof is written.
         #[command(flatten)]
         out: OutputArgs,
     },
@@ -106,6 +113,7 @@ pub enum ProofCommand {
         table: Table,
         /// Key of the row.
         key: String,
+        /// Where the proof is written.
         #[command(flatten)]
         out: OutputArgs,
     },
@@ -119,6 +127,7 @@ pub enum ProofCommand {
         /// Token symbol or number.
         #[arg(long, value_name = "SYMBOL")]
         token: String,
+        /// Where the proof is written.
         #[command(flatten)]
         out: OutputArgs,
     },
@@ -202,7 +211,7 @@ pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
     });
     let verified = verified.transpose()?;
     let Some(path) = &args.out else {
-        crate::output::text::line(text.trim_end());
+        kanjo_cli_kit::output::text::line(text.trim_end());
         return Ok(());
     };
     write_proof(ctx, path, &text, verified)
@@ -288,16 +297,6 @@ fn fetch<'a>(
     Ok((text?, subject, out))
 }
 
-/// Reads and validates a genesis file.
-pub fn read_genesis(path: &Path) -> CliResult<Genesis> {
-    kanjo_node::persist::data::read_genesis(path).map_err(|error| {
-        CliError::new("genesis", error).hint(
-            "use genesis.json from the data directory of a node you trust, or fetch it \
-                with 'kanjo genesis --out FILE'",
-        )
-    })
-}
-
 fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
     let proof = read_proof(&args.file)?;
     let genesis = read_genesis(&args.genesis)?;
@@ -321,7 +320,7 @@ fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
 }
 
 /// Returns the order in a proven packet or receipt, if it holds one.
-pub(crate) fn proven_order(statement: &Statement) -> Option<Order> {
+pub fn proven_order(statement: &Statement) -> Option<Order> {
     match &statement.fact {
         Fact::State { record } | Fact::Version { record, .. } => Order::of(record),
         _ => None,

@@ -2,19 +2,19 @@
 //!
 //! A statement is computed from proofs alone, so a node can neither omit nor invent an entry.
 
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{
-    Align, Table, bold, dim, green, group_digits, grouped, line, note, short, utc, write_file,
-};
-use crate::proven::untrusted;
-use crate::say;
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use kanjo_api::TokenRef;
 use kanjo_api::journal::{JournalEntry, Period, Statement, TokenUnit};
 use kanjo_bank_files::iso20022::{MessageHeader, camt};
 use kanjo_bank_files::{WriteError, zengin};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{
+    Align, Table, bold, dim, green, group_digits, grouped, line, note, short, utc, write_file,
+};
+use kanjo_cli_kit::proven::untrusted;
+use kanjo_cli_kit::say;
 use kanjo_proof::light_client::VerifiedHeader;
 use kanjo_proof::{Fact, Proof, ProofFile, Subject, VerifiedStatement};
 use kanjo_types::journal::Side;

@@ -1,11 +1,12 @@
 //! `kanjo status`, `kanjo alerts` and `kanjo genesis`: show a node's state and fetch its genesis.
 
-use crate::commands::operate::clock::print_health;
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim, green, grouped, red, utc};
-use crate::say;
 use clap::Args;
+use kanjo_api::health::{ClockStatus, Problem};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red, utc};
+use kanjo_cli_kit::say;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -74,7 +75,7 @@ pub fn genesis(ctx: &Context, args: &GenesisArgs) -> CliResult {
     let genesis = ctx.client()?.genesis()?;
     let chain = genesis.chain_id();
     let Some(path) = &args.out else {
-        crate::context::print_json(&genesis);
+        print_json(&genesis);
         return Ok(());
     };
     let text =
@@ -85,4 +86,15 @@ pub fn genesis(ctx: &Context, args: &GenesisArgs) -> CliResult {
         say!("  chain  {chain}");
         say!("{}", dim("Check the chain id against one from a source you trust."));
     })
+}
+
+/// Prints a node's readiness and clock, with labels padded to `width`.
+pub fn print_health(not_ready: Option<&Problem>, clock: &ClockStatus, width: usize) {
+    let ready = not_ready.map_or_else(|| green("yes"), |it| red(&format!("no: {}", it.message)));
+    say!("  {:width$}{ready}", "ready");
+    say!("  {:width$}{}", "clock", utc(clock.time_ms));
+    if let Some(alert) = &clock.alert {
+        say!("  {:width$}{}", "", red(&alert.message));
+        say!("  {:width$}the system clock shows {}", "", utc(clock.system_time_ms));
+    }
 }

@@ -1,9 +1,10 @@
 //! The command-line forms of row keys and of a proof's expected subject.
 
-use crate::args::{ArgError, parse_role};
-use crate::error::{CliError, CliResult};
-use crate::home::AddressBook;
 use kanjo_api::journal::Period;
+use kanjo_cli_kit::args::parse_role;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::home::AddressBook;
+use kanjo_cli_kit::parse::ArgError;
 use kanjo_proof::Subject;
 use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
 use kanjo_types::label::LabelSubject;

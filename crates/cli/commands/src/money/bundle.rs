@@ -1,21 +1,21 @@
 //! `kanjo bundle`: atomic payments between several parties. The parties either all sign one file
 //! offline, or agree one by one on the ledger.
 
-use crate::args::{ConditionArg, LegArg, millis, parse_condition, parse_leg};
-use crate::commands::accounts::wallet;
-use crate::commands::inspect::tx::{sign_file, submit_file};
-use crate::commands::listing::{self, ListArgs};
-use crate::context::{Context, Session};
-use crate::draft;
-use crate::error::{CliError, CliResult};
-use crate::output::describe::{Labels, condition_text, describe, leg_text};
-use crate::output::text::{Align, Table, bold, dim, parse_duration, utc};
-use crate::say;
-use crate::submit::{
+use super::tx::{sign_file, submit_file};
+use crate::accounts::wallet;
+use crate::listing::{self, ListArgs};
+use clap::{Args, Subcommand};
+use kanjo_cli_kit::args::{ConditionArg, LegArg, parse_condition, parse_leg};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::{Labels, condition_text, describe, leg_text};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, parse_duration, utc};
+use kanjo_cli_kit::parse::millis;
+use kanjo_cli_kit::submit::{
     DRAFT_VALID_FOR, SendOutcome, SignArgs, cosigning, fit_validity, operation_number, pick_signer,
     send_cosigned, with_parties,
 };
-use clap::{Args, Subcommand};
+use kanjo_cli_kit::{draft, say};
 use kanjo_client::now_ms;
 use kanjo_types::money::{Condition, Leg};
 use kanjo_types::record::auxiliary::{BundleRecord, BundleStatus};

@@ -1,12 +1,13 @@
 //! The due dates of a schedule as a person states them: a first date, an interval and a time zone.
 
-use crate::args::{ArgError, parse_recurrence};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{TimeArg, parse_when};
 use clap::Args;
 use jiff::civil::DateTime;
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{Offset, TimeZone};
+use kanjo_cli_kit::args::parse_recurrence;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{TimeArg, parse_when};
+use kanjo_cli_kit::parse::ArgError;
 use kanjo_types::money::{CalendarUnit, Recurrence};
 
 const DAY_MS: u64 = 86_400_000;

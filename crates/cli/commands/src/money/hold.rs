@@ -1,17 +1,17 @@
 //! `kanjo pending`: two-phase payments.
 
-use crate::args::{LegArg, millis, parse_leg};
-use crate::commands::accounts::label::LabelArgs;
-use crate::commands::accounts::wallet;
-use crate::commands::listing::{self, ListArgs};
-use crate::commands::parse_amount;
-use crate::context::{Context, Session};
-use crate::error::CliResult;
-use crate::output::describe::Labels;
-use crate::output::text::{Align, Table, bold, dim, parse_duration, utc};
-use crate::say;
-use crate::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
+use crate::accounts::label::LabelArgs;
+use crate::accounts::wallet;
+use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
+use kanjo_cli_kit::args::{LegArg, parse_leg};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, parse_duration, utc};
+use kanjo_cli_kit::parse::{millis, parse_amount};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
 use kanjo_client::now_ms;
 use kanjo_types::money::Leg;
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};

@@ -1,13 +1,14 @@
 //! `kanjo interest`: pays interest on wallet balances.
 
-use crate::args::{ArgError, parse_rate};
-use crate::commands::accounts::wallet;
-use crate::context::Context;
-use crate::error::CliResult;
-use crate::output::text::{bold, dim};
-use crate::say;
-use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use crate::accounts::wallet;
 use clap::{Args, Subcommand};
+use kanjo_cli_kit::args::parse_rate;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::output::text::{bold, dim};
+use kanjo_cli_kit::parse::ArgError;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use kanjo_types::Operation;
 use kanjo_types::money::Role;
 use serde_json::json;

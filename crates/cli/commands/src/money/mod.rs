@@ -1,12 +1,13 @@
-//! Commands that define tokens and move money.
+//! Commands that define tokens, move money, and draft and show transactions.
 
-pub(crate) mod bundle;
+pub mod bundle;
 mod calendar;
-pub(crate) mod interest;
-pub(crate) mod pay;
-pub(crate) mod pending;
-pub(crate) mod refund;
-pub(crate) mod schedule;
-pub(crate) mod terms;
-pub(crate) mod token;
-pub(crate) mod token_rules;
+pub mod hold;
+pub mod interest;
+pub mod pay;
+pub mod refund;
+pub mod schedule;
+pub mod terms;
+pub mod token;
+mod token_rules;
+pub mod tx;

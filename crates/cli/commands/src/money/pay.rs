@@ -1,16 +1,16 @@
 //! `kanjo pay`: transfers tokens between two wallets, optionally under conditions.
 
-use crate::args::{ConditionArg, parse_condition};
-use crate::commands::accounts::label::LabelArgs;
-use crate::commands::accounts::wallet;
-use crate::commands::money::token::parse_amount;
-use crate::context::{Context, Session};
-use crate::error::CliResult;
-use crate::output::text::{TimeArg, bold, dim, group_digits, parse_when};
-use crate::say;
-use crate::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, send};
+use crate::accounts::label::LabelArgs;
+use crate::accounts::wallet;
 use clap::Args;
 use kanjo_api::TokenView;
+use kanjo_cli_kit::args::{ConditionArg, parse_condition};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::output::text::{TimeArg, bold, dim, group_digits, parse_when};
+use kanjo_cli_kit::parse::parse_amount;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{AuthoredOperations, SendOutcome, SignArgs, access_of, send};
 use kanjo_client::now_ms;
 use kanjo_types::money::Condition;
 use kanjo_types::{Amount, Hash, Operation, WalletId};

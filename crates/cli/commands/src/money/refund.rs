@@ -1,15 +1,15 @@
 //! `kanjo refund`: returns all or part of a payment to its payer.
 
-use crate::commands::accounts::label::LabelArgs;
-use crate::commands::accounts::wallet;
-use crate::commands::parse_amount;
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::describe::Labels;
-use crate::output::text::{bold, dim};
-use crate::say;
-use crate::submit::{SendOutcome, SignArgs, send_cosigned};
+use crate::accounts::label::LabelArgs;
+use crate::accounts::wallet;
 use clap::Args;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, dim};
+use kanjo_cli_kit::parse::parse_amount;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, send_cosigned};
 use kanjo_types::{Amount, Operation};
 use serde_json::json;
 
@@ -43,7 +43,9 @@ pub fn refund(ctx: &Context, args: &RefundArgs) -> CliResult {
         .iter()
         .any(|it| it.eq_ignore_ascii_case(&args.payment))
     {
-        return Err(crate::proven::untrusted(format!("the node returned another payment, {id}")));
+        return Err(kanjo_cli_kit::proven::untrusted(format!(
+            "the node returned another payment, {id}"
+        )));
     }
     let evidence =
         paid.evidence.as_ref().and_then(|hex| hex::decode(hex).ok()).ok_or_else(|| {

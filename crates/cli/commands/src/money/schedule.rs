@@ -2,18 +2,18 @@
 //! netting of those that are queued for lack of funds.
 
 use super::calendar::CalendarArgs;
-use crate::args::parse_on_insufficient_funds;
-use crate::commands::accounts::label::LabelArgs;
-use crate::commands::accounts::{quota, wallet};
-use crate::commands::listing::{self, ListArgs};
-use crate::commands::parse_amount;
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::describe::{Labels, insufficient_funds_text, operation_text, recurrence_text};
-use crate::output::text::{Align, Table, bold, dim, utc};
-use crate::say;
-use crate::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
+use crate::accounts::label::LabelArgs;
+use crate::accounts::{quota, wallet};
+use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
+use kanjo_cli_kit::args::parse_on_insufficient_funds;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::{Labels, insufficient_funds_text, operation_text, recurrence_text};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, utc};
+use kanjo_cli_kit::parse::parse_amount;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, operation_number, pick_signer, send_cosigned};
 use kanjo_client::{Subject, now_ms};
 use kanjo_types::money::{CANCELLED_SCHEDULES_MAX, OnInsufficientFunds};
 use kanjo_types::netting::NETTED_MAX;

@@ -1,14 +1,14 @@
 //! `kanjo terms`: the per-wallet settings that a token's approver controls.
 
-use crate::approvals::{ProposalArgs, order};
-use crate::args::parse_amount_or_zero;
-use crate::commands::listing::{self, ListArgs};
-use crate::context::{Context, Session};
-use crate::error::CliResult;
-use crate::output::describe::Labels;
-use crate::output::text::{Align, Table, bold};
-use crate::say;
+use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
+use kanjo_cli_kit::approvals::{ProposalArgs, order};
+use kanjo_cli_kit::args::parse_amount_or_zero;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::output::text::{Align, Table, bold};
+use kanjo_cli_kit::say;
 use kanjo_types::money::AdminAction;
 use kanjo_types::record::auxiliary::TermsRecord;
 use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
@@ -147,7 +147,7 @@ fn show(ctx: &Context, wallet: &str, token: &str) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(token)?;
     let wallet = session.book.wallet(wallet)?;
-    crate::commands::accounts::wallet::find(&session, wallet)?;
+    crate::accounts::wallet::find(&session, wallet)?;
     let terms = current_terms(&session, wallet, token.id)?;
     let labels = Labels::of(&session);
     ctx.output(&json!({ "wallet": wallet, "token": token.id, "terms": terms }), || {

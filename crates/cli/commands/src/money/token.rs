@@ -1,17 +1,18 @@
-//! `kanjo token`: create, list, issue, redeem; policy and roles are in [`super::token_rules`].
+//! `kanjo token`: create, list, issue, redeem; policy and roles are in `token_rules`.
 
 use super::token_rules::{PolicyCommand, RoleCommand, policy, role, show_rules};
-use crate::approvals::{ProposalArgs, order};
-use crate::args::{GrantArg, millis, parse_grant, resolve_grants};
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::describe::Labels;
-use crate::output::policy::PolicyArgs;
-use crate::output::text::{Align, Table, bold, dim, group_digits, parse_duration};
-use crate::say;
-use crate::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use clap::{Args, Subcommand};
 use kanjo_api::TokenView;
+use kanjo_cli_kit::approvals::{ProposalArgs, order};
+use kanjo_cli_kit::args::{GrantArg, parse_grant, resolve_grants};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits, parse_duration};
+use kanjo_cli_kit::parse::{millis, parse_amount};
+use kanjo_cli_kit::policy::PolicyArgs;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use kanjo_types::money::{AdminAction, Role};
 use kanjo_types::policy::Policy;
 use kanjo_types::{Amount, Operation, UserId};
@@ -265,27 +266,4 @@ fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
         }
         say!("  {}", dim(&sent.summary()));
     })
-}
-
-/// Parses a positive amount given in tokens.
-pub fn parse_amount(text: &str, decimals: u8) -> CliResult<Amount> {
-    let amount = Amount::parse_decimal(text, decimals)
-        .map_err(|error| CliError::new("bad_amount", error))?;
-    if amount == Amount::ZERO {
-        return Err(CliError::new("zero_amount", "the amount must be greater than zero"));
-    }
-    Ok(amount)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn amounts_are_read_in_whole_tokens() {
-        assert_eq!(parse_amount("12.50", 6).expect("fine"), Amount(12_500_000));
-        assert_eq!(parse_amount("1.5", 0).expect_err("too precise").code, "bad_amount");
-        assert_eq!(parse_amount("0.00", 2).expect_err("zero").code, "zero_amount");
-        assert!(parse_amount("1e9", 2).is_err());
-    }
 }

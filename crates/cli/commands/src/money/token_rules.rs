@@ -1,15 +1,15 @@
 //! `kanjo token policy` and `kanjo token role`, and the display of a token's rules.
 
-use crate::approvals::{ProposalArgs, order};
-use crate::args::{GrantArg, parse_grant};
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::describe::{Labels, direction_text, grant_text, holders_text};
-use crate::output::policy::{PolicyArgs, PolicyPart, policy_lines};
-use crate::output::text::{bold, utc};
-use crate::say;
 use clap::{Args, Subcommand};
 use kanjo_api::TokenView;
+use kanjo_cli_kit::approvals::{ProposalArgs, order};
+use kanjo_cli_kit::args::{GrantArg, parse_grant};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::{Labels, direction_text, grant_text, holders_text};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, utc};
+use kanjo_cli_kit::policy::{PolicyArgs, PolicyPart, policy_lines};
+use kanjo_cli_kit::say;
 use kanjo_client::now_ms;
 use kanjo_types::money::AdminAction;
 use kanjo_types::policy::Policy;

@@ -1,19 +1,20 @@
 //! `kanjo tx`: shows transactions, and collects several signatures in a draft file.
 
-use crate::commands::money::pay::{PaymentArgs, pay_with};
-use crate::context::Context;
-use crate::draft;
-use crate::error::{CliError, CliResult};
-use crate::home::AddressBook;
-use crate::output::describe::{Labels, describe, operation_text};
-use crate::output::text::{bold, dim, green, parse_duration, red, utc};
-use crate::proven::ProvenRecords;
-use crate::say;
-use crate::submit::{DRAFT_VALID_FOR, SignArgs, fit_validity, sign_locally, submit_tracked};
+use super::pay::{PaymentArgs, pay_with};
 use clap::{Args, Subcommand};
-use kanjo_api::submit::{ItemKind, created};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::describe::{Labels, describe, operation_text};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::home::AddressBook;
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::output::text::{bold, dim, green, parse_duration, red, utc};
+use kanjo_cli_kit::proven::ProvenRecords;
+use kanjo_cli_kit::submit::{
+    DRAFT_VALID_FOR, SignArgs, fit_validity, orders_of, sign_locally, submit_tracked,
+};
+use kanjo_cli_kit::{draft, say};
 use kanjo_client::Cosigning;
-use kanjo_types::{TransactionBody, TransactionId};
+use kanjo_types::TransactionId;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -96,7 +97,7 @@ pub fn tx(ctx: &Context, command: TxCommand) -> CliResult {
         TxCommand::Review { file } => review(ctx, &file),
         TxCommand::Sign { file, keys } => sign_file(ctx, &file, &keys, ["tx sign", "tx submit"]),
         TxCommand::Export { file } => {
-            crate::context::print_json(&draft::read(&file)?.finish()?);
+            print_json(&draft::read(&file)?.finish()?);
             Ok(())
         }
         TxCommand::Submit { file } => submit_file(ctx, &file),
@@ -124,12 +125,6 @@ pub fn submit_file(ctx: &Context, file: &Path) -> CliResult {
         say!("  {}", dim(&sent.summary()));
         orders.iter().for_each(|id| ctx.suggest(&format!("zone order {id} --until delivered")));
     })
-}
-
-/// Returns the ids of the orders that `body` places as transaction `id`.
-pub fn orders_of(body: &TransactionBody, id: TransactionId) -> Vec<String> {
-    let orders = created(body, id).into_iter().filter(|item| item.kind == ItemKind::Order);
-    orders.map(|item| item.id).collect()
 }
 
 /// Prints what a draft does, unless the output is JSON, and returns the same as one line per

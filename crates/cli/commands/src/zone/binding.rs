@@ -1,16 +1,16 @@
 //! `kanjo zone bind`, `charge` and `recall`: a holder's commands in the financial zone.
 
-use super::{find_zone, print_sent, refuse_mirror, with_hint};
-use crate::commands::accounts::wallet;
-use crate::commands::parse_amount;
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::describe::Labels;
-use crate::output::text::{note, parse_duration};
-use crate::submit::{SendOutcome, SignArgs, send_cosigned};
+use super::{find_zone, refuse_mirror, with_hint};
+use crate::accounts::wallet;
 use clap::Args;
 use kanjo_api::TokenView;
 use kanjo_api::zones::BindingView;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{note, parse_duration};
+use kanjo_cli_kit::parse::parse_amount;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, print_sent, send_cosigned};
 use kanjo_client::zones::ZonePair;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::zone::client::{ClientRecord, ClientStatus};

@@ -5,40 +5,31 @@
 //! comes from a proof, never from a plain response.
 
 mod binding;
-mod check;
-mod demo;
-mod dev;
 mod order;
 mod pay;
 mod registration;
 mod show;
 
-use crate::commands::listing::unexpected_record;
-use crate::connect::Connection;
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim};
-use crate::proven::untrusted;
-use crate::say;
-use crate::submit::SendOutcome;
+use crate::listing::unexpected_record;
 use clap::Subcommand;
 use kanjo_api::TokenView;
+use kanjo_cli_kit::connect::Connection;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::{Binary, ExternalArgs};
+use kanjo_cli_kit::proven::untrusted;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::zone::binding::MirrorTokenRecord;
 use kanjo_types::zone::client::ClientRecord;
 use kanjo_types::{ChainId, ClientId, Record};
-use serde_json::Value;
 
 /// Zone commands.
 #[derive(Debug, Subcommand)]
 pub enum ZoneCommand {
     /// Follow one deposit through two zones and back, in seconds, and prove the result.
-    #[command(after_help = "Example:\n  kanjo zone demo\n  kanjo zone demo --json\n\n\
-        Runs two ledgers, a relayer, a bank link and a core bank in a temporary directory. Exits\n\
-        with 0 if all checks pass.")]
-    Demo,
+    Demo(ExternalArgs),
     /// Run a financial zone, two business zones, relayers and a bank on this machine.
-    Dev(dev::DevArgs),
+    Dev(ExternalArgs),
     /// Give the ledger at --node a local name, which --node then accepts.
     Connect(show::ConnectArgs),
     /// List the zones that this ledger has registered.
@@ -69,14 +60,15 @@ pub enum ZoneCommand {
     /// Show or follow a payment: accepted, settled, and then delivered or returned.
     Order(order::OrderArgs),
     /// Prove that a business zone's mirrors agree with the financial zone.
-    Check(check::CheckArgs),
+    Check(ExternalArgs),
 }
 
 /// Runs `kanjo zone`.
 pub fn zone(ctx: &Context, command: &ZoneCommand) -> CliResult {
     match command {
-        ZoneCommand::Demo => demo::run(ctx),
-        ZoneCommand::Dev(args) => dev::run(ctx, args),
+        ZoneCommand::Demo(_) | ZoneCommand::Dev(_) | ZoneCommand::Check(_) => {
+            Binary::Services.exec()
+        }
         ZoneCommand::Connect(args) => show::connect(ctx, args),
         ZoneCommand::List => show::list(ctx),
         ZoneCommand::Show(args) => show::show(ctx, args),
@@ -90,7 +82,6 @@ pub fn zone(ctx: &Context, command: &ZoneCommand) -> CliResult {
         ZoneCommand::Charge(args) => binding::charge(ctx, args),
         ZoneCommand::Recall(args) => binding::recall(ctx, args),
         ZoneCommand::Pay(args) => pay::pay(ctx, args),
-        ZoneCommand::Check(args) => check::run(ctx, args),
         ZoneCommand::Order(args) => order::show(ctx, args),
     }
 }
@@ -165,25 +156,4 @@ fn peer_session(ctx: &Context, chain: ChainId, given: Option<&str>) -> CliResult
         }
     };
     ctx.session_of(client, Some(chain))
-}
-
-/// Prints the outcome of a transaction that did `done`, with `json` and `sent` as its JSON form.
-pub(super) fn print_sent(
-    ctx: &Context,
-    mut json: Value,
-    sent: &SendOutcome,
-    done: &str,
-    next: &str,
-) -> CliResult {
-    json.as_object_mut().map(|fields| fields.insert("sent".to_owned(), serde_json::json!(sent)));
-    ctx.output(&json, || {
-        let is_recorded = matches!(sent, SendOutcome::Recorded { .. });
-        if is_recorded {
-            say!("{}", bold(done));
-        }
-        say!("  {}", dim(&sent.summary()));
-        if is_recorded && !next.is_empty() {
-            say!("{}", dim(next));
-        }
-    })
 }

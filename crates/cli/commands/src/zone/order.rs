@@ -2,18 +2,18 @@
 //! same way.
 
 use super::{client_record, connection_of, peer_session};
-use crate::commands::inspect::proof::proven_order;
-use crate::commands::inspect::tx::orders_of;
-use crate::context::{Context, Session, print_json};
-use crate::error::{ALREADY_REPORTED, CliError, CliResult, hint_for_code};
-use crate::home::AddressBook;
-use crate::output::describe::{Labels, leg_text};
-use crate::output::text::{bold, dim, green, parse_duration, red, utc};
-use crate::proven::untrusted;
-use crate::say;
-use crate::submit::SendOutcome;
+use crate::inspect::proof::proven_order;
 use clap::{Args, ValueEnum};
 use kanjo_api::zones::{Order, OrderStatus, OrderView};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::{Labels, leg_text};
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult, hint_for_code};
+use kanjo_cli_kit::home::AddressBook;
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::output::text::{bold, dim, green, parse_duration, red, utc};
+use kanjo_cli_kit::proven::untrusted;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, orders_of};
 use kanjo_client::zones::{FollowError, OrderProgress, OrderWatch, ZonePair};
 use kanjo_proof::ProofFile;
 use kanjo_types::outcome::ResultCode;

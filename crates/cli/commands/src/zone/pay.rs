@@ -2,17 +2,17 @@
 
 use super::order::{Stage, WaitArgs, Zones, add_mirror_names};
 use super::{client_record, mirror_record, peer_session};
-use crate::args::{LegArg, parse_amount_or_zero, parse_leg};
-use crate::commands::accounts::wallet;
-use crate::commands::parse_amount;
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim};
-use crate::say;
-use crate::submit::{SendOutcome, SignArgs, operation_number, send_cosigned, with_parties};
+use crate::accounts::wallet;
 use clap::Args;
 use kanjo_api::zones::ZoneTokenRole;
 use kanjo_api::{SubmitOutcome, TokenView};
+use kanjo_cli_kit::args::{LegArg, parse_amount_or_zero, parse_leg};
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, dim};
+use kanjo_cli_kit::parse::parse_amount;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, operation_number, send_cosigned, with_parties};
 use kanjo_client::zones::{OrderRequest, ZonePair};
 use kanjo_types::money::Leg;
 use kanjo_types::zone::binding::MirrorTokenRecord;

@@ -1,20 +1,20 @@
 //! The commands that set zones up: registering, reviving and reporting one, allowing a token in it,
 //! and mirroring that token.
 
-use super::{find_zone, mirror_record, peer_session, print_sent, refuse_mirror, with_hint};
-use crate::args::millis;
-use crate::commands::inspect::proof::read_proof;
-use crate::commands::money::token::issuers;
-use crate::commands::operate::cluster::GovernArgs;
-use crate::commands::read_genesis;
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{note, parse_duration};
-use crate::proven::untrusted;
-use crate::submit::{SignArgs, pick_signer, pick_signers, send_cosigned};
-use crate::trust::{TrustArgs, link_to, proof_error};
+use super::{find_zone, mirror_record, peer_session, refuse_mirror, with_hint};
+use crate::inspect::proof::read_proof;
+use crate::money::token::issuers;
 use clap::Args;
 use kanjo_api::zones::ZoneTokenRole;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::governors::GovernArgs;
+use kanjo_cli_kit::output::text::{note, parse_duration};
+use kanjo_cli_kit::parse::millis;
+use kanjo_cli_kit::proven::untrusted;
+use kanjo_cli_kit::submit::{SignArgs, pick_signer, pick_signers, print_sent, send_cosigned};
+use kanjo_cli_kit::trust::{TrustArgs, link_to, proof_error};
 use kanjo_client::zones::{MIRROR_WALLETS_DEFAULT, ZonePair};
 use kanjo_proof::evidence::{Misbehaviour, Succession};
 use kanjo_proof::{ProofFile, SignedHeader};

@@ -1,15 +1,16 @@
 //! `kanjo zone connect`, `list` and `show`.
 
 use super::order::{party_names, reason_suffix, user_name};
-use crate::connect::Connection;
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::home::{AddressBook, check_name};
-use crate::output::describe::Labels;
-use crate::output::text::{Align, Table, bold, dim, duration, green, grouped, red, utc};
-use crate::say;
 use clap::Args;
 use kanjo_api::zones::{BindingPage, OrderPage, OrderView, ZoneToken, ZoneTokenRole, ZoneView};
+use kanjo_cli_kit::connect::Connection;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::Labels;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::home::{AddressBook, check_name};
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, duration, green, grouped, red, utc};
+use kanjo_cli_kit::say;
 use kanjo_client::ClientError;
 use kanjo_types::Amount;
 use kanjo_types::zone::client::ClientStatus;
@@ -40,7 +41,7 @@ pub struct ConnectArgs {
 /// Runs `kanjo zone connect`.
 pub fn connect(ctx: &Context, ConnectArgs { name, genesis, replace }: &ConnectArgs) -> CliResult {
     check_name(name)?;
-    let expected = genesis.as_deref().map(crate::read_genesis).transpose()?.map(|it| it.chain_id());
+    let expected = genesis.as_deref().map(read_genesis).transpose()?.map(|it| it.chain_id());
     let (url, files) = (ctx.node_url().to_owned(), ctx.credential_files().absolute()?);
     let mut connection = Connection { chain: None, url, files };
     let status = ctx

@@ -2,9 +2,10 @@
 
 use super::scenario::{DemoUser, Scenario, TOKENS};
 use super::screen::Screen;
-use crate::commands::read_genesis;
-use crate::error::{CliError, CliResult};
 use crate::load::{Outcome, on_all_cores};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::output::text::group_digits;
 use kanjo_client::{Client, Page};
 use kanjo_proof::statement::Fact;
 use kanjo_proof::{Proof, ProofFile};
@@ -94,9 +95,9 @@ fn check_proof(
     let passed = state.is_some_and(is_expected);
     let balance = state.map_or_else(String::new, |state| {
         let decimals = TOKENS.first().map_or(0, |token| token.decimals);
-        crate::output::text::group_digits(&state.balance.to_decimal(decimals))
+        group_digits(&state.balance.to_decimal(decimals))
     });
-    let height = crate::output::text::grouped(statement.at.height);
+    let height = kanjo_cli_kit::output::text::grouped(statement.at.height);
     screen.check(
         passed,
         &format!("This balance is proven from the genesis file alone: {balance} VSM"),
@@ -131,7 +132,7 @@ fn check_tampered(screen: &Screen, text: &str, genesis: &Genesis) -> CliResult<b
     screen.check(
         detected,
         "The same proof with the balance raised by 1,000,000 VSM is rejected",
-        &[crate::demo::screen::clipped(&why)],
+        &[super::screen::clipped(&why)],
     );
     Ok(detected)
 }
@@ -163,8 +164,7 @@ fn check_supply(
         let supply = token.issued.checked_sub(token.redeemed);
         let equal = sum.map(Amount) == supply && supply == Some(token.supply);
         passed &= equal;
-        let shown =
-            |amount: Amount| crate::output::text::group_digits(&amount.to_decimal(token.decimals));
+        let shown = |amount: Amount| group_digits(&amount.to_decimal(token.decimals));
         lines.push(format!(
             "{}: {} issued − {} redeemed {} {} in {} wallets",
             token.symbol,
@@ -172,7 +172,7 @@ fn check_supply(
             shown(token.redeemed),
             if equal { "=" } else { "≠" },
             sum.map_or_else(|| "(overflow)".to_owned(), |sum| shown(Amount(sum))),
-            crate::output::text::grouped(count as u64)
+            kanjo_cli_kit::output::text::grouped(count as u64)
         ));
     }
     if !as_expected {

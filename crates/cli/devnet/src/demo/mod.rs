@@ -5,18 +5,18 @@ mod checks;
 mod money;
 pub mod netting;
 pub(crate) mod sample;
-pub(crate) mod scenario;
-pub(crate) mod screen;
+pub mod scenario;
+pub mod screen;
 
-use crate::commands::GenesisPlan;
-use crate::context::{Context, print_json};
-use crate::error::{CliError, CliResult};
 use crate::load::{self, LoadOptions, Outcome};
-use crate::output::format;
-use crate::output::text;
-use crate::say;
 use checks::IntegrityChecks;
 use clap::Args;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::interrupt::remove_on_interrupt;
+use kanjo_cli_kit::output::{format, print_json, text};
+use kanjo_cli_kit::say;
+use kanjo_cli_operate::init::GenesisPlan;
 use kanjo_client::Client;
 use kanjo_node::{Config, RunningNode};
 use kanjo_types::{Access, Genesis};
@@ -57,7 +57,7 @@ pub fn run(ctx: &Context, args: &DemoArgs) -> CliResult {
         CliError::new("file", format!("cannot create a temporary directory: {error}"))
             .hint("set TMPDIR")
     })?;
-    crate::interrupt::remove_on_interrupt(directory.path().to_path_buf());
+    remove_on_interrupt(directory.path().to_path_buf());
     let operator = scenario::operator()?;
     let plan = GenesisPlan::new(
         "Kanjo demo",
@@ -157,6 +157,6 @@ fn report(
     if !ctx.json {
         say!();
     }
-    let code = if ctx.json { crate::error::ALREADY_REPORTED } else { "demo" };
+    let code = if ctx.json { ALREADY_REPORTED } else { "demo" };
     Err(CliError::new(code, format!("the demo failed: {}", failures.join("; "))))
 }

@@ -3,10 +3,10 @@
 
 use super::scenario::{DemoUser, Scenario, TOKENS, require_success};
 use super::screen::{Screen, clipped};
-use crate::commands::read_genesis;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{group_digits, short};
 use kanjo_api::SubmitOutcome;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::output::text::{group_digits, short};
 use kanjo_client::{Client, Cosigning, Signer, TransactionBuilder, now_ms};
 use kanjo_proof::ProofFile;
 use kanjo_proof::statement::Fact;

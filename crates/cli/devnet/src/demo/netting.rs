@@ -1,7 +1,7 @@
 //! In-process banks for the netting demo, the sample economy and the benchmark. Their keys are
 //! deterministic and not secret.
 
-use crate::error::{CliError, CliResult};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_netting::commitment::PairSecret;
 use kanjo_netting::roster::Member;
 use kanjo_netting::round::{Message, Phase, Round, Timeouts};

@@ -1,8 +1,8 @@
 //! The demo's scenario: its tokens, users and generated payments.
 
-use crate::error::{CliError, CliResult};
 use crate::load::{PreparedRequest, on_all_cores};
 use kanjo_api::{SubmitOutcome, frames};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::{Client, TransactionBuilder, now_ms};
 use kanjo_types::policy::{ClawbackPolicy, Policy, ReversalRule};
 use kanjo_types::signature::{KeyKind, SecretKey};

@@ -1,13 +1,13 @@
 //! The demo's terminal output. Prints nothing with `--json`.
 
 use super::scenario::{Scenario, TOKENS};
-use crate::commands::history_table;
 use crate::load::{Outcome, cores};
-use crate::output::format;
-use crate::output::text::{bold, dim, green, grouped, red, short};
-use crate::say;
 use indicatif::{ProgressBar, ProgressStyle};
 use kanjo_api::{HistoryPage, TokenView};
+use kanjo_cli_commands::accounts::wallet::history_table;
+use kanjo_cli_kit::output::format;
+use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red, short};
+use kanjo_cli_kit::say;
 use kanjo_node::RunningNode;
 use kanjo_types::WalletId;
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub struct Screen {
 
 /// Truncates a message to fit on one line.
 pub fn clipped(text: &str) -> String {
-    crate::output::text::clipped(text, 88)
+    kanjo_cli_kit::output::text::clipped(text, 88)
 }
 
 impl Screen {

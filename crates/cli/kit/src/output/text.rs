@@ -1,7 +1,8 @@
 //! Human-readable formatting and parsing: times, durations, digit grouping, tables and terminal
 //! colours.
 
-use crate::args::{ArgError, millis};
+use crate::parse::{ArgError, millis};
+use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -36,6 +37,7 @@ macro_rules! say {
     () => { $crate::output::text::line("") };
     ($($arg:tt)*) => { $crate::output::text::line(&format!($($arg)*)) };
 }
+pub(crate) use say;
 
 fn coloured() -> bool {
     static COLOURED: OnceLock<bool> = OnceLock::new();
@@ -273,6 +275,18 @@ pub fn short(id: &impl std::fmt::Display) -> String {
         return text;
     };
     if text.len() <= 16 { text.clone() } else { format!("{head}…{tail}") }
+}
+
+/// Describes a label in one line.
+pub fn label_text(
+    external_id: Option<&String>,
+    category: Option<&String>,
+    metadata: &BTreeMap<String, String>,
+) -> String {
+    let named = [("external id", external_id), ("category", category)];
+    let named = named.into_iter().filter_map(|(name, value)| Some(format!("{name} {:?}", value?)));
+    let pairs = metadata.iter().map(|(key, value)| format!("{key:?}={value:?}"));
+    named.chain(pairs).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

@@ -1,22 +1,21 @@
 //! The SQL options of `kanjo node`, `kanjo dev` and `kanjo cluster dev`: checks them, binds the
 //! address and decrypts the custodial keys.
 
+use super::control::LimitArgs;
 use super::{Sql, access_path};
-use crate::args::parse_listen;
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::external::Binary;
 use crate::home::Home;
+use crate::parse::parse_listen;
 use clap::Args;
 use kanjo_types::{ChainId, UserId};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-/// Default memory limit of the SQL process, in MiB.
-const MEMORY_MIB_DEFAULT: u32 = 4_096;
 /// Default SQL port of `kanjo dev` and `kanjo sql`.
 pub const PORT_DEFAULT: u16 = 5433;
 
@@ -41,39 +40,6 @@ pub struct ServeArgs {
     sql_role: Vec<RoleArg>,
     #[command(flatten)]
     limits: LimitArgs,
-}
-
-/// The limits of the SQL server that an operator can set. Those left out have their defaults.
-#[derive(Debug, Default, Clone, PartialEq, Eq, Args, Serialize, Deserialize)]
-#[group(id = "sql_limits")]
-pub struct LimitArgs {
-    /// Memory limit of the SQL server, which holds a copy of all current rows. If it is exceeded,
-    /// the server closes all its connections and restarts; the node is not affected.
-    /// At least 64 [default: 4096].
-    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(64..))]
-    sql_memory_mib: Option<u32>,
-    /// Memory limit for the statements of one SQL session. At most half of --sql-memory-mib
-    /// applies [default: 256].
-    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(1..))]
-    pub sql_session_memory_mib: Option<u32>,
-    /// Maximum number of SQL sessions. With passwords, one role may have half of them
-    /// [default: 1000].
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
-    pub sql_connections: Option<u32>,
-    /// Time limit of a SQL statement. A session can only lower it [default: 60].
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
-    pub sql_statement_timeout: Option<u32>,
-    /// Time for which a SQL transaction may be idle. A session can only lower it [default: 300].
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
-    pub sql_idle_transaction_timeout: Option<u32>,
-}
-
-impl LimitArgs {
-    /// Returns the memory limit of the SQL process, in MiB.
-    #[must_use]
-    pub fn memory_mib(&self) -> u32 {
-        self.sql_memory_mib.unwrap_or(MEMORY_MIB_DEFAULT)
-    }
 }
 
 /// A parsed `--sql-role` argument.
@@ -265,7 +231,7 @@ impl DevServeArgs {
         if self.no_sql {
             return Ok(Sql::default());
         }
-        let Some(listener) = crate::commands::operate::dev::bind_near(PORT_DEFAULT) else {
+        let Some(listener) = crate::server::bind_near(PORT_DEFAULT) else {
             return Err(CliError::new("start", "there is no free port for SQL on 127.0.0.1")
                 .hint("disable SQL with --no-sql"));
         };

@@ -9,8 +9,8 @@
 //! - Custodial keys and API keys travel only over the socket pair: never in arguments, the
 //!   environment or files.
 
-use super::LimitArgs;
 use crate::error::CliError;
+use clap::Args;
 use kanjo_client::{ApiKey, ClientAuth};
 use kanjo_custody::KeySource;
 use kanjo_types::{ChainId, UserId};
@@ -97,4 +97,40 @@ pub fn receive<T: DeserializeOwned>(socket: &UnixStream) -> io::Result<T> {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(serde_json::from_slice(&line)?)
+}
+
+/// Default memory limit of the SQL process, in MiB.
+const MEMORY_MIB_DEFAULT: u32 = 4_096;
+
+/// The limits of the SQL server that an operator can set. Those left out have their defaults.
+#[derive(Debug, Default, Clone, PartialEq, Eq, Args, Serialize, Deserialize)]
+#[group(id = "sql_limits")]
+pub struct LimitArgs {
+    /// Memory limit of the SQL server, which holds a copy of all current rows. If it is exceeded,
+    /// the server closes all its connections and restarts; the node is not affected.
+    /// At least 64 [default: 4096].
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(64..))]
+    sql_memory_mib: Option<u32>,
+    /// Memory limit for the statements of one SQL session. At most half of --sql-memory-mib
+    /// applies [default: 256].
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(1..))]
+    pub sql_session_memory_mib: Option<u32>,
+    /// Maximum number of SQL sessions. With passwords, one role may have half of them
+    /// [default: 1000].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub sql_connections: Option<u32>,
+    /// Time limit of a SQL statement. A session can only lower it [default: 60].
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    pub sql_statement_timeout: Option<u32>,
+    /// Time for which a SQL transaction may be idle. A session can only lower it [default: 300].
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    pub sql_idle_transaction_timeout: Option<u32>,
+}
+
+impl LimitArgs {
+    /// Returns the memory limit of the SQL process, in MiB.
+    #[must_use]
+    pub fn memory_mib(&self) -> u32 {
+        self.sql_memory_mib.unwrap_or(MEMORY_MIB_DEFAULT)
+    }
 }

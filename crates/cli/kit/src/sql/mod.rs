@@ -13,19 +13,16 @@ mod args;
 pub mod control;
 mod supervisor;
 
-pub use args::{
-    ClusterServeArgs, DevServeArgs, KeyArg, KeyArgError, LimitArgs, PORT_DEFAULT, ServeArgs,
-};
+pub use args::{ClusterServeArgs, DevServeArgs, KeyArg, KeyArgError, PORT_DEFAULT, ServeArgs};
 
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::external::{BUILD_COMMAND, Binary};
 use crate::home::Home;
-use control::{WorkerConfig, WorkerRole};
-use kanjo_auth::{AuthDir, LocalApi};
+use control::{LimitArgs, WorkerConfig, WorkerRole};
+use kanjo_auth::{AuthDir, LocalApi, PlannerAddress};
 use kanjo_client::{Client, ClientAuth, ClientError, Limits};
 use kanjo_custody::KeySource;
-use kanjo_node::{PlannerAddress, RunningNode};
 use kanjo_types::{ChainId, UserId};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -147,13 +144,13 @@ impl Sql {
     ///
     /// # Errors
     /// See [`Sql::follow`].
-    pub fn open(&mut self, node: &RunningNode) -> CliResult {
+    pub fn open(&mut self, chain: ChainId) -> CliResult {
         if !self.is_wanted() {
             return Ok(());
         }
         let dir = AuthDir::of(&self.data);
         let local = LocalApi::read(&dir)?;
-        self.follow(&local.url, local.auth(&dir.sql_key())?, node.chain())
+        self.follow(&local.url, local.auth(&dir.sql_key())?, chain)
     }
 
     /// Starts the SQL server for the node at `url`, if SQL is enabled. Clients that connect before

@@ -9,8 +9,8 @@
 use super::control::{self, WorkerConfig, WorkerStatus};
 use crate::error::{CliError, CliResult};
 use crate::output::text::note;
+use kanjo_auth::PlannerAddress;
 use kanjo_backoff::Backoff;
-use kanjo_node::PlannerAddress;
 use std::io;
 use std::net::{Shutdown, TcpListener};
 use std::os::fd::OwnedFd;

@@ -1,13 +1,13 @@
 //! `kanjo cluster compare`: compares the histories of all nodes, and their table roots at one
 //! height.
 
-use crate::context::Context;
-use crate::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
-use crate::output::text::{bold, dim, green, grouped, red};
-use crate::say;
 use clap::Args;
 use kanjo_api::cluster::{NodeView, TableRoots, TablesResponse};
-use kanjo_client::Client;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
+use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red};
+use kanjo_cli_kit::say;
+use kanjo_client::{Client};
 use kanjo_types::Hash;
 use kanjo_types::membership::{MemberKind, MemberStatus};
 use serde_json::{Value, json};

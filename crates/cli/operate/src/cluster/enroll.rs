@@ -1,16 +1,15 @@
 //! `kanjo cluster enroll`: gives a member or gateway its key, the cluster's credentials and, if
 //! the cluster uses TLS, a certificate. Also the same for the members of a new cluster.
 
-use super::init::NodePlan;
-use crate::commands::operate::api_key::{Files, server_dirs};
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim};
-use crate::say;
+use crate::api_key::{Files, server_dirs};
 use clap::Args;
 use kanjo_auth::files::write_private;
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
 use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, dim};
+use kanjo_cli_kit::say;
 use kanjo_types::{ChainId, Genesis};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -43,7 +42,7 @@ pub fn run(ctx: &Context, args: &EnrollArgs) -> CliResult {
 }
 
 /// Creates the directory `name` in `dir`, and registers its key with all servers there.
-pub(super) fn enroll(dir: &Path, name: &str, hosts: &[String]) -> CliResult<(PathBuf, Files)> {
+pub fn enroll(dir: &Path, name: &str, hosts: &[String]) -> CliResult<(PathBuf, Files)> {
     pki::check_hosts(hosts)?;
     let mut files = Files::open(&server_dirs(dir)?, &[])?;
     let key = ApiKey::generate()?;
@@ -108,12 +107,6 @@ pub(super) fn check_chain(dir: &Path, chain: ChainId) -> CliResult {
 pub(super) fn tls_host(api: &str) -> Option<String> {
     let (host, _port) = api.strip_prefix("https://")?.rsplit_once(':')?;
     Some(host.trim_matches(['[', ']']).to_owned())
-}
-
-/// Enrolls the members of the new cluster in `dir`.
-pub(super) fn enroll_founders(dir: &Path, nodes: &[NodePlan], genesis: &Genesis) -> CliResult {
-    let server = |node: &NodePlan| Server::member(&node.name, tls_host(&node.endpoints.api));
-    enroll_servers(dir, &nodes.iter().map(server).collect::<Vec<_>>(), genesis)
 }
 
 /// A process of a new cluster that calls the nodes.

@@ -1,33 +1,23 @@
 //! Commands that change the cluster's membership. Governors sign each change.
 
-use crate::context::{Context, Session};
-use crate::error::{CliError, CliResult};
-use crate::files::{SETTINGS_BYTES_MAX, read_text};
-use crate::output::text::{bold, dim, note};
-use crate::say;
-use crate::submit::{
-    DRAFT_VALID_FOR, SendOutcome, SignArgs, fit_validity, pick_signers, send_cosigned,
-};
 use clap::Args;
 use kanjo_api::cluster::ClusterStatus;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::{SETTINGS_BYTES_MAX, read_text};
+use kanjo_cli_kit::governors::{GovernArgs, governors};
+use kanjo_cli_kit::output::text::{bold, dim, note};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{
+    DRAFT_VALID_FOR, SendOutcome, SignArgs, fit_validity, pick_signers, send_cosigned,
+};
 use kanjo_sentinel::measure::hash_binary;
 use kanjo_types::membership::{
     Measurement, MemberKind, MemberStatus, MembershipChange, NodeCertificate,
 };
-use kanjo_types::{Hash, Operation, UserId};
+use kanjo_types::{Hash, Operation};
 use serde_json::json;
 use std::path::{Path, PathBuf};
-
-/// Options that select the governors who sign.
-#[derive(Debug, Args)]
-pub struct GovernArgs {
-    /// Governor who signs; repeat if several signatures are required. Default: governors with local
-    /// keys.
-    #[arg(long = "as", value_name = "USER")]
-    signers: Vec<String>,
-    #[command(flatten)]
-    pub(crate) sign: SignArgs,
-}
 
 /// Options of `kanjo cluster add`.
 #[derive(Debug, Args)]
@@ -85,7 +75,7 @@ pub struct DisallowArgs {
 }
 
 /// Reads a certificate that `kanjo node join` has written.
-pub(super) fn read_certificate(path: &Path) -> CliResult<NodeCertificate> {
+pub(crate) fn read_certificate(path: &Path) -> CliResult<NodeCertificate> {
     let text = read_text(path, SETTINGS_BYTES_MAX)?;
     serde_json::from_str(&text).map_err(|error| CliError::file(path, error))
 }
@@ -101,7 +91,7 @@ pub fn add(ctx: &Context, args: &AddArgs) -> CliResult {
 /// Runs `kanjo cluster remove`.
 pub fn remove(ctx: &Context, args: &MemberArgs) -> CliResult {
     let (member, reason) = (member_number(ctx, &args.member)?, args.reason.clone());
-    super::floor::warn_about_removal(&ctx.client()?.cluster()?, member);
+    super::quorum::warn_about_removal(&ctx.client()?.cluster()?, member);
     let change = MembershipChange::Remove { member, reason };
     change_membership(ctx, change, &args.govern, &format!("{} is removed", args.member))?;
     note(&format!(
@@ -187,52 +177,6 @@ fn program(text: &str) -> CliResult<Hash> {
     }
     let path = Path::new(text);
     hash_binary(path).map_err(|error| CliError::file(path, error))
-}
-
-/// Returns the governors named in the genesis and their signature threshold.
-fn governors(session: &Session) -> CliResult<(Vec<UserId>, u8)> {
-    let genesis = session.client.genesis()?;
-    let cluster = &genesis.cluster;
-    let users: Vec<UserId> =
-        cluster.governors.iter().filter_map(|name| genesis.user_id(name)).collect();
-    if users.is_empty() {
-        return Err(CliError::new(
-            "no_governors",
-            "the genesis names no governors, so nobody can authorise this change",
-        ));
-    }
-    Ok((users, cluster.threshold))
-}
-
-impl GovernArgs {
-    /// Signs and submits, or drafts, an operation that governs zones. The governors sign, or one
-    /// operator if the ledger has none.
-    pub fn send_as_zone_governors(
-        &self,
-        ctx: &Context,
-        session: &Session,
-        operation: Operation,
-    ) -> CliResult<SendOutcome> {
-        let genesis = session.proven.genesis()?;
-        let candidates = if genesis.cluster.governors.is_empty() {
-            (genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name)).collect(), 1)
-        } else {
-            governors(session)?
-        };
-        self.send_as(ctx, session, candidates, operation)
-    }
-
-    /// Signs and submits, or drafts, an operation as a threshold of `candidates`.
-    pub fn send_as(
-        &self,
-        ctx: &Context,
-        session: &Session,
-        candidates: (Vec<kanjo_types::UserId>, u8),
-        operation: Operation,
-    ) -> CliResult<SendOutcome> {
-        let signers = pick_signers(ctx, session, candidates, &self.signers, &self.sign)?;
-        send_cosigned(ctx, session, &signers, vec![operation], &self.sign)
-    }
 }
 
 /// Signs and submits, or drafts, a change.

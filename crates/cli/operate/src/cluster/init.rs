@@ -1,17 +1,21 @@
 //! `kanjo cluster init`: creates a cluster's genesis and each node's directory.
 
-use super::enroll::{enroll_founders, operator_key};
-use super::floor::{self, QuorumArgs};
+use super::enroll::{Server, enroll_servers, operator_key, tls_host};
+use super::quorum::{
+    QuorumArgs, check_disaster_recovery, check_genesis_floor, rules_text, warn_about,
+};
 use crate::attestor::{AttestorArgs, AttestorChoice};
-use crate::commands::operate::init::{
+use crate::error::member_error;
+use crate::init::{
     GenesisPlan, OPERATOR, RuleArgs, VSM_DECIMALS, operators, save_genesis_names, vsm_and_jpy,
     wallet_with_vsm,
 };
-use crate::context::{Context, shell_quote};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim};
-use crate::say;
+use crate::member::validate_name;
 use clap::Args;
+use kanjo_cli_kit::context::{Context, shell_quote};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, dim};
+use kanjo_cli_kit::say;
 use kanjo_node::member::{self, Endpoints, NewMember};
 use kanjo_sentinel::measure::hash_binary;
 use kanjo_types::genesis::{Cluster, Voter, VoterEndpoint};
@@ -128,18 +132,22 @@ impl ClusterPlan {
         // Refuse wrong rules before any node's directory exists.
         self.ledger.genesis()?.check().map_err(|error| CliError::new("genesis", error))?;
         let kinds = self.nodes.iter().map(|node| node.kind);
-        floor::check_genesis_floor(self.finality, self.floor, kinds)?;
-        floor::check_copies(self)?;
+        check_genesis_floor(self.finality, self.floor, kinds)?;
+        check_copies(self)?;
         let mut created: Vec<(PathBuf, NewMember)> = Vec::new();
         for node in &self.nodes {
             let node_dir = dir.join(&node.name);
             let NodePlan { name, kind, endpoints, attestor } = node;
-            let new = member::new(&node_dir, name, *kind, endpoints, &attestor.settings())?;
+            let new = member::new(&node_dir, name, *kind, endpoints, &attestor.settings())
+                .map_err(member_error)?;
             crate::config::create(&node_dir, endpoints)?;
             created.push((node_dir, new));
         }
         let genesis = self.genesis(created.iter().map(|(_, new)| new.file.certificate.clone()))?;
-        created.iter().try_for_each(|(node_dir, new)| new.create(node_dir, &genesis))?;
+        created
+            .iter()
+            .try_for_each(|(node_dir, new)| new.create(node_dir, &genesis))
+            .map_err(member_error)?;
         enroll_founders(dir, &self.nodes, &genesis)?;
         Ok(genesis)
     }
@@ -293,7 +301,7 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
     let mut files = Vec::new();
     for node in &plan.nodes {
         let node_dir = dir.join(&node.name);
-        let file = member::read(&node_dir)?;
+        let file = member::read(&node_dir).map_err(member_error)?;
         files.push((node_dir, file));
     }
     let nodes: Vec<_> =
@@ -301,16 +309,16 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
     let (key, ca) = (operator_key(dir), kanjo_auth::AuthDir::of(dir).ca());
     let client = key.exists().then(|| json!({ "api_key_file": key, "tls_ca": ca }));
     let membership = Membership::from_genesis(genesis);
-    floor::warn_about(&membership);
+    warn_about(&membership);
     let rules = membership.rules;
     let json = json!({
         "chain": chain, "quorum_rules": rules, "nodes": nodes, "client": client,
-        "disaster_recovery": floor::check_disaster_recovery(genesis),
+        "disaster_recovery": check_disaster_recovery(genesis),
     });
     ctx.output(&json, || {
         say!("Created cluster {} in {}.", bold(&genesis.name), dir.display());
         say!("  chain  {chain}");
-        say!("  rules  {}", floor::rules_text(membership.rules));
+        say!("  rules  {}", rules_text(membership.rules));
         if let Some(copies) = plan.copies {
             say!("  shards {copies} copies of each old block; this cannot be changed");
         }
@@ -368,20 +376,18 @@ fn parse_node(text: &str, kind: MemberKind, free: Endpoints) -> CliResult<NodePl
     Ok(NodePlan { name: validate_name(name)?, kind, endpoints, attestor: AttestorChoice::SOFTWARE })
 }
 
-/// Validates a node name, which is also used as a directory name.
-pub fn validate_name(name: &str) -> CliResult<String> {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    if name == "auth" {
-        return Err(CliError::usage(
-            "'auth' is the directory of the credentials; choose another name",
-        ));
-    }
-    if !(1..=48).contains(&name.len()) || !name.chars().all(is_allowed) {
-        return Err(CliError::usage(format!(
-            "'{name}': a name has 1 to 48 letters, digits, - and _"
-        )));
-    }
-    Ok(name.to_owned())
+/// Checks the number of copies like [`check_genesis_floor`].
+fn check_copies(plan: &ClusterPlan) -> CliResult {
+    let checked = plan.copies.map(|it| kanjo_types::genesis::check_copies(it, plan.nodes.len()));
+    checked.unwrap_or(Ok(())).map_err(|error| {
+        CliError::usage(error.to_string()).hint("change --copies, or omit it for full replication")
+    })
+}
+
+/// Enrolls the members of the new cluster in `dir`.
+fn enroll_founders(dir: &Path, nodes: &[NodePlan], genesis: &Genesis) -> CliResult {
+    let server = |node: &NodePlan| Server::member(&node.name, tls_host(&node.endpoints.api));
+    enroll_servers(dir, &nodes.iter().map(server).collect::<Vec<_>>(), genesis)
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! `kanjo cluster found` and `kanjo cluster recover`: the two decisions that members which cannot
 //! show that their state is current leave to an operator.
 
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{dim, grouped};
-use crate::say;
+use crate::error::{member_error, operator_error};
 use clap::Args;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{dim, grouped};
+use kanjo_cli_kit::say;
 use kanjo_node::member::{self, OperatorRequest};
 use serde_json::json;
 use std::path::PathBuf;
@@ -24,8 +25,9 @@ struct Target {
 
 impl Target {
     fn request(&self, request: OperatorRequest) -> CliResult<u64> {
-        member::read(&self.data)?;
-        Ok(member::request(&self.data, request, Duration::from_secs(self.timeout.into()))?)
+        member::read(&self.data).map_err(member_error)?;
+        member::request(&self.data, request, Duration::from_secs(self.timeout.into()))
+            .map_err(operator_error)
     }
 }
 

@@ -2,18 +2,21 @@
 //! admits its successor.
 
 use super::enroll;
-use super::floor::count;
-use super::govern::{GovernArgs, member_number, read_certificate, send_changes};
+use super::govern::{member_number, read_certificate, send_changes};
+use super::quorum::count;
 use crate::attestor::AttestorChoice;
-use crate::commands::operate::node_member::NewMember;
-use crate::context::{Context, shell_quote};
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim};
-use crate::say;
-use crate::submit::SendOutcome;
+use crate::error::member_error;
+use crate::member::NewMember;
 use clap::Args;
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_auth::AuthDir;
+use kanjo_cli_kit::context::{Context, shell_quote};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::governors::GovernArgs;
+use kanjo_cli_kit::output::text::{bold, dim};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::SendOutcome;
 use kanjo_node::member::{self, Endpoints};
 use kanjo_types::membership::{Attestor, MemberStatus, MembershipChange, NodeCertificate};
 use kanjo_types::quorum::Quorum;
@@ -86,7 +89,7 @@ pub fn replace(ctx: &Context, args: &ReplaceArgs) -> CliResult {
         return Err(CliError::usage(format!("{} is not in a cluster's directory", data.display()))
             .hint("pass --new DIR/NAME, with the DIR that 'kanjo cluster init' created"));
     };
-    super::init::validate_name(name)?;
+    crate::member::validate_name(name)?;
     let member = spare_member(ctx, &status, old, name)?;
     check_copies(&status, member)?;
     send(ctx, (member, old), create_successor(ctx, &status, member, dir, name)?, change, |sent| {
@@ -134,8 +137,8 @@ fn create_successor(
     let listen = member::api_listen_address(&old.api);
     let listen = listen.ok_or_else(|| refuse("has an API URL that names no listen address"))?;
     if data.join("genesis.json").exists() {
-        let new = member::read(&data)?.certificate;
-        let chain = crate::commands::read_genesis(&data.join("genesis.json"))?.chain_id();
+        let new = member::read(&data).map_err(member_error)?.certificate;
+        let chain = read_genesis(&data.join("genesis.json"))?.chain_id();
         if (new.name.as_str(), &new.address, chain) == (name, &old.address, genesis.chain_id()) {
             return Ok(new);
         }
@@ -172,8 +175,8 @@ fn check_copies(status: &ClusterStatus, member: u16) -> CliResult {
 
 /// Runs `kanjo node rotate-keys`.
 pub fn rotate_keys(ctx: &Context, args: &RotateKeysArgs) -> CliResult {
-    super::init::validate_name(&args.name)?;
-    let old = member::read(&args.data)?.certificate;
+    crate::member::validate_name(&args.name)?;
+    let old = member::read(&args.data).map_err(member_error)?.certificate;
     let status = ctx.client()?.cluster()?;
     let member = spare_member(ctx, &status, &old.name, &args.name)?;
     let session = ctx.session()?;
@@ -185,7 +188,8 @@ pub fn rotate_keys(ctx: &Context, args: &RotateKeysArgs) -> CliResult {
     let renamed = NodeCertificate { name: args.name.clone(), ..old.clone() };
     renamed.check().map_err(|(refusal, _)| CliError::new(refusal.code(), refusal.message()))?;
     let settings = AttestorChoice::SOFTWARE.settings();
-    let certificate = member::stage_keys(&args.data, &args.name, &settings)?;
+    let certificate =
+        member::stage_keys(&args.data, &args.name, &settings).map_err(member_error)?;
     let data = shell_quote(&args.data.to_string_lossy());
     let next =
         format!("The node exits when this is final. Start it again: kanjo node --data {data}");

@@ -1,15 +1,16 @@
 //! `kanjo cluster status`: shows the state of the cluster as one node sees it.
 
-use crate::commands::operate::clock::print_health;
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{Align, Table, bold, dim, green, grouped, red};
-use crate::say;
 use clap::Args;
 use kanjo_api::cluster::{
     AttestationView, ClusterStatus, HistoryStatus, NodeRole, NodeView, RaftRole, RoleView,
     ShardsView,
 };
+use kanjo_cli_commands::inspect::status::print_health;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, grouped, red};
+use kanjo_cli_kit::say;
 use kanjo_client::Client;
 use kanjo_types::Hash;
 use kanjo_types::membership::{MemberKind, MemberStatus};
@@ -44,13 +45,13 @@ pub fn run(ctx: &Context, args: &StatusArgs) -> CliResult {
             return ctx.output(&status, || print(&client, &status, args.explain));
         }
         match &status {
-            Ok(status) if ctx.json => crate::context::print_json(status),
+            Ok(status) if ctx.json => print_json(status),
             Ok(status) => {
                 // Clear the screen and move the cursor to the top.
                 say!("\u{1b}[2J\u{1b}[H");
                 print(&client, status, args.explain);
             }
-            Err(error) => crate::output::text::note(&error.to_string()),
+            Err(error) => kanjo_cli_kit::output::text::note(&error.to_string()),
         }
         std::thread::sleep(Duration::from_secs(1));
     }
@@ -246,7 +247,7 @@ fn print_self(status: &ClusterStatus) {
         grouped(status.epoch_height),
         status.quorum
     );
-    say!("  rules      {}", super::floor::rules_text(status.quorum_rules));
+    say!("  rules      {}", super::quorum::rules_text(status.quorum_rules));
     let heights = &status.heights;
     let shown = |height: Option<u64>| height.map_or_else(|| "-".to_owned(), grouped);
     say!(

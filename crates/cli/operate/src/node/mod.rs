@@ -1,34 +1,36 @@
 //! `kanjo node`: runs a node until shutdown is requested.
 
-use super::archive::RetentionArgs;
-use super::backup::ContinuousArgs;
-use super::broker::BrokerArgs;
-use super::clock::{self, ConfirmClockArgs};
-use super::confinement::ConfinementArgs;
-use super::crypto::CryptoArgs;
-use super::node_member::{self, JoinArgs, LeaveArgs, MemberArgs};
-use super::sign_up::SignUpArgs;
-use super::tls::AccessArgs;
-use super::web::WebArgs;
-use crate::args::{millis, parse_listen};
-use crate::commands::operate::split::SplitArgs;
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, dim, parse_duration, parse_time};
-use crate::say;
-use crate::sql::{ServeArgs, Sql};
-use clap::{Args, Subcommand};
+mod clustered;
+
+use crate::archive::RetentionArgs;
+use crate::backup::ContinuousArgs;
+use crate::broker::BrokerArgs;
+use crate::clock::{self, ConfirmClockArgs};
+use crate::confinement::ConfinementArgs;
+use crate::crypto::CryptoArgs;
+use crate::member::{JoinArgs, LeaveArgs};
+use crate::sign_up::SignUpArgs;
+use crate::split::SplitArgs;
+use crate::web::WebArgs;
+use clap::{Args, Command, Subcommand};
+use clustered::MemberArgs;
 use kanjo_auth::Gate;
 use kanjo_backup::Target;
-use kanjo_node::{Config, Limits, OpenLedgerError, RunningNode, StartError, StopReason};
+use kanjo_cli_kit::context::{Context, Global};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::{bold, dim, parse_duration, parse_time};
+use kanjo_cli_kit::parse::{millis, parse_listen};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::server::{AccessArgs, LimitArgs, log_to_stderr};
+use kanjo_cli_kit::shutdown::ShutdownSignal;
+use kanjo_cli_kit::sql::{ServeArgs, Sql};
+use kanjo_node::{Config, OpenLedgerError, RunningNode, StartError, StopReason};
+use kanjo_settings::ConfigArg;
 use kanjo_store::log::OpenError;
 use serde_json::json;
-use std::io::Read;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// Interval at which a running node is polled for shutdown or failure.
@@ -49,9 +51,8 @@ pub struct NodeArgs {
     /// Data directory created by 'kanjo init', 'kanjo cluster init' or 'kanjo node join'.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Configuration file (TOML) [default: kanjo.toml in the data directory, if it exists].
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    #[command(flatten)]
+    config: ConfigArg,
     #[command(flatten)]
     listen: ListenArgs,
     #[command(flatten)]
@@ -59,7 +60,7 @@ pub struct NodeArgs {
     #[command(flatten)]
     keep: RetentionArgs,
     #[command(flatten)]
-    pub(super) backup: ContinuousArgs,
+    backup: ContinuousArgs,
     #[command(flatten)]
     broker: BrokerArgs,
     #[command(flatten)]
@@ -81,7 +82,7 @@ pub struct NodeArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(..=1_024))]
     verify_threads: Option<u16>,
     #[command(flatten)]
-    pub(super) member: MemberArgs,
+    member: MemberArgs,
     #[command(flatten)]
     confinement: ConfinementArgs,
     /// Confirm the system clock, after a jump or a long downtime, by giving the current time in UTC
@@ -112,7 +113,7 @@ enum NodeCommand {
     /// Make a running member leave the quorum before it is stopped.
     Leave(LeaveArgs),
     /// Give a member new vote and transport keys, while the other members keep the cluster running.
-    RotateKeys(super::cluster::RotateKeysArgs),
+    RotateKeys(crate::cluster::replace::RotateKeysArgs),
     /// Confirm that a running node's system clock is right, after a jump or a long downtime.
     ConfirmClock(ConfirmClockArgs),
 }
@@ -143,34 +144,14 @@ impl ListenArgs {
     }
 }
 
-/// Limits of the HTTP API.
-#[derive(Debug, Args)]
-pub struct LimitArgs {
-    #[arg(long = "limit", value_name = "NAME=VALUE", help = format!(
-        "Change a limit of the HTTP API, such as client-rate=500. Can be repeated. The names are {}",
-        Limits::names().join(", ")))]
-    settings: Vec<String>,
-}
-
-impl LimitArgs {
-    /// Returns the default limits with the given changes, or a usage error.
-    pub fn limits(&self) -> CliResult<Limits> {
-        let mut limits = Limits::default();
-        for setting in &self.settings {
-            limits
-                .set(setting)
-                .map_err(|why| CliError::usage(format!("--limit {setting}: {why}")))?;
-        }
-        Ok(limits)
-    }
-}
-
 /// Runs `kanjo node`.
 pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
     match &args.command {
-        Some(NodeCommand::Join(join)) => return node_member::join(ctx, join),
-        Some(NodeCommand::Leave(leave)) => return node_member::leave(ctx, leave),
-        Some(NodeCommand::RotateKeys(args)) => return super::cluster::rotate_keys(ctx, args),
+        Some(NodeCommand::Join(join)) => return crate::member::join(ctx, join),
+        Some(NodeCommand::Leave(leave)) => return crate::member::leave(ctx, leave),
+        Some(NodeCommand::RotateKeys(args)) => {
+            return crate::cluster::replace::rotate_keys(ctx, args);
+        }
         Some(NodeCommand::ConfirmClock(confirm)) => return clock::confirm(ctx, confirm),
         None => {}
     }
@@ -192,7 +173,7 @@ fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     log_to_stderr();
     args.crypto.select()?;
     if kanjo_node::member::is_member(data) {
-        return node_member::run(ctx, data, args);
+        return clustered::run(ctx, data, args);
     }
     args.member.refuse_for_single_node()?;
     let mut sql = args.sql.listen(ctx, data)?;
@@ -268,7 +249,7 @@ pub fn announce(ctx: &Context, node: &RunningNode, data: &Path, sql: &Sql) {
             "address": address.to_string(), "api": api, "chain": chain, "height": height,
             "data": data, "sql": sql.url(),
         });
-        crate::output::text::line(&json.to_string());
+        kanjo_cli_kit::output::text::line(&json.to_string());
         return;
     }
     say!("Node running on {}.", bold(&data.display().to_string()));
@@ -311,32 +292,12 @@ pub fn start(config: Config, sql: &mut Sql) -> CliResult<RunningNode> {
 
 /// Starts SQL, if enabled, on a node that has just started. Stops the node if that fails.
 pub fn with_sql(node: RunningNode, sql: &mut Sql) -> CliResult<RunningNode> {
-    match sql.open(&node) {
+    match sql.open(node.chain()) {
         Ok(()) => Ok(node),
         Err(fail) => {
             let _ = node.stop();
             Err(fail)
         }
-    }
-}
-
-/// Log filter used when `KANJO_LOG` is not set: warnings, and the events of a cluster. The AMQP
-/// library would repeat, for every attempt to connect, what the node logs once.
-const DEFAULT_LOG_FILTER: &str = "warn,kanjo_node::cluster::monitor=info,kanjo_node::cluster::snapshot=info,\
-    kanjo_node::persist::archive=info,kanjo_node::cluster::history=info,kanjo_replica::history=info,\
-    lapin=off";
-
-/// Sets up logging to standard error. Exits with a usage error if its settings are invalid.
-pub fn log_to_stderr() {
-    init_logging_or_exit(DEFAULT_LOG_FILTER, kanjo_logging::Format::Text);
-}
-
-/// Sets up logging with the given defaults. Like an invalid argument, an invalid setting ends the
-/// process before the service starts.
-pub(super) fn init_logging_or_exit(filter: &str, format: kanjo_logging::Format) {
-    if let Err(error) = kanjo_logging::init(filter, format) {
-        eprintln!("error: {error}");
-        std::process::exit(crate::error::EXIT_USAGE.into());
     }
 }
 
@@ -357,70 +318,6 @@ pub fn unexpected_stop(ended: &StopReason) -> CliError {
         .hint("no acknowledged data was lost; check the disk, then restart the node")
 }
 
-/// A handle that reports shutdown requests: SIGINT, SIGTERM or the end of standard input.
-#[derive(Clone)]
-pub struct ShutdownSignal(Arc<ShutdownState>);
-
-#[derive(Default)]
-struct ShutdownState {
-    /// Number of SIGINT and SIGTERM signals received.
-    signals: AtomicUsize,
-    stdin_ended: AtomicBool,
-}
-
-impl ShutdownSignal {
-    /// Starts background threads that watch for signals and, if `with_stdin` is set, for the end of
-    /// standard input.
-    pub fn listen(with_stdin: bool) -> CliResult<Self> {
-        let state = Arc::new(ShutdownState::default());
-        if with_stdin {
-            let state = state.clone();
-            std::thread::spawn(move || {
-                let mut rest = [0u8; 64];
-                while std::io::stdin().read(&mut rest).is_ok_and(|read| read > 0) {}
-                state.stdin_ended.store(true, Ordering::Release);
-            });
-        }
-        listen_for_signals(state.clone()).map_err(|error| CliError::new("signals", error))?;
-        Ok(Self(state))
-    }
-
-    /// Returns the number of signals received so far.
-    pub fn signals(&self) -> usize {
-        self.0.signals.load(Ordering::Acquire)
-    }
-
-    /// Returns whether standard input has closed.
-    pub fn stdin_ended(&self) -> bool {
-        self.0.stdin_ended.load(Ordering::Acquire)
-    }
-
-    /// Returns whether shutdown has been requested.
-    pub fn is_requested(&self) -> bool {
-        self.signals() > 0 || self.stdin_ended()
-    }
-}
-
-fn listen_for_signals(state: Arc<ShutdownState>) -> std::io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (mut interrupt, mut terminate) = runtime.block_on(async {
-        std::io::Result::Ok((signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?))
-    })?;
-    std::thread::spawn(move || {
-        runtime.block_on(async {
-            loop {
-                tokio::select! {
-                    _ = interrupt.recv() => {}
-                    _ = terminate.recv() => {}
-                }
-                state.signals.fetch_add(1, Ordering::AcqRel);
-            }
-        });
-    });
-    Ok(())
-}
-
 /// Blocks until shutdown is requested. Returns the reason if the node stops by itself first.
 pub fn wait(node: &RunningNode, shutdown: &ShutdownSignal) -> Option<StopReason> {
     while !shutdown.is_requested() {
@@ -432,6 +329,20 @@ pub fn wait(node: &RunningNode, shutdown: &ShutdownSignal) -> Option<StopReason>
     None
 }
 
+/// Returns the values that the environment and the file give to `keys`, for the node in `data`.
+pub(crate) fn node_settings<const N: usize>(
+    data: &Path,
+    keys: [&str; N],
+) -> CliResult<[Option<String>; N]> {
+    let node = NodeArgs::augment_args(Command::new("node"));
+    let tree = Global::augment_args(Command::new("kanjo")).subcommand(node);
+    let line = vec!["kanjo".into(), "node".into(), "--data".into(), data.into()];
+    let args = crate::config::expand(&tree, line, &std::env::vars_os().collect())?;
+    Ok(keys.map(|key| {
+        let option = format!("--{key}=");
+        args.iter().find_map(|arg| arg.to_string_lossy().strip_prefix(&option).map(str::to_owned))
+    }))
+}
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -447,7 +358,10 @@ mod tests {
             args.config(Path::new("no-such-directory"), args.listen)
         };
         assert!(listen("127.0.0.1:1").is_ok() && listen("[::1]:1").is_ok());
-        assert_eq!(listen("0.0.0.0:1").expect_err("refused").exit, crate::error::EXIT_USAGE);
+        assert_eq!(
+            listen("0.0.0.0:1").expect_err("refused").exit,
+            kanjo_cli_kit::error::EXIT_USAGE
+        );
         assert!(listen("192.168.0.1:1").is_err());
     }
 }

@@ -2,13 +2,16 @@
 
 use super::secret_files;
 use crate::attestor::AttestorChoice;
-use crate::commands::operate::cluster::{own_measurement, validate_name};
-use crate::commands::read_genesis;
-use crate::context::{Context, print_json};
-use crate::error::{CliError, CliResult};
-use crate::output::text::note;
-use crate::say;
+use crate::cluster::init::own_measurement;
+use crate::error::member_error;
+use crate::member::validate_name;
 use clap::Args;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::output::text::note;
+use kanjo_cli_kit::say;
 use kanjo_node::member::{self, Endpoints, MemberError, OperatorError, OperatorRequest};
 use kanjo_sentinel::directory::{DirectoryError, offline_status};
 use kanjo_types::membership::{MEMBER_TEXT_MAX, NodeCertificate};
@@ -91,7 +94,7 @@ pub fn prepare(data: &Path, sentinel: &Path, name: &str, host: &str) -> CliResul
             Err(error @ MemberError::SentinelDirectory(DirectoryError::Exists(_))) => {
                 return Err(mismatch(format!("the node's own keys are missing, but {error}")));
             }
-            prepared => prepared?,
+            prepared => prepared.map_err(member_error)?,
         };
     let NodeCertificate { name, address, vote_key, .. } = &certificate;
     if *address != endpoints.address {
@@ -125,7 +128,7 @@ pub fn activate(data: &Path, provisioned: &Path) -> CliResult {
         return Err(CliError::new("wrong_chain", message).hint(RESTORE_HINT));
     }
     secret_files::link(provisioned, data, &[GENESIS])?;
-    if is_new && member::install_genesis(data, &genesis)? {
+    if is_new && member::install_genesis(data, &genesis).map_err(member_error)? {
         let data = data.to_owned();
         std::thread::spawn(move || {
             match member::request(&data, OperatorRequest::Found, FOUNDING_TIMEOUT) {

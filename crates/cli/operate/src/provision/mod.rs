@@ -16,12 +16,13 @@ mod member;
 mod secret_files;
 mod site;
 
-pub(super) use member::activate;
+pub(crate) use member::activate;
 
-use crate::context::{Context, print_json};
-use crate::error::CliResult;
-use crate::say;
 use clap::Subcommand;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::say;
 use secret_files::SecretFiles;
 use serde_json::json;
 use std::path::PathBuf;

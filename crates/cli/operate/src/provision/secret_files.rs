@@ -6,10 +6,10 @@
 //! - No key names a path outside the tree.
 //! - Linking keeps a file that is in the way, such as a restored one, as `NAME.replaced`.
 
-use crate::error::{CliError, CliResult};
-use crate::output::text::note;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kanjo_auth::files::{private_dir, write_private};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::note;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

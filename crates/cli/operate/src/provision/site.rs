@@ -9,16 +9,19 @@
 
 use super::member::{GENESIS, prepare};
 use super::secret_files::{SecretFiles, names};
-use crate::commands::operate::cluster::{LedgerArgs, Server, enroll_servers, validate_name};
-use crate::commands::operate::init::save_genesis_names;
-use crate::commands::read_genesis;
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::external::Binary;
-use crate::say;
+use crate::cluster::enroll::{Server, enroll_servers};
+use crate::cluster::init::LedgerArgs;
+use crate::init::save_genesis_names;
+use crate::member::validate_name;
 use clap::Args;
 use kanjo_auth::files::{private_dir, write_private};
 use kanjo_auth::{AuthDir, Scope, Scopes};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::sql::access_path;
 use kanjo_types::membership::NodeCertificate;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -61,7 +64,7 @@ impl SiteArgs {
             return Err(CliError::usage(format!("pass --home {}", site.join("home").display())));
         }
         let genesis = self.ledger.plan(ctx, Vec::new())?.genesis(founders)?;
-        crate::commands::operate::cluster::floor::check_disaster_recovery(&genesis);
+        crate::cluster::quorum::check_disaster_recovery(&genesis);
         save_genesis_names(ctx, &genesis)?;
         let inboxes: Vec<_> =
             members.iter().map(|it| site.join(&it.directory).join(inbox)).collect();
@@ -93,7 +96,7 @@ impl SiteArgs {
 
 /// Adds the first login role with a random password, unless an interrupted run has done so.
 fn add_sql_role(data: &Path, password_file: &Path) -> CliResult {
-    if crate::sql::access_path(data).join("roles.json").exists() {
+    if access_path(data).join("roles.json").exists() {
         return Ok(());
     }
     let mut password = [0; 16];

@@ -1,8 +1,8 @@
 //! The conditions under which a rollout continues, as functions of one node's view of the cluster.
 
 use super::platform::Target;
-use crate::error::CliError;
 use kanjo_api::cluster::{ClusterStatus, NodeView};
+use kanjo_cli_kit::error::CliError;
 use kanjo_client::ClientError;
 use kanjo_types::Hash;
 use kanjo_types::membership::MemberStatus;

@@ -4,9 +4,9 @@
 
 use super::platform::{Platform, Target, is_word, run};
 use super::release::Release;
-use crate::error::{CliError, CliResult};
-use crate::output::text::note;
 use kanjo_api::cluster::ClusterStatus;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::note;
 use serde_json::{Value, json};
 use std::process::{Command, Stdio};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 # One step of `kanjo upgrade` on a host. The installation is a link to DIR.releases/HASH, where HASH
 # is that of bin/kanjo, and DIR.releases/HASH.previous is a link to the release before it.
 set -eu
-step=$1 dir=$2 new=$3 sentinel=$4 archive=$5 restart=$6
+step=$1 dir=$2 new=$3 sentinel=$4 services=$5 archive=$6 restart=$7
 releases=$dir.releases previous=$dir.releases/$new.previous
 umask 022
 fail() { echo "$1" >&2; exit 1; }
@@ -18,12 +18,14 @@ check)
     # The whole directory is replaced, so it must hold no data and no other programs.
     for entry in "$dir"/* "$dir"/.[!.]* "$dir"/bin/*; do
         case ${entry#"$dir"/} in
-            bin | bin/kanjo* | bin/web | deploy | docs | share | spec | LICENSE | *.md) ;;
+            bin | bin/kanjo* | bin/web | contracts | deploy | docs | share | spec | LICENSE | *.md) ;;
             *) [ ! -e "$entry" ] || fail "$entry is not part of a release" ;;
         esac
     done
     [ "$current" != "$new" ] || [ "$(hash_of "$dir/bin/kanjo-sentinel")" = "$sentinel" ] ||
         fail "only the sentinel differs, but releases are told apart by bin/kanjo: build a new version"
+    [ "$current" != "$new" ] || [ "$(hash_of "$dir/bin/kanjo-services")" = "$services" ] ||
+        fail "bin/kanjo is unchanged, so no member needs an upgrade: install bin/kanjo-services where services run"
     echo "$current"
     # An interrupted upgrade may have switched the link without restarting the node.
     [ "$current" != "$new" ] || [ ! -e "$previous" ] || hash_of "$previous/bin/kanjo"

@@ -3,11 +3,11 @@
 use super::health;
 use super::platform::{Platform, Target, run};
 use super::release::Release;
-use crate::context::shell_quote;
-use crate::error::{CliError, CliResult};
-use crate::output::text::note;
 use clap::Args;
 use kanjo_api::cluster::ClusterStatus;
+use kanjo_cli_kit::context::shell_quote;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::note;
 use std::fs::File;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -45,8 +45,8 @@ impl Hosts<'_> {
         let HostArgs { shell, install_dir, restart } = self.args;
         let [shell, dir, restart] = [shell, install_dir, restart]
             .map(|text| text.replace("{host}", &target.host).replace("{name}", &target.name));
-        let Release { binary_hash, sentinel_hash, archive_hash, .. } = self.release;
-        let hashes = format!("{binary_hash} {sentinel_hash} {archive_hash}");
+        let Release { binary_hash, sentinel_hash, services_hash, archive_hash, .. } = self.release;
+        let hashes = format!("{binary_hash} {sentinel_hash} {services_hash} {archive_hash}");
         let [script, dir, restart] =
             [include_str!("host.sh"), dir.trim_end_matches('/'), &restart].map(shell_quote);
         let remote = format!("sh -c {script} sh {step} {dir} {hashes} {restart}");

@@ -17,14 +17,16 @@ mod platform;
 mod release;
 mod rollout;
 
-use super::cluster::{GovernArgs, send_changes};
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::{bold, note, parse_duration};
-use crate::say;
-use crate::submit::SendOutcome;
+use crate::cluster::govern::send_changes;
 use clap::Args;
 use kanjo_api::cluster::RaftRole;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::governors::GovernArgs;
+use kanjo_cli_kit::interrupt::{on_interrupt, remove_on_interrupt};
+use kanjo_cli_kit::output::text::{bold, note, parse_duration};
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::SendOutcome;
 use kanjo_types::membership::{Measurement, Membership, MembershipChange};
 use platform::{Platform, Target};
 use release::Release;
@@ -96,10 +98,10 @@ pub fn upgrade(ctx: &Context, args: &UpgradeArgs) -> CliResult {
     }
     let release = Release::open(&args.release, &args.release_key, args.arch.as_deref())?;
     note(&format!("verified kanjo {}, binary {}", release.version, release.binary_hash));
-    crate::interrupt::remove_on_interrupt(release.dir.path().to_owned());
+    remove_on_interrupt(release.dir.path().to_owned());
     if !args.dry_run {
         let advice = "run the command again to continue, or add --rollback";
-        crate::interrupt::on_interrupt(|| note(advice));
+        on_interrupt(|| note(advice));
     }
     let timeout = args.rejoin_timeout;
     let platform: &dyn Platform = match &args.helm {

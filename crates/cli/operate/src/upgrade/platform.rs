@@ -1,7 +1,7 @@
 //! The interface of a deployment platform, and subprocess execution with a timeout.
 
-use crate::error::{CliError, CliResult};
 use kanjo_api::cluster::ClusterStatus;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_types::membership::{MemberStatus, Membership};
 use std::io::{self, Read as _, Seek as _};
 use std::process::Command;

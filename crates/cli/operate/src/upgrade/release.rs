@@ -2,8 +2,8 @@
 //! See <https://jedisct1.github.io/minisign/> for the signature's format.
 
 use super::platform::{is_word, run};
-use crate::error::{CliError, CliResult};
-use crate::files::{SETTINGS_BYTES_MAX, read_text};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::{SETTINGS_BYTES_MAX, read_text};
 use kanjo_sentinel::measure::hash_binary;
 use kanjo_types::Hash;
 use minisign_verify::{PublicKey, Signature};
@@ -27,6 +27,7 @@ pub(super) struct Release {
     /// SHA-256 of `bin/kanjo`.
     pub binary_hash: Hash,
     pub sentinel_hash: Hash,
+    pub services_hash: Hash,
     pub dir: TempDir,
 }
 
@@ -85,7 +86,8 @@ impl Release {
         }
         let binary_hash = hash(&root.join("bin/kanjo"))?;
         let sentinel_hash = hash(&root.join("bin/kanjo-sentinel"))?;
-        Ok(Self { version, archive_hash, binary_hash, sentinel_hash, dir })
+        let services_hash = hash(&root.join("bin/kanjo-services"))?;
+        Ok(Self { version, archive_hash, binary_hash, sentinel_hash, services_hash, dir })
     }
 
     pub(super) fn archive(&self) -> PathBuf {

@@ -2,9 +2,9 @@
 
 use super::health::{self, Expected, Problem};
 use super::platform::{Platform, Target};
-use crate::error::{CliError, CliResult};
-use crate::output::text::note;
 use kanjo_api::cluster::ClusterStatus;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::note;
 use kanjo_client::Client;
 use kanjo_types::Hash;
 use std::time::{Duration, Instant};

@@ -29,8 +29,6 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The name of the settings file.
-pub const SETTINGS_FILE: &str = "core-bank.json";
 /// The name of the file with the API key for a bank link.
 pub const BANK_KEY_FILE: &str = "bank.key";
 /// The name of the file with the administrator's API key.
@@ -82,7 +80,7 @@ impl Settings {
 /// # Errors
 /// Returns [`DirectoryError`] if a setting is invalid, or the directory is not empty.
 pub fn create(dir: &Path, settings: &Settings) -> Result<ApiKey, DirectoryError> {
-    let path = dir.join(SETTINGS_FILE);
+    let path = dir.join(kanjo_auth::files::CORE_BANK_FILE);
     settings.balances().map_err(|error| DirectoryError::Setting(path.clone(), error))?;
     create_empty(dir)?;
     let scopes = [Scope::Submit, Scope::ReadAll, Scope::Administer];
@@ -103,7 +101,7 @@ pub fn serve(
     access: &AccessConfig,
     listener: TcpListener,
 ) -> Result<HttpService, StartError> {
-    let path = dir.join(SETTINGS_FILE);
+    let path = dir.join(kanjo_auth::files::CORE_BANK_FILE);
     let settings: Settings = read_json(&path)?;
     let balances = settings.balances().map_err(|error| DirectoryError::Setting(path, error))?;
     let owner = digest_of(TAG_OPENING, &(&settings.currency, settings.decimals, &balances));

@@ -1,9 +1,9 @@
 //! The check: what it explains, under load, and against nodes and ledgers that lie.
 
 use crate::fixture::{CHARGE, FEE, Zones, submit};
-use kanjo::launch::{Customer, DEPOSIT_TOKEN};
 use kanjo_client::{Client, ClientAuth, Limits, ServiceClient};
 use kanjo_relay::{CheckError, Discrepancy, Report};
+use kanjo_services::zone_network::{Customer, DEPOSIT_TOKEN};
 use kanjo_types::Amount;
 use kanjo_types::zone::order::Payee;
 use std::collections::BTreeMap;

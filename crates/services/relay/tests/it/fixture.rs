@@ -1,13 +1,14 @@
 //! Fixture: a financial zone, a business zone and their customers.
 
-use kanjo::launch::{Customer, Zone, ZoneNetwork, ZonePlan, node_command};
-use kanjo::load::PreparedRequest;
 use kanjo_api::SubmitOutcome;
 use kanjo_api::relay::Backlog;
+use kanjo_cli_devnet::load::PreparedRequest;
+use kanjo_cli_kit::process::node_command;
 use kanjo_client::zones::ZonePair;
 use kanjo_client::{Client, EvidenceOf};
 use kanjo_harness::{Harness, RunningProcess, wait};
 use kanjo_relay::{Account, Config, Relayer, Report, planner};
+use kanjo_services::zone_network::{Customer, Zone, ZoneNetwork, ZonePlan};
 use kanjo_types::zone::client::ClientTrust;
 use kanjo_types::zone::order::Payee;
 use kanjo_types::{Amount, Operation, SignedTransaction};

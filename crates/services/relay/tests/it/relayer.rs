@@ -1,10 +1,10 @@
 //! The relayer: racing, restarts, idleness, expiry, misbehaviour, and its command line.
 
 use crate::fixture::{CHARGE, FEE, Zones, submit};
-use kanjo::launch::DEPOSIT_TOKEN;
 use kanjo_client::{ClientAuth, Limits, ServiceClient};
 use kanjo_harness::{RunningProcess, wait};
 use kanjo_relay::Relayer;
+use kanjo_services::zone_network::DEPOSIT_TOKEN;
 use kanjo_types::Amount;
 use kanjo_types::zone::client::TRUSTING_PERIOD_MS;
 use std::time::Duration;

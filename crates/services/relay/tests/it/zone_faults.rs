@@ -2,7 +2,6 @@
 //! a zone has thousands of bindings.
 
 use crate::fixture::{CHARGE, FEE, Zones, submit};
-use kanjo::launch::{ACCOUNTS, Customer, DEPOSIT_TOKEN, ZoneNetwork};
 use kanjo_api::SubmitOutcome;
 use kanjo_api::zones::OrderStatus;
 use kanjo_bank::api::{Conversion, State};
@@ -11,6 +10,7 @@ use kanjo_client::zones::OrderWatch;
 use kanjo_client::{ApiKey, Client, ClientAuth, ClientError};
 use kanjo_harness::{WAIT_TIMEOUT, wait};
 use kanjo_relay::CheckError;
+use kanjo_services::zone_network::{ACCOUNTS, Customer, DEPOSIT_TOKEN, ZoneNetwork};
 use kanjo_types::zone::order::Payee;
 use kanjo_types::{Amount, OrderId, SignedTransaction};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

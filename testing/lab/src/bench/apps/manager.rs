@@ -3,10 +3,10 @@
 use super::http::Endpoint;
 use super::{UNLIMITED_RATE, payments, to_json};
 use crate::bench::{accounts, node};
-use kanjo::error::{CliError, CliResult};
-use kanjo::external::Binary;
-use kanjo::launch::Process;
-use kanjo::load::Outcome;
+use kanjo_cli_devnet::load::Outcome;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::process::Process;
 use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Passphrase, Protection};
 use kanjo_types::Genesis;
 use kanjo_types::signature::KeyKind;

@@ -10,16 +10,16 @@ use super::{accounts, count, node};
 use bytes::Bytes;
 use clap::Args;
 use http::Endpoint;
-use kanjo::GenesisPlan;
-use kanjo::context::Context;
-use kanjo::error::{CliError, CliResult};
-use kanjo::external::Binary;
-use kanjo::launch::{Process, gateway_command};
-use kanjo::load::{self, LoadOptions, Outcome, PreparedRequest};
-use kanjo::output::format::per_second;
-use kanjo::output::text::{Align, Table, grouped};
-use kanjo::say;
 use kanjo_api::SubmitOutcome;
+use kanjo_cli_devnet::load::{self, LoadOptions, Outcome, PreparedRequest};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::output::format::per_second;
+use kanjo_cli_kit::output::text::{Align, Table, grouped};
+use kanjo_cli_kit::process::{Process, gateway_command};
+use kanjo_cli_kit::say;
+use kanjo_cli_operate::init::GenesisPlan;
 use kanjo_client::{Client, Limits};
 use kanjo_types::Genesis;
 use kanjo_types::transaction::SignedTransaction;
@@ -79,7 +79,7 @@ impl Measurement {
 /// Runs `kanjo bench apps`.
 pub fn run(ctx: &Context, args: &AppsArgs) -> CliResult {
     let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    kanjo::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
+    kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
     let (plan, data) = (accounts::plan(&accounts::operator()?)?, temporary.path().join("ledger"));
     let measurements = match args.nodes {
         None => {

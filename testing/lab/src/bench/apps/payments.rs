@@ -3,9 +3,9 @@
 use crate::bench::accounts::{self, Workload, WorkloadConfig};
 use crate::bench::prepare;
 use indicatif::ProgressBar;
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::on_all_cores;
 use kanjo_api::TokenRef;
+use kanjo_cli_devnet::load::on_all_cores;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_types::signature::SecretKey;
 use kanjo_types::transaction::SignedTransaction;

@@ -1,6 +1,6 @@
 //! The blocking PostgreSQL client that the benchmark uses for both servers.
 
-use kanjo::error::{CliError, CliResult};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use std::error::Error as _;
 use std::future::Future;
 use tokio::runtime::{Builder, Runtime};

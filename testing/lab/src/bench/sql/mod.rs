@@ -20,10 +20,11 @@ use clap::Args;
 use client::{Session, to_cli_error};
 use futures_util::SinkExt as _;
 use indicatif::{ProgressBar, ProgressStyle};
-use kanjo::GenesisPlan;
-use kanjo::context::{Context, print_json};
-use kanjo::error::{ALREADY_REPORTED, CliError, CliResult};
-use kanjo::launch::Process;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::output::print_json;
+use kanjo_cli_kit::process::Process;
+use kanjo_cli_operate::init::GenesisPlan;
 use kanjo_client::keys::{KeyFile, KeyStore, Protection};
 use kanjo_client::{Client, Limits};
 use kanjo_testing::postgres::{self, Postgres};
@@ -68,7 +69,7 @@ pub struct SqlArgs {
 pub fn run(ctx: &Context, args: &SqlArgs) -> CliResult {
     let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
     let dir = temporary.path();
-    kanjo::interrupt::remove_on_interrupt(dir.to_path_buf());
+    kanjo_cli_kit::interrupt::remove_on_interrupt(dir.to_path_buf());
     // PostgreSQL may run as another user, who must be able to traverse to its directory.
     std::fs::set_permissions(dir, Permissions::from_mode(0o711))
         .map_err(|error| CliError::file(dir, error))?;

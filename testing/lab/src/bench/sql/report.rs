@@ -2,9 +2,9 @@
 
 use super::rounds::{Rounds, Summary};
 use super::workload::{Case, WorkKind};
-use kanjo::output::format;
-use kanjo::output::text::{Align, Table, bold, dim, green, grouped, red};
-use kanjo::say;
+use kanjo_cli_kit::output::format;
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, grouped, red};
+use kanjo_cli_kit::say;
 use kanjo_testing::postgres::PACKAGE;
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use super::target::Target;
 use super::workload::{Case, Worker};
 use hdrhistogram::Histogram;
-use kanjo::error::{CliError, CliResult};
-use kanjo::output::format;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::format;
 use std::time::{Duration, Instant};
 
 /// Results of one round.

@@ -1,7 +1,7 @@
 //! A server under test, and the schema that both servers share.
 
 use super::client::Session;
-use kanjo::error::CliResult;
+use kanjo_cli_kit::error::CliResult;
 use kanjo_types::invariant::narrow;
 use std::sync::atomic::AtomicU64;
 use tokio_postgres::Config;

@@ -3,7 +3,7 @@
 use super::client::{Session, to_cli_error};
 use super::target::{INVOICES, ITEMS, PAST_ITEMS, Target};
 use futures_util::SinkExt as _;
-use kanjo::error::{CliError, CliResult};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_types::invariant::narrow;
 use std::io::Cursor;
 use std::sync::atomic::Ordering;

@@ -6,7 +6,7 @@ use super::fixture::Fixture;
 use super::tally::{StopSignal, Tally};
 use super::traffic::AttackFn;
 use super::{flood, forge, logins, quotas, replay, slow, streams};
-use kanjo::error::{CliError, CliResult};
+use kanjo_cli_kit::error::{CliError, CliResult};
 
 /// The attacker's level of access.
 pub enum AttackVector {

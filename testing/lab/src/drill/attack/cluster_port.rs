@@ -3,7 +3,7 @@
 use super::fixture::{Fixture, Node};
 use super::slow::{ConnectionState, poll_connection};
 use super::tally::{StopSignal, Tally, run_threads};
-use kanjo::error::CliResult;
+use kanjo_cli_kit::error::CliResult;
 use kanjo_transport::session::PURPOSE_MESH;
 use kanjo_transport::{BlockingChannel, ConnectionError, Identity, TransportKey};
 use std::io::{Read, Write};

@@ -13,10 +13,11 @@ use super::cluster_port::dial;
 use super::fixture::Fixture;
 use super::tally::{StopSignal, Tally};
 use crate::bench::members::TestCluster;
-use kanjo::error::{CliError, CliResult};
-use kanjo::external::Binary;
-use kanjo::launch::{Component, Member};
-use kanjo::measure;
+use kanjo_cli_devnet::launch::{Component, Member};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_operate::cluster::init::measure;
+use kanjo_cli_operate::error::member_error;
 use kanjo_consensus::entry::{ENTRY_FORMAT, ENTRY_HEAD_BYTES};
 use kanjo_node::member::MemberFile;
 use kanjo_sentinel::{ProposalRequest, Refusal, Signer, SignerError, VoteRequest};
@@ -70,7 +71,7 @@ impl CompromisedMember {
         let number = u16::try_from(index).map_err(|error| CliError::new("attack", error))?;
         let tally = vote_twice(scene, number, &member.dir, &member.file)?;
         member.start(Component::Sentinel)?;
-        let signer = member.file.signer(&member.dir, scene.chain);
+        let signer = member.file.signer(&member.dir, scene.chain).map_err(member_error);
         let signer = Mutex::new(signer.inspect_err(|_| member.kill(Component::Sentinel))?);
         Ok((Self { index, number, signer }, tally))
     }

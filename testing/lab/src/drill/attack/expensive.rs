@@ -7,7 +7,7 @@ use super::fixture::{
 use super::http::{AttackRequest, get, hammer, submit};
 use super::tally::{StopSignal, Tally};
 use super::traffic::AttackFn;
-use kanjo::error::CliResult;
+use kanjo_cli_kit::error::CliResult;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_types::access::KeySignature;
 use kanjo_types::transaction::KEYS_MAX;

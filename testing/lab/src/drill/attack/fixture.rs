@@ -6,9 +6,10 @@ use super::tally::DONE;
 use super::traffic::RESPONSE_TIMEOUT;
 use crate::bench::members::TestCluster;
 use crate::drill::common::retrying_limits;
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::{PreparedRequest, on_all_cores};
 use kanjo_api::{SubmitOutcome, frames};
+use kanjo_cli_devnet::load::{PreparedRequest, on_all_cores};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_operate::error::member_error;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_node::member;
 use kanjo_types::invariant::narrow;
@@ -188,7 +189,7 @@ impl Fixture {
             genesis.user_id("operator").ok_or_else(|| CliError::new("genesis", "no operator"))?;
         let mut nodes = Vec::new();
         for (number, dir) in (0u16..).zip(members.dirs()) {
-            let file = member::read(&dir)?;
+            let file = member::read(&dir).map_err(member_error)?;
             let api = file.listen().ok_or_else(|| CliError::new("address", "no API address"))?;
             let (link, transport_key) = (file.certificate.address, file.certificate.transport_key);
             nodes.push(Node { number, api, peer_address: link, transport_key });

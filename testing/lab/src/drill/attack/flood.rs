@@ -3,8 +3,8 @@
 use super::fixture::{Fixture, frame};
 use super::http::{AttackRequest, SUBMIT, hammer, post, submit};
 use super::tally::{StopSignal, Tally};
-use kanjo::error::{CliError, CliResult};
 use kanjo_api::{BINARY_MEDIA_TYPE, SUBMIT_BYTES_MAX, SUBMIT_TRANSACTIONS_MAX, frames};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_types::transaction::TRANSACTION_BYTES_MAX;
 
 /// A `Content-Length` that is declared but never sent.

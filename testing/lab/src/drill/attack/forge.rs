@@ -3,7 +3,7 @@
 use super::fixture::{Fixture, LOOT_WALLET, VALID_FOR, frame, transfer};
 use super::http::{AttackRequest, hammer, submit};
 use super::tally::{StopSignal, Tally};
-use kanjo::error::CliResult;
+use kanjo_cli_kit::error::CliResult;
 use kanjo_client::TransactionBuilder;
 use kanjo_types::access::KeySignature;
 use kanjo_types::{Access, Amount, Operation, PublicKey, SignedTransaction, UserId};

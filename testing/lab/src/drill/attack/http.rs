@@ -2,8 +2,8 @@
 //! not.
 
 use super::tally::{DONE, StopSignal, Tally, run_threads};
-use kanjo::error::CliResult;
 use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody, SubmitOutcome};
+use kanjo_cli_kit::error::CliResult;
 use kanjo_types::codec;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};

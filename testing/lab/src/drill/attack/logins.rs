@@ -5,8 +5,8 @@ use super::http::{AttackRequest, RawConnection, Reply, connect, get_with, hammer
 use super::tally::{StopSignal, Tally, eventually};
 use super::traffic::AttackFn;
 use crate::bench::node;
-use kanjo::error::{CliError, CliResult};
-use kanjo::external::Binary;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;

@@ -32,8 +32,8 @@ use catalogue::{Attack, AttackVector};
 use clap::Args;
 use equivocate::CompromisedMember;
 use fixture::{Balances, Fixture};
-use kanjo::context::Context;
-use kanjo::error::{CliError, CliResult};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use report::{AttackResult, Report};
 use slow::TimeoutMonitor;
 use std::path::PathBuf;
@@ -88,7 +88,7 @@ pub struct AttackArgs {
 pub fn run(ctx: &Context, args: &AttackArgs) -> CliResult {
     let attacks = catalogue::select(&args.only)?;
     let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    kanjo::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
+    kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
     let dir = args.data.clone().unwrap_or_else(|| temporary.path().join("cluster"));
     let operator = accounts::operator()?;
     let mut plan = accounts::plan(&operator)?;

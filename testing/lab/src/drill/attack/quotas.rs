@@ -4,8 +4,8 @@ use super::fixture::{FILLER_WALLET, Fixture, LEFT_WALLET, RIGHT_WALLET, TOKEN, f
 use super::http::{RawConnection, submit};
 use super::tally::{DONE, StopSignal, Tally, eventually};
 use super::traffic::AttackFn;
-use kanjo::error::{CliError, CliResult};
-use kanjo_client::now_ms;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_client::{now_ms};
 use kanjo_proof::file::ProofFile;
 use kanjo_types::money::{INTERVAL_MIN_MS, OnInsufficientFunds, Reason, Recurrence};
 use kanjo_types::quota::Quotas;

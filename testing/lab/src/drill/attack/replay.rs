@@ -7,7 +7,7 @@ use super::fixture::{
 };
 use super::http::{AttackRequest, RawConnection, Reply, hammer, submit};
 use super::tally::{StopSignal, Tally, panicked};
-use kanjo::error::CliResult;
+use kanjo_cli_kit::error::CliResult;
 use kanjo_client::{TransactionBuilder, now_ms};
 use kanjo_types::{ChainId, SignedTransaction};
 use std::time::Duration;

@@ -4,10 +4,10 @@ use super::catalogue::Attack;
 use super::tally::Tally;
 use super::traffic::TrafficStats;
 use crate::drill::common::DrillReport;
-use kanjo::error::{CliError, CliResult};
-use kanjo::output::format::us_to_ms;
-use kanjo::output::text::{bold, dim, green, grouped, red, utc};
-use kanjo::say;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::format::us_to_ms;
+use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red, utc};
+use kanjo_cli_kit::say;
 use kanjo_client::now_ms;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -198,7 +198,7 @@ impl Report {
              ports that clients and nodes use.\n\n{result}\n",
             self.rate,
             self.seconds,
-            kanjo::load::cores(),
+            kanjo_cli_devnet::load::cores(),
             grouped(self.rate),
             self.seconds,
         );

@@ -3,7 +3,7 @@
 use super::fixture::Fixture;
 use super::http::{RawConnection, Reply, SUBMIT, connect, get};
 use super::tally::{StopSignal, Tally, panicked, run_threads};
-use kanjo::error::CliResult;
+use kanjo_cli_kit::error::CliResult;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;

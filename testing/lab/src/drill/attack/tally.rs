@@ -1,6 +1,6 @@
 //! Counts an attack's requests and responses across its threads, and signals when to stop.
 
-use kanjo::error::{CliError, CliResult};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

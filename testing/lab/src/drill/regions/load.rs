@@ -1,9 +1,9 @@
 //! The drill's clients.
 
 use crate::drill::responses::{Payment, Response};
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::{Pace, drive};
 use kanjo_api::SubmitOutcome;
+use kanjo_cli_devnet::load::{Pace, drive};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::{Client, ClientError, TransactionBuilder};
 use kanjo_types::signature::SecretKey;
 use kanjo_types::{Amount, Genesis, Operation, ResultCode, TokenId};

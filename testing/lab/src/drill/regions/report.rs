@@ -2,8 +2,8 @@
 
 use crate::drill::common::{DrillReport, ms};
 use crate::drill::responses::{Findings, Payment};
-use kanjo::error::{CliError, CliResult};
-use kanjo::say;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::say;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::path::Path;

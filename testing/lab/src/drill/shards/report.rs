@@ -7,11 +7,11 @@ use crate::drill::common::{DrillReport, ms};
 use crate::drill::plot;
 use crate::drill::recorder::{Event, SecondStats};
 use crate::drill::responses::Findings;
-use kanjo::error::{CliError, CliResult};
-use kanjo::output::format::seconds;
-use kanjo::output::text::{green, grouped, red};
-use kanjo::say;
 use kanjo_api::cluster::ShardsView;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::format::seconds;
+use kanjo_cli_kit::output::text::{green, grouped, red};
+use kanjo_cli_kit::say;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -143,7 +143,7 @@ impl DrillReport for Report<'_> {
             a pause of about that length is no interruption.\n",
             if self.passed() { "passed" } else { "FAILED" },
             ms(duration),
-            kanjo::load::cores(),
+            kanjo_cli_devnet::load::cores(),
             1_000 / REQUESTS_PER_SECOND
         )];
         let check = |(is_met, text)| format!("- {} {text}", if is_met { "✓" } else { "✗" });

@@ -6,9 +6,9 @@ use super::layout;
 use super::operator::{self, QueryReply};
 use super::outcome::{Observation, Outcome, Tally};
 use crate::bench::bar;
-use kanjo::context::Context;
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::on_all_cores;
+use kanjo_cli_devnet::load::on_all_cores;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
 
 /// Results of the bit flips in one kind of field.
 pub struct FieldResult {

@@ -1,7 +1,7 @@
 //! An in-memory image of a stopped node's data directory, which can be written out repeatedly with
 //! one bit flipped.
 
-use kanjo::error::{CliError, CliResult};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;

@@ -4,7 +4,7 @@ use super::history::Forger;
 use super::outcome::{Outcome, Tally};
 use super::proofs::Verdict;
 use super::report::Report;
-use kanjo::output::text::{clipped, grouped, utc};
+use kanjo_cli_kit::output::text::{clipped, grouped, utc};
 use std::fmt::Write as _;
 
 /// Maximum length of an example in a table cell, in characters.

@@ -29,8 +29,8 @@ mod world;
 
 use super::common::finish;
 use clap::Args;
-use kanjo::context::Context;
-use kanjo::error::{CliError, CliResult};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use operator::QueryReply;
 use report::Report;
 use std::path::{Path, PathBuf};
@@ -83,7 +83,7 @@ struct TamperContext {
 /// Runs `kanjo drill tamper`.
 pub fn run(ctx: &Context, args: &TamperArgs) -> CliResult {
     let scratch = scratch(args.copies.as_deref())?;
-    kanjo::interrupt::remove_on_interrupt(scratch.path().to_path_buf());
+    kanjo_cli_kit::interrupt::remove_on_interrupt(scratch.path().to_path_buf());
     let start = Instant::now();
     let drill = TamperContext::new(scratch.path(), args.payments)?;
     let report = Report {

@@ -4,9 +4,9 @@
 //! The node runs as a child process, so the drill survives any crash that a modified byte causes.
 
 use super::world::SEGMENT_BYTES;
-use kanjo::error::{CliError, CliResult};
-use kanjo::external::Binary;
-use kanjo::launch::{Process, node_command};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::process::{Process, node_command};
 use kanjo_client::{Client, ClientError, Limits, Page, Subject};
 use kanjo_node::audit::{self, Finding};
 use kanjo_node::persist::data;

@@ -4,9 +4,9 @@
 use super::TamperContext;
 use super::outcome::Counts;
 use crate::bench::bar;
-use kanjo::context::Context;
-use kanjo::error::{CliError, CliResult};
-use kanjo::load::on_all_cores;
+use kanjo_cli_devnet::load::on_all_cores;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_proof::{Fact, Proof, ProofError, ProofFile, Statement};
 use kanjo_types::{Amount, Genesis, Operation, Record};
 use std::collections::BTreeMap;

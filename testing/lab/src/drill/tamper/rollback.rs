@@ -5,7 +5,7 @@ use super::TamperContext;
 use super::history::{BlockHistory, EncodedBlock, Forger, genesis_and_key, vote_key, write_log};
 use super::image::{Image, remove};
 use super::operator;
-use kanjo::error::{CliError, CliResult};
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_proof::ProofFile;
 use kanjo_proof::light_client::VerifiedHeader;
 use std::path::Path;

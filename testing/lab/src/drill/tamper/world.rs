@@ -11,9 +11,9 @@
 
 use super::image::Image;
 use super::operator::Query;
-use kanjo::error::{CliError, CliResult};
-use kanjo::{GenesisPlan, vsm_and_jpy};
 use kanjo_api::{SubmitOutcome, frames};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_operate::init::{GenesisPlan, vsm_and_jpy};
 use kanjo_client::{Client, Subject, TransactionBuilder, now_ms};
 use kanjo_node::Config;
 use kanjo_types::money::{

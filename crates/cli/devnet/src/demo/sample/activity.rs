@@ -1,8 +1,8 @@
 //! The everyday payments of the sample economy.
 
 use super::{CUSTOMERS, Economy, Member, SHOPS, SplitMix64, Tokens};
-use crate::error::CliResult;
 use kanjo_api::SubmitOutcome;
+use kanjo_cli_kit::error::CliResult;
 use kanjo_client::now_ms;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::ResultCode;

@@ -8,10 +8,10 @@ mod activity;
 mod setup;
 
 use super::scenario::{SplitMix64, require_success};
-use crate::context::Context;
-use crate::error::{CliError, CliResult};
-use crate::output::text::note;
 use kanjo_api::SubmitOutcome;
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::output::text::note;
 use kanjo_client::keys::{KeyError, KeyFile, Protection};
 use kanjo_client::{Client, TransactionBuilder, now_ms};
 use kanjo_types::signature::{KeyKind, SecretKey};

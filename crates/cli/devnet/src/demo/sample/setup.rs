@@ -3,9 +3,9 @@
 
 use super::activity::{TOP_UP, hold, transfer};
 use super::{DOLLAR, EMONEY, Economy, Member, Tokens};
-use crate::context::Context;
 use crate::demo::netting::Banks;
-use crate::error::{CliError, CliResult};
+use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::now_ms;
 use kanjo_netting::round::Timeouts;
 use kanjo_netting::{Obligation, Party};

@@ -1,0 +1,65 @@
+//! Signing as a ledger's governors: who they are, and the options that select among them.
+
+use crate::context::{Context, Session};
+use crate::error::{CliError, CliResult};
+use crate::submit::{SendOutcome, SignArgs, pick_signers, send_cosigned};
+use clap::Args;
+use kanjo_types::{Operation, UserId};
+
+/// Options that select the governors who sign.
+#[derive(Debug, Args)]
+pub struct GovernArgs {
+    /// Governor who signs; repeat if several signatures are required. Default: governors with local
+    /// keys.
+    #[arg(long = "as", value_name = "USER")]
+    pub signers: Vec<String>,
+    /// How they sign.
+    #[command(flatten)]
+    pub sign: SignArgs,
+}
+
+impl GovernArgs {
+    /// Signs and submits, or drafts, an operation that governs zones. The governors sign, or one
+    /// operator if the ledger has none.
+    pub fn send_as_zone_governors(
+        &self,
+        ctx: &Context,
+        session: &Session,
+        operation: Operation,
+    ) -> CliResult<SendOutcome> {
+        let genesis = session.proven.genesis()?;
+        let candidates = if genesis.cluster.governors.is_empty() {
+            (genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name)).collect(), 1)
+        } else {
+            governors(session)?
+        };
+        self.send_as(ctx, session, candidates, operation)
+    }
+
+    /// Signs and submits, or drafts, an operation as a threshold of `candidates`.
+    pub fn send_as(
+        &self,
+        ctx: &Context,
+        session: &Session,
+        candidates: (Vec<kanjo_types::UserId>, u8),
+        operation: Operation,
+    ) -> CliResult<SendOutcome> {
+        let signers = pick_signers(ctx, session, candidates, &self.signers, &self.sign)?;
+        send_cosigned(ctx, session, &signers, vec![operation], &self.sign)
+    }
+}
+
+/// Returns the governors named in the genesis and their signature threshold.
+pub fn governors(session: &Session) -> CliResult<(Vec<UserId>, u8)> {
+    let genesis = session.client.genesis()?;
+    let cluster = &genesis.cluster;
+    let users: Vec<UserId> =
+        cluster.governors.iter().filter_map(|name| genesis.user_id(name)).collect();
+    if users.is_empty() {
+        return Err(CliError::new(
+            "no_governors",
+            "the genesis names no governors, so nobody can authorise this change",
+        ));
+    }
+    Ok((users, cluster.threshold))
+}

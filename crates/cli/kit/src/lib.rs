@@ -1,0 +1,42 @@
+//! What every command needs: its context, the home directory, output, errors and submission.
+//!
+//! All binaries with `kanjo` subcommands build on this crate, so they share global options, error
+//! codes and exit codes. It links neither the ledger nor the node.
+//!
+//! Each module imports only those listed before it:
+//!
+//! | module | contents |
+//! |---|---|
+//! | `allocator`, `error`, `parse`, `files`, `output` | errors, input and output |
+//! | `interrupt`, `shutdown`, `external`, `process` | signals, other binaries, child processes |
+//! | `connect`, `home`, `proven`, `trust` | credentials, keys, names and verified records |
+//! | `progress`, `context` | the state of one invocation |
+//! | `args`, `policy`, `describe` | ledger objects from text and as text |
+//! | `draft`, `submit`, `approvals`, `governors` | signing and submitting transactions |
+//! | `settings`, `server`, `sql` | options of servers, and the SQL server's supervisor |
+
+pub mod allocator;
+pub mod approvals;
+pub mod args;
+pub mod connect;
+pub mod context;
+pub mod describe;
+pub mod draft;
+pub mod error;
+pub mod external;
+pub mod files;
+pub mod governors;
+pub mod home;
+pub mod interrupt;
+pub mod output;
+pub mod parse;
+pub mod policy;
+pub mod process;
+pub mod progress;
+pub mod proven;
+pub mod server;
+pub mod settings;
+pub mod shutdown;
+pub mod sql;
+pub mod submit;
+pub mod trust;

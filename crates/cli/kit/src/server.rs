@@ -1,0 +1,109 @@
+//! What all servers share: the options for access control and limits, logging, and default ports.
+
+use crate::context::Context;
+use crate::error::{CliError, CliResult};
+use clap::Args;
+use kanjo_auth::AccessConfig;
+use kanjo_limits::Limits;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::PathBuf;
+
+/// Options of a server's access control.
+#[derive(Debug, Default, Args)]
+pub struct AccessArgs {
+    /// TLS certificate chain of the API (PEM), server certificate first [default: auth/tls.crt in
+    /// the data directory, if it exists].
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    tls_cert: Option<PathBuf>,
+    /// Private key of the certificate (PEM).
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_key: Option<PathBuf>,
+    /// Credentials file of the API [default: auth/credentials.json in the data directory].
+    #[arg(long, value_name = "FILE")]
+    credentials: Option<PathBuf>,
+    /// Accept this name in the Host header, besides localhost and the certificate's names. Can be
+    /// repeated.
+    #[arg(long, value_name = "NAME")]
+    allow_host: Vec<String>,
+    /// Let web pages of this exact origin call the API (CORS), such as https://app.example. Can be
+    /// repeated.
+    #[arg(long, value_name = "ORIGIN")]
+    #[allow(rustdoc::bare_urls, clippy::doc_markdown, reason = "this is help text")]
+    allow_origin: Vec<String>,
+    /// Let users of the phone wallet sign in with a passkey instead of an API key. They can submit
+    /// and read their own rows. The genesis becomes public.
+    #[arg(long)]
+    passkeys: bool,
+}
+
+impl AccessArgs {
+    /// Returns the settings.
+    pub fn config(&self) -> AccessConfig {
+        AccessConfig {
+            credentials: self.credentials.clone(),
+            tls: self.tls_cert.clone().zip(self.tls_key.clone()),
+            hosts: self.allow_host.clone(),
+            origins: self.allow_origin.clone(),
+            passkeys: self.passkeys,
+        }
+    }
+}
+
+/// Limits of the HTTP API.
+#[derive(Debug, Args)]
+pub struct LimitArgs {
+    #[arg(long = "limit", value_name = "NAME=VALUE", help = format!(
+        "Change a limit of the HTTP API, such as client-rate=500. Can be repeated. The names are {}",
+        Limits::names().join(", ")))]
+    settings: Vec<String>,
+}
+
+impl LimitArgs {
+    /// Returns the default limits with the given changes, or a usage error.
+    pub fn limits(&self) -> CliResult<Limits> {
+        let mut limits = Limits::default();
+        for setting in &self.settings {
+            limits
+                .set(setting)
+                .map_err(|why| CliError::usage(format!("--limit {setting}: {why}")))?;
+        }
+        Ok(limits)
+    }
+}
+
+/// Log filter used when `KANJO_LOG` is not set: warnings, and the events of a cluster. The AMQP
+/// library would repeat, for every attempt to connect, what the node logs once.
+const DEFAULT_LOG_FILTER: &str = "warn,kanjo_node::cluster::monitor=info,kanjo_node::cluster::snapshot=info,\
+    kanjo_node::persist::archive=info,kanjo_node::cluster::history=info,kanjo_replica::history=info,\
+    lapin=off";
+
+/// Sets up logging to standard error. Exits with a usage error if its settings are invalid.
+pub fn log_to_stderr() {
+    init_logging_or_exit(DEFAULT_LOG_FILTER, kanjo_logging::Format::Text);
+}
+
+/// Sets up logging with the given defaults. Like an invalid argument, an invalid setting ends the
+/// process before the service starts.
+pub(crate) fn init_logging_or_exit(filter: &str, format: kanjo_logging::Format) {
+    if let Err(error) = kanjo_logging::init(filter, format) {
+        eprintln!("error: {error}");
+        std::process::exit(crate::error::EXIT_USAGE.into());
+    }
+}
+
+/// Sets up logging to standard error, as text or as one JSON object per line.
+pub fn init_logging(ctx: &Context) {
+    if !ctx.json {
+        return log_to_stderr();
+    }
+    init_logging_or_exit("info", kanjo_logging::Format::Json);
+}
+
+/// Number of ports to try, starting at a service's default, before falling back to any free port.
+const PORTS_TRIED: usize = 16;
+
+/// Binds the first free port on loopback from `port` onwards.
+pub fn bind_near(port: u16) -> Option<TcpListener> {
+    let mut ports = (port..).take(PORTS_TRIED).chain([0]);
+    ports.find_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok())
+}
