@@ -157,7 +157,7 @@ add_services() {
 # Makes a release of the same program with another hash: DIR VERSION SENTINEL.
 make_release() {
     mkdir -p "$1/kanjo/bin"
-    cp -rL "$bin"/{kanjo,kanjo-sql,web} "$1/kanjo/bin"
+    cp -rL "$bin"/{kanjo,kanjo-services,kanjo-sql,web} "$1/kanjo/bin"
     cp "$3" "$1/kanjo/bin/kanjo-sentinel"
     cp -rL deploy "$1/kanjo"
     echo "$2" >> "$1/kanjo/bin/kanjo"

@@ -21,7 +21,8 @@ use std::process::Command;
 pub const ALL_FEATURES: &str = "--package=kanjo-sql-server";
 
 /// The programs that a user runs.
-pub const PROGRAMS: [&str; 4] = ["kanjo", "kanjo-lab", "kanjo-sentinel", "kanjo-sql"];
+pub const PROGRAMS: [&str; 5] =
+    ["kanjo", "kanjo-lab", "kanjo-sentinel", "kanjo-services", "kanjo-sql"];
 
 /// A build profile.
 #[derive(Clone, Copy)]

@@ -17,10 +17,14 @@ use std::{env, fs};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The packages that ship.
-const PACKAGES: [&str; 3] =
-    ["--package=kanjo", "--package=kanjo-sentinel", "--package=kanjo-sql-server"];
+const PACKAGES: [&str; 4] = [
+    "--package=kanjo",
+    "--package=kanjo-sentinel",
+    "--package=kanjo-services",
+    "--package=kanjo-sql-server",
+];
 /// Their binaries.
-pub const BINARIES: [&str; 3] = ["kanjo", "kanjo-sentinel", "kanjo-sql"];
+pub const BINARIES: [&str; 4] = ["kanjo", "kanjo-sentinel", "kanjo-services", "kanjo-sql"];
 /// The parts of the source tree that ship.
 const SOURCES: [&str; 8] =
     ["CHANGELOG.md", "LICENSE", "README.md", "SECURITY.md", "contracts", "deploy", "docs", "spec"];

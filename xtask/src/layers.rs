@@ -17,16 +17,25 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("node", &["runtime", "crypto", "core", "storage", "api", "cluster"]),
     ("sql", &["runtime", "crypto", "core", "storage", "api"]),
     ("services", &["runtime", "crypto", "core", "storage", "api", "cluster"]),
-    ("bin", &["runtime", "crypto", "core", "storage", "api", "cluster", "node", "sql", "services"]),
+    ("cli", &["runtime", "crypto", "core", "storage", "api", "cluster", "node", "services"]),
+    (
+        "bin",
+        &[
+            "runtime", "crypto", "core", "storage", "api", "cluster", "node", "sql", "services",
+            "cli",
+        ],
+    ),
     (
         "testing",
         &[
             "runtime", "crypto", "core", "storage", "api", "cluster", "node", "sql", "services",
-            "bin",
+            "cli", "bin",
         ],
     ),
     ("xtask", &[]),
 ];
+
+const MEASURED: &str = "a change to a service must not change the binary that sentinels measure";
 
 /// Packages that must not depend on another one, not even transitively, and the reason.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
@@ -34,6 +43,14 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("kanjo-lab", "kanjo-sql-engine", "the lab talks to the SQL server like any client"),
     ("kanjo", "pgwire", "SQL runs in a process of its own"),
     ("kanjo", "kanjo-mvcc", "only the SQL process keeps a second copy of the rows"),
+    ("kanjo", "kanjo-bank", MEASURED),
+    ("kanjo", "kanjo-bridge", MEASURED),
+    ("kanjo", "kanjo-events", MEASURED),
+    ("kanjo", "kanjo-relay", MEASURED),
+    ("kanjo", "kanjo-terminal", MEASURED),
+    ("kanjo", "kanjo-wallets", MEASURED),
+    ("kanjo-sql-server", "kanjo-node", "the SQL server reaches a node only through its API"),
+    ("kanjo-cli-commands", "kanjo-ledger", "a client does not execute transactions"),
     ("kanjo-sql-engine", "kanjo-types", "the SQL engine knows nothing of the ledger"),
     ("kanjo-client", "kanjo-ledger", "a client does not execute transactions"),
     ("kanjo-gateway", "kanjo-ledger", "a gateway does not execute transactions"),

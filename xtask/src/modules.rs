@@ -9,7 +9,17 @@ use std::fs;
 use std::path::Path;
 
 /// The sources of the crates that document an order.
-const SOURCES: &[&str] = &["crates/core/types/src", "crates/node/src"];
+const SOURCES: &[&str] = &[
+    "bin/kanjo/src",
+    "bin/kanjo-services/src",
+    "crates/cli/commands/src",
+    "crates/cli/devnet/src",
+    "crates/cli/kit/src",
+    "crates/cli/operate/src",
+    "crates/core/ledger/src",
+    "crates/core/types/src",
+    "crates/node/src",
+];
 
 /// Returns the layers in the first column of the crate documentation's table, in order. A layer is
 /// one module, or several that are joined by `+` and may import each other.

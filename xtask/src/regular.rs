@@ -33,15 +33,15 @@ pub fn check(name: Option<&str>, filter: Filter) -> Result<()> {
             "{name} has no tests; check a crate that uses it"
         );
         selection = compile::test_targets(package);
-        if package.uses("kanjo-harness") || name == "kanjo-lab" {
+        if package.uses("kanjo-harness") || matches!(name, "kanjo-lab" | "kanjo-services") {
             Profile::Dev.build(&PROGRAMS)?;
         }
     }
     lint::format(package)?;
     match package.map(|it| it.name.as_str()) {
-        Some("kanjo-apps" | "kanjo-bank-files" | "kanjo-sql-server" | "kanjo") => {
-            tools::install_test_tools()?
-        }
+        Some(
+            "kanjo-apps" | "kanjo-bank-files" | "kanjo-services" | "kanjo-sql-server" | "kanjo",
+        ) => tools::install_test_tools()?,
         _ if package.is_none_or(|it| it.uses("kanjo-testing")) => tools::try_install_system_tools(),
         _ => {}
     }

@@ -90,7 +90,8 @@ impl Site {
 fn only_a_release_that_the_given_key_has_signed_is_accepted() {
     let mut site = Site::new();
     site.harness.apis = vec![format!("http://127.0.0.1:{}", kanjo_testing::free_port())];
-    site.sh("mkdir -p good/kanjo/bin; touch good/kanjo/bin/kanjo{,-sentinel}; $SIGN good 1.0.0");
+    site.sh("mkdir -p good/kanjo/bin; touch good/kanjo/bin/kanjo{,-sentinel,-services}");
+    site.sh("$SIGN good 1.0.0");
     for (change, expected) in [
         ("true", "error unreachable"),
         ("echo >> *.tar.gz", "error untrusted_release"),
@@ -106,6 +107,8 @@ fn only_a_release_that_the_given_key_has_signed_is_accepted() {
 }
 
 fn refusals_restart_nothing(site: &Site) {
+    site.sh("cp -r old fix; echo > fix/kanjo/bin/kanjo-services; $SIGN fix 9.0.0");
+    assert_eq!(site.upgrade("fix", &[]), "error command", "only the services differ");
     site.sh("cp -r old same; echo > same/kanjo/bin/kanjo-sentinel; $SIGN same 9.0.0");
     assert_eq!(site.upgrade("same", &[]), "error command", "only the sentinel differs");
     site.sh("mv same foreign; echo 'exit 1' > foreign/kanjo/bin/kanjo; $SIGN foreign 0.0.1");
@@ -154,6 +157,7 @@ fn no_payment_fails_during_an_upgrade_or_its_rollback() {
         cp $KANJO_OLD_BUILD/kanjo{,-sentinel} old/kanjo/bin
         cp $KANJO $SENTINEL new/kanjo/bin
         strip {old,new}/kanjo/bin/*
+        touch {old,new}/kanjo/bin/kanjo-services
         $SIGN new $($KANJO --version | cut -d ' ' -f 2)");
     site.harness.init(&site.dir.path().join("old/kanjo/bin/kanjo"), &NAMES);
     site.sh("for name in a b c; do cp -r old/kanjo $name; sh -e restart $name; done; : > restarts");

@@ -1,7 +1,6 @@
 //! Parsers for the values that need no ledger, and the error of every argument parser.
 
 use crate::error::{CliError, CliResult};
-use kanjo_client::table_name;
 use kanjo_types::{Amount, Table};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -68,7 +67,7 @@ pub enum ArgError {
     )]
     Quota,
     /// Not the name of a ledger table.
-    #[error("unknown table; the tables are {}", Table::ALL.map(table_name).join(", "))]
+    #[error("unknown table; the tables are {}", Table::ALL.map(Table::name).join(", "))]
     Table,
     /// Not a member name with an address.
     #[error("expected NAME=HOST:PORT")]
