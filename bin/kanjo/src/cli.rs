@@ -17,7 +17,7 @@ use kanjo_cli_commands::inspect::proof::ProofCommand;
 use kanjo_cli_commands::inspect::statement::{StatementArgs, TrialBalanceArgs};
 use kanjo_cli_commands::inspect::status::GenesisArgs;
 use kanjo_cli_commands::money::bundle::BundleCommand;
-use kanjo_cli_commands::money::hold::PendingCommand;
+use kanjo_cli_commands::money::hold::HoldCommand;
 use kanjo_cli_commands::money::interest::InterestCommand;
 use kanjo_cli_commands::money::pay::PayArgs;
 use kanjo_cli_commands::money::refund::RefundArgs;
@@ -125,9 +125,9 @@ pub enum Command {
     Pay(PayArgs),
     /// Return all or part of a payment to its payer.
     Refund(RefundArgs),
-    /// Pending payments: reserve now, post or void later.
-    #[command(subcommand)]
-    Pending(PendingCommand),
+    /// Holds: set funds aside now, and capture or release them later.
+    #[command(subcommand, alias = "pending")]
+    Hold(HoldCommand),
     /// Bundles: atomic payments between several parties.
     #[command(subcommand)]
     Bundle(BundleCommand),
@@ -225,6 +225,23 @@ mod tests {
         let cli = cli.expect("parses");
         assert!(cli.global.json);
         assert_eq!(cli.global.node.as_deref(), Some("http://a:1"));
+    }
+
+    #[test]
+    fn the_ledgers_names_for_holds_are_aliases() {
+        let id = kanjo_types::PendingId([7; 16]).to_string();
+        let parse =
+            |line: String| format!("{:?}", Cli::try_parse_from(line.split(' ')).expect(&line));
+        for (alias, name, args) in [
+            ("reserve", "create", "a b 1 --token JPY"),
+            ("post", "capture", &id),
+            ("void", "release", &id),
+        ] {
+            assert_eq!(
+                parse(format!("kanjo pending {alias} {args}")),
+                parse(format!("kanjo hold {name} {args}"))
+            );
+        }
     }
 
     #[test]

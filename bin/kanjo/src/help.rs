@@ -14,7 +14,7 @@ use std::fmt::Write as _;
 const TOPICS: &[(&str, &[&str])] = &[
     ("Getting started", &["demo", "dev"]),
     ("Accounts", &["key", "user", "wallet", "attribute", "recovery"]),
-    ("Money", &["pay", "refund", "token", "pending", "bundle", "schedule", "interest", "terms"]),
+    ("Money", &["pay", "refund", "token", "hold", "bundle", "schedule", "interest", "terms"]),
     ("Accounting", &["statement", "trial-balance"]),
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "claim"]),
     ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),

@@ -68,7 +68,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Statement(args) => inspect::statement::statement(ctx, &args),
         Command::TrialBalance(args) => inspect::statement::trial_balance(ctx, &args),
         Command::Refund(args) => money::refund::refund(ctx, &args),
-        Command::Pending(command) => money::hold::pending(ctx, command),
+        Command::Hold(command) => money::hold::hold(ctx, command),
         Command::Bundle(command) => money::bundle::bundle(ctx, command),
         Command::Schedule(command) => money::schedule::schedule(ctx, command),
         Command::Action(command) => governance::proposal::action(ctx, command),

@@ -13,9 +13,9 @@ test("a retired hold is shown with the proof of its last version", async ({ page
     const cli = (command: string) => node.cli(...command.split(" "));
     await cli("key new alice --no-passphrase");
     await cli("user create alice --key alice --with-wallet");
-    const placed = await cli("pending reserve operator alice 5 --token VSM --expires-in 1h --agent operator");
+    const placed = await cli("hold create operator alice 5 --token VSM --expires-in 1h --agent operator");
     const hold = JSON.stringify(placed).match(/kjp1\w+/)![0];
-    await cli(`pending void ${hold}`);
+    await cli(`hold release ${hold}`);
     await node.stop();
 
     node.environment = {};

@@ -25,7 +25,7 @@ fn a_rebuilt_payment_or_hold_with_the_same_key_is_executed_once() {
     assert_eq!(first["sent"]["id"], again["sent"]["id"]);
     assert_eq!([&first["sent"]["replayed"], &again["sent"]["replayed"]], [false, true]);
     fixture.refused("pay operator alice 6 --token VSM --idempotency-key k", "idempotency_conflict");
-    let hold = "pending reserve alice operator 2 --token VSM --idempotency-key k";
+    let hold = "hold create alice operator 2 --token VSM --idempotency-key k";
     let [first, again] = [0, 1].map(|_| fixture.json(hold));
     assert_eq!(
         [&first["pending"], &first["expires_ms"]],
@@ -51,12 +51,12 @@ fn a_lost_response_is_an_unknown_outcome_that_names_the_transaction() {
 #[test]
 fn an_error_after_the_transaction_says_that_it_succeeded() {
     let fixture = Fixture::with(&["alice"]);
-    let hold = fixture.json("pending reserve operator alice 2 --token VSM");
+    let hold = fixture.json("hold create operator alice 2 --token VSM");
     let is_cut = AtomicBool::new(false);
     let url = proxy(&fixture.api, str::to_owned, move |request| {
         !is_cut.fetch_or(request.starts_with("POST"), Ordering::Relaxed)
     });
-    let post = format!("pending post {}", id(&hold, "pending"));
+    let post = format!("hold capture {}", id(&hold, "pending"));
     let output = fixture.command_at(&url, &post, true).output().unwrap();
     assert_eq!(output.status.code(), Some(3));
     assert_eq!(code_with_transaction(&fixture, &output), "unreachable");

@@ -44,7 +44,7 @@ fn create_timers(harness: &Harness) {
     harness.cli(0, &["user", "create", "alice", "--key", "alice", "--with-wallet"]);
     for command in [
         "schedule new operator alice 100 --token VSM --first 1d --every 1month --times 12",
-        "pending reserve operator alice 5 --token VSM --expires-in 1h",
+        "hold create operator alice 5 --token VSM --expires-in 1h",
     ] {
         harness.cli(0, &command.split(' ').collect::<Vec<_>>());
     }

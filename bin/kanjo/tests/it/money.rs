@@ -227,41 +227,43 @@ fn a_policy_is_set_at_creation_and_never_gets_harsher() {
 fn funds_are_reserved_posted_and_released() {
     let fixture = Fixture::with(&["alice", "hotel", "agent"]);
     fixture.run_ok("token issue JPY alice 1000");
-    let one = fixture.json("pending reserve alice hotel 200 --token JPY --expires-in 2d");
+    let one = fixture.json("hold create alice hotel 200 --token JPY --expires-in 2d");
     assert_eq!(fixture.balance("alice", "JPY"), "800");
     assert_eq!(fixture.balance_field("alice", "JPY", "reserved"), "200");
     let one = id(&one, "pending");
-    assert!(fixture.run_ok("wallet show alice").contains("200 JPY reserved"));
-    fixture.refused(&format!("pending post {one} --as agent"), "not_agent");
-    fixture.refused(&format!("pending post {one} --amount 201"), "exceeds_reserved");
-    assert!(fixture.run_ok(&format!("pending post {one} --amount 180")).contains("posted 180 JPY"));
+    assert!(fixture.run_ok("wallet show alice").contains("200 JPY on hold"));
+    fixture.refused(&format!("hold capture {one} --as agent"), "not_agent");
+    fixture.refused(&format!("hold capture {one} --amount 201"), "exceeds_reserved");
+    assert!(
+        fixture.run_ok(&format!("hold capture {one} --amount 180")).contains("captured 180 JPY")
+    );
     assert_eq!(
         (fixture.balance("alice", "JPY"), fixture.balance("hotel", "JPY")),
         ("820".into(), "180".into())
     );
-    fixture.refused(&format!("pending void {one}"), "already_settled");
+    fixture.refused(&format!("hold release {one}"), "already_settled");
 
     let chain = fixture.json(
-        "pending reserve alice hotel 100 --token JPY --agent agent \
+        "hold create alice hotel 100 --token JPY --agent agent \
          --also \"alice pays 5 JPY to agent for handling\"",
     );
     assert_eq!(chain["chain"].as_array().map(Vec::len), Some(2));
     let head = id(&chain, "pending");
     let second = chain["chain"][1].as_str().expect("an id");
-    fixture.refused(&format!("pending post {second}"), "unknown_pending");
-    fixture.refused(&format!("pending post {head} --amount 5"), "part_of_chain");
-    fixture.run_ok(&format!("pending post {head}"));
+    fixture.refused(&format!("hold capture {second}"), "unknown_pending");
+    fixture.refused(&format!("hold capture {head} --amount 5"), "part_of_chain");
+    fixture.run_ok(&format!("hold capture {head}"));
     assert_eq!(fixture.balance("agent", "JPY"), "5");
-    let listed = fixture.json("pending list alice");
+    let listed = fixture.json("hold list alice");
     assert_eq!(listed["records"].as_array().map(Vec::len), Some(3));
-    assert!(fixture.run_ok("pending list agent --user").contains("posted 5 JPY"));
+    assert!(fixture.run_ok("hold list agent --user").contains("captured 5 JPY"));
 
-    let short = fixture.json("pending reserve alice hotel 10 --token JPY --expires-in 1s");
-    let line = format!("pending show {}", id(&short, "pending"));
+    let short = fixture.json("hold create alice hotel 10 --token JPY --expires-in 1s");
+    let line = format!("hold show {}", id(&short, "pending"));
     fixture.wait_for(&line, |record| record["status"] == "expired");
     assert!(fixture.run_ok(&line).contains("funds released"));
     assert_eq!(fixture.balance("alice", "JPY"), "715");
-    fixture.usage("pending reserve alice hotel 10 --token JPY --also \"5 JPY to agent\"");
+    fixture.usage("hold create alice hotel 10 --token JPY --also \"5 JPY to agent\"");
     fixture.stop_and_verify();
 }
 

@@ -221,7 +221,7 @@ pub fn hint_for_code(code: &str) -> Option<&'static str> {
 fn hint_for_policy_code(code: &str) -> Option<&'static str> {
     Some(match code {
         "unknown_pending" | "already_settled" | "pending_expired" | "not_agent" => {
-            "check its status: kanjo pending show PENDING"
+            "check its status: kanjo hold show HOLD"
         }
         "unknown_bundle" | "bundle_closed" | "bundle_expired" | "not_party" => {
             "check its status: kanjo bundle show BUNDLE"

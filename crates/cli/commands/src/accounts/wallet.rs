@@ -271,14 +271,14 @@ fn show(ctx: &Context, wallet: &str) -> CliResult {
     })
 }
 
-/// Describes a balance's reservations, overdraft, claims, freeze and terms, one line each.
+/// Describes a balance's holds, overdraft, claims, freeze and terms, one line each.
 fn balance_details(held: &BalanceView) -> Vec<String> {
     let money = |amount: Amount| {
         format!("{} {}", group_digits(&amount.to_decimal(held.decimals)), held.symbol)
     };
     let mut lines = Vec::new();
     if held.reserved != Amount::ZERO {
-        lines.push(format!("{} reserved for pending payments", money(held.reserved)));
+        lines.push(format!("{} on hold", money(held.reserved)));
     }
     if held.overdraft != Amount::ZERO {
         lines.push(format!("overdrawn by {}", money(held.overdraft)));

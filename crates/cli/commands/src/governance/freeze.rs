@@ -21,7 +21,7 @@ use serde_json::json;
     after_help = "Example:\n  kanjo freeze alice --token GBP --reason FRAUD --reference \"case 7\"\n  \
     kanjo freeze alice --user --token GBP --reason FRAUD --outgoing --until 30d\n  \
     kanjo freeze --token-wide --token GBP --reason INCIDENT\n  kanjo freeze list GBP\n\n\
-    A freeze blocks payments. It never takes funds, and reserved funds can still be released."
+    A freeze blocks payments. It never takes funds, and holds can still be released."
 )]
 pub struct FreezeArgs {
     #[command(subcommand)]

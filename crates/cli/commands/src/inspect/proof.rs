@@ -108,7 +108,7 @@ pub enum ProofCommand {
         evm_code and evm_receipts; NAME in bridges; NAME/SYMBOL in bridge_tokens; NAME/outbound/N or\n\
         NAME/inbound/N in bridge_transfers; or 64 hexadecimal digits.")]
     Record {
-        /// Table, such as pending_payments, actions, terms, freezes, claims.
+        /// Table, such as bundles, actions, terms, freezes, claims.
         #[arg(value_parser = parse_table)]
         table: Table,
         /// Key of the row.

@@ -5,7 +5,7 @@
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use kanjo_api::TokenRef;
-use kanjo_api::journal::{JournalEntry, Period, Statement, TokenUnit};
+use kanjo_api::journal::{AccountKind, JournalEntry, Period, Statement, TokenUnit};
 use kanjo_bank_files::iso20022::{MessageHeader, camt};
 use kanjo_bank_files::{WriteError, zengin};
 use kanjo_cli_kit::context::{Context, Session};
@@ -46,7 +46,7 @@ pub struct StatementArgs {
     /// Print CSV instead of a table.
     #[arg(long, conflicts_with = "json")]
     csv: bool,
-    /// Write a bank file instead of a table. It shows the balance, without the reserved funds.
+    /// Write a bank file instead of a table. It shows the balance, without the funds on hold.
     #[arg(long, value_enum, conflicts_with_all = ["json", "csv"])]
     format: Option<BankFormat>,
     /// The ISO 4217 code of which one token is one unit, for --format. Default: the symbol.
@@ -219,7 +219,7 @@ fn print_statement(session: &Session, statement: &Statement) {
         right("debit"),
         right("credit"),
         right("balance"),
-        right("reserved"),
+        right("held"),
         left("reference"),
     ]);
     let summary = |kind: &str, totals: [String; 2], balance, reserved| {
@@ -239,7 +239,7 @@ fn print_statement(session: &Session, statement: &Statement) {
             entry.value_date.clone(),
             entry.kind.name().to_owned(),
             name.map_or_else(|| short(&entry.counterparty), str::to_owned),
-            entry.account.name().to_owned(),
+            account_text(entry.account),
             on(Side::Debit),
             on(Side::Credit),
             entry.balance.map(signed).unwrap_or_default(),
@@ -271,11 +271,16 @@ pub fn trial_balance(ctx: &Context, args: &TrialBalanceArgs) -> CliResult {
             |amounts: [Amount; 2]| amounts.map(|it| group_digits(&it.to_decimal(token.decimals)));
         for line in &trial.lines {
             let category = line.category.as_deref().unwrap_or_default().escape_debug().to_string();
-            let cells = [line.account.name().to_owned(), category, grouped(line.accounts)];
+            let cells = [account_text(line.account), category, grouped(line.accounts)];
             table.row(cells.into_iter().chain(amounts([line.debit, line.credit])));
         }
         let total = ["total", "", ""].map(str::to_owned).into_iter();
         table.row(total.chain(amounts([trial.total_debit, trial.total_credit])));
         table.print();
     })
+}
+
+/// Returns an account's name in a table. JSON, CSV and SQL call held funds `reserved`.
+fn account_text(account: AccountKind) -> String {
+    if account == AccountKind::Reserved { "held" } else { account.name() }.to_owned()
 }

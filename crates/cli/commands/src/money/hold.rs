@@ -1,4 +1,4 @@
-//! `kanjo pending`: two-phase payments.
+//! `kanjo hold`: two-phase payments. The types and the JSON call a hold `pending`.
 
 use crate::accounts::label::LabelArgs;
 use crate::accounts::wallet;
@@ -20,57 +20,60 @@ use kanjo_types::{Operation, PendingId, UserId};
 use serde_json::json;
 use std::time::Duration;
 
-/// Pending payments.
+/// Holds.
 #[derive(Debug, Subcommand)]
-pub enum PendingCommand {
-    /// Reserve funds for a payment that its agent later posts or voids.
+pub enum HoldCommand {
+    /// Hold funds for a payment that its agent later captures or releases.
     #[command(after_help = "Example:\n  \
-        kanjo pending reserve alice hotel 200 --token JPY --expires-in 2d\n  \
-        kanjo pending reserve alice hotel 200 --token JPY --agent cardco \\\n    \
+        kanjo hold create alice hotel 200 --token JPY --expires-in 2d\n  \
+        kanjo hold create alice hotel 200 --token JPY --agent cardco \\\n    \
         --also \"alice pays 5 JPY to cardco\"\n\n\
-        Payments linked with --also are posted or voided together.")]
-    Reserve(ReserveArgs),
-    /// Complete a pending payment. Its agent signs (the receiver, unless another agent was named).
-    #[command(after_help = "Example:\n  kanjo pending post kjp1…\n  \
-        kanjo pending post kjp1… --amount 180")]
-    Post(PostArgs),
-    /// Cancel a pending payment and release the funds. Its agent signs.
-    #[command(after_help = "Example:\n  kanjo pending void kjp1…")]
-    Void(SettleArgs),
-    /// Show a pending payment.
-    #[command(after_help = "Example:\n  kanjo pending show kjp1…")]
+        Payments linked with --also are captured or released together.")]
+    #[command(alias = "reserve")]
+    Create(CreateArgs),
+    /// Capture a hold, which pays its receiver. Its agent signs, by default the receiver.
+    #[command(after_help = "Example:\n  kanjo hold capture kjp1…\n  \
+        kanjo hold capture kjp1… --amount 180")]
+    #[command(alias = "post")]
+    Capture(CaptureArgs),
+    /// Release a hold, which returns the funds to the payer. Its agent signs.
+    #[command(after_help = "Example:\n  kanjo hold release kjp1…")]
+    #[command(alias = "void")]
+    Release(SettleArgs),
+    /// Show a hold.
+    #[command(after_help = "Example:\n  kanjo hold show kjp1…")]
     Show {
-        /// Pending payment id.
-        pending: PendingId,
+        /// Hold id.
+        hold: PendingId,
     },
-    /// List the pending payments of a wallet, an agent or a token, newest first.
-    #[command(after_help = "Example:\n  kanjo pending list alice")]
+    /// List the holds of a wallet, an agent or a token, newest first.
+    #[command(after_help = "Example:\n  kanjo hold list alice")]
     List(ListArgs),
 }
 
-/// Options of `kanjo pending reserve`.
+/// Options of `kanjo hold create`.
 #[derive(Debug, Args)]
-pub struct ReserveArgs {
+pub struct CreateArgs {
     /// Paying wallet: id or local name.
     from: String,
     /// Receiving wallet: id or local name.
     to: String,
-    /// Maximum amount that can be posted, in tokens.
+    /// Maximum amount that can be captured, in tokens.
     amount: String,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
-    /// How long the payment can be posted. After that the funds are released automatically.
+    /// How long the hold can be captured. After that the funds are released automatically.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "7d")]
     expires_in: Duration,
-    /// The user who posts or voids the payment. Default: the receiver.
+    /// The user who captures or releases the hold. Default: the receiver.
     #[arg(long, value_name = "USER")]
     agent: Option<String>,
     /// Payment reference, at most 64 bytes. It is public and permanent: do not include personal
     /// data.
     #[arg(long, value_name = "TEXT", default_value = "")]
     reference: String,
-    /// A linked payment to reserve as well, such as "alice pays 5 JPY to bob". Can be repeated.
+    /// A linked payment to hold as well, such as "alice pays 5 JPY to bob". Can be repeated.
     #[arg(long, value_name = "PAYMENT", value_parser = parse_leg)]
     also: Vec<LegArg>,
     #[command(flatten)]
@@ -79,40 +82,40 @@ pub struct ReserveArgs {
     sign: SignArgs,
 }
 
-/// Options of `kanjo pending void`.
+/// Options of `kanjo hold release`.
 #[derive(Debug, Args)]
 pub struct SettleArgs {
-    /// Pending payment id. For linked payments, the id of the first one.
-    pending: PendingId,
-    /// The signer. Default: the payment's agent.
+    /// Hold id. For linked payments, the id of the first one.
+    hold: PendingId,
+    /// The signer. Default: the hold's agent.
     #[arg(long = "as", value_name = "USER")]
     author: Option<String>,
     #[command(flatten)]
     sign: SignArgs,
 }
 
-/// Options of `kanjo pending post`.
+/// Options of `kanjo hold capture`.
 #[derive(Debug, Args)]
-pub struct PostArgs {
+pub struct CaptureArgs {
     #[command(flatten)]
     settle: SettleArgs,
-    /// Amount to post, in tokens (default: all). The remainder is released.
+    /// Amount to capture, in tokens (default: all). The remainder is released.
     #[arg(long, value_name = "AMOUNT")]
     amount: Option<String>,
 }
 
-/// Runs `kanjo pending`.
-pub fn pending(ctx: &Context, command: PendingCommand) -> CliResult {
+/// Runs `kanjo hold`.
+pub fn hold(ctx: &Context, command: HoldCommand) -> CliResult {
     match command {
-        PendingCommand::Reserve(args) => reserve(ctx, &args),
-        PendingCommand::Post(args) => settle(ctx, &args.settle, Some(args.amount.as_deref())),
-        PendingCommand::Void(args) => settle(ctx, &args, None),
-        PendingCommand::Show { pending } => show(ctx, pending),
-        PendingCommand::List(list) => show_list(ctx, &list),
+        HoldCommand::Create(args) => create(ctx, &args),
+        HoldCommand::Capture(args) => settle(ctx, &args.settle, Some(args.amount.as_deref())),
+        HoldCommand::Release(args) => settle(ctx, &args, None),
+        HoldCommand::Show { hold } => show(ctx, hold),
+        HoldCommand::List(list) => show_list(ctx, &list),
     }
 }
 
-fn reserve(ctx: &Context, args: &ReserveArgs) -> CliResult {
+fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let first = Leg {
@@ -157,20 +160,20 @@ fn reserve(ctx: &Context, args: &ReserveArgs) -> CliResult {
             for leg in &legs {
                 let (from, to) = (session.wallet_label(leg.from), session.wallet_label(leg.to));
                 let money = bold(&labels.money(leg.token, leg.amount));
-                say!("Reserved {money} from {from} for {to}.");
+                say!("Holding {money} from {from} for {to}.");
             }
-            say!("  pending  {head}");
+            say!("  hold     {head}");
             say!("  until    {}; then released automatically", utc(expires_ms));
         }
         say!("  {}", dim(&sent.summary()));
         if matches!(sent, SendOutcome::Recorded { .. }) {
-            ctx.suggest(&format!("pending post {head}"));
+            ctx.suggest(&format!("hold capture {head}"));
         }
     })
 }
 
 fn read(session: &Session, id: PendingId) -> CliResult<PendingRecord> {
-    let what = format!("pending payment {id}");
+    let what = format!("hold {id}");
     match listing::record(session, LedgerTable::PendingPayments, RowKey::item(id.0), &what)? {
         Record::Pending(record) => Ok(*record),
         _ => Err(listing::unexpected_record()),
@@ -194,11 +197,10 @@ fn agents(session: &Session, head: &PendingRecord) -> CliResult<Vec<UserId>> {
     Ok(agents)
 }
 
-/// Posts the payment if `post` is `Some` (with the amount, if one was given), and otherwise voids
-/// it.
-fn settle(ctx: &Context, args: &SettleArgs, post: Option<Option<&str>>) -> CliResult {
+/// Captures the hold if `capture` is `Some` (with the amount, if given), and otherwise releases it.
+fn settle(ctx: &Context, args: &SettleArgs, capture: Option<Option<&str>>) -> CliResult {
     let session = ctx.session()?;
-    let before = read(&session, args.pending)?;
+    let before = read(&session, args.hold)?;
     let signers = match (&args.author, agents(&session, &before)?) {
         (Some(_), agents) => {
             vec![pick_signer(ctx, &session, &agents, args.author.as_ref(), &args.sign)?]
@@ -206,21 +208,21 @@ fn settle(ctx: &Context, args: &SettleArgs, post: Option<Option<&str>>) -> CliRe
         (None, agents) => agents,
     };
     let decimals = session.proven.denomination(before.token)?.decimals;
-    let operation = match post {
+    let operation = match capture {
         Some(amount) => Operation::Post {
-            pending: args.pending,
+            pending: args.hold,
             amount: amount.map(|text| parse_amount(text, decimals)).transpose()?,
         },
-        None => Operation::Void { pending: args.pending },
+        None => Operation::Void { pending: args.hold },
     };
     let sent = send_cosigned(ctx, &session, &signers, vec![operation], &args.sign)?;
     let after = match &sent {
-        SendOutcome::Recorded { .. } => Some(read(&session, args.pending)?),
+        SendOutcome::Recorded { .. } => Some(read(&session, args.hold)?),
         SendOutcome::Drafted { .. } => None,
     };
     let labels = Labels::of(&session);
     let status = after.as_ref().map(|record| record.status);
-    ctx.output(&json!({ "pending": args.pending, "status": status, "sent": sent }), || {
+    ctx.output(&json!({ "pending": args.hold, "status": status, "sent": sent }), || {
         if let Some(record) = &after {
             say!("{}: {}.", bold("Done"), status_text(record, &labels));
             if !record.members.is_empty() {
@@ -234,8 +236,8 @@ fn settle(ctx: &Context, args: &SettleArgs, post: Option<Option<&str>>) -> CliRe
 fn status_text(record: &PendingRecord, labels: &Labels<'_>) -> String {
     match record.status {
         PendingStatus::Open => "open".to_owned(),
-        PendingStatus::Posted(amount) => format!("posted {}", labels.money(record.token, amount)),
-        PendingStatus::Voided => "voided, funds released".to_owned(),
+        PendingStatus::Posted(amount) => format!("captured {}", labels.money(record.token, amount)),
+        PendingStatus::Voided => "released".to_owned(),
         PendingStatus::Expired => "expired, funds released".to_owned(),
     }
 }
@@ -246,13 +248,13 @@ fn show(ctx: &Context, id: PendingId) -> CliResult {
     let labels = Labels::of(&session);
     let agents = agents(&session, &record)?;
     ctx.output(&record, || {
-        say!("Pending payment {}", bold(&id.to_string()));
+        say!("Hold {}", bold(&id.to_string()));
         say!("  status   {}", status_text(&record, &labels));
         say!("  from     {}", session.wallet_label(record.from));
         say!("  to       {}", session.wallet_label(record.to));
         say!("  amount   {}", labels.money(record.token, record.amount));
         if record.fee.0 > 0 {
-            say!("  fee      {} reserved on top", labels.money(record.token, record.fee));
+            say!("  fee      {} held on top", labels.money(record.token, record.fee));
         }
         let names: Vec<String> = agents.iter().map(|agent| session.user_label(*agent)).collect();
         say!("  agent    {}", names.join(" and "));
@@ -275,7 +277,7 @@ fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let labels = Labels::of(&session);
     let page = listing::page(&session, LedgerTable::PendingPayments, list)?;
     let table = Table::new(&[
-        ("pending payment", Align::Left),
+        ("hold", Align::Left),
         ("status", Align::Left),
         ("from", Align::Left),
         ("to", Align::Left),

@@ -26,7 +26,7 @@ use std::time::Duration;
 /// A stage that a command can wait for.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum Stage {
-    /// The business zone has reserved everything; the bank may still refuse.
+    /// The business zone holds everything; the bank may still refuse.
     Accepted,
     /// The financial zone has paid, which is final.
     Settled,

@@ -27,7 +27,7 @@ const GOODS_FORMS: &str =
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo zone pay alice bob 500 --token JPY --zone retail\n  \
     kanjo zone pay alice shop 6000 --token JPY --zone retail --goods \"2 TICKET\"\n\n\
-    The business zone reserves the money and the goods, the financial zone pays under the bank's\n\
+    The business zone holds the money and the goods, the financial zone pays under the bank's\n\
     rules, and then both are delivered. Otherwise both are returned, and the exit code is 1. If the\n\
     outcome is not known in time, the exit code is 3: follow it with 'kanjo zone order'.")]
 pub struct PayArgs {

@@ -203,7 +203,7 @@ fn print_bindings(session: &Session, names: &AddressBook, page: &BindingPage) {
     rows.sort_by(|(a, _), (b, _)| a.cmp(b));
     for (owner, binding) in rows {
         let money = |amount| labels.money(binding.token, amount);
-        let held = [(binding.reserved, "reserved"), (binding.shortfall, "short")];
+        let held = [(binding.reserved, "on hold"), (binding.shortfall, "short")];
         let held = held.into_iter().filter(|(amount, _)| *amount != Amount::ZERO);
         let mut state: Vec<_> =
             held.map(|(amount, what)| format!("{} {what}", money(amount))).collect();
