@@ -171,7 +171,7 @@ pub struct Event {
     /// The journal entries that the client may read; with a wallet filter, those of that wallet.
     pub entries: Vec<JournalEntry>,
     /// The orders whose status the transaction set, as far as the client may read them; with a
-    /// wallet filter, those that moved or reserved that wallet's funds.
+    /// wallet filter, those that moved or held that wallet's funds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub orders: Vec<OrderUpdate>,
     /// Whether the next event holds further entries or orders of the same transaction.

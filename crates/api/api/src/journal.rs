@@ -34,7 +34,7 @@ pub struct TokenUnit {
 pub enum AccountKind {
     /// A wallet's balance less its overdraft.
     Balance,
-    /// A wallet's reserved funds.
+    /// A wallet's held funds.
     Reserved,
     /// The source of issued and the destination of redeemed money.
     Issuance,
@@ -160,7 +160,7 @@ pub struct JournalEntry {
     /// The wallet's balance less its overdraft after this entry; null without a wallet.
     #[schema(value_type = Option<schema::SignedAmount>)]
     pub balance: Option<SignedAmount>,
-    /// The wallet's reserved funds after this entry; null without a wallet.
+    /// The wallet's held funds after this entry; null without a wallet.
     #[schema(value_type = Option<schema::Amount>)]
     pub reserved: Option<Amount>,
 }

@@ -234,7 +234,7 @@ pub struct BalanceView {
     /// Balance in the token's smallest unit. It can be spent subject to the floor and any freezes.
     #[schema(value_type = schema::Amount)]
     pub balance: Amount,
-    /// Amount reserved for open pending payments; not included in the balance.
+    /// Amount on hold; not included in the balance.
     #[schema(value_type = schema::Amount)]
     #[serde(default)]
     pub reserved: Amount,
@@ -359,7 +359,7 @@ pub struct TokenView {
     #[schema(value_type = schema::Amount)]
     pub redeemed: Amount,
     /// Amount in circulation: issued − redeemed, which equals the sum of all balances and
-    /// reservations minus overdrafts.
+    /// holds minus overdrafts.
     #[schema(value_type = schema::Amount)]
     pub supply: Amount,
     /// The policy currently in force.

@@ -151,7 +151,7 @@ pub struct Statement {
     /// The balance less the overdraft before the first entry.
     #[schema(value_type = schema::SignedAmount)]
     pub opening_balance: SignedAmount,
-    /// The reserved funds before the first entry.
+    /// The held funds before the first entry.
     #[schema(value_type = schema::Amount)]
     pub opening_reserved: Amount,
     /// The sum of the debits of the account `balance`.
@@ -163,7 +163,7 @@ pub struct Statement {
     /// The balance less the overdraft after the last entry.
     #[schema(value_type = schema::SignedAmount)]
     pub closing_balance: SignedAmount,
-    /// The reserved funds after the last entry.
+    /// The held funds after the last entry.
     #[schema(value_type = schema::Amount)]
     pub closing_reserved: Amount,
     /// The entries, oldest first.

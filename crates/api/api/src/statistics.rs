@@ -42,7 +42,7 @@ pub struct Holder {
     /// The wallet.
     #[schema(value_type = schema::WalletId)]
     pub wallet: WalletId,
-    /// Its balance and its reserved funds, in the token's smallest unit.
+    /// Its balance and its held funds, in the token's smallest unit.
     #[schema(value_type = schema::Amount)]
     pub amount: Amount,
 }

@@ -47,7 +47,7 @@ pub enum ItemKind {
     User,
     /// A wallet.
     Wallet,
-    /// A pending payment, or hold.
+    /// A hold.
     Pending,
     /// A bundle.
     Bundle,

@@ -151,7 +151,7 @@ pub struct BindingView {
     /// Balance in the token's smallest unit.
     #[schema(value_type = schema::Amount)]
     pub balance: Amount,
-    /// In a business zone: the amount reserved for accepted orders; not included in the balance.
+    /// In a business zone: the amount held for accepted orders; not included in the balance.
     #[schema(value_type = schema::Amount)]
     pub reserved: Amount,
     /// In a business zone: what was recalled but could not be taken from the balance.
@@ -177,7 +177,7 @@ pub struct BindingPage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OrderStatus {
-    /// The business zone has reserved the money and the goods. The bank may still refuse.
+    /// The business zone has put the money and the goods on hold. The bank may still refuse.
     Accepted,
     /// The financial zone has paid. This is final, and the goods will be delivered.
     Settled,

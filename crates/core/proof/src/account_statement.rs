@@ -263,7 +263,7 @@ impl fmt::Display for VerifiedStatement {
         if let Some(after) = self.after {
             write!(f, "\n  the page starts after version {after}")?;
         }
-        write!(f, "\n  opening balance {}, reserved {}", opening.balance, opening.reserved)?;
+        write!(f, "\n  opening balance {}, held {}", opening.balance, opening.reserved)?;
         for line in self.lines.iter().take(crate::statement::ROWS_SHOWN_MAX) {
             let (posting, account) = (&line.posting, line.account().name());
             let (sign, way) = if line.side == Side::Debit { ('-', "to") } else { ('+', "from") };
@@ -274,7 +274,7 @@ impl fmt::Display for VerifiedStatement {
             }
         }
         crate::statement::write_rest(f, self.lines.len())?;
-        write!(f, "\n  closing balance {}, reserved {}", closing.balance, closing.reserved)?;
+        write!(f, "\n  closing balance {}, held {}", closing.balance, closing.reserved)?;
         match self.next {
             Some(next) => write!(f, "\n  the next page starts after version {next}"),
             None if self.is_final => Ok(()),

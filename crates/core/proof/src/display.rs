@@ -96,7 +96,7 @@ fn write_state(f: &mut Formatter<'_>, state: &WalletStateRecord) -> fmt::Result 
 /// Writes the reserved, overdrawn and claimed amounts of a wallet state.
 pub(crate) fn write_extra(f: &mut Formatter<'_>, extra: &StateExtra) -> fmt::Result {
     let phrases = [
-        if_nonzero(extra.reserved).map(|amount| format!("{amount} reserved")),
+        if_nonzero(extra.reserved).map(|amount| format!("{amount} on hold")),
         if_nonzero(extra.overdraft).map(|amount| format!("{amount} overdrawn")),
         if_nonzero(extra.claims).map(|amount| format!("{amount} owed in claims")),
     ];
@@ -170,13 +170,13 @@ fn write_payment(
 
 fn write_pending(f: &mut Formatter<'_>, pending: &PendingRecord) -> fmt::Result {
     let PendingRecord { id, token, from, to, amount, .. } = pending;
-    write!(f, "pending payment {id}: ")?;
+    write!(f, "hold {id}: ")?;
     write_payment(f, (*amount, *token), (*from, *to))?;
     let members = pending.members.len();
     let status = match pending.status {
         PendingStatus::Open => format!("open until {}", Utc(pending.expires_ms)),
-        PendingStatus::Posted(paid) => format!("posted with {paid}"),
-        PendingStatus::Voided => "voided".to_owned(),
+        PendingStatus::Posted(paid) => format!("captured with {paid}"),
+        PendingStatus::Voided => "released".to_owned(),
         PendingStatus::Expired => "expired".to_owned(),
     };
     let phrases = [

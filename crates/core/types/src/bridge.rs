@@ -235,7 +235,7 @@ pub struct BridgeRecord {
     pub chain_id: u64,
     /// The bridge contract there.
     pub contract: Address,
-    /// The wallet whose reserved funds are the escrow. Nobody has its key.
+    /// The wallet whose held funds are the escrow. Nobody has its key.
     pub escrow: WalletId,
     /// The current signers.
     pub signers: BridgeSigners,

@@ -116,7 +116,7 @@ pub const TAG_MIRROR_USER: Tag = Tag(b"kanjo/mirror/1\0\0");
 pub const TAG_ORDER_KEYS: Tag = Tag(b"kanjo/ord-keys/1");
 /// A wallet id.
 pub const TAG_WALLET: Tag = Tag(b"kanjo/wallet/1\0\0");
-/// The id of an item that an operation creates, such as a pending payment, bundle or action.
+/// The id of an item that an operation creates, such as a hold, bundle or action.
 pub const TAG_ITEM: Tag = Tag(b"kanjo/item/1\0\0\0\0");
 /// The id of a netting.
 pub const TAG_NETTING: Tag = Tag(b"kanjo/net-id/1\0\0");

@@ -173,9 +173,9 @@ macro_rules! item_id {
 }
 
 item_id!(
-    /// The id of a pending payment. Text form `kjp1…`.
+    /// The id of a hold. Text form `kjp1…`.
     PendingId,
-    "pending payment",
+    "hold",
     "kjp"
 );
 item_id!(

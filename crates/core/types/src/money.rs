@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 pub const PARTIES_MAX: usize = 15;
 /// Maximum number of legs, and of conditions, in an on-ledger bundle.
 pub const LEGS_MAX: usize = 64;
-/// Maximum number of pending payments in a chain.
+/// Maximum number of holds in a chain.
 pub const CHAIN_MAX: usize = 64;
 /// Maximum number of holders of a role or guardians of a user.
 pub const HOLDERS_MAX: usize = 16;
@@ -51,7 +51,7 @@ pub const ATTRIBUTE_NAME_MAX: usize = 32;
 )]
 #[serde(tag = "if", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Condition {
-    /// The wallet's balance is at least `amount`. Reserved funds do not count, and an overdrawn
+    /// The wallet's balance is at least `amount`. Held funds do not count, and an overdrawn
     /// wallet has a balance of zero.
     BalanceAtLeast {
         /// The wallet.
@@ -61,7 +61,7 @@ pub enum Condition {
         /// The minimum balance.
         amount: Amount,
     },
-    /// The wallet's balance, excluding reserved funds, is at most `amount`.
+    /// The wallet's balance, excluding held funds, is at most `amount`.
     BalanceAtMost {
         /// The wallet.
         wallet: WalletId,

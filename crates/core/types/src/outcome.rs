@@ -73,14 +73,14 @@ codes! {
         SupplyOverflow = 14, "supply_overflow", "The token's issued total would exceed 2^128 - 1.";
         TokensExhausted = 15, "tokens_exhausted", "The ledger has run out of token ids.";
         UnknownWallet = 16, "unknown_wallet", "There is no such wallet.";
-        UnknownPending = 17, "unknown_pending", "There is no such pending payment; for a chain, use the id of its first payment.";
+        UnknownPending = 17, "unknown_pending", "There is no such hold; for a chain, use the id of its first hold.";
         UnknownBundle = 18, "unknown_bundle", "There is no such bundle on the ledger.";
         UnknownSchedule = 19, "unknown_schedule", "There is no such scheduled payment.";
         UnknownAction = 20, "unknown_action", "There is no such administrative action.";
         UnknownClaim = 21, "unknown_claim", "There is no such claim.";
         UnknownAttribute = 22, "unknown_attribute", "This user has no such attribute.";
         NotHolder = 23, "not_holder", "No signer has the role that this action requires.";
-        NotAgent = 24, "not_agent", "Only the agent of the pending payment (by default the receiver's owner) may do this.";
+        NotAgent = 24, "not_agent", "Only the agent of the hold (by default the receiver's owner) may do this.";
         NotParty = 25, "not_party", "Only a party to the bundle may do this.";
         NotScheduleOwner = 26, "not_schedule_owner", "Only the payer, the payee or an operator may cancel a scheduled payment.";
         NotCustodian = 27, "not_custodian", "Only the user, its sponsor or the attribute's custodian may do this.";
@@ -88,12 +88,12 @@ codes! {
         PolicyForbids = 29, "policy_forbids", "The token's policy does not permit this.";
         AgainstCharter = 30, "against_charter", "The change is stricter for holders than the token's charter allows.";
         InvalidTime = 31, "invalid_time", "The time is in the past or too far in the future.";
-        InvalidChain = 32, "invalid_chain", "A linked reservation must follow another in the same transaction with the same \
+        InvalidChain = 32, "invalid_chain", "A linked hold must follow another in the same transaction with the same \
             expiry; a chain has at most 64.";
-        AlreadySettled = 33, "already_settled", "The pending payment was already posted, voided or expired.";
-        PendingExpired = 34, "pending_expired", "The pending payment has expired; the funds return to the payer.";
-        ExceedsReserved = 35, "exceeds_reserved", "The amount exceeds the reserved amount.";
-        PartOfChain = 36, "part_of_chain", "A chain of pending payments can only be posted in full; omit the amount.";
+        AlreadySettled = 33, "already_settled", "The hold was already captured or released, or has expired.";
+        PendingExpired = 34, "pending_expired", "The hold has expired; the funds return to the payer.";
+        ExceedsReserved = 35, "exceeds_reserved", "The amount exceeds the amount on hold.";
+        PartOfChain = 36, "part_of_chain", "A chain of holds can only be captured in full; omit the amount.";
         BundleClosed = 37, "bundle_closed", "The bundle was already paid or declined.";
         BundleExpired = 38, "bundle_expired", "The deadline to agree to the bundle has passed.";
         AlreadyAgreed = 39, "already_agreed", "The signer has already agreed.";
@@ -199,7 +199,7 @@ codes! {
         ExternalIdTaken = 128, "external_id_taken", "The author has already given this external id to something else of this kind.";
         ExternalIdPermanent = 129, "external_id_permanent", "The user or wallet already has another external id, which cannot be \
             changed.";
-        WalletNotEmpty = 130, "wallet_not_empty", "The wallet still has a balance, a reservation, an overdraft or a claim in some token.";
+        WalletNotEmpty = 130, "wallet_not_empty", "The wallet still has a balance, a hold, an overdraft or a claim in some token.";
         WalletClosed = 131, "wallet_closed", "The paying or the receiving wallet, or the one that the operation names, is closed.";
         NotRefundable = 132, "not_refundable", "Only a payment between two wallets can be refunded; a refund, fee, issue or \
             reversal cannot.";

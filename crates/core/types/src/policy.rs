@@ -104,7 +104,7 @@ pub fn share_of(amount: Amount, numerator: u64, denominator: u64) -> Option<Amou
 )]
 #[serde(deny_unknown_fields, default)]
 pub struct ClassLimits {
-    /// Maximum balance, including reserved funds.
+    /// Maximum balance, including held funds.
     pub max_balance: Option<Amount>,
     /// Maximum amount of one payment, excluding its fee.
     pub max_payment: Option<Amount>,

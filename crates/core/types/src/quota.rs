@@ -36,7 +36,7 @@ pub enum Resource {
     Attributes,
     /// Active schedules that pay from the user's wallets.
     Schedules,
-    /// Open pending payments from the user's wallets.
+    /// Open holds from the user's wallets.
     PendingPayments,
     /// Open bundles that the user proposed.
     Bundles,

@@ -100,7 +100,7 @@ impl RowKey {
         Self::padded([&wallet.0, &token.0.to_be_bytes()])
     }
 
-    /// Returns the key of an item with its own id: a pending payment, bundle, schedule, action,
+    /// Returns the key of an item with its own id: a hold, bundle, schedule, action,
     /// claim or netting.
     #[must_use]
     pub fn item(id: [u8; 16]) -> Self {

@@ -197,7 +197,7 @@ pub(super) struct JournalQuery {
 }
 
 /// Lists a wallet's journal entries in one token, oldest first. Every change of its balance or its
-/// reserved funds is an entry.
+/// held funds is an entry.
 #[utoipa::path(get, path = "/v1/wallets/{id}/journal", tag = "journal", operation_id = "list_journal_entries",
     params(
         ("id" = schema::WalletId, Path, description = "The wallet."),

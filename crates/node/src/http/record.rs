@@ -97,7 +97,7 @@ async fn find(
 }
 
 /// Returns the newest version of a row in any table, even if it has been retired. The key is the
-/// text form of the row's id where it has one (user, wallet, token, pending payment, bundle,
+/// text form of the row's id where it has one (user, wallet, token, hold, bundle,
 /// schedule, administrative action, claim, netting, epoch), and otherwise the 64 hexadecimal digits
 /// of its key.
 #[utoipa::path(get, path = "/v1/records/{table}/{key}", tag = "records", operation_id = "get_record",

@@ -65,7 +65,7 @@ fn an_absent_row_of_every_table_is_named() {
     let role = |scope, role| absent(Table::Authorities, RowKey::authority(scope, role));
     let freeze = |target| absent(Table::Freezes, RowKey::freeze(token, target));
     for (table, name) in [
-        (Table::PendingPayments, "pending payment"),
+        (Table::PendingPayments, "hold"),
         (Table::Bundles, "bundle"),
         (Table::Schedules, "scheduled payment"),
         (Table::Actions, "action"),
@@ -121,6 +121,6 @@ fn a_wallet_shows_reserved_and_claimed_amounts() {
     let id = wallet.id;
     let ledger = Ledger::new(1, vec![Record::Wallet(wallet), Record::WalletState(state)]);
     let text = ledger.wallet(id).check(&ledger.genesis).expect("checks").to_string();
-    let line = "\n  998000 of token 1, 1250 reserved, 450 owed in claims\n";
+    let line = "\n  998000 of token 1, 1250 on hold, 450 owed in claims\n";
     assert!(text.contains(line), "{text}");
 }

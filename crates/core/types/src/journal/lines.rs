@@ -48,7 +48,7 @@ impl Side {
 pub struct Balances {
     /// The balance less the overdraft.
     pub balance: SignedAmount,
-    /// The reserved funds.
+    /// The held funds.
     pub reserved: Amount,
 }
 
@@ -155,14 +155,14 @@ impl StateJournal {
         state: &WalletStateRecord,
     ) -> Result<(Balances, Vec<JournalLine>), JournalError> {
         let mut wallets = Wallets::from([(state.key(), Balances::of(state))]);
-        let mut lines = self.rewind(&mut wallets)?;
+        let mut lines = self.roll_back(&mut wallets)?;
         lines.retain(|line| line.after.is_some());
         Ok((wallets.into_values().next().unwrap_or_default(), lines))
     }
 
     /// Undoes the postings in `wallets`, last first. Returns both lines of each, in order, with
     /// running balances for those wallets.
-    fn rewind(&self, wallets: &mut Wallets) -> Result<Vec<JournalLine>, JournalError> {
+    fn roll_back(&self, wallets: &mut Wallets) -> Result<Vec<JournalLine>, JournalError> {
         let Self { transaction, height, position, time_ms, .. } = *self;
         let mut lines = Vec::with_capacity(2 * self.postings.len());
         for numbered in self.postings.iter().rev() {
@@ -211,7 +211,7 @@ pub fn entry_lines(entry: &Entry) -> Result<Vec<JournalLine>, JournalError> {
         time_ms: record.time_ms,
         postings: (0u32..).zip(entry.postings()?).map(numbered).collect(),
     };
-    journal.rewind(&mut wallets_of(&entry.rows))
+    journal.roll_back(&mut wallets_of(&entry.rows))
 }
 
 /// Returns all lines of a block in order. Those of block 0 issue the balances of the genesis.
@@ -223,7 +223,7 @@ pub fn block_lines(block: &Block) -> Result<Vec<JournalLine>, JournalError> {
     for (index, row) in block.genesis_rows.iter().enumerate() {
         let Some(state) = row.state() else { continue };
         let journal = StateJournal::of_genesis(genesis, index, state.key(), state.balance);
-        lines.extend(journal.rewind(&mut wallets_of(std::slice::from_ref(row)))?);
+        lines.extend(journal.roll_back(&mut wallets_of(std::slice::from_ref(row)))?);
     }
     for entry in &block.entries {
         lines.extend(entry_lines(entry)?);

@@ -42,7 +42,7 @@ use std::fmt;
 pub enum Account {
     /// A wallet's balance less its overdraft.
     Balance(WalletId),
-    /// A wallet's reserved funds.
+    /// A wallet's held funds.
     Reserved(WalletId),
     /// The source of issued and the destination of redeemed money. Its balance is minus the supply.
     Issuance,
@@ -100,13 +100,13 @@ pub enum PostingKind {
     Payment,
     /// The fee for the preceding posting.
     Fee,
-    /// A reservation of an amount and its fee.
+    /// A hold of an amount and its fee.
     Hold,
-    /// The posted part of a reservation.
+    /// The captured part of a hold.
     Capture,
-    /// The return of a voided reservation, or of the part that was not posted.
+    /// The return of a released hold, or of the part that was not captured.
     Release,
-    /// The return of an expired reservation.
+    /// The return of an expired hold.
     Expiry,
     /// Interest.
     Interest,
@@ -190,7 +190,7 @@ impl PostingKind {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Item {
-    /// A pending payment.
+    /// A hold.
     Pending(PendingId),
     /// A bundle.
     Bundle(BundleId),

@@ -1,4 +1,4 @@
-//! Records of the auxiliary tables: pending payments, bundles, schedules, authorities, actions,
+//! Records of the auxiliary tables: holds, bundles, schedules, authorities, actions,
 //! terms, freezes, reversals, claims, attributes, refunds and closures.
 //!
 //! Like all records, they are hash-linked and provable: [`Links`] refers to the previous version
@@ -20,17 +20,17 @@ use crate::outcome::ResultCode;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
-/// The status of a pending payment.
+/// The status of a hold.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum PendingStatus {
-    /// The funds are reserved.
+    /// The funds are on hold.
     Open,
     /// This amount was paid, and the rest was released.
     Posted(Amount),
-    /// The agent voided the payment, and all funds were released.
+    /// The agent released all funds.
     Voided,
     /// The payment expired, and all funds were released.
     Expired,
@@ -39,7 +39,7 @@ pub enum PendingStatus {
 /// A pending (two-phase) payment.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct PendingRecord {
-    /// The id of the pending payment.
+    /// The id of the hold.
     pub id: PendingId,
     /// Version and hash links.
     pub links: Links,
@@ -49,15 +49,15 @@ pub struct PendingRecord {
     pub from: WalletId,
     /// Receiving wallet.
     pub to: WalletId,
-    /// Maximum amount that can be posted.
+    /// Maximum amount that can be captured.
     pub amount: Amount,
-    /// Additional amount reserved for the fee.
+    /// Additional amount held for the fee.
     pub fee: Amount,
     /// Ledger time of creation.
     pub created_ms: u64,
-    /// Last ledger time at which the payment can be posted.
+    /// Last ledger time at which the payment can be captured.
     pub expires_ms: u64,
-    /// The user who may post or void the payment; the receiving wallet's owner if absent.
+    /// The user who may capture or release the hold; the receiving wallet's owner if absent.
     pub agent: Option<UserId>,
     /// The first payment of its chain; its own id if it is not linked.
     pub chain: PendingId,

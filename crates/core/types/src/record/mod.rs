@@ -112,7 +112,7 @@ pub struct TokenRecord {
     Deserialize,
 )]
 pub struct StateExtra {
-    /// Amount reserved for open pending payments; not included in the balance.
+    /// Amount on hold; not included in the balance.
     pub reserved: Amount,
     /// Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
     pub overdraft: Amount,
@@ -121,7 +121,7 @@ pub struct StateExtra {
     /// The UTC day (days since 1970-01-01) that `paid_today` refers to; zero if that amount is
     /// zero.
     pub day: u32,
-    /// Amount paid and reserved on that day. Tracked only if the token has a daily limit.
+    /// Amount paid and held on that day. Tracked only if the token has a daily limit.
     pub paid_today: Amount,
 }
 
@@ -134,9 +134,9 @@ pub struct WalletStateRecord {
     pub token: TokenId,
     /// Version number, starting at 1.
     pub version: u64,
-    /// The balance, excluding reserved funds.
+    /// The balance, excluding held funds.
     pub balance: Amount,
-    /// Reserved funds, overdraft, claims and daily total; `None` if all are zero.
+    /// Held funds, overdraft, claims and daily total; `None` if all are zero.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extra: Option<Box<StateExtra>>,
     /// Hash of the previous version, or zero.

@@ -116,11 +116,11 @@ tables! {
     Transaction(Box<TransactionRecord>);
 
     auxiliary {
-        /// Pending payments by id.
+        /// Holds by id.
         PendingPayments = 4, "pending_payments", Pending(PendingRecord) {
             key: [id],
             key_form: KeyForm::Item(PendingId::FORMAT),
-            plural: "pending payments", row_text: Some("pending payment {0}"),
+            plural: "holds", row_text: Some("hold {0}"),
             unknown: UnknownRow::Code(ResultCode::UnknownPending),
             subjects: |it| { Wallet: [it.from, it.to], Token: [it.token], User: it.agent },
             subjects_can_change: false,

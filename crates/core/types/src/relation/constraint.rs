@@ -177,7 +177,7 @@ pub enum LedgerTable {
     Wallets,
     /// Tokens: the number in an integer column, the symbol in a text column.
     Tokens,
-    /// Pending payments: text `kjp1…`.
+    /// Holds: text `kjp1…`.
     PendingPayments,
     /// Bundles: text `kjb1…`.
     Bundles,

@@ -145,7 +145,7 @@ pub enum Operation {
         /// The condition.
         condition: Condition,
     },
-    /// Creates a pending payment, which reserves the funds. Signed by the owner of the paying
+    /// Creates a hold, which sets the funds aside. Signed by the owner of the paying
     /// wallet.
     Reserve {
         /// The token.
@@ -154,30 +154,30 @@ pub enum Operation {
         from: WalletId,
         /// Receiving wallet.
         to: WalletId,
-        /// Maximum amount that can be posted.
+        /// Maximum amount that can be captured.
         amount: Amount,
-        /// Last ledger time at which the payment can be posted. The funds are released after that.
+        /// Last ledger time at which the payment can be captured. The funds are released after that.
         expires_ms: u64,
-        /// The user who may post or void the payment; the receiving wallet's owner if absent.
+        /// The user who may capture or release the hold; the receiving wallet's owner if absent.
         #[serde(default)]
         agent: Option<UserId>,
-        /// Links this reservation to the previous one in the transaction, so that they are posted
-        /// or voided together.
+        /// Links this hold to the previous one in the transaction, so that they are captured
+        /// or released together.
         #[serde(default)]
         linked: bool,
         /// Payment reference of at most 64 bytes. It is public and permanent.
         #[serde(default)]
         reference: String,
     },
-    /// Posts a pending payment and its whole chain. Signed by its agent.
+    /// Captures a hold and its whole chain. Signed by its agent.
     Post {
         /// The first payment of the chain.
         pending: PendingId,
-        /// The amount to post; the full amount if absent. The rest is released.
+        /// The amount to capture; the full amount if absent. The rest is released.
         #[serde(default)]
         amount: Option<Amount>,
     },
-    /// Voids a pending payment and its whole chain, which releases the funds. Signed by its agent.
+    /// Releases a hold and its whole chain. Signed by its agent.
     Void {
         /// The first payment of the chain.
         pending: PendingId,
@@ -310,7 +310,7 @@ pub enum Operation {
         /// Days per year: 360, 365 or 366.
         year: u16,
     },
-    /// System operation: releases an expired pending payment and its whole chain.
+    /// System operation: releases an expired hold and its whole chain.
     ExpirePending {
         /// The first payment of the chain.
         pending: PendingId,

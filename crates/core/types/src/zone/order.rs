@@ -114,7 +114,7 @@ pub enum ZoneOperation {
         /// Maximum number of mirror wallets in this token.
         wallets_max: u32,
     },
-    /// Reserves mirror money and goods, and orders the financial zone to pay. Signed by the payer's
+    /// Holds mirror money and goods, and orders the financial zone to pay. Signed by the payer's
     /// mirror user and by the owners of the goods. The order's id is derived from the transaction
     /// and this operation.
     Order {
@@ -126,7 +126,7 @@ pub enum ZoneOperation {
         payee: Payee,
         /// The amount.
         amount: Amount,
-        /// The greatest fee that the payer accepts. It is reserved with the amount.
+        /// The greatest fee that the payer accepts. It is held with the amount.
         #[serde(default)]
         max_fee: Amount,
         /// Payment reference of at most 64 bytes. It is public and permanent in both zones.
@@ -146,7 +146,7 @@ crate::compiled_once!(ZoneOperation);
 pub struct ReservedLeg {
     /// The payment.
     pub leg: Leg,
-    /// The fee in the leg's token, which is reserved with it.
+    /// The fee in the leg's token, which is held with it.
     pub fee: Amount,
     /// The receiver of the fee, if the token has one.
     pub fee_receiver: Option<WalletId>,
