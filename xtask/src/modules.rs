@@ -55,10 +55,12 @@ fn violations(order: &[&str], path: &Path, source: &str) -> Vec<String> {
     let Some(position) = layer_of(order, module) else {
         return vec![format!("{}: module {module} is missing from the table", path.display())];
     };
-    let (mut violations, mut depth) = (Vec::new(), modules.len());
-    for (number, line) in (1..).zip(source.lines()) {
-        // The inline test module is the last item of its file.
-        depth += usize::from(line.ends_with("mod tests {"));
+    let (mut violations, depth) = (Vec::new(), modules.len());
+    // Tests may drive a module through the layers above it. An inline test module is the last item
+    // of its file.
+    let is_test_file = file.to_string_lossy().ends_with("tests") || module == "testing";
+    let lines = source.lines().take_while(|line| !is_test_file && !line.ends_with("mod tests {"));
+    for (number, line) in (1..).zip(lines) {
         for target in imports(line, depth) {
             let problem = match layer_of(order, target) {
                 Some(other) if other <= position => continue,

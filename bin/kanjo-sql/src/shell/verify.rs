@@ -15,7 +15,7 @@ use super::report::ErrorReport;
 use kanjo_cli_kit::error::CliError;
 use kanjo_cli_kit::output::text::{dim, green, line, note};
 use kanjo_cli_kit::trust::{TrustArgs, link_to, proof_error};
-use kanjo_client::{Client};
+use kanjo_client::Client;
 use kanjo_proof::light_client::VerifiedHeader;
 use kanjo_proof::{Fact, ProofFile, TrustReport, VerifiedRange};
 use kanjo_sql::{Range, Recheck, RecheckError, RecheckResult, Rows};

@@ -7,7 +7,7 @@ use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
 use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red};
 use kanjo_cli_kit::say;
-use kanjo_client::{Client};
+use kanjo_client::Client;
 use kanjo_types::Hash;
 use kanjo_types::membership::{MemberKind, MemberStatus};
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use super::http::{RawConnection, submit};
 use super::tally::{DONE, StopSignal, Tally, eventually};
 use super::traffic::AttackFn;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_client::{now_ms};
+use kanjo_client::now_ms;
 use kanjo_proof::file::ProofFile;
 use kanjo_types::money::{INTERVAL_MIN_MS, OnInsufficientFunds, Reason, Recurrence};
 use kanjo_types::quota::Quotas;
