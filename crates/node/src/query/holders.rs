@@ -10,7 +10,7 @@ use crate::persist::blocks::HistoryError;
 use crate::query::reader::Reader;
 use crate::query::trial_balance::{balances_before, scan, visit_lines};
 use kanjo_api::statistics::{Holder, HolderPage};
-use kanjo_ledger::Ledger;
+use kanjo_ledger::State;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_types::journal::{Account, Balances};
 use kanjo_types::{Amount, TokenId, WalletId};
@@ -49,7 +49,7 @@ impl HolderScan {
         let (height, changed, best) = (reader.tip().height, BTreeMap::new(), BinaryHeap::new());
         let mut it =
             Self { token, after, limit, height, newest_height: height, changed, best, total: 0 };
-        scan(reader, Ledger::states, |_, _, state| {
+        scan(reader, State::states, |_, _, state| {
             if state.token != token {
                 return;
             }

@@ -12,9 +12,9 @@ use crate::persist::blocks::HistoryError;
 use crate::persist::store::Tip;
 use crate::query::reader::Reader;
 use kanjo_api::journal::{AccountKind, TokenUnit, TotalTooLarge, TrialBalance, TrialBalanceLine};
-use kanjo_ledger::Ledger;
 use kanjo_ledger::state::rows::StateRow;
 use kanjo_ledger::state::table::{Row, Slot, Table as RowTable};
+use kanjo_ledger::{Ledger, State};
 use kanjo_types::journal::{Account, Balances, JournalLine, Side, block_lines};
 use kanjo_types::label::LabelSubject;
 use kanjo_types::record::{PARTITIONS, RowKey};
@@ -64,7 +64,7 @@ fn category_of<'a>(ledger: &'a Ledger, partition: u16, state: &StateRow) -> Opti
 /// Calls `visit` for every row of a table, with its partition. Releases the lock between chunks.
 pub(super) fn scan<R: Row>(
     reader: &Reader,
-    table: fn(&Ledger) -> &RowTable<R>,
+    table: fn(&State) -> &RowTable<R>,
     mut visit: impl FnMut(&Ledger, u16, &R),
 ) {
     'partitions: for partition in (0..).take(PARTITIONS) {
@@ -135,7 +135,7 @@ impl TrialScan {
                 _ => {}
             },
         );
-        scan(reader, Ledger::states, |ledger, partition, state| {
+        scan(reader, State::states, |ledger, partition, state| {
             if state.token == token {
                 it.visit(state, category_of(ledger, partition, state));
             }

@@ -86,7 +86,7 @@ impl PartitionCheckpoint {
 
 /// The content of a partition checkpoint.
 pub enum CheckpointContent {
-    /// The whole partition, and [`Ledger::account_changes`] at that time.
+    /// The whole partition, and `State::account_changes` at that time.
     Full(PartitionSnapshot, u64),
     /// The rows that may have changed since the full checkpoint at the given height.
     Incremental(OtherRows, u64),
@@ -95,7 +95,7 @@ pub enum CheckpointContent {
 }
 
 /// The full checkpoints that incremental ones can build on: for each partition,
-/// [`Ledger::account_changes`] at the time, and the height.
+/// `State::account_changes` at the time, and the height.
 #[derive(Default)]
 pub struct CheckpointBases(Mutex<BTreeMap<u16, (u64, u64)>>);
 
