@@ -335,7 +335,7 @@ export const Condition: c.Codec<Condition> = c.tagged("if",
   ["row_is", c.strict({ relation: RelationId, key: RowKey, hash: Hash })],
   ["relation_is", c.strict({ relation: RelationId, hash: Hash })]);
 
-/** The id of a pending payment. Text form `kjp1…`. */
+/** The id of a hold. Text form `kjp1…`. */
 export type PendingId = string;
 export const PendingId: c.Codec<PendingId> = c.id("kjp");
 
@@ -467,7 +467,7 @@ export const WalletStateRecord: c.Codec<WalletStateRecord> = c.struct({ wallet: 
 export type Links = { version: number; previous: Hash; transaction: Hash };
 export const Links: c.Codec<Links> = c.struct({ version: c.u64, previous: Hash, transaction: Hash });
 
-/** The status of a pending payment. */
+/** The status of a hold. */
 export type PendingStatus = "open" | { posted: Amount } | "voided" | "expired";
 export const PendingStatus: c.Codec<PendingStatus> = c.union(["open", null], ["posted", Amount], ["voided", null], ["expired", null]);
 
@@ -1722,7 +1722,7 @@ export type TokenView = {
   issued: Amount;
   /** Total ever redeemed, in the smallest unit. */
   redeemed: Amount;
-  /** Amount in circulation: issued − redeemed, which equals the sum of all balances and reservations minus overdrafts. */
+  /** Amount in circulation: issued − redeemed, which equals the sum of all balances and holds minus overdrafts. */
   supply: Amount;
   /** The policy currently in force. */
   policy: Policy;
@@ -1878,7 +1878,7 @@ export type BalanceView = {
   decimals: number;
   /** Balance in the token's smallest unit. It can be spent subject to the floor and any freezes. */
   balance: Amount;
-  /** Amount reserved for open pending payments; not included in the balance. */
+  /** Amount on hold; not included in the balance. */
   reserved: Amount;
   /** Amount by which the wallet is overdrawn. If this is positive, the balance is zero. */
   overdraft: Amount;
@@ -1989,7 +1989,7 @@ export type JournalEntry = {
   label: OperationLabel | null;
   /** The wallet's balance less its overdraft after this entry; null without a wallet. */
   balance: SignedAmount | null;
-  /** The wallet's reserved funds after this entry; null without a wallet. */
+  /** The wallet's held funds after this entry; null without a wallet. */
   reserved: Amount | null;
 };
 export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount: Amount, kind: PostingKind, counterparty: c.string, reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(OperationLabel), balance: c.option(SignedAmount), reserved: c.option(Amount) });
@@ -2053,7 +2053,7 @@ export const Activity: c.Codec<Activity> = c.struct({ interval_s: c.u64, samples
 export type Holder = {
   /** The wallet. */
   wallet: WalletId;
-  /** Its balance and its reserved funds, in the token's smallest unit. */
+  /** Its balance and its held funds, in the token's smallest unit. */
   amount: Amount;
 };
 export const Holder: c.Codec<Holder> = c.struct({ wallet: WalletId, amount: Amount });
@@ -2165,7 +2165,7 @@ export type Statement = {
   to_ms: number;
   /** The balance less the overdraft before the first entry. */
   opening_balance: SignedAmount;
-  /** The reserved funds before the first entry. */
+  /** The held funds before the first entry. */
   opening_reserved: Amount;
   /** The sum of the debits of the account `balance`. */
   total_debits: Amount;
@@ -2173,7 +2173,7 @@ export type Statement = {
   total_credits: Amount;
   /** The balance less the overdraft after the last entry. */
   closing_balance: SignedAmount;
-  /** The reserved funds after the last entry. */
+  /** The held funds after the last entry. */
   closing_reserved: Amount;
   /** The entries, oldest first. */
   entries: JournalEntry[];
@@ -2315,7 +2315,7 @@ export type Event = {
   failed_operation: number | null;
   /** The journal entries that the client may read; with a wallet filter, those of that wallet. */
   entries: JournalEntry[];
-  /** The orders whose status the transaction set, as far as the client may read them; with a wallet filter, those that moved or reserved that wallet's funds. */
+  /** The orders whose status the transaction set, as far as the client may read them; with a wallet filter, those that moved or held that wallet's funds. */
   orders: OrderUpdate[];
   /** Whether the next event holds further entries or orders of the same transaction. */
   continued: boolean;
@@ -2735,7 +2735,7 @@ export type BindingView = {
   decimals: number;
   /** Balance in the token's smallest unit. */
   balance: Amount;
-  /** In a business zone: the amount reserved for accepted orders; not included in the balance. */
+  /** In a business zone: the amount held for accepted orders; not included in the balance. */
   reserved: Amount;
   /** In a business zone: what was recalled but could not be taken from the balance. */
   shortfall: Amount;

@@ -55,7 +55,7 @@ class Fee:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClassLimits:
     "The limits of one wallet class. `None` means no limit."
-    max_balance: Amount | None = None  # Maximum balance, including reserved funds.
+    max_balance: Amount | None = None  # Maximum balance, including held funds.
     max_payment: Amount | None = None  # Maximum amount of one payment, excluding its fee.
     max_day: Amount | None = None  # Maximum total of all payments in one UTC day, excluding fees.
 
@@ -86,14 +86,14 @@ RowKey: TypeAlias = Hash  # The key of a row in its table's tree: the row's natu
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ConditionBalanceAtLeast:
-    "The wallet's balance is at least `amount`. Reserved funds do not count, and an overdrawn wallet has a balance of zero."
+    "The wallet's balance is at least `amount`. Held funds do not count, and an overdrawn wallet has a balance of zero."
     wallet: WalletId  # The wallet.
     token: TokenId  # The token.
     amount: Amount  # The minimum balance.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ConditionBalanceAtMost:
-    "The wallet's balance, excluding reserved funds, is at most `amount`."
+    "The wallet's balance, excluding held funds, is at most `amount`."
     wallet: WalletId  # The wallet.
     token: TokenId  # The token.
     amount: Amount  # The maximum balance.
@@ -135,7 +135,7 @@ class ConditionRelationIs:
     hash: Hash  # Hash of the relation's record.
 
 Condition: TypeAlias = ConditionBalanceAtLeast | ConditionBalanceAtMost | ConditionStateIs | ConditionApproved | ConditionNotBefore | ConditionNotAfter | ConditionRowIs | ConditionRelationIs  # A precondition, evaluated at its position in the transaction. If it does not hold, the whole transaction fails.
-PendingId: TypeAlias = str  # The id of a pending payment. Text form `kjp1…`.
+PendingId: TypeAlias = str  # The id of a hold. Text form `kjp1…`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Leg:
@@ -403,11 +403,11 @@ class TokenRecord:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StateExtra:
     "The optional amounts of a wallet state besides its balance. Omitted if all are zero."
-    reserved: Amount  # Amount reserved for open pending payments; not included in the balance.
+    reserved: Amount  # Amount on hold; not included in the balance.
     overdraft: Amount  # Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
     claims: Amount  # Sum of the open claims that the wallet owes.
     day: int  # The UTC day (days since 1970-01-01) that `paid_today` refers to; zero if that amount is zero.
-    paid_today: Amount  # Amount paid and reserved on that day. Tracked only if the token has a daily limit.
+    paid_today: Amount  # Amount paid and held on that day. Tracked only if the token has a daily limit.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class WalletStateRecord:
@@ -415,8 +415,8 @@ class WalletStateRecord:
     wallet: WalletId  # The wallet.
     token: TokenId  # The token.
     version: int  # Version number, starting at 1.
-    balance: Amount  # The balance, excluding reserved funds.
-    extra: StateExtra | None = None  # Reserved funds, overdraft, claims and daily total; `None` if all are zero.
+    balance: Amount  # The balance, excluding held funds.
+    extra: StateExtra | None = None  # Held funds, overdraft, claims and daily total; `None` if all are zero.
     previous: Hash  # Hash of the previous version, or zero.
     transaction: Hash  # Hash of the record of the transaction that created this version.
     wallet_record: Hash  # Hash of the wallet's record when this version was created.
@@ -434,21 +434,21 @@ class PendingStatusPosted:
     "This amount was paid, and the rest was released."
     value: Amount
 
-PendingStatus: TypeAlias = Literal["open", "voided", "expired"] | PendingStatusPosted  # The status of a pending payment.
+PendingStatus: TypeAlias = Literal["open", "voided", "expired"] | PendingStatusPosted  # The status of a hold.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PendingRecord:
     "A pending (two-phase) payment."
-    id: PendingId  # The id of the pending payment.
+    id: PendingId  # The id of the hold.
     links: Links  # Version and hash links.
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # Maximum amount that can be posted.
-    fee: Amount  # Additional amount reserved for the fee.
+    amount: Amount  # Maximum amount that can be captured.
+    fee: Amount  # Additional amount held for the fee.
     created_ms: int  # Ledger time of creation.
-    expires_ms: int  # Last ledger time at which the payment can be posted.
-    agent: UserId | None = None  # The user who may post or void the payment; the receiving wallet's owner if absent.
+    expires_ms: int  # Last ledger time at which the payment can be captured.
+    agent: UserId | None = None  # The user who may capture or release the hold; the receiving wallet's owner if absent.
     chain: PendingId  # The first payment of its chain; its own id if it is not linked.
     members: List[PendingId]  # The other payments of the chain. Set only in the first payment.
     reference: str  # Payment reference.
@@ -1505,7 +1505,7 @@ class BridgeRecord:
     name: str  # The unique name.
     chain_id: int  # The EIP-155 id of the foreign chain.
     contract: Address  # The bridge contract there.
-    escrow: WalletId  # The wallet whose reserved funds are the escrow. Nobody has its key.
+    escrow: WalletId  # The wallet whose held funds are the escrow. Nobody has its key.
     signers: BridgeSigners  # The current signers.
     head: ForeignBlock | None = None  # The newest block that they have attested.
     counters: BridgeCounters  # This side's counters.
@@ -1842,12 +1842,12 @@ class ZoneOperationMirrorToken:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ZoneOperationOrder:
-    "Reserves mirror money and goods, and orders the financial zone to pay. Signed by the payer's mirror user and by the owners of the goods. The order's id is derived from the transaction and this operation."
+    "Holds mirror money and goods, and orders the financial zone to pay. Signed by the payer's mirror user and by the owners of the goods. The order's id is derived from the transaction and this operation."
     token: TokenId  # The mirror token.
     payer: UserId  # The payer, by its id in the financial zone.
     payee: Payee  # The receiver.
     amount: Amount  # The amount.
-    max_fee: Amount = 0  # The greatest fee that the payer accepts. It is reserved with the amount.
+    max_fee: Amount = 0  # The greatest fee that the payer accepts. It is held with the amount.
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent in both zones.
     goods: List[Leg] = ()  # At most `GOODS_MAX` payments in this ledger's own tokens, which are made if and only if the financial zone pays.
 
@@ -1992,25 +1992,25 @@ class OperationRequire:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationReserve:
-    "Creates a pending payment, which reserves the funds. Signed by the owner of the paying wallet."
+    "Creates a hold, which sets the funds aside. Signed by the owner of the paying wallet."
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # Maximum amount that can be posted.
-    expires_ms: int  # Last ledger time at which the payment can be posted. The funds are released after that.
-    agent: UserId | None = None  # The user who may post or void the payment; the receiving wallet's owner if absent.
-    linked: bool = False  # Links this reservation to the previous one in the transaction, so that they are posted or voided together.
+    amount: Amount  # Maximum amount that can be captured.
+    expires_ms: int  # Last ledger time at which the payment can be captured. The funds are released after that.
+    agent: UserId | None = None  # The user who may capture or release the hold; the receiving wallet's owner if absent.
+    linked: bool = False  # Links this hold to the previous one in the transaction, so that they are captured or released together.
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationPost:
-    "Posts a pending payment and its whole chain. Signed by its agent."
+    "Captures a hold and its whole chain. Signed by its agent."
     pending: PendingId  # The first payment of the chain.
-    amount: Amount | None = None  # The amount to post; the full amount if absent. The rest is released.
+    amount: Amount | None = None  # The amount to capture; the full amount if absent. The rest is released.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationVoid:
-    "Voids a pending payment and its whole chain, which releases the funds. Signed by its agent."
+    "Releases a hold and its whole chain. Signed by its agent."
     pending: PendingId  # The first payment of the chain.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2107,7 +2107,7 @@ class OperationPayInterest:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationExpirePending:
-    "System operation: releases an expired pending payment and its whole chain."
+    "System operation: releases an expired hold and its whole chain."
     pending: PendingId  # The first payment of the chain.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2606,7 +2606,7 @@ class AccountBalance:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AccountReserved:
-    "A wallet's reserved funds."
+    "A wallet's held funds."
     value: WalletId
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2619,7 +2619,7 @@ OrderId: TypeAlias = str  # The id of a payment order in a business zone. Text f
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ItemPending:
-    "A pending payment."
+    "A hold."
     value: PendingId
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2935,7 +2935,7 @@ class TokenView:
     issuer: UserId  # The user who issues and redeems the token.
     issued: Amount  # Total ever issued, in the smallest unit.
     redeemed: Amount  # Total ever redeemed, in the smallest unit.
-    supply: Amount  # Amount in circulation: issued − redeemed, which equals the sum of all balances and reservations minus overdrafts.
+    supply: Amount  # Amount in circulation: issued − redeemed, which equals the sum of all balances and holds minus overdrafts.
     policy: Policy = dataclasses.field(default_factory=Policy)  # The policy currently in force.
     charter: Policy = dataclasses.field(default_factory=Policy)  # The policy that the token was created with. No later policy may be stricter for holders.
     scheduled_policy: ScheduledPolicy | None = None  # A policy that has been announced but is not in force yet.
@@ -3031,7 +3031,7 @@ class BalanceView:
     symbol: str  # Token symbol.
     decimals: int  # Decimal places of the token.
     balance: Amount  # Balance in the token's smallest unit. It can be spent subject to the floor and any freezes.
-    reserved: Amount = 0  # Amount reserved for open pending payments; not included in the balance.
+    reserved: Amount = 0  # Amount on hold; not included in the balance.
     overdraft: Amount = 0  # Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
     claims: Amount = 0  # Sum of the open claims that the wallet owes.
     available: Amount = 0  # Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the floor plus the remaining credit. Zero while the wallet owes claims.
@@ -3090,7 +3090,7 @@ class JournalEntry:
     refunded_payment: PaymentId | None = None  # The payment that the posting refunds.
     label: OperationLabel | None = None  # The operation's label, if it has one that the client may read. Proofs do not cover it.
     balance: SignedAmount | None = None  # The wallet's balance less its overdraft after this entry; null without a wallet.
-    reserved: Amount | None = None  # The wallet's reserved funds after this entry; null without a wallet.
+    reserved: Amount | None = None  # The wallet's held funds after this entry; null without a wallet.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TransactionView:
@@ -3128,7 +3128,7 @@ class Activity:
 class Holder:
     "A wallet that holds a token."
     wallet: WalletId  # The wallet.
-    amount: Amount  # Its balance and its reserved funds, in the token's smallest unit.
+    amount: Amount  # Its balance and its held funds, in the token's smallest unit.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class HolderPage:
@@ -3196,11 +3196,11 @@ class Statement:
     from_ms: int  # The start of the period, in milliseconds since 1970-01-01 UTC.
     to_ms: int  # The first millisecond after the period.
     opening_balance: SignedAmount  # The balance less the overdraft before the first entry.
-    opening_reserved: Amount  # The reserved funds before the first entry.
+    opening_reserved: Amount  # The held funds before the first entry.
     total_debits: Amount  # The sum of the debits of the account `balance`.
     total_credits: Amount  # The sum of the credits of the account `balance`.
     closing_balance: SignedAmount  # The balance less the overdraft after the last entry.
-    closing_reserved: Amount  # The reserved funds after the last entry.
+    closing_reserved: Amount  # The held funds after the last entry.
     entries: List[JournalEntry]  # The entries, oldest first.
     is_final: bool  # Whether this is the last page and the ledger has a block after the period, so that no entry can be added.
     next_cursor: str | None = None  # Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
@@ -3280,7 +3280,7 @@ class Event:
     result: ResultCode  # `ok`, or the code of the failure.
     failed_operation: int | None = None  # Zero-based index of the operation that failed.
     entries: List[JournalEntry]  # The journal entries that the client may read; with a wallet filter, those of that wallet.
-    orders: List[OrderUpdate] = ()  # The orders whose status the transaction set, as far as the client may read them; with a wallet filter, those that moved or reserved that wallet's funds.
+    orders: List[OrderUpdate] = ()  # The orders whose status the transaction set, as far as the client may read them; with a wallet filter, those that moved or held that wallet's funds.
     continued: bool  # Whether the next event holds further entries or orders of the same transaction.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -3523,7 +3523,7 @@ class BindingView:
     symbol: str  # Token symbol.
     decimals: int  # Decimal places of the token.
     balance: Amount  # Balance in the token's smallest unit.
-    reserved: Amount  # In a business zone: the amount reserved for accepted orders; not included in the balance.
+    reserved: Amount  # In a business zone: the amount held for accepted orders; not included in the balance.
     shortfall: Amount  # In a business zone: what was recalled but could not be taken from the balance.
     synced: bool | None = None  # In the financial zone: whether the business zone has confirmed the latest change.
     sync_error: ResultCode | None = None  # In the financial zone: why the last attempt to inform the business zone failed.
