@@ -1,5 +1,5 @@
-//! The changes of a block: installs new record versions, and keeps the derived indexes, the undo log
-//! and the list of changed leaves in step with them.
+//! The changes of a block: installs new record versions, and keeps the derived indexes, the undo
+//! log and the list of changed leaves in step with them.
 
 use crate::state::checkpoint::ACCOUNT_TABLES;
 use crate::state::dedup::DedupKey;

@@ -1,7 +1,7 @@
 //! Checkpoints of partitions, and crash recovery from them and the block log.
 //!
-//! Recovery installs the stored record versions and runs no rule. Partitions may have checkpoints of
-//! different heights, so sums and indexes are consistent only after the last block is redone.
+//! Recovery installs the stored record versions and runs no rule. Partitions may have checkpoints
+//! of different heights, so sums and indexes are consistent only after the last block is redone.
 
 use crate::state::dedup::{DedupKey, DedupSnapshot};
 use crate::state::idempotency::{Fingerprint, FirstOutcome, KeyRecord};

@@ -1,4 +1,5 @@
-//! The timer queue: an index of the rows that fall due at a ledger time. It is derived from the rows.
+//! The timer queue: an index of the rows that fall due at a ledger time. It is derived from the
+//! rows.
 
 use crate::state::State;
 use kanjo_types::record::auxiliary::{PendingStatus, ScheduleRecord, ScheduleStatus};

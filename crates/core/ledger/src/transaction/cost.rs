@@ -9,8 +9,8 @@ use kanjo_types::record::auxiliary::{ActionStatus, BundleStatus, PendingStatus, 
 use kanjo_types::row::Value;
 use kanjo_types::{UserId, WalletId, codec};
 
-/// Limit on the total [weight](Cost::weight) of the auxiliary records that one transaction writes. The
-/// transaction's size alone is no bound, because a small operation can change a lot of existing
+/// Limit on the total [weight](Cost::weight) of the auxiliary records that one transaction writes.
+/// The transaction's size alone is no bound, because a small operation can change a lot of existing
 /// state, such as 64 linked holds or a bundle with all its legs.
 pub(crate) const WEIGHT_MAX: usize = 16_384;
 /// The memory that a row takes apart from its content: its slot, links, index entries and state

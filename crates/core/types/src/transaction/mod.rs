@@ -156,7 +156,8 @@ pub enum Operation {
         to: WalletId,
         /// Maximum amount that can be captured.
         amount: Amount,
-        /// Last ledger time at which the payment can be captured. The funds are released after that.
+        /// Last ledger time at which the payment can be captured. The funds are released after
+        /// that.
         expires_ms: u64,
         /// The user who may capture or release the hold; the receiving wallet's owner if absent.
         #[serde(default)]

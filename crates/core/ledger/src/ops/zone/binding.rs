@@ -1,8 +1,8 @@
 //! Zone wallets in the financial zone: permits, bindings, charges and recalls.
 //!
 //! Two functions keep all other rules away from zone money. Every ordinary way of paying calls
-//! [`Transaction::check_not_zone_money`]. Whatever else moves money in a zone wallet (a charge, recall,
-//! reversal, claim or interest) is found among the operation's postings by
+//! [`Transaction::check_not_zone_money`]. Whatever else moves money in a zone wallet (a charge,
+//! recall, reversal, claim or interest) is found among the operation's postings by
 //! [`add_postings_to_bindings`].
 //!
 //! # Invariants

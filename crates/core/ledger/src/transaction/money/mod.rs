@@ -129,7 +129,8 @@ impl Transaction<'_> {
         Ok(fee)
     }
 
-    /// Like [`Transaction::move_money`], for a movement that no rule can stop and whose funds exist.
+    /// Like [`Transaction::move_money`], for a movement that no rule can stop and whose funds
+    /// exist.
     pub(crate) fn move_guaranteed(&mut self, movement: Movement) {
         let reason = movement.reason;
         assert_eq!(self.move_money(movement).err(), None, "{reason:?} cannot fail");
