@@ -5,7 +5,7 @@
 //! steps in advance. `docs/concepts/quotas.md` lists the prices.
 //!
 //! # Invariants
-//! - A transaction that needs more than [`TRANSACTION_WORK_MAX`] stops there and fails.
+//! - A transaction that needs more than [`crate::TRANSACTION_WORK_MAX`] stops there and fails.
 //! - Failed transactions and work that was rolled back count in full.
 //! - A transaction starts only while its block has used less than [`BLOCK_WORK_MAX`].
 

@@ -131,8 +131,8 @@ pub struct DecodedBlock {
 }
 
 impl DecodedBlock {
-    /// Decodes the transactions and finds their signers' keys with `look_up` ([`State::look_up`]).
-    /// This can run on any thread, ahead of the block's execution.
+    /// Decodes the transactions and finds their signers' keys with `look_up`
+    /// ([`crate::State::look_up`]). This can run on any thread, ahead of the block's execution.
     ///
     /// # Errors
     /// [`BlockMismatch::Transaction`] for bytes that are not a valid transaction of this ledger.
@@ -217,8 +217,8 @@ fn invalid(position: u32, why: impl ToString) -> BlockMismatch {
     BlockMismatch::Transaction { position, why: why.to_string() }
 }
 
-/// Re-executes the transactions of a block. The caller must then call [`State::end_block`] and
-/// compare the header.
+/// Re-executes the transactions of a block. The caller must then call [`crate::State::end_block`]
+/// and compare the header.
 ///
 /// After an error the ledger holds part of the block and must be rolled back.
 ///

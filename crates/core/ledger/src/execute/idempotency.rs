@@ -24,8 +24,9 @@ impl State {
     }
 
     /// Returns the outcome of the transaction that has the same key and content as `transaction`,
-    /// which may be that transaction itself. Disclose that of another one only if [`Self::execute`]
-    /// has refused `transaction` as [`Refusal::AlreadyUsed`], which shows that it is signed.
+    /// which may be that transaction itself. Disclose that of another one only if
+    /// [`crate::Ledger::execute`] has refused `transaction` as [`Refusal::AlreadyUsed`], which
+    /// shows that it is signed.
     #[must_use]
     pub fn first_outcome(
         &self,

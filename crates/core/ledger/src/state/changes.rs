@@ -282,8 +282,8 @@ impl State {
         self.changes.work
     }
 
-    /// Returns `true` if the current block has used its budget. [`Ledger::execute`] then refuses
-    /// every transaction, so a block that contains another one is invalid.
+    /// Returns `true` if the current block has used its budget. [`crate::Ledger::execute`] then
+    /// refuses every transaction, so a block that contains another one is invalid.
     #[must_use]
     pub fn is_block_full(&self) -> bool {
         self.changes.work >= BLOCK_WORK_MAX

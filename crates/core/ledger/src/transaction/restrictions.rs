@@ -51,7 +51,7 @@ impl Transaction<'_> {
         self.suspension(user).is_some_and(|record| record.suspended)
     }
 
-    /// Like [`State::is_closed`], including this transaction's pending writes.
+    /// Like [`crate::State::is_closed`], including this transaction's pending writes.
     pub(crate) fn is_closed(&self, wallet: WalletId) -> bool {
         self.get::<ClosureRecord>(RowKey::wallet(wallet)).is_some_and(|it| it.closed)
     }

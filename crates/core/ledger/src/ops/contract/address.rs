@@ -13,7 +13,7 @@ use kanjo_types::{Address, ResultCode, UserId, WalletId};
 /// The storage that the user and the wallet of an address count for, in bytes.
 const ADDRESS_BYTES: u64 = 1_024;
 
-/// Like [`State::address_of`], including this transaction's pending writes.
+/// Like [`crate::State::address_of`], including this transaction's pending writes.
 pub(super) fn current_address_of(tx: &Transaction<'_>, wallet: WalletId) -> Option<Address> {
     Some(Address::of_owned(tx.chain(), wallet, tx.keys_of(tx.owner_of(wallet)?)?))
 }

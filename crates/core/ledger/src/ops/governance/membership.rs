@@ -137,8 +137,8 @@ pub enum NoticeError {
 }
 
 /// Extracts the notice from the canonical bytes of a system transaction. Returns `None` for any
-/// other transaction. Block validation re-applies the notice with [`Ledger::apply_notice`] and
-/// compares the result.
+/// other transaction. Block validation re-applies the notice with [`crate::Ledger::apply_notice`]
+/// and compares the result.
 #[must_use]
 pub fn notice_of(raw: &[u8]) -> Option<(Notice, Vec<NoticeSignature>)> {
     // Body layout in bytes: version 1, chain 32, author 16.

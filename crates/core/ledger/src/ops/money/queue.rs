@@ -281,6 +281,27 @@ mod tests {
     }
 
     #[test]
+    fn floors_and_credit_lines_apply_to_the_net_and_not_to_each_payment() {
+        let mut bench = bench(Policy { credit: true, floors: true, ..Policy::default() });
+        let ids = wait(&mut bench, &[("ann", "bob", 100, 0), ("bob", "ann", 90, 0)]);
+        for (name, credit, floor) in [("ann", 0, 5), ("bob", u128::MAX, 0)] {
+            let (wallet, credit, floor) = (bench.wallet(name), Amount(credit), Amount(floor));
+            let terms = AdminAction::SetTerms {
+                token: TOKEN,
+                wallet,
+                approved: false,
+                class: 0,
+                credit,
+                floor,
+            };
+            assert_eq!(bench.order(&["bank"], terms).result, ResultCode::Ok);
+        }
+        bench.issue("ann", 15);
+        assert_eq!(net(&mut bench, &ids), ResultCode::Ok);
+        assert_eq!(balances(&bench), [5, 10, 0]);
+    }
+
+    #[test]
     fn funded_payments_never_wait_and_waiting_ones_can_be_cancelled() {
         let mut bench = bench(Policy::default());
         bench.issue("ann", 10);

@@ -2,7 +2,7 @@
 //! funds or a supply.
 //!
 //! A rule checks who may order a movement, and names its [`MoveReason`]. Everything that the token
-//! demands is checked here, in the order of [`Rules`].
+//! demands is checked here, in the order of [`reason::Rules`].
 //!
 //! # Invariants
 //! - The payer and the payee are those of the posting, so a rule cannot debit one wallet and have
@@ -146,21 +146,22 @@ impl Transaction<'_> {
     /// Makes several movements at once, so that each payer needs to cover only its net outflow. If
     /// A pays B 100 and B pays A 90, then A needs 10 and B nothing.
     pub(crate) fn move_netted(&mut self, movements: Vec<Movement>) -> OperationResult {
-        let mut lowest = BTreeMap::new();
-        for Movement { posting, .. } in &movements {
-            let Some(payer) = posting.from.wallet() else { continue };
-            let spendable = self.spendable(payer, posting.token).into();
-            let floor = self.signed_balance(payer, posting.token).checked_sub(spendable);
-            lowest.insert((payer, posting.token), floor.ok_or(ResultCode::BalanceOverflow)?);
+        let mut payers = BTreeMap::new();
+        for &Posting { from, token, .. } in movements.iter().map(|movement| &movement.posting) {
+            let Some(payer) = from.wallet() else { continue };
+            payers.insert(
+                (payer, token),
+                (self.signed_balance(payer, token), self.spendable(payer, token)),
+            );
         }
         self.defers_funds_check = true;
         let moved =
             movements.into_iter().try_for_each(|movement| self.move_money(movement).map(drop));
         self.defers_funds_check = false;
         moved?;
-        let is_covered = lowest.into_iter().all(|((payer, token), lowest)| {
-            let margin = self.signed_balance(payer, token).checked_sub(lowest);
-            margin.is_some_and(|margin| margin.loss() == 0)
+        let is_covered = payers.into_iter().all(|((payer, token), (before, spendable))| {
+            let change = self.signed_balance(payer, token).checked_sub(before);
+            change.is_some_and(|change| change.loss() <= spendable.0)
         });
         if is_covered { Ok(()) } else { Err(ResultCode::InsufficientFunds) }
     }
