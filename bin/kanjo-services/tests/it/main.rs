@@ -1,10 +1,13 @@
 //! Integration tests of `kanjo-services`, run through `kanjo` as users do.
 #![allow(clippy::expect_used, reason = "a panic fails the test")]
 
+use kanjo_cli_kit::process::Process;
 use kanjo_testing::binaries;
 use std::fs;
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 /// Runs a command line in `dir`, and returns its exit code and everything that it printed.
 fn run(program: &Path, dir: &Path, line: &str, variable: Option<&str>) -> (Option<i32>, String) {
@@ -67,4 +70,27 @@ fn every_server_reads_its_file_and_its_variables_and_refuses_unknown_settings() 
             assert!(code == Some(2) && text.contains(&expected), "{line}: {text}");
         }
     }
+}
+
+#[test]
+fn dev_reports_a_wallets_manager_that_cannot_start_or_that_dies() {
+    const TIMEOUT: Duration = Duration::from_secs(120);
+    let dir = tempfile::tempdir().expect("a directory");
+    let dev = "--json dev --data d --no-sql --listen 127.0.0.1:0 --wallets";
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let line = format!("{dev} {}", taken.local_addr().expect("an address"));
+    let (code, text) = run(&binaries::kanjo(), dir.path(), &line, None);
+    assert!(code == Some(1) && text.contains("\"start\""), "{text}");
+    assert!(text.contains("choose another address: --wallets"), "{text}");
+
+    let mut command = Command::new(binaries::kanjo());
+    command.current_dir(&dir).env("KANJO_HOME", dir.path()).args(dev.split(' ')).arg("127.0.0.1:0");
+    let mut process = Process::spawn("kanjo dev", command, None).expect("it starts");
+    process.wait_ready(TIMEOUT).expect("ready");
+    let statuses = format!("grep -ls '^PPid:.{}$' /proc/[0-9]*/status", process.id());
+    let kill_child = format!("kill -9 $({statuses} | cut -d/ -f3)");
+    assert!(Command::new("sh").args(["-c", &kill_child]).status().expect("a shell").success());
+    assert_eq!(process.wait(TIMEOUT).and_then(|status| status.code()), Some(1));
+    let text: String = std::iter::from_fn(|| process.next_line(TIMEOUT)).collect();
+    assert!(text.contains("the Wallets Manager stopped unexpectedly"), "{text}");
 }

@@ -14,7 +14,7 @@ use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_kit::sql::{DevServeArgs, Sql};
 use kanjo_cli_operate::crypto::CryptoArgs;
 use kanjo_cli_operate::init::{development_plan, save_genesis_names};
-use kanjo_cli_operate::node::{ListenArgs, run_until_shutdown, start, wait};
+use kanjo_cli_operate::node::{ListenArgs, run_until_shutdown, start, wait_while};
 use kanjo_cli_operate::sign_up::development_sponsor;
 use kanjo_cli_operate::split::SplitArgs;
 use kanjo_cli_operate::web::browser_url;
@@ -76,7 +76,7 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
         let sample = || Sample::start(ctx, admin_client(&args.data)?, node.chain());
         CliResult::Ok((wallets, args.sample.then(sample).transpose()?))
     };
-    let (wallets, sample) = match start_clients() {
+    let (mut wallets, sample) = match start_clients() {
         Ok(clients) => clients,
         Err(error) => {
             drop(sql);
@@ -89,9 +89,19 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     let shutdown = ShutdownSignal::listen(false)?;
     let book = ctx.home.book(node.chain())?;
     announce(ctx, args, &node, (&sql, wallets.as_ref(), has_web), &book, is_new);
+    let mut health = Ok(());
+    wait_while(&node, &shutdown, || {
+        health = wallets.as_mut().map_or(Ok(()), DevWallets::check_running);
+        health.is_ok()
+    });
     // The clients stop first, so that the node can still answer their requests in flight.
-    wait(&node, &shutdown);
     drop((wallets, sample));
+    // A service manager signals all processes at once, and then the manager may exit first.
+    if health.is_err() && !shutdown.is_requested() {
+        drop(sql);
+        let _ = node.stop();
+        return health;
+    }
     run_until_shutdown(node, sql, &shutdown)?;
     if !ctx.json {
         say!();

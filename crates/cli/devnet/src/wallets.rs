@@ -2,7 +2,7 @@
 
 use clap::Args;
 use kanjo_cli_kit::context::Context;
-use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::{BUILD_COMMAND, Binary};
 use kanjo_cli_kit::output::text::note;
 use kanjo_cli_kit::parse::parse_listen;
@@ -33,7 +33,24 @@ pub struct DevWallets {
     pub url: String,
     /// The file with its API key, which is random and valid nowhere else.
     pub key_file: PathBuf,
-    _process: Process,
+    process: Process,
+}
+
+impl DevWallets {
+    /// Fails if the manager has exited.
+    pub(crate) fn check_running(&mut self) -> CliResult {
+        let Some(status) = self.process.exit_status() else { return Ok(()) };
+        Err(CliError::new("child", format!("the Wallets Manager stopped unexpectedly ({status})"))
+            .hint("run 'kanjo dev' again to resume"))
+    }
+}
+
+/// Returns the error that the manager printed in place of its address, with its code and hint.
+fn reported_error(process: &Process) -> Option<CliError> {
+    let text = |name| process.announcement().get("error")?.get(name)?.as_str();
+    let mut error = CliError::new(text("code")?, text("message")?);
+    error.hint = text("hint").map(str::to_owned);
+    Some(error)
 }
 
 impl DevWalletsArgs {
@@ -55,9 +72,11 @@ impl DevWalletsArgs {
         let mut command = server_command(command, "dev");
         command.arg("--data").arg(data).args(self.wallets.map(|it| format!("--listen={it}")));
         let mut process = Process::spawn("the Wallets Manager", command, None)?;
-        process.wait_ready(START_TIMEOUT)?;
+        process
+            .wait_ready(START_TIMEOUT)
+            .map_err(|error| reported_error(&process).unwrap_or(error))?;
         let announced = |name| process.announcement().get(name)?.as_str().map(str::to_owned);
         let started = announced("api").zip(announced("key_file"));
-        Ok(started.map(|(url, file)| DevWallets { url, key_file: file.into(), _process: process }))
+        Ok(started.map(|(url, file)| DevWallets { url, key_file: file.into(), process }))
     }
 }

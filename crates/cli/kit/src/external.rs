@@ -53,7 +53,7 @@ impl Binary {
             return Ok(path);
         }
         Err(CliError::new("not_built", format!("{} does not exist", path.display()))
-            .hint(format!("build it: {BUILD_COMMAND}")))
+            .hint(format!("install it there from the same release, or build it: {BUILD_COMMAND}")))
     }
 
     /// Replaces this process with the binary, passing on the whole command line.

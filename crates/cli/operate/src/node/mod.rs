@@ -303,7 +303,7 @@ pub fn with_sql(node: RunningNode, sql: &mut Sql) -> CliResult<RunningNode> {
 
 /// Runs the node until shutdown is requested or the node fails. Stops SQL before the node.
 pub fn run_until_shutdown(node: RunningNode, sql: Sql, shutdown: &ShutdownSignal) -> CliResult {
-    let ended = wait(&node, shutdown);
+    let ended = wait_while(&node, shutdown, || true);
     drop(sql);
     let stopped = node.stop();
     if let Some(ended) = ended {
@@ -319,8 +319,13 @@ pub fn unexpected_stop(ended: &StopReason) -> CliError {
 }
 
 /// Blocks until shutdown is requested. Returns the reason if the node stops by itself first.
-pub fn wait(node: &RunningNode, shutdown: &ShutdownSignal) -> Option<StopReason> {
-    while !shutdown.is_requested() {
+/// It also returns `None` as soon as `is_healthy` is false.
+pub fn wait_while(
+    node: &RunningNode,
+    shutdown: &ShutdownSignal,
+    mut is_healthy: impl FnMut() -> bool,
+) -> Option<StopReason> {
+    while !shutdown.is_requested() && is_healthy() {
         if let Some(ended) = node.stop_reason() {
             return Some(ended);
         }
