@@ -123,6 +123,10 @@ impl HttpService {
 impl Drop for HttpService {
     fn drop(&mut self) {
         self.stop.send_replace(true);
+        // Without a gate, any stranger could delay the shutdown with an unfinished request.
+        if self.gate.is_none() {
+            self.abort.notify_one();
+        }
         self.join(STOP_GRACE);
         if let Some(gate) = &self.gate {
             gate.close();
