@@ -47,7 +47,7 @@ const SHARED_VARIABLES: [(&str, &str); 11] = [
 #[derive(Debug, Args)]
 pub struct ConfigArg {
     /// Configuration file (TOML), whose keys are this command's options [default: kanjo.toml in the
-    /// server's directory, if there is one].
+    /// server's directory, for a server that has one].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -267,5 +267,16 @@ mod tests {
         assert!(appended("key = 'k'", &[("KANJO_NODE_CONFINE", "true")], &[]).is_ok());
         let error = appended("", &[("KANJO_BANK_SERVE_KYE", "k")], &[]).expect_err("unknown");
         assert_eq!(error.hint(), Some("did you mean 'KANJO_BANK_SERVE_KEY'?"));
+        let error =
+            appended("", &[("KANJO_BANK_SERVE_PORT", "tcp://a")], &[]).expect_err("unknown");
+        assert!(error.hint().is_some_and(|hint| hint.contains("enableServiceLinks")));
+    }
+
+    #[test]
+    fn a_syntax_error_names_its_line_without_quoting_it() {
+        let text = appended("key = 'k'\nnode = 'https://a/SECRET", &[], &[])
+            .expect_err("invalid")
+            .to_string();
+        assert!(text.contains("line 2") && !text.contains("SECRET"), "{text}");
     }
 }

@@ -76,8 +76,12 @@ pub(crate) fn from_file(server: &Server<'_>, file: &Path) -> Result<Values> {
     let text =
         read(file).map_err(|source| SettingsError::File { path: file.to_owned(), source })?;
     let source = file.display().to_string();
-    let document =
-        Document::parse(text).map_err(|error| SettingsError::invalid(&source, error, None))?;
+    let document = Document::parse(text.as_str()).map_err(|error| {
+        // The parser's own message quotes the line, which may hold a secret.
+        let start = error.span().map_or(0, |span| span.start);
+        let line = 1 + text.bytes().take(start).filter(|byte| *byte == b'\n').count();
+        SettingsError::invalid(&source, format!("line {line}: {}", error.message()), None)
+    })?;
     let mut settings = Values::new();
     for (name, item) in document.iter() {
         let (key, option) = find(server, &source, name, str::to_owned)?;
@@ -136,6 +140,9 @@ fn find<'a>(
             let names = options().filter(|(_, it)| !it.is_hide_set()).map(|(key, _)| spell(key));
             let nearest = names.map(|known| (strsim::osa_distance(name, &known), known)).min();
             let hint = match nearest {
+                _ if name.contains("_PORT") || name.ends_with("_SERVICE_HOST") => {
+                    "if Kubernetes has set it, give the pod 'enableServiceLinks: false'".to_owned()
+                }
                 Some((..=3, known)) => format!("did you mean '{known}'?"),
                 _ => server.help_hint(),
             };
