@@ -87,25 +87,25 @@ impl Resource {
 )]
 #[serde(deny_unknown_fields)]
 pub struct Quotas {
-    /// [`Resource::Users`].
+    /// Other users that the user has registered.
     pub users: u64,
-    /// [`Resource::Wallets`].
+    /// Wallets opened, not counting any user's wallet number 0.
     pub wallets: u64,
-    /// [`Resource::Tokens`].
+    /// Tokens created.
     pub tokens: u64,
-    /// [`Resource::Attributes`].
+    /// Attributes created.
     pub attributes: u64,
-    /// [`Resource::Schedules`].
+    /// Active schedules that pay from the user's wallets.
     pub schedules: u64,
-    /// [`Resource::PendingPayments`].
+    /// Open holds from the user's wallets.
     pub pending_payments: u64,
-    /// [`Resource::Bundles`].
+    /// Open bundles that the user proposed.
     pub bundles: u64,
-    /// [`Resource::Proposals`].
+    /// Undecided administrative actions that the user proposed.
     pub proposals: u64,
-    /// [`Resource::Relations`].
+    /// Tables and views that the user created and that are not dropped.
     pub relations: u64,
-    /// [`Resource::StorageBytes`].
+    /// Estimated memory, in bytes, of the rows that the user has caused the ledger to keep.
     pub storage_bytes: u64,
 }
 

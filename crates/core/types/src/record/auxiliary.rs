@@ -36,7 +36,7 @@ pub enum PendingStatus {
     Expired,
 }
 
-/// A pending (two-phase) payment.
+/// A hold: money that is set aside for a later payment.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct PendingRecord {
     /// The id of the hold.

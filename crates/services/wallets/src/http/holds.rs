@@ -75,7 +75,7 @@ pub(super) enum HoldStatus {
     Expired,
 }
 
-/// Money that is reserved for a payment.
+/// Money that is held for a payment.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Hold {
     /// The hold's id.
@@ -231,7 +231,7 @@ impl Manager {
     }
 }
 
-/// Reserves money in the payer's wallet.
+/// Holds money in the payer's wallet.
 #[utoipa::path(post, path = "/v1/holds", tag = "holds", operation_id = "create_hold",
     request_body = NewHold, responses((status = 200, description = "The hold.", body = Hold)))]
 pub(super) async fn place(command: Command<NewHold>) -> Result<Response> {

@@ -126,7 +126,7 @@ pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -
     tags(
         (name = "customers", description = "Customers, their balances and their statements."),
         (name = "payments", description = "Top-ups, payments, refunds and withdrawals."),
-        (name = "holds", description = "Money that is reserved now and paid later."),
+        (name = "holds", description = "Money that is held now and paid later."),
         (name = "monitoring", description = "Health probes and metrics."),
     ),
     paths(
