@@ -339,6 +339,8 @@ fn dev(ctx: &Context, DevArgs { data, listen, stop_with_stdin }: &DevArgs) -> Cl
         api_key.write(&key_file)?;
         files.write()?;
     }
+    // This unlocks the credentials, which `kanjo api-key` edits while the manager runs.
+    drop(files);
     let (key, client) = (KeySource::File(key).open()?, admin_client(data)?);
     let (policy, access, limits) =
         (Default::default(), AccessConfig::default(), Default::default());
