@@ -86,6 +86,6 @@ fn every_client_proves_the_last_version_of_a_retired_hold() {
         let printed = output(
             ledger.command("kanjo").env("KANJO_HOME", "kanjo-dev/home").args(args).arg(&hold),
         );
-        assert!(printed.contains("voided"), "{printed}");
+        assert!(printed.contains("released"), "{printed}");
     }
 }
