@@ -471,7 +471,7 @@ export const Links: c.Codec<Links> = c.struct({ version: c.u64, previous: Hash, 
 export type PendingStatus = "open" | { posted: Amount } | "voided" | "expired";
 export const PendingStatus: c.Codec<PendingStatus> = c.union(["open", null], ["posted", Amount], ["voided", null], ["expired", null]);
 
-/** A pending (two-phase) payment. */
+/** A hold: money that is set aside for a later payment. */
 export type PendingRecord = { id: PendingId; links: Links; token: TokenId; from: WalletId; to: WalletId; amount: Amount; fee: Amount; created_ms: number; expires_ms: number; agent: UserId | null; chain: PendingId; members: PendingId[]; reference: string; status: PendingStatus };
 export const PendingRecord: c.Codec<PendingRecord> = c.struct({ id: PendingId, links: Links, token: TokenId, from: WalletId, to: WalletId, amount: Amount, fee: Amount, created_ms: c.u64, expires_ms: c.u64, agent: c.option(UserId), chain: PendingId, members: c.list(PendingId), reference: c.string, status: PendingStatus });
 

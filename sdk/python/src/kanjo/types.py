@@ -438,7 +438,7 @@ PendingStatus: TypeAlias = Literal["open", "voided", "expired"] | PendingStatusP
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PendingRecord:
-    "A pending (two-phase) payment."
+    "A hold: money that is set aside for a later payment."
     id: PendingId  # The id of the hold.
     links: Links  # Version and hash links.
     token: TokenId  # The token.
@@ -1173,16 +1173,16 @@ class NettingLimit:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Quotas:
     "One amount for each `Resource`: either limits or usage."
-    users: int  # `Resource::Users`.
-    wallets: int  # `Resource::Wallets`.
-    tokens: int  # `Resource::Tokens`.
-    attributes: int  # `Resource::Attributes`.
-    schedules: int  # `Resource::Schedules`.
-    pending_payments: int  # `Resource::PendingPayments`.
-    bundles: int  # `Resource::Bundles`.
-    proposals: int  # `Resource::Proposals`.
-    relations: int  # `Resource::Relations`.
-    storage_bytes: int  # `Resource::StorageBytes`.
+    users: int  # Other users that the user has registered.
+    wallets: int  # Wallets opened, not counting any user's wallet number 0.
+    tokens: int  # Tokens created.
+    attributes: int  # Attributes created.
+    schedules: int  # Active schedules that pay from the user's wallets.
+    pending_payments: int  # Open holds from the user's wallets.
+    bundles: int  # Open bundles that the user proposed.
+    proposals: int  # Undecided administrative actions that the user proposed.
+    relations: int  # Tables and views that the user created and that are not dropped.
+    storage_bytes: int  # Estimated memory, in bytes, of the rows that the user has caused the ledger to keep.
 
 Resource: TypeAlias = Literal["users", "wallets", "tokens", "attributes", "schedules", "pending_payments", "bundles", "proposals", "relations", "storage_bytes"]  # Something of which a user may hold only a limited amount.
 
