@@ -82,10 +82,12 @@ fn every_client_proves_the_last_version_of_a_retired_hold() {
     assert_eq!(printed, "retired\nvoided\n");
     assert_eq!(python::run(&ledger, &program(PYTHON)), "voided\n");
     assert_eq!(java::run(&ledger, &program(JAVA)), "Voided[]\n");
-    for args in [&["pending", "show"][..], &["proof", "record", "pending_payments"]] {
+    // A proof is JSON, which keeps the names of the format.
+    let proof = ["proof", "record", "pending_payments"];
+    for (args, status) in [(&["hold", "show"][..], "released"), (&proof, "voided")] {
         let printed = output(
             ledger.command("kanjo").env("KANJO_HOME", "kanjo-dev/home").args(args).arg(&hold),
         );
-        assert!(printed.contains("released"), "{printed}");
+        assert!(printed.contains(status), "{printed}");
     }
 }
