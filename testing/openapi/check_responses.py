@@ -24,6 +24,8 @@ CHECKS = [
 EMPTY_TABLES = {"nettings", "netting_accounts", "relations", "rows", "memberships"}
 # The SDKs' tests and the bridge demo read these from a node.
 EMPTY_TABLES |= {"evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers"}
+# The guide to key recovery reads this one.
+EMPTY_TABLES |= {"revocations"}
 ZONE_TABLES = ("zone_", "mirror", "bindings")
 ZONE_PATHS = ("/v1/zones/", "/v1/relay/", "/v1/orders/", "/v1/proofs/orders/")
 

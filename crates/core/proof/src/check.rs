@@ -413,6 +413,9 @@ fn check_reversal_action(
         (AdminAction::Reverse { token, trail, .. }, ReversalKind::Followed) => {
             *token == reversal.token && trail.contains(&original)
         }
+        (AdminAction::ReversePart { token, transactions, .. }, ReversalKind::Partial) => {
+            *token == reversal.token && transactions.contains(&original)
+        }
         _ => false,
     };
     if ordered { Ok(()) } else { Err(ProofError::NotOrdered { action: action.id, original }) }

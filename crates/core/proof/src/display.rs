@@ -58,6 +58,14 @@ impl Display for RecordLine<'_> {
             Record::ExternalId(id) => write_external_id(f, id)?,
             Record::Refund(refund) => write_refund(f, refund)?,
             Record::Closure(closure) => write_closure(f, closure)?,
+            Record::Revocation(it) => {
+                write!(
+                    f,
+                    "user {} revoked its standing authority at {}",
+                    it.user,
+                    Utc(it.revoked_ms)
+                )?;
+            }
             Record::ZoneClient(client) => zone::write_client(f, client)?,
             Record::ZonePacket(packet) => zone::write_packet(f, packet)?,
             Record::ZoneReceipt(receipt) => zone::write_receipt(f, receipt)?,
@@ -146,11 +154,13 @@ impl Display for PolicyLine<'_> {
             policy.supply_cap.map(|cap| format!("at most {cap} in circulation")),
             when(policy.freezable, "freezable"),
             reversible,
+            when(policy.seizable, "seizable"),
             fee,
             when(policy.allow_list, "only approved wallets"),
             when(policy.credit, "credit"),
             when(policy.floors, "floors"),
             (classes > 0).then(|| format!("{classes} wallet classes")),
+            when(policy.limits_per_user, "limits per user"),
         ];
         let mut phrases = phrases.iter().flatten();
         write!(f, "{}", phrases.next().map_or("plain", String::as_str))?;
@@ -304,6 +314,17 @@ impl Display for ActionLine<'_> {
                 let phrase = (followed > 0).then(|| format!("following {followed} more"));
                 write_phrases(f, &[phrase])
             }
+            AdminAction::ReversePart { token, transactions, amount, .. } => {
+                write!(
+                    f,
+                    "reverse {amount} of token {token} in {} transactions",
+                    transactions.len()
+                )
+            }
+            AdminAction::Seize { token, from, to, amount } => {
+                write!(f, "seize ")?;
+                write_payment(f, (*amount, *token), (*from, *to))
+            }
             AdminAction::SetPolicy { token, policy } => {
                 write!(f, "set the policy of token {token} to: {}", PolicyLine(policy))
             }
@@ -372,6 +393,7 @@ pub(crate) fn reversal_name(kind: ReversalKind) -> &'static str {
     match kind {
         ReversalKind::Reversed => "reversed",
         ReversalKind::Followed => "followed",
+        ReversalKind::Partial => "partly reversed",
     }
 }
 

@@ -1,9 +1,9 @@
-//! The state commitment: 40 tables × 64 partitions, each an *indexed Merkle tree*.
+//! The state commitment: 41 tables × 64 partitions, each an *indexed Merkle tree*.
 //!
 //! ```text
 //! state root       SHA-256("kanjo/state/1" ‖ RFC 6962 root over 4,096 partition roots)
 //!                     order: (table, partition) = (0,0) (0,1) … (0,63) (1,0) … (63,63);
-//!                     tables 40 … 63 are unused: their roots are 32 zero bytes
+//!                     tables 41 … 63 are unused: their roots are 32 zero bytes
 //! partition root   SHA-256("kanjo/part/1" ‖ table u8 ‖ partition u16 ‖ leaves u64 ‖ tree root)
 //! tree root        depth = smallest d with 2^d ≥ leaves;  absent leaves are 32 zero bytes
 //!                        ·

@@ -6,7 +6,7 @@ use crate::amount::Amount;
 use crate::block::{Header, Receipt};
 use crate::calendar::parse_time_zone;
 use crate::field::{
-    FieldResult, ValidationError, ValidationResult, check_positive, check_reference,
+    FieldResult, ValidationError, ValidationResult, check_payment, check_positive, check_reference,
 };
 use crate::hash::{self, Hash, TAG_ATTRIBUTE};
 use crate::id::{RelationId, TokenId, TransactionId, UserId, WalletId};
@@ -212,7 +212,7 @@ pub enum Role {
     Issuer,
     /// Freezes and unfreezes.
     Freezer,
-    /// Reverses payments.
+    /// Reverses payments, and seizes money.
     Reverser,
     /// Approves wallets and sets their class, credit limit and floor.
     Approver,
@@ -470,6 +470,32 @@ pub enum AdminAction {
         /// The header hash that the auditor found.
         header: Hash,
     },
+    /// Takes an amount from a wallet, and releases the wallet's holds if its balance is too small.
+    /// Requires the reverser role and a seizable token.
+    Seize {
+        /// The token.
+        token: TokenId,
+        /// The wallet that the money is taken from.
+        from: WalletId,
+        /// The receiving wallet.
+        to: WalletId,
+        /// The amount.
+        amount: Amount,
+    },
+    /// Undoes an amount of a payment, or of each payment in a trail that passed it on. The last
+    /// wallet returns the amount to the first. The operation must carry the transactions'
+    /// inclusion proofs. Requires the reverser role.
+    ReversePart {
+        /// The token.
+        token: TokenId,
+        /// The transactions, oldest first.
+        transactions: Vec<TransactionId>,
+        /// The payer in the first transaction, and then the payee in each. Each payee but the last
+        /// is the payer in the next transaction.
+        wallets: Vec<WalletId>,
+        /// The amount.
+        amount: Amount,
+    },
 }
 
 crate::compiled_once!(AdminAction);
@@ -494,7 +520,7 @@ impl AdminAction {
             Self::Issue { .. } | Self::Redeem { .. } => Role::Issuer,
             Self::Freeze { .. } | Self::Unfreeze { .. } => Role::Freezer,
             Self::SetTerms { .. } => Role::Approver,
-            Self::Reverse { .. } => Role::Reverser,
+            Self::Reverse { .. } | Self::ReversePart { .. } | Self::Seize { .. } => Role::Reverser,
             Self::SetPolicy { .. } | Self::SetRole { .. } => Role::Governor,
             Self::Recover { .. } => Role::Guardian,
             Self::Audit { .. } => Role::Auditor,
@@ -511,6 +537,8 @@ impl AdminAction {
             | Self::Unfreeze { token, .. }
             | Self::SetTerms { token, .. }
             | Self::Reverse { token, .. }
+            | Self::ReversePart { token, .. }
+            | Self::Seize { token, .. }
             | Self::SetPolicy { token, .. }
             | Self::SetRole { token, .. }
             | Self::Audit { token, .. } => Scope::Token(*token),
@@ -518,8 +546,58 @@ impl AdminAction {
         }
     }
 
+    /// Returns the roles whose decisions the action could undo. It needs as many approvals as each
+    /// of them, so that a single governor cannot remove a maker-checker rule.
+    ///
+    /// A new policy can lift every freeze or the allow list, and new governors can do anything.
+    #[must_use]
+    pub fn affected_roles(&self) -> &[Role] {
+        match self {
+            Self::SetRole { grant, .. } if grant.role != Role::Governor => {
+                std::slice::from_ref(&grant.role)
+            }
+            Self::SetRole { .. } | Self::SetPolicy { .. } => &Role::TOKEN_ROLES,
+            Self::Issue { .. }
+            | Self::Redeem { .. }
+            | Self::Freeze { .. }
+            | Self::Unfreeze { .. }
+            | Self::SetTerms { .. }
+            | Self::Reverse { .. }
+            | Self::Recover { .. }
+            | Self::Audit { .. }
+            | Self::Seize { .. }
+            | Self::ReversePart { .. } => &[],
+        }
+    }
+
+    /// Returns the transactions that the action reverses or follows, in the order in which the
+    /// operation that executes it must carry their inclusion proofs. Other actions have none.
+    #[must_use]
+    pub fn reversed_transactions(&self) -> Vec<TransactionId> {
+        match self {
+            Self::Reverse { originals, trail, .. } => [&originals[..], trail].concat(),
+            Self::ReversePart { transactions, .. } => transactions.clone(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns whether the action is a whole or a partial reversal.
+    #[must_use]
+    pub fn is_reversal(&self) -> bool {
+        matches!(self, Self::Reverse { .. } | Self::ReversePart { .. })
+    }
+
     fn validate(&self) -> ValidationResult {
         match self {
+            Self::Seize { from, to, amount, .. } => Ok(check_payment(*from, *to, amount, "")?),
+            Self::ReversePart { transactions, wallets, amount, .. } => {
+                check_positive(amount)?;
+                check_originals(transactions, &[]).map_err(|(code, _)| (code, "transactions"))?;
+                let is_path = wallets.len() == transactions.len() + 1
+                    && wallets.first() != wallets.last()
+                    && wallets.is_sorted_by(|payer, payee| payer != payee);
+                Ok(is_path.then_some(()).ok_or((Refusal::InvalidReversal, "wallets"))?)
+            }
             Self::Issue { amount, .. } | Self::Redeem { amount, .. } => Ok(check_positive(amount)?),
             Self::SetTerms { class, credit, floor, .. } => {
                 if usize::from(*class) >= CLASSES_MAX {

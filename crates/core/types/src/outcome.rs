@@ -8,7 +8,8 @@
 //! If several refusals apply, the first in `spec/codes.md` is returned. Within a transaction, the
 //! first failing operation determines the result. Within an operation, the order of checks is:
 //! existence of the referenced objects, authorization, policy, times and states, freezes, approval,
-//! claims, limits, funds, and the receiver's balance limit (`docs/concepts/transactions.md`).
+//! claims, limits, funds, and the receiver's balance limit (`docs/concepts/transactions.md`). The
+//! balance limit of a user who did not sign is reported only if nothing else fails.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -123,7 +124,8 @@ codes! {
         PaymentLimit = 59, "payment_limit", "The amount exceeds the per-payment limit of the wallet's class.";
         DayLimit = 60, "day_limit", "The payment would exceed the daily limit of the wallet's class.";
         BelowFloor = 61, "below_floor", "The paying wallet would fall below its floor.";
-        BalanceLimit = 62, "balance_limit", "The receiving wallet would exceed the balance limit of its class.";
+        BalanceLimit = 62, "balance_limit", "A receiving wallet would exceed the balance limit of its class. If several \
+            operations pay other users, the first of them is named.";
         SupplyCap = 63, "supply_cap", "The amount in circulation would exceed the token's supply cap.";
         NothingIssued = 64, "nothing_issued", "The total redeemed would exceed the total issued.";
         NothingToPay = 65, "nothing_to_pay", "There is nothing to pay: no interest is due, or the debtor has no funds.";
@@ -275,6 +277,16 @@ codes! {
         EscrowExceeded = 178, "escrow_exceeded", "The packet returns more than has left over this bridge.";
         ForeignRefusal = 179, "foreign_refusal", "The foreign chain refused the transfer: the token is not listed there, is over its \
             limit, or did not pay.";
+        DelegateFrozen = 180, "delegate_frozen", "The agent or spender who moves the payer's money is frozen.";
+        CallerFrozen = 181, "caller_frozen", "The contract would move a token in which its caller is frozen.";
+        SharedKey = 182, "shared_key", "Two of the approving users have a key in common, so they count as one; another user \
+            must approve.";
+        AuthorityRevoked = 183, "authority_revoked", "The payer has revoked what its earlier keys authorised. Such a hold is \
+            captured only if the payer or an operator signs too.";
+        SecondSignerNeeded = 184, "second_signer_needed", "The user holds a role in a token or is a member of a netting; another \
+            operator, a governor or another holder of its role must sign too.";
+        ReversalExceedsPayment = 185, "reversal_exceeds_payment", "One of the transactions did not move this amount between the \
+            named wallets, apart from what was already refunded or reversed.";
     }
 }
 
@@ -306,7 +318,8 @@ codes! {
         InvalidReason = 18, "invalid_reason", "A reason code must have 1 to 16 characters of A-Z, 0-9 and _.";
         InvalidTerms = 19, "invalid_terms", "The class must be 0 to 7, and a wallet may have a credit limit or a floor, but \
             not both.";
-        InvalidReversal = 20, "invalid_reversal", "A reversal must list 1 to 256 distinct transactions, with a proof for each.";
+        InvalidReversal = 20, "invalid_reversal", "A reversal must list 1 to 256 distinct transactions, with a proof for each; a \
+            partial one also lists the wallets that the money passed through.";
         InvalidAttribute = 21, "invalid_attribute", "An attribute name must have 1 to 32 characters of a-z, 0-9 and _.";
         InvalidInterest = 22, "invalid_interest", "An interest payment needs 1 to 1,000 wallets, a rate, a number of days, and a \
             year of 360, 365 or 366 days.";

@@ -137,6 +137,11 @@ pub struct Policy {
     pub classes: Vec<ClassLimits>,
     /// Notice period before a stricter policy takes effect, in milliseconds. Fixed at creation.
     pub notice_ms: u64,
+    /// Whether the reverser may seize an amount from any wallet, without naming a payment.
+    pub seizable: bool,
+    /// Whether the balance limit and the daily limit of a wallet's class count all wallets of its
+    /// owner together. Requires `classes`.
+    pub limits_per_user: bool,
 }
 
 crate::compiled_once!(Policy);
@@ -159,6 +164,9 @@ impl Policy {
         }
         if self.classes.len() > CLASSES_MAX {
             return Err("classes");
+        }
+        if self.limits_per_user && self.classes.is_empty() {
+            return Err("limits_per_user");
         }
         if too_long(self.notice_ms) {
             return Err("notice_ms");
@@ -183,7 +191,7 @@ impl Policy {
     ///
     /// Each of these counts as stricter:
     /// - a higher supply cap, or its removal;
-    /// - newly enabled freezing, allow-list, credit or floors;
+    /// - newly enabled freezing, seizure, allow-list, credit, floors or limits per user;
     /// - a new reversal rule, a longer window or a stricter [`ClawbackPolicy`];
     /// - a higher fee, whoever receives it;
     /// - a lower limit for any class;
@@ -220,6 +228,8 @@ impl Policy {
             ("credit", newly(self.credit, other.credit)),
             ("floors", newly(self.floors, other.floors)),
             ("classes", classes),
+            ("seizable", newly(self.seizable, other.seizable)),
+            ("limits_per_user", newly(self.limits_per_user, other.limits_per_user)),
             ("notice_ms", self.notice_ms != other.notice_ms),
         ];
         checks.into_iter().find(|(_, stricter)| *stricter).map(|(field, _)| field)
@@ -301,6 +311,8 @@ mod tests {
             (Policy { allow_list: true, ..plain.clone() }, plain.clone(), "allow_list"),
             (classes(vec![limits(4)]), classes(vec![limits(5)]), "classes"),
             (classes(vec![limits(4), limits(1)]), classes(vec![limits(4)]), "classes"),
+            (Policy { seizable: true, ..plain.clone() }, plain.clone(), "seizable"),
+            (Policy { limits_per_user: true, ..plain.clone() }, plain.clone(), "limits_per_user"),
             (Policy { notice_ms: 1, ..plain.clone() }, plain.clone(), "notice_ms"),
         ];
         for (new, old, field) in stricter {

@@ -136,6 +136,8 @@ pub enum PostingKind {
     Sync,
     /// Money that enters or leaves the escrow of a bridge, or a guest token that it issues.
     Bridge,
+    /// Money that the token's reverser seized.
+    Seizure,
 }
 
 impl PostingKind {
@@ -180,6 +182,7 @@ impl PostingKind {
             Self::Order => "order",
             Self::Sync => "sync",
             Self::Bridge => "bridge",
+            Self::Seizure => "seizure",
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Records of the auxiliary tables: holds, bundles, schedules, authorities, actions,
-//! terms, freezes, reversals, claims, attributes, refunds and closures.
+//! terms, freezes, reversals, claims, attributes, refunds, closures and revocations.
 //!
 //! Like all records, they are hash-linked and provable: [`Links`] refers to the previous version
 //! and to the creating transaction.
@@ -30,7 +30,7 @@ pub enum PendingStatus {
     Open,
     /// This amount was paid, and the rest was released.
     Posted(Amount),
-    /// The agent released all funds.
+    /// The agent, a reversal or a seizure released all funds.
     Voided,
     /// The payment expired, and all funds were released.
     Expired,
@@ -125,8 +125,8 @@ pub enum ScheduleStatus {
     Active,
     /// All due dates have been processed.
     Ended,
-    /// Ended because a payment failed, too many in a row did, the payer was suspended, or a wallet
-    /// was closed.
+    /// Ended because a payment failed, too many in a row did, the payer was suspended or revoked
+    /// its authority, or a wallet was closed.
     Stopped,
     /// Cancelled by the payer, the payee or an operator.
     Cancelled,
@@ -320,6 +320,8 @@ pub enum ReversalKind {
     Reversed,
     /// The transaction passed on reversed funds, which were clawed back from its recipients.
     Followed,
+    /// An amount of the transaction was undone.
+    Partial,
 }
 
 /// The effect on one wallet of reversing one transaction.
@@ -338,7 +340,7 @@ pub struct ReversalMove {
 }
 
 /// The reversal or clawback of a transaction in one token. There is at most one per transaction and
-/// token.
+/// token, and each further reversal of the transaction adds to it.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ReversalRecord {
     /// The original transaction.
@@ -347,15 +349,15 @@ pub struct ReversalRecord {
     pub token: TokenId,
     /// Version and hash links.
     pub links: Links,
-    /// Whether the transaction was undone or followed.
+    /// What the latest reversal did with the transaction.
     pub kind: ReversalKind,
     /// Hash of the original transaction's record.
     pub original_record: Hash,
     /// Hash of the token record, with its policy, before the reversal.
     pub token_record: Hash,
-    /// The action that ordered the reversal, which records the authority and the reason.
+    /// The action that ordered the latest reversal, which records the authority and the reason.
     pub action: ActionId,
-    /// The effect on each wallet. For a followed transaction, the amounts that it had passed on.
+    /// The effect of all reversals on each wallet. Following adds the amounts that were passed on.
     pub moves: Vec<ReversalMove>,
 }
 
@@ -428,4 +430,17 @@ pub struct ClosureRecord {
     pub closed: bool,
     /// Ledger time of the change.
     pub since_ms: u64,
+}
+
+/// The latest revocation of a user's standing authority, after its keys were compromised. Whatever
+/// the user authorised in an earlier transaction is void. A user who never revoked has no such
+/// record, and the version counts the revocations.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct RevocationRecord {
+    /// The user.
+    pub user: UserId,
+    /// Version and hash links.
+    pub links: Links,
+    /// Ledger time of the revocation.
+    pub revoked_ms: u64,
 }

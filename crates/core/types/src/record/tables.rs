@@ -28,7 +28,7 @@ use crate::quota::{QuotaRecord, SuspensionRecord};
 use crate::record::auxiliary::{
     ActionRecord, ActionStatus, AttributeRecord, AuthorityRecord, BundleRecord, BundleStatus,
     ClaimRecord, ClosureRecord, FreezeRecord, PendingRecord, PendingStatus, RefundRecord,
-    ReversalRecord, ScheduleRecord, ScheduleStatus, TermsRecord,
+    ReversalRecord, RevocationRecord, ScheduleRecord, ScheduleStatus, TermsRecord,
 };
 use crate::relation::RelationRecord;
 use crate::row::{RowOrigin, RowRecord};
@@ -199,7 +199,7 @@ tables! {
             retirement: Retirement::Item,
             is_finished: |it| match it.status {
                 // The proof of a reversal shows its action in the state.
-                ActionStatus::Done => !matches!(it.action, AdminAction::Reverse { .. }),
+                ActionStatus::Done => !it.action.is_reversal(),
                 ActionStatus::Rejected => true,
                 ActionStatus::Proposed | ActionStatus::Waiting(_) => false,
             },
@@ -244,7 +244,7 @@ tables! {
             plural: "reversals", row_text: None,
             unknown: UnknownRow::Record,
             subjects: |it| { Token: [it.token], Wallet: it.moves.iter().map(|moved| moved.wallet) },
-            subjects_can_change: false,
+            subjects_can_change: true,
             key_visibility: KeyVisibility::Content,
             concerns: |it, who| {
                 let own = it.moves.iter().filter(|moved| who.owns(moved.wallet)).count();
@@ -661,19 +661,35 @@ tables! {
             is_also_shown_to: |_, _| false,
             retirement: Retirement::Never, is_finished: |_| false,
         }
+
+        /// Revocations of standing authority by user id.
+        Revocations = 40, "revocations", Revocation(RevocationRecord) {
+            key: [user],
+            key_form: KeyForm::User,
+            plural: "revocations", row_text: Some("revocation of user {0}"),
+            unknown: UnknownRow::Record,
+            subjects: |it| { User: [it.user] },
+            subjects_can_change: false,
+            key_visibility: KeyVisibility::User,
+            concerns: |it, who| who.is(it.user),
+            is_also_shown_to: |_, _| false,
+            retirement: Retirement::Never, is_finished: |_| false,
+        }
     }
 }
 
 crate::compiled_once!(Record);
 
 impl ActionRecord {
-    /// Returns what the action freezes, unfreezes or sets terms for.
+    /// Returns what the action freezes, unfreezes, sets terms for or seizes from.
     fn target(&self) -> Option<FreezeTarget> {
         match self.action {
             AdminAction::Freeze { target, .. } | AdminAction::Unfreeze { target, .. } => {
                 Some(target)
             }
-            AdminAction::SetTerms { wallet, .. } => Some(FreezeTarget::Wallet(wallet)),
+            AdminAction::SetTerms { wallet, .. } | AdminAction::Seize { from: wallet, .. } => {
+                Some(FreezeTarget::Wallet(wallet))
+            }
             _ => None,
         }
     }

@@ -98,11 +98,13 @@ impl ActionRecord {
             _ if self.status != ActionStatus::Done => false,
             AdminAction::Issue { to: wallet, .. }
             | AdminAction::Redeem { from: wallet, .. }
+            | AdminAction::Seize { from: wallet, .. }
             | AdminAction::SetTerms { wallet, .. } => who.owns(wallet),
             AdminAction::Freeze { target, .. } | AdminAction::Unfreeze { target, .. } => {
                 target.concerns(who)
             }
             AdminAction::Reverse { .. }
+            | AdminAction::ReversePart { .. }
             | AdminAction::SetPolicy { .. }
             | AdminAction::SetRole { .. }
             | AdminAction::Audit { .. } => false,
@@ -111,6 +113,7 @@ impl ActionRecord {
             || who.is(self.maker)
             || who.is_any(&self.approved_by)
             || who.holds(self.action.scope(), self.action.role())
+            || self.action.affected_roles().iter().any(|role| who.holds(self.action.scope(), *role))
     }
 }
 

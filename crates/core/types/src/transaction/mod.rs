@@ -602,6 +602,13 @@ pub enum Operation {
         /// The operation.
         operation: Box<BridgeOperation>,
     },
+    /// Ends all standing authority that a user has given so far: its schedules, allowances,
+    /// guardians, table grants, and its consent to open bundles, proposals and holds. Sent together
+    /// with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs.
+    RevokeAuthority {
+        /// The user.
+        user: UserId,
+    },
 }
 
 crate::compiled_once!(Operation);

@@ -75,6 +75,13 @@ operations! {
         creates: None, keys: Keys::User(access), proofs: 0, volatile: [], cost: Cost::Ordinary,
     }
 
+    Self::RevokeAuthority { user } => {
+        checks: [],
+        names: |who| who.is(*user), discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [], cost: Cost::Expensive,
+    }
+
     Self::Parties { users } => {
         checks: [check_parties(users, "users")],
         names: |_| false, discloses: Disclosure::Nothing,
@@ -184,7 +191,7 @@ operations! {
     Self::Action { request, evidence } => {
         checks: [
             within("request", request.check()),
-            check_evidence(evidence, matches!(request.action, AdminAction::Reverse { .. })),
+            check_evidence(evidence, request.action.is_reversal()),
             within("request", check_request_numbers(request)),
             check_each(evidence, "evidence", check_evidence_numbers),
         ],

@@ -203,6 +203,8 @@ pub struct MirrorRecord {
     pub suspended: bool,
     /// One entry per bound token, in order of first sync.
     pub balances: Vec<MirrorBalance>,
+    /// How often the user has revoked its standing authority in the financial zone.
+    pub revocations: u64,
 }
 
 impl MirrorRecord {

@@ -45,6 +45,8 @@ pub struct SyncPayload {
     pub decimals: u8,
     /// The binding's totals.
     pub totals: ZoneTotals,
+    /// How often the owner has revoked its standing authority. Its mirror user follows.
+    pub revocations: u64,
 }
 
 /// A payment order, from the business zone to the financial zone. All ids but its own are those of
@@ -68,6 +70,9 @@ pub struct OrderPayload {
     pub max_fee: Amount,
     /// Payment reference of at most 64 bytes.
     pub reference: String,
+    /// The user who ordered the payment under the payer's allowance, if the financial zone knows
+    /// that user. The order is refused while it is frozen or suspended.
+    pub spender: Option<UserId>,
 }
 
 /// Returns the digest of a user's keys, as an order carries it.

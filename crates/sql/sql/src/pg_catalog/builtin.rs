@@ -60,6 +60,7 @@ pub(crate) const BUILTIN_TABLES: &[BuiltinTable] = &[
     builtin("netting_limits", &[], &[("token", "tokens"), ("from_wallet", "wallets")]),
     builtin("quotas", &["user_id"], &[("user_id", "users")]),
     builtin("suspensions", &["user_id"], &[("user_id", "users"), ("operator", "users")]),
+    builtin("revocations", &["user_id"], &[("user_id", "users")]),
     builtin("access", &[], &[]),
     builtin("labels", &["subject"], &[("namespace", "users")]),
     builtin("external_ids", &["kind", "namespace", "external_id"], &[("namespace", "users")]),

@@ -178,6 +178,7 @@ pub(crate) fn tables() -> Vec<RowTable> {
         netting_limits(),
         quotas(),
         suspensions(),
+        revocations(),
         labels::labels(),
         labels::external_ids(),
         labels::refunds(),
@@ -844,6 +845,19 @@ fn suspensions() -> RowTable {
     RowTable {
         name: "suspensions",
         table: Table::Suspensions,
+        key: &[KeyPart { column: "user_id", encoding: KeyEncoding::User }],
+        columns: with_links(columns, false),
+    }
+}
+
+fn revocations() -> RowTable {
+    let columns = vec![
+        column("user_id", Kind::Text, of!(Revocation, it => Value::text(it.user))),
+        optional("revoked", Kind::Time, of!(Revocation, it => Value::Time(it.revoked_ms))),
+    ];
+    RowTable {
+        name: "revocations",
+        table: Table::Revocations,
         key: &[KeyPart { column: "user_id", encoding: KeyEncoding::User }],
         columns: with_links(columns, false),
     }

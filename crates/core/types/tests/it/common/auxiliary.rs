@@ -232,7 +232,7 @@ fn freeze() -> impl Strategy<Value = Record> {
 }
 
 fn reversed() -> impl Strategy<Value = Record> {
-    let kind = select(vec![ReversalKind::Reversed, ReversalKind::Followed]);
+    let kind = select(vec![ReversalKind::Reversed, ReversalKind::Followed, ReversalKind::Partial]);
     let a_move = (wallet(), hash(), amount(), amount())
         .prop_map(|(wallet, undone, taken, given)| ReversalMove { wallet, undone, taken, given });
     let relations = (hash(), hash(), action_id());

@@ -43,10 +43,10 @@ pub fn policy() -> impl Strategy<Value = Policy> {
     let limits = (of(amount()), of(amount()), of(amount())).prop_map(
         |(max_balance, max_payment, max_day)| ClassLimits { max_balance, max_payment, max_day },
     );
-    let switches = any::<[bool; 4]>();
+    let switches = any::<[bool; 6]>();
     let parts = (of(amount()), of(reversal), of(fee), switches, vec(limits, 0..4), any::<u64>());
     let full = parts.prop_map(|(supply_cap, reversal, fee, switches, classes, notice_ms)| {
-        let [freezable, allow_list, credit, floors] = switches;
+        let [freezable, allow_list, credit, floors, seizable, limits_per_user] = switches;
         Policy {
             supply_cap,
             freezable,
@@ -57,6 +57,8 @@ pub fn policy() -> impl Strategy<Value = Policy> {
             floors,
             classes,
             notice_ms,
+            seizable,
+            limits_per_user,
         }
     });
     prop_oneof![1 => Just(Policy::default()), 3 => full]
@@ -175,6 +177,16 @@ pub fn action() -> impl Strategy<Value = AdminAction> {
         ),
         (token(), transaction_ids(), transaction_ids())
             .prop_map(|(token, originals, trail)| AdminAction::Reverse { token, originals, trail }),
+        (token(), wallet(), wallet(), amount())
+            .prop_map(|(token, from, to, amount)| AdminAction::Seize { token, from, to, amount }),
+        (token(), transaction_ids(), vec(wallet(), 0..4), amount()).prop_map(
+            |(token, transactions, wallets, amount)| AdminAction::ReversePart {
+                token,
+                transactions,
+                wallets,
+                amount
+            }
+        ),
         (token(), policy())
             .prop_map(|(token, policy)| AdminAction::SetPolicy { token, policy: Box::new(policy) }),
         (token(), grant()).prop_map(|(token, grant)| AdminAction::SetRole { token, grant }),

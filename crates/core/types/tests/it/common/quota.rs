@@ -33,6 +33,7 @@ pub fn operation() -> impl Strategy<Value = Operation> {
         (user(), reason()).prop_map(|(user, reason)| Operation::SuspendUser { user, reason }),
         (user(), reason()).prop_map(|(user, reason)| Operation::ResumeUser { user, reason }),
         user().prop_map(|payer| Operation::CancelSchedules { payer }),
+        user().prop_map(|user| Operation::RevokeAuthority { user }),
         any::<(u32, u64)>().prop_map(|(relation, version)| Operation::PurgeRelation {
             relation: RelationId(relation),
             version
@@ -54,5 +55,8 @@ pub fn record() -> impl Strategy<Value = Record> {
                 Record::Suspension(Box::new(record))
             }
         ),
+        (user(), links(), any::<u64>()).prop_map(|(user, links, revoked_ms)| {
+            kanjo_types::record::auxiliary::RevocationRecord { user, links, revoked_ms }.into()
+        }),
     ]
 }

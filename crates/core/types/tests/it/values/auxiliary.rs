@@ -210,5 +210,6 @@ fn reversals() -> Vec<(&'static str, Record)> {
     vec![
         ("reversed transaction", reversal(ReversalKind::Reversed, vec![moved])),
         ("followed transaction", reversal(ReversalKind::Followed, vec![])),
+        ("partly reversed transaction", reversal(ReversalKind::Partial, vec![moved])),
     ]
 }

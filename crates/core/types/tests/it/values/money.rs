@@ -19,6 +19,8 @@ pub fn bundle_id() -> BundleId {
     BundleId::derive(TransactionId(filled(0xc1)), 1, 0)
 }
 
+const OTHER_WALLET: kanjo_types::WalletId = kanjo_types::WalletId([0x5e; 16]);
+
 pub fn schedule_id() -> ScheduleId {
     ScheduleId::derive(TransactionId(filled(0xc1)), 2, 0)
 }
@@ -62,6 +64,8 @@ pub fn policy() -> Policy {
         floors: true,
         classes: vec![limits(50_000), limits(500_000)],
         notice_ms: 2_592_000_000,
+        seizable: true,
+        limits_per_user: true,
     }
 }
 
@@ -129,6 +133,19 @@ pub fn actions() -> Vec<(&'static str, AdminAction)> {
         ("action: set_role", AdminAction::SetRole { token, grant: grant(Role::Reverser) }),
         ("action: recover", AdminAction::Recover { user, access: Box::new(alice()) }),
         ("action: audit", AdminAction::Audit { token, height: 7, header: header().hash() }),
+        (
+            "action: seize",
+            AdminAction::Seize { token, from: wallet, to: OTHER_WALLET, amount: Amount(700) },
+        ),
+        (
+            "action: reverse_part",
+            AdminAction::ReversePart {
+                token,
+                transactions: vec![TransactionId(filled(0xc1))],
+                wallets: vec![wallet, OTHER_WALLET],
+                amount: Amount(700),
+            },
+        ),
     ]
 }
 

@@ -1,9 +1,9 @@
-//! Fixed test values: quotas and suspensions.
+//! Fixed test values: quotas, suspensions and revocations.
 
 use super::money::{LATER_MS, reason};
 use super::{alice, filled, ids};
 use kanjo_types::quota::*;
-use kanjo_types::record::auxiliary::Links;
+use kanjo_types::record::auxiliary::{Links, RevocationRecord};
 use kanjo_types::{Operation, Record, RelationId, UserId};
 
 fn user() -> UserId {
@@ -19,6 +19,7 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
         ("resume user", Operation::ResumeUser { user, reason: reason() }),
         ("cancel schedules", Operation::CancelSchedules { payer: user }),
         ("purge relation", Operation::PurgeRelation { relation: RelationId(4), version: 2 }),
+        ("revoke authority", Operation::RevokeAuthority { user }),
     ]
 }
 
@@ -41,5 +42,6 @@ pub fn records() -> Vec<(&'static str, Record)> {
     vec![
         ("quota", Record::Quota(Box::new(quota))),
         ("suspension", Record::Suspension(Box::new(suspension))),
+        ("revocation", RevocationRecord { user: user(), links, revoked_ms: LATER_MS }.into()),
     ]
 }

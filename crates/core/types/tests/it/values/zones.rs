@@ -155,7 +155,16 @@ pub fn records() -> Vec<(&'static str, Record)> {
     let balances =
         vec![MirrorBalance { token, origin, sequence: 300, totals, shortfall: Amount(5) }];
     let (user, wallet) = (mirror_user(PEER, owner), mirror_wallet(PEER, chain, owner));
-    let mirror = MirrorRecord { user, links, client, owner, wallet, suspended: false, balances };
+    let mirror = MirrorRecord {
+        user,
+        links,
+        client,
+        owner,
+        wallet,
+        suspended: false,
+        balances,
+        revocations: 1,
+    };
     let mut records = vec![
         ("frozen zone client", Record::ZoneClient(Box::new(record))),
         ("zone permit", Record::ZonePermit(Box::new(permit))),

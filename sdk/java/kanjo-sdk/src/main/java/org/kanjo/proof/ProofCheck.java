@@ -108,8 +108,11 @@ final class ProofCheck {
     check(reversal.originalRecord().equals(Ids.record(original)), "original_mismatch", "the reversal is of another record");
     check(action.id().equals(reversal.action()), "action_mismatch", "the reversal names another action");
     check(action.status() instanceof ActionStatus.Done, "action_not_executed", "the action was not executed");
-    boolean isOrdered = action.action() instanceof AdminAction.Reverse order && order.token() == reversal.token()
-        && (reversal.kind() == ReversalKind.REVERSED ? order.originals() : order.trail()).contains(original.id());
+    boolean isOrdered = reversal.kind() == ReversalKind.PARTIAL
+        ? action.action() instanceof AdminAction.ReversePart part && part.token() == reversal.token()
+            && part.transactions().contains(original.id())
+        : action.action() instanceof AdminAction.Reverse order && order.token() == reversal.token()
+            && (reversal.kind() == ReversalKind.REVERSED ? order.originals() : order.trail()).contains(original.id());
     check(isOrdered, "not_ordered", "the action does not order this reversal");
     return at;
   }
