@@ -10,10 +10,18 @@ import {IKanjoToken} from "./IKanjoToken.sol";
 interface ILedger {
     function describe() external view returns (string memory, string memory, uint8, uint256);
     function balanceOf(address owner) external view returns (uint256);
-    function pay(address from, address to, uint256 amount) external returns (uint256, address);
-    function order(address from, address to, uint256 amount, uint256 maxFee, string calldata memo)
+    function revocations(address owner) external view returns (uint256);
+    function pay(address spender, address from, address to, uint256 amount)
         external
-        returns (bytes16);
+        returns (uint256, address);
+    function order(
+        address spender,
+        address from,
+        address to,
+        uint256 amount,
+        uint256 maxFee,
+        string calldata memo
+    ) external returns (bytes16);
     function orderStatus(bytes16 id) external view returns (uint8, uint256, string memory);
 }
 
@@ -22,6 +30,11 @@ interface ILedger {
 /// @dev No constructor runs. The compiled code is part of the ledger's format.
 contract TokenFacade is ERC20("", "") {
     ILedger private constant LEDGER = ILedger(address(bytes20("kjt1")));
+
+    /// @dev Allowances are kept under the number of their owner's revocations. An owner who revokes
+    /// its standing authority thus ends all of them, in every token, without having to list them.
+    mapping(address owner => mapping(uint256 revocations => mapping(address spender => uint256)))
+        private _approved;
 
     function name() public view override returns (string memory value) {
         (value,,,) = _describe();
@@ -41,6 +54,10 @@ contract TokenFacade is ERC20("", "") {
 
     function balanceOf(address account) public view override returns (uint256) {
         return LEDGER.balanceOf(account);
+    }
+
+    function allowance(address owner, address spender) public view override returns (uint256) {
+        return _approved[owner][LEDGER.revocations(owner)][spender];
     }
 
     /// @notice Spends the allowance for `value` before the payment, and for the fee after it.
@@ -73,7 +90,7 @@ contract TokenFacade is ERC20("", "") {
     ) external returns (bytes16 id) {
         if (from != msg.sender) _spendAllowance(from, msg.sender, amount + maxFee);
         _checkParties(from, to);
-        id = LEDGER.order(from, to, amount, maxFee, memo);
+        id = LEDGER.order(msg.sender, from, to, amount, maxFee, memo);
         emit IKanjoToken.Ordered(id, from, to, amount, maxFee);
     }
 
@@ -86,13 +103,23 @@ contract TokenFacade is ERC20("", "") {
         return LEDGER.orderStatus(id);
     }
 
+    function _approve(address owner, address spender, uint256 value, bool emitEvent)
+        internal
+        override
+    {
+        require(owner != address(0), ERC20InvalidApprover(owner));
+        require(spender != address(0), ERC20InvalidSpender(spender));
+        _approved[owner][LEDGER.revocations(owner)][spender] = value;
+        if (emitEvent) emit Approval(owner, spender, value);
+    }
+
     function _describe() private view returns (string memory, string memory, uint8, uint256) {
         return LEDGER.describe();
     }
 
     function _pay(address from, address to, uint256 value) private returns (uint256) {
         _checkParties(from, to);
-        (uint256 fee, address feeReceiver) = LEDGER.pay(from, to, value);
+        (uint256 fee, address feeReceiver) = LEDGER.pay(msg.sender, from, to, value);
         emit Transfer(from, to, value);
         if (fee != 0) emit Transfer(from, feeReceiver, fee);
         return fee;

@@ -105,6 +105,7 @@ contract HostileToken is ERC20("Hostile", "BAD"), Probe {
 /// @title A model of the ledger precompile, for one token with a flat fee
 contract MockLedger is IERC20Errors {
     mapping(address => uint256) public balanceOf;
+    mapping(address => uint256) public revocations;
     uint256 private _fee;
     uint8 private _status;
 
@@ -120,7 +121,10 @@ contract MockLedger is IERC20Errors {
         return ("Yen", "JPY", 2, 1e6);
     }
 
-    function pay(address from, address to, uint256 amount) external returns (uint256, address) {
+    function pay(address, address from, address to, uint256 amount)
+        external
+        returns (uint256, address)
+    {
         uint256 balance = balanceOf[from];
         require(balance >= amount + _fee, ERC20InsufficientBalance(from, balance, amount));
         balanceOf[from] -= amount + _fee;
@@ -128,7 +132,10 @@ contract MockLedger is IERC20Errors {
         return (_fee, address(this));
     }
 
-    function order(address, address, uint256, uint256, string calldata) external returns (bytes16) {
+    function order(address, address, address, uint256, uint256, string calldata)
+        external
+        returns (bytes16)
+    {
         _status = 1;
         return bytes16(uint128(block.number));
     }

@@ -14,6 +14,8 @@ pub struct Transfer {
     pub to: Address,
     /// The amount, which is positive.
     pub amount: Amount,
+    /// The caller of the facade: the payer, or the holder of an allowance.
+    pub spender: Address,
 }
 
 /// The fee that a payment cost on top of its amount.
@@ -49,6 +51,10 @@ pub trait Host {
 
     /// Returns the balance of an address, without reserved funds.
     fn balance(&self, token: TokenId, owner: Address) -> Amount;
+
+    /// Returns how often the owner of an address has revoked its standing authority. A facade keeps
+    /// allowances under this number, so a revocation ends all of them.
+    fn revocations(&self, owner: Address) -> u64;
 
     /// Pays under the token's rules. `to_contract` tells whether the payee is a contract, which may
     /// not be in the tables yet.

@@ -22,8 +22,9 @@ sol! {
     interface ILedger {
         function describe() view returns (string name, string symbol, uint8 decimals, uint256 supply);
         function balanceOf(address owner) view returns (uint256);
-        function pay(address from, address to, uint256 amount) returns (uint256 fee, address feeReceiver);
-        function order(address from, address to, uint256 amount, uint256 maxFee, string memo) returns (bytes16 id);
+        function revocations(address owner) view returns (uint256);
+        function pay(address spender, address from, address to, uint256 amount) returns (uint256 fee, address feeReceiver);
+        function order(address spender, address from, address to, uint256 amount, uint256 maxFee, string memo) returns (bytes16 id);
         function orderStatus(bytes16 id) view returns (uint8 status, uint256 fee, string code);
     }
 }
@@ -131,7 +132,9 @@ fn price(call: &Call) -> u64 {
     match call {
         Call::pay(_) => PAY_GAS,
         Call::order(_) => ORDER_GAS,
-        Call::describe(_) | Call::balanceOf(_) | Call::orderStatus(_) => READ_GAS,
+        Call::describe(_) | Call::balanceOf(_) | Call::revocations(_) | Call::orderStatus(_) => {
+            READ_GAS
+        }
     }
 }
 
@@ -166,8 +169,16 @@ fn run_ledger(context: &mut Context<'_>, inputs: &CallInputs) -> Result<Interpre
     };
     match (dispatch(&mut journal.database, token, &call, to_contract), call) {
         (Ok(output), _) => Ok(answer(inputs, InstructionResult::Return, output.into(), gas)),
-        // These depend on the rest of the transaction, so a caller could force them on a contract.
-        (Err(code @ (ResultCode::WorkLimit | ResultCode::QuotaExceeded)), _) => Err(Abort(code)),
+        // These depend on the transaction or its sender, so a caller could force them on a contract
+        // that carries on after a failed payment.
+        (
+            Err(
+                code @ (ResultCode::WorkLimit
+                | ResultCode::QuotaExceeded
+                | ResultCode::CallerFrozen),
+            ),
+            _,
+        ) => Err(Abort(code)),
         (Err(ResultCode::InsufficientFunds), Call::pay(pay)) => {
             let balance = U256::from(journal.database.0.balance(token, from_alloy(pay.from)).0);
             let (sender, needed) = (pay.from, pay.amount);
@@ -188,9 +199,9 @@ fn dispatch(
     call: &Call,
     to_contract: bool,
 ) -> Result<Vec<u8>, ResultCode> {
-    let transfer = |from, to, amount| {
-        let (from, to) = (from_alloy(from), from_alloy(to));
-        amount_of(amount).map(|amount| Transfer { token, from, to, amount })
+    let transfer = |parties: [EvmAddress; 3], amount| {
+        let [spender, from, to] = parties.map(from_alloy);
+        amount_of(amount).map(|amount| Transfer { token, from, to, amount, spender })
     };
     Ok(match call {
         Call::describe(_) => {
@@ -203,12 +214,15 @@ fn dispatch(
             })
         }
         Call::balanceOf(it) => database.0.balance(token, from_alloy(it.owner)).0.abi_encode(),
+        Call::revocations(it) => database.0.revocations(from_alloy(it.owner)).abi_encode(),
         Call::pay(it) => {
-            let fee = pay(database.0, transfer(it.from, it.to, it.amount)?, to_contract)?;
+            let fee =
+                pay(database.0, transfer([it.spender, it.from, it.to], it.amount)?, to_contract)?;
             (fee.amount.0, to_alloy(fee.receiver)).abi_encode_params()
         }
         Call::order(it) => {
-            let (transfer, max_fee) = (transfer(it.from, it.to, it.amount)?, amount_of(it.maxFee)?);
+            let (transfer, max_fee) =
+                (transfer([it.spender, it.from, it.to], it.amount)?, amount_of(it.maxFee)?);
             let id = database.0.order(Order { transfer, max_fee, reference: it.memo.clone() })?;
             database.0.write(facade::order_record(id, None));
             ILedger::orderCall::abi_encode_returns(&id.0.into())
@@ -226,7 +240,7 @@ fn dispatch(
 
 /// Pays, unless no money would move. ERC-20 permits such transfers, and the ledger does not.
 fn pay(host: &mut dyn Host, transfer: Transfer, to_contract: bool) -> Result<Fee, ResultCode> {
-    let Transfer { token, from, to, amount } = transfer;
+    let Transfer { token, from, to, amount, .. } = transfer;
     if from != to && amount > Amount::ZERO {
         host.pay(transfer, to_contract)
     } else if amount > host.balance(token, from) {

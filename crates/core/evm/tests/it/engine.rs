@@ -28,6 +28,9 @@ impl Host for EmptyHost {
     fn balance(&self, _: TokenId, _: Address) -> Amount {
         Amount::ZERO
     }
+    fn revocations(&self, _: Address) -> u64 {
+        0
+    }
     fn pay(&mut self, _: Transfer, _: bool) -> Result<Fee, ResultCode> {
         Err(ResultCode::UnknownToken)
     }
