@@ -22,6 +22,7 @@ impl State {
         self.check_admissible(block, transaction)?;
         // A leader executes transactions before `begin_block` is called.
         self.rebuild_stale_indexes();
+        self.rebuild_owner_index();
         let body = &prepared.transaction().body;
         let author_record = self.author_record(transaction)?;
         if let Some(fingerprint) = prepared.fingerprint() {

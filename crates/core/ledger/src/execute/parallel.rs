@@ -11,7 +11,8 @@
 //! transfers that share a row with it. Nothing is locked, aborted or reordered.
 //!
 //! Transfers with a fee are excluded. The record of each contains the hash of the fee receiver's
-//! previous state, so they form one serial chain.
+//! previous state, so they form one serial chain. So are transfers under limits per user, which
+//! read the other wallets of both users.
 //!
 //! # Invariants
 //! - The results equal those of calling [`Ledger::execute`] on the same transactions one by one,
@@ -88,8 +89,8 @@ impl SubChainTask<'_> {
 
 impl Ledger {
     /// Executes the longest prefix of `transactions` that consists of single transfers between
-    /// existing balances without a fee, up to [`PARALLEL_RUN_MAX`]. It ends early if the block
-    /// becomes full.
+    /// existing balances without a fee or limits per user, up to [`PARALLEL_RUN_MAX`]. It ends
+    /// early if the block becomes full.
     ///
     /// Returns the result of [`Ledger::execute`] for each. Positions are assigned from `position`
     /// onwards, skipping refused transactions. Returns an empty list if the chain is not split or
@@ -163,8 +164,9 @@ impl State {
             return None;
         };
         let rules = self.tokens().get(token).and_then(|row| row.record.rules.as_deref());
-        let has_fee = rules.is_some_and(|rules| rules.at(time_ms).fee.is_some());
-        if has_fee || from == to || !self.are_signers_current(transaction) {
+        let policy = rules.map(|rules| rules.at(time_ms));
+        let uses_other_rows = policy.is_some_and(|it| it.fee.is_some() || it.limits_per_user);
+        if uses_other_rows || from == to || !self.are_signers_current(transaction) {
             return None;
         }
         match transaction.state_slots() {

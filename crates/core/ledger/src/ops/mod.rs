@@ -20,6 +20,7 @@ use crate::ops::governance::approval::{
 use crate::ops::governance::attribute::{erase_attribute, set_attribute};
 use crate::ops::governance::label::set_label;
 use crate::ops::governance::membership::change_membership;
+use crate::ops::governance::revocation::revoke_authority;
 use crate::ops::governance::suspension::set_suspended;
 use crate::ops::money::bundle::{agree_bundle, decline_bundle, propose_bundle, require};
 use crate::ops::money::claim::settle_claim;
@@ -84,6 +85,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::RotateKeys { user, access } => {
             rotate_keys(price(2 * ROW_WRITTEN)?, *user, access)
         }
+        Operation::RevokeAuthority { user } => revoke_authority(price(0)?, *user),
         Operation::SetQuota { user, resource, limit } => {
             set_quota(price(0)?, *user, *resource, *limit)
         }

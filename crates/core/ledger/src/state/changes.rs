@@ -181,6 +181,7 @@ impl State {
             Some(slot) => (slot, None, self.states.replace(slot, row)),
             None => {
                 let PutResult { slot, before, old } = self.states.put(row);
+                self.index_owner(state.wallet, state.token);
                 (slot, before, old)
             }
         };

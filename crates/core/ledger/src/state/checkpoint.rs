@@ -276,6 +276,7 @@ impl State {
         }
         self.changes.touched_tokens.clear();
         self.relation_index.stale = true;
+        self.owner_index.stale = true;
         self.rebuild_membership();
         self.users.load(partition, ready.users);
         self.wallets.load(partition, ready.wallets);

@@ -92,6 +92,22 @@ impl<'a> Committed<'a> {
         self.0.timers.schedules_of(payer)
     }
 
+    /// Returns the keys of a wallet's open holds in a token, newest first.
+    pub(crate) fn holds_of(self, wallet: WalletId, token: TokenId) -> impl Iterator<Item = RowKey> {
+        self.0.timers.holds_of(wallet, token)
+    }
+
+    /// Returns a user's wallets that have a state in `token`, whose charter has limits per user.
+    pub(crate) fn wallets_of(self, user: UserId, token: TokenId) -> impl Iterator<Item = WalletId> {
+        let wallets = self.0.owner_index.wallets_of(user, token);
+        wallets.filter(move |wallet| self.state_hash(*wallet, token).is_some())
+    }
+
+    /// Returns all tokens.
+    pub(crate) fn tokens(self) -> impl Iterator<Item = &'a TokenRow> {
+        partitions().flat_map(move |partition| self.0.tokens.rows(partition))
+    }
+
     pub(crate) fn may_deploy(self, from: Address) -> bool {
         self.0.may_deploy(from)
     }

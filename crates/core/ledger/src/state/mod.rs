@@ -11,6 +11,7 @@ pub mod dedup;
 pub mod idempotency;
 mod key_index;
 mod membership;
+pub(crate) mod owner_index;
 mod prefetch;
 pub(crate) mod relation_index;
 pub(crate) mod relations;
@@ -26,6 +27,7 @@ use crate::state::changes::BlockChanges;
 use crate::state::committed::Committed;
 use crate::state::dedup::DedupWindow;
 use crate::state::idempotency::IdempotencyWindow;
+use crate::state::owner_index::OwnerIndex;
 use crate::state::relation_index::RelationIndex;
 use crate::state::resolved::Generation;
 use crate::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
@@ -67,6 +69,7 @@ pub struct State {
     membership: Arc<Membership>,
     pub(crate) timers: TimerQueue,
     relation_index: RelationIndex,
+    owner_index: OwnerIndex,
     symbols: BTreeMap<String, TokenId>,
     /// The sum of all balances and netting holdings, indexed by token number − 1.
     circulating: Vec<u128>,
@@ -97,6 +100,7 @@ impl State {
             auxiliary: record::Table::AUXILIARY.iter().map(|_| Table::default()).collect(),
             timers: TimerQueue::default(),
             relation_index: RelationIndex::default(),
+            owner_index: OwnerIndex::default(),
             symbols: BTreeMap::new(),
             dedup_window: DedupWindow::default(),
             idempotency_window: IdempotencyWindow::default(),

@@ -45,6 +45,10 @@ impl Settings {
         }
     }
 
+    pub(crate) fn operators(&self) -> impl Iterator<Item = UserId> {
+        self.operators.iter().copied()
+    }
+
     pub(crate) fn is_operator(&self, user: &UserId) -> bool {
         self.operators.contains(user)
     }

@@ -4,7 +4,7 @@
 use crate::state::State;
 use kanjo_types::record::auxiliary::{PendingStatus, ScheduleRecord, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{ClientId, Operation, UserId};
+use kanjo_types::{ClientId, Operation, TokenId, UserId, WalletId};
 use std::collections::BTreeSet;
 
 /// Returns `true` if the schedule can still pay.
@@ -33,6 +33,9 @@ fn due_ms(record: &Record) -> Option<u64> {
     }
 }
 
+/// The paying wallet of an open hold, its token, and its time of creation.
+type HoldKey = (WalletId, TokenId, u64);
+
 /// The keys under which one version of a row is in the [`TimerQueue`].
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct TimerKeys {
@@ -41,6 +44,7 @@ pub(crate) struct TimerKeys {
     payer: Option<UserId>,
     /// For a binding that needs a sync, its client and the time from which that is due.
     sync: Option<(ClientId, u64)>,
+    hold: Option<HoldKey>,
 }
 
 impl TimerKeys {
@@ -55,17 +59,24 @@ impl TimerKeys {
             }
             _ => None,
         };
-        Self { due_ms: due_ms(record), payer, sync }
+        let hold = match record {
+            Record::Pending(it) if it.status == PendingStatus::Open => {
+                Some((it.from, it.token, it.created_ms))
+            }
+            _ => None,
+        };
+        Self { due_ms: due_ms(record), payer, sync, hold }
     }
 }
 
-/// The timers in order of due time, the open schedules of each payer, and the syncs that each zone
-/// waits for. Derived from the rows.
+/// The timers in order of due time, the open schedules and holds of each payer, and the syncs that
+/// each zone waits for. Derived from the rows.
 #[derive(Default)]
 pub(crate) struct TimerQueue {
     due: BTreeSet<(u64, Table, RowKey)>,
     schedules: BTreeSet<(UserId, RowKey)>,
     syncs: BTreeSet<((ClientId, u64), RowKey)>,
+    holds: BTreeSet<(HoldKey, RowKey)>,
 }
 
 impl TimerQueue {
@@ -80,6 +91,10 @@ impl TimerQueue {
         if let Some(sync) = old.sync {
             self.syncs.remove(&(sync, key));
         }
+        if let Some(hold) = old.hold {
+            self.holds.remove(&(hold, key));
+        }
+        self.holds.extend(new.hold.map(|hold| (hold, key)));
         self.syncs.extend(new.sync.map(|sync| (sync, key)));
         self.due.extend(new.due_ms.map(|due_ms| (due_ms, table, key)));
         self.schedules.extend(new.payer.map(|payer| (payer, key)));
@@ -90,6 +105,7 @@ impl TimerQueue {
         self.due.retain(|(_, _, key)| key.partition() != partition);
         self.schedules.retain(|(_, key)| key.partition() != partition);
         self.syncs.retain(|(_, key)| key.partition() != partition);
+        self.holds.retain(|(_, key)| key.partition() != partition);
     }
 
     /// Returns the rows whose timers are due at `time_ms`, earliest first.
@@ -101,6 +117,16 @@ impl TimerQueue {
     /// Returns the keys of a payer's active and waiting schedules, in ascending order.
     pub(crate) fn schedules_of(&self, payer: UserId) -> impl Iterator<Item = RowKey> + '_ {
         self.schedules.range((payer, RowKey::MIN)..=(payer, RowKey::MAX)).map(|(_, key)| *key)
+    }
+
+    /// Returns the keys of a wallet's open holds in a token, newest first.
+    pub(crate) fn holds_of(
+        &self,
+        wallet: WalletId,
+        token: TokenId,
+    ) -> impl Iterator<Item = RowKey> + '_ {
+        let all = ((wallet, token, 0), RowKey::MIN)..=((wallet, token, u64::MAX), RowKey::MAX);
+        self.holds.range(all).rev().map(|(_, key)| *key)
     }
 }
 

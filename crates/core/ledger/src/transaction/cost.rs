@@ -2,7 +2,6 @@
 //!
 //! The one match here is exhaustive, so a new table must state its cost.
 
-use kanjo_types::money::AdminAction;
 use kanjo_types::quota::Resource;
 use kanjo_types::record::Record;
 use kanjo_types::record::auxiliary::{ActionStatus, BundleStatus, PendingStatus, ScheduleStatus};
@@ -91,10 +90,7 @@ impl Cost {
                 Self { weight: 1 + it.legs.len() + it.conditions.len(), holdings, ..plain }
             }
             Record::Action(it) => {
-                let ids = match &it.action {
-                    AdminAction::Reverse { originals, trail, .. } => originals.len() + trail.len(),
-                    _ => 0,
-                };
+                let ids = it.action.reversed_transactions().len();
                 let is_open =
                     matches!(it.status, ActionStatus::Proposed | ActionStatus::Waiting(_));
                 let holdings = one(Holder::User(it.maker), Resource::Proposals, is_open);
@@ -107,8 +103,8 @@ impl Cost {
                 permanent_bytes: None,
                 ..plain
             },
-            // No quota may keep an owner from closing a wallet.
-            Record::Closure(_) => Self { permanent_bytes: None, ..plain },
+            // No quota may keep an owner from closing a wallet, or from locking out a thief.
+            Record::Closure(_) | Record::Revocation(_) => Self { permanent_bytes: None, ..plain },
             // Slots are shared, and their number is bounded.
             Record::ZonePacket(it) => {
                 let holdings =

@@ -23,11 +23,14 @@ use crate::state::resolved::ResolvedReads;
 use crate::state::settings::Settings;
 use crate::state::{BlockContext, State};
 use crate::transaction::cost::WEIGHT_MAX;
+use crate::transaction::money::limits::DeferredLimit;
 use crate::transaction::write_set::WriteSet;
+use crate::work::ROW_SCANNED;
 use kanjo_expression::WorkBudget;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{ChainId, Hash, Operation, TransactionId, UserId};
+use kanjo_types::{Access, ChainId, Hash, Operation, TransactionId, UserId};
+use std::collections::BTreeSet;
 
 /// The result of one operation.
 pub(crate) type OperationResult = Result<(), ResultCode>;
@@ -58,6 +61,7 @@ pub(crate) struct Transaction<'a> {
     operation: u32,
     /// Whether [`Transaction::move_netted`] is running, which checks the funds at its end.
     defers_funds_check: bool,
+    deferred_limit: Option<DeferredLimit>,
     /// Borrowed, so that consecutive transactions reuse its allocations.
     pub writes: &'a mut WriteSet,
 }
@@ -67,7 +71,14 @@ impl<'a> Transaction<'a> {
     pub(crate) fn begin(state: &'a State, writes: &'a mut WriteSet, context: Context<'a>) -> Self {
         writes.clear();
         writes.billed_user = context.author;
-        Self { state, context, operation: 0, defers_funds_check: false, writes }
+        Self {
+            state,
+            context,
+            operation: 0,
+            defers_funds_check: false,
+            deferred_limit: None,
+            writes,
+        }
     }
 
     /// Seeds the caches with what admission has already looked up.
@@ -194,6 +205,20 @@ impl<'a> Transaction<'a> {
             return Err(ResultCode::WorkLimit);
         }
         if self.writes.is_over_quota { Err(ResultCode::QuotaExceeded) } else { Ok(()) }
+    }
+
+    /// Checks that none of the users in `new` has a key in common with another, or with one of
+    /// `earlier`. Whoever holds that key could otherwise be both maker and checker.
+    pub(crate) fn check_separate_keys(
+        &self,
+        earlier: &[UserId],
+        new: &[UserId],
+    ) -> OperationResult {
+        let keys = |user: &UserId| self.keys_of(*user).map_or(&[][..], Access::keys);
+        let mut seen: BTreeSet<_> = earlier.iter().flat_map(keys).collect();
+        self.work().add(ROW_SCANNED * (earlier.len() + new.len()));
+        let are_separate = new.iter().flat_map(keys).all(|key| seen.insert(key));
+        if are_separate { Ok(()) } else { Err(ResultCode::SharedKey) }
     }
 
     /// Returns the first signer who is an operator.

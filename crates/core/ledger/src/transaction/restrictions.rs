@@ -1,10 +1,14 @@
-//! What can restrict a wallet: terms, freezes, suspension, closure, and being bound to a zone.
+//! What can restrict a wallet: terms, freezes, suspension, revocation, closure, and being bound to
+//! a zone.
 
+use crate::state::table::Row as _;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::money::FreezeTarget;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::quota::SuspensionRecord;
-use kanjo_types::record::auxiliary::{ClosureRecord, Freeze, FreezeRecord, Links};
+use kanjo_types::record::auxiliary::{
+    ClosureRecord, Freeze, FreezeRecord, Links, RevocationRecord,
+};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::zone::binding::{MirrorTokenRecord, is_zone_wallet_number};
 use kanjo_types::{Amount, TokenId, UserId, WalletId};
@@ -49,6 +53,22 @@ impl Transaction<'_> {
 
     pub(crate) fn is_suspended(&self, user: UserId) -> bool {
         self.suspension(user).is_some_and(|record| record.suspended)
+    }
+
+    /// Returns how often a user has revoked its standing authority, including pending writes.
+    pub(crate) fn revocations(&self, user: UserId) -> u64 {
+        self.get::<RevocationRecord>(RowKey::user(user)).map_or(0, |it| it.links.version)
+    }
+
+    /// Returns whether `user` has revoked its standing authority since a row was last written.
+    /// Whatever the row says that the user has authorised is then void. A rule that writes such a
+    /// row again must first remove that from it, or end the row.
+    pub(crate) fn is_revoked(&self, user: UserId, row: (Table, RowKey)) -> bool {
+        let revocation = (Table::Revocations, RowKey::user(user));
+        let location = |(table, key)| Some(self.committed().row(table, key)?.location());
+        self.may_have_rows(Table::Revocations)
+            && !self.is_staged(row)
+            && (self.is_staged(revocation) || location(revocation) > location(row))
     }
 
     /// Like [`crate::State::is_closed`], including this transaction's pending writes.

@@ -5,6 +5,7 @@
 //! change, so rolling back restores those and truncates the rest. Without a savepoint nothing is
 //! journalled. Work is the one thing that a rollback does not undo.
 
+use crate::state::owner_index::OwnerIndex;
 use crate::state::resolved::{ResolvedWallet, StateSlots};
 use crate::transaction::money::balance::StateWrite;
 use crate::transaction::relations::RelationWrites;
@@ -222,6 +223,9 @@ pub(crate) struct WriteSet {
     pub new_symbols: BTreeSet<String>,
     /// The clients that this transaction may have registered. `auxiliary` says whether it did.
     pub new_clients: Vec<ClientId>,
+    /// The wallets that this transaction may have given their first state, as far as limits per
+    /// user need them.
+    pub(super) new_states: OwnerIndex,
     /// Cached wallet look-ups, which are reused when the wallet states are committed.
     pub(super) resolved_wallets: WriteMap<WalletId, ResolvedWallet>,
     /// Hints for the slots of the current transfer's wallet states.
@@ -263,6 +267,7 @@ impl WriteSet {
             self.new_symbols.clear();
         }
         self.new_clients.clear();
+        self.new_states.clear();
         self.resolved_wallets.clear();
         self.state_slots = StateSlots::default();
         if self.relations.is_used() {
@@ -298,6 +303,7 @@ impl WriteSet {
             is_over_quota: _,
             // Not effects:
             new_clients: _,
+            new_states: _,
             resolved_wallets: _,
             state_slots: _,
             billed_user: _,
@@ -308,6 +314,10 @@ impl WriteSet {
             savepoints: _,
         } = self;
         [users, wallets, tokens, states, auxiliary, quotas]
+    }
+
+    pub(super) fn has_savepoint(&self) -> bool {
+        !self.savepoints.is_empty()
     }
 
     /// Opens a savepoint inside those that are open.

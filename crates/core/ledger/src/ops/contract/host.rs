@@ -3,10 +3,10 @@
 use crate::ops::contract::address::{current_address_of, open_address, wallet_at_address};
 use crate::ops::money::transfer::Payment;
 use crate::ops::zone::mirror::find_mirror;
-use crate::ops::zone::order::accept_order;
+use crate::ops::zone::order::{Allowance, accept_order};
 use crate::transaction::Transaction;
-use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
+use crate::transaction::money::{Delegate, Movement};
 use crate::transaction::write_set::Savepoint;
 use crate::work::OPERATION;
 use kanjo_evm::{Fee, Host, Order, Transfer, facade};
@@ -21,6 +21,8 @@ struct LedgerHost<'a, 'state> {
     tx: &'a mut Transaction<'state>,
     /// The contract that the operation calls or deploys.
     contract: Address,
+    /// The sender of the operation's call.
+    caller: Address,
     savepoints: Vec<Savepoint>,
     /// The number of orders so far, including those that were rolled back.
     orders: u32,
@@ -28,13 +30,13 @@ struct LedgerHost<'a, 'state> {
 
 pub(super) fn with_host<T>(
     tx: &mut Transaction<'_>,
-    contract: Address,
+    (caller, contract): (Address, Address),
     run: impl FnOnce(&mut dyn Host) -> T,
 ) -> T {
     // Contracts cannot change these, and every savepoint would copy them.
     let relations = std::mem::take(&mut tx.writes.relations);
     let symbols = std::mem::take(&mut tx.writes.new_symbols);
-    let mut host = LedgerHost { tx, contract, savepoints: Vec::new(), orders: 0 };
+    let mut host = LedgerHost { tx, contract, caller, savepoints: Vec::new(), orders: 0 };
     let result = run(&mut host);
     if let Some(outermost) = host.savepoints.first().copied() {
         tx.writes.release(outermost);
@@ -49,6 +51,18 @@ pub(crate) fn publish_outcome(tx: &mut Transaction<'_>, order: OrderId, outcome:
     if tx.settings().contracts.is_some() && !tx.committed().storage(Address::LEDGER, slot).is_zero()
     {
         tx.put(facade::order_record(order, Some(outcome)));
+    }
+}
+
+impl LedgerHost<'_, '_> {
+    /// Returns the spender and the caller of a transfer, unless they are its payer. An address
+    /// without a wallet is left out, because nobody can have frozen it.
+    fn delegates(&self, transfer: &Transfer) -> [Option<Delegate>; 2] {
+        [transfer.spender, self.caller].map(|address| {
+            let wallet =
+                wallet_at_address(self.tx, Some(address).filter(|it| *it != transfer.from)?)?;
+            Some(Delegate { user: self.tx.owner_of(wallet)?, wallet: Some(wallet) })
+        })
     }
 }
 
@@ -70,7 +84,13 @@ impl Host for LedgerHost<'_, '_> {
         wallet.map_or(Amount::ZERO, |wallet| self.tx.current_state(wallet, token).0)
     }
 
+    fn revocations(&self, owner: Address) -> u64 {
+        let user = wallet_at_address(self.tx, owner).and_then(|wallet| self.tx.owner_of(wallet));
+        user.map_or(0, |user| self.tx.revocations(user))
+    }
+
     fn pay(&mut self, transfer: Transfer, to_contract: bool) -> Result<Fee, ResultCode> {
+        let [delegate, caller] = self.delegates(&transfer);
         let tx = &mut *self.tx;
         tx.charge_work(OPERATION)?;
         let from = wallet_at_address(tx, transfer.from).ok_or(ResultCode::InsufficientFunds)?;
@@ -81,7 +101,9 @@ impl Host for LedgerHost<'_, '_> {
         let payment = Payment::now(tx, transfer.token, from, to, transfer.amount)?;
         let posting =
             payment.posting(PostingKind::Payment).with_item(Item::Contract(self.contract));
-        let fee = tx.move_money(Movement::new(MoveReason::Contract, posting))?;
+        let movement =
+            Movement { delegate, caller, ..Movement::new(MoveReason::Contract, posting) };
+        let fee = tx.move_money(movement)?;
         let receiver = fee.receiver.filter(|_| fee.amount > Amount::ZERO);
         Ok(receiver.map_or_else(Fee::default, |wallet| {
             let receiver = current_address_of(tx, wallet);
@@ -90,25 +112,24 @@ impl Host for LedgerHost<'_, '_> {
     }
 
     fn order(&mut self, order: Order) -> Result<OrderId, ResultCode> {
-        let Order { transfer: Transfer { token, from, to, amount }, max_fee, reference } = order;
+        let [spender, caller] = self.delegates(&order.transfer);
+        let Order { transfer: Transfer { token, from, to, amount, .. }, max_fee, reference } =
+            order;
         let tx = &mut *self.tx;
         tx.mirror_token(token).ok_or(ResultCode::NotMirrored)?;
         let mirror = |address| {
             let wallet = wallet_at_address(tx, address)?;
             let mirror = find_mirror(tx, tx.owner_of(wallet)?).filter(|it| it.wallet == wallet)?;
-            Some((mirror.user, mirror.owner))
+            Some(mirror.owner)
         };
-        let (user, payer) = mirror(from).ok_or(ResultCode::NotBound)?;
-        let payee = Payee::User(mirror(to).ok_or(ResultCode::PayeeNotBound)?.1);
-        if tx.is_suspended(user) {
-            return Err(ResultCode::UserSuspended);
-        }
+        let payer = mirror(from).ok_or(ResultCode::NotBound)?;
+        let payee = Payee::User(mirror(to).ok_or(ResultCode::PayeeNotBound)?);
         let goods = Vec::new();
         let order = ZoneOperation::Order { token, payer, payee, amount, max_fee, reference, goods };
         let id = OrderId::derive(tx.id(), tx.operation(), self.orders);
         self.orders += 1;
         // The payer's allowance, which the facade has checked, stands for its signature.
-        accept_order(tx, id, &order, true)?;
+        accept_order(tx, id, &order, Some(Allowance { spender, caller }))?;
         Ok(id)
     }
 

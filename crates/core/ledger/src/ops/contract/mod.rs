@@ -111,7 +111,8 @@ pub(crate) fn run_message(tx: &mut Transaction<'_>, message: Message) -> Outcome
     let environment = Environment::new(rules, tx.block().height, tx.time_ms());
     let contract = message.contract(find_account(tx, message.from).map_or(0, |it| it.nonce));
     let mut budget = trace_of(tx).budget;
-    let outcome = with_host(tx, contract, |host| environment.run(host, message, &mut budget));
+    let outcome =
+        with_host(tx, (message.from, contract), |host| environment.run(host, message, &mut budget));
     let trace = trace_of(tx);
     trace.budget = budget;
     trace.bytes += codec::length(&outcome.logs) + outcome.output.len().min(OUTPUT_BYTES_MAX);

@@ -1,8 +1,9 @@
-//! Effects of administrative actions: freezes, terms, policies, roles and key recovery.
+//! Effects of administrative actions: freezes, seizures, terms, policies, roles and key recovery.
 //! Authorization is in [`crate::ops::governance::approval`].
 
 use crate::ops::governance::approval::stage_grant;
-use crate::ops::money::reversal::reverse;
+use crate::ops::money::hold::release_to_cover;
+use crate::ops::money::reversal::{reverse, reverse_part};
 use crate::ops::money::supply::check_fee_receiver;
 use crate::ops::zone::binding::touch_bindings_of;
 use crate::ops::zone::mirror::check_not_mirror_user;
@@ -10,6 +11,7 @@ use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::write_set::UserWrite;
 use crate::transaction::{OperationResult, Transaction};
+use crate::work::ROW_SCANNED;
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::{AdminAction, FreezeTarget, Grant, ReversalEvidence, Role, Scope};
 use kanjo_types::outcome::ResultCode;
@@ -44,6 +46,14 @@ pub(crate) fn check_references(tx: &Transaction<'_>, action: &AdminAction) -> Op
         }
         AdminAction::SetPolicy { policy, .. } => check_fee_receiver(tx, policy),
         AdminAction::SetRole { grant, .. } => tx.check_users_known(&grant.holders),
+        AdminAction::Seize { from, to, .. } => {
+            check_wallet(tx, *from, ResultCode::UnknownSourceWallet)?;
+            check_wallet(tx, *to, ResultCode::UnknownTargetWallet)
+        }
+        AdminAction::ReversePart { wallets, .. } => {
+            tx.charge_work(ROW_SCANNED * wallets.len())?;
+            wallets.iter().try_for_each(|it| check_wallet(tx, *it, ResultCode::UnknownWallet))
+        }
         AdminAction::Reverse { .. } | AdminAction::Recover { .. } | AdminAction::Audit { .. } => {
             Ok(())
         }
@@ -65,7 +75,9 @@ pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> Ope
         AdminAction::Freeze { token, .. }
         | AdminAction::Unfreeze { token, .. }
         | AdminAction::SetTerms { token, .. }
-        | AdminAction::Reverse { token, .. } => {
+        | AdminAction::Reverse { token, .. }
+        | AdminAction::ReversePart { token, .. }
+        | AdminAction::Seize { token, .. } => {
             let policy = tx.policy(*token, tx.time_ms());
             policy.is_some_and(|policy| permits(policy, action))
         }
@@ -126,6 +138,16 @@ pub(crate) fn execute_action(
         }
         AdminAction::Reverse { token, originals, trail } => {
             reverse(tx, record.id, *token, (originals, trail), evidence)
+        }
+        AdminAction::ReversePart { token, transactions, wallets, amount } => {
+            reverse_part(tx, record.id, (*token, *amount), (transactions, wallets), evidence)
+        }
+        AdminAction::Seize { token, from, to, amount } => {
+            release_to_cover(tx, *from, *token, *amount)?;
+            let accounts = (Account::Balance(*from), Account::Balance(*to));
+            let posting = Posting::new(PostingKind::Seizure, *token, accounts, *amount);
+            let posting = posting.with_item(Item::Action(record.id));
+            tx.move_money(Movement::new(MoveReason::Seizure, posting)).map(drop)
         }
         AdminAction::SetPolicy { token, policy } => set_policy(tx, *token, policy),
         AdminAction::SetRole { token, grant } => {
@@ -238,6 +260,8 @@ fn permits(policy: &Policy, action: &AdminAction) -> bool {
         AdminAction::Reverse { trail, .. } => policy
             .reversal
             .is_some_and(|rule| trail.is_empty() || rule.clawback == ClawbackPolicy::Follow),
+        AdminAction::ReversePart { .. } => policy.reversal.is_some(),
+        AdminAction::Seize { .. } => policy.seizable,
         // Unfreezing is always permitted, even if the policy has changed since the freeze.
         AdminAction::Unfreeze { .. }
         | AdminAction::Issue { .. }

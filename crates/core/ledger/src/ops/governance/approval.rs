@@ -12,6 +12,10 @@
 //! ```
 //! The effects of approved actions are implemented in [`crate::ops::governance::admin`] and
 //! [`crate::ops::money::reversal`].
+//!
+//! # Invariants
+//! - Where several approvals are needed, no two approvers have a key in common.
+//! - No action weakens a role with fewer approvals than that role needs itself.
 
 use crate::ops::governance::admin::{check_permitted, check_references, execute_action};
 use crate::ops::governance::suspension::check_could_veto;
@@ -33,22 +37,71 @@ pub(crate) struct RoleAssignment<'a> {
     pub delay_ms: u64,
 }
 
-/// The current holders of a role.
-struct RoleHolders {
+/// Users, and how many of them must approve.
+struct ApprovalRule {
     users: Vec<UserId>,
     threshold: usize,
+}
+
+/// The users who decide on an action.
+struct RoleHolders {
+    /// The rule of the action's role.
+    own: ApprovalRule,
+    /// For each [affected role](AdminAction::affected_roles) with a higher threshold, that
+    /// threshold. Its holders and the governors both count, so that a governor and the remaining
+    /// holder of a 2-of-2 role can replace a holder who has lost its key.
+    affected: Vec<ApprovalRule>,
     delay_ms: u64,
 }
 
 impl RoleHolders {
-    /// Returns the holders that signed the transaction, in signing order.
-    fn signing(&self, tx: &Transaction<'_>) -> Vec<UserId> {
-        tx.signers().filter(|signer| self.users.contains(signer)).collect()
+    fn of(tx: &Transaction<'_>, action: &AdminAction) -> Option<Self> {
+        let own = role_assignment(tx, action.scope(), action.role())?;
+        let roles = action.affected_roles().iter();
+        let affected = roles.filter_map(|role| role_assignment(tx, action.scope(), *role));
+        let affected = affected.filter(|role| role.threshold > own.threshold).map(|role| {
+            ApprovalRule { users: [role.users, own.users].concat(), threshold: role.threshold }
+        });
+        Some(Self {
+            affected: affected.collect(),
+            own: ApprovalRule { users: own.users.to_vec(), threshold: own.threshold },
+            delay_ms: own.delay_ms,
+        })
     }
 
-    /// Returns `true` if enough of the users in `agreed` still hold the role to meet the threshold.
+    fn rules(&self) -> impl Iterator<Item = &ApprovalRule> {
+        std::iter::once(&self.own).chain(&self.affected)
+    }
+
+    fn contains(&self, user: &UserId) -> bool {
+        self.rules().any(|rule| rule.users.contains(user))
+    }
+
+    /// Returns the holders that signed the transaction, in signing order.
+    fn signing(&self, tx: &Transaction<'_>) -> Vec<UserId> {
+        tx.signers().filter(|signer| self.contains(signer)).collect()
+    }
+
+    /// Returns `true` if enough of the distinct users in `agreed` still hold their roles.
     fn meets_threshold(&self, agreed: &[UserId]) -> bool {
-        self.users.iter().filter(|user| agreed.contains(user)).count() >= self.threshold
+        self.rules().all(|rule| {
+            agreed.iter().filter(|user| rule.users.contains(user)).count() >= rule.threshold
+        })
+    }
+
+    /// Checks that each of `signing` is a further approver, and not an earlier one under another
+    /// name.
+    fn check_separate(
+        &self,
+        tx: &Transaction<'_>,
+        earlier: &[UserId],
+        signing: &[UserId],
+    ) -> OperationResult {
+        if self.rules().all(|rule| rule.threshold == 1) {
+            return Ok(());
+        }
+        let earlier: Vec<_> = earlier.iter().copied().filter(|user| self.contains(user)).collect();
+        tx.check_separate_keys(&earlier, signing)
     }
 }
 
@@ -78,11 +131,6 @@ pub(crate) fn stage_grant(tx: &mut Transaction<'_>, scope: Scope, grant: &Grant,
     });
 }
 
-fn role_holders(tx: &Transaction<'_>, scope: Scope, role: Role) -> Option<RoleHolders> {
-    let RoleAssignment { users, threshold, delay_ms } = role_assignment(tx, scope, role)?;
-    Some(RoleHolders { users: users.to_vec(), threshold, delay_ms })
-}
-
 pub(crate) fn order_action(
     tx: &mut Transaction<'_>,
     order: &ActionRequest,
@@ -90,11 +138,12 @@ pub(crate) fn order_action(
 ) -> OperationResult {
     let action = &order.action;
     check_references(tx, action)?;
-    let holders = role_holders(tx, action.scope(), action.role()).ok_or(ResultCode::NotHolder)?;
+    let holders = RoleHolders::of(tx, action).ok_or(ResultCode::NotHolder)?;
     let approved_by = holders.signing(tx);
-    if approved_by.is_empty() {
+    if !approved_by.iter().any(|user| holders.own.users.contains(user)) {
         return Err(ResultCode::NotHolder);
     }
+    holders.check_separate(tx, &[], &approved_by)?;
     if !holders.meets_threshold(&approved_by) {
         check_permitted(tx, action)?;
         let latest_ms = tx.time_ms().saturating_add(DURATION_MAX_MS);
@@ -123,9 +172,8 @@ pub(crate) fn approve_action(
     action: ActionId,
     evidence: &[ReversalEvidence],
 ) -> OperationResult {
-    let mut record = action_record(tx, action).ok_or(ResultCode::UnknownAction)?.clone();
-    let holders = role_holders(tx, record.action.scope(), record.action.role());
-    let holders = holders.ok_or(ResultCode::NotHolder)?;
+    let mut record = action_record(tx, action)?;
+    let holders = RoleHolders::of(tx, &record.action).ok_or(ResultCode::NotHolder)?;
     let mut signing = holders.signing(tx);
     if signing.is_empty() {
         return Err(ResultCode::NotHolder);
@@ -142,6 +190,7 @@ pub(crate) fn approve_action(
     if signing.is_empty() {
         return Err(ResultCode::AlreadyAgreed);
     }
+    holders.check_separate(tx, &record.approved_by, &signing)?;
     record.approved_by.append(&mut signing);
     record_approvals(tx, record, &holders, evidence)
 }
@@ -162,7 +211,7 @@ fn record_approvals(
         _ => ActionStatus::Done,
     };
     let is_done = record.status == ActionStatus::Done;
-    let takes_evidence = is_done && matches!(record.action, AdminAction::Reverse { .. });
+    let takes_evidence = is_done && record.action.is_reversal();
     if !evidence.is_empty() && !takes_evidence {
         return Err(ResultCode::BadEvidence);
     }
@@ -171,12 +220,12 @@ fn record_approvals(
 }
 
 pub(crate) fn reject_action(tx: &mut Transaction<'_>, action: ActionId) -> OperationResult {
-    let mut record = action_record(tx, action).ok_or(ResultCode::UnknownAction)?.clone();
-    let holders = role_holders(tx, record.action.scope(), record.action.role());
+    let mut record = action_record(tx, action)?;
+    let holders = RoleHolders::of(tx, &record.action);
     let may_reject = |user: &UserId| {
         *user == record.maker
             || record.action.scope() == Scope::User(*user)
-            || holders.as_ref().is_some_and(|holders| holders.users.contains(user))
+            || holders.as_ref().is_some_and(|holders| holders.contains(user))
     };
     let rejected_by = tx.signers().find(may_reject).ok_or(ResultCode::NotHolder)?;
     if matches!(record.status, ActionStatus::Done | ActionStatus::Rejected) {
@@ -189,7 +238,7 @@ pub(crate) fn reject_action(tx: &mut Transaction<'_>, action: ActionId) -> Opera
 }
 
 pub(crate) fn finish_action(tx: &mut Transaction<'_>, action: ActionId) -> OperationResult {
-    let mut record = action_record(tx, action).ok_or(ResultCode::UnknownAction)?.clone();
+    let mut record = action_record(tx, action)?;
     match record.status {
         ActionStatus::Waiting(ready_ms) if ready_ms <= tx.time_ms() => {}
         ActionStatus::Waiting(_) | ActionStatus::Proposed => {
@@ -198,7 +247,7 @@ pub(crate) fn finish_action(tx: &mut Transaction<'_>, action: ActionId) -> Opera
         ActionStatus::Done | ActionStatus::Rejected => return Err(ResultCode::ActionClosed),
     }
     // If the user has replaced its guardians meanwhile, the former ones cannot set its keys.
-    let holders = role_holders(tx, record.action.scope(), record.action.role());
+    let holders = RoleHolders::of(tx, &record.action);
     let holders = holders.filter(|holders| holders.meets_threshold(&record.approved_by));
     let delay_ms = holders.ok_or(ResultCode::ActionNotReady)?.delay_ms;
     if let Scope::User(user) = record.action.scope() {
@@ -209,8 +258,12 @@ pub(crate) fn finish_action(tx: &mut Transaction<'_>, action: ActionId) -> Opera
     execute_action(tx, &record, &[])
 }
 
-fn action_record<'t>(tx: &'t Transaction<'_>, action: ActionId) -> Option<&'t ActionRecord> {
-    tx.get(RowKey::item(action.0))
+/// Returns an action, without the approvals that their users have revoked since.
+fn action_record(tx: &Transaction<'_>, action: ActionId) -> Result<ActionRecord, ResultCode> {
+    let key = RowKey::item(action.0);
+    let mut record = tx.get::<ActionRecord>(key).ok_or(ResultCode::UnknownAction)?.clone();
+    record.approved_by.retain(|user| !tx.is_revoked(*user, (Table::Actions, key)));
+    Ok(record)
 }
 
 /// Stages a new version of an action, linked to the related records as they were before this
@@ -229,7 +282,7 @@ fn stage_action(tx: &mut Transaction<'_>, mut record: ActionRecord) {
 /// Returns the record of a role's holders as it was before this transaction. Like new keys, new
 /// holders take effect from the next transaction. For a token created in this transaction,
 /// returns its initial holders.
-pub(crate) fn authority_record<'t>(
+fn authority_record<'t>(
     tx: &'t Transaction<'_>,
     scope: Scope,
     role: Role,

@@ -339,10 +339,12 @@ pub(crate) fn recover(
 }
 
 pub(crate) fn check_governors(tx: &Transaction<'_>) -> OperationResult {
-    match tx.signers().filter(|user| tx.settings().governors.contains(user)).count() {
+    let signing: Vec<_> = tx.signers().filter(|it| tx.settings().governors.contains(it)).collect();
+    match signing.len() {
         0 => Err(ResultCode::NotPermitted),
-        signing if signing < tx.settings().governors_needed => Err(ResultCode::GovernorsNeeded),
-        _ => Ok(()),
+        count if count < tx.settings().governors_needed => Err(ResultCode::GovernorsNeeded),
+        _ if tx.settings().governors_needed == 1 => Ok(()),
+        _ => tx.check_separate_keys(&[], &signing),
     }
 }
 

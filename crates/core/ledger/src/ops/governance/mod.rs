@@ -7,4 +7,5 @@ pub(crate) mod approval;
 pub(crate) mod attribute;
 pub(crate) mod label;
 pub mod membership;
+pub(crate) mod revocation;
 pub(crate) mod suspension;

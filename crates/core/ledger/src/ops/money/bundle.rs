@@ -10,8 +10,8 @@ use crate::work::{OPERATION, ROW_SCANNED};
 use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::money::{Condition, Leg};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{BundleParty, BundleRecord, BundleStatus, Links};
+use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{BundleId, Hash, UserId};
 
 /// Checks a condition against the state at this point of the transaction. Writes nothing.
@@ -108,6 +108,8 @@ pub(crate) fn agree_bundle(tx: &mut Transaction<'_>, bundle: BundleId) -> Operat
     if tx.time_ms() > bundle.expires_ms {
         return Err(ResultCode::BundleExpired);
     }
+    let row = (Table::Bundles, RowKey::item(bundle.id.0));
+    bundle.parties.iter_mut().for_each(|party| party.agreed &= !tx.is_revoked(party.user, row));
     let mut changed = false;
     for party in bundle.parties.iter_mut().filter(|party| tx.signed_by(&party.user)) {
         changed |= !party.agreed;

@@ -1,6 +1,10 @@
 //! Holds: money is set aside, and later captured, released or left to expire. Holds that are
 //! linked into a chain end together.
 //!
+//! A hold is **disputed** once its payer has revoked its standing authority. The payer may be the
+//! victim of a thief, or a customer who wants the goods without paying, so neither side can then
+//! take the money alone: an operator, or the other side, must sign too.
+//!
 //! The formats call these `pending`, `reserve`, `post` and `void`.
 //!
 //! # Invariant
@@ -9,16 +13,16 @@
 
 use crate::ops::money::transfer::Payment;
 use crate::transaction::money::reason::MoveReason;
-use crate::transaction::money::{FeeCharge, Movement};
+use crate::transaction::money::{Delegate, FeeCharge, Movement};
 use crate::transaction::{OperationResult, Transaction};
-use crate::work::OPERATION;
+use crate::work::{OPERATION, ROW_SCANNED};
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::CHAIN_MAX;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
-use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{Links, PendingRecord, PendingStatus};
-use kanjo_types::{Amount, Operation, PendingId};
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::{Amount, Operation, PendingId, TokenId, UserId, WalletId};
 
 pub(crate) fn hold(tx: &mut Transaction<'_>, operation: &Operation) -> OperationResult {
     let Operation::Reserve { token, from, to, amount, expires_ms, agent, linked, reference } =
@@ -89,7 +93,10 @@ pub(crate) fn capture(
     pending: PendingId,
     amount: Option<Amount>,
 ) -> OperationResult {
-    let chain = open_chain(tx, pending)?;
+    let chain = open_chain(tx, pending, is_signed_by_agents)?;
+    if tx.signing_operator().is_none() && disputing(tx, &chain).any(|payer| !tx.signed_by(&payer)) {
+        return Err(ResultCode::AuthorityRevoked);
+    }
     let is_single = chain.len() == 1;
     tx.charge_work(OPERATION * (chain.len() - 1))?;
     for (number, pending) in chain.into_iter().enumerate() {
@@ -141,8 +148,45 @@ fn release_rest(
 }
 
 pub(crate) fn release(tx: &mut Transaction<'_>, pending: PendingId) -> OperationResult {
-    let chain = open_chain(tx, pending)?;
+    let chain = open_chain(tx, pending, |tx, chain| {
+        let has_operator = || tx.signing_operator().is_some();
+        is_signed_by_agents(tx, chain)
+            || (disputing(tx, chain).any(|payer| tx.signed_by(&payer)) && has_operator())
+    })?;
     release_chain(tx, chain, PendingStatus::Voided)
+}
+
+/// Returns what a reversal or seizure can take from a wallet once its holds are released. The
+/// result also includes goods that orders hold, which stay out of reach until the orders end.
+pub(crate) fn recoverable_funds(tx: &Transaction<'_>, wallet: WalletId, token: TokenId) -> Amount {
+    let (balance, extra) = tx.current_state(wallet, token);
+    Amount((balance.0 + extra.reserved.0).saturating_sub(extra.overdraft.0))
+}
+
+/// Releases a wallet's holds until its balance covers `needed`, for a reversal or a seizure.
+/// Returns as much of `needed` as the balance then covers.
+///
+/// The newest go first, because a hold made before the money arrived was not made with that money.
+/// A linked hold is released with its whole chain.
+pub(crate) fn release_to_cover(
+    tx: &mut Transaction<'_>,
+    wallet: WalletId,
+    token: TokenId,
+    needed: Amount,
+) -> Result<Amount, ResultCode> {
+    let wanted = needed.min(recoverable_funds(tx, wallet, token));
+    for key in tx.committed().holds_of(wallet, token) {
+        if tx.current_state(wallet, token).0 >= wanted {
+            break;
+        }
+        tx.charge_work(ROW_SCANNED)?;
+        let open = tx.get::<PendingRecord>(key).filter(|it| it.status == PendingStatus::Open);
+        if let Some(chain) = open.and_then(|hold| chain_of(tx, hold.chain)) {
+            release_chain(tx, chain, PendingStatus::Voided)?;
+            tx.check_limits()?;
+        }
+    }
+    Ok(needed.min(tx.current_state(wallet, token).0))
 }
 
 /// Releases an expired hold. Runs as a system transaction for the head of an open chain,
@@ -166,15 +210,30 @@ fn release_chain(
     Ok(())
 }
 
-/// Returns the payments of a chain, head first, provided that it is open and the signers may
-/// capture or release it.
-fn open_chain(tx: &Transaction<'_>, head: PendingId) -> Result<Vec<PendingRecord>, ResultCode> {
-    let chain = chain_of(tx, head).ok_or(ResultCode::UnknownPending)?;
-    let signed = |pending: &PendingRecord| {
+fn is_signed_by_agents(tx: &Transaction<'_>, chain: &[PendingRecord]) -> bool {
+    chain.iter().all(|pending| {
         let agent = pending.agent.or_else(|| tx.owner_of(pending.to));
         agent.is_some_and(|agent| tx.signed_by(&agent))
-    };
-    if !chain.iter().all(signed) {
+    })
+}
+
+/// Returns the payers in a chain who have revoked their standing authority since it was made.
+fn disputing(tx: &Transaction<'_>, chain: &[PendingRecord]) -> impl Iterator<Item = UserId> {
+    chain.iter().filter_map(|pending| {
+        let row = (Table::PendingPayments, RowKey::item(pending.id.0));
+        tx.owner_of(pending.from).filter(|payer| tx.is_revoked(*payer, row))
+    })
+}
+
+/// Returns the payments of a chain, head first, provided that it is open and `is_authorised` for
+/// the signers.
+fn open_chain(
+    tx: &Transaction<'_>,
+    head: PendingId,
+    is_authorised: impl FnOnce(&Transaction<'_>, &[PendingRecord]) -> bool,
+) -> Result<Vec<PendingRecord>, ResultCode> {
+    let chain = chain_of(tx, head).ok_or(ResultCode::UnknownPending)?;
+    if !is_authorised(tx, &chain) {
         return Err(ResultCode::NotAgent);
     }
     // The payments of a chain are always settled together.
@@ -205,7 +264,8 @@ fn movement(
 ) -> Movement {
     let posting = Posting::new(kind, pending.token, accounts, amount);
     let posting = posting.with_reference(&pending.reference).with_item(Item::Pending(pending.id));
-    Movement { delegate: pending.agent, ..Movement::new(reason, posting) }
+    let delegate = pending.agent.map(|user| Delegate { user, wallet: None });
+    Movement { delegate, ..Movement::new(reason, posting) }
 }
 
 /// Checks the preconditions of a capture: the hold has not expired, a chain is captured in full,

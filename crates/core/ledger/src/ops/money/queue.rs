@@ -12,7 +12,7 @@
 //!   netting limits.
 //! - Each settled payment has its own posting, so a running balance can be negative between them.
 
-use crate::ops::money::schedule::scheduled_payment;
+use crate::ops::money::schedule::{is_revoked, scheduled_payment};
 use crate::transaction::cost::WEIGHT_MAX;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_netting::gridlock::{AMOUNT_MAX, Limits, QueuedPayment, resolve};
@@ -121,7 +121,8 @@ fn waiting_payments(
             _ => return Err(ResultCode::UnknownSchedule),
         };
         let payment = scheduled_payment(record, PostingKind::Netting);
-        if record.status == ScheduleStatus::Waiting && tx.check_movement(&payment).is_ok() {
+        let is_waiting = record.status == ScheduleStatus::Waiting && !is_revoked(tx, record);
+        if is_waiting && tx.check_movement(&payment).is_ok() {
             waiting.push(ScheduleRecord::clone(record));
         }
     }

@@ -5,8 +5,8 @@
 //! the receiver's payments. It cannot evade either, because it returns only what was paid.
 //!
 //! # Invariant
-//! Refunds and a reversal together never return more than was paid: a reversal leaves out what was
-//! refunded, and a transaction that was reversed or followed cannot be refunded.
+//! Refunds and reversals together never return more than was paid: a reversal leaves out what was
+//! refunded, and a refund what reversals of the transaction have taken from its receiver.
 
 use crate::ops::money::transfer::Payment;
 use crate::transaction::money::Movement;
@@ -17,7 +17,7 @@ use borsh::BorshDeserialize;
 use kanjo_proof::payment::PaymentEvidence;
 use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::record::auxiliary::{Links, RefundRecord};
+use kanjo_types::record::auxiliary::{Links, RefundRecord, ReversalKind, ReversalRecord};
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
 use kanjo_types::{Amount, Header, Operation, PaymentId, TokenId, TransactionId, codec};
 
@@ -55,12 +55,15 @@ pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Operation) ->
     let refund = Payment::now(tx, token, from, to, amount)?;
     refund.check_signed(tx)?;
     let paid = proven_amount(tx, (payment, evidence), &refund)?;
-    let reversal = RowKey::reversal(payment.transaction, token);
-    if tx.auxiliary_record(Table::Reversals, reversal).is_some() {
+    let reversal = tx.get::<ReversalRecord>(RowKey::reversal(payment.transaction, token));
+    let mut moves = reversal.into_iter().flat_map(|reversal| &reversal.moves);
+    let taken = moves.find(|it| it.wallet == from).map_or(Amount::ZERO, |it| it.taken);
+    let earlier = refunds_of(tx, payment).map_or(Amount::ZERO, |record| record.refunded);
+    let is_rest_taken = taken.0 > 0 && taken.0.saturating_add(earlier.0) >= paid.0;
+    if is_rest_taken || reversal.is_some_and(|it| it.kind == ReversalKind::Reversed) {
         return Err(ResultCode::AlreadyReversed);
     }
-    let earlier = refunds_of(tx, payment).map_or(Amount::ZERO, |record| record.refunded);
-    let refunded = earlier.checked_add(amount).filter(|refunded| *refunded <= paid);
+    let refunded = earlier.checked_add(amount).filter(|refunded| refunded.0 <= paid.0 - taken.0);
     let refunded = refunded.ok_or(ResultCode::RefundExceedsPayment)?;
     let posting = refund.posting(PostingKind::Refund).with_reference(reference);
     tx.move_money(Movement::new(MoveReason::Refund, posting.with_item(Item::Payment(payment))))?;

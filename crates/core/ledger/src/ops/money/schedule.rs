@@ -24,8 +24,8 @@ use kanjo_types::money::{
 };
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
-use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{Links, ScheduleAttempt, ScheduleRecord, ScheduleStatus};
+use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Operation, ScheduleId, UserId};
 
 /// Number of failures in a row after which a schedule does not pause yet.
@@ -102,12 +102,20 @@ pub(crate) fn cancel_schedule(tx: &mut Transaction<'_>, schedule: ScheduleId) ->
     Ok(())
 }
 
-/// Cancels open schedules that `payer` had before this transaction, in the order of their ids.
 pub(crate) fn cancel_schedules(tx: &mut Transaction<'_>, payer: UserId) -> OperationResult {
     tx.check_users_known(&[payer])?;
     if !tx.signed_by(&payer) && tx.signing_operator().is_none() {
         return Err(ResultCode::NotScheduleOwner);
     }
+    if cancel_schedules_of(tx, payer)? == 0 { Err(ResultCode::ScheduleEnded) } else { Ok(()) }
+}
+
+/// Cancels up to [`CANCELLED_SCHEDULES_MAX`] open schedules that `payer` had before this
+/// transaction, in the order of their ids. Returns their number.
+pub(crate) fn cancel_schedules_of(
+    tx: &mut Transaction<'_>,
+    payer: UserId,
+) -> Result<usize, ResultCode> {
     let mut open = Vec::new();
     for key in tx.committed().schedules_of(payer) {
         tx.charge_work(ROW_SCANNED)?;
@@ -116,14 +124,17 @@ pub(crate) fn cancel_schedules(tx: &mut Transaction<'_>, payer: UserId) -> Opera
             break;
         }
     }
-    if open.is_empty() {
-        return Err(ResultCode::ScheduleEnded);
-    }
+    let count = open.len();
     for record in open {
         tx.put(ScheduleRecord { status: ScheduleStatus::Cancelled, ..record });
         tx.check_limits()?;
     }
-    Ok(())
+    Ok(count)
+}
+
+/// Returns whether the payer has revoked its standing authority since it made the schedule.
+pub(crate) fn is_revoked(tx: &Transaction<'_>, schedule: &ScheduleRecord) -> bool {
+    tx.is_revoked(schedule.payer, (Table::Schedules, RowKey::item(schedule.id.0)))
 }
 
 /// Executes a scheduled payment with the authority of the paying wallet's owner. Runs as a
@@ -138,6 +149,9 @@ pub(crate) fn run_schedule(tx: &mut Transaction<'_>, schedule: ScheduleId) -> Op
 }
 
 fn pay_scheduled(tx: &mut Transaction<'_>, record: &ScheduleRecord) -> OperationResult {
+    if is_revoked(tx, record) {
+        return Err(ResultCode::AuthorityRevoked);
+    }
     Payment::now(tx, record.token, record.from, record.to, record.amount)?;
     tx.move_money(scheduled_payment(record, PostingKind::Schedule))?;
     tx.check_limits()
@@ -159,8 +173,10 @@ fn record_run(record: &mut ScheduleRecord, result: ResultCode, now_ms: u64) {
     if result.is_ok() {
         record.paid = record.paid.saturating_add(1);
     } else {
-        let must_stop = matches!(result, ResultCode::UserSuspended | ResultCode::WalletClosed)
-            || record.failures >= SCHEDULE_FAILURES_MAX
+        let must_stop = matches!(
+            result,
+            ResultCode::UserSuspended | ResultCode::WalletClosed | ResultCode::AuthorityRevoked
+        ) || record.failures >= SCHEDULE_FAILURES_MAX
             || record.on_insufficient_funds == OnInsufficientFunds::Stop;
         match record.on_insufficient_funds {
             _ if must_stop => {

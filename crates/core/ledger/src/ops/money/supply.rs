@@ -14,10 +14,12 @@ use kanjo_types::{Amount, Operation, TokenId, WalletId};
 pub(crate) fn check_issuer(tx: &Transaction<'_>, token: TokenId) -> OperationResult {
     let held = role_assignment(tx, Scope::Token(token), Role::Issuer);
     let held = held.ok_or(ResultCode::UnknownToken)?;
-    match held.users.iter().filter(|user| tx.signed_by(user)).count() {
+    let signing = || held.users.iter().copied().filter(|user| tx.signed_by(user));
+    match signing().count() {
         0 => Err(ResultCode::NotIssuer),
-        signing if signing < held.threshold => Err(ResultCode::ApprovalNeeded),
-        _ => Ok(()),
+        count if count < held.threshold => Err(ResultCode::ApprovalNeeded),
+        _ if held.threshold == 1 => Ok(()),
+        _ => tx.check_separate_keys(&[], &signing().collect::<Vec<_>>()),
     }
 }
 

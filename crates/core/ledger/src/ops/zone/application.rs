@@ -37,7 +37,7 @@ pub(crate) fn apply_zone(tx: &mut Transaction<'_>, operation: &ZoneOperation) ->
             wallets_max,
         } => create_mirror_token(tx, (client, origin), (symbol, name, decimals), wallets_max),
         ZoneOperation::Order { .. } => {
-            accept_order(tx, OrderId::derive(tx.id(), tx.operation(), 0), operation, false)
+            accept_order(tx, OrderId::derive(tx.id(), tx.operation(), 0), operation, None)
         }
     }
 }

@@ -176,8 +176,8 @@ pub(crate) fn add_postings_to_bindings(tx: &mut Transaction<'_>, first: usize) -
     Ok(())
 }
 
-/// Makes a sync due for each of a user's bindings, after its keys or suspension changed. That
-/// of a new binding is due anyway.
+/// Makes a sync due for each of a user's bindings, after its keys or suspension changed or it
+/// revoked its standing authority. That of a new binding is due anyway.
 pub(crate) fn touch_bindings_of(tx: &mut Transaction<'_>, owner: UserId) -> OperationResult {
     let bindings: Vec<_> = earlier_bindings(tx, owner)?.into_iter().cloned().collect();
     bindings.into_iter().for_each(|binding| stage_changed_binding(tx, binding));

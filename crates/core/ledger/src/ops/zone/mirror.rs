@@ -9,6 +9,7 @@
 //! - A mirror token has no rules and no overdrafts, so no sum of its balances can overflow.
 //! - A sync writes only the rows of its own mirror user and mirror token.
 
+use crate::ops::governance::revocation::stage_revocation;
 use crate::ops::zone::client::{check_zone_governors, find_client};
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
@@ -103,6 +104,7 @@ pub(super) fn receive_sync(
         wallet: WalletId::derive(tx.chain(), user, 0),
         suspended: false,
         balances: Vec::new(),
+        revocations: sync.revocations,
     });
     let position = mirror.balances.iter().position(|it| it.origin == sync.token);
     let mut balance = match position.and_then(|position| mirror.balances.get(position)) {
@@ -117,6 +119,9 @@ pub(super) fn receive_sync(
         follow_keys(tx, &mirror, sync)?;
         follow_suspension(tx, user, sync.suspended);
         mirror.suspended = sync.suspended;
+        if std::mem::replace(&mut mirror.revocations, sync.revocations) != sync.revocations {
+            stage_revocation(tx, user);
+        }
     }
     let change = sync.totals.since(balance.totals).checked_sub(balance.shortfall.into());
     let change = change.ok_or(ResultCode::SupplyOverflow)?;

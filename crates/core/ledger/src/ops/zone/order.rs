@@ -4,7 +4,7 @@
 //! # Invariant
 //! Finishing an order cannot fail, because its money may already have moved. Every check is made
 //! when it is accepted, and nothing can undo one:
-//! - Reserved funds are beyond the reach of payments, reversals, claims and closing.
+//! - Reserved funds are beyond the reach of payments, reversals, seizures, claims and closing.
 //! - Neither a mirror token nor goods have overdrafts, so no balance can exceed the supply.
 //! - A receiver that has closed its wallet gets it reopened, and its first state is paid for.
 //! - Freezes, limits and fees are those that were in force at acceptance.
@@ -14,7 +14,7 @@ use crate::ops::zone::client::find_client;
 use crate::ops::zone::mirror::{cover_shortfall, find_mirror};
 use crate::ops::zone::packet::{OutgoingPacket, send_packet};
 use crate::transaction::money::reason::MoveReason;
-use crate::transaction::money::{FeeCharge, Movement};
+use crate::transaction::money::{Delegate, FeeCharge, Movement};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::OPERATION;
 use kanjo_types::invariant::guaranteed;
@@ -67,13 +67,20 @@ fn reserved_sum(amount: Amount, fee: Amount) -> Amount {
     guaranteed(amount.checked_add(fee), "a reservation fits in an amount")
 }
 
+/// Those who make an order through a facade, as far as they are not its payer.
+#[derive(Clone, Copy)]
+pub(crate) struct Allowance {
+    pub spender: Option<Delegate>,
+    pub caller: Option<Delegate>,
+}
+
 /// Holds the money and goods of an order, and sends it to the financial zone. The payer must sign,
-/// unless a contract makes the order and `has_allowance` for it.
+/// unless a facade makes the order and has checked the `allowance`.
 pub(crate) fn accept_order(
     tx: &mut Transaction<'_>,
     id: OrderId,
     operation: &ZoneOperation,
-    has_allowance: bool,
+    allowance: Option<Allowance>,
 ) -> OperationResult {
     let &ZoneOperation::Order { token, payer, payee, amount, max_fee, ref reference, ref goods } =
         operation
@@ -93,19 +100,23 @@ pub(crate) fn accept_order(
         Payee::User(payee) => Some(bound(payee).ok_or(ResultCode::PayeeNotBound)?.0),
         Payee::Wallet(_) => None,
     };
-    let signer = tx.committed().user(user).filter(|_| has_allowance || tx.signed_by(&user));
+    let signer = tx.committed().user(user).filter(|_| allowance.is_some() || tx.signed_by(&user));
     let payer_keys = keys_digest(&signer.ok_or(ResultCode::NotWalletOwner)?.access);
     let total = amount.checked_add(max_fee).ok_or(ResultCode::InsufficientFunds)?;
-    tx.move_money(Entry { order: id, token, reference }.hold(
-        MoveReason::MirrorHold,
-        wallet,
-        total,
-    ))?;
+    let delegate = allowance.and_then(|it| it.spender);
+    let hold = Entry { order: id, token, reference }.hold(MoveReason::MirrorHold, wallet, total);
+    tx.move_money(Movement { delegate, ..hold })?;
+    // Only the financial zone knows the token's freezes, and only those of its own users.
+    let original = |it: Option<Delegate>| {
+        find_mirror(tx, it?.user).filter(|it| it.client == client).map(|it| it.owner)
+    };
+    let spender = allowance.and_then(|it| original(it.spender).or_else(|| original(it.caller)));
     let goods = reserve_goods(tx, id, goods)?;
     let accepted_ms = tx.time_ms();
     let held = OrderReservation { token, payer: user, payee: receiver, accepted_ms, goods };
     let (token, reference) = (origin, reference.clone());
-    let order = OrderPayload { id, token, payer, payer_keys, payee, amount, max_fee, reference };
+    let order =
+        OrderPayload { id, token, payer, payer_keys, payee, amount, max_fee, reference, spender };
     // A contract's order has not passed stateless validation.
     if !order.is_valid() {
         return Err(ResultCode::InvalidPacket);

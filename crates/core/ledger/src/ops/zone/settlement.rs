@@ -12,8 +12,8 @@
 use crate::ops::money::transfer::Payment;
 use crate::ops::zone::binding::{check_zone_allowed, find_binding};
 use crate::transaction::Transaction;
-use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
+use crate::transaction::money::{Delegate, Movement};
 use kanjo_types::ClientId;
 use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::outcome::ResultCode;
@@ -56,7 +56,9 @@ fn movement_of(
     };
     let payment = Payment::later(tx, token, from.wallet, to, amount)?;
     let posting = payment.posting(PostingKind::Order).with_reference(&order.reference);
+    let home_of = |user| Some(find_binding(tx, client, user, token)?.home);
     Ok(Movement {
+        delegate: order.spender.map(|user| Delegate { user, wallet: home_of(user) }),
         homes: Some((from.home, to_home)),
         fee_max: Some(order.max_fee),
         ..Movement::new(MoveReason::OrderSettlement, posting.with_item(Item::Order(order.id)))

@@ -49,6 +49,7 @@ pub(super) fn send_syncs(
             token,
             decimals: tx.token_record(token).ok_or(ResultCode::UnknownToken)?.decimals,
             totals: binding.totals,
+            revocations: tx.revocations(owner),
         };
         let packet = OutgoingPacket {
             payload: ZonePayload::Sync(sync).encode(),

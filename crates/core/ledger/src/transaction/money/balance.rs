@@ -6,6 +6,7 @@
 //! - States are committed in the order in which they were first staged. That order is part of the
 //!   receipt.
 
+use crate::state::owner_index::may_limit_users;
 use crate::state::table::{Row as _, Slot};
 use crate::transaction::money::reason::Rule;
 use crate::transaction::restrictions::Terms;
@@ -147,6 +148,10 @@ impl Transaction<'_> {
             self.stage_existing_state(wallet, token);
             self.writes.states.position(&key).unwrap_or_else(|| {
                 self.account_for_new_state(token);
+                if self.policy_record(token).is_some_and(may_limit_users) {
+                    let owner = self.owner_of_actor(wallet);
+                    self.writes.new_states.insert(token, owner, wallet);
+                }
                 self.writes.states.push(key, StateWrite::default())
             })
         });
@@ -283,33 +288,11 @@ impl Transaction<'_> {
         &mut self.stage_state(wallet, token).extra.claims
     }
 
-    /// Checks the limits of the payer's class and adds the payment to its daily total.
-    pub(super) fn count_payment(
-        &mut self,
-        from: WalletId,
-        token: TokenId,
-        amount: Amount,
-    ) -> OperationResult {
-        let class = self.terms(from, token).class;
-        let Some(policy) = self.policy(token, self.time_ms()) else { return Ok(()) };
-        let limits = policy.limits(class);
-        // Count in every class if any has a daily limit, because a wallet can change class during
-        // the day.
-        let counts = policy.classes.iter().any(|limits| limits.max_day.is_some());
-        if limits.max_payment.is_some_and(|limit| amount > limit) {
-            return Err(ResultCode::PaymentLimit);
-        }
-        if !counts {
-            return Ok(());
-        }
-        let limit = limits.max_day.unwrap_or(Amount(u128::MAX));
+    /// Sets the sum of a wallet's payments on the current day.
+    pub(super) fn set_paid_today(&mut self, wallet: WalletId, token: TokenId, paid: Amount) {
         let day = day_of(self.time_ms());
-        let extra = &mut self.stage_state(from, token).extra;
-        let before = if extra.day == day { extra.paid_today } else { Amount::ZERO };
-        let paid = before.checked_add(amount).filter(|paid| *paid <= limit);
-        extra.paid_today = paid.ok_or(ResultCode::DayLimit)?;
-        extra.day = day;
-        Ok(())
+        let extra = &mut self.stage_state(wallet, token).extra;
+        (extra.day, extra.paid_today) = (day, paid);
     }
 
     /// Subtracts an amount from the daily total if it was put on hold today and never paid.
@@ -355,6 +338,6 @@ impl WriteSet {
 }
 
 /// Returns the UTC day of `time_ms`, in days since 1970-01-01, saturating at `u32::MAX`.
-fn day_of(time_ms: u64) -> u32 {
+pub(super) fn day_of(time_ms: u64) -> u32 {
     u32::try_from(time_ms / DAY_MS).unwrap_or(u32::MAX)
 }

@@ -1,7 +1,7 @@
 //! The rules that can stop a movement without looking at the payer's funds. They change nothing.
 
 use crate::transaction::money::reason::{Rule, Rules};
-use crate::transaction::money::{Actor, Movement};
+use crate::transaction::money::{Actor, Delegate, Movement};
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::money::{Direction, FreezeTarget};
@@ -13,7 +13,9 @@ use kanjo_types::{Amount, TokenId, UserId, WalletId};
 impl Transaction<'_> {
     pub(super) fn check_suspension(&self, movement: &Movement, rules: Rules) -> OperationResult {
         let payer = movement.payer_under(rules.suspension);
-        if payer.is_some_and(|payer| self.is_suspended(self.owner_of_actor(payer.wallet))) {
+        let payer = payer.map(|payer| self.owner_of_actor(payer.wallet));
+        let delegate = movement.delegate.filter(|_| rules.delegate.applies()).map(|it| it.user);
+        if payer.into_iter().chain(delegate).any(|user| self.is_suspended(user)) {
             return Err(ResultCode::UserSuspended);
         }
         Ok(())
@@ -37,8 +39,9 @@ impl Transaction<'_> {
             if policy.freezable {
                 let payer = movement.payer_under(rules.payer_freeze).map(wallet_of);
                 let payee = movement.payee_under(rules.payee_freeze).map(wallet_of);
-                let delegate = movement.delegate.filter(|_| rules.delegate_freeze.applies());
-                self.check_freezes(token, payer, payee, delegate)?;
+                let delegates = [movement.delegate, movement.caller];
+                let delegates = delegates.map(|it| it.filter(|_| rules.delegate.applies()));
+                self.check_freezes(token, payer, payee, delegates)?;
             }
             let payee = movement.payee_under(rules.allow_list).filter(|_| policy.allow_list);
             if payee.is_some_and(|payee| !self.terms(payee.home, token).approved) {
@@ -62,7 +65,7 @@ impl Transaction<'_> {
         token: TokenId,
         payer: Option<WalletId>,
         payee: Option<WalletId>,
-        delegate: Option<UserId>,
+        [delegate, caller]: [Option<Delegate>; 2],
     ) -> OperationResult {
         if !self.may_have_rows(Table::Freezes) {
             return Ok(());
@@ -78,35 +81,23 @@ impl Transaction<'_> {
         let targets = |wallet| {
             [FreezeTarget::Wallet(wallet), FreezeTarget::User(self.owner_of_actor(wallet))]
         };
-        let mut senders =
-            payer.into_iter().flat_map(targets).chain(delegate.map(FreezeTarget::User));
-        if senders.any(stops_outgoing) {
+        if payer.into_iter().flat_map(targets).any(stops_outgoing) {
             return Err(ResultCode::SourceFrozen);
         }
         if payee.into_iter().flat_map(targets).any(stops_incoming) {
             return Err(ResultCode::TargetFrozen);
         }
-        Ok(())
-    }
-
-    /// Checks that the payee's balance, its held funds and `expected` fit the limit of its class.
-    pub(super) fn check_balance_limit(
-        &self,
-        payee: Actor,
-        token: TokenId,
-        expected: Amount,
-    ) -> OperationResult {
-        let Some(policy) = self.policy(token, self.time_ms()) else { return Ok(()) };
-        let limit = policy.limits(self.terms(payee.home, token).class).max_balance;
-        let (balance, extra) = self.current_state(payee.wallet, token);
-        let total = balance.checked_add(extra.reserved).and_then(|sum| sum.checked_add(expected));
-        if limit.is_some_and(|limit| total.is_none_or(|total| total > limit)) {
-            return Err(ResultCode::BalanceLimit);
+        let is_frozen = |Delegate { user, wallet }| {
+            stops_outgoing(FreezeTarget::User(user))
+                || wallet.map(FreezeTarget::Wallet).is_some_and(stops_outgoing)
+        };
+        if delegate.is_some_and(is_frozen) {
+            return Err(ResultCode::DelegateFrozen);
         }
-        Ok(())
+        if caller.is_some_and(is_frozen) { Err(ResultCode::CallerFrozen) } else { Ok(()) }
     }
 
-    fn owner_of_actor(&self, wallet: WalletId) -> UserId {
+    pub(super) fn owner_of_actor(&self, wallet: WalletId) -> UserId {
         let cached = self.writes.resolved_wallets.get(&wallet).map(|resolved| resolved.owner);
         guaranteed(cached.or_else(|| self.owner_of(wallet)), "the wallets of a movement exist")
     }

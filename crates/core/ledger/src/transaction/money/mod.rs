@@ -11,6 +11,7 @@
 
 pub(super) mod balance;
 mod checks;
+pub(super) mod limits;
 pub(crate) mod reason;
 
 use crate::transaction::money::reason::{MoveReason, Rule};
@@ -29,6 +30,14 @@ pub(crate) struct FeeCharge {
     pub receiver: Option<WalletId>,
 }
 
+/// Someone who moves another's money.
+#[derive(Clone, Copy)]
+pub(crate) struct Delegate {
+    pub user: UserId,
+    /// The wallet in whose name it acts, such as that of a spender's address.
+    pub wallet: Option<WalletId>,
+}
+
 /// A request to move money.
 pub(crate) struct Movement {
     pub reason: MoveReason,
@@ -37,7 +46,9 @@ pub(crate) struct Movement {
     /// For a hold, the wallet that is to be paid later. It counts as the payee.
     pub beneficiary: Option<WalletId>,
     /// The agent or spender who moves the payer's money.
-    pub delegate: Option<UserId>,
+    pub delegate: Option<Delegate>,
+    /// For a contract's payment, the sender of the transaction's call.
+    pub caller: Option<Delegate>,
     /// The home wallets of the payer and the payee, if one of them is a zone wallet. A zone wallet
     /// has no terms, so the approval and the limits of its home wallet apply.
     pub homes: Option<(WalletId, WalletId)>,
@@ -64,6 +75,7 @@ impl Movement {
             posting,
             beneficiary: None,
             delegate: None,
+            caller: None,
             homes: None,
             fee_max: None,
             held_fee: FeeCharge::default(),
@@ -102,7 +114,7 @@ impl Transaction<'_> {
         let terms = terms.map(|(policy, payer)| self.terms_under(policy, payer.wallet, token));
 
         if let Some(payer) = movement.payer_under(rules.payment_limits).filter(|_| is_limited) {
-            self.count_payment(payer.home, token, amount)?;
+            self.count_payment(payer.home, &movement.posting)?;
         }
         let fee = self.fee_of(&movement, rules.fee, tariff)?;
         let total = amount.checked_add(fee.amount).ok_or(ResultCode::InsufficientFunds)?;
@@ -111,7 +123,7 @@ impl Transaction<'_> {
         self.debit(from, token, total, terms.unwrap_or_default())?;
         self.credit(to, token, amount, rules.payee_open)?;
         if let Some(payee) = movement.payee_under(rules.balance_limit).filter(|_| is_limited) {
-            self.check_balance_limit(payee, token, movement.expected)?;
+            self.check_balance_limit(payee, &movement.posting, movement.expected)?;
         }
         self.book_supply(&movement.posting)?;
 

@@ -46,8 +46,9 @@ pub(super) struct Rules {
     pub payer_freeze: Rule,
     /// No freeze of the token, the payee or its owner stops incoming money.
     pub payee_freeze: Rule,
-    /// The agent or spender who moves the payer's money is not frozen.
-    pub delegate_freeze: Rule,
+    /// The agent or spender who moves the payer's money is neither frozen nor suspended, and the
+    /// sender of a contract call is not frozen.
+    pub delegate: Rule,
     /// The payee is on the token's allow list.
     pub allow_list: Rule,
     /// The payer owes no claim.
@@ -89,19 +90,19 @@ reasons! {
     /// Transfer
     Transfer:          Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Payment of a bundle
-    Bundle:            No   Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
+    Bundle:            Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Scheduled payment, also when it is settled from the queue
     Schedule:          Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Payment by a contract, or under an allowance
-    Contract:          Yes  Yes  Yes  Yes  Yes  No   Yes  Yes  Yes  Yes  Yes  Yes;
+    Contract:          Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes;
     /// Refund
     Refund:            Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Yes  Yes;
     /// Interest
     Interest:          Sign Yes  No   Yes  Yes  Na   No   Yes  No   No   Yes  No;
     /// Hold
-    Hold:              Sign Yes  Yes  Yes  Yes  No   Yes  Yes  Yes  Yes  Yes  No;
+    Hold:              Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  No;
     /// Capture of a hold
-    Capture:           Held Held Yes  Yes  Yes  No   Yes  Held Held Held Held Yes;
+    Capture:           Held Held Yes  Yes  Yes  Yes  Yes  Held Held Held Held Yes;
     /// Release of a hold, or of what an order holds
     Release:           No   Na   Na   No   No   No   No   No   No   No   Na   Na;
     /// Issuance
@@ -109,9 +110,11 @@ reasons! {
     /// Redemption
     Redeem:            Sign Yes  Na   Yes  Na   Na   Na   Yes  No   No   Yes  Na;
     /// Redemption that completes an approved proposal
-    ApprovedRedeem:    No   Yes  Na   Yes  Na   Na   Na   Yes  No   No   Yes  Na;
-    /// Reversal, or settlement of its claim
+    ApprovedRedeem:    Yes  Yes  Na   Yes  Na   Na   Na   Yes  No   No   Yes  Na;
+    /// Reversal, whole or partial, or settlement of its claim
     Reversal:          No   No   Open No   No   Na   No   No   No   No   No   No;
+    /// Seizure
+    Seizure:           No   No   Yes  No   No   Na   Yes  No   No   No   No   No;
     /// Payment into a netting
     IntoNetting:       Sign Yes  Na   Yes  No   Na   Na   Yes  No   No   Yes  Na;
     /// Payment out of a netting
@@ -127,13 +130,13 @@ reasons! {
     /// Recall from a zone wallet
     ZoneRecall:        Sign Na   Open Yes  Yes  Na   No   Yes  No   No   Na   Yes;
     /// Settlement of an order in the financial zone
-    OrderSettlement:   Yes  Yes  Yes  Both Both No   Yes  Both Yes  Yes  Na   Yes;
+    OrderSettlement:   Yes  Yes  Yes  Both Both Yes  Yes  Both Yes  Yes  Na   Yes;
     /// Hold of an order's goods in a business zone
     GoodsHold:         Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Delivery of an order's goods
     GoodsDelivery:     Held Held Open Held Held Na   Held Held Held Held Held Held;
     /// Hold of an order's mirror money
-    MirrorHold:        Sign Na   No   Na   Na   Na   Na   Na   Na   Na   Na   Na;
+    MirrorHold:        Yes  Na   No   Na   Na   Yes  Na   Na   Na   Na   Na   Na;
     /// Mirror money that follows a sync or a settled order
     MirrorUpdate:      No   Na   Open Na   Na   Na   Na   Na   Na   Na   Na   Na;
 }
@@ -147,7 +150,7 @@ impl MoveReason {
             payee_open: row[2],
             payer_freeze: row[3],
             payee_freeze: row[4],
-            delegate_freeze: row[5],
+            delegate: row[5],
             allow_list: row[6],
             claims: row[7],
             payment_limits: row[8],

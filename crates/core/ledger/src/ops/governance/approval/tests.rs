@@ -172,7 +172,7 @@ fn several_issuers_agree_to_issue_and_redeem() {
     // An approval by a former holder does not count.
     let proposed = action_of(&bench.order(&["bob"], issue)).id;
     let grant = bench.grant(Role::Issuer, &["cid", "dee"], 2);
-    bench.order(&["bank"], AdminAction::SetRole { token, grant });
+    bench.order(&["bank", "dee"], AdminAction::SetRole { token, grant });
     let still = action_of(&bench.run(&["cid"], approve(proposed)));
     assert_eq!((still.status, still.approved_by.len()), (ActionStatus::Proposed, 2));
     assert_eq!(action_of(&bench.run(&["dee"], approve(proposed))).status, ActionStatus::Done);

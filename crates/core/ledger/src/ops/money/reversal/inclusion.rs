@@ -92,7 +92,7 @@ pub(crate) struct ProvenEffects {
     /// a claim in the same transaction.
     pub is_reversal: bool,
     /// Whether it settled several orders in this token. A relayer batches those of strangers, and
-    /// the rows do not tell their effects apart.
+    /// the rows do not tell their effects apart, so only a partial reversal can undo one.
     pub is_order_batch: bool,
     /// Whether it moved money over a bridge, whose other side cannot be undone.
     pub crosses_bridge: bool,

@@ -9,9 +9,15 @@
 //! token's clawback policy decides: fail, create a claim, or follow the money along a trail of
 //! payments.
 //!
-//! What a receiver has already refunded is not taken from it again.
+//! A partial reversal names an amount and the wallets that it passed through instead, and leaves
+//! the rest of each transaction standing.
+//!
+//! # Invariant
+//! No money goes back twice: a reversal leaves out what refunds and earlier reversals have
+//! returned.
 
 use crate::ops::money::claim::{Debt, create_claims};
+use crate::ops::money::hold::{recoverable_funds, release_to_cover};
 use crate::ops::money::refund::{cancel_refund, refunds_of_transaction};
 use crate::ops::money::reversal::inclusion::{Change, ProvenEffects};
 use crate::state::table::Row as _;
@@ -22,8 +28,8 @@ use kanjo_types::journal::{Account, Item, Posting, PostingKind};
 use kanjo_types::money::ReversalEvidence;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ClawbackPolicy, ReversalRule};
+use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{Links, ReversalKind, ReversalMove, ReversalRecord};
-use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{ActionId, Amount, Hash, SignedAmount, TokenId, TransactionId, WalletId};
 use std::collections::BTreeMap;
 
@@ -44,36 +50,91 @@ pub(crate) fn reverse(
 ) -> OperationResult {
     let policy = tx.policy(token, tx.time_ms());
     let rule = policy.and_then(|policy| policy.reversal).ok_or(ResultCode::PolicyForbids)?;
-    let (mut originals, mut trail) = verify_proofs(tx, token, (originals, trail), evidence)?;
+    let mut proven = verify_proofs(tx, token, originals.iter().chain(trail), evidence)?;
+    let mut trail = proven.split_off(originals.len());
+    let mut originals = proven;
+    if !originals.is_sorted_by(|newer, older| newer.at > older.at) || !is_oldest_first(&trail) {
+        return Err(ResultCode::BadEvidence);
+    }
     // A refund is newer than its payment, so if both are reversed, it is cancelled first.
     for original in &mut originals {
-        deduct_refunds(tx, token, original)?;
+        deduct_returned(tx, token, original)?;
         check_original(tx, token, rule, original)?;
         for (payment, amount) in &original.refunds {
             cancel_refund(tx, *payment, *amount)?;
         }
     }
     for followed in &mut trail {
-        deduct_refunds(tx, token, followed)?;
+        deduct_returned(tx, token, followed)?;
         check_reversible(tx, token, followed)?;
+        if followed.is_order_batch {
+            return Err(ResultCode::NotReversible);
+        }
     }
     let mut net = net_of(&originals)?;
     let followed = follow(tx, token, &mut net, &originals, &trail)?;
     for original in &originals {
         let moves = original.changes.iter().map(undone).collect();
-        stage_reversal(tx, action, token, original, ReversalKind::Reversed, moves);
+        stage_reversal(tx, action, token, original, ReversalKind::Reversed, moves)?;
     }
     for (payment, moves) in trail.iter().zip(followed) {
-        stage_reversal(tx, action, token, payment, ReversalKind::Followed, moves);
+        stage_reversal(tx, action, token, payment, ReversalKind::Followed, moves)?;
     }
     let payers = net.values().filter(|delta| delta.loss() > 0).count();
     let has_one_payer = originals.len() == 1 && trail.is_empty() && payers == 1;
     claw_back(tx, action, token, rule.clawback, &net, has_one_payer)
 }
 
-/// Reduces a transaction's effects by the refunds of its payments, and drops the wallets on
-/// which it then has none.
-fn deduct_refunds(
+/// Reverses `amount` of each of `transactions` (oldest first), in which it passed from one of
+/// `wallets` to the next. Only the first and the last wallet's balances change.
+pub(crate) fn reverse_part(
+    tx: &mut Transaction<'_>,
+    action: ActionId,
+    (token, amount): (TokenId, Amount),
+    (transactions, wallets): (&[TransactionId], &[WalletId]),
+    evidence: &[ReversalEvidence],
+) -> OperationResult {
+    let policy = tx.policy(token, tx.time_ms());
+    let rule = policy.and_then(|policy| policy.reversal).ok_or(ResultCode::PolicyForbids)?;
+    let proven = verify_proofs(tx, token, transactions.iter(), evidence)?;
+    if !is_oldest_first(&proven) {
+        return Err(ResultCode::BadEvidence);
+    }
+    let mut net = NetPositions::new();
+    for (mut payment, [payer, payee]) in proven.into_iter().zip(wallets.array_windows()) {
+        deduct_returned(tx, token, &mut payment)?;
+        check_window(tx, rule, &payment)?;
+        check_reversible(tx, token, &payment)?;
+        let change_of = |wallet| payment.changes.iter().find(|change| change.wallet == wallet);
+        let paid = change_of(*payer).filter(|change| change.delta.loss() >= amount.0);
+        let received = change_of(*payee).filter(|change| change.delta.gain() >= amount.0);
+        let (paid, received) = paid.zip(received).ok_or(ResultCode::ReversalExceedsPayment)?;
+        let gain = SignedAmount::from(amount);
+        let part = [Change { delta: gain.negated(), ..*paid }, Change { delta: gain, ..*received }];
+        part.iter().try_for_each(|change| add_to(&mut net, change.wallet, change.delta))?;
+        let moves = part.iter().map(undone).collect();
+        stage_reversal(tx, action, token, &payment, ReversalKind::Partial, moves)?;
+    }
+    claw_back(tx, action, token, rule.clawback, &net, transactions.len() == 1)
+}
+
+fn add_to(net: &mut NetPositions, wallet: WalletId, change: SignedAmount) -> OperationResult {
+    let sum = net.entry(wallet).or_default();
+    *sum = sum.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
+    Ok(())
+}
+
+fn earlier_reversal<'t>(
+    tx: &'t Transaction<'_>,
+    token: TokenId,
+    transaction: &ProvenEffects,
+) -> Option<&'t ReversalRecord> {
+    tx.get(RowKey::reversal(transaction.id, token))
+}
+
+/// Reduces a transaction's effects by the refunds of its payments and by its earlier reversals, and
+/// drops the wallets on which it then has none.
+fn deduct_returned(
     tx: &Transaction<'_>,
     token: TokenId,
     transaction: &mut ProvenEffects,
@@ -81,10 +142,11 @@ fn deduct_refunds(
     let mut returned = NetPositions::new();
     for refund in refunds_of_transaction(tx, transaction.id, token)? {
         let amount = SignedAmount::from(refund.refunded);
-        for (wallet, change) in [(refund.payer, amount), (refund.payee, amount.negated())] {
-            let sum = returned.entry(wallet).or_default();
-            *sum = sum.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
-        }
+        add_to(&mut returned, refund.payer, amount)?;
+        add_to(&mut returned, refund.payee, amount.negated())?;
+    }
+    for it in earlier_reversal(tx, token, transaction).into_iter().flat_map(|it| &it.moves) {
+        add_to(&mut returned, it.wallet, SignedAmount::between(it.taken.0, it.given.0))?;
     }
     for Change { wallet, delta, .. } in &mut transaction.changes {
         let returned = returned.get(wallet).copied().unwrap_or_default();
@@ -94,40 +156,49 @@ fn deduct_refunds(
     Ok(())
 }
 
+fn check_window(
+    tx: &Transaction<'_>,
+    rule: ReversalRule,
+    original: &ProvenEffects,
+) -> OperationResult {
+    let is_late = original.time_ms.saturating_add(rule.window_ms) < tx.time_ms();
+    if is_late { Err(ResultCode::ReversalTooLate) } else { Ok(()) }
+}
+
 fn check_original(
     tx: &Transaction<'_>,
     token: TokenId,
     rule: ReversalRule,
     original: &ProvenEffects,
 ) -> OperationResult {
-    if original.time_ms.saturating_add(rule.window_ms) < tx.time_ms() {
-        return Err(ResultCode::ReversalTooLate);
-    }
+    check_window(tx, rule, original)?;
     check_reversible(tx, token, original)?;
     // The changes sum to zero, unless the transaction issued or redeemed.
     let sum = original
         .changes
         .iter()
         .try_fold(SignedAmount::default(), |sum, change| sum.checked_add(change.delta));
-    if original.changes.is_empty() || sum.is_none_or(|sum| !sum.is_zero()) {
+    let is_balanced = sum.is_some_and(|sum| sum.is_zero());
+    if original.changes.is_empty() || !is_balanced || original.is_order_batch {
         return Err(ResultCode::NotReversible);
     }
     Ok(())
 }
 
-/// Checks that the transaction succeeded, has not been reversed or followed before, and is
-/// not a reversal, a batch of orders or a transfer over a bridge.
+/// Checks that the transaction succeeded, that earlier reversals have left some of it, and that it
+/// is not a reversal or a transfer over a bridge.
 fn check_reversible(
     tx: &Transaction<'_>,
     token: TokenId,
     transaction: &ProvenEffects,
 ) -> OperationResult {
-    let key = RowKey::reversal(transaction.id, token);
-    if tx.auxiliary_record(Table::Reversals, key).is_some() {
+    let is_undone = |earlier: &ReversalRecord| {
+        earlier.kind == ReversalKind::Reversed || transaction.changes.is_empty()
+    };
+    if earlier_reversal(tx, token, transaction).is_some_and(is_undone) {
         return Err(ResultCode::AlreadyReversed);
     }
-    let is_permanent = transaction.is_order_batch || transaction.crosses_bridge;
-    if !transaction.result.is_ok() || transaction.is_reversal || is_permanent {
+    if !transaction.result.is_ok() || transaction.is_reversal || transaction.crosses_bridge {
         return Err(ResultCode::NotReversible);
     }
     Ok(())
@@ -182,10 +253,10 @@ fn follow_payment(
     // The receivers fill up in order. Skipping the full ones keeps this linear.
     let mut first_open = 0;
     for payer in payment.changes.iter().filter(|change| change.delta.loss() > 0) {
-        let (balance, _) = tx.current_state(payer.wallet, token);
+        let kept = recoverable_funds(tx, payer.wallet, token);
         let owed = net.get(&payer.wallet).copied().unwrap_or_default().gain();
         let got = held.get(&payer.wallet).copied().unwrap_or_default();
-        let passable = owed.saturating_sub(balance.0).min(payer.delta.loss()).min(got);
+        let passable = owed.saturating_sub(kept.0).min(payer.delta.loss()).min(got);
         let mut left = passable;
         while left > 0
             && let Some((receiver, passed)) = receivers.get_mut(first_open)
@@ -220,8 +291,17 @@ fn stage_reversal(
     token: TokenId,
     transaction: &ProvenEffects,
     kind: ReversalKind,
-    moves: Vec<ReversalMove>,
-) {
+    mut moves: Vec<ReversalMove>,
+) -> OperationResult {
+    if let Some(earlier) = earlier_reversal(tx, token, transaction) {
+        let mut sums: BTreeMap<_, _> = earlier.moves.iter().map(|it| (it.wallet, *it)).collect();
+        for it in &mut moves {
+            let Some(sum) = sums.remove(&it.wallet) else { continue };
+            it.taken = it.taken.checked_add(sum.taken).ok_or(ResultCode::BalanceOverflow)?;
+            it.given = it.given.checked_add(sum.given).ok_or(ResultCode::BalanceOverflow)?;
+        }
+        moves.extend(sums.into_values());
+    }
     let token_record = tx.committed().token(token).map_or(Hash::ZERO, |row| row.hash());
     tx.put(ReversalRecord {
         original: transaction.id,
@@ -233,6 +313,7 @@ fn stage_reversal(
         action,
         moves,
     });
+    Ok(())
 }
 
 /// Claws the money back and returns it, creating claims for any shortfall if the policy allows.
@@ -277,6 +358,7 @@ fn claw_back(
 }
 
 /// Returns what can be taken from the wallets that must return money, and their shortfalls.
+/// Releases their holds as far as that takes.
 fn collect(
     tx: &mut Transaction<'_>,
     token: TokenId,
@@ -286,7 +368,7 @@ fn collect(
     let (mut taken, mut shortfalls) = (WalletAmounts::new(), WalletAmounts::new());
     for (wallet, delta) in net.iter().filter(|(_, delta)| delta.gain() > 0) {
         tx.touch_state(*wallet, token);
-        let available = tx.current_state(*wallet, token).0.0.min(delta.gain());
+        let available = release_to_cover(tx, *wallet, token, Amount(delta.gain()))?.0;
         taken.push((*wallet, available));
         if available < delta.gain() {
             if clawback != ClawbackPolicy::Claim {
@@ -298,38 +380,29 @@ fn collect(
     Ok((taken, shortfalls))
 }
 
-/// Verifies all reversal proofs and their order: the originals strictly newest first, the trail
-/// strictly oldest first.
-fn verify_proofs(
+/// Verifies the reversal proofs of `transactions`, which must have one each.
+fn verify_proofs<'a>(
     tx: &Transaction<'_>,
     token: TokenId,
-    (originals, trail): (&[TransactionId], &[TransactionId]),
+    transactions: impl Iterator<Item = &'a TransactionId> + Clone,
     evidence: &[ReversalEvidence],
-) -> Result<(Vec<ProvenEffects>, Vec<ProvenEffects>), ResultCode> {
-    if originals.len() + trail.len() != evidence.len() {
+) -> Result<Vec<ProvenEffects>, ResultCode> {
+    if transactions.clone().count() != evidence.len() {
         return Err(ResultCode::BadEvidence);
     }
-    let proven: Option<Vec<ProvenEffects>> = originals
-        .iter()
-        .chain(trail)
-        .zip(evidence)
-        .map(|(id, evidence)| inclusion::check(evidence, *id, token, tx.headers()))
-        .collect();
-    let mut originals_proven = proven.ok_or(ResultCode::BadEvidence)?;
-    let trail_proven = originals_proven.split_off(originals.len());
-    if !originals_proven.is_sorted_by(|newer, older| newer.at > older.at)
-        || !trail_proven.is_sorted_by(|older, newer| older.at < newer.at)
-    {
-        return Err(ResultCode::BadEvidence);
-    }
-    Ok((originals_proven, trail_proven))
+    let check =
+        |(id, evidence): (&TransactionId, _)| inclusion::check(evidence, *id, token, tx.headers());
+    transactions.zip(evidence).map(check).collect::<Option<_>>().ok_or(ResultCode::BadEvidence)
+}
+
+fn is_oldest_first(transactions: &[ProvenEffects]) -> bool {
+    transactions.is_sorted_by(|older, newer| older.at < newer.at)
 }
 
 fn net_of(originals: &[ProvenEffects]) -> Result<NetPositions, ResultCode> {
     let mut net = NetPositions::new();
     for change in originals.iter().flat_map(|original| &original.changes) {
-        let sum = net.entry(change.wallet).or_default();
-        *sum = sum.checked_add(change.delta).ok_or(ResultCode::BalanceOverflow)?;
+        add_to(&mut net, change.wallet, change.delta)?;
     }
     Ok(net)
 }
@@ -345,8 +418,7 @@ fn transfer_obligation(
     for (wallet, change) in
         [(from, SignedAmount::between(part, 0)), (to, SignedAmount::between(0, part))]
     {
-        let sum = net.entry(wallet).or_default();
-        *sum = sum.checked_add(change).ok_or(ResultCode::BalanceOverflow)?;
+        add_to(net, wallet, change)?;
         let held = held.entry(wallet).or_default();
         *held = held.saturating_sub(change.loss()).saturating_add(change.gain());
     }
