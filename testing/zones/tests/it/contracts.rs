@@ -7,12 +7,13 @@ use kanjo_evm::facade::IKanjoToken;
 use kanjo_evm::{from_alloy, to_alloy};
 use kanjo_types::contract::{ContractOperation, EvmCall};
 use kanjo_types::money::{Direction, FreezeTarget};
-use kanjo_types::{Address, ResultCode, WalletId};
+use kanjo_types::{Address, Operation, ResultCode, WalletId};
 use kanjo_zone_sim::fixtures::GOVERNOR;
 
 const CODE: &str = include_str!("../../../../contracts/artifacts/ConditionalPayment.hex");
 
 sol! {
+    function orderFrom(address from, address to, uint256 amount, uint256 maxFee, string memo);
     function confirm();
     function finish();
     function owner() returns (address);
@@ -84,4 +85,18 @@ fn deposit_money_does_not_move_without_the_bank() {
     let (to, value) = (to_alloy(Address::of_wallet(wallet(&zones, "bob"))), U256::ONE);
     let (result, _) = call(&mut zones, "ann", token, IKanjoToken::transferCall { to, value });
     assert_eq!((result, zones.balances("bob", YEN)), (ResultCode::Reverted, [FUNDS, 0, 0]));
+}
+
+#[test]
+fn a_revocation_in_the_financial_zone_ends_the_allowances_of_the_mirror() {
+    let (mut zones, token) = (Economy::charged(), Address::of_token(mirror_of(YEN)));
+    let [from, spender] = ["ann", "bob"].map(|it| to_alloy(Address::of_wallet(wallet(&zones, it))));
+    call(&mut zones, "ann", token, IKanjoToken::approveCall { spender, value: U256::MAX });
+    let (amount, memo) = (U256::from(10), String::new());
+    let order = orderFromCall { from, to: spender, amount, maxFee: amount, memo };
+    assert_eq!(call(&mut zones, "bob", token, order.clone()).0, ResultCode::Ok);
+    assert_eq!(zones.settle(), ResultCode::Ok);
+    zones.ok(Financial, &["ann"], Operation::RevokeAuthority { user: zones.fz.user("ann") });
+    zones.sync();
+    assert_eq!(call(&mut zones, "bob", token, order).0, ResultCode::Reverted);
 }

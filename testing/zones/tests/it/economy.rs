@@ -148,7 +148,27 @@ fn inclusion_of(chain: &Chain, original: &Entry) -> ReversalEvidence {
 /// Returns the operation that reverses a recorded transaction in `token`.
 pub fn reversal(chain: &Chain, token: TokenId, original: &Entry) -> Operation {
     let originals = vec![original.record.id];
-    let action = AdminAction::Reverse { token, originals, trail: Vec::new() };
+    with_evidence(chain, AdminAction::Reverse { token, originals, trail: Vec::new() }, original)
+}
+
+/// Returns the operation that reverses `amount` of one posting of a recorded transaction.
+pub fn partial_reversal(
+    chain: &Chain,
+    original: &Entry,
+    posting: usize,
+    amount: u128,
+) -> Operation {
+    let posting = &original.postings().unwrap()[posting];
+    let wallets = [posting.from, posting.to].map(|account| account.wallet().unwrap()).to_vec();
+    let (token, transactions, amount) = (posting.token, vec![original.record.id], Amount(amount));
+    with_evidence(
+        chain,
+        AdminAction::ReversePart { token, transactions, wallets, amount },
+        original,
+    )
+}
+
+fn with_evidence(chain: &Chain, action: AdminAction, original: &Entry) -> Operation {
     let request = Box::new(ActionRequest { action, reason: reason(), expires_ms: 0 });
     Operation::Action { request, evidence: vec![inclusion_of(chain, original)] }
 }

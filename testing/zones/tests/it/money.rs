@@ -2,8 +2,8 @@
 
 use crate::economy::{
     Business, Economy, FUNDS, Financial, GOODS, MAKER, PLAIN, YEN, action, create_token, freeze,
-    interest, keys_of, leg, mirror_of, policy, reason, refund, reversal, rows, state, terms,
-    transfer, zone,
+    interest, keys_of, leg, mirror_of, partial_reversal, policy, reason, refund, reversal, rows,
+    state, terms, transfer, zone,
 };
 use kanjo_ledger::{BlockContext, prepare_value, verify};
 use kanjo_types::ResultCode::{self, *};
@@ -452,7 +452,7 @@ fn recalls_and_syncs_reopen_closed_wallets() {
 }
 
 #[test]
-fn a_batch_of_orders_is_not_reversed() {
+fn a_batch_of_orders_is_reversed_only_in_part() {
     let mut zones = Economy::charged();
     zones.ok(Business, &["ann"], zones.purchase(100, Vec::new()));
     zones.ok(Business, &["ann"], zones.purchase(200, Vec::new()));
@@ -460,4 +460,10 @@ fn a_batch_of_orders_is_not_reversed() {
     let reversal = reversal(&zones.fz, YEN, &batch);
     assert_eq!(zones.code(Financial, &[GOVERNOR], reversal), NotReversible);
     assert_eq!(zones.balances("bob", YEN)[1], 300);
+    for (amount, code) in [(301, ReversalExceedsPayment), (200, Ok), (101, ReversalExceedsPayment)]
+    {
+        let part = partial_reversal(&zones.fz, &batch, 0, amount);
+        assert_eq!(zones.code(Financial, &[GOVERNOR], part), code);
+    }
+    assert_eq!(zones.balances("bob", YEN)[1], 100);
 }

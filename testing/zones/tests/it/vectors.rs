@@ -33,9 +33,18 @@ pub fn packets() -> [(ZonePayload, Packet, Acknowledgement); 3] {
         amount: Amount(1_250),
         max_fee: Amount(3),
         reference: "請求書 17".to_owned(),
+        spender: Some(UserId([0x03; 16])),
     });
     let totals = ZoneTotals { put_in: Amount(5_000), taken_out: Amount(250) };
-    let sync = SyncPayload { owner: OWNER, access, suspended: false, token, decimals: 2, totals };
+    let sync = SyncPayload {
+        owner: OWNER,
+        access,
+        suspended: false,
+        token,
+        decimals: 2,
+        totals,
+        revocations: 1,
+    };
     let settled = codec::to_bytes(&OrderSettlement { fee: Amount(2) });
     [
         (ZonePayload::Sync(sync), (FINANCIAL, BUSINESS), 1, Ok(SYNC_ACKNOWLEDGEMENT.to_vec())),

@@ -17,6 +17,7 @@ mod random;
 mod retirement;
 mod rules;
 mod scenarios;
+mod side_channels;
 mod sub_chains;
 mod tables;
 mod work;

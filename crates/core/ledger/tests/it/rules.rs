@@ -57,7 +57,8 @@ fn play_without_failures(run: &Run) {
         assert!(ledger.run_timers(executed.context) == executed.due);
         for (verified, before) in &executed.items {
             let Ok(entry) = before else { continue };
-            if entry.result.is_ok() {
+            // A failed contract call leaves its receipt.
+            if entry.result.is_ok() || !entry.rows.is_empty() {
                 let again = ledger.execute(executed.context, entry.record.position, verified);
                 assert_eq!(again.as_ref().ok(), Some(entry));
             }
@@ -104,6 +105,7 @@ struct Coverage {
     due: usize,
     recorded: usize,
     loss_checks: usize,
+    taken_from_frozen: usize,
 }
 
 impl Coverage {
@@ -123,6 +125,7 @@ impl Coverage {
                 *self.retired.entry(row.record.table_and_key().unwrap().0).or_default() += 1;
             }
         }
+        self.taken_from_frozen += run.chain.freezes.taken;
         self.postings.extend(&run.chain.books.kinds);
         self.due += run.executed.iter().map(|executed| executed.due.len()).sum::<usize>();
     }
@@ -159,8 +162,9 @@ fn random_histories_keep_all_invariants() {
     );
     println!("{:?}\n{:?}\nretired: {:?}", coverage.done, coverage.codes, coverage.retired);
     result.unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(coverage.done.len(), 37, "every kind of operation succeeded: {:?}", coverage.done);
+    assert_eq!(coverage.done.len(), 44, "every kind of operation succeeded: {:?}", coverage.done);
     assert!(coverage.postings.len() >= 13, "most rules moved money: {:?}", coverage.postings);
+    assert!(["pay_in", "bridge", "seizure"].iter().all(|kind| coverage.postings.contains(kind)));
     assert!(coverage.codes.len() > 40, "many ways to fail: {:?}", coverage.codes);
     assert!(coverage.loss_checks > 1_000, "enough entries were checked for losses");
     assert!(
@@ -168,5 +172,6 @@ fn random_histories_keep_all_invariants() {
         "most tables of items retired rows: {:?}",
         coverage.retired
     );
+    assert!(coverage.taken_from_frozen > 0, "the issuer took money from frozen wallets");
     assert!(coverage.due as u64 > cases, "enough timers fired");
 }

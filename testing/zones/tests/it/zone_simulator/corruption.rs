@@ -64,6 +64,7 @@ impl World {
                 token,
                 decimals: u8::from(self.rng.u8(..8) == 0),
                 totals: ZoneTotals { put_in: self.any_amount(), taken_out: self.any_amount() },
+                revocations: self.rng.u64(..2),
             });
         }
         let payees = [
@@ -81,6 +82,7 @@ impl World {
             amount: self.any_amount(),
             max_fee: self.any_amount(),
             reference: String::new(),
+            spender: self.rng.bool().then(|| self.any_user()),
         })
     }
 

@@ -9,6 +9,7 @@
 
 pub mod checkpoints;
 pub mod cluster;
+mod freezes;
 mod journal;
 pub mod rules;
 pub mod split;
@@ -170,6 +171,7 @@ pub struct Chain {
     /// The interval, in blocks, of the expensive comparison of the trees and the redone ledger.
     pub compared_every: u64,
     pub books: journal::Books,
+    pub freezes: freezes::Freezes,
     /// Overdrafts by wallet-state key.
     overdrafts: BTreeMap<RowKey, u128>,
     credits: BTreeMap<RowKey, u128>,
@@ -199,6 +201,7 @@ impl Chain {
             work: 0,
             compared_every: 1,
             books: journal::Books::default(),
+            freezes: freezes::Freezes::default(),
             overdrafts: BTreeMap::new(),
             credits: BTreeMap::new(),
             latest: BTreeMap::new(),
@@ -207,6 +210,7 @@ impl Chain {
         let link = chain.chain().0;
         chain.check_rows(&block.genesis_rows, link, Location::default());
         chain.books.check(&block);
+        chain.freezes.note(&block.genesis_rows);
         chain.blocks.push(block);
         chain.check_state();
         chain
@@ -371,6 +375,7 @@ impl Chain {
     fn check_block(&mut self, block: &Block) -> BTreeSet<(Table, u16)> {
         for (position, entry) in (0u32..).zip(&block.entries) {
             self.check_entry(entry, Location { height: block.header.height, position });
+            self.freezes.check(entry);
         }
         self.books.check(block);
         let tokens: Vec<SupplyChange> = block.header.supply.clone();

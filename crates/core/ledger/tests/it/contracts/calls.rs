@@ -61,6 +61,51 @@ fn an_allowance_covers_the_fee_and_ends_with_a_suspension() {
     state.line("balances: alice 988 JPY, bob 10 JPY");
 }
 
+/// Lets `spender` take Alice's money through the facade.
+fn approve(state: &mut ScenarioState, spender: Address) {
+    let approval = IKanjoToken::approveCall { spender: to_alloy(spender), value: U256::from(100) };
+    assert_eq!(outcome(&state.call("alice", FACADE, approval.abi_encode())), "ok");
+}
+
+/// Has Bob call `contract` to move 1 from Alice to the bank, and returns the outcome.
+fn spend(state: &mut ScenarioState, contract: Address) -> String {
+    let [from, to] = ["alice", "bank"].map(|name| to_alloy(state.address(name)));
+    let input = IKanjoToken::transferFromCall { from, to, value: U256::ONE }.abi_encode();
+    outcome(&state.call("bob", contract, input))
+}
+
+#[test]
+fn a_frozen_spender_or_caller_moves_nobodys_money() {
+    let mut state = ledger(&[PLAIN]);
+    // Passes its input to the facade, and ignores the result.
+    let relay = state.deploy(&format!("365f5f375f5f365f5f73{}5af100", hex::encode(FACADE.0)));
+    let bob = state.address("bob");
+    [bob, relay].into_iter().for_each(|spender| approve(&mut state, spender));
+    for target in ["wallet", "user"] {
+        state.line(&format!("| | bank | freezes {target} bob in JPY outgoing | ok |"));
+        assert_eq!(
+            [FACADE, relay].map(|it| spend(&mut state, it)),
+            ["delegate_frozen", "caller_frozen"]
+        );
+        state.line(&format!("| | bank | unfreezes {target} bob in JPY | ok |"));
+    }
+    assert_eq!([FACADE, relay].map(|it| spend(&mut state, it)), ["ok"; 2]);
+    state.line("balances: alice 998 JPY");
+}
+
+#[test]
+fn a_revocation_ends_every_allowance() {
+    let mut state = ledger(&[PLAIN]);
+    let [alice, bob] = ["alice", "bob"].map(|name| state.address(name));
+    approve(&mut state, bob);
+    state.line("| | alice | revokes authority | ok |");
+    let query = IKanjoToken::allowanceCall { owner: to_alloy(alice), spender: to_alloy(bob) };
+    assert_eq!(last_call(&state.call("bob", FACADE, query.abi_encode())).output, [0; 32]);
+    assert_eq!(spend(&mut state, FACADE), "reverted");
+    approve(&mut state, bob);
+    assert_eq!(spend(&mut state, FACADE), "ok");
+}
+
 #[test]
 fn an_address_gets_one_wallet_under_the_registration_rules_and_nobody_signs_for_it() {
     let (mut state, address) = (ledger(&[PLAIN]), Address([9; 20]));

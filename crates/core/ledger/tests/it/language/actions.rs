@@ -63,10 +63,8 @@ impl ScenarioState {
             }
             ["approves", action, "with", "evidence"] => {
                 let record = self.action_record(action).expect("a recorded action");
-                let AdminAction::Reverse { originals, trail, .. } = record.action else {
-                    panic!("{text}")
-                };
-                let evidence = originals.iter().chain(&trail).map(|id| self.evidence(*id));
+                let reversed = record.action.reversed_transactions();
+                let evidence = reversed.iter().map(|id| self.evidence(*id));
                 Operation::ApproveAction {
                     evidence: evidence.collect(),
                     action: self.action_id(action),
@@ -101,6 +99,7 @@ impl ScenarioState {
         words: &mut Words<'_>,
     ) -> (AdminAction, Vec<ReversalEvidence>) {
         let action = match words.0[0] {
+            "reverses" if words.0.contains(&"through") => return self.partial_reversal(words),
             "reverses" => return self.reversal(words),
             "freezes" | "unfreezes" => self.freeze(words),
             "sets" => self.terms(words),
@@ -127,6 +126,12 @@ impl ScenarioState {
                 ["orders", value, symbol, "redeemed", "from", from] => AdminAction::Redeem {
                     token: self.token(symbol),
                     from: self.wallet(from),
+                    amount: amount(value),
+                },
+                ["seizes", value, symbol, "from", from, "for", to] => AdminAction::Seize {
+                    token: self.token(symbol),
+                    from: self.wallet(from),
+                    to: self.wallet(to),
                     amount: amount(value),
                 },
                 ["puts", symbol, "under", policy] => AdminAction::SetPolicy {
@@ -187,6 +192,20 @@ impl ScenarioState {
 
     pub fn evidence(&mut self, id: TransactionId) -> ReversalEvidence {
         evidence_of(self.chain(), id).expect("it was recorded")
+    }
+
+    /// Parses `reverses 5 JPY of t1 + t2 through alice + bob + carol`.
+    fn partial_reversal(&mut self, words: &mut Words<'_>) -> (AdminAction, Vec<ReversalEvidence>) {
+        let without = words.flag("without evidence");
+        let wallets = words.names("through").expect("through which wallets");
+        let transactions = words.names("of").expect("of which transactions");
+        let ["reverses", value, symbol] = words.0[..] else { panic!("{}", self.location) };
+        let transactions: Vec<_> = transactions.iter().map(|name| self.transaction(name)).collect();
+        let shown = transactions.iter().filter(|_| !without);
+        let evidence = shown.map(|id| self.evidence(*id)).collect();
+        let wallets = wallets.iter().map(|name| self.wallet(name)).collect();
+        let (token, amount) = (self.token(symbol), amount(value));
+        (AdminAction::ReversePart { token, transactions, wallets, amount }, evidence)
     }
 
     /// Parses `reverses t2 + t1 in JPY following t3`. Attaches each transaction's proof unless a

@@ -194,6 +194,7 @@ impl ScenarioState {
             Some(Record::Reversal(reversal)) => match reversal.kind {
                 ReversalKind::Reversed => "reversed",
                 ReversalKind::Followed => "followed",
+                ReversalKind::Partial => "partial",
             },
             _ => "untouched",
         };

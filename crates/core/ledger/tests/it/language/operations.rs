@@ -35,6 +35,9 @@ impl ScenarioState {
             "creates" | "opens" | "changes" => self.registration(who, text),
             "issues" | "redeems" | "pays" => self.payment(who, text),
             "reserves" | "posts" | "voids" | "expires" => self.pending(who, text),
+            "revokes" => Operation::RevokeAuthority {
+                user: self.user(Words::new(text).clause("of").unwrap_or(who)),
+            },
             "labels" | "closes" => self.account_operation(text),
             "refunds" => self.refund(who, text),
             "takes" | "proposes" | "agrees" | "declines" => self.bundle(text),

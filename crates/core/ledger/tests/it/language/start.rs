@@ -163,6 +163,8 @@ impl ScenarioState {
             match clause.split_whitespace().collect::<Vec<_>>()[..] {
                 ["plain"] => {}
                 ["freezable"] => policy.freezable = true,
+                ["seizable"] => policy.seizable = true,
+                ["limits", "per", "user"] => policy.limits_per_user = true,
                 ["allow-list"] => policy.allow_list = true,
                 ["credit"] => policy.credit = true,
                 ["floors"] => policy.floors = true,

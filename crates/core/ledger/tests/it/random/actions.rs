@@ -21,7 +21,7 @@ impl Run {
     fn holders_of(&self, scope: Scope, role: Role) -> Vec<UserId> {
         let rows = self.chain.ledger.auxiliary(Table::Authorities);
         match rows.get(&RowKey::authority(scope, role)).map(|row| &row.record) {
-            Some(Record::Authority(record)) => record.holders.clone(),
+            Some(Record::Authority(record)) if !record.holders.is_empty() => record.holders.clone(),
             _ => vec![self.user(0)],
         }
     }
@@ -61,10 +61,10 @@ impl Run {
         let Plan { from, to, pick, amount, .. } = *plan;
         // Usually pick a token whose charter permits the action.
         let token = match plan.kind {
-            Kind::Freeze if pick > 10 => TokenId(2 + 2 * u32::from(pick % 2)),
+            Kind::Freeze | Kind::Seize if pick > 10 => TokenId(2 + 2 * u32::from(pick % 2)),
             Kind::Terms if pick > 10 => TokenId([2, 3, 5][usize::from(pick % 3)]),
             Kind::SetPolicy if pick > 10 => TokenId(2 + u32::from(pick % 4)),
-            Kind::Reverse if token.0 == 1 && pick > 10 => TokenId(5),
+            Kind::Reverse | Kind::ReversePart if token.0 == 1 && pick > 10 => TokenId(5),
             _ => token,
         };
         let wallet = self.wallet(from, pick);
@@ -108,23 +108,15 @@ impl Run {
                     grant: Grant { role, holders, threshold: if pick % 4 > 0 { 2 } else { 1 } },
                 }
             }
-            Kind::Recover => {
-                let guarded: Vec<UserId> = records(&self.chain.ledger, Table::Authorities)
-                    .filter_map(|record| match record {
-                        Record::Authority(one) => Some(one.scope),
-                        _ => None,
-                    })
-                    .filter_map(|scope| match scope {
-                        Scope::User(user) => Some(user),
-                        Scope::Token(_) => None,
-                    })
-                    .collect();
-                let user = one_of(&guarded, from)?;
-                let number = self.users.iter().position(|other| *other == user)?;
-                let access = self.key_sets[number][usize::from(pick % 3)].access.clone();
-                AdminAction::Recover { user, access: Box::new(access) }
-            }
+            Kind::Recover => self.recovery(plan)?,
             Kind::Reverse => return self.reversal(plan, token),
+            Kind::ReversePart => return self.partial_reversal(plan, token),
+            Kind::Seize => AdminAction::Seize {
+                token,
+                from: wallet,
+                to: self.wallet(to, 0),
+                amount: Amount(amount),
+            },
             _ => match pick % 3 {
                 0 => AdminAction::Issue { token, to: self.wallet(to, 0), amount: Amount(amount) },
                 1 => AdminAction::Redeem { token, from: self.wallet(0, 0), amount: Amount(amount) },
@@ -134,6 +126,18 @@ impl Run {
             },
         };
         Some((action, Vec::new()))
+    }
+
+    /// Gives new keys to one of the users who have guardians.
+    fn recovery(&self, plan: &Plan) -> Option<AdminAction> {
+        let guarded = records(&self.chain.ledger, Table::Authorities).filter_map(|record| {
+            let Record::Authority(one) = record else { return None };
+            if let Scope::User(user) = one.scope { Some(user) } else { None }
+        });
+        let user = one_of(&guarded.collect::<Vec<_>>(), plan.from)?;
+        let number = self.users.iter().position(|other| *other == user)?;
+        let access = self.key_sets[number][usize::from(plan.pick % 3)].access.clone();
+        Some(AdminAction::Recover { user, access: Box::new(access) })
     }
 
     /// Lifts one of the existing freezes.
@@ -156,7 +160,9 @@ impl Run {
             0 => Policy { fee: None, ..charter },
             1 => Policy { credit: false, freezable: false, ..charter },
             2 => Policy { credit: true, freezable: true, ..charter },
-            3 => Policy { classes: Vec::new(), allow_list: false, ..charter },
+            3 => {
+                Policy { classes: Vec::new(), limits_per_user: false, allow_list: false, ..charter }
+            }
             _ => charter,
         }
     }
@@ -180,13 +186,8 @@ impl Run {
         signers.extend(one_of(&self.users, plan.from));
         let operation = match plan.kind {
             Kind::Approve => {
-                let ids = match &record.action {
-                    AdminAction::Reverse { originals, trail, .. } => {
-                        originals.iter().chain(trail).collect()
-                    }
-                    _ => Vec::new(),
-                };
-                let evidence = ids.into_iter().filter_map(|id| evidence_of(&self.chain, *id));
+                let ids = record.action.reversed_transactions();
+                let evidence = ids.into_iter().filter_map(|id| evidence_of(&self.chain, id));
                 Operation::ApproveAction { action, evidence: evidence.collect() }
             }
             Kind::Reject => Operation::RejectAction { action },
@@ -231,6 +232,19 @@ impl Run {
         let (_, wallets) = self.money_movements(token).pop()?;
         let paid = wallets.into_iter().filter(|(_, gain)| *gain > 0).map(|(wallet, _)| wallet);
         one_of(&paid.collect::<Vec<_>>(), pick / 2)
+    }
+
+    /// Reverses part of one of the latest payments.
+    fn partial_reversal(
+        &self,
+        plan: &Plan,
+        token: TokenId,
+    ) -> Option<(AdminAction, Vec<ReversalEvidence>)> {
+        let (payment, paid) = self.recent_payment(plan.pick, |paid| paid.token == token)?;
+        let (transactions, amount) = (vec![payment.transaction], Amount(plan.amount / 2));
+        let wallets = vec![paid.from.wallet()?, paid.to.wallet()?];
+        let evidence = vec![evidence_of(&self.chain, payment.transaction)?];
+        Some((AdminAction::ReversePart { token, transactions, wallets, amount }, evidence))
     }
 
     /// Reverses one to three recent transactions. If the token's policy follows the money, adds a

@@ -16,8 +16,8 @@ fn worth(state: &WalletStateRecord) -> i128 {
     held.saturating_sub(number(extra.overdraft.0))
 }
 
-/// Returns `true` for actions, bundles and claims, which debit wallets of non-signers. Their rules
-/// are checked elsewhere.
+/// Returns `true` for actions, bundles, claims and contracts, which debit wallets of non-signers.
+/// Their rules are checked elsewhere.
 fn takes_from_others(operation: &Operation) -> bool {
     matches!(
         operation,
@@ -27,6 +27,7 @@ fn takes_from_others(operation: &Operation) -> bool {
             | Operation::ApproveAction { .. }
             | Operation::FinishAction { .. }
             | Operation::SettleClaim { .. }
+            | Operation::Contract { .. }
     )
 }
 

@@ -10,6 +10,7 @@
 mod actions;
 mod loss;
 mod operations;
+mod pools;
 mod run;
 pub mod tables;
 
@@ -62,6 +63,13 @@ pub enum Kind {
     Label,
     Close,
     Refund,
+    Seize,
+    ReversePart,
+    Revoke,
+    Allow,
+    Spend,
+    Netting,
+    Bridge,
 }
 
 /// The plan of an operation. Its numbers select among the objects that exist at execution time.
@@ -105,7 +113,8 @@ fn kinds() -> impl Strategy<Value = Kind> {
         3 => Just(Kind::Propose), 6 => Just(Kind::Agree), 1 => Just(Kind::Decline),
         4 => Just(Kind::Schedule), 1 => Just(Kind::Cancel), 1 => Just(Kind::Interest),
         5 => Just(Kind::Net), 1 => Just(Kind::Limit), 1 => Just(Kind::Label),
-        1 => Just(Kind::Close), 4 => Just(Kind::Refund),
+        1 => Just(Kind::Close), 4 => Just(Kind::Refund), 3 => Just(Kind::Allow),
+        4 => Just(Kind::Spend), 5 => Just(Kind::Netting), 5 => Just(Kind::Bridge),
     ];
     let actions = prop_oneof![
         1 => Just(Kind::SetAttribute), 2 => Just(Kind::EraseAttribute),
@@ -114,6 +123,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
         2 => Just(Kind::SetRole), 7 => Just(Kind::Reverse), 2 => Just(Kind::Order),
         6 => Just(Kind::Approve), 1 => Just(Kind::Reject), 3 => Just(Kind::Finish),
         6 => Just(Kind::Settle), 1 => Just(Kind::Quota), 1 => Just(Kind::Suspension),
+        3 => Just(Kind::Seize), 3 => Just(Kind::ReversePart), 1 => Just(Kind::Revoke),
     ];
     prop_oneof![5 => money, 3 => actions]
 }

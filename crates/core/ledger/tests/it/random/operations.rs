@@ -4,7 +4,8 @@ use super::run::Run;
 use super::{Kind, Plan, SECOND_MS, USERS};
 use crate::common::payment_evidence;
 use crate::common::rules::{claims, pending_payments, records};
-use kanjo_types::journal::block_lines;
+use kanjo_types::contract::ContractOperation;
+use kanjo_types::journal::{Posting, block_lines};
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::{
     CalendarUnit, Condition, Grant, Leg, OnInsufficientFunds, Reason, Recurrence, Role,
@@ -13,8 +14,8 @@ use kanjo_types::quota::Resource;
 use kanjo_types::record::Table;
 use kanjo_types::record::auxiliary::{BundleStatus, PendingStatus, ScheduleStatus};
 use kanjo_types::{
-    Amount, BundleId, ClaimId, Hash, Operation, PendingId, Record, ScheduleId, TokenId, UserId,
-    WalletId, codec,
+    Address, Amount, BundleId, ClaimId, Hash, Operation, PaymentId, PendingId, Record, ScheduleId,
+    TokenId, UserId, WalletId, codec,
 };
 
 /// Picks one item, or returns `None` if there are none.
@@ -88,6 +89,12 @@ impl Run {
                 )
             }
             Kind::Refund => return self.refund(plan),
+            Kind::Allow | Kind::Spend => return self.allowance(plan, token),
+            Kind::Netting => self.netting(plan),
+            Kind::Bridge => self.bridge(plan, token),
+            Kind::Revoke => {
+                (Operation::RevokeAuthority { user: self.user(from) }, vec![self.user(from)])
+            }
             Kind::Settle => return self.settle(plan),
             Kind::Interest => return self.interest(plan, token),
             _ => return self.action_operation(plan, token, time_ms),
@@ -121,14 +128,46 @@ impl Run {
         }
     }
 
-    /// Refunds part of one of the latest payments.
-    fn refund(&self, plan: &Plan) -> OperationWithSigners {
+    /// Picks one of the latest payments that are `wanted`.
+    pub fn recent_payment(
+        &self,
+        pick: u8,
+        wanted: impl Fn(&Posting) -> bool,
+    ) -> Option<(PaymentId, Posting)> {
         let lines = self.chain.blocks.iter().rev().flat_map(|block| block_lines(block).unwrap());
         let payments = lines.filter_map(|line| Some((line.payment()?, line.posting)));
         // In the simulator, most payments are between other users.
         let is_own = |wallet: WalletId| self.users.contains(&self.owner(wallet));
-        let payments = payments.filter(|(_, paid)| paid.to.wallet().is_none_or(is_own));
-        let (payment, paid) = one_of(&payments.take(8).collect::<Vec<_>>(), plan.pick)?;
+        let payments =
+            payments.filter(|(_, paid)| paid.to.wallet().is_none_or(is_own) && wanted(paid));
+        one_of(&payments.take(8).collect::<Vec<_>>(), pick)
+    }
+
+    /// Calls a token's facade: approves the next user as a spender, or spends as that user.
+    fn allowance(&self, plan: &Plan, token: TokenId) -> OperationWithSigners {
+        let word = |bytes: &[u8]| [&[0; 32][bytes.len()..], bytes].concat();
+        let address = |user| word(&Address::of_wallet(self.wallet(user, 0)).0);
+        // Few owners, so that most spenders find an allowance.
+        let (owner, spender) = (plan.from % 2, plan.from % 2 + 1);
+        let (caller, input) = if plan.kind == Kind::Allow {
+            (
+                owner,
+                [vec![0x09, 0x5e, 0xa7, 0xb3], address(spender), word(&[1, plan.pick])].concat(),
+            )
+        } else {
+            let amount = word(&plan.amount.to_be_bytes());
+            (
+                spender,
+                [vec![0x23, 0xb8, 0x72, 0xdd], address(owner), address(plan.to), amount].concat(),
+            )
+        };
+        let (from, to) = (self.wallet(caller, 0), Address::of_token(token));
+        Some((ContractOperation::Call { from, to, input }.into(), vec![self.user(caller)]))
+    }
+
+    /// Refunds part of one of the latest payments.
+    fn refund(&self, plan: &Plan) -> OperationWithSigners {
+        let (payment, paid) = self.recent_payment(plan.pick, |_| true)?;
         let (from, to) = (paid.to.wallet()?, paid.from.wallet()?);
         let evidence = codec::to_bytes(&payment_evidence(&self.chain, payment).expect("a payment"));
         let (token, amount, reference) = (paid.token, Amount(plan.amount / 2), String::new());

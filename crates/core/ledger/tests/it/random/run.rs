@@ -68,11 +68,14 @@ pub fn charter(run_wallet: impl Fn(u8) -> WalletId, token: u8) -> Policy {
                 ClassLimits { max_day: limit(90), ..ClassLimits::default() },
             ],
             notice_ms: 5_000,
+            seizable: true,
+            limits_per_user: true,
         },
         3 => Policy { reversal: reversal(60_000, ClawbackPolicy::Refuse), credit: true, ..plain() },
         4 => Policy {
             reversal: reversal(600_000, ClawbackPolicy::Follow),
             freezable: true,
+            seizable: true,
             ..plain()
         },
         _ => Policy {
@@ -102,6 +105,9 @@ impl Run {
     /// Adds the generator's users, and the one token of the genesis, to `genesis`.
     pub fn populate(genesis: &mut Genesis) {
         genesis.rules.operators.push("0".to_owned());
+        genesis.cluster.governors.push("0".to_owned());
+        genesis.cluster.threshold = genesis.cluster.threshold.max(1);
+        genesis.rules.contracts = Some(kanjo_types::contract::ContractRules::open(7_001));
         for user in 0..USERS {
             let name = user.to_string();
             genesis.users.push(common::genesis_user(&name, &key_set(user, 0)));
